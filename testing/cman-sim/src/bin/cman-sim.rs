@@ -95,7 +95,7 @@ struct RunArgs {
     /// never end; see `list`.
     #[arg(long)]
     only: Option<String>,
-    /// Nodes send no messages: views and quorum alone, eight times as fast.
+    /// Nodes send no messages: views and quorum alone, more than twice as fast.
     #[arg(long)]
     silent: bool,
     /// Threads.
