@@ -4,7 +4,7 @@
  * `cargo xtask bench peer`.
  *
  *   cpg_load GROUP MEMBERS SENDERS SIZE flood SECONDS yes|no
- *   cpg_load GROUP MEMBERS SENDERS SIZE pace  COUNT   yes|no
+ *   cpg_load GROUP MEMBERS SENDERS SIZE RATE  COUNT   yes|no
  *
  * Begins when MEMBERS processes are in GROUP. Of these, SENDERS were started with "yes": they send
  * messages of SIZE bytes as fast as they are taken, or COUNT of them at 100 a second, and after
@@ -23,7 +23,6 @@
 #include <time.h>
 
 #define NODES_MAX 256
-#define PACE_NS 10000000ull /* 100 a second */
 #define REFUSED_PAUSE_NS 50000ull
 #define JOIN_PAUSE_NS 10000000ull
 
@@ -37,6 +36,7 @@ static const uint64_t FAREWELL = UINT64_MAX;
 static struct options {
 	size_t members, senders, size;
 	bool paced, sends;
+	uint64_t rate; /* messages a second, if paced */
 	uint64_t amount;
 } options;
 
@@ -146,7 +146,7 @@ static void *send_all(void *nothing)
 				  : now_ns() - begin >= options.amount * 1000000000ull)
 			break;
 		if (options.paced)
-			sleep_until(begin + sent * PACE_NS);
+			sleep_until(begin + sent * 1000000000ull / options.rate);
 		send_failed = !send_one(message, options.size, sent);
 		sent += !send_failed;
 	}
@@ -237,7 +237,8 @@ static bool parse(int count, char **words)
 	options.members = strtoul(words[2], NULL, 10);
 	options.senders = strtoul(words[3], NULL, 10);
 	options.size = strtoul(words[4], NULL, 10);
-	options.paced = strcmp(words[5], "pace") == 0;
+	options.rate = strtoull(words[5], NULL, 10);
+	options.paced = options.rate > 0;
 	options.amount = strtoull(words[6], NULL, 10);
 	options.sends = strcmp(words[7], "yes") == 0;
 	if (options.members == 0 || options.senders == 0 || options.amount == 0)
@@ -255,7 +256,7 @@ int main(int count, char **words)
 {
 	if (!parse(count, words)) {
 		fprintf(stderr, "usage: cpg_load GROUP MEMBERS SENDERS SIZE flood SECONDS yes|no\n"
-				"       cpg_load GROUP MEMBERS SENDERS SIZE pace COUNT yes|no\n"
+				"       cpg_load GROUP MEMBERS SENDERS SIZE RATE COUNT yes|no\n"
 				"SIZE is at least 16.\n");
 		return 2;
 	}

@@ -6,6 +6,7 @@
  *   wire receive OWN SIZE            count them until none comes for a while
  *   wire echo OWN                    return each datagram to its sender, for ever
  *   wire ping OWN PEER SIZE COUNT    send a datagram to an echo and wait for it, COUNT times
+ *   wire chain RATE COUNT            pass COUNT messages, RATE a second, through four wake-ups
  *
  * OWN and PEER are IPv4 addresses.
  */
@@ -18,7 +19,9 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
+#include <sys/wait.h>
 #include <time.h>
+#include <unistd.h>
 
 #define BATCH 64
 #define DATAGRAM_MAX 2048
@@ -27,6 +30,7 @@
 #define GROUP_PORT 7001
 #define ECHO_PORT 7002
 #define WARM_UP 100
+#define WAKE_UPS 4
 
 static unsigned char data[BATCH][DATAGRAM_MAX];
 static struct iovec parts[BATCH];
@@ -150,6 +154,13 @@ static int compare(const void *one, const void *other)
 	return (a > b) - (a < b);
 }
 
+static void print_times(uint64_t *times, size_t count)
+{
+	qsort(times, count, sizeof *times, compare);
+	printf("{\"p50_us\": %.1f, \"p99_us\": %.1f}\n", (double)times[count / 2] / 1e3,
+	       (double)times[count * 99 / 100] / 1e3);
+}
+
 static int ping(const char *own, const char *peer, size_t size, size_t count)
 {
 	struct sockaddr_in self = address(own, 0), other = address(peer, ECHO_PORT);
@@ -163,10 +174,53 @@ static int ping(const char *own, const char *peer, size_t size, size_t count)
 			fail("wire: no echo");
 		trips[i] = now_ns() - begin;
 	}
-	trips += WARM_UP;
-	qsort(trips, count, sizeof *trips, compare);
-	printf("{\"p50_us\": %.1f, \"p99_us\": %.1f}\n", (double)trips[count / 2] / 1e3,
-	       (double)trips[count * 99 / 100] / 1e3);
+	print_times(trips + WARM_UP, count);
+	return 0;
+}
+
+/* The first process of a chain sends the time of the moment, at a pace. */
+static void send_times(int to, uint64_t rate, size_t count)
+{
+	uint64_t begin = now_ns();
+	for (size_t i = 1; i <= count; i++) {
+		uint64_t at = begin + i * 1000000000ull / rate;
+		struct timespec until = { (time_t)(at / 1000000000), (long)(at % 1000000000) };
+		clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &until, NULL);
+		at = now_ns();
+		if (write(to, &at, sizeof at) < 0)
+			fail("wire: cannot begin the chain");
+	}
+}
+
+/* Processes that do nothing but wake the next one. Each ends when the one before has ended. */
+static int chain(uint64_t rate, size_t count)
+{
+	uint64_t sent, *times = calloc(count, sizeof *times);
+	int from = -1, pair[2];
+	for (int i = 0; i < WAKE_UPS; i++) {
+		pid_t child;
+		if (socketpair(AF_UNIX, SOCK_SEQPACKET, 0, pair) < 0 || (child = fork()) < 0)
+			fail("wire: cannot make a chain");
+		if (child == 0) {
+			close(pair[0]);
+			if (i == 0)
+				send_times(pair[1], rate, count);
+			while (read(from, &sent, sizeof sent) > 0 && write(pair[1], &sent, sizeof sent) > 0)
+				;
+			return 0;
+		}
+		close(pair[1]);
+		close(from);
+		from = pair[0];
+	}
+	for (size_t i = 0; i < count; i++) {
+		if (times == NULL || read(from, &sent, sizeof sent) <= 0)
+			fail("wire: the chain is broken");
+		times[i] = now_ns() - sent;
+	}
+	while (wait(NULL) > 0)
+		;
+	print_times(times, count);
 	return 0;
 }
 
@@ -183,7 +237,10 @@ int main(int count, char **words)
 		echo(words[2]);
 	if (count == 6 && fits && atoi(words[5]) > 0 && strcmp(verb, "ping") == 0)
 		return ping(words[2], words[3], size, (size_t)atoi(words[5]));
+	if (count == 4 && size > 0 && atoi(words[2]) > 0 && strcmp(verb, "chain") == 0)
+		return chain((uint64_t)atoi(words[2]), size);
 	fprintf(stderr, "usage: wire send OWN SIZE SECONDS | receive OWN SIZE | echo OWN |\n"
-			"       ping OWN PEER SIZE COUNT; SIZE is at most %d\n", DATAGRAM_MAX);
+			"       ping OWN PEER SIZE COUNT | chain RATE COUNT; SIZE is at most %d\n",
+		DATAGRAM_MAX);
 	return 2;
 }

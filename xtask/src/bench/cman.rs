@@ -2,7 +2,7 @@
 
 use super::{
     corosync,
-    plan::{Load, PACED_RATE, PACED_SIZE, Senders},
+    plan::{Load, PACED_SIZE, Senders},
     programs::Programs,
     system::{Client, FORMED_MAX, NOTICED_MAX, System},
     task::wait,
@@ -112,8 +112,8 @@ fn send(load: Load) -> String {
         Load::Flood { size, seconds, senders: Senders::All } => {
             format!("send --size {size} --seconds {seconds} --stay {REST_SECONDS}")
         }
-        Load::Pace { messages } => {
-            format!("send --size {PACED_SIZE} --rate {PACED_RATE} --count {messages}")
+        Load::Pace { rate, messages } => {
+            format!("send --size {PACED_SIZE} --rate {rate} --count {messages}")
         }
     }
 }
@@ -121,7 +121,7 @@ fn send(load: Load) -> String {
 fn receive(load: Load) -> String {
     match load {
         Load::Flood { seconds, .. } => format!("receive --seconds {}", seconds + REST_SECONDS),
-        Load::Pace { messages } => format!("receive --count {messages}"),
+        Load::Pace { messages, .. } => format!("receive --count {messages}"),
     }
 }
 

@@ -74,7 +74,7 @@ pub(crate) fn client(
         Load::Flood { size, senders, seconds } => {
             (senders == Senders::All, format!("{size} flood {seconds}"))
         }
-        Load::Pace { messages } => (false, format!("{PACED_SIZE} pace {messages}")),
+        Load::Pace { rate, messages } => (false, format!("{PACED_SIZE} {rate} {messages}")),
     };
     let senders = if all { nodes } else { 1 };
     let sends = if all || node == 1 { "yes" } else { "no" };

@@ -28,7 +28,9 @@ pub(crate) enum Figure {
     /// Messages a second at the slowest receiver.
     Rate { nodes: usize, size: usize, senders: Senders, loss: Loss },
     /// The latency that so many in a hundred do not exceed, at the slowest receiver.
-    Latency { nodes: usize, percent: u8, loss: Loss },
+    Latency { nodes: usize, rate: u32, percent: u8, loss: Loss },
+    /// The median time for four wake-ups in a row: the least that a message can need.
+    WakeUps { rate: u32 },
     /// From kill -9 to the new membership at the last survivor.
     Failover { nodes: usize },
     /// Plain multicast datagrams a second at the slowest receiver.
@@ -42,8 +44,8 @@ impl Figure {
     pub(crate) fn of_load(nodes: usize, load: Load, loss: Loss) -> Vec<Self> {
         match load {
             Load::Flood { size, senders, .. } => vec![Self::Rate { nodes, size, senders, loss }],
-            Load::Pace { .. } => {
-                [50, 99].map(|percent| Self::Latency { nodes, percent, loss }).to_vec()
+            Load::Pace { rate, .. } => {
+                [50, 99].map(|percent| Self::Latency { nodes, rate, percent, loss }).to_vec()
             }
         }
     }
@@ -60,7 +62,7 @@ impl Figure {
     pub(crate) const fn unit(self) -> &'static str {
         match self {
             Self::Rate { .. } | Self::Multicast { .. } => "1/s",
-            Self::Latency { .. } | Self::RoundTrip { .. } => "us",
+            Self::Latency { .. } | Self::WakeUps { .. } | Self::RoundTrip { .. } => "us",
             Self::Failover { .. } => "ms",
         }
     }
@@ -69,18 +71,18 @@ impl Figure {
     pub(crate) fn advantage(self, cman: f64, theirs: f64) -> f64 {
         match self {
             Self::Rate { .. } | Self::Multicast { .. } => cman / theirs,
-            Self::Latency { .. } | Self::RoundTrip { .. } | Self::Failover { .. } => theirs / cman,
+            _ => theirs / cman,
         }
     }
 
     /// Its target.
     pub(crate) const fn wanted(self) -> Option<Wanted> {
         match self {
-            Self::Rate { loss: Loss::NONE, size: 64 | 1024, .. } | Self::Failover { nodes: 3 } => {
-                Some(Wanted::Ratio(3.0))
-            }
-            Self::Rate { loss: Loss::NONE, size: 65_536, .. }
-            | Self::Latency { loss: Loss::NONE, percent: 50, .. } => Some(Wanted::Ratio(2.0)),
+            Self::Latency { loss: Loss::NONE, percent: 50, .. } => Some(Wanted::Ratio(2.5)),
+            Self::Rate { loss: Loss::NONE, size: 64 | 1024, .. }
+            | Self::Latency { loss: Loss::NONE, .. }
+            | Self::Failover { nodes: 3 } => Some(Wanted::Ratio(3.0)),
+            Self::Rate { loss: Loss::NONE, size: 65_536, .. } => Some(Wanted::Ratio(2.0)),
             Self::Rate { loss: Loss::ONE, .. } => Some(Wanted::KeptUnderLoss(lossy::KEPT_AT_ONE)),
             Self::Rate { loss: Loss::FIVE, .. } => Some(Wanted::KeptUnderLoss(lossy::KEPT_AT_FIVE)),
             Self::Rate { loss: Loss::THIRTY, .. } => Some(Wanted::Anything),
@@ -105,9 +107,10 @@ impl fmt::Display for Figure {
                 };
                 write!(f, "{nodes} nodes, {size} B, {measured}{}", under(*loss))
             }
-            Self::Latency { nodes, percent, loss } => {
-                write!(f, "{nodes} nodes, latency p{percent}{}", under(*loss))
+            Self::Latency { nodes, rate, percent, loss } => {
+                write!(f, "{nodes} nodes, latency p{percent} at {rate}/s{}", under(*loss))
             }
+            Self::WakeUps { rate } => write!(f, "four wake-ups, p50 at {rate}/s"),
             Self::Failover { nodes } => write!(f, "{nodes} nodes, kill -9 to new membership"),
             Self::Multicast { nodes } => write!(f, "{nodes} nodes, multicast of 1400 B"),
             Self::RoundTrip { nodes, percent } => {
@@ -131,7 +134,7 @@ mod tests {
     fn more_messages_are_better_and_more_time_is_worse() {
         let rate = Figure::Rate { nodes: 3, size: 64, senders: Senders::All, loss: NONE };
         assert!((rate.advantage(30.0, 10.0) - 3.0).abs() < 1e-9);
-        let latency = Figure::Latency { nodes: 3, percent: 50, loss: NONE };
+        let latency = Figure::Latency { nodes: 3, rate: 100, percent: 50, loss: NONE };
         assert!((latency.advantage(30.0, 60.0) - 2.0).abs() < 1e-9);
     }
 }

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 pub(crate) enum Row {
     /// Messages a second at the slowest receiver
     Throughput,
-    /// From sending a message to having it, at 100 a second
+    /// From sending a message to having it, and what the machine needs for as many wake-ups
     Latency,
     /// From kill -9 of one node to the new membership at all others
     Failover,
@@ -47,6 +47,10 @@ pub(crate) struct Plan {
     /// Throughput: for how many seconds (1 to 10)
     #[arg(long, default_value_t = 2, value_parser = value_parser!(u32).range(1..=10))]
     pub(crate) seconds: u32,
+    /// Latency: at how many messages a second (10 to 10000)
+    #[arg(long, value_delimiter = ',', default_value = "100,1000", value_name = "RATE,...")]
+    #[arg(value_parser = value_parser!(u32).range(10..=10_000))]
+    pub(crate) rates: Vec<u32>,
     /// Latency: how many messages (100 to 10000)
     #[arg(long, default_value_t = 1000, value_parser = value_parser!(u32).range(100..=10_000))]
     pub(crate) messages: u32,
@@ -67,15 +71,12 @@ pub(crate) struct Plan {
 pub(crate) enum Load {
     /// As many messages as are taken.
     Flood { size: usize, senders: Senders, seconds: u32 },
-    /// So many small messages from one node, 100 a second.
-    Pace { messages: u32 },
+    /// So many small messages from one node, `rate` a second.
+    Pace { rate: u32, messages: u32 },
 }
 
 /// Bytes of the messages whose latency is measured.
 pub(crate) const PACED_SIZE: usize = 64;
-
-/// Their number a second.
-pub(crate) const PACED_RATE: u32 = 100;
 
 impl Plan {
     /// Whether these rows are requested.
@@ -100,7 +101,8 @@ impl Plan {
         }
         if self.includes(Row::Latency) {
             // First: a cluster that was just under full load may not have come to rest.
-            loads.insert(0, Load::Pace { messages: self.messages });
+            let paced = |&rate| Load::Pace { rate, messages: self.messages };
+            loads.splice(..0, self.rates.iter().map(paced));
         }
         loads
     }

@@ -2,6 +2,7 @@
 
 use super::{
     figure::{Figure, Wanted},
+    loss::Loss,
     machine::Machine,
     plan::Plan,
 };
@@ -12,6 +13,9 @@ use std::{
     fmt::{self, Write},
 };
 
+/// A message of three nodes shall need at most so many times as long as four wake-ups.
+const FLOORS_MAX: f64 = 1.5;
+
 /// The measured system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Measured {
@@ -19,7 +23,7 @@ pub(crate) enum Measured {
     Cman,
     /// The peer.
     Corosync,
-    /// The network by itself.
+    /// The network and the kernel by themselves.
     Wire,
 }
 
@@ -97,7 +101,7 @@ impl Results {
             let text = |measured| sides.get(&measured).map_or_else(String::new, Runs::text);
             let (name, unit) = (figure.to_string(), figure.unit().to_owned());
             rows.push(if sides.contains_key(&Measured::Wire) {
-                vec![format!("network: {name}"), unit, text(Measured::Wire)]
+                vec![format!("machine: {name}"), unit, text(Measured::Wire)]
             } else {
                 let ratio =
                     ratio(figure, sides).map_or_else(|| "-".to_owned(), |r| format!("{r:.2}"));
@@ -105,7 +109,23 @@ impl Results {
                 vec![name, unit, text(Measured::Cman), text(Measured::Corosync), ratio, wanted]
             });
         }
+        rows.extend(self.0.keys().filter_map(|&figure| {
+            let (name, floors) = (format!("{figure}, by four wake-ups"), self.floors(figure)?);
+            let holds = if floors <= FLOORS_MAX { "yes" } else { "FALLS SHORT" };
+            let (ratio, wanted) =
+                (format!("{floors:.2}"), format!("at most {FLOORS_MAX}: {holds}"));
+            Some(vec![name, String::new(), String::new(), String::new(), ratio, wanted])
+        }));
         aligned(&rows)
+    }
+
+    /// How many times as long as four wake-ups a message of cman needs, by the medians.
+    fn floors(&self, figure: Figure) -> Option<f64> {
+        let Figure::Latency { nodes: 3, rate, percent: 50, loss: Loss::NONE } = figure else {
+            return None;
+        };
+        let median = |figure, measured| self.0.get(&figure)?.get(&measured)?.median();
+        Some(median(figure, Measured::Cman)? / median(Figure::WakeUps { rate }, Measured::Wire)?)
     }
 
     /// The target of a figure, and whether it is reached.
@@ -202,10 +222,7 @@ fn aligned(rows: &[Vec<String>]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{
-        super::{loss::Loss, plan::Senders},
-        *,
-    };
+    use super::{super::plan::Senders, *};
 
     const FAILOVER: Figure = Figure::Failover { nodes: 3 };
 
@@ -240,6 +257,17 @@ mod tests {
         assert!(results.table().contains("3: yes"), "{}", results.table());
         results.failure(FAILOVER, Measured::Cman, "it did not");
         assert!(results.table().contains("3: FALLS SHORT"), "{}", results.table());
+    }
+
+    #[test]
+    fn latency_is_compared_with_the_wake_ups_at_its_rate() {
+        let mut results = Results::default();
+        let latency = Figure::Latency { nodes: 3, rate: 100, percent: 50, loss: Loss::NONE };
+        results.value(latency, Measured::Cman, 280.0);
+        results.value(Figure::WakeUps { rate: 1000 }, Measured::Wire, 70.0);
+        assert!(!results.table().contains("at most 1.5"), "{}", results.table());
+        results.value(Figure::WakeUps { rate: 100 }, Measured::Wire, 200.0);
+        assert!(results.table().contains("1.40   at most 1.5: yes"), "{}", results.table());
     }
 
     #[test]

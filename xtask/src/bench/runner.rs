@@ -22,6 +22,14 @@ pub(crate) fn measure(plan: &Plan, programs: &Programs, interrupt: &Interrupt) -
     let mut runner =
         BenchRunner { plan, programs, interrupt, results: Results::default(), groups: 0 };
     for run in 1..=plan.repeat {
+        for &rate in plan.rates.iter().filter(|_| plan.includes(Row::Latency)) {
+            let measured = wire::wake_ups(rate, plan.messages, programs, interrupt);
+            runner.note(
+                &[Figure::WakeUps { rate }],
+                Measured::Wire,
+                &measured.map(|us| vec![us]),
+            )?;
+        }
         for &nodes in &plan.nodes {
             eprintln!("run {run} of {}, {nodes} nodes", plan.repeat);
             if plan.includes(Row::Wire) {

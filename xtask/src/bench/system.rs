@@ -1,7 +1,7 @@
 //! A cluster under load, of either kind.
 
 use super::{
-    plan::{Load, PACED_RATE},
+    plan::Load,
     programs::Programs,
     task::{Task, gather},
 };
@@ -55,7 +55,7 @@ pub(crate) fn load(clients: Vec<Client>, load: Load, interrupt: &Interrupt) -> R
     }
     let bound = match load {
         Load::Flood { .. } => FLOOD_MAX,
-        Load::Pace { messages } => PACE_MORE + Duration::from_secs((messages / PACED_RATE).into()),
+        Load::Pace { rate, messages } => PACE_MORE + Duration::from_secs((messages / rate).into()),
     };
     let reports = gather(tasks, bound, interrupt)?;
     let sent = reports.iter().filter_map(|report| report.get("sent")?.as_u64()).sum();

@@ -1,4 +1,4 @@
-//! The network by itself.
+//! The network and the kernel by themselves.
 
 use super::{
     programs::Programs,
@@ -8,7 +8,7 @@ use crate::sandbox::interrupt::Interrupt;
 use anyhow::{Context, Result};
 use cman_e2e::lab::Lab;
 use serde_json::Value;
-use std::time::Duration;
+use std::{process::Command, time::Duration};
 
 /// Bytes of a datagram of ours that is full.
 const DATAGRAM: &str = "1400";
@@ -70,4 +70,19 @@ pub(crate) fn measure(
         p50_us: trip("p50_us").context("no p50_us")?,
         p99_us: trip("p99_us").context("no p99_us")?,
     })
+}
+
+/// The median time for four wake-ups in a row, in microseconds, at this rate a second.
+pub(crate) fn wake_ups(
+    rate: u32,
+    count: u32,
+    programs: &Programs,
+    interrupt: &Interrupt,
+) -> Result<f64> {
+    let mut command = Command::new(&programs.wire);
+    command.args(["chain", &rate.to_string(), &count.to_string()]);
+    let task = Task::start("wire chain".to_owned(), &mut command)?;
+    let reports =
+        gather(vec![task], BOUND + Duration::from_secs((count / rate).into()), interrupt)?;
+    reports.first().and_then(|report| report.get("p50_us")?.as_f64()).context("no p50_us")
 }
