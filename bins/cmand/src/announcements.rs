@@ -1,8 +1,9 @@
 //! What each daemon makes known to the others (AN-01): its quorum device, and which nodes it cannot
 //! reach on which links. So every node can show which others cannot reach each other.
 
-use crate::{engine::EngineHandle, key_map::DeviceState, lock::Lock};
+use crate::{engine::EngineHandle, key_map::DeviceState};
 use cman_config::Config;
+use cman_io::lock::Lock;
 use cman_ipc::status::PathTrouble;
 use cman_node::{self as node, Command};
 use cman_types::NodeId;

@@ -7,10 +7,11 @@ use crate::{
     corosync_file::CorosyncFile,
     engine::{
         EngineCommand, EngineHandle, Outcome,
+        driver::NodeDriver,
         network::Network,
         peers, record_file,
         requests::{dispatcher::RequestDispatcher, inbox::Inbox, outbox::Outbox},
-        thread::{EngineThread, EngineThreadHandle},
+        thread::EngineThread,
         transmit::Transmitter,
     },
     events::{Events, history::History},
@@ -33,7 +34,7 @@ use crate::{
 use cman_config::{Config, NodeConfig};
 use cman_io::{
     clock, disk_thread::DiskThread, interface::Interface, sched, state_file::StoredState,
-    waker::Waker,
+    timer::Timer, waker::Waker,
 };
 use cman_ipc::event::{ConfigEvent, Event};
 use cman_node::Node;
@@ -41,7 +42,6 @@ use cman_record::{Recorder, RecordingCipher, RecordingHeader};
 use cman_types::NodeId;
 use rustix::fs::Mode;
 use std::{
-    collections::{BTreeMap, BTreeSet},
     fmt::Display,
     io::{self, Write},
     sync::{Arc, Mutex, mpsc::sync_channel},
@@ -121,7 +121,7 @@ pub(crate) fn run(args: &Args, log: &Log, pipe: &mut StartupPipe) -> Result<Outc
 
 /// The running parts, and what they need until the end.
 struct Started {
-    running: EngineThreadHandle,
+    running: EngineThread,
     outbox: Outbox,
     context: Arc<Context>,
     state_dir: StateDir,
@@ -148,7 +148,7 @@ fn start(
     let companion = Companion::start(&args.run_dir)
         .inspect_err(|error| tracing::warn!("a crash will be noticed late: {error}"))
         .ok();
-    let running = EngineThread {
+    let driver = NodeDriver {
         node,
         network: Network::new(prepared.networks),
         transmitter: Transmitter::default(),
@@ -161,17 +161,15 @@ fn start(
         boot_id: prepared.boot_id,
         local_addresses: prepared.local_addresses,
         waker: engine.waker.clone(),
-        empty: Default::default(),
+        timer: Timer::new()?,
         commands: queue,
         dispatcher: RequestDispatcher::new(inbox.clone(), outbox.clone()),
-        ports: BTreeSet::new(),
-        fencings: BTreeMap::new(),
-        vote_changes: BTreeMap::new(),
         control: engine.control.clone(),
-        use_realtime: !args.no_realtime,
-    }
-    .spawn(|realtime| log_and_keep(&mut prepared.warnings, realtime))
-    .inspect_err(|_| args.record.iter().for_each(|path| record_file::remove_recording(path)))?;
+        progress: Default::default(),
+    };
+    let note = |realtime| log_and_keep(&mut prepared.warnings, realtime);
+    let running = EngineThread::spawn(driver, !args.no_realtime, note)
+        .inspect_err(|_| args.record.iter().for_each(|path| record_file::remove_recording(path)))?;
     let Prepared {
         selection,
         keys,
@@ -191,7 +189,7 @@ fn start(
     let startup = startup_info(args, config, own_node, configured_id, interface, warnings);
     let context = Arc::new(Context {
         engine,
-        clients: Clients::new(inbox),
+        clients: Clients::new(inbox.with_shortcut(running.driver.clone())),
         events: Events::new(startup.own_node.id, History::new(state_dir.locked_path())),
         health: Health::new(state_dir_status, memory_locked, running.realtime),
         announcements: Default::default(),

@@ -5,8 +5,8 @@
 //! contains the id of the boot, because a reboot removes the state. A daemon that finds a file of
 //! the current boot must not join.
 
-use crate::{lock::Lock, start_error::StartError};
-use cman_io::{clock, regular_file};
+use crate::start_error::StartError;
+use cman_io::{clock, lock::Lock, regular_file};
 use cman_ipc::paths::DIRTY_FILE;
 use std::{
     fs, io,

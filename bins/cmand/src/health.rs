@@ -1,7 +1,9 @@
 //! Problems of the network and the state directory, and the alarms that `status` shows.
 
-use crate::lock::Lock;
-use cman_io::interface::{Interface, interface_of};
+use cman_io::{
+    interface::{Interface, interface_of},
+    lock::Lock,
+};
 use cman_ipc::status::{LinkStatus, PathTrouble};
 use cman_node as node;
 use cman_types::Instant;

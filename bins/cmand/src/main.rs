@@ -33,7 +33,6 @@
 //! | [`companion`] | the process that reports the end of this one |
 //! | [`client_queue`] | the bounded send queue of one client, and its socket |
 //! | [`log`] | the log |
-//! | [`lock`] | a mutex that is never poisoned |
 #![forbid(unsafe_code)]
 
 mod announcements;
@@ -50,7 +49,6 @@ mod events;
 mod handlers;
 mod health;
 mod key_map;
-mod lock;
 mod log;
 mod service;
 mod start;

@@ -11,6 +11,8 @@
 //! | [`resolve`] | resolves node names to addresses |
 //! | [`clock`] | the boot-time clock as [`cman_types::Instant`], and the wall clock |
 //! | [`waker`] | wakes a thread that waits in poll(2) |
+//! | [`timer`] | a deadline for such a thread |
+//! | [`lock`] | a mutex for threads of different priority |
 //! | [`sched`] | locked memory and real-time priority |
 //! | [`lease_page`] | the quorum lease that clients read without asking the daemon |
 //! | [`state_file`] | the state that survives a restart |
@@ -35,6 +37,7 @@ pub mod disk_thread;
 pub mod inherited_fds;
 pub mod interface;
 pub mod lease_page;
+pub mod lock;
 pub mod lock_file;
 pub mod other_family;
 pub mod passed_fds;
@@ -48,6 +51,7 @@ pub mod shared_queue;
 pub mod signals;
 mod socket;
 pub mod state_file;
+pub mod timer;
 pub mod udp;
 mod udp_config;
 mod udp_error;

@@ -18,7 +18,8 @@ use rustix::event::PollFd;
 use std::{
     io::{self, IoSlice},
     net::SocketAddr,
-    os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd},
+    os::fd::{AsFd, AsRawFd, OwnedFd, RawFd},
+    sync::Arc,
 };
 
 pub use crate::{
@@ -103,9 +104,9 @@ impl EmptySockets {
 #[derive(Debug)]
 struct LaneSockets {
     own: SocketAddr,
-    unicast: OwnedFd,
+    unicast: Arc<OwnedFd>,
     packets: Packets,
-    group: Option<(SocketAddr, Option<OwnedFd>)>,
+    group: Option<(SocketAddr, Option<Arc<OwnedFd>>)>,
 }
 
 impl UdpSockets {
@@ -154,8 +155,8 @@ impl UdpSockets {
     }
 
     /// The descriptors to poll for a lane.
-    pub fn descriptors(&self, lane: Lane) -> impl Iterator<Item = BorrowedFd<'_>> {
-        self.lane(lane).sockets().map(|(fd, _)| fd.as_fd())
+    pub fn descriptors(&self, lane: Lane) -> impl Iterator<Item = &Arc<OwnedFd>> {
+        self.lane(lane).sockets().map(|(fd, _)| fd)
     }
 
     /// Sets whether other nodes on this machine or network namespace receive our multicasts. It is
@@ -284,25 +285,25 @@ impl LaneSockets {
                     let interface = config.interface.name.clone();
                     warnings.push(UdpError::Group { group, interface, source });
                 });
-            (group, socket.ok())
+            (group, socket.ok().map(Arc::new))
         });
-        Ok(Self { own, unicast, packets, group })
+        Ok(Self { own, unicast: Arc::new(unicast), packets, group })
     }
 
     /// The socket that receives this group.
     fn group_socket(&self, group: SocketAddr) -> Option<&OwnedFd> {
-        self.group.as_ref().filter(|(other, _)| *other == group)?.1.as_ref()
+        self.group.as_ref().filter(|(other, _)| *other == group)?.1.as_deref()
     }
 
     fn rebind_interface(&mut self, interface: &Interface) -> io::Result<()> {
         let Some((group, socket)) = &mut self.group else { return Ok(()) };
         set_multicast_interface(&self.unicast, self.own.ip(), interface)?;
-        *socket = Some(open_group(*group, interface)?);
+        *socket = Some(Arc::new(open_group(*group, interface)?));
         Ok(())
     }
 
     /// Each socket, and whether it receives multicasts.
-    fn sockets(&self) -> impl Iterator<Item = (&OwnedFd, bool)> {
+    fn sockets(&self) -> impl Iterator<Item = (&Arc<OwnedFd>, bool)> {
         let group = self.group.as_ref().and_then(|(_, socket)| socket.as_ref());
         std::iter::once((&self.unicast, false)).chain(group.map(|fd| (fd, true)))
     }

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 /// The reason why a request failed.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct ErrorReply {
     /// The error for programs.
     pub code: ErrorCode,

@@ -42,7 +42,7 @@ const SEND_FIELDS: usize = 2;
 const SAFE: u8 = 1;
 
 /// An event of a group that this client is a member of.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum GroupEvent {
     /// Its members changed.
     Config(GroupConfig),
@@ -53,7 +53,7 @@ pub enum GroupEvent {
 }
 
 /// A membership change. All members receive it at the same position among the messages.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct GroupConfig {
     /// The group.
     pub group: GroupName,
@@ -75,7 +75,7 @@ pub struct ListedGroup {
 }
 
 /// A message to a group. All members receive the same messages in the same order.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct GroupMessage {
     /// The group.
     pub group: GroupName,
@@ -90,7 +90,7 @@ pub struct GroupMessage {
 }
 
 /// A message of this client was refused. Only sent on connections where messages have no reply.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct GroupRefused {
     /// The group.
     pub group: GroupName,

@@ -25,8 +25,8 @@ pub use cman_quorum::{ClusterConfig, DeviceError, Timing, VoteChangeError, VoteR
 pub use cman_services::{
     BarrierChange, BarrierError, BarrierEvent, BarrierName, BarrierOptions, BarrierRegistration,
     BarrierRequest, ClientError, ClientEvent, ClientRequest, FenceError, FenceEvent, FenceRecord,
-    FenceRequest, FenceStep, FenceWork, GroupError, GroupEvent, GroupName, GroupRequest, PortError,
-    PortEvent, PortRequest, PortSet, Process, Session,
+    FenceRequest, FenceStep, FenceWork, GroupError, GroupEvent, GroupMessage, GroupName,
+    GroupRequest, PortError, PortEvent, PortRequest, PortSet, Process, Session,
 };
 pub use cman_wire::frame::ConfigFile;
 pub use input::{Command, CommandError, Lane, NodeConfig, Setup, WIRE_VERSIONS};

@@ -1,8 +1,8 @@
 //! One record, and how it looks as bytes.
 
 use cman_node::{
-    ClientEvent, ClientRequest, Command, Destination, Event, GroupEvent, Lane, LinkSet, PortEvent,
-    Process, Session, Setup,
+    ClientEvent, ClientRequest, Command, Destination, Event, GroupEvent, GroupMessage, Lane,
+    LinkSet, PortEvent, Process, Session, Setup,
 };
 use cman_types::{GroupName, Incarnation, Instant, NodeId, VoteVersion};
 use cman_wire::{Field, HEADER_SIZE, choice, record};
@@ -198,9 +198,8 @@ impl<'a> Record<'a> {
     }
 
     fn group_message(listeners: &'a [Session], event: &'a GroupEvent) -> Option<Self> {
-        let GroupEvent::Message { group, sender, incarnation, number, payload } = event else {
-            return None;
-        };
+        let GroupEvent::Message(message) = event else { return None };
+        let GroupMessage { group, sender, incarnation, number, payload } = message;
         Some(Self::Message {
             listeners: Cow::Borrowed(listeners),
             sender: *sender,
@@ -405,8 +404,6 @@ pub(crate) mod tests {
             request_of(GroupRequest::Join { group: name(), pid: 9 }),
             request_of(GroupRequest::Leave { group: name() }),
             request_of(send()),
-            request_of(GroupRequest::Members { group: name() }),
-            request_of(GroupRequest::Groups),
             request_of(PortRequest::Bind { port: 11 }),
             request_of(PortRequest::Send { to: None, port: 11, payload: "abc".into() }),
             request_of(PortRequest::Send { to: Some(node), port: 0, payload: "".into() }),

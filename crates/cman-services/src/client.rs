@@ -3,7 +3,7 @@
 use crate::{
     barriers::{BarrierError, BarrierEvent, BarrierRequest},
     fencing::{FenceError, FenceEvent, FenceRequest},
-    groups::{GroupError, GroupEvent, GroupRequest},
+    groups::{GroupError, GroupRequest},
     ports::{PortError, PortEvent, PortRequest},
 };
 use cman_wire::choice;
@@ -28,15 +28,13 @@ choice!(ClientRequest {
     4 = Fence(request),
 });
 
-/// An event for a client.
+/// An event for one client. Those of groups are for several: [`crate::Output::Group`].
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum ClientEvent {
     /// An event of the barriers.
     Barrier(BarrierEvent),
     /// An event of the fencing record.
     Fence(FenceEvent),
-    /// An event of the groups.
-    Group(GroupEvent),
     /// An event of the ports.
     Port(PortEvent),
 }
@@ -103,12 +101,6 @@ impl From<BarrierEvent> for ClientEvent {
 impl From<FenceEvent> for ClientEvent {
     fn from(event: FenceEvent) -> Self {
         Self::Fence(event)
-    }
-}
-
-impl From<GroupEvent> for ClientEvent {
-    fn from(event: GroupEvent) -> Self {
-        Self::Group(event)
     }
 }
 

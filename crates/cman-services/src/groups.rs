@@ -15,6 +15,7 @@ mod operation;
 mod request;
 mod state_machine;
 
+pub use cman_ipc::{GroupConfig, GroupEvent, GroupMessage};
 pub(crate) use operation::{Membership, Operation};
-pub use request::{GroupError, GroupEvent, GroupRequest};
+pub use request::{GroupError, GroupRequest};
 pub(crate) use state_machine::Groups;

@@ -80,7 +80,7 @@ pub use barriers::{
 pub use client::{ClientError, ClientEvent, ClientRequest};
 pub use cman_types::{BarrierName, GroupName, Process, group::Reason};
 pub use fencing::{FenceError, FenceEvent, FenceRecord, FenceRequest, FenceStep, FenceWork};
-pub use groups::{GroupError, GroupEvent, GroupRequest};
+pub use groups::{GroupConfig, GroupError, GroupEvent, GroupMessage, GroupRequest};
 pub use output::{Output, Session, ViewInfo};
 pub use ports::{PortError, PortEvent, PortRequest, PortSet};
 pub use services::Services;

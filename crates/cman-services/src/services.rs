@@ -212,7 +212,7 @@ impl Services {
         self.sync.held_bytes()
     }
 
-    /// The members of a group, sorted, as of the last delivered message.
+    /// The members of any group, sorted, as of the last delivered message (G-16).
     #[must_use]
     pub fn members(&self, group: &GroupName) -> &[Process] {
         self.groups.members(group)

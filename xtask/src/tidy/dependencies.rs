@@ -40,7 +40,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
         "cman-record",
         &["cman-types", "cman-wire", "cman-crypto", "cman-node", "bytes", "crc32fast", "thiserror"],
     ),
-    ("cman-services", &["cman-types", "cman-wire", "bytes", "thiserror"]),
+    ("cman-services", &["cman-types", "cman-ipc", "cman-wire", "bytes", "thiserror"]),
     ("cman-config", &["cman-types", "encoding_rs", "roxmltree", "thiserror"]),
     ("cman-edit", &["cman-types", "cman-config", "roxmltree", "thiserror"]),
     ("cman-ipc", &["cman-types", "bytes", "postcard", "serde", "thiserror"]),

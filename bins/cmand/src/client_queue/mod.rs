@@ -10,8 +10,8 @@ pub(crate) mod flow_control;
 pub(crate) mod large_messages;
 pub(crate) mod socket;
 
-use crate::lock::Lock;
 use bytes::{Bytes, BytesMut};
+use cman_io::lock::Lock;
 use cman_ipc::{GroupMessage, Message, Reply, encode, group};
 use flow_control::{ClientQuota, QueueMemory, SESSIONLESS_CLIENT_BYTES_MAX};
 use rustix::net::{self, SendFlags};
@@ -20,7 +20,10 @@ use std::{
     collections::VecDeque,
     io::{self, IoSlice},
     os::fd::OwnedFd,
-    sync::{Arc, OnceLock, Weak},
+    sync::{
+        Arc, OnceLock, Weak,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 use tokio::{
@@ -48,9 +51,14 @@ pub(crate) enum ConnectionState {
     Overflowed,
 }
 
+/// A connection of a client. Ids start at 1, and are never reused.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct ClientId(pub(crate) u64);
+
 /// The send queue of one connection.
 #[derive(Debug)]
 pub(crate) struct ClientQueue {
+    id: ClientId,
     quota: Arc<ClientQuota>,
     /// The name that the client reported.
     program: OnceLock<String>,
@@ -91,7 +99,9 @@ struct Chunk {
 impl ClientQueue {
     /// `memory` counts what is queued.
     pub(crate) fn new(memory: &Arc<QueueMemory>) -> Arc<Self> {
+        static NEXT_ID: AtomicU64 = AtomicU64::new(1);
         Arc::new(Self {
+            id: ClientId(NEXT_ID.fetch_add(1, Ordering::Relaxed)),
             quota: Arc::new(ClientQuota::new(memory)),
             program: OnceLock::new(),
             queue: Queue { memory: memory.clone(), ..Queue::default() }.into(),
@@ -117,13 +127,17 @@ impl ClientQueue {
         }
     }
 
+    pub(crate) const fn id(&self) -> ClientId {
+        self.id
+    }
+
     pub(crate) const fn quota(&self) -> &Arc<ClientQuota> {
         &self.quota
     }
 
     /// Queues complete frames. Disconnects the client if its queue is full.
     pub(crate) fn push(&self, frames: &[u8]) {
-        self.push_reserved(0, |queue| {
+        self.push_with(|queue| {
             queue.append(frames);
             frames.len()
         });
@@ -139,7 +153,7 @@ impl ClientQueue {
     /// Queues a message before all others.
     pub(crate) fn send_first(&self, message: &Message) {
         if let Ok(frame) = encode(message) {
-            self.push_reserved(0, |queue| {
+            self.push_with(|queue| {
                 let len = frame.len();
                 queue.chunks.push_front(Chunk { bytes: frame.into(), continues: false });
                 len
@@ -147,59 +161,57 @@ impl ClientQueue {
         }
     }
 
-    /// Queues a group message of which `reserved` bytes were reserved in the quota before. Returns
-    /// false if the client was disconnected because its queue is full. [`QueueMemory`] already
-    /// counts a payload of [`SHARED_PAYLOAD_BYTES_MIN`] or more.
-    pub(crate) fn push_group_message(&self, message: &GroupMessage, reserved: usize) -> bool {
-        self.push_reserved(reserved, |queue| queue.append_message(message))
+    /// Queues a group message. Returns false if the client was disconnected because its queue is
+    /// full. [`QueueMemory`] already counts a payload of [`SHARED_PAYLOAD_BYTES_MIN`] or more.
+    pub(crate) fn push_group_message(&self, message: &GroupMessage) -> bool {
+        self.push_with(|queue| queue.append_message(message))
     }
 
     /// Queues an encoded frame in the same way.
-    pub(crate) fn push_shared(&self, frame: &Bytes, reserved: usize) -> bool {
-        self.push_reserved(reserved, |queue| {
+    pub(crate) fn push_shared(&self, frame: &Bytes) -> bool {
+        self.push_with(|queue| {
             queue.append_shared(frame);
             frame.len()
         })
     }
 
-    /// For the engine thread: writes a message, for which `reserved` bytes were reserved, directly
-    /// to the socket. Never waits. Returns false, and writes nothing, if other data is queued or
-    /// being written, or the socket is full.
-    pub(crate) fn try_send_inline(&self, message: &Message, reserved: usize) -> bool {
-        let socket = self.socket.get().and_then(Weak::upgrade);
-        let (Some(socket), Ok(frame)) = (socket, encode(message)) else { return false };
-        let Some(mut queue) = self.queue.try_lock() else { return false };
-        if queue.writing || !queue.is_empty() || self.state() != ConnectionState::Open {
-            return false;
-        }
-        // The next writer reports errors of the socket.
-        let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
-        let Ok(written) = net::send(&socket, &frame, flags) else { return false };
-        let rest = frame.get(written..).unwrap_or_default();
-        queue.partial_frame = Bytes::copy_from_slice(rest);
-        drop(queue);
-        if !rest.is_empty() {
-            let _few = self.quota.reserve_events(rest.len());
-            self.ready.notify_one();
-        }
-        self.quota.on_written(reserved);
-        self.written.notify_one();
-        true
+    /// Whether the client is connected, and nothing waits for it.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.socket.get().is_some() && self.quota.queued_bytes() == 0
     }
 
-    fn push_reserved(&self, reserved: usize, put: impl FnOnce(&mut Queue) -> usize) -> bool {
+    /// Writes a message to the socket, without waiting and without waking another thread. What
+    /// cannot be written now is queued.
+    pub(crate) fn send_now(&self, message: &Message) {
+        let Some(frame) = encode_frame(message) else { return };
+        let mut queue = self.queue.lock();
+        let is_next = queue.is_empty() && !queue.writing && self.state() == ConnectionState::Open;
+        let socket = self.socket.get().and_then(Weak::upgrade).filter(|_| is_next);
+        // The next writer reports errors of the socket.
+        let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
+        let Some(written) = socket.and_then(|socket| net::send(&socket, &frame, flags).ok()) else {
+            drop(queue);
+            return self.push(&frame);
+        };
+        let _few = self.quota.reserve_events(frame.len());
+        self.quota.on_written(written);
+        self.written.notify_one();
+        if written < frame.len() {
+            queue.partial_frame = frame.slice(written..);
+            self.ready.notify_one();
+        }
+    }
+
+    /// `put` returns the number of bytes that it has queued.
+    fn push_with(&self, put: impl FnOnce(&mut Queue) -> usize) -> bool {
         if self.state() != ConnectionState::Open {
-            self.quota.release_events(reserved);
             return true;
         }
         let mut queue = self.queue.lock();
-        let (was_empty, has_session) = (queue.is_empty(), queue.has_session);
-        let bytes = put(&mut queue);
+        let was_empty = queue.is_empty();
+        let fits = self.quota.reserve_events(put(&mut queue))
+            && (queue.has_session || self.quota.queued_bytes() <= SESSIONLESS_CLIENT_BYTES_MAX);
         drop(queue);
-        let fits = self.quota.reserve_events(bytes) || reserved > 0;
-        let fits =
-            fits && (has_session || self.quota.queued_bytes() <= SESSIONLESS_CLIENT_BYTES_MAX);
-        self.quota.release_events(reserved);
         if was_empty {
             self.ready.notify_one();
         }
@@ -344,19 +356,6 @@ impl ClientQueue {
     }
 }
 
-/// Queues a message for several clients. It is encoded at most once.
-pub(crate) fn send_to_all<'a>(
-    clients: impl Iterator<Item = &'a Arc<ClientQueue>>,
-    message: &Message,
-) {
-    let mut clients = clients.peekable();
-    if clients.peek().is_some()
-        && let Some(frame) = encode_frame(message)
-    {
-        clients.for_each(|client| client.push(&frame));
-    }
-}
-
 /// Encodes a message. If it is too large, a reply is replaced by an error and an event is dropped.
 pub(crate) fn encode_frame(message: &Message) -> Option<Bytes> {
     let encoded = encode(message).or_else(|error| {
@@ -476,40 +475,33 @@ mod tests {
     }
 
     #[tokio::test(flavor = "current_thread")]
-    async fn inline_send_never_overtakes_queued_messages() {
+    async fn direct_write_never_overtakes_queued_messages() {
         let (queue, mut client) = open().await;
-        assert!(queue.try_send_inline(&message(1, 10), 0));
+        queue.send_now(&message(1, 10));
+        assert!(queue.is_idle(), "it is in the socket");
         queue.send(&message(2, 10));
-        assert!(!queue.try_send_inline(&message(3, 10), 0), "another one waits");
-        assert_eq!(read(&mut client, 2).await, [message(1, 10), message(2, 10)]);
+        queue.send_now(&message(3, 10));
+        assert!(!queue.is_idle());
+        assert_eq!(read(&mut client, 3).await, [1, 2, 3].map(|number| message(number, 10)));
         yield_now().await;
-        assert!(queue.try_send_inline(&message(3, 10), 0), "it has been written");
-        assert_eq!(read(&mut client, 1).await, [message(3, 10)]);
+        assert!(queue.is_idle());
         queue.close();
-        assert!(!queue.try_send_inline(&message(4, 10), 0));
+        queue.send_now(&message(4, 10));
+        assert_eq!(client.read(&mut [0]).await.unwrap(), 0);
     }
 
     #[tokio::test(flavor = "current_thread")]
     async fn partly_written_message_is_queued() {
         let (queue, mut client) = open().await;
         let mut sent = vec![];
-        loop {
-            let next = message(u64::try_from(sent.len()).unwrap(), 100_000);
-            if !queue.try_send_inline(&next, 0) {
-                break;
-            }
-            sent.push(next);
+        while queue.is_idle() {
+            sent.push(message(u64::try_from(sent.len()).unwrap(), 100_000));
+            queue.send_now(sent.last().unwrap());
         }
-        assert!(!sent.is_empty());
-        queue.send(&message(9999, 1));
+        queue.send_now(&message(9999, 1));
         sent.push(message(9999, 1));
         assert!(read(&mut client, sent.len()).await == sent, "whole and in order");
         yield_now().await;
         assert_eq!(queue.quota().queued_bytes(), 0);
-    }
-
-    #[test]
-    fn inline_send_fails_without_a_socket() {
-        assert!(!ClientQueue::new(&Arc::default()).try_send_inline(&message(1, 1), 0));
     }
 }

@@ -12,6 +12,7 @@ use crate::{
         Snapshot,
         requests::{group_list, request::NodeRequestKind, session::NodeSession},
     },
+    events::subscribers::Topic,
     handlers::{
         self,
         classic::{self, RequestTarget},
@@ -142,7 +143,8 @@ pub(crate) async fn serve(
             Ok(Role::Requests { events, streaming }) => {
                 let replies = replies.clone();
                 let _connected = context.clients.sessions.register_client();
-                let counted = CountedConnection::new(&context, replies.program(), pid);
+                let traffic = Arc::default();
+                let statistics = context.key_map.connect(replies.program(), pid, &traffic);
                 let mut connection = ClientConnection {
                     access,
                     streaming,
@@ -153,7 +155,8 @@ pub(crate) async fn serve(
                     polls_device: false,
                     next: None,
                     replies_end: 0,
-                    traffic: counted.traffic.clone(),
+                    traffic,
+                    statistics,
                     context,
                 };
                 connection.run(&mut reader).await
@@ -181,30 +184,6 @@ pub(crate) async fn serve(
             Err(error) => format!("; writing to it failed: {error}"),
         }
     );
-}
-
-/// A connection in the statistics of the key map, until this is dropped.
-struct CountedConnection {
-    context: Arc<Context>,
-    traffic: Arc<Traffic>,
-    /// `None` if it has no statistics.
-    keys: Option<String>,
-}
-
-impl CountedConnection {
-    fn new(context: &Arc<Context>, program: &str, pid: i32) -> Self {
-        let traffic = Arc::default();
-        let keys = context.key_map.connect(program, pid, &traffic);
-        Self { context: context.clone(), traffic, keys }
-    }
-}
-
-impl Drop for CountedConnection {
-    fn drop(&mut self) {
-        if let Some(keys) = &self.keys {
-            self.context.key_map.disconnect(keys);
-        }
-    }
 }
 
 enum Role {
@@ -307,11 +286,15 @@ struct ClientConnection {
     /// The write position at the end of the last reply.
     replies_end: u64,
     traffic: Arc<Traffic>,
+    /// The name of its statistics in the key map, if it has any.
+    statistics: Option<String>,
     context: Arc<Context>,
 }
 
 impl Drop for ClientConnection {
     fn drop(&mut self) {
+        self.context.events.on_disconnect(self.events.id());
+        self.context.key_map.disconnect(self.events.id(), self.statistics.as_deref());
         // The queue for replies is closed after the last message.
         if !Arc::ptr_eq(&self.events, &self.replies) {
             self.events.close();
@@ -629,8 +612,10 @@ impl ClientConnection {
 
     fn session(&mut self) -> &mut NodeSession {
         let Self { session, events, streaming, context, .. } = self;
-        session
-            .get_or_insert_with(|| NodeSession::open(&context.clients.sessions, events, *streaming))
+        session.get_or_insert_with(|| {
+            context.events.subscribers.set(Topic::End, events, true);
+            NodeSession::open(&context.clients.sessions, events, *streaming)
+        })
     }
 
     /// Sends the current state and subscribes to all later events, without a gap between them.
@@ -646,7 +631,9 @@ impl ClientConnection {
         for event in present {
             self.events.send(&Message::Event(event));
         }
-        self.context.events.subscribers.subscribe(&self.events);
+        for topic in [Topic::Cluster, Topic::End] {
+            self.context.events.subscribers.set(topic, &self.events, true);
+        }
         Ok(())
     }
 

@@ -3,10 +3,13 @@
 //! Each configuration travels together with its key, and is sealed: configurations may hold
 //! passwords of fence devices, and recordings contain all messages in readable form.
 
-use crate::{lock::Lock, start_error::StartError};
+use crate::start_error::StartError;
 use cman_config::{Config, Parsed};
 use cman_crypto::{Cipher, ClusterCipher, ClusterKey, KeyFile};
-use cman_io::{regular_file, replace_file};
+use cman_io::{
+    lock::{Guard, Lock},
+    regular_file, replace_file,
+};
 use cman_node::ConfigFile;
 use cman_types::{ConfigId, Incarnation, MemberId, NodeId, Salt, hash::fnv_1a};
 use std::{
@@ -14,7 +17,6 @@ use std::{
     io::{self, ErrorKind, Read},
     os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
-    sync::MutexGuard,
 };
 
 /// The default key file.
@@ -355,7 +357,7 @@ impl ClusterKeys {
         write_file(&state.path, &file)
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> Guard<'_, State> {
         self.state.lock()
     }
 }

@@ -23,15 +23,15 @@ pub(crate) mod storage;
 pub(crate) use config_file::{ConfigFileError, parse_content};
 pub(crate) use state::{ActiveConfig, StoredConfig};
 
-use crate::lock::Lock;
 use cman_config::Config;
+use cman_io::lock::{Guard, Lock};
 use cman_node::ConfigFile;
 use cman_types::{ConfigId, NodeId};
 use selection::{ReadFile, Selection};
 use state::ConfigState;
 use std::{
     path::{Path, PathBuf},
-    sync::{Arc, MutexGuard},
+    sync::Arc,
     time::Duration,
 };
 use storage::ConfigStorage;
@@ -179,7 +179,7 @@ impl Configuration {
     }
 
     /// The guard must not be held across an `await`.
-    pub(crate) fn state(&self) -> MutexGuard<'_, ConfigState> {
+    pub(crate) fn state(&self) -> Guard<'_, ConfigState> {
         self.state.lock()
     }
 }

@@ -10,7 +10,8 @@ use cman_node::LinkSet;
 use std::{
     io::{self, IoSlice},
     net::{IpAddr, SocketAddr},
-    os::fd::BorrowedFd,
+    os::fd::OwnedFd,
+    sync::Arc,
 };
 
 /// A further link, and who can be reached on it.
@@ -112,7 +113,7 @@ impl FurtherLinks {
         link == 0 || self.open.iter().any(reaches)
     }
 
-    pub(crate) fn descriptors(&self, lane: Lane) -> impl Iterator<Item = BorrowedFd<'_>> {
+    pub(crate) fn descriptors(&self, lane: Lane) -> impl Iterator<Item = &Arc<OwnedFd>> {
         self.open.iter().flat_map(move |link| link.sockets.descriptors(lane))
     }
 

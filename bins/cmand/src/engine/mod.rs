@@ -1,5 +1,6 @@
 //! The engine thread, which runs the node, and [`EngineHandle`], by which other threads reach it.
 
+pub(crate) mod driver;
 pub(crate) mod further_links;
 pub(crate) mod network;
 pub(crate) mod peers;

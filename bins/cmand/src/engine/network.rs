@@ -13,7 +13,8 @@ use std::{
     collections::VecDeque,
     io::{self, IoSlice},
     net::SocketAddr,
-    os::fd::BorrowedFd,
+    os::fd::OwnedFd,
+    sync::Arc,
     time::Duration,
 };
 
@@ -116,7 +117,7 @@ impl Network {
     }
 
     /// The descriptors to poll for a lane.
-    pub(crate) fn descriptors(&self, lane: Lane) -> impl Iterator<Item = BorrowedFd<'_>> {
+    pub(crate) fn descriptors(&self, lane: Lane) -> impl Iterator<Item = &Arc<OwnedFd>> {
         let first = self.all().flat_map(move |sockets| sockets.descriptors(lane));
         first.chain(self.further_links.descriptors(lane))
     }

@@ -5,9 +5,9 @@
 //! rare. Its time of modification shows until when the daemon ran, to within a minute.
 
 use super::Events;
-use crate::{lock::Lock, log::rate_limit::RateLimitedLog};
+use crate::log::rate_limit::RateLimitedLog;
 use bytes::Bytes;
-use cman_io::{clock, regular_file, replace_file};
+use cman_io::{clock, lock::Lock, regular_file, replace_file};
 use cman_ipc::{
     Decoder, Message, encode,
     event::{Event, EventMessage, ShutdownEvent},

@@ -1,14 +1,11 @@
 //! What all members recorded: a daemon requests the events of the others, and answers such
 //! requests. The messages travel through port 0 of the nodes (PT-17).
 
-use crate::{
-    engine::requests::{
-        request::NodeRequestKind, session::NodeSession, session_table::SessionTable,
-    },
-    lock::Lock,
+use crate::engine::requests::{
+    request::NodeRequestKind, session::NodeSession, session_table::SessionTable,
 };
 use bytes::Bytes;
-use cman_io::clock;
+use cman_io::{clock, lock::Lock};
 use cman_ipc::{Decoder, Message, Reply, encode};
 use cman_services::PortRequest;
 use cman_types::NodeId;

@@ -9,27 +9,29 @@ mod recent_events;
 mod ring_changes;
 pub(crate) mod ring_watchers;
 pub(crate) mod shutdown_vote;
+pub(crate) mod shutdown_voters;
 pub(crate) mod subscribers;
 #[cfg(test)]
 pub(crate) mod test_support;
 
-use crate::lock::Lock;
-use bytes::Bytes;
-use cman_io::clock;
+use crate::client_queue::ClientId;
+use cman_io::{
+    clock,
+    lock::{Guard, Lock},
+};
 use cman_ipc::{Event, EventMessage, Message, encode};
 use cman_types::NodeId;
 use history::History;
 use membership_log::MembershipLog;
-use notifications::NotificationClients;
 use ring_watchers::RingWatchers;
-use std::sync::{Arc, MutexGuard};
-use subscribers::Subscribers;
+use shutdown_voters::ShutdownVoters;
+use subscribers::{Subscribers, Topic};
 
 /// Publishes events and stores the latest ones.
 #[derive(Debug)]
 pub(crate) struct Events {
     pub(crate) subscribers: Subscribers,
-    pub(crate) notifications: Arc<NotificationClients>,
+    pub(crate) shutdown: ShutdownVoters,
     pub(crate) rings: RingWatchers,
     pub(crate) history: History,
     membership_log: Lock<MembershipLog>,
@@ -40,43 +42,46 @@ impl Events {
     pub(crate) fn new(own_node: NodeId, history: History) -> Self {
         let mut membership_log = MembershipLog::new(own_node);
         history.load().into_iter().for_each(|frame| membership_log.keep_frame(frame));
+        let subscribers = Subscribers::default();
         Self {
-            subscribers: Subscribers::default(),
-            notifications: Arc::default(),
-            rings: RingWatchers::new(own_node),
+            shutdown: ShutdownVoters::new(subscribers.clone()),
+            rings: RingWatchers::new(own_node, subscribers.clone()),
+            subscribers,
             history,
             membership_log: membership_log.into(),
         }
     }
 
-    /// Sends an event to all subscribers and stores it. Returns the encoded event, or `None` if it
-    /// exceeds the size limit of a message.
-    pub(crate) fn publish(&self, event: EventMessage) -> Option<Bytes> {
+    /// Sends an event to its subscribers and stores it.
+    pub(crate) fn publish(&self, event: EventMessage) {
+        let topic =
+            if matches!(event.event, Event::Shutdown(_)) { Topic::End } else { Topic::Cluster };
         // Programs may bind ports often. This must not displace what happened to the cluster.
         let is_kept = !matches!(event.event, Event::Port(_));
-        let encoded = encode(&Message::Event(event));
-        let frame: Bytes = encoded
-            .inspect_err(|error| tracing::warn!("cannot send an event to clients: {error}"))
-            .ok()?
-            .into();
-        if is_kept {
-            self.membership_log().keep_frame(frame.clone());
+        let message = Message::Event(event);
+        if is_kept && let Ok(frame) = encode(&message) {
+            self.membership_log().keep_frame(frame.into());
             self.history.changed();
         }
-        self.subscribers.publish(&frame);
-        Some(frame)
+        self.subscribers.publish(topic, &message);
     }
 
     /// Publishes an event that happens now.
-    pub(crate) fn publish_now(&self, event: Event) -> Option<Bytes> {
+    pub(crate) fn publish_now(&self, event: Event) {
         let at = u64::try_from(clock::wall().as_nanos()).unwrap_or(u64::MAX);
         let message = EventMessage { at, monotonic_ns: clock::now().as_nanos(), event };
         self.membership_log().record_link(&message);
-        self.publish(message)
+        self.publish(message);
+    }
+
+    /// Removes a client from all topics and votes.
+    pub(crate) fn on_disconnect(&self, client: ClientId) {
+        self.subscribers.remove(client);
+        self.shutdown.on_disconnect(client);
     }
 
     /// Locks the log. The guard must not be held across an `await`.
-    pub(crate) fn membership_log(&self) -> MutexGuard<'_, MembershipLog> {
+    pub(crate) fn membership_log(&self) -> Guard<'_, MembershipLog> {
         self.membership_log.lock()
     }
 }

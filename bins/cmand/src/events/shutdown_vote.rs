@@ -4,13 +4,10 @@
 //! its deadline. Until then a client may change its answer. The answer of a client that disconnects
 //! is discarded.
 
+use crate::client_queue::ClientId;
 use cman_types::Instant;
 use core::fmt;
 use std::{collections::BTreeMap, time::Duration};
-
-/// A connection of a client. Ids are never reused.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct ClientId(pub(crate) u64);
 
 /// How the node is to leave.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -110,7 +107,7 @@ impl ShutdownVote {
         }
     }
 
-    /// Starts a vote. Returns the clients that must be asked.
+    /// Starts a vote of all registered clients.
     ///
     /// # Errors
     /// A vote is open, or the node is leaving already.
@@ -120,7 +117,7 @@ impl ShutdownVote {
         requester: ClientId,
         request: LeaveRequest,
         limit: Duration,
-    ) -> Result<Vec<ClientId>, VoteConflict> {
+    ) -> Result<(), VoteConflict> {
         if self.is_leaving {
             return Err(VoteConflict::Leaving);
         }
@@ -133,7 +130,7 @@ impl ShutdownVote {
             vote.add_voter(*client, program);
         }
         self.vote = Some(vote);
-        Ok(self.voters.keys().copied().collect())
+        Ok(())
     }
 
     /// Records an answer. It has no effect if the client was not asked.

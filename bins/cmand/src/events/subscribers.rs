@@ -1,76 +1,133 @@
-//! Clients that subscribed to events. Only the slow ones are disconnected.
+//! Which client receives which events, for all interfaces.
 
-use crate::{
-    client_queue::{ClientQueue, ConnectionState},
-    lock::Lock,
-};
-use std::sync::Arc;
+use crate::client_queue::{ClientId, ClientQueue, encode_frame};
+use cman_io::lock::Lock;
+use cman_ipc::Message;
+use std::{collections::BTreeMap, sync::Arc};
 
-#[derive(Debug, Default)]
-pub(crate) struct Subscribers(Lock<Vec<Arc<ClientQueue>>>);
+/// A kind of events that clients can subscribe to.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum Topic {
+    /// Everything that happens to the cluster.
+    Cluster,
+    /// The end of the daemon.
+    End,
+    /// The question whether this node may leave.
+    ShutdownVote,
+    /// Classic interface: quorum or the configuration may have changed.
+    State,
+    /// Classic interface: each view.
+    Views,
+    /// Corosync interface: each ring.
+    Rings,
+    /// Corosync interface: the members of each ring, without the nodes that only vote.
+    Nodes,
+    /// Corosync interface: quorum, without these nodes.
+    Quorum,
+    /// Corosync interface: all members of each ring, and of ballots that wait for a quorum device.
+    Voters,
+    /// Corosync interface: quorum with all members, and the expected votes.
+    Votes,
+}
+
+type Clients = BTreeMap<ClientId, Arc<ClientQueue>>;
+
+/// Clones are the same table.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Subscribers(Arc<Lock<BTreeMap<Topic, Clients>>>);
 
 impl Subscribers {
-    /// Adds a subscriber. A second subscription of the same client has no effect.
-    pub(crate) fn subscribe(&self, queue: &Arc<ClientQueue>) {
-        let mut subscribers = self.0.lock();
-        // There may be no event for a long time.
-        subscribers.retain(|one| one.state() == ConnectionState::Open);
-        if !subscribers.iter().any(|one| Arc::ptr_eq(one, queue)) {
-            subscribers.push(queue.clone());
+    /// Begins or ends a subscription. A second one of the same client has no effect.
+    pub(crate) fn set(&self, topic: Topic, client: &Arc<ClientQueue>, on: bool) {
+        let mut topics = self.0.lock();
+        let clients = topics.entry(topic).or_default();
+        if on {
+            clients.insert(client.id(), client.clone());
+        } else {
+            clients.remove(&client.id());
         }
     }
 
-    pub(crate) fn contains(&self, queue: &Arc<ClientQueue>) -> bool {
-        self.0.lock().iter().any(|one| Arc::ptr_eq(one, queue))
+    /// Ends all subscriptions of a client.
+    pub(crate) fn remove(&self, client: ClientId) {
+        self.0.lock().values_mut().for_each(|clients| drop(clients.remove(&client)));
     }
 
-    /// Sends an encoded event to all subscribers. Disconnects those whose queue is full.
-    pub(crate) fn publish(&self, event: &[u8]) {
-        self.0.lock().retain(|subscriber| {
-            subscriber.push(event);
-            subscriber.state() == ConnectionState::Open
-        });
-    }
-
-    /// Disconnects all subscribers because they missed an event. They must reconnect and request
-    /// the current state.
-    pub(crate) fn disconnect_all(&self) {
-        for subscriber in self.0.lock().drain(..) {
-            subscriber.disconnect_slow();
+    /// Sends an event to the subscribers of a topic. Those whose queue is full are disconnected.
+    pub(crate) fn publish(&self, topic: Topic, event: &Message) {
+        if let Some(frame) = encode_frame(event) {
+            self.each(topic, |client| client.push(&frame));
         }
+    }
+
+    /// Some events of the node were lost. Clients that must receive each one are disconnected, so
+    /// that they connect again and request the current state.
+    pub(crate) fn on_events_lost(&self) {
+        use Topic::{Cluster, Nodes, Quorum, Rings, Views, Voters, Votes};
+        for topic in [Cluster, Views, Rings, Nodes, Quorum, Voters, Votes] {
+            self.each(topic, ClientQueue::disconnect_slow);
+        }
+    }
+
+    fn each(&self, topic: Topic, action: impl Fn(&ClientQueue)) {
+        let topics = self.0.lock();
+        topics.get(&topic).into_iter().flatten().for_each(|(_, client)| action(client));
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{
+        client_queue::ConnectionState,
+        events::test_support::{client, received},
+    };
+    use cman_ipc::Notice;
+    use cman_types::NodeId;
+
+    fn event(bytes: usize) -> Message {
+        let (node, payload) = (NodeId::new(1).unwrap(), vec![7; bytes].into());
+        Message::Notice(Notice::PortMessage { node, port: 1, payload })
+    }
 
     #[test]
     fn only_the_slow_subscriber_is_disconnected() {
-        let subscribers = Subscribers::default();
-        let (slow, quick) = (ClientQueue::new(&Arc::default()), ClientQueue::new(&Arc::default()));
-        for queue in [&slow, &quick] {
-            subscribers.subscribe(queue);
-            subscribers.subscribe(queue);
+        let (subscribers, slow, quick) = (Subscribers::default(), client("a"), client("b"));
+        for queue in [&slow, &quick, &quick] {
+            subscribers.set(Topic::Cluster, queue, true);
         }
-        let event = [7; 64 << 10];
+        let event = event(64 << 10);
         let mut published = 0;
         while slow.state() == ConnectionState::Open {
-            subscribers.publish(&event);
+            subscribers.publish(Topic::Cluster, &event);
             published += 1;
-            assert_eq!(
-                quick.take().concat().len(),
-                event.len(),
-                "once, also after two subscriptions"
-            );
+            assert!(received(&quick) == [event.clone()], "once, also after two subscriptions");
         }
         assert!(published > 16);
-        assert_eq!((subscribers.contains(&slow), subscribers.contains(&quick)), (false, true));
-        assert!(slow.take().concat().len() < event.len(), "only the reason of its disconnection");
-        subscribers.disconnect_all();
-        assert_eq!(
-            (quick.state(), subscribers.contains(&quick)),
-            (ConnectionState::Overflowed, false)
-        );
+        assert!(matches!(received(&slow)[..], [Message::Reply(_)]), "only the reason");
+    }
+
+    #[test]
+    fn events_arrive_for_the_topics_of_a_client_while_it_is_connected() {
+        let (subscribers, client) = (Subscribers::default(), client("a"));
+        let topics = [Topic::State, Topic::Views, Topic::Rings];
+        let publish = || (1..).zip(topics).for_each(|(n, to)| subscribers.publish(to, &event(n)));
+        topics.into_iter().for_each(|topic| subscribers.set(topic, &client, true));
+        subscribers.set(Topic::Views, &client, false);
+        publish();
+        assert_eq!(received(&client), [event(1), event(3)]);
+        subscribers.remove(client.id());
+        publish();
+        assert_eq!(received(&client), []);
+    }
+
+    #[test]
+    fn lost_events_disconnect_clients_that_need_each_one() {
+        let (subscribers, cut, goes_on) = (Subscribers::default(), client("a"), client("b"));
+        subscribers.set(Topic::Views, &cut, true);
+        subscribers.set(Topic::State, &goes_on, true);
+        subscribers.on_events_lost();
+        assert_eq!(cut.state(), ConnectionState::Overflowed);
+        assert_eq!(goes_on.state(), ConnectionState::Open);
     }
 }

@@ -1,8 +1,11 @@
 //! Events and states of a node for unit tests.
 
+use crate::client_queue::ClientQueue;
 use cman_crypto::Plain;
+use cman_ipc::{Decoder, Message};
 use cman_node as node;
 use cman_types::{Epoch, Incarnation, Instant, Member, MemberId, NodeId, Salt, View, ViewId};
+use std::sync::Arc;
 use std::time::Duration;
 
 pub(crate) fn id(node: u32, incarnation: u64) -> MemberId {
@@ -74,4 +77,18 @@ pub(crate) fn peer(status: &node::Status, node: u32) -> node::NodeStatus {
         guard_ms: None,
         paths: Vec::new(),
     }
+}
+
+/// The queue of a client with this name.
+pub(crate) fn client(program: &str) -> Arc<ClientQueue> {
+    let queue = ClientQueue::new(&Arc::default());
+    queue.set_program(program);
+    queue
+}
+
+/// The messages for a client since the last call.
+pub(crate) fn received(queue: &ClientQueue) -> Vec<Message> {
+    let mut decoder = Decoder::new();
+    decoder.feed(&queue.take().concat());
+    std::iter::from_fn(|| decoder.next_message().unwrap()).collect()
 }

@@ -4,7 +4,7 @@ use crate::{
     client_queue::{ClientQueue, error_replies},
     context::Context,
     engine::requests::request::NodeRequestKind,
-    events::shutdown_vote::LeaveRequest,
+    events::{shutdown_vote::LeaveRequest, subscribers::Topic},
     handlers::{corosync_conf, dirty, fencing, shutdown, voting},
     log::debug,
 };
@@ -105,11 +105,12 @@ pub(crate) async fn handle(
         ClassicRequest::FenceOpen => fencing::open(&context).await,
         ClassicRequest::SetDirty => dirty::set_dirty(context).await,
         ClassicRequest::Notify { on } => {
-            context.events.notifications.set_state_notices(&events, on);
+            context.events.subscribers.set(Topic::State, &events, on);
+            context.events.shutdown.set_voter(&events, on);
             Reply::Done
         }
         ClassicRequest::NotifyViews { on } => {
-            context.events.notifications.set_view_notices(&events, on);
+            context.events.subscribers.set(Topic::Views, &events, on);
             Reply::Done
         }
         ClassicRequest::SetConfigVersion { version } => {
@@ -133,6 +134,6 @@ pub(crate) async fn handle(
 /// Handles a request that has no reply.
 pub(crate) fn handle_one_way(context: &Context, events: &ClientQueue, request: &ClassicRequest) {
     if let ClassicRequest::ShutdownReply { agree } = request {
-        context.events.notifications.record_answer(events, *agree);
+        context.events.shutdown.record_answer(events.id(), *agree);
     }
 }

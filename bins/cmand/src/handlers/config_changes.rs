@@ -12,12 +12,13 @@ use crate::{
     },
     context::{Context, StartupInfo},
     engine::{EngineCommand, Snapshot, engine_unavailable, peers},
+    events::subscribers::Topic,
     handlers::shutdown,
 };
 use cman_config::{Config, Parsed};
 use cman_io::{regular_file, replace_file};
 use cman_ipc::{
-    ErrorCode, Reply,
+    ErrorCode, Message, Notice, Reply,
     event::{ConfigEvent, Event},
 };
 use cman_node::{Command, ConfigFile, NodeConfig};
@@ -278,7 +279,7 @@ async fn on_switched(context: &Arc<Context>, id: ConfigId, agreed: bool) {
         tracing::warn!("cannot resolve the names of new nodes: {error}");
     }
     context.configuration.notify_ended();
-    context.events.notifications.notify_config(version);
+    context.events.subscribers.publish(Topic::State, &Message::Notice(Notice::Config { version }));
     let config_event = ConfigEvent { config_version: version, other: None, text: active.text };
     context.events.publish_now(Event::Config(config_event));
 }

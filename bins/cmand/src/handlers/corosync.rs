@@ -7,7 +7,7 @@ use crate::{
     },
     context::Context,
     engine::EngineHandle,
-    events::ring_watchers::Topics,
+    events::{Events, subscribers::Topic},
     handlers::{device_state, kill, quorum_device},
     key_map::SharedKeyMap,
 };
@@ -28,19 +28,31 @@ pub(crate) async fn handle(
     events: &Arc<ClientQueue>,
     request: CorosyncRequest,
 ) -> Reply {
-    let keys = &context.key_map;
+    let (keys, Events { subscribers, rings, shutdown, .. }) = (&context.key_map, &context.events);
     let done = |result: Result<(), KeyError>| result.map(|()| Reply::Done);
     let result = match request {
         CorosyncRequest::IsQuorate => Ok(Reply::Is(context.lease_is_valid())),
-        CorosyncRequest::RingGet => Ok(Reply::Ring(context.events.rings.current_ring())),
-        CorosyncRequest::WatchRings => Ok(Reply::Ring(context.events.rings.watch_rings(events))),
+        CorosyncRequest::RingGet => Ok(Reply::Ring(rings.current_ring())),
+        CorosyncRequest::WatchRings => {
+            subscribers.set(Topic::Rings, events, true);
+            Ok(Reply::Ring(rings.current_ring()))
+        }
         CorosyncRequest::TrackQuorum { nodes, votes, current, changes } => {
-            let topics = Topics { nodes, votes, quorum: true };
-            context.events.rings.track_quorum(events, topics, current, changes);
+            if current {
+                rings.send_current(events, nodes, votes);
+            }
+            subscribers.set(Topic::Nodes, events, changes && nodes && !votes);
+            subscribers.set(Topic::Quorum, events, changes && !votes);
+            subscribers.set(Topic::Voters, events, changes && nodes && votes);
+            subscribers.set(Topic::Votes, events, changes && votes);
             Ok(Reply::Done)
         }
         CorosyncRequest::VoteOnShutdown { on } => {
-            context.events.notifications.set_vote(events, on);
+            shutdown.set_voter(events, on);
+            if !on {
+                // A client that stops during a vote agrees.
+                shutdown.record_answer(events.id(), true);
+            }
             Ok(Reply::Done)
         }
         CorosyncRequest::PollDevice { ring, votes } => {
@@ -69,7 +81,7 @@ pub(crate) async fn handle(
         CorosyncRequest::KillBecause { node, reason } => {
             return kill(context, Command::Kill { node, because: reason }).await;
         }
-        CorosyncRequest::KeyUntrack { track } => done(keys.untrack(events, track)),
+        CorosyncRequest::KeyUntrack { track } => done(keys.untrack(events.id(), track)),
         other => {
             let kind = Message::Request(Request::Corosync(other)).kind();
             return Reply::Error(unsupported_request(kind));

@@ -6,8 +6,8 @@ use crate::{
     context::Context,
     engine::{EngineError, engine_unavailable},
     events::{
-        notifications::VoteResult,
         shutdown_vote::{LeaveRequest, Objections, VoteConflict, VoteOutcome},
+        shutdown_voters::{NO_CLIENT, VoteResult},
     },
 };
 use cman_io::clock;
@@ -33,7 +33,7 @@ const VOTE_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// vote fails.
 pub(crate) async fn request(
     context: &Context,
-    client: &Arc<ClientQueue>,
+    client: &ClientQueue,
     request: LeaveRequest,
 ) -> Reply {
     if !request.anyway
@@ -43,7 +43,12 @@ pub(crate) async fn request(
         return stays_reply(&in_use, "unmount the file systems that use them");
     }
     let limit = vote_limit(context);
-    match context.events.notifications.request_shutdown(clock::now(), client, request, limit) {
+    match context.events.shutdown.start(
+        clock::now(),
+        (client.id(), client.program()),
+        request,
+        limit,
+    ) {
         // All clients receive a reply when the daemon ends.
         Ok(answer) => {
             answer.await.unwrap_or_else(|_| Reply::Error(engine_unavailable(EngineError::Ended)))
@@ -78,16 +83,20 @@ pub(crate) async fn ask_before_removal(context: &Context) -> Result<(), String> 
     if let Some(in_use) = lockspaces_in_use(context).await {
         return Err(format!("{in_use} there"));
     }
+    let request = LeaveRequest { anyway: false, remove: true, only_asks: true };
+    match vote_for_daemon(context, "a new configuration", request).await {
+        Some(Reply::Error(error)) => Err(error.text),
+        _ => Ok(()),
+    }
+}
+
+/// Holds a vote that no client has requested, after any other one. `None` if the node is leaving.
+async fn vote_for_daemon(context: &Context, reason: &str, request: LeaveRequest) -> Option<Reply> {
     loop {
         let limit = vote_limit(context);
-        match context.events.notifications.request_consent(clock::now(), limit) {
-            Ok(answer) => {
-                return match answer.await {
-                    Ok(Reply::Error(error)) => Err(error.text),
-                    _ => Ok(()),
-                };
-            }
-            Err(VoteConflict::Leaving) => return Ok(()),
+        match context.events.shutdown.start(clock::now(), (NO_CLIENT, reason), request, limit) {
+            Ok(answer) => return Some(answer.await.unwrap_or(Reply::Done)),
+            Err(VoteConflict::Leaving) => return None,
             Err(VoteConflict::VoteOpen) => sleep(VOTE_RETRY_INTERVAL).await,
         }
     }
@@ -97,12 +106,12 @@ pub(crate) async fn ask_before_removal(context: &Context) -> Result<(), String> 
 pub(crate) async fn run_votes(context: Arc<Context>) {
     loop {
         let now = clock::now();
-        if let Some(result) = context.events.notifications.take_vote_result(now) {
+        if let Some(result) = context.events.shutdown.take_result(now) {
             apply_result(&context, result);
             continue;
         }
-        let changed = context.events.notifications.vote_changed();
-        match context.events.notifications.vote_deadline() {
+        let changed = context.events.shutdown.changed();
+        match context.events.shutdown.deadline() {
             // Check the vote again in either case.
             Some(deadline) => drop(timeout(deadline.since(now), changed).await),
             None => changed.await,
@@ -113,14 +122,14 @@ pub(crate) async fn run_votes(context: Arc<Context>) {
 fn apply_result(context: &Arc<Context>, VoteResult { requester, outcome }: VoteResult) {
     match outcome {
         VoteOutcome::Stay(objections) if objections.is_empty() => {
-            context.events.notifications.reply_to_requester(&Reply::Done);
+            context.events.shutdown.reply_to_requester(&Reply::Done);
         }
         VoteOutcome::Stay(objections) => {
             tracing::info!(
                 "{requester} requested that this node leaves the cluster, but it stays: \
                  {objections}"
             );
-            context.events.notifications.reply_to_requester(&objections_reply(&objections));
+            context.events.shutdown.reply_to_requester(&objections_reply(&objections));
         }
         VoteOutcome::Leave { request, objections } => {
             let reason = if objections.is_empty() {
@@ -167,7 +176,7 @@ fn conflict_reply(conflict_reply: VoteConflict) -> Reply {
 /// Handles SIGTERM and SIGINT. The first signal starts a vote of the clients. A second one
 /// (`again`) overrules them, or ends the daemon at once if it is leaving already.
 pub(crate) async fn on_stop_signal(context: Arc<Context>, signal: &str, again: bool) {
-    if again && context.events.notifications.overrule() {
+    if again && context.events.shutdown.overrule() {
         tracing::warn!(
             "{signal} again: leaving the cluster without the consent of the programs on this \
              node"
@@ -183,19 +192,13 @@ pub(crate) async fn on_stop_signal(context: Arc<Context>, signal: &str, again: b
             "{signal}: {in_use}, so this daemon continues; send it again to leave"
         );
     }
-    let limit = vote_limit(&context);
-    let answer = loop {
-        match context.events.notifications.request_shutdown_by_signal(clock::now(), signal, limit) {
-            Ok(answer) => break answer,
-            Err(VoteConflict::Leaving) => {
-                tracing::info!("{signal}: already leaving; send it again to stop at once");
-                return;
-            }
-            Err(VoteConflict::VoteOpen) => sleep(VOTE_RETRY_INTERVAL).await,
-        }
-    };
-    if let Ok(Reply::Error(ErrorReply { code: ErrorCode::Busy, .. })) = answer.await {
-        tracing::warn!("this daemon continues; send {signal} again to leave without their consent");
+    let request = LeaveRequest { anyway: false, remove: false, only_asks: false };
+    match vote_for_daemon(&context, signal, request).await {
+        None => tracing::info!("{signal}: already leaving; send it again to stop at once"),
+        Some(Reply::Error(ErrorReply { code: ErrorCode::Busy, .. })) => tracing::warn!(
+            "this daemon continues; send {signal} again to leave without their consent"
+        ),
+        Some(_) => {}
     }
 }
 

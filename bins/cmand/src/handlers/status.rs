@@ -252,7 +252,7 @@ fn flags(context: &Context, status: &node::Status) -> Vec<Flag> {
         (Flag::TwoNode, context.configuration.config().two_node),
         (
             Flag::Shutdown,
-            status.state == node::State::Leaving || context.events.notifications.is_vote_open(),
+            status.state == node::State::Leaving || context.events.shutdown.deadline().is_some(),
         ),
         (Flag::Error, context.configuration.alarm().is_some()),
         (Flag::DisallowedNodes, status.nodes.iter().any(|node| node.disallowed)),

@@ -12,11 +12,9 @@ pub(crate) mod statistics;
 
 pub(crate) use devices::DeviceState;
 
-use crate::{
-    client_queue::{ClientQueue, ConnectionState},
-    lock::Lock,
-};
+use crate::client_queue::{ClientId, ClientQueue};
 use cman_config::Config;
+use cman_io::lock::Lock;
 use cman_ipc::{
     CorosyncEvent, Message,
     corosync::{KEY_FILE, KeyChange, KeyEntry, KeyValue, change},
@@ -44,7 +42,6 @@ struct Inner {
     view: Option<View>,
     /// The names of the keys of the configuration.
     configured: BTreeSet<String>,
-    last_client: u64,
     /// The clients that have trackers.
     clients: BTreeMap<u64, Arc<ClientQueue>>,
 }
@@ -104,11 +101,14 @@ impl SharedKeyMap {
         Some(connection)
     }
 
-    /// The client with these statistics has disconnected.
-    pub(crate) fn disconnect(&self, connection: &str) {
+    /// A client has disconnected. `statistics` is what [`Self::connect`] returned for it.
+    pub(crate) fn disconnect(&self, ClientId(client): ClientId, statistics: Option<&str>) {
         let mut inner = self.0.lock();
-        let changes = inner.statistics.disconnect(connection);
-        inner.apply(changes);
+        if inner.clients.remove(&client).is_some() {
+            inner.map.remove_client(client);
+        }
+        let changes = statistics.map(|statistics| inner.statistics.disconnect(statistics));
+        inner.apply(changes.unwrap_or_default());
     }
 
     /// Notifies clients of numbers that have changed, if any client tracks statistics.
@@ -216,11 +216,9 @@ impl SharedKeyMap {
         changes: u8,
     ) -> Result<(), KeyError> {
         let mut inner = self.0.lock();
-        inner.remove_closed_clients();
-        let client = inner.client(queue).unwrap_or(inner.last_client + 1);
+        let ClientId(client) = queue.id();
         let tracker = Tracker { client, track };
         inner.map.track(tracker, key, changes & !change::CURRENT)?;
-        inner.last_client = inner.last_client.max(client);
         inner.clients.insert(client, queue.clone());
         if changes & change::CURRENT != 0 {
             let present = inner.map.present(tracker);
@@ -233,10 +231,8 @@ impl SharedKeyMap {
     ///
     /// # Errors
     /// The client has no request with this number.
-    pub(crate) fn untrack(&self, queue: &Arc<ClientQueue>, track: u64) -> Result<(), KeyError> {
-        let mut inner = self.0.lock();
-        let client = inner.client(queue).ok_or(KeyError::NotFound)?;
-        inner.map.untrack(Tracker { client, track })
+    pub(crate) fn untrack(&self, ClientId(client): ClientId, track: u64) -> Result<(), KeyError> {
+        self.0.lock().map.untrack(Tracker { client, track })
     }
 
     fn change(
@@ -280,11 +276,6 @@ impl Inner {
         }
     }
 
-    fn client(&self, queue: &Arc<ClientQueue>) -> Option<u64> {
-        let mut clients = self.clients.iter();
-        clients.find_map(|(client, known)| Arc::ptr_eq(known, queue).then_some(*client))
-    }
-
     fn notify(&mut self, changed: Vec<Notification>) {
         for Notification { tracker, change, key, new, old } in changed {
             let value = |value: Option<Value>| value.as_ref().map(plain).unwrap_or_default();
@@ -294,18 +285,6 @@ impl Inner {
                 queue.send(&Message::Corosync(CorosyncEvent::KeyChanged(event)));
             }
         }
-        self.remove_closed_clients();
-    }
-
-    fn remove_closed_clients(&mut self) {
-        let Self { clients, map, .. } = self;
-        clients.retain(|client, queue| {
-            let is_open = queue.state() == ConnectionState::Open;
-            if !is_open {
-                map.remove_client(*client);
-            }
-            is_open
-        });
     }
 }
 
@@ -416,7 +395,7 @@ mod tests {
         }
         let value = KeyValue { kind: 2, bytes: vec![5] };
         map.set("test.a", value.clone()).unwrap();
-        other.close();
+        map.disconnect(other.id(), None);
         map.add("test.a", 1).unwrap();
         map.delete("test.a").unwrap();
         let changes = received(&one);
@@ -424,7 +403,10 @@ mod tests {
         assert_eq!(kinds, [(7, change::ADD), (7, change::MODIFY), (7, change::DELETE)]);
         assert_eq!((&changes[0].new, &changes[0].old), (&value, &KeyValue::default()));
         assert_eq!(received(&other).len(), 1);
-        assert_eq!((map.untrack(&one, 7), map.untrack(&one, 7)), (Ok(()), Err(KeyError::NotFound)));
-        assert_eq!(map.untrack(&other, 7), Err(KeyError::NotFound));
+        assert_eq!(
+            (map.untrack(one.id(), 7), map.untrack(one.id(), 7)),
+            (Ok(()), Err(KeyError::NotFound))
+        );
+        assert_eq!(map.untrack(other.id(), 7), Err(KeyError::NotFound));
     }
 }

@@ -11,8 +11,7 @@ pub(crate) mod rate_limit;
 pub(crate) mod subscriber;
 mod wall_time;
 
-use crate::lock::Lock;
-use cman_io::clock;
+use cman_io::{clock, lock::Lock};
 use debug::DebugFilter;
 use std::{
     collections::VecDeque,

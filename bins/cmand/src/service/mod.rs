@@ -17,7 +17,7 @@ use crate::{
         EngineEvent, Outcome,
         requests::outbox::{OutboundEvent, Outbox},
     },
-    events::history,
+    events::{history, notifications},
     handlers::{config_changes, device_state, fencing, member_events, shutdown, voting},
     log::{debug, rate_limit::RateLimitedLog},
     start::{
@@ -226,16 +226,12 @@ impl Service {
         let sessions = &self.context.clients.sessions;
         for event in events {
             match event {
-                OutboundEvent::Session { session, message, bytes } => {
-                    sessions.send(session, message, bytes)
-                }
-                OutboundEvent::Group { recipients, message, .. } => {
-                    sessions.send_to_group(&recipients, message)
+                OutboundEvent::Clients { recipients, message } => {
+                    sessions.send(&recipients, message)
                 }
                 OutboundEvent::Daemon { from, payload } => {
                     member_events::on_message(&self.context, from, &payload);
                 }
-                OutboundEvent::Overflow { session } => sessions.disconnect_slow(session),
                 OutboundEvent::Engine(event) => self.publish(event),
             }
         }
@@ -268,9 +264,10 @@ impl Service {
                     "event queue overflowed; disconnecting all event subscribers, which must \
                      reconnect"
                 );
-                self.context.events.notifications.on_events_lost(self.context.lease_is_valid());
-                self.context.events.rings.on_events_lost(self.context.lease_is_valid());
-                return self.context.events.subscribers.disconnect_all();
+                let (events, quorate) = (&self.context.events, self.context.lease_is_valid());
+                events.subscribers.on_events_lost();
+                events.rings.on_events_lost(quorate);
+                return notifications::notify_state(&events.subscribers, quorate);
             }
         };
         event_log::log_event(&event, &self.context.configuration.config());
@@ -299,8 +296,9 @@ impl Service {
         if let Some(task) = config_task(&event) {
             self.context.configuration.add_task(task);
         }
-        self.context.events.rings.on_event(&event, self.context.lease_is_valid());
-        self.context.events.notifications.notify(&event, self.context.lease_is_valid());
+        let (events, quorate) = (&self.context.events, self.context.lease_is_valid());
+        events.rings.on_event(&event, quorate);
+        notifications::on_event(&events.subscribers, &event, quorate);
     }
 
     fn on_stop_signal(&mut self, signal: &'static str) {
@@ -404,13 +402,8 @@ impl Service {
             Outcome::Stopped => "this daemon was forced to stop".to_owned(),
             Outcome::Fatal(text) => text.clone(),
         };
-        self.context.events.notifications.reply_to_requester(&final_reply(outcome));
-        let events = self.context.events.publish_now(ClientEvent::Shutdown(ShutdownEvent { text }));
-        if let Some(bytes) = events {
-            let subscribers = &self.context.events.subscribers;
-            // Clients with a session receive the event without a subscription.
-            self.context.clients.sessions.broadcast(&bytes, |client| subscribers.contains(client));
-        }
+        self.context.events.shutdown.reply_to_requester(&final_reply(outcome));
+        self.context.events.publish_now(ClientEvent::Shutdown(ShutdownEvent { text }));
         self.stopping.send_replace(true);
         let all = async { while self.clients.join_next().await.is_some() {} };
         // Clients that do not read in time are disconnected.

@@ -5,6 +5,7 @@ use crate::{
     announcements::failed_paths,
     context::Context,
     engine::EngineCommand,
+    events::notifications::notify_state,
     health::{MULTICAST_BLOCKED, Network, RELAYED, WRONG_KEY, multicast_failed},
     log::debug,
 };
@@ -74,7 +75,7 @@ pub(crate) async fn run(context: Arc<Context>) {
             context.events.publish_now(Event::Node(disallowed_event(node, disallowed, state)));
         }
         if !changes.is_empty() {
-            context.events.notifications.notify_state(context.lease_is_valid());
+            notify_state(&context.events.subscribers, context.lease_is_valid());
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Handles requests of this node's clients.
 
 use super::{
-    GroupError, GroupEvent, GroupRequest, Groups,
+    GroupError, GroupRequest, Groups,
     group::LocalMember,
     operation::{MEMBERSHIPS_MAX, Operation},
 };
@@ -15,7 +15,7 @@ use cman_wire::field::{Name, Rest, Varint};
 use std::collections::VecDeque;
 
 impl Groups {
-    /// Sends the operation of an accepted request, or replies at once (G-16).
+    /// Sends the operation of an accepted request.
     pub(crate) fn on_client(
         &mut self,
         session: Session,
@@ -27,18 +27,6 @@ impl Groups {
             GroupRequest::Leave { group } => (self.request_leave(session, group)?, false),
             GroupRequest::Send { group, payload, safe } => {
                 (self.request_send(session, group, &payload)?, safe)
-            }
-            GroupRequest::Members { group } => {
-                let members = self.members(&group).to_vec();
-                let event = GroupEvent::Members { group, members };
-                out.push_back(Output::Client { session, event: event.into() });
-                return Ok(());
-            }
-            GroupRequest::Groups => {
-                let groups = self.all().map(|(name, members)| (name.clone(), members.to_vec()));
-                let event = GroupEvent::Groups(groups.collect());
-                out.push_back(Output::Client { session, event: event.into() });
-                return Ok(());
             }
         };
         out.push_back(Output::Multicast { payload, safe, urgent: false });

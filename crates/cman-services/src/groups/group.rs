@@ -1,6 +1,6 @@
 //! One group: all its members, and which of them are clients of this node.
 
-use super::GroupEvent;
+use super::{GroupConfig, GroupEvent};
 use crate::output::{Output, Session};
 use cman_types::{GroupName, Process, group::Reason};
 use std::{collections::VecDeque, sync::Arc};
@@ -113,7 +113,7 @@ impl Group {
     ) {
         if self.has_listeners() {
             let (group, members) = (name.clone(), self.members.clone());
-            self.notify(GroupEvent::Config { group, members, left, joined }, out);
+            self.notify(GroupEvent::Config(GroupConfig { group, members, left, joined }), out);
         }
     }
 

@@ -1,23 +1,20 @@
-//! Requests of clients about groups, events for clients, and errors.
+//! Requests of clients about groups, and their errors.
 
 use bytes::Bytes;
-use cman_types::{
-    GroupName, Incarnation, Process,
-    group::{GROUP_MESSAGE_MAX, Reason},
-};
+use cman_types::{GroupName, group::GROUP_MESSAGE_MAX};
 use cman_wire::choice;
 
 /// A request of a client.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum GroupRequest {
-    /// Joins a group. The join is complete with the first [`GroupEvent::Config`] of the group.
+    /// Joins a group. The join is complete with the first change of members of the group.
     Join {
         /// The group.
         group: GroupName,
         /// The process id of the client.
         pid: u32,
     },
-    /// Leaves a group. The client receives messages until the [`GroupEvent::Config`] without it.
+    /// Leaves a group. The client receives messages until the change of members without it.
     Leave {
         /// The group.
         group: GroupName,
@@ -32,61 +29,13 @@ pub enum GroupRequest {
         /// Whether the message is delivered only when all members of the view have it.
         safe: bool,
     },
-    /// Requests the members of any group: [`GroupEvent::Members`].
-    Members {
-        /// The group.
-        group: GroupName,
-    },
-    /// Requests all groups of the cluster: [`GroupEvent::Groups`].
-    Groups,
 }
 
 choice!(GroupRequest {
     1 = Join { group, pid },
     2 = Leave { group },
     3 = Send { group, payload, safe },
-    4 = Members { group },
-    5 = Groups,
 });
-
-/// An event for a client.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub enum GroupEvent {
-    /// The membership of a group changed.
-    Config {
-        /// The group.
-        group: GroupName,
-        /// Its present members, sorted.
-        members: Vec<Process>,
-        /// The members that left, sorted. None of them is in `members`.
-        left: Vec<(Process, Reason)>,
-        /// The members that joined, sorted. All of them are in `members`.
-        joined: Vec<(Process, Reason)>,
-    },
-    /// A message.
-    Message {
-        /// The group.
-        group: GroupName,
-        /// The sender.
-        sender: Process,
-        /// The incarnation of the sender's node.
-        incarnation: Incarnation,
-        /// The number of the message, which counts from 1 since the sender joined the group. There
-        /// are no gaps.
-        number: u64,
-        /// The content.
-        payload: Bytes,
-    },
-    /// The answer to [`GroupRequest::Members`]; empty if there is no such group.
-    Members {
-        /// The group.
-        group: GroupName,
-        /// Its members, sorted.
-        members: Vec<Process>,
-    },
-    /// The answer to [`GroupRequest::Groups`]: each group that has members, with these, sorted.
-    Groups(Vec<(GroupName, Vec<Process>)>),
-}
 
 /// Why a request was refused. It had no effect.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, thiserror::Error)]

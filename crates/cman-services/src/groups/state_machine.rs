@@ -1,7 +1,7 @@
 //! The replicated state of all groups: handles operations, lost nodes and syncs.
 
 use super::{
-    GroupEvent,
+    GroupEvent, GroupMessage,
     group::{Group, with_reason},
     operation::{MEMBERSHIPS_MAX, Membership, Operation},
 };
@@ -178,14 +178,14 @@ impl Service for Groups {
                 if payload.0.len() > GROUP_MESSAGE_MAX {
                     return;
                 }
-                let event = GroupEvent::Message {
+                let message = GroupMessage {
                     group: name.clone(),
                     sender: process(pid),
                     incarnation: sender.incarnation,
                     number: number.0,
                     payload: delivered.slice_ref(payload.0),
                 };
-                group.notify(event, out);
+                group.notify(GroupEvent::Message(message), out);
             }
         }
     }

@@ -224,17 +224,12 @@ fn member_sends_before_its_join_is_confirmed() {
 /// G-16: the sorted members of any group; an unknown group has none.
 #[test]
 fn any_client_can_request_the_members() {
-    use cman_services::GroupRequest;
     let mut cluster = two_members();
-    let members = |name| GroupRequest::Members { group: crate::cluster::group(name) };
-    cluster.request(3, 30, members("g")).unwrap();
-    cluster.request(3, 30, members("unknown")).unwrap();
-    cluster.request(3, 30, GroupRequest::Groups).unwrap();
-    let received = cluster.received(3, 30);
-    assert_eq!(
-        received,
-        ["members of g: n1:100 n2:200", "members of unknown: ", "groups: g: n1:100 n2:200"]
-    );
+    let services = &cluster.node(3).services;
+    let members = |name| format!("{:?}", services.members(&crate::cluster::group(name)));
+    assert_eq!([members("g"), members("unknown")], ["[n1:100, n2:200]", "[]"]);
+    let groups: Vec<_> = services.groups().map(|(name, all)| format!("{name}: {all:?}")).collect();
+    assert_eq!(groups, ["g: [n1:100, n2:200]"]);
 }
 
 /// G-01: all bytes of a name count, also a zero at its end; there are up to 128.

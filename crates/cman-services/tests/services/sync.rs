@@ -191,9 +191,9 @@ fn synced_event_comes_between_the_view_and_messages() {
     }
     let received: Vec<_> = core::iter::from_fn(|| services.poll()).collect();
     let [
-        Output::Group { event: GroupEvent::Config { .. }, .. },
+        Output::Group { event: GroupEvent::Config(_), .. },
         Output::Synced { view },
-        Output::Group { event: GroupEvent::Message { .. }, .. },
+        Output::Group { event: GroupEvent::Message(_), .. },
     ] = &received[..]
     else {
         panic!("{received:?}")

@@ -160,7 +160,6 @@ impl World {
         let host = &self.hosts[index];
         let Some(me) = host.me().filter(|_| host.observed) else { return Ok(()) };
         match event {
-            ClientEvent::Group(event) => self.groups.event(me, session, pid(session), event),
             ClientEvent::Port(event) => self.ports.event(me, session, event),
             ClientEvent::Barrier(event) => {
                 let place = self.barrier_view(index);
@@ -180,8 +179,10 @@ impl World {
         members: &[Session],
         event: &GroupEvent,
     ) {
+        let host = &self.hosts[index];
+        let Some(me) = host.me().filter(|_| host.observed) else { return };
         for &session in members {
-            let check = self.handle_client_event(index, session, event.clone().into());
+            let check = self.groups.event(me, session, pid(session), event.clone());
             self.note_check(check);
         }
     }

@@ -106,7 +106,7 @@ impl Harness {
     fn publish(&self, text: &str) {
         let event = Event::Shutdown(ShutdownEvent { text: text.to_owned() });
         let message = Message::Event(EventMessage { at: 1, monotonic_ns: 2, event });
-        self.context.events.subscribers.publish(&encode(&message).unwrap());
+        self.context.events.subscribers.publish(Topic::Cluster, &message);
     }
 }
 
@@ -321,7 +321,7 @@ async fn recent_events_are_sent_before_the_reply() {
     // More than may be queued for a client at once.
     for number in 0..30 {
         let event = Event::Shutdown(ShutdownEvent { text: long_text(number) });
-        assert!(harness.context.events.publish_now(event).is_some());
+        harness.context.events.publish_now(event);
     }
     client.send(&Message::Request(Request::PastEvents)).await;
     for number in 0..30 {

@@ -8,7 +8,10 @@ use super::{
     outbox::{OutboundEvent, Outbox},
     request::{NodeRequest, NodeRequestKind},
 };
-use crate::{client_queue::ClientQueue, engine::EngineEvent};
+use crate::{
+    client_queue::{ClientQueue, ConnectionState},
+    engine::EngineEvent,
+};
 use bytes::Bytes;
 use cman_ipc::{GroupEvent, GroupRefused, Message, Notice, Reply, group::HEAD_MAX};
 use cman_node::{Event, Refused};
@@ -29,11 +32,11 @@ const REQUESTS_PER_SESSION: usize = 64;
 const BYTES_PER_SESSION: usize = 256 << 10;
 /// A node at capacity is tried again after this time, even if it did not report free capacity.
 const FULL_RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// Up to this many events are written to the clients directly: that costs less than waking the
-/// service thread.
+/// Up to this many events, each counted for all its recipients, are written to the clients
+/// directly: that costs less than waking the service thread.
 const INLINE_EVENTS_MAX: usize = 4;
-/// Larger events are always left to the service thread.
-const INLINE_EVENT_BYTES_MAX: usize = 4 << 10;
+/// Events of more bytes together are always left to the service thread.
+const INLINE_BYTES_MAX: usize = 16 << 10;
 /// Events for the whole daemon that may wait for the service thread.
 const ENGINE_EVENTS_MAX: usize = 1024;
 /// If more bytes of events wait for the service thread, it is behind. A fast network delivers this
@@ -74,7 +77,7 @@ pub(crate) struct RequestDispatcher {
     outgoing: Vec<OutboundEvent>,
     /// How many of them are for the whole daemon.
     engine_events: usize,
-    /// Bytes of the others, as reserved in the quotas of their clients.
+    /// Bytes of the others, for all their recipients together.
     outgoing_bytes: usize,
     /// How many data datagrams cause about as many bytes of events as the clients can take at once:
     /// few if each message has thousands of recipients.
@@ -93,8 +96,6 @@ struct SessionQueue {
     requests: VecDeque<NodeRequest>,
     /// Receives the reply that the node gives later. A client waits for at most one such reply.
     deferred_reply: Option<oneshot::Sender<Reply>>,
-    /// The event queue of the client is full: it is being disconnected and receives nothing more.
-    overflowed: bool,
 }
 
 /// How much data may be read in a run.
@@ -176,7 +177,6 @@ impl RequestDispatcher {
             waits_for_capacity,
             requests: VecDeque::new(),
             deferred_reply: None,
-            overflowed: false,
         });
         if queue.requests.is_empty() && !requests.is_empty() {
             self.ready_sessions.push_back(session);
@@ -223,7 +223,10 @@ impl RequestDispatcher {
         queue.client_queue.quota().release_requests(bytes);
         let empty = queue.requests.is_empty();
         for refused in refused {
-            self.send(session, Message::Group(GroupEvent::Refused(refused)));
+            self.deliver(
+                session,
+                ClientOutput::Event(Message::Group(GroupEvent::Refused(refused))),
+            );
         }
         if closed {
             self.sessions.remove(&session);
@@ -239,7 +242,7 @@ impl RequestDispatcher {
     pub(crate) fn deliver(&mut self, session: u64, output: ClientOutput) {
         match output {
             ClientOutput::Answer(reply) => self.complete_deferred(session, reply),
-            ClientOutput::Event(message) => self.send(session, message),
+            ClientOutput::Event(message) => self.send(Arc::new([Session(session)]), message),
         }
     }
 
@@ -258,42 +261,12 @@ impl RequestDispatcher {
         }
     }
 
-    /// Sends a message of the node to a client.
-    pub(crate) fn send(&mut self, session: u64, message: Message) {
-        let bytes = memory_bytes(&message);
-        if self.reserve(session, bytes) {
-            self.outgoing.push(OutboundEvent::Session { session, message, bytes });
-        }
-    }
-
-    /// Sends a message to all members of a group. If there are many, the service thread reserves
-    /// the bytes in their quotas, because this thread has no time for it.
-    pub(crate) fn send_to_group(&mut self, recipients: Arc<[Session]>, message: Message) {
-        if let [session] = *recipients {
-            return self.send(session.0, message);
-        }
-        if recipients.len() <= INLINE_EVENTS_MAX {
-            return recipients.iter().for_each(|session| self.send(session.0, message.clone()));
-        }
+    /// Sends a message of the node to clients. The service thread copies it for them, because there
+    /// may be thousands.
+    pub(crate) fn send(&mut self, recipients: Arc<[Session]>, message: Message) {
         let bytes = memory_bytes(&message).saturating_mul(recipients.len());
         self.outgoing_bytes = self.outgoing_bytes.saturating_add(bytes);
-        self.outgoing.push(OutboundEvent::Group { recipients, message, bytes });
-    }
-
-    /// Reserves bytes in the quota of a client. Returns false if the client is gone or its queue is
-    /// full.
-    fn reserve(&mut self, session: u64, bytes: usize) -> bool {
-        let queue = self.sessions.get_mut(&session).filter(|queue| !queue.overflowed);
-        let Some(queue) = queue else { return false };
-        let fits = queue.client_queue.quota().reserve_events(bytes);
-        if fits {
-            self.outgoing_bytes = self.outgoing_bytes.saturating_add(bytes);
-        } else {
-            queue.client_queue.quota().release_events(bytes);
-            queue.overflowed = true;
-            self.outgoing.push(OutboundEvent::Overflow { session });
-        }
-        fits
+        self.outgoing.push(OutboundEvent::Clients { recipients, message });
     }
 
     /// Sends an event for the whole daemon. If the queue is full, the event is dropped and the loss
@@ -331,26 +304,29 @@ impl RequestDispatcher {
         if self.events_dropped && !self.is_event_queue_full() {
             self.report_dropped_events();
         }
-        if (1..=INLINE_EVENTS_MAX).contains(&self.outgoing.len()) && self.outbox.is_drained() {
-            let sent = self.outgoing.iter().take_while(|event| self.try_send_inline(event)).count();
-            self.outgoing.drain(..sent);
+        if self.outgoing_bytes <= INLINE_BYTES_MAX && self.try_send_inline().is_some() {
+            self.outgoing.clear();
         }
-        self.outbox.push(&mut self.outgoing);
-        self.engine_events = 0;
-        self.outgoing_bytes = 0;
+        self.outbox.push(&mut self.outgoing, self.engine_events, self.outgoing_bytes);
+        (self.engine_events, self.outgoing_bytes) = (0, 0);
     }
 
-    /// Writes an event directly to its client. Returns false if the service thread must do it.
-    fn try_send_inline(&self, event: &OutboundEvent) -> bool {
-        match event {
-            OutboundEvent::Session { session, message, bytes }
-                if *bytes <= INLINE_EVENT_BYTES_MAX =>
-            {
-                let queue = self.sessions.get(session);
-                queue.is_some_and(|queue| queue.client_queue.try_send_inline(message, *bytes))
+    /// Writes all events of this run directly to their clients, or none. They must not overtake
+    /// others that wait in the outbox.
+    fn try_send_inline(&self) -> Option<()> {
+        let mut writes = Vec::new();
+        for event in &self.outgoing {
+            let OutboundEvent::Clients { recipients, message } = event else { return None };
+            for session in recipients.iter() {
+                let queue = &self.sessions.get(&session.0)?.client_queue;
+                if writes.len() == INLINE_EVENTS_MAX || !queue.is_idle() {
+                    return None;
+                }
+                writes.push((queue, message));
             }
-            _ => false,
         }
+        let send = || writes.iter().for_each(|(queue, message)| queue.send_now(message));
+        self.outbox.is_drained().then(send)
     }
 
     /// Returns how much data may be read in this run. There is a limit while the service thread is
@@ -403,7 +379,8 @@ impl RequestDispatcher {
     /// needed.
     fn slow_client_rate(&mut self) -> Option<usize> {
         let is_behind = |queue: &&SessionQueue| {
-            !queue.overflowed && queue.client_queue.quota().queued_bytes() > 0
+            let queue = &queue.client_queue;
+            queue.quota().queued_bytes() > 0 && queue.state() != ConnectionState::Overflowed
         };
         let behind = self.sessions.values().filter(is_behind).count();
         let sessions = self.sessions.values_mut().filter(|queue| is_behind(&&**queue));

@@ -1,7 +1,8 @@
 //! Requests of clients to the node, and the events that clients receive.
 //!
 //! There are many messages, so both directions work in batches: a thread takes everything that has
-//! accumulated with one lock and at most one wake-up. The engine thread never waits.
+//! accumulated with one lock and at most one wake-up. A thread that has only a little does
+//! the work of the other one, if that is idle.
 //!
 //! ```text
 //!  client ─▶ ClientConnection ─▶ Inbox ─▶ RequestDispatcher ─▶ node

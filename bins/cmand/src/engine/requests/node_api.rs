@@ -1,14 +1,12 @@
 //! The functions of the node that clients use, and conversion of its events into messages.
 
 use super::group_list;
-use cman_ipc::{
-    ErrorCode, ErrorReply, GroupConfig, GroupEvent, GroupMessage, Message, Notice, Reply,
-};
+use cman_ipc::{ErrorCode, ErrorReply, Message, Notice, Reply};
 use cman_node::{Node, PortUnknown, Refused};
 use cman_record::{Record, Recorder};
 use cman_services::{
-    BarrierError, ClientError, ClientEvent, ClientRequest, FenceError, GroupError,
-    GroupEvent as NodeEvent, PortError, PortEvent, PortRequest, Session,
+    BarrierError, ClientError, ClientEvent, ClientRequest, FenceError, GroupError, PortError,
+    PortEvent, PortRequest, Session,
 };
 use cman_types::{GroupName, Instant, NodeId, Process};
 use std::sync::{Mutex, PoisonError};
@@ -104,20 +102,17 @@ pub(crate) enum ClientOutput {
     Event(Message),
 }
 
-/// Converts an event. `None` for replies to requests that this daemon never sends.
-pub(crate) fn client_output(event: ClientEvent) -> Option<ClientOutput> {
-    match event {
-        ClientEvent::Barrier(event) => Some(ClientOutput::Answer(match event.result {
-            Ok(()) => Reply::Done,
-            Err(error) => Reply::Error(error_reply(&Refused::Client(error.into()))),
-        })),
-        ClientEvent::Fence(event) => Some(ClientOutput::Answer(match event.result {
-            Ok(()) => Reply::Done,
-            Err(error) => Reply::Error(error_reply(&Refused::Client(error.into()))),
-        })),
-        ClientEvent::Group(_) => None,
-        ClientEvent::Port(event) => Some(ClientOutput::Event(Message::Notice(port_notice(event)))),
-    }
+/// Converts an event.
+pub(crate) fn client_output(event: ClientEvent) -> ClientOutput {
+    let result = match event {
+        ClientEvent::Barrier(event) => event.result.map_err(ClientError::from),
+        ClientEvent::Fence(event) => event.result.map_err(ClientError::from),
+        ClientEvent::Port(event) => {
+            return ClientOutput::Event(Message::Notice(port_notice(event)));
+        }
+    };
+    let refusal = |error| Reply::Error(error_reply(&Refused::Client(error)));
+    ClientOutput::Answer(result.map_or_else(refusal, |()| Reply::Done))
 }
 
 fn port_notice(event: PortEvent) -> Notice {
@@ -126,19 +121,6 @@ fn port_notice(event: PortEvent) -> Notice {
         PortEvent::Closed { node } => Notice::PortClosed { node },
         PortEvent::Message { node, port, payload } => Notice::PortMessage { node, port, payload },
     }
-}
-
-/// Converts an event of a group for its members.
-pub(crate) fn group_message(event: NodeEvent) -> Option<Message> {
-    Some(Message::Group(match event {
-        NodeEvent::Config { group, members, left, joined } => {
-            GroupEvent::Config(GroupConfig { group, members, left, joined })
-        }
-        NodeEvent::Message { group, sender, incarnation, number, payload } => {
-            GroupEvent::Message(GroupMessage { group, sender, incarnation, number, payload })
-        }
-        NodeEvent::Members { .. } | NodeEvent::Groups(_) => return None,
-    }))
 }
 
 /// Converts a refusal into an error for the client.

@@ -1,7 +1,8 @@
 //! The queue of events from the engine thread to the service thread, in the order of the node.
 
-use crate::{engine::EngineEvent, lock::Lock};
+use crate::engine::EngineEvent;
 use bytes::Bytes;
+use cman_io::lock::Lock;
 use cman_ipc::Message;
 use cman_services::Session;
 use cman_types::NodeId;
@@ -10,15 +11,10 @@ use tokio::sync::Notify;
 
 #[derive(Debug)]
 pub(crate) enum OutboundEvent {
-    /// For one client. `bytes` are reserved in its quota.
-    Session { session: u64, message: Message, bytes: usize },
-    /// The same message for many clients. `bytes` is the sum for all of them. It is not reserved in
-    /// their quotas.
-    Group { recipients: Arc<[Session]>, message: Message, bytes: usize },
+    /// The same message for these clients.
+    Clients { recipients: Arc<[Session]>, message: Message },
     /// A message of the daemon of another node.
     Daemon { from: NodeId, payload: Bytes },
-    /// The event queue of a client is full. The client must be disconnected.
-    Overflow { session: u64 },
     /// For the whole daemon.
     Engine(EngineEvent),
 }
@@ -45,24 +41,11 @@ struct Pending {
 }
 
 impl Outbox {
-    /// Moves all events of `batch` into the queue. Never waits.
-    pub(crate) fn push(&self, batch: &mut Vec<OutboundEvent>) {
+    /// Moves all events of `batch` into the queue. So many are for the whole daemon, and the others
+    /// have so many bytes.
+    pub(crate) fn push(&self, batch: &mut Vec<OutboundEvent>, engine_events: usize, bytes: usize) {
         if batch.is_empty() {
             return;
-        }
-        let (mut engine_events, mut bytes) = (0_usize, 0_usize);
-        for events in batch.iter() {
-            match events {
-                OutboundEvent::Session { bytes: more, .. }
-                | OutboundEvent::Group { bytes: more, .. } => {
-                    bytes = bytes.saturating_add(*more);
-                }
-                OutboundEvent::Daemon { payload, .. } => {
-                    bytes = bytes.saturating_add(payload.len());
-                }
-                OutboundEvent::Overflow { .. } => {}
-                OutboundEvent::Engine(_) => engine_events += 1,
-            }
         }
         let mut pending = self.0.pending.lock();
         pending.bytes = pending.bytes.saturating_add(bytes);

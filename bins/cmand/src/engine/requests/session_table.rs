@@ -5,13 +5,11 @@ use crate::{
     client_queue::{
         ClientQueue, SHARED_PAYLOAD_BYTES_MIN, encode_frame, flow_control::QueueMemory,
     },
-    lock::Lock,
     log::rate_limit::RateLimitedLog,
 };
-use bytes::Bytes;
-use cman_io::clock;
-use cman_ipc::{GroupEvent, GroupMessage, Message, hello::Ticket};
-use cman_services as node;
+use cman_io::{clock, lock::Lock};
+use cman_ipc::{GroupEvent, Message, hello::Ticket};
+use cman_services::Session;
 use std::{
     collections::BTreeMap,
     sync::{
@@ -27,30 +25,6 @@ pub(crate) struct SessionTable {
     queue_memory: Arc<QueueMemory>,
     inner: Lock<Inner>,
     client_count: AtomicU32,
-}
-
-/// A message whose payload is encoded once for all recipients.
-enum SharedFrame {
-    Message(GroupMessage),
-    Frame(Bytes),
-}
-
-impl SharedFrame {
-    /// Returns false if the client was disconnected because its queue is full.
-    fn push_to(&self, queue: &ClientQueue, counted: usize) -> bool {
-        match self {
-            Self::Message(message) => queue.push_group_message(message, counted),
-            Self::Frame(frame) => queue.push_shared(frame, counted),
-        }
-    }
-}
-
-impl Inner {
-    fn log_slow(&mut self, queue: &ClientQueue) {
-        let program = queue.program();
-        let what = || format!("disconnected the client {program}: it read its events too slowly");
-        self.slow_log.warn(clock::now(), what);
-    }
 }
 
 /// Counts a client as connected until it is dropped.
@@ -123,52 +97,31 @@ impl SessionTable {
         self.inner.lock().tickets.remove(&ticket)?.upgrade()
     }
 
-    /// Sends a message of the node to a client. `bytes` are reserved in its quota.
-    pub(crate) fn send(&self, id: u64, message: Message, bytes: usize) {
-        let frame = self.share(message);
-        // The client may have disconnected.
-        if let Some(queue) = self.inner.lock().queues.get(&id) {
-            frame.push_to(queue, bytes);
-        }
-    }
-
-    /// Sends a message to many clients. Nothing is reserved in their quotas.
-    pub(crate) fn send_to_group(&self, ids: &[node::Session], message: Message) {
-        let frame = self.share(message);
-        let mut inner = self.inner.lock();
-        let queues = ids.iter().filter_map(|id| inner.queues.get(&id.0));
-        let disconnected: Vec<_> =
-            queues.filter(|queue| !frame.push_to(queue, 0)).cloned().collect();
-        disconnected.iter().for_each(|queue| inner.log_slow(queue));
-    }
-
-    /// Shared memory counts once for all recipients.
-    fn share(&self, message: Message) -> SharedFrame {
+    /// Sends a message of the node to the clients that are still connected. Memory that they share
+    /// counts once.
+    pub(crate) fn send(&self, recipients: &[Session], message: Message) {
         match message {
             Message::Group(GroupEvent::Message(mut message)) => {
                 if message.payload.len() >= SHARED_PAYLOAD_BYTES_MIN {
                     message.payload = self.queue_memory.track(message.payload);
                 }
-                SharedFrame::Message(message)
+                self.push_to(recipients, |queue| queue.push_group_message(&message));
             }
-            message => SharedFrame::Frame(
-                self.queue_memory.track(encode_frame(&message).unwrap_or_default()),
-            ),
+            message => {
+                let frame = self.queue_memory.track(encode_frame(&message).unwrap_or_default());
+                self.push_to(recipients, |queue| queue.push_shared(&frame));
+            }
         }
     }
 
-    /// Disconnects a client whose event queue is full.
-    pub(crate) fn disconnect_slow(&self, id: u64) {
-        let mut inner = self.inner.lock();
-        let Some(queue) = inner.queues.get(&id).cloned() else { return };
-        queue.disconnect_slow();
-        inner.log_slow(&queue);
-    }
-
-    /// Sends encoded messages to all clients with a session, except some.
-    pub(crate) fn broadcast(&self, frames: &[u8], except: impl Fn(&Arc<ClientQueue>) -> bool) {
-        for queue in self.inner.lock().queues.values().filter(|queue| !except(queue)) {
-            queue.push(frames);
+    /// `push` returns false if it has disconnected the client.
+    fn push_to(&self, recipients: &[Session], push: impl Fn(&ClientQueue) -> bool) {
+        let Inner { queues, slow_log, .. } = &mut *self.inner.lock();
+        let queues = recipients.iter().filter_map(|id| queues.get(&id.0));
+        for program in queues.filter(|queue| !push(queue)).map(|queue| queue.program()) {
+            let what =
+                || format!("disconnected the client {program}: it read its events too slowly");
+            slow_log.warn(clock::now(), what);
         }
     }
 }

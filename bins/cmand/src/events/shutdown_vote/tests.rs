@@ -13,12 +13,27 @@ fn client(id: u64) -> ClientId {
     ClientId(id)
 }
 
+/// Starts a vote. Returns the clients that it waits for.
+fn start(
+    vote: &mut ShutdownVote,
+    now: Instant,
+    requester: ClientId,
+    request: LeaveRequest,
+    limit: Duration,
+) -> Result<Vec<ClientId>, VoteConflict> {
+    vote.start(now, requester, request, limit)?;
+    Ok(vote.vote.as_ref().unwrap().answers.keys().copied().collect())
+}
+
 /// Two voters, 1 `clvmd` and 2 `rgmanager`, and a vote that starts at 1000 ms.
 fn open_vote(request: LeaveRequest) -> ShutdownVote {
     let mut vote = ShutdownVote::default();
     assert_eq!(vote.add_voter(client(1), "clvmd"), None);
     assert_eq!(vote.add_voter(client(2), "rgmanager"), None);
-    assert_eq!(vote.start(at(1000), REQUESTER, request, LIMIT), Ok(vec![client(1), client(2)]));
+    assert_eq!(
+        start(&mut vote, at(1000), REQUESTER, request, LIMIT),
+        Ok(vec![client(1), client(2)])
+    );
     vote
 }
 
@@ -41,10 +56,10 @@ fn outcome(vote: &mut ShutdownVote, ms: u64) -> String {
 #[test]
 fn vote_without_voters_ends_at_once() {
     let mut vote = ShutdownVote::default();
-    assert_eq!(vote.start(at(0), REQUESTER, PLAIN, LIMIT), Ok(vec![]));
+    assert_eq!(start(&mut vote, at(0), REQUESTER, PLAIN, LIMIT), Ok(vec![]));
     assert_eq!(outcome(&mut vote, 0), "leave false");
     assert_eq!(vote.deadline(), None);
-    assert_eq!(vote.start(at(1), client(5), PLAIN, LIMIT), Err(VoteConflict::Leaving));
+    assert_eq!(start(&mut vote, at(1), client(5), PLAIN, LIMIT), Err(VoteConflict::Leaving));
 }
 
 #[test]
@@ -66,7 +81,7 @@ fn objection_counts_after_all_have_answered() {
     vote.record_answer(client(1), true);
     assert_eq!(outcome(&mut vote, 1500), "stay: rgmanager objects");
     assert_eq!(
-        vote.start(at(1600), REQUESTER, PLAIN, LIMIT),
+        start(&mut vote, at(1600), REQUESTER, PLAIN, LIMIT),
         Ok(vec![client(1), client(2)]),
         "anew"
     );
@@ -128,13 +143,13 @@ fn vote_is_cancelled_without_its_requester() {
     let mut vote = open_vote(PLAIN);
     vote.disconnected(REQUESTER);
     assert_eq!((outcome(&mut vote, 9000), vote.deadline()), ("-".into(), None));
-    assert_eq!(vote.start(at(9000), REQUESTER, PLAIN, LIMIT), Ok(vec![client(1), client(2)]));
+    assert_eq!(start(&mut vote, at(9000), REQUESTER, PLAIN, LIMIT), Ok(vec![client(1), client(2)]));
 }
 
 #[test]
 fn only_one_vote_is_open() {
     let mut vote = open_vote(PLAIN);
-    assert_eq!(vote.start(at(2000), client(7), ANYWAY, LIMIT), Err(VoteConflict::VoteOpen));
+    assert_eq!(start(&mut vote, at(2000), client(7), ANYWAY, LIMIT), Err(VoteConflict::VoteOpen));
     vote.disconnected(client(7));
     vote.record_answer(client(1), true);
     vote.record_answer(client(2), true);
@@ -163,7 +178,7 @@ fn removed_client_remains_in_an_open_vote() {
     vote.record_answer(client(2), false);
     assert_eq!(outcome(&mut vote, 1500), "stay: rgmanager objects");
     assert_eq!(
-        vote.start(at(1600), REQUESTER, PLAIN, LIMIT),
+        start(&mut vote, at(1600), REQUESTER, PLAIN, LIMIT),
         Ok(vec![client(1)]),
         "not asked again"
     );
@@ -179,7 +194,7 @@ fn answers_of_other_clients_are_ignored() {
     assert_eq!(outcome(&mut vote, 1500), "leave false");
     let mut vote = ShutdownVote::default();
     vote.record_answer(client(1), false);
-    assert_eq!(vote.start(at(0), REQUESTER, PLAIN, LIMIT), Ok(vec![]));
+    assert_eq!(start(&mut vote, at(0), REQUESTER, PLAIN, LIMIT), Ok(vec![]));
 }
 
 #[test]
@@ -188,7 +203,7 @@ fn only_the_first_names_are_listed() {
     for id in 1..=9 {
         vote.add_voter(client(id), &format!("p{id}"));
     }
-    assert!(vote.start(at(0), REQUESTER, PLAIN, LIMIT).is_ok());
+    assert!(start(&mut vote, at(0), REQUESTER, PLAIN, LIMIT).is_ok());
     assert_eq!(
         outcome(&mut vote, 5000),
         "stay: p1, p2, p3, p4, p5 and 4 more have not answered within 5000 ms"

@@ -1,6 +1,9 @@
 //! The clients of a node: their requests, and checks of the events that they receive.
 
-use cman_services::{GroupError, GroupEvent, GroupName, GroupRequest, Process, Reason, Session};
+use cman_services::{
+    GroupConfig, GroupError, GroupEvent, GroupMessage, GroupName, GroupRequest, Process, Reason,
+    Session,
+};
 use cman_types::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -71,7 +74,6 @@ impl Clients {
                     membership.undelivered.push(payload);
                 }
             }
-            _ => assert_eq!(*result, Ok(())),
         }
     }
 
@@ -138,7 +140,7 @@ impl Clients {
         let membership = membership.unwrap_or_else(|| panic!("{key:?} receives {event:?}"));
         let me = Process { node: self.node, pid: membership.pid };
         match event {
-            GroupEvent::Config { members, left, joined, .. } => {
+            GroupEvent::Config(GroupConfig { members, left, joined, .. }) => {
                 membership.config(me, members, left, joined);
                 if membership.members.as_ref().is_some_and(|members| !members.contains(&me)) {
                     assert!(membership.leaving, "{key:?} left without a request");
@@ -149,7 +151,7 @@ impl Clients {
                     self.memberships.remove(key);
                 }
             }
-            GroupEvent::Message { sender, number, payload, .. } => {
+            GroupEvent::Message(GroupMessage { sender, number, payload, .. }) => {
                 membership.message(me, sender, number, payload);
             }
             _ => {}
@@ -225,7 +227,8 @@ impl Membership {
 
 fn group_of(event: &GroupEvent) -> Option<GroupName> {
     match event {
-        GroupEvent::Config { group, .. } | GroupEvent::Message { group, .. } => Some(group.clone()),
+        GroupEvent::Config(GroupConfig { group, .. })
+        | GroupEvent::Message(GroupMessage { group, .. }) => Some(group.clone()),
         _ => None,
     }
 }
@@ -238,7 +241,7 @@ pub(crate) fn short(event: &GroupEvent) -> String {
         each.join(" ")
     };
     match event {
-        GroupEvent::Config { group, members, left, joined } => {
+        GroupEvent::Config(GroupConfig { group, members, left, joined }) => {
             let mut text = format!("{group}: [{}]", list(members));
             for (listed, reason) in left {
                 text += &format!(" -{listed:?} {reason:?}");
@@ -248,13 +251,9 @@ pub(crate) fn short(event: &GroupEvent) -> String {
             }
             text
         }
-        GroupEvent::Message { group, sender, number, payload, .. } => {
+        GroupEvent::Message(GroupMessage { group, sender, number, payload, .. }) => {
             format!("{group}: {sender:?}#{number} \"{}\"", payload.escape_ascii())
         }
-        GroupEvent::Members { group, members } => format!("members of {group}: {}", list(members)),
-        GroupEvent::Groups(groups) => {
-            let each = groups.iter().map(|(name, members)| format!("{name}: {}", list(members)));
-            format!("groups: {}", each.collect::<Vec<_>>().join("; "))
-        }
+        GroupEvent::Refused(refused) => panic!("only the daemon sends {refused:?}"),
     }
 }

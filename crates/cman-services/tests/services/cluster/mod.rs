@@ -416,9 +416,6 @@ impl Cluster {
                 Output::Group { listeners, event } => {
                     received.extend(listeners.iter().map(|session| (*session, event.clone())));
                 }
-                Output::Client { session, event: ClientEvent::Group(event) } => {
-                    received.push((session, event));
-                }
                 Output::Client { session, event } => {
                     let members = members.clone();
                     node.answers.push(Answer { session, tag, members, event });

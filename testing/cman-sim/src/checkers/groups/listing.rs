@@ -3,6 +3,7 @@
 //! numbered without a gap.
 
 use cman_node::{GroupEvent, Process};
+use cman_services::{GroupConfig, GroupMessage};
 use cman_types::group::Reason;
 use std::collections::BTreeMap;
 
@@ -19,7 +20,7 @@ impl Listing {
     /// A client, as process `me`, receives the first event of a group.
     pub(super) fn begin(me: Process, event: &GroupEvent) -> Result<Self, String> {
         let mut listing = Self { me, members: Vec::new(), numbers: BTreeMap::new() };
-        let GroupEvent::Config { members, joined, .. } = event else {
+        let GroupEvent::Config(GroupConfig { members, joined, .. }) = event else {
             return Err(format!("{me:?} receives {event:?} before it is a member"));
         };
         if !joined.contains(&(me, Reason::Join)) || !members.contains(&me) {
@@ -33,15 +34,15 @@ impl Listing {
     /// The next event. Returns whether it ends the membership.
     pub(super) fn event(&mut self, event: &GroupEvent) -> Result<bool, String> {
         match event {
-            GroupEvent::Config { members, left, joined, .. } => {
+            GroupEvent::Config(GroupConfig { members, left, joined, .. }) => {
                 self.change(members, left, joined)?;
                 Ok(left.iter().any(|(process, _)| *process == self.me))
             }
-            GroupEvent::Message { sender, number, .. } => {
+            GroupEvent::Message(GroupMessage { sender, number, .. }) => {
                 self.message(*sender, *number)?;
                 Ok(false)
             }
-            GroupEvent::Members { .. } | GroupEvent::Groups(_) => Ok(false),
+            GroupEvent::Refused(refused) => Err(format!("only the daemon sends {refused:?}")),
         }
     }
 
@@ -103,22 +104,22 @@ mod tests {
         let because = |nodes: &[u32], reason| -> Vec<_> {
             nodes.iter().map(|&node| (process(node), reason)).collect()
         };
-        GroupEvent::Config {
+        GroupEvent::Config(GroupConfig {
             group: GroupName::new(b"g").unwrap(),
             members: members.iter().map(|&node| process(node)).collect(),
             left: because(left, Reason::Leave),
             joined: because(joined, Reason::Join),
-        }
+        })
     }
 
     fn message(node: u32, number: u64) -> GroupEvent {
-        GroupEvent::Message {
+        GroupEvent::Message(GroupMessage {
             group: GroupName::new(b"g").unwrap(),
             sender: process(node),
             incarnation: Incarnation(1),
             number,
             payload: Vec::new().into(),
-        }
+        })
     }
 
     #[test]

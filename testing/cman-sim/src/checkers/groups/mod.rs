@@ -10,6 +10,7 @@ mod listing;
 mod stale_entries;
 
 use cman_node::{GroupEvent, GroupName, Node, Process, Session};
+use cman_services::{GroupConfig, GroupMessage};
 use cman_types::{MemberId, View, ViewId};
 use std::collections::BTreeMap;
 
@@ -56,7 +57,9 @@ impl Groups {
     /// # Errors
     /// The event is wrong, or comes at the wrong time.
     pub fn event(&mut self, me: MemberId, session: Session, pid: u32, event: GroupEvent) -> Check {
-        let (GroupEvent::Config { group, .. } | GroupEvent::Message { group, .. }) = &event else {
+        let (GroupEvent::Config(GroupConfig { group, .. })
+        | GroupEvent::Message(GroupMessage { group, .. })) = &event
+        else {
             return Ok(());
         };
         self.events += 1;

@@ -154,15 +154,8 @@ impl GroupHarness {
         tokio::spawn(async move {
             loop {
                 for event in outbox.next().await {
-                    match event {
-                        OutboundEvent::Session { session, message, bytes } => {
-                            sessions.send(session, message, bytes);
-                        }
-                        OutboundEvent::Group { recipients, message, .. } => {
-                            sessions.send_to_group(&recipients, message);
-                        }
-                        OutboundEvent::Overflow { session } => sessions.disconnect_slow(session),
-                        OutboundEvent::Daemon { .. } | OutboundEvent::Engine(_) => {}
+                    if let OutboundEvent::Clients { recipients, message } = event {
+                        sessions.send(&recipients, message);
                     }
                 }
             }

@@ -46,7 +46,7 @@ impl Alone {
             match out {
                 Output::Multicast { payload, .. } => self.services.on_deliver(self.me, payload),
                 Output::Client { session, event } => {
-                    self.outputs.extend(client_output(event).map(|output| (session.0, output)));
+                    self.outputs.push((session.0, client_output(event)));
                 }
                 Output::Group { .. }
                 | Output::Evict { .. }
@@ -280,6 +280,7 @@ fn long_call(harness: &GroupHarness) -> (ClientConnection, RequestReader, Client
         next: None,
         replies_end: 0,
         traffic: Arc::default(),
+        statistics: None,
         context: harness.harness.context.clone(),
     };
     (connection, reader, Client { stream: ours, decoder: Decoder::new() })

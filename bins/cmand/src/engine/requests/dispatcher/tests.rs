@@ -1,10 +1,7 @@
 //! Tests of the dispatcher with a node whose capacity the test controls.
 
 use super::*;
-use crate::{
-    client_queue::{flow_control::STALLED_CLIENT_BYTES_MAX, socket::split},
-    engine::requests::group_list,
-};
+use crate::{client_queue::socket::split, engine::requests::group_list};
 use bytes::Bytes;
 use cman_io::waker::Waker;
 use cman_ipc::{ErrorCode, GroupMessage};
@@ -61,6 +58,10 @@ impl NodeApi for FakeNode {
 
 fn process() -> Process {
     Process { node: NodeId::new(1).unwrap(), pid: 9 }
+}
+
+fn first() -> Arc<[Session]> {
+    Arc::new([Session(1)])
 }
 
 fn group() -> GroupName {
@@ -247,47 +248,6 @@ fn requests_before_a_disconnect_are_handled() {
     assert!(harness.node.closed.is_empty());
     harness.serve(1);
     assert_eq!((harness.taken().len(), harness.node.closed.as_slice()), (2, [1].as_slice()));
-    harness.dispatcher.send(1, message(1));
-    assert!(harness.flushed().is_empty(), "there is no recipient");
-}
-
-#[test]
-fn only_the_slow_session_is_disconnected() {
-    let mut harness = Harness::new();
-    harness.send(1, b"a");
-    let other = ClientQueue::new(&Arc::default());
-    harness.inbox.push(Batch {
-        session: 2,
-        client_queue: other,
-        waits_for_capacity: true,
-        requests: vec![],
-    });
-    harness.serve(1);
-    harness.client_queue.quota().set_stalled(true);
-    let mut reserved = 0;
-    while reserved <= STALLED_CLIENT_BYTES_MAX {
-        harness.dispatcher.send(1, message(1 << 20));
-        reserved += 1 << 20;
-    }
-    harness.dispatcher.send(1, message(1));
-    harness.dispatcher.send(2, message(1));
-    let flushed = harness.flushed();
-    let overflows: Vec<_> = flushed
-        .iter()
-        .filter_map(|flushed| match flushed {
-            OutboundEvent::Overflow { session } => Some(*session),
-            _ => None,
-        })
-        .collect();
-    assert_eq!(overflows, [1], "once");
-    assert!(matches!(flushed.last(), Some(OutboundEvent::Session { session: 2, .. })));
-    let first: usize = flushed
-        .iter()
-        .map(|flushed| {
-            if let OutboundEvent::Session { session: 1, bytes, .. } = flushed { *bytes } else { 0 }
-        })
-        .sum();
-    assert!(first <= STALLED_CLIENT_BYTES_MAX, "memory is bounded");
 }
 
 #[test]
@@ -338,7 +298,7 @@ fn data_pauses_for_the_service_thread_and_slows_for_clients() {
     let now = Instant::ZERO + Duration::from_secs(9);
     assert_eq!(harness.dispatcher.read_budget(now), ReadBudget::Datagrams(DATAGRAMS_MAX));
     for _ in 0..16 {
-        harness.dispatcher.send(1, message(1 << 20));
+        harness.dispatcher.send(first(), message(1 << 20));
     }
     harness.dispatcher.flush();
     let again = now + BACKLOG_PAUSE;
@@ -348,6 +308,7 @@ fn data_pauses_for_the_service_thread_and_slows_for_clients() {
         "no client has read it"
     );
     assert_eq!(harness.flushed().len(), 16);
+    harness.client_queue.quota().reserve_events(16 << 20);
     assert_eq!(
         harness.dispatcher.read_budget(now),
         ReadBudget::Datagrams(DATAGRAMS_SLOW_MAX),
@@ -397,11 +358,12 @@ fn local_messages_do_not_extend_the_pause() {
     harness.serve(1);
     let mut now = Instant::ZERO + Duration::from_secs(9);
     let mut opened = now;
-    (0..16).for_each(|_| harness.dispatcher.send(1, message(1 << 20)));
+    harness.client_queue.quota().reserve_events(16 << 20);
     for _ in 0..400 {
         // The client reads, and receives the same amount again.
         harness.client_queue.quota().on_written(1 << 20);
-        harness.dispatcher.send(1, message(1 << 20));
+        harness.client_queue.quota().reserve_events(1 << 20);
+        harness.dispatcher.send(first(), message(1 << 20));
         harness.dispatcher.after_read(now, 0, 0);
         harness.flushed();
         if let ReadBudget::Datagrams(_) = harness.dispatcher.read_budget(now) {
@@ -427,13 +389,12 @@ fn event_for_many_recipients_is_queued_once_and_limits_reading() {
     }
     harness.serve(1);
     let recipients: Arc<[Session]> = (1..=100).map(Session).collect();
-    harness.dispatcher.send_to_group(recipients, message(100_000));
+    harness.dispatcher.send(recipients, message(100_000));
     harness.dispatcher.after_read(Instant::ZERO, 80, 100_000);
-    let flushed = harness.flushed();
-    let [OutboundEvent::Group { recipients, bytes, .. }] = &flushed[..] else {
-        panic!("{flushed:?}")
-    };
-    assert!(recipients.len() == 100 && *bytes > 10_000_000);
+    harness.dispatcher.flush();
+    let (bytes, flushed) = (harness.outbox.bytes(), harness.flushed());
+    let [OutboundEvent::Clients { recipients, .. }] = &flushed[..] else { panic!("{flushed:?}") };
+    assert!(recipients.len() == 100 && bytes > 10_000_000);
     let share = |harness: &mut Harness| match harness.dispatcher.read_budget(Instant::ZERO) {
         ReadBudget::Datagrams(share) => share,
         later => panic!("no client is slow: {later:?}"),
@@ -467,17 +428,17 @@ async fn few_events_are_written_inline_if_the_outbox_is_drained() {
     yield_now().await;
     harness.send(1, b"a");
     harness.serve(1);
-    harness.dispatcher.send(1, message(1));
+    harness.dispatcher.send(first(), message(1));
     assert_eq!(harness.flushed().len(), 1, "the end of the batch was not reported");
-    harness.dispatcher.send(1, message(1));
+    harness.dispatcher.send(first(), message(1));
     assert_eq!(harness.flushed().len(), 1, "what was taken may not be passed on yet");
     assert!(harness.outbox.take().is_empty());
-    harness.dispatcher.send(1, message(1));
+    harness.dispatcher.send(first(), message(1));
     assert!(harness.flushed().is_empty());
     client.readable().await.unwrap();
-    for count in [INLINE_EVENTS_MAX + 1, 1] {
+    for (count, bytes) in [(INLINE_EVENTS_MAX + 1, 1), (1, INLINE_BYTES_MAX)] {
         for _ in 0..count {
-            harness.dispatcher.send(1, message(INLINE_EVENT_BYTES_MAX));
+            harness.dispatcher.send(first(), message(bytes));
         }
         assert_eq!(harness.flushed().len(), count, "too many, and too long");
         assert!(harness.outbox.take().is_empty());

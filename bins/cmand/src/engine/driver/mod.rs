@@ -1,0 +1,351 @@
+//! Runs the node: passes datagrams, time, commands and requests to it, and sends what it returns.
+
+mod commands;
+mod node_events;
+
+use crate::{
+    companion::Companion,
+    engine::{
+        EngineCommand, EngineControl, Outcome,
+        network::Network,
+        requests::{
+            dispatcher::{ReadBudget, RequestDispatcher},
+            node_api::RecordingNode,
+        },
+        transmit::{Transmitter, io_lane},
+    },
+};
+use cman_io::{
+    clock,
+    disk_thread::DiskThread,
+    lease_page::LeaseWriter,
+    timer::Timer,
+    udp::{self, EmptySockets, Pending},
+    waker::Waker,
+};
+use cman_node::{FenceWork, Lane, Node, VoteChangeError};
+use cman_record::{Record, Recorder, record::clear_header_of};
+use cman_types::{Incarnation, Instant, NodeId};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    os::fd::OwnedFd,
+    sync::{Arc, Mutex, PoisonError, atomic::Ordering, mpsc::Receiver},
+    time::Duration,
+};
+use tokio::sync::oneshot;
+
+/// More datagrams than the buffer of a socket holds. So one read takes everything that was queued
+/// when the thread woke up, but ends during a flood.
+const CONTROL_BUDGET: usize = 16_384;
+/// Data datagrams that are read before control datagrams are read again.
+const DATA_BUDGET: usize = 64;
+/// How long the end of the thread waits for the disk to write the last state.
+const DISK_TIMEOUT: Duration = Duration::from_secs(3);
+
+#[derive(Debug)]
+pub(crate) struct NodeDriver {
+    pub(crate) node: Node,
+    pub(crate) network: Network,
+    pub(crate) transmitter: Transmitter,
+    pub(crate) lease: Arc<LeaseWriter>,
+    /// `None` if the system refused it.
+    pub(crate) companion: Option<Companion>,
+    pub(crate) disk: DiskThread,
+    pub(crate) recorder: Arc<Mutex<Recorder>>,
+    /// Whether outputs of the node are recorded, too.
+    pub(crate) record_outputs: bool,
+    pub(crate) incarnation: Incarnation,
+    /// This boot of the machine.
+    pub(crate) boot_id: String,
+    /// All addresses of this machine. Multicasts reach a peer on this machine only by loopback.
+    pub(crate) local_addresses: Vec<IpAddr>,
+    pub(crate) waker: Waker,
+    pub(crate) timer: Timer,
+    pub(crate) commands: Receiver<EngineCommand>,
+    pub(crate) dispatcher: RequestDispatcher,
+    pub(crate) control: Arc<EngineControl>,
+    pub(crate) progress: Progress,
+}
+
+/// What the driver keeps from one run to the next.
+#[derive(Debug, Default)]
+pub(crate) struct Progress {
+    /// The ports of clients that were last reported as bound.
+    ports: BTreeSet<u8>,
+    /// The nodes that were last reported as having to be fenced.
+    fencings: BTreeMap<NodeId, FenceWork>,
+    /// Clients that wait for a change of votes, by ticket.
+    vote_changes: BTreeMap<u64, oneshot::Sender<Result<(), VoteChangeError>>>,
+    /// The end of the pause in reading data.
+    data_paused_until: Option<Instant>,
+    /// Set by the last event of the node.
+    outcome: Option<Outcome>,
+}
+
+impl NodeDriver {
+    /// Handles everything that one wake-up is about; `empty` is what it was not about. The node
+    /// requires this order: queued datagrams are read before timers are evaluated, and the lease is
+    /// published before anything is sent. Returns the outcome if the thread has to end.
+    pub(super) fn run_once(&mut self, mut empty: EmptySockets) -> Option<Outcome> {
+        if self.progress.outcome.is_some() {
+            return self.progress.outcome.take();
+        }
+        // A socket may have received something since. That matters only if time has passed, and
+        // then a deadline is due.
+        if self.is_due(clock::now()) {
+            empty = EmptySockets::default();
+        }
+        if !empty.contains(&self.waker) {
+            self.waker.clear();
+        }
+        self.publish_lease();
+        let read = self.read_datagrams(empty);
+        self.handle_commands();
+        self.run_timers(clock::now());
+        self.network.follow(self.node.config_id(), || self.node.has_all_members());
+        self.end_run(read);
+        self.control.progress.fetch_add(1, Ordering::Relaxed);
+        let is_stopped = self.control.stopping.load(Ordering::Relaxed);
+        self.progress.outcome.take().or(is_stopped.then_some(Outcome::Stopped))
+    }
+
+    /// Handles the requests of clients, for a thread that reads no datagrams. Returns false, and
+    /// does nothing, if a deadline is due: the node must not judge the silence of others before the
+    /// sockets were read.
+    pub(super) fn run_requests(&mut self) -> bool {
+        // With one time for everything, the only new deadline is that of the requests.
+        let now = clock::now();
+        if self.is_due(now) || self.progress.outcome.is_some() {
+            return false;
+        }
+        self.dispatch_requests(now);
+        self.run_timers(now);
+        self.end_run((0, 0));
+        self.set_timer();
+        if self.progress.outcome.is_some() {
+            self.waker.wake();
+        }
+        true
+    }
+
+    /// Sets the timer, and adds it to `descriptors` together with the sockets to wait for.
+    pub(super) fn prepare_wait(&mut self, descriptors: &mut Vec<Arc<OwnedFd>>) {
+        let lanes: &[_];
+        (lanes, self.progress.data_paused_until) = match self.dispatcher.read_budget(clock::now()) {
+            ReadBudget::Datagrams(_) => (&udp::Lane::ALL[..], None),
+            ReadBudget::PausedUntil(end) => (&[udp::Lane::Control][..], Some(end)),
+        };
+        self.set_timer();
+        descriptors.extend(lanes.iter().flat_map(|lane| self.network.descriptors(*lane)).cloned());
+        descriptors.push(self.timer.descriptor().clone());
+    }
+
+    /// Ends the lease, and stores what is left.
+    pub(super) fn finish(mut self, outcome: &Outcome) {
+        self.lease.publish(None);
+        self.send_datagrams();
+        if let Some(companion) = self.companion.filter(|_| *outcome != Outcome::Stopped) {
+            companion.forget_will();
+        }
+        self.recorder.lock().unwrap_or_else(PoisonError::into_inner).finish(clock::now());
+        if !finish_disk_writes(self.commands, self.disk) {
+            tracing::warn!("cannot write the last state to the state directory");
+        }
+    }
+
+    fn set_timer(&mut self) {
+        let deadlines = self.node.poll_timeout().into_iter();
+        self.timer.set(deadlines.chain(self.progress.data_paused_until).min());
+    }
+
+    fn is_due(&self, now: Instant) -> bool {
+        self.node.poll_timeout().is_some_and(|deadline| deadline <= now)
+    }
+
+    fn run_timers(&mut self, now: Instant) {
+        if self.is_due(now) {
+            self.record(now, &Record::Timeout);
+            self.node.handle_timeout(now);
+        }
+    }
+
+    /// Passes on the outputs of a run that has read so many data datagrams and bytes.
+    fn end_run(&mut self, (datagrams, bytes): (usize, usize)) {
+        self.publish_lease();
+        self.send_datagrams();
+        self.progress.outcome = self.drain_events();
+        self.report_fencings();
+        self.dispatcher.after_read(clock::now(), datagrams, bytes);
+        self.dispatcher.flush();
+        if self.progress.outcome.is_none() {
+            // Nothing is recorded after the last event.
+            self.record_output(|| Record::Turn {
+                due: self.node.poll_timeout(),
+                lease: self.node.lease_deadline(),
+            });
+        }
+    }
+
+    fn publish_lease(&self) {
+        let deadline = Some(self.node.lease_deadline()).filter(|end| *end != Instant::ZERO);
+        if self.lease.deadline() != deadline {
+            self.lease.publish(deadline);
+        }
+        self.lease.publish_promise(self.node.promised_until());
+    }
+
+    /// Reads control datagrams, and some data datagrams between them. Returns the number and the
+    /// bytes of data datagrams.
+    ///
+    /// Data stays in its socket, which slows down its senders, while clients are behind: this
+    /// thread has priority over all clients and would starve them of CPU time.
+    fn read_datagrams(&mut self, mut empty: EmptySockets) -> (usize, usize) {
+        let mut left = match self.dispatcher.read_budget(clock::now()) {
+            ReadBudget::Datagrams(budget) => budget,
+            ReadBudget::PausedUntil(_) => 0,
+        };
+        let mut read = (0, 0);
+        loop {
+            self.read_lane(Lane::Control, CONTROL_BUDGET, &mut empty);
+            if left == 0 {
+                break;
+            }
+            let (pending, datagrams, bytes) =
+                self.read_lane(Lane::Data, left.min(DATA_BUDGET), &mut empty);
+            read = (read.0 + datagrams, read.1 + bytes);
+            left = left.saturating_sub(DATA_BUDGET);
+            if pending == Pending::Nothing {
+                break;
+            }
+            // Control datagrams may have arrived meanwhile.
+            empty = EmptySockets::default();
+        }
+        // Requests of clients leave in the same datagrams as replies of the node.
+        let now = clock::now();
+        self.dispatch_requests(now);
+        self.record(now, &Record::Drained);
+        self.node.handle_drained(now);
+        read
+    }
+
+    /// Returns whether datagrams are left, and how many datagrams and bytes were read.
+    fn read_lane(
+        &mut self,
+        lane: Lane,
+        budget: usize,
+        empty: &mut EmptySockets,
+    ) -> (Pending, usize, usize) {
+        let (mut datagrams, mut read) = (0, 0);
+        // Taken before reading, so that no datagram appears newer than it is.
+        let now = clock::now();
+        let Self { node, network, recorder, lease, .. } = self;
+        let result = network.receive(io_lane(lane), budget, empty, |link, datagram| {
+            let udp::Datagram { source, multicast, bytes } = datagram;
+            datagrams += 1;
+            read += bytes.len();
+            let size = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
+            let datagram_record = Record::Datagram {
+                link,
+                lane,
+                multicast,
+                size,
+                source,
+                head: clear_header_of(bytes),
+            };
+            // The lock is released before the node handles the datagram, because the node's cipher
+            // records what it decrypts.
+            recorder.lock().unwrap_or_else(PoisonError::into_inner).record(now, &datagram_record);
+            node.handle_datagram(now, link, source, multicast, bytes);
+            if node.lease_deadline() == Instant::ZERO && lease.deadline().is_some() {
+                lease.publish(None);
+            }
+        });
+        let pending = result.unwrap_or_else(|error| {
+            self.transmitter.warn(now, "cannot receive datagrams", &error);
+            Pending::Nothing
+        });
+        (pending, datagrams, read)
+    }
+
+    fn send_datagrams(&mut self) {
+        while let Some(transmit) = self.node.poll_transmit() {
+            self.record_output(|| Record::transmit(&transmit));
+            self.transmitter.send(&self.network, transmit);
+        }
+        self.transmitter.flush(&self.network);
+    }
+
+    /// Passes requests of clients to the node.
+    fn dispatch_requests(&mut self, now: Instant) {
+        let Self { node, recorder, record_outputs, .. } = self;
+        let mut node_api =
+            RecordingNode { node, recorder, record_outputs: *record_outputs, ports_changed: false };
+        let more = self.dispatcher.dispatch(now, &mut node_api);
+        if node_api.ports_changed {
+            self.report_port_changes();
+        }
+        if more {
+            // Requests are left, so do not wait before the next run.
+            self.waker.wake();
+        }
+    }
+
+    fn record(&self, now: Instant, record: &Record<'_>) {
+        self.recorder.lock().unwrap_or_else(PoisonError::into_inner).record(now, record);
+    }
+
+    /// Records an output of the node if outputs are recorded.
+    fn record_output<'a>(&self, output: impl FnOnce() -> Record<'a>) {
+        if self.record_outputs {
+            let mut recorder = self.recorder.lock().unwrap_or_else(PoisonError::into_inner);
+            recorder.record_on(&output());
+        }
+    }
+}
+
+/// Waits until the last state is on disk. Returns false on timeout. The command queue is closed
+/// first: waiting clients receive an error at once, and the disk thread, which reports each write
+/// through this queue, cannot block on it.
+fn finish_disk_writes(commands: Receiver<EngineCommand>, disk: DiskThread) -> bool {
+    drop(commands);
+    disk.finish(DISK_TIMEOUT)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use cman_io::state_file::StoredState;
+    use cman_types::Epoch;
+    use std::{
+        convert::Infallible,
+        sync::mpsc::{channel, sync_channel},
+        thread,
+    };
+
+    #[test]
+    fn last_state_is_written_despite_a_full_command_queue() {
+        let (questions, commands) = sync_channel(1);
+        let question = || EngineCommand::Status(oneshot::channel().0);
+        questions.send(question()).unwrap();
+        let (wrote, written) = channel();
+        let store = move |state: &StoredState| {
+            wrote.send(state.epoch_ceiling).unwrap();
+            Ok::<_, Infallible>(())
+        };
+        // The daemon does the same.
+        let disk = DiskThread::spawn(store, move |_| drop(questions.send(question()))).unwrap();
+        let state = |epoch| StoredState {
+            epoch_ceiling: Epoch(epoch),
+            incarnation: Incarnation(1),
+            ..StoredState::default()
+        };
+        disk.submit(state(1));
+        assert_eq!(written.recv().unwrap(), Epoch(1));
+        disk.submit(state(2));
+        let (end, ended) = channel();
+        thread::spawn(move || end.send(finish_disk_writes(commands, disk)));
+        assert_eq!(ended.recv_timeout(DISK_TIMEOUT * 2), Ok(true));
+        assert_eq!(written.try_recv(), Ok(Epoch(2)));
+    }
+}

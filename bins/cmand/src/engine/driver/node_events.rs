@@ -1,0 +1,120 @@
+//! Passes the events of the node to the disk, to the companion and to clients.
+
+use super::NodeDriver;
+use crate::engine::{EngineEvent, FencingStep, Outcome, requests::node_api::client_output};
+use cman_io::{
+    clock,
+    state_file::{FirstReleaseVotes, StoredState},
+};
+use cman_ipc::Message;
+use cman_node::{Event, LastWill};
+use cman_record::Record;
+use cman_services::{ClientEvent, PortEvent, Session};
+
+impl NodeDriver {
+    /// Handles all events of the node. The last one may end the thread.
+    pub(super) fn drain_events(&mut self) -> Option<Outcome> {
+        loop {
+            if let Some(view) = self.node.poll_synced() {
+                self.dispatcher.publish(EngineEvent::Synced(view));
+            }
+            let event = self.node.poll_event()?;
+            self.record_output(|| Record::event(&event));
+            match event {
+                Event::Fatal { text, rejection } => {
+                    self.forward_event(Event::Fatal { text: text.clone(), rejection });
+                    return Some(Outcome::Fatal(text));
+                }
+                Event::Left => {
+                    let votes_kept = self.node.votes_kept().map(str::to_owned);
+                    return Some(votes_kept.map_or(Outcome::Left, Outcome::LeftWithVotes));
+                }
+                Event::Store(store) => self.disk.submit(StoredState {
+                    epoch_ceiling: store.epoch_ceiling,
+                    incarnation: self.incarnation,
+                    vote_state: store.vote_state,
+                    first_release: FirstReleaseVotes::default(),
+                    boot_id: self.boot_id.clone(),
+                }),
+                Event::Client {
+                    session: Session::DAEMON,
+                    event: ClientEvent::Port(PortEvent::Message { node, payload, .. }),
+                } => self.dispatcher.deliver_to_daemon(node, payload),
+                Event::LastWill(LastWill { bytes, to }) => {
+                    if let Some(companion) = &self.companion {
+                        let to = to.into_iter().map(|address| self.network.scope(address));
+                        companion.set_will(&bytes, to);
+                    }
+                }
+                Event::Client { session, event } => {
+                    self.dispatcher.deliver(session.0, client_output(event));
+                }
+                Event::Group { listeners, event } => {
+                    self.dispatcher.send(listeners, Message::Group(event));
+                }
+                Event::VoteChangeDone { ticket, result } => {
+                    if let Some(answer) = self.progress.vote_changes.remove(&ticket) {
+                        // The client may have given up.
+                        let _gave_up = answer.send(result);
+                    }
+                }
+                Event::QueueReady => {
+                    self.dispatcher.capacity_available();
+                    self.waker.wake();
+                }
+                event => self.forward_event(event),
+            }
+        }
+    }
+
+    fn forward_event(&mut self, event: Event) {
+        let event = Box::new(event);
+        self.dispatcher.publish(EngineEvent::Event { wall_ns: wall_ns(), at: clock::now(), event });
+    }
+
+    pub(super) fn report_port_changes(&mut self) {
+        // Port 0 belongs to the node itself.
+        let now = self.node.ports_bound().filter(|port| *port != 0).collect();
+        let before = std::mem::replace(&mut self.progress.ports, now);
+        for &port in before.symmetric_difference(&self.progress.ports) {
+            let bound = self.progress.ports.contains(&port);
+            self.dispatcher.publish(EngineEvent::Port {
+                wall_ns: wall_ns(),
+                at: clock::now(),
+                port,
+                bound,
+            });
+        }
+    }
+
+    /// Reports what has changed about the nodes that have to be fenced. Usually there are none.
+    pub(super) fn report_fencings(&mut self) {
+        if self.node.open_fencings().eq(self
+            .progress
+            .fencings
+            .iter()
+            .map(|(node, work)| (*node, work)))
+        {
+            return;
+        }
+        let now = self.node.open_fencings().map(|(node, work)| (node, work.clone())).collect();
+        let before = std::mem::replace(&mut self.progress.fencings, now);
+        let changed =
+            self.progress.fencings.iter().filter(|(node, work)| before.get(node) != Some(work));
+        let changed = changed.map(|(node, work)| (*node, FencingStep::Open(work.clone())));
+        let closed = before.keys().filter(|node| !self.progress.fencings.contains_key(node));
+        // Without a record the node is a member again.
+        let done = closed.filter_map(|node| {
+            Some((*node, FencingStep::Done(self.node.last_fencing(*node)?.clone())))
+        });
+        for (node, step) in done.chain(changed).collect::<Vec<_>>() {
+            let (wall_ns, at) = (wall_ns(), clock::now());
+            self.dispatcher.publish(EngineEvent::Fencing { wall_ns, at, node, step });
+        }
+    }
+}
+
+/// The wall clock in nanoseconds since 1970.
+fn wall_ns() -> u64 {
+    u64::try_from(clock::wall().as_nanos()).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,76 @@
+//! A deadline for a thread that waits in poll(2). Others can move it without waking that one.
+
+use cman_types::Instant;
+use rustix::time::{
+    Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create,
+    timerfd_settime,
+};
+use std::{io, os::fd::OwnedFd, sync::Arc, time::Duration};
+
+/// A descriptor that is readable from a deadline on, by the clock of [`crate::clock::now`].
+#[derive(Debug)]
+pub struct Timer {
+    descriptor: Arc<OwnedFd>,
+    deadline: Option<Instant>,
+}
+
+impl Timer {
+    /// Creates a timer without a deadline.
+    ///
+    /// # Errors
+    /// Fails when the process has no descriptor left.
+    pub fn new() -> io::Result<Self> {
+        let descriptor = timerfd_create(TimerfdClockId::Boottime, TimerfdFlags::CLOEXEC)?;
+        Ok(Self { descriptor: Arc::new(descriptor), deadline: None })
+    }
+
+    /// What to wait for.
+    #[must_use]
+    pub const fn descriptor(&self) -> &Arc<OwnedFd> {
+        &self.descriptor
+    }
+
+    /// Replaces the deadline.
+    pub fn set(&mut self, deadline: Option<Instant>) {
+        if std::mem::replace(&mut self.deadline, deadline) == deadline {
+            return;
+        }
+        // Zero means never.
+        let at = Duration::from_nanos(deadline.map_or(0, |deadline| deadline.as_nanos().max(1)));
+        let time = Itimerspec {
+            it_interval: Timespec::default(),
+            it_value: Timespec::try_from(at).unwrap_or_default(),
+        };
+        let _only_invalid_times_fail =
+            timerfd_settime(&self.descriptor, TimerfdTimerFlags::ABSTIME, &time);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::clock;
+    use rustix::event::{PollFd, PollFlags, poll};
+
+    fn is_due_within(timer: &Timer, tv_sec: i64) -> bool {
+        let mut polled = [PollFd::new(timer.descriptor(), PollFlags::IN)];
+        poll(&mut polled, Some(&Timespec { tv_sec, tv_nsec: 0 })).unwrap() == 1
+    }
+
+    #[test]
+    fn it_is_readable_from_the_deadline_until_that_changes() {
+        let mut timer = Timer::new().unwrap();
+        assert!(!is_due_within(&timer, 0));
+        let deadline = clock::now() + Duration::from_millis(5);
+        timer.set(Some(deadline));
+        assert!(is_due_within(&timer, 60) && clock::now() >= deadline);
+        timer.set(Some(deadline));
+        assert!(is_due_within(&timer, 0));
+        for later in [Some(deadline + Duration::from_secs(3600)), None] {
+            timer.set(later);
+            assert!(!is_due_within(&timer, 0));
+            timer.set(Some(Instant::ZERO));
+            assert!(is_due_within(&timer, 60));
+        }
+    }
+}
