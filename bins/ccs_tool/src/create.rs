@@ -16,7 +16,8 @@ use std::{fmt::Write, fs, io::ErrorKind, path::Path, time::Duration};
 
 /// Two nodes cannot know which of them is alive.
 const TWO_NODES: &str = "Best add a third small machine that only votes (`ccs_tool addnode \
-                         --votes-only`); with two nodes alone, see cman-two-nodes(7).";
+                         --votes-only`, 8 MB of memory), else a quorum device, else use `two_node` \
+                         with a power switch: see cman-two-nodes(7).";
 
 /// Writes a new configuration.
 ///

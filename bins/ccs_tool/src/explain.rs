@@ -8,8 +8,8 @@ use crate::{
     output::{self, Failure},
     survival::{Electorate, Fate},
 };
-use cman_config::{Config, Parsed, shown};
-use cman_quorum::Timing;
+use cman_config::{Config, GuardConfig, Parsed, shown};
+use cman_quorum::{Timing, guard::Guard};
 use cman_submit::Cluster;
 use cman_types::{NodeId, NodeSet};
 use core::time::Duration;
@@ -62,7 +62,25 @@ fn summary(config: &Config, electorate: &Electorate, is_running: bool) -> String
     text.push_str(&format!("Losses:     {}\n", losses(config, electorate)));
     text.push_str(&format!("Partitions: {}\n", partitions(config, electorate, needed)));
     text.push_str(&format!("Detection:  {}\n", detection(config)));
+    text.extend(
+        config.guard.as_ref().map(|guard| format!("Guard:      {}\n", reset(config, guard))),
+    );
     text
+}
+
+/// When the others may take over from a node that only its guard fences.
+fn reset(config: &Config, guard: &GuardConfig) -> String {
+    let within = Guard::resets_within(guard.stop_time, guard.timeout);
+    let margin = within.saturating_sub(guard.stop_time + guard.timeout);
+    format!(
+        "a silent node counts as reset after {:.1} s: {} until its lease has ended and it is \
+         removed, {} for programs to stop, {} of the watchdog, {:.1} s for clocks and the reset",
+        (config.token + within).as_secs_f64(),
+        seconds(config.token),
+        seconds(guard.stop_time),
+        seconds(guard.timeout),
+        margin.as_secs_f64(),
+    )
 }
 
 fn votes_of(votes: u32) -> String {

@@ -109,13 +109,13 @@ pub(crate) fn main(arguments: &[String], run_dir: PathBuf) -> ExitCode {
         "list" => daemon().and_then(|mut it| it.nodes()).map_err(|it| it.to_string()).map(|it| {
             it.nodes.iter().for_each(|node| println!("{},", node.name));
         }),
-        "status" => match daemon().map_err(|it| it.to_string()).and_then(|mut it| {
-            let node = find(&mut it, options.node.as_deref())?;
-            it.status().map(|it| it.has_member(node.id)).map_err(|error| error.to_string())
-        }) {
-            Ok(true) => Ok(()),
-            Ok(false) => return ExitCode::from(IS_OFF),
-            Err(problem) => Err(problem),
+        // A node that is no member may still run.
+        "status" => match daemon()
+            .map_err(|it| it.to_string())
+            .and_then(|mut daemon| find(&mut daemon, options.node.as_deref()))
+        {
+            Ok(node) if is_fenced(&node) => return ExitCode::from(IS_OFF),
+            found => found.map(drop),
         },
         "off" | "reboot" => daemon()
             .map_err(|error| error.to_string())
@@ -129,6 +129,10 @@ pub(crate) fn main(arguments: &[String], run_dir: PathBuf) -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+fn is_fenced(node: &NodeStatus) -> bool {
+    node.last_fenced.is_some() && node.state != NodeState::Member
 }
 
 fn find(daemon: &mut Connection, name: Option<&str>) -> Result<NodeStatus, String> {
@@ -148,7 +152,7 @@ fn wait_for_reset(daemon: &mut Connection, name: Option<&str>) -> Result<(), Str
         let why = "two nodes alone cannot rely on a guard: each would take the other one for dead";
         return Err(why.to_owned());
     }
-    if node.last_fenced.is_some() && node.state != NodeState::Member {
+    if is_fenced(&node) {
         return Ok(());
     }
     // This lists the node with its guard. Another program may have done the same.
@@ -156,7 +160,8 @@ fn wait_for_reset(daemon: &mut Connection, name: Option<&str>) -> Result<(), Str
     let open = daemon.open_fencings().map_err(of_daemon)?;
     let guard = open.iter().find(|open| open.node == node.id).and_then(|open| open.guard_ms);
     let within = guard.map(|ms| Duration::from_millis(ms.into())).ok_or_else(|| {
-        format!("{} had no cman-guard, so it is unknown when it stops", node.name)
+        let why = "had no cman-guard, or has not been a member since the cluster started";
+        format!("{} {why}, so it is unknown when it stops", node.name)
     })?;
     let was_member = daemon.status().map_err(of_daemon)?.has_member(node.id);
     if was_member {
@@ -165,7 +170,8 @@ fn wait_for_reset(daemon: &mut Connection, name: Option<&str>) -> Result<(), Str
     let mut wait = ResetWait::new(clock::now(), within, was_member);
     loop {
         let status = daemon.status().map_err(of_daemon)?;
-        match wait.observe(clock::now(), status.has_member(node.id), status.quorum.quorate) {
+        let view = status.view.as_ref().map(|view| view.epoch).unwrap_or_default();
+        match wait.observe(clock::now(), view, status.has_member(node.id), status.quorum.quorate) {
             // It may have been a member for less than the interval.
             Reset::Done if find(daemon, name)?.joined_epoch == node.joined_epoch => return Ok(()),
             Reset::Done | Reset::Returned => return Err(format!("{} has returned", node.name)),

@@ -13,16 +13,18 @@ mod announce;
 mod programs;
 
 use clap::Parser;
-use cman_client::{Lease, environment, ipc::paths};
+use cman_client::{environment, ipc::paths};
 use cman_config::{FILE_SIZE_MAX, GuardConfig};
-use cman_io::{clock, regular_file, sched, watchdog::Watchdog};
+use cman_io::{clock, lease_page::LeaseReader, regular_file, sched, watchdog::Watchdog};
 use cman_quorum::guard::{Decision, Guard, INTERVAL};
+use cman_types::Instant;
 use signal_hook::{
     consts::{SIGINT, SIGTERM},
     flag,
 };
 use std::{
     error::Error,
+    fs,
     path::{Path, PathBuf},
     process::ExitCode,
     sync::{
@@ -47,7 +49,15 @@ struct Cli {
     #[arg(long, value_name = "DIR", default_value = paths::RUN_DIR)]
     #[arg(env = paths::RUN_DIR_ENV, hide_env_values = true)]
     run_dir: PathBuf,
+    /// The directory for what holds until the machine starts again
+    #[arg(long, value_name = "DIR", default_value = "/run/cman-guard")]
+    state_dir: PathBuf,
 }
+
+/// This file exists from the start of the watchdog until its orderly end.
+const ARMED: &str = "armed";
+/// Each file in this directory stands for a program that must not run without quorum.
+const PROGRAMS: &str = "programs";
 
 fn main() -> ExitCode {
     let mut arguments = std::env::args();
@@ -74,8 +84,20 @@ fn run(cli: &Cli) -> Result<(), Box<dyn Error>> {
     for signal in [SIGINT, SIGTERM] {
         flag::register(signal, Arc::clone(&end))?;
     }
+    // Opening the device would renew it, while the others rely on the reset.
+    let armed = cli.state_dir.join(ARMED);
+    if armed.exists() {
+        return Err(
+            "the last guard did not end in order, so its watchdog resets this machine".into()
+        );
+    }
+    let unusable = |error| format!("cannot write {}: {error}", armed.display());
+    fs::create_dir_all(cli.state_dir.join(PROGRAMS))
+        .and_then(|()| fs::write(&armed, ""))
+        .map_err(unusable)?;
     let device = config.watchdog.display();
     let watchdog = Watchdog::open(&config.watchdog, config.timeout)
+        .inspect_err(|_| drop(fs::remove_file(&armed)))
         .map_err(|error| format!("cannot use {device}: {error}; nothing resets this machine"))?;
     for result in [sched::lock_memory(), sched::make_thread_realtime()] {
         if let Err(error) = result {
@@ -89,7 +111,8 @@ fn run(cli: &Cli) -> Result<(), Box<dyn Error>> {
     );
     let run_dir = cli.run_dir.clone();
     thread::Builder::new().spawn(move || announce::run(&run_dir, within))?;
-    watch(cli, &config, watchdog, &end)
+    watch(cli, &config, watchdog, &end)?;
+    Ok(fs::remove_file(&armed).map_err(unusable)?)
 }
 
 /// The guard in the file, which is there without a daemon, too.
@@ -109,15 +132,13 @@ fn watch(
     mut watchdog: Watchdog,
     end: &AtomicBool,
 ) -> Result<(), Box<dyn Error>> {
-    let programs_run = || programs::run(&config.programs);
-    let mut guard = Guard::new(config.stop_time);
-    let mut lease = None;
+    let programs_run = || programs::run(&config.programs, &cli.state_dir.join(PROGRAMS));
+    let mut guard = Guard::new(clock::now(), config.stop_time);
+    let mut page = None;
     loop {
-        if lease.is_none() {
-            lease = Lease::open(&cli.run_dir).ok();
-        }
-        let is_quorate = lease.as_mut().is_some_and(Lease::is_quorate);
-        let decision = guard.decide(clock::now(), is_quorate, programs_run);
+        let now = clock::now();
+        let quorate_at = last_quorum(&cli.run_dir, &mut page, now);
+        let decision = guard.decide(now, quorate_at, programs_run);
         if decision == Decision::Reset {
             eprintln!("cman-guard: programs run without quorum: this machine is reset");
             wait_for_reset();
@@ -132,14 +153,28 @@ fn watch(
                 config.stop_time.as_secs()
             );
         }
-        // Others rely on this guard, unless they know that it ends. Programs may start later.
-        let may_end =
-            || (is_quorate && announce::withdraw(&cli.run_dir).is_ok()) || !programs_run();
-        if end.load(Ordering::Relaxed) && may_end() {
+        // The others rely on this guard until they have received its withdrawal. Quorum after the
+        // reply proves that they have.
+        let is_safe = || page.as_ref().is_some_and(LeaseReader::is_quorate) || !programs_run();
+        if end.load(Ordering::Relaxed) && is_safe() && announce::withdraw(&cli.run_dir) && is_safe()
+        {
             watchdog.disarm()?;
             return Ok(());
         }
         thread::sleep(INTERVAL);
+    }
+}
+
+/// `now` if this node has quorum, otherwise a moment within its last lease.
+fn last_quorum(run_dir: &Path, page: &mut Option<LeaseReader>, now: Instant) -> Instant {
+    if !page.as_ref().is_some_and(LeaseReader::is_quorate) {
+        // The run directory may be a new one.
+        *page = LeaseReader::open(run_dir).ok().or(page.take());
+    }
+    match page {
+        Some(page) if page.is_quorate() => now,
+        Some(page) => page.leased_at().min(now),
+        None => Instant::ZERO,
     }
 }
 

@@ -7,10 +7,10 @@ const LOCKSPACES: &str = "/sys/kernel/dlm";
 /// The kernel keeps only so many bytes of the name of a process.
 const NAME_MAX: usize = 15;
 
-/// Whether the kernel has a lockspace, or a process has one of these names. If that cannot be
-/// found out, some may run.
-pub(crate) fn run(names: &[String]) -> bool {
-    has_entry(Path::new(LOCKSPACES)) || has_process(Path::new("/proc"), names)
+/// Whether the kernel has a lockspace, the directory `marks` has a file, or a process has one of
+/// these names. If that cannot be found out, some may run.
+pub(crate) fn run(names: &[String], marks: &Path) -> bool {
+    has_entry(Path::new(LOCKSPACES)) || has_entry(marks) || has_process(Path::new("/proc"), names)
 }
 
 fn has_entry(directory: &Path) -> bool {

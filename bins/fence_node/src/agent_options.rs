@@ -1,9 +1,11 @@
 //! This program as a fence agent: options as `key=value` lines on standard input.
 //!
 //! `dlm_controld` starts it so (`fence_all` in dlm.conf), with the number of the node as `node` and
-//! with options that are not for us, such as `fail_time`.
+//! with options that are not for us, such as `fail_time`. Pacemaker also asks what this
+//! agent can do.
 
-use crate::{cli::Cli, failure::Failure};
+use crate::{cli::Cli, failure::Failure, target};
+use cman_config::Parsed;
 
 /// The most that is read, in bytes.
 pub(crate) const INPUT_BYTES_MAX: u64 = 64 << 10;
@@ -11,11 +13,47 @@ pub(crate) const INPUT_BYTES_MAX: u64 = 64 << 10;
 /// Names that callers use for the node, the most specific first.
 const NODE: [&str; 4] = ["node", "nodename", "plug", "port"];
 
+const METADATA: &str = r#"<?xml version="1.0"?>
+<resource-agent name="fence_node" shortdesc="Fencing by the methods of cluster.conf">
+<longdesc>
+fence_node fences a node by the methods of cluster.conf, unless the cluster has done that already.
+</longdesc>
+<parameters>
+<parameter name="action" required="1">
+<content type="string" default="off"/>
+<shortdesc lang="en">Fencing action</shortdesc>
+</parameter>
+<parameter name="port" required="0">
+<content type="string"/>
+<shortdesc lang="en">Name or id of the node</shortdesc>
+</parameter>
+</parameters>
+<actions>
+<action name="off"/>
+<action name="reboot"/>
+<action name="status"/>
+<action name="monitor"/>
+<action name="list"/>
+<action name="metadata"/>
+<action name="validate-all"/>
+</actions>
+</resource-agent>
+"#;
+
+/// What a caller wants.
+#[derive(Debug)]
+pub(crate) enum Request {
+    /// Something is to be done with a node.
+    Node(Cli),
+    /// It only asks about this agent, and this is the answer.
+    Answered(String),
+}
+
 /// The request in these options. `defaults` contains the values of missing options.
 ///
 /// # Errors
 /// When they name no node, or an action that a node cannot be fenced with.
-pub(crate) fn read(input: &str, defaults: Cli) -> Result<Cli, Failure> {
+pub(crate) fn read(input: &str, defaults: Cli) -> Result<Request, Failure> {
     let mut cli = defaults;
     let lines = input.lines().map(str::trim).filter(|line| !line.starts_with('#'));
     let options: Vec<(&str, &str)> = lines.filter_map(|line| line.split_once('=')).collect();
@@ -25,13 +63,28 @@ pub(crate) fn read(input: &str, defaults: Cli) -> Result<Cli, Failure> {
         found.next().map(|(_, value)| value.trim()).filter(|value| !value.is_empty())
     };
     cli.node = NODE.iter().find_map(|name| given(name)).map(str::to_owned);
+    if let Some(config) = given("config") {
+        cli.config = Some(config.into());
+    }
+    if let Some(run_dir) = given("run_dir") {
+        cli.run_dir = run_dir.into();
+    }
+    let action = given("action").or_else(|| given("option")).map(str::to_ascii_lowercase);
+    match (action.as_deref(), &cli.node) {
+        (Some("metadata"), _) => return Ok(Request::Answered(METADATA.to_owned())),
+        (Some("list"), _) => return fenceable(&cli).map(Request::Answered),
+        (Some("validate-all"), _) | (Some("monitor"), None) => {
+            return fenceable(&cli).map(|_| Request::Answered(String::new()));
+        }
+        _ => {}
+    }
     if cli.node.is_none() {
         return Err(Failure::new(
             "No node is named: not as an argument, and not by `node=` on standard input.",
             "Write `fence_node NODE`; `fence_node --help` shows all options.",
         ));
     }
-    match given("action").or_else(|| given("option")).map(str::to_ascii_lowercase).as_deref() {
+    match action.as_deref() {
         None | Some("off" | "reboot") => {}
         Some("on") => cli.unfence = true,
         Some("status" | "monitor") => cli.status = true,
@@ -42,12 +95,6 @@ pub(crate) fn read(input: &str, defaults: Cli) -> Result<Cli, Failure> {
             ));
         }
     }
-    if let Some(config) = given("config") {
-        cli.config = Some(config.into());
-    }
-    if let Some(run_dir) = given("run_dir") {
-        cli.run_dir = run_dir.into();
-    }
     if let Some(timeout) = given("timeout") {
         let seconds = timeout.parse().ok().filter(|seconds| (1..=86_400).contains(seconds));
         cli.timeout = Some(seconds.ok_or_else(|| {
@@ -56,7 +103,15 @@ pub(crate) fn read(input: &str, defaults: Cli) -> Result<Cli, Failure> {
             Failure::new(sentence, "Correct it where this agent is set up, such as dlm.conf.")
         })?);
     }
-    Ok(cli)
+    Ok(Request::Node(cli))
+}
+
+/// A line for each node that has a method.
+fn fenceable(cli: &Cli) -> Result<String, Failure> {
+    let Parsed { config, fencing, .. } = target::read(cli)?;
+    let has_method = |id| fencing.of(id).is_some_and(|node| !node.methods.is_empty());
+    let nodes = config.nodes.iter().filter(|node| has_method(node.id));
+    Ok(nodes.flat_map(|node| [node.name.as_str(), ",\n"]).collect())
 }
 
 #[cfg(test)]
@@ -64,7 +119,25 @@ mod tests {
     use super::*;
 
     fn request(input: &str) -> Result<Cli, Failure> {
-        read(input, Cli::read(&["fence_node".into()]).unwrap())
+        match read(input, Cli::read(&["fence_node".into()]).unwrap())? {
+            Request::Node(cli) => Ok(cli),
+            Request::Answered(text) => panic!("{text}"),
+        }
+    }
+
+    #[test]
+    fn the_questions_of_pacemaker_are_answered() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let text = "<cluster name=\"a\" config_version=\"1\"><clusternodes>\
+            <clusternode name=\"n1\" nodeid=\"1\"/><clusternode name=\"n2\" nodeid=\"2\">\
+            <fence><method><device name=\"d\"/></method></fence></clusternode></clusternodes>\
+            <fencedevices><fencedevice name=\"d\" agent=\"true\"/></fencedevices></cluster>";
+        std::fs::write(&file, text).unwrap();
+        for (action, expected) in [("list", "n2,\n"), ("monitor", ""), ("metadata", METADATA)] {
+            let input = format!("action={action}\nconfig={}\n", file.path().display());
+            let answer = read(&input, Cli::read(&["fence_node".into()]).unwrap()).unwrap();
+            assert!(matches!(&answer, Request::Answered(text) if text == expected), "{answer:?}");
+        }
     }
 
     #[test]
@@ -79,7 +152,7 @@ mod tests {
     fn only_known_actions_fence() {
         assert!(request("node=3\naction=Reboot").is_ok());
         assert!(request("node=3\naction=status").unwrap().status);
-        for input in ["node=3\naction=metadata", "node=3\noption=list", "node=3\ntimeout=x"] {
+        for input in ["node=3\naction=diag", "node=3\noption=enable", "node=3\ntimeout=x"] {
             assert!(request(input).is_err(), "{input}");
         }
     }

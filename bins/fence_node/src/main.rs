@@ -42,6 +42,7 @@ mod unfence;
 mod watch;
 mod work;
 
+use agent_options::Request;
 use clap::{CommandFactory, error::ErrorKind};
 use cli::Cli;
 use cman_client::Connection;
@@ -79,7 +80,12 @@ fn main() -> ExitCode {
     if cli.automatic {
         return finish_watch(&watch::run(&cli, &messages), &messages);
     }
-    let (mut report, result) = run(cli, is_agent, &messages);
+    let request = if is_agent { request_of_caller(cli) } else { Ok(Request::Node(cli)) };
+    let (mut report, result) = match request {
+        Ok(Request::Node(cli)) => run(&cli, is_agent, &messages),
+        Ok(Request::Answered(text)) => return ExitCode::from(u8::from(print(&text).is_err())),
+        Err(failure) => (None, Err(failure)),
+    };
     if let Err(failure) = &result {
         messages.write(&failure.to_string());
     }
@@ -121,9 +127,8 @@ fn finish_watch(result: &Result<(), Failure>, messages: &Messages) -> ExitCode {
 }
 
 /// Does what is requested. There is no report if the node is not known.
-fn run(cli: Cli, is_agent: bool, messages: &Messages) -> (Option<Report>, Result<(), Failure>) {
-    let found = prepare(cli, is_agent);
-    let (cli, target, signals) = match found {
+fn run(cli: &Cli, is_agent: bool, messages: &Messages) -> (Option<Report>, Result<(), Failure>) {
+    let (target, signals) = match prepare(cli, is_agent) {
         Ok(found) => found,
         Err(failure) => return (None, Err(failure)),
     };
@@ -134,14 +139,8 @@ fn run(cli: Cli, is_agent: bool, messages: &Messages) -> (Option<Report>, Result
     };
     let mut report = Report::new(&target.node.name, target.node.id, request);
     report.dry_run = cli.dry_run;
-    let mut work = Work {
-        cli: &cli,
-        target: &target,
-        signals: &signals,
-        messages,
-        is_agent,
-        report: &mut report,
-    };
+    let mut work =
+        Work { cli, target: &target, signals: &signals, messages, is_agent, report: &mut report };
     let result = match (request, cli.dry_run) {
         ("unfence", true) => work.plan_unfence(),
         ("unfence", false) => work.unfence(),
@@ -157,22 +156,21 @@ fn run(cli: Cli, is_agent: bool, messages: &Messages) -> (Option<Report>, Result
     (Some(report), result)
 }
 
-fn prepare(mut cli: Cli, is_agent: bool) -> Result<(Cli, Target, Signals), Failure> {
-    let mut prefer = Prefer::Name;
-    if is_agent {
-        let mut input = String::new();
-        let stdin = io::stdin().lock().take(agent_options::INPUT_BYTES_MAX);
-        read_text(stdin, &mut input).map_err(|error| {
-            Failure::new(format!("Cannot read options from standard input: {error}."), "")
-        })?;
-        cli = agent_options::read(&input, cli)?;
-        // dlm_controld knows nodes by their ids.
-        prefer = Prefer::Id;
-    }
-    let target = Target::find(&cli, prefer)?;
+fn request_of_caller(defaults: Cli) -> Result<Request, Failure> {
+    let mut input = String::new();
+    let stdin = io::stdin().lock().take(agent_options::INPUT_BYTES_MAX);
+    read_text(stdin, &mut input).map_err(|error| {
+        Failure::new(format!("Cannot read options from standard input: {error}."), "")
+    })?;
+    agent_options::read(&input, defaults)
+}
+
+fn prepare(cli: &Cli, is_agent: bool) -> Result<(Target, Signals), Failure> {
+    // dlm_controld knows nodes by their ids.
+    let target = Target::find(cli, if is_agent { Prefer::Id } else { Prefer::Name })?;
     let signals = Signals::catch()
         .map_err(|error| Failure::new(format!("Cannot handle signals: {error}."), ""))?;
-    Ok((cli, target, signals))
+    Ok((target, signals))
 }
 
 fn read_text(mut source: impl Read, text: &mut String) -> io::Result<()> {

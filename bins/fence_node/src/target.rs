@@ -79,7 +79,8 @@ impl Target {
     }
 }
 
-fn read(cli: &Cli) -> Result<Parsed, Failure> {
+/// The configuration that is used.
+pub(crate) fn read(cli: &Cli) -> Result<Parsed, Failure> {
     let path = cli.config.as_deref().unwrap_or(Path::new(CONFIG_FILE));
     let name = path.to_string_lossy();
     let in_force = if cli.config.is_none() { in_force(&cli.run_dir) } else { None };

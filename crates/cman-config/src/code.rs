@@ -116,6 +116,7 @@ codes! {
     FenceDeviceIncomplete "CM0504" Warning "A fence device that cannot be used.",
     NodeNotFenced "CM0505" Warning "A node without a fence method, while other nodes have one.",
     FenceOptionMisleads "CM0506" Warning "An option of a fence agent that may fence wrongly.",
+    FencingUnfit "CM0507" Warning "A way of fencing that cannot protect this cluster.",
 }
 
 impl fmt::Display for Code {

@@ -59,6 +59,8 @@ pub(crate) fn config(
     let options = options.unwrap_or_default();
     let fencing = read_fencing::fencing(root, &nodes, findings);
 
+    read_fencing::report_unfit(root, &fencing, quorum.two_node, findings);
+
     let name = name?;
     let mut nodes: Vec<NodeConfig> = nodes.iter().filter_map(NodeRead::complete).collect();
     nodes.sort_by_key(|node| node.id);

@@ -70,6 +70,40 @@ fn automatic(element: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<Autom
     })
 }
 
+/// Reports ways of fencing that need something else than this cluster has.
+pub(crate) fn report_unfit(
+    root: Node<'_, '_>,
+    fencing: &Fencing,
+    two_node: bool,
+    findings: &mut Findings<'_>,
+) {
+    let mut report = |element: Option<Node<'_, '_>>, message: &str, help: &str| {
+        if let Some(element) = element {
+            findings.report(Code::FencingUnfit, tag_span(element), message, help);
+        }
+    };
+    let guard = child(root, "guard");
+    report(
+        guard.filter(|_| two_node),
+        "two nodes alone cannot use the guard: each would take the other one for dead",
+        "add a third node that only votes, or use a power switch; see cman-two-nodes(7)",
+    );
+    let methods = fencing.nodes.iter().flat_map(|node| &node.methods);
+    let mut devices = methods.flat_map(|method| method.devices.iter().flatten());
+    let needs_guard = devices.any(|device| device.agent() == GUARD_AGENT);
+    report(
+        child(root, "fencedevices").filter(|_| needs_guard && guard.is_none()),
+        "the agent fence_cman always fails, because there is no `<guard>`",
+        "write `<guard/>` within `<cluster>`; see cman-guard(8)",
+    );
+    let unfences = fencing.nodes.iter().any(|node| node.unfence != Ok(Vec::new()));
+    report(
+        child(root, "fence_daemon").filter(|_| two_node && fencing.automatic.is_some() && unfences),
+        "two nodes that only cut each other off from storage both continue",
+        "use an agent that switches the machine off, or add a third node that only votes",
+    );
+}
+
 fn report_not_fenced(node: &NodeRead<'_, '_>, findings: &mut Findings<'_>) {
     let span = tag_span(node.element);
     findings.report_with(Code::NodeNotFenced, span, || {

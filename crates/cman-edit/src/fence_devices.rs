@@ -10,7 +10,8 @@ use cman_config::{EditableFile, shown};
 
 const LIST: &str = "fencedevices";
 
-/// Adds a fence device with the options of its agent, each as `NAME=VALUE`.
+/// Adds a fence device with the options of its agent, each as `NAME=VALUE`. The first one switches
+/// automatic fencing on, unless the file says something about that.
 ///
 /// # Errors
 /// Its name is in use, or an option is written in another way.
@@ -32,6 +33,9 @@ pub fn add_fence_device(
         .with("agent", agent)
         .with_options(options)?;
     let mut draft = Draft::new(file);
+    if devices.is_empty() && find::child(root, "fence_daemon").is_none() {
+        draft.insert(root, &NewElement::new("fence_daemon").with("automatic", "1"));
+    }
     draft.insert_into_list(root, LIST, element);
     draft.finish(root)
 }

@@ -15,6 +15,7 @@
 //! | 32 | 36 | the machine's boot id, as text: a page from before a reboot is invalid |
 //! | 128 | 8 | the deadline in nanoseconds of boot time, 0 for none; written as one word |
 //! | 136 | 8 | until when promises of the node hold, in the same form; 0 if that is unknown |
+//! | 144 | 8 | when a running lease was published last, in the same form; it outlives the daemon |
 //!
 //! The next daemon uses the same file and it is never removed, so a client's mapping stays valid
 //! after a restart. While no daemon runs, the page shows an expired lease.
@@ -43,6 +44,7 @@ const HEADER_BYTES: usize = BOOT_ID_AT + BOOT_ID_BYTES;
 /// In another cache line than the header.
 const DEADLINE_AT: usize = 128;
 const PROMISED_AT: usize = 136;
+const LEASED_AT: usize = 144;
 
 /// The reason why a page cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -101,6 +103,10 @@ impl LeaseWriter {
         // Cleared before the header is written, so that no reader combines a new header with an old
         // lease.
         file.write_all_at(&0_u64.to_ne_bytes(), offset(DEADLINE_AT))?;
+        if promised_before.is_none() {
+            // It may be a time of another boot.
+            file.write_all_at(&0_u64.to_ne_bytes(), offset(LEASED_AT))?;
+        }
         file.write_all_at(&header(node)?, 0)?;
         file.set_len(offset(PAGE_BYTES))?;
         let page = Page::map(&file, ProtFlags::READ | ProtFlags::WRITE)?;
@@ -128,7 +134,10 @@ impl LeaseWriter {
 
     /// Publishes the time until which this node has quorum; `None` if it has none.
     pub fn publish(&self, deadline: Option<Instant>) {
-        let nanos = deadline.map_or(0, Instant::as_nanos);
+        let (now, nanos) = (clock::now().as_nanos(), deadline.map_or(0, Instant::as_nanos));
+        if now < nanos {
+            self.page.word(LEASED_AT).store(now, Ordering::Release);
+        }
         self.page.word(DEADLINE_AT).store(nanos, Ordering::Release);
     }
 }
@@ -210,6 +219,12 @@ impl LeaseReader {
         self.0.read()
     }
 
+    /// A moment within the last lease, however short that was; [`Instant::ZERO`] without one.
+    #[must_use]
+    pub fn leased_at(&self) -> Instant {
+        Instant::from_nanos(self.0.word(LEASED_AT).load(Ordering::Relaxed))
+    }
+
     /// Returns whether the node has quorum now, according to this process's clock.
     #[must_use]
     pub fn is_quorate(&self) -> bool {
@@ -289,7 +304,7 @@ impl Page {
     fn word(&self, at: usize) -> &AtomicU64 {
         // SAFETY: inside the page.
         let place = unsafe { self.0.as_ptr().add(at) };
-        // SAFETY: the page is mapped until `self` is dropped, and both places are aligned. Every
+        // SAFETY: the page is mapped until `self` is dropped, and all places are aligned. Every
         // process uses atomic loads and stores for these words.
         unsafe { AtomicU64::from_ptr(place.cast()) }
     }

@@ -10,6 +10,9 @@ use serde::{Deserialize, Serialize};
 pub const FENCES_ON_REQUEST: &str =
     "lost nodes are fenced on request only; see fence_daemon in cluster.conf(5)";
 
+/// A note of the daemon begins with this if a guard protects its machine.
+pub const GUARD_NOTE: &str = "this machine is reset by";
+
 /// The content of `cman_tool status`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct StatusReply {

@@ -100,9 +100,11 @@ impl Node {
         self.services.groups()
     }
 
-    /// The nodes that have to be fenced, ascending.
+    /// The nodes that have to be fenced, ascending. One for which that has failed is shown so until
+    /// an attempt succeeds.
     pub fn open_fencings(&self) -> impl Iterator<Item = (NodeId, &FenceWork)> {
-        self.services.open_fencings()
+        let shown = |(node, work)| (node, self.services.fencing_failure(node).unwrap_or(work));
+        self.services.open_fencings().map(shown)
     }
 
     /// The last fencing of a node, if it did not go down again since.

@@ -296,6 +296,8 @@ pub struct NodeStatus {
     pub fenced: Option<FenceRecord>,
     /// What the members do about it, if it has to be fenced.
     pub fencing: Option<FenceWork>,
+    /// The last failure of that, also while another attempt runs.
+    pub fencing_failure: Option<FenceWork>,
     /// The milliseconds within which a guard resets its machine when it has lost its quorum.
     pub guard_ms: Option<u32>,
     /// The paths to it, if it is a member and there are several links.

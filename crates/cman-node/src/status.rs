@@ -144,6 +144,7 @@ impl Node {
             last_evidence: report.last_evidence,
             fenced: self.services.fenced(node).cloned(),
             fencing: self.services.open_fencing(node).cloned(),
+            fencing_failure: self.services.fencing_failure(node).cloned(),
             guard_ms: self.services.guard_of(node),
             paths: self.paths.status(node),
         }

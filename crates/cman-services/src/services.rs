@@ -270,6 +270,12 @@ impl Services {
         self.fencing.open_for(node)
     }
 
+    /// The last failure of the open fencing of a node, also while another attempt runs.
+    #[must_use]
+    pub fn fencing_failure(&self, node: NodeId) -> Option<&FenceWork> {
+        self.fencing.failure_of(node)
+    }
+
     /// The nodes that have to be fenced.
     pub fn open_fencings(&self) -> impl Iterator<Item = (NodeId, &FenceWork)> {
         self.fencing.open()

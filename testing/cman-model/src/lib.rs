@@ -16,6 +16,7 @@
 //! | [`properties`] | the properties that must hold in each state |
 //! | [`report`] | explores a model and reports the result |
 //! | [`votes`] | the second model: quorum under all changes of nodes and votes |
+//! | [`guard`] | the third model: fencing by the watchdog |
 //!
 //! # Simplifications that keep the number of states finite
 //!
@@ -30,6 +31,7 @@
 #![forbid(unsafe_code)]
 
 pub mod fault;
+pub mod guard;
 pub mod history;
 pub mod model;
 pub mod packet;

@@ -42,6 +42,11 @@ const FILES: &[(&str, &str, u32)] = &[
     ("packaging/cman.service", "lib/systemd/system/cman.service", 0o644),
     ("packaging/cman-fence.service", "lib/systemd/system/cman-fence.service", 0o644),
     ("packaging/cman-guard.service", "lib/systemd/system/cman-guard.service", 0o644),
+    (
+        "packaging/pacemaker-guard.conf",
+        "lib/systemd/system/pacemaker.service.d/cman-guard.conf",
+        0o644,
+    ),
     ("packaging/cman-notify.service", "lib/systemd/system/cman-notify.service", 0o644),
     ("packaging/cman-key-rotation.service", "lib/systemd/system/cman-key-rotation.service", 0o644),
     ("packaging/cman-key-rotation.timer", "lib/systemd/system/cman-key-rotation.timer", 0o644),

@@ -7,7 +7,7 @@ use cman_client::ipc::{
     classic::{DeviceStatus, FenceStatus},
     nodes::{Fenced, NodeState},
     reply::VersionReply,
-    status::{FENCES_ON_REQUEST, Flag, State},
+    status::{FENCES_ON_REQUEST, Flag, GUARD_NOTE, State},
 };
 use cman_overview::time;
 use cman_types::NodeId;
@@ -32,8 +32,9 @@ pub(crate) fn status(status: &StatusReply) -> String {
     identity(status, &mut lines);
     votes(status, &mut lines);
     addresses(status, &mut lines);
-    if status.daemon.notes.iter().any(|note| note == FENCES_ON_REQUEST) {
-        lines.add("Fencing", FENCES_ON_REQUEST);
+    let notes = status.daemon.notes.iter();
+    for note in notes.filter(|note| *note == FENCES_ON_REQUEST || note.starts_with(GUARD_NOTE)) {
+        lines.add("Fencing", note);
     }
     lines.0
 }

@@ -74,6 +74,7 @@ pub(crate) fn peer(status: &node::Status, node: u32) -> node::NodeStatus {
         last_evidence: None,
         fenced: None,
         fencing: None,
+        fencing_failure: None,
         guard_ms: None,
         paths: Vec::new(),
     }

@@ -11,9 +11,16 @@ use cman_ipc::{
     classic::{FenceStatus, FencingState, OpenFencing},
     event::{FencingChange, FencingEvent},
     nodes::Fenced,
+    status::GUARD_NOTE,
 };
 use cman_node::{FenceRecord, FenceWork, NodeStatus, Status};
 use cman_types::NodeId;
+use std::fs;
+
+const UNGUARDED: &str = "nothing resets this machine when it loses its quorum: start \
+                         cman-guard.service, whose log says what is wrong";
+const BOTH_ACT: &str = "two nodes that lose each other both act, because the cluster fences \
+                        neither by itself; see cman-two-nodes(7)";
 
 /// The reply to a request for the last fencing of a node.
 pub(crate) async fn last_fencing(context: &Context, node: NodeId) -> Reply {
@@ -38,10 +45,15 @@ pub(crate) async fn open(context: &Context) -> Reply {
     }
 }
 
-pub(crate) fn open_fencings(status: &Status) -> Vec<OpenFencing> {
+fn open_fencings(status: &Status) -> Vec<OpenFencing> {
     let open = |node: &NodeStatus| {
         let fencing = open_fencing(node.id, node.fencing.as_ref()?);
-        Some(OpenFencing { guard_ms: node.guard_ms, ..fencing })
+        let failure = node.fencing_failure.as_ref().map(|work| open_fencing(node.id, work).problem);
+        Some(OpenFencing {
+            guard_ms: node.guard_ms,
+            problem: failure.unwrap_or_default(),
+            ..fencing
+        })
     };
     status.nodes.iter().filter_map(open).collect()
 }
@@ -83,22 +95,55 @@ pub(crate) fn event(context: &Context, node: NodeId, step: FencingStep) -> Optio
     Some(FencingEvent { node, change, text })
 }
 
-/// What is wrong if the configuration has a guard, and none runs on this node.
-pub(crate) fn missing_guard(status: &Status, config: &Config) -> Option<String> {
-    let own = status.nodes.iter().find(|node| node.id == status.me.node)?;
-    let is_missing = config.guard.is_some() && own.member.is_some() && own.guard_ms.is_none();
-    is_missing.then(|| {
-        "nothing resets this machine when it loses its quorum: start cman-guard.service, whose log \
-         says what is wrong"
-            .to_owned()
-    })
+/// What the guard of this node does, and what it cannot do.
+pub(crate) fn guard_note(status: &Status, config: &Config) -> Option<String> {
+    let guard = config.guard.as_ref()?;
+    let within = f64::from(own(status)?.guard_ms?) / 1e3;
+    let device = guard.watchdog.file_name()?.to_str()?;
+    let device = if device == "watchdog" { "watchdog0" } else { device };
+    let driver = fs::read_to_string(format!("/sys/class/watchdog/{device}/identity"));
+    let driver = driver.as_deref().map_or("unknown driver", str::trim);
+    let hung = if driver == "Software Watchdog" { " or its kernel hangs" } else { "" };
+    Some(format!(
+        "{GUARD_NOTE} {} ({driver}) within {within:.1} s without quorum, unless it is a paused \
+         virtual machine{hung}",
+        guard.watchdog.display()
+    ))
 }
 
-/// A sentence for each fencing that runs or failed.
-pub(crate) fn alarms(status: &Status, config: &Config) -> Vec<String> {
-    let open = open_fencings(status).into_iter();
-    let shown = open.filter(|open| open.state != FencingState::Requested);
-    shown.map(|open| sentence(&open, config)).collect()
+fn own(status: &Status) -> Option<&NodeStatus> {
+    status.nodes.iter().find(|node| node.id == status.me.node)
+}
+
+/// A sentence for each open fencing that the cluster works on, and for each missing protection.
+pub(crate) fn alarms(context: &Context, status: &Status, config: &Config) -> Vec<String> {
+    let is_automatic = |node| context.configuration.state().fences_automatically(node);
+    let open = status.nodes.iter().filter_map(|node| {
+        let work = node.fencing_failure.as_ref().or(node.fencing.as_ref())?;
+        let is_shown = *work != FenceWork::Requested || is_automatic(node.id);
+        is_shown.then(|| sentence(&open_fencing(node.id, work), config))
+    });
+    let is_unguarded =
+        own(status).is_some_and(|own| own.member.is_some() && own.guard_ms.is_none());
+    let unguarded = (config.guard.is_some() && is_unguarded).then(|| UNGUARDED.to_owned());
+    let both_act = (config.two_node && !config.survivor_acts).then(|| BOTH_ACT.to_owned());
+    open.chain(waits_for_other(status, config)).chain(unguarded).chain(both_act).collect()
+}
+
+/// What one of two nodes waits for after it has started alone.
+fn waits_for_other(status: &Status, config: &Config) -> Option<String> {
+    let waits = config.two_node && status.waiting_for_all;
+    let other = status.nodes.iter().find(|node| waits && node.member.is_none())?;
+    let other = name(other.id, config);
+    let command = if config.survivor_acts {
+        format!("fence_node --ack {other}")
+    } else {
+        "cman_tool expected -e 1".to_owned()
+    };
+    Some(format!(
+        "this node waits for {other}, which may act alone. If {other} is certainly off, run \
+         `{command}`"
+    ))
 }
 
 /// What happens to a node that has to be fenced.

@@ -24,9 +24,6 @@ use cman_node as node;
 use cman_types::Instant;
 use std::{fs, time::Duration};
 
-const BOTH_ACT: &str = "two nodes that lose each other both act, because the cluster fences \
-                        neither by itself; see cman-two-nodes(7)";
-
 pub(crate) fn status(context: &Context, snapshot: &Snapshot) -> StatusReply {
     let Snapshot { at, status, ports, .. } = snapshot;
     let config = context.configuration.config();
@@ -76,9 +73,7 @@ pub(crate) fn status(context: &Context, snapshot: &Snapshot) -> StatusReply {
             .chain(context.configuration.alarm())
             .chain(context.health.other_family.get(*at))
             .chain(context.health.wrong_key.get(*at))
-            .chain(fencing::alarms(status, &config))
-            .chain(fencing::missing_guard(status, &config))
-            .chain((config.two_node && !config.survivor_acts).then(|| BOTH_ACT.to_owned()))
+            .chain(fencing::alarms(context, status, &config))
             .collect(),
         disallowed: disallowed(context, status),
         promise: promise(&status.timing),
@@ -287,6 +282,7 @@ const fn rejected(rejected: node::Rejected) -> RejectedDatagrams {
 fn daemon(context: &Context, status: &node::Status) -> DaemonStatus {
     let fences_on_request = context.configuration.state().fences_on_request();
     let fencing = fences_on_request.then(|| FENCES_ON_REQUEST.to_owned());
+    let guard = fencing::guard_note(status, &context.configuration.config());
     DaemonStatus {
         pid: std::process::id(),
         release: env!("CARGO_PKG_VERSION").to_owned(),
@@ -294,7 +290,7 @@ fn daemon(context: &Context, status: &node::Status) -> DaemonStatus {
         stalls: status.stalls,
         memory_locked: context.health.privileges.memory_locked,
         realtime: context.health.privileges.realtime,
-        notes: context.startup.warnings.iter().cloned().chain(fencing).collect(),
+        notes: context.startup.warnings.iter().cloned().chain(fencing).chain(guard).collect(),
         config_file: context.startup.config_file.clone(),
         state_dir: context.startup.state_dir.clone(),
     }

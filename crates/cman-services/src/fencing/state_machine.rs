@@ -88,6 +88,12 @@ impl Fencing {
         self.known.absent.get(&node)?.work.as_ref()
     }
 
+    /// The last failure of an open fencing.
+    pub(crate) fn failure_of(&self, node: NodeId) -> Option<&FenceWork> {
+        let absence = self.known.absent.get(&node)?;
+        absence.work.as_ref().and(absence.failure.as_ref())
+    }
+
     /// The guard of a member, or the one that a node had when it was lost.
     pub(crate) fn guard_of(&self, node: NodeId) -> Option<u32> {
         if self.members.iter().any(|member| member.node == node) {
@@ -119,7 +125,8 @@ impl Fencing {
             let is_settled = is_fenced || info.departed.contains(&gone.node);
             let work = (!is_settled).then(|| running.unwrap_or(FenceWork::Requested));
             let guard_ms = self.known.guards.remove(&gone.node);
-            let absence = Absence { since: self.epoch, work, last: Some(*gone), guard_ms };
+            let absence =
+                Absence { since: self.epoch, work, last: Some(*gone), guard_ms, failure: None };
             self.known.absent.insert(gone.node, absence);
         }
         self.drop_settled();
@@ -160,7 +167,10 @@ impl Fencing {
 
     fn send(&mut self, request: FenceRequest, out: &mut VecDeque<Output>) {
         self.sent += 1;
-        out.push_back(Message::Fence(Operation { number: self.sent, request }).into());
+        // A guard may end as soon as its withdrawal is delivered (FR-09).
+        let safe = matches!(request.step, FenceStep::Guarded { .. });
+        let payload = Message::Fence(Operation { number: self.sent, request }).to_bytes();
+        out.push_back(Output::Multicast { payload, safe, urgent: false });
     }
 
     /// A report remains valid when its client is gone, but another one may fence the nodes that it
@@ -226,7 +236,7 @@ impl Fencing {
         if if_lost && self.open_for(node).is_none() {
             return Err(FenceError::NotLost);
         }
-        let unknown = || Absence { since: epoch, work: None, last: None, guard_ms: None };
+        let unknown = || Absence { since: epoch, ..Absence::default() };
         let absence = self.known.absent.entry(node).or_insert_with(unknown);
         let victim = member.or(absence.last);
         absence.work = Some(FenceWork::Running { by: sender, victim });
@@ -241,7 +251,7 @@ impl Fencing {
         let since = self.epoch;
         for node in unknown.iter().filter(|node| self.member(*node).is_none()).collect::<Vec<_>>() {
             let work = Some(FenceWork::Requested);
-            let absence = Absence { since, work, last: None, guard_ms: None };
+            let absence = Absence { since, work, ..Absence::default() };
             self.known.absent.entry(node).or_insert(absence);
         }
     }
@@ -261,11 +271,10 @@ impl Fencing {
         if !matches!(absence.work, Some(FenceWork::Running { by, .. }) if by == sender) {
             return;
         }
-        absence.work = Some(if problem.is_empty() {
-            FenceWork::Requested
-        } else {
-            FenceWork::Failed { by: sender.node, problem }
-        });
+        let failure =
+            (!problem.is_empty()).then_some(FenceWork::Failed { by: sender.node, problem });
+        absence.work = Some(failure.clone().unwrap_or(FenceWork::Requested));
+        absence.failure = failure.or(absence.failure.take());
         self.drop_settled();
     }
 }

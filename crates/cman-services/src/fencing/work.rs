@@ -5,7 +5,7 @@ use cman_types::{MemberId, NodeId, limits::NODES_MAX};
 use cman_wire::{choice, field::Item, record};
 
 /// Why a node is absent, and its guard.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub(crate) struct Absence {
     /// The epoch of the first view without the node.
     pub(crate) since: u64,
@@ -15,6 +15,8 @@ pub(crate) struct Absence {
     pub(crate) last: Option<MemberId>,
     /// The milliseconds within which a guard resets its machine (FR-09).
     pub(crate) guard_ms: Option<u32>,
+    /// The last attempt that failed. It stays while another one runs.
+    pub(crate) failure: Option<FenceWork>,
 }
 
 record!(Absence {
@@ -22,6 +24,7 @@ record!(Absence {
     work: Option<FenceWork>,
     last: Option<MemberId>,
     guard_ms: Option<u32>,
+    failure: Option<FenceWork>,
 });
 
 impl Item<'_> for Absence {
@@ -50,6 +53,7 @@ impl Absence {
             work: self.work.zip(other.work).map(|(one, another)| one.max(another)),
             last: self.last,
             guard_ms: self.guard_ms.zip(other.guard_ms).map(|(one, another)| one.max(another)),
+            failure: self.failure.max(other.failure),
         }
     }
 }

@@ -29,6 +29,7 @@ fn snapshots() -> Snapshots {
     let coordinator = MemberId { node: node(1), incarnation: Incarnation(2), salt: Salt([3; 16]) };
     let record = FenceRecord { at: 1, agent: "ab".into(), fenced: true, while_up: false };
     let absence = Absence {
+        failure: None,
         since: 4,
         work: Some(FenceWork::Requested),
         last: Some(coordinator),

@@ -18,6 +18,11 @@ fn pcs_manages_the_cluster() -> Result<()> {
     machines.run(1, "pcs host auth n1 n2 -u hacluster -p secret")?;
     machines.run(1, "pcs cluster setup lab n1 n2 && pcs cluster start --all")?;
     wait_for_members(&machines, 2)?;
+    // Its resources would outlive a crash, so the guard knows of it until it has stopped in order.
+    let mark = "test -e /run/cman-guard/programs/pacemaker";
+    machines
+        .run(2, &format!("{mark} && systemctl kill -s KILL pacemaker && sleep 0.5 && {mark}"))?;
+    machines.run(1, "pcs stonith describe fence_node && pcs stonith describe fence_cman")?;
     // Whether the node joins after a boot.
     machines.run(1, "! systemctl is-enabled cman && pcs cluster enable")?;
     machines.run(1, "systemctl is-enabled corosync cman")?;

@@ -42,6 +42,7 @@ impl PowerSwitch {
              exit\n\
              fi\n\
              node=$(sed -n 's/^nodename=//p')\n\
+             echo $$ > {at}/agent-$node\n\
              echo $node >> {at}/begun\n\
              sleep {seconds}\n\
              test ! -e {at}/broken-$node || exit 1\n\
@@ -162,7 +163,7 @@ impl Drop for Fenced {
 /// FR-07: once, whatever the number of survivors; another one continues if the first one dies.
 #[test]
 fn each_lost_node_is_fenced_once() -> Result<()> {
-    let mut fenced = Fenced::start(5, "", 1.5)?;
+    let mut fenced = Fenced::start(5, "", 3.0)?;
     fenced.power_off(5)?;
     let begun = |fenced: &Fenced| Ok(fenced.switch.lines("begun").len() == 1);
     fenced.cluster.wait_until("a fencing begins", SOON, |_| begun(&fenced))?;
@@ -171,11 +172,13 @@ fn each_lost_node_is_fenced_once() -> Result<()> {
     let (before, _) = status.split_once(alarm).context(status.clone())?;
     let by: usize = before.trim().rsplit('n').next().unwrap_or_default().parse()?;
     fenced.power_off(by)?;
+    // The agent is on that machine, too.
+    let agent = fs::read_to_string(fenced.switch.path("agent-n5"))?;
+    Command::new("kill").args(["-9", agent.trim()]).status()?;
     let dead = format!("n{by}");
     fenced.cluster.wait_until("both are fenced", SOON, |_| {
         let mut done = fenced.switch.lines("done");
         done.sort();
-        done.dedup();
         let mut both = [dead.clone(), "n5".to_owned()];
         both.sort();
         Ok(done == both)
@@ -188,6 +191,18 @@ fn each_lost_node_is_fenced_once() -> Result<()> {
             Ok(!status.contains(" fences "))
         })
         .map(drop)
+}
+
+#[test]
+fn nodes_that_die_together_are_fenced_once_each() -> Result<()> {
+    let mut fenced = Fenced::start(5, "", 0.1)?;
+    fenced.power_off(4)?;
+    fenced.power_off(5)?;
+    fenced
+        .cluster
+        .wait_until("two are fenced", SOON, |_| Ok(fenced.switch.lines("done").len() > 1))?;
+    let is_first = fenced.switch.lines("done")[0] == "n4";
+    fenced.wait_fenced(if is_first { &["n4", "n5"] } else { &["n5", "n4"] })
 }
 
 /// The end of a daemon is known at once, but its restart takes a moment.
@@ -213,10 +228,14 @@ fn a_broken_switch_is_tried_again_and_can_be_replaced_by_an_administrator() -> R
         Ok(cluster.node(1)?.tool_prints(&["status", "--json"])?.contains("could not fence n3"))
     });
     shown.with_context(|| fenced.logs())?;
-    let tries = fenced.switch.lines("begun").len();
-    fenced
-        .cluster
-        .wait_until("another attempt", SOON, |_| Ok(fenced.switch.lines("begun").len() > tries))?;
+    // The failure stays visible while other attempts run, and is recorded once.
+    fenced.cluster.wait_until("a fourth attempt", SOON, |cluster| {
+        let metrics = cluster.node(1)?.tool_prints(&["metrics"])?;
+        ensure!(metrics.contains("cman_fencing_failed{node=\"n3\"} 1"), "{metrics}");
+        Ok(fenced.switch.lines("begun").len() > 3)
+    })?;
+    let history = fenced.cluster.node(1)?.tool_prints(&["history"])?;
+    ensure!(history.matches("could not fence").count() == 1, "{history}");
     fenced.acknowledge(2, "n3")?;
     fenced.cluster.wait_until("nothing is open", SOON, |cluster| {
         Ok(!cluster.node(1)?.tool_prints(&["status", "--json"])?.contains("could not fence"))
@@ -271,6 +290,8 @@ fn of_two_nodes_only_the_survivor_acts() -> Result<()> {
         Ok(status.view.is_some_and(|view| view.members == [2]))
     })?;
     ensure!(!is_quorate(&fenced.cluster, 2)?, "a node that starts alone acts");
+    let advice = fenced.cluster.node(2)?.tool_prints(&["overview"])?;
+    ensure!(advice.contains("run `fence_node --ack n1`"), "{advice}");
     fenced.acknowledge(2, "n1")?;
     fenced.cluster.wait_until("it acts", SOON, |cluster| is_quorate(cluster, 2)).map(drop)
 }

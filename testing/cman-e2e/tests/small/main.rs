@@ -22,6 +22,7 @@ mod firewall;
 mod foreign_nodes;
 mod formation;
 mod groups;
+mod guard;
 mod invitation;
 mod lab;
 mod leave;

@@ -93,6 +93,8 @@ struct Machine {
     /// When the guard looks again, and when it renewed the watchdog, on the clock of the machine.
     next_look: Instant,
     renewed: Instant,
+    /// The last moment at which the node had quorum.
+    quorate_at: Instant,
     has_programs: bool,
     /// Whether they use shared things.
     acts: bool,
@@ -108,9 +110,10 @@ impl Machine {
     fn start(now: Instant, stop_time: Duration, count: usize) -> Self {
         Self {
             stop_time,
-            guard: Guard::new(stop_time),
+            guard: Guard::new(now, stop_time),
             next_look: now,
             renewed: now,
+            quorate_at: Instant::ZERO,
             has_programs: true,
             acts: false,
             boots_at: None,
@@ -154,11 +157,14 @@ impl Machines {
             return;
         }
         let is_quorate = world.hosts[index].claims_quorum(world.now);
-        machine.acts |= is_quorate && machine.has_programs;
+        if is_quorate {
+            machine.acts |= machine.has_programs;
+            machine.quorate_at = now;
+        }
         if now >= machine.next_look {
             machine.next_look = now + INTERVAL;
             let acts = machine.acts;
-            if machine.guard.decide(now, is_quorate, || acts) != Decision::Reset {
+            if machine.guard.decide(now, machine.quorate_at, || acts) != Decision::Reset {
                 machine.renewed = now;
             }
         }
@@ -191,7 +197,7 @@ impl Machines {
             }
             let within = Guard::resets_within(stop_time, WATCHDOG);
             let wait = wait.get_or_insert_with(|| ResetWait::new(now, within, false));
-            if wait.observe(now, false, is_quorate) == Reset::Done && acts {
+            if wait.observe(now, view.id.epoch, false, is_quorate) == Reset::Done && acts {
                 let what = format!("host {index} takes over, but programs run on host {other}");
                 world.fail(Violation::new("machines are reset in time", &[node], what));
             }

@@ -1,4 +1,4 @@
-//! Fencing without a power switch: the watchdog of a guest that is cut off resets it.
+//! Fencing without a power switch: the watchdog of a guest that has lost its quorum resets it.
 
 use super::{Outcome, death};
 use crate::vm::{
@@ -15,6 +15,9 @@ const SURVIVORS: [usize; 2] = [1, 2];
 
 /// After this time the others no longer work with locks that they had before.
 const LAST_LOCKS: Duration = Duration::from_secs(2);
+
+/// What the lock manager and GFS2 may need after the fencing, on emulated processors.
+const RECOVERY_MAX: Duration = Duration::from_secs(15);
 
 /// The guests are slow, so the watchdog is patient.
 const GUARD: &str = "<guard timeout=\\\"30\\\"/>";
@@ -39,33 +42,61 @@ pub(super) fn unprotect(cluster: &mut Cluster<'_>) -> Result<()> {
     cluster.run(&ALL, stop).map(drop)
 }
 
+/// How a guest fails.
+#[derive(Clone, Copy, Debug)]
+enum Failure {
+    Disconnected,
+    DaemonStopped,
+    Killed,
+}
+
 pub(super) fn run(cluster: &mut Cluster<'_>) -> Outcome {
     protect(cluster)?;
-    let load = Load::start(cluster, "guard")?;
-    let failure = Instant::now();
-    Network::all(NETWORKS).try_for_each(|network| {
-        cluster.lab.change_on(network, |faults| faults.partition(&[&SURVIVORS, &[VICTIM]]))
-    })?;
+    let explained = cluster.run_on(1, "ccs_tool explain")?;
+    let printed = explained.split("counts as reset after ").nth(1);
+    let printed = printed.and_then(|rest| rest.split(' ').next()?.parse().ok());
+    let printed = Duration::from_secs_f64(printed.context("ccs_tool explain prints no time")?);
+    let mut results = Vec::new();
+    for failure in [Failure::Disconnected, Failure::DaemonStopped, Failure::Killed] {
+        let (resumed, count) = fail(cluster, failure)?;
+        let time = seconds(resumed);
+        ensure!(resumed <= printed + RECOVERY_MAX, "{failure:?}: writing resumed after {time}");
+        results.push(format!("{failure:?} {time} ({count} numbers are there)"));
+    }
+    unprotect(cluster)?;
+    Ok(format!("{} are printed; writing resumed after: {}", seconds(printed), results.join(", ")))
+}
+
+/// A guest fails while all write, and comes back. Returns when the others wrote again, and how many
+/// acknowledged numbers were checked.
+fn fail(cluster: &mut Cluster<'_>, failure: Failure) -> Result<(Duration, usize)> {
+    let load = Load::start(cluster, &format!("guard-{failure:?}"))?;
+    match failure {
+        Failure::Disconnected => Network::all(NETWORKS).try_for_each(|network| {
+            cluster.lab.change_on(network, |faults| faults.partition(&[&SURVIVORS, &[VICTIM]]))
+        })?,
+        Failure::DaemonStopped => {
+            let stop = "kill -STOP $(systemctl show --property=MainPID --value cman)";
+            cluster.run_on(VICTIM, stop).map(drop)?;
+        }
+        Failure::Killed => cluster.power.off(VICTIM)?,
+    }
+    let failed = Instant::now();
     // QEMU ends when the guest is reset.
     cluster.wait("the watchdog resets the guest", COMMAND_MAX, |cluster| {
         Ok(cluster.power.process(VICTIM).is_none())
     })?;
-    let off = Instant::now();
-    let alone = cluster.reports(VICTIM, failure + LAST_LOCKS + LAST_LOCKS)?.len();
+    let (off, locked) = (Instant::now(), failed + LAST_LOCKS + LAST_LOCKS);
+    let alone = cluster.reports(VICTIM, locked)?.len();
     ensure!(alone == 0, "n{VICTIM} wrote {alone} times after it was separated");
     for guest in SURVIVORS {
-        let reports = cluster.reports(guest, failure + LAST_LOCKS + LAST_LOCKS)?;
-        let early = reports.iter().filter(|report| report.at < off).count();
+        let early = cluster.reports(guest, locked)?.iter().filter(|report| report.at < off).count();
         ensure!(early == 0, "n{guest} wrote {early} times before n{VICTIM} was reset");
     }
-    let resumed = load.wait_for_reports(cluster, &SURVIVORS, off).context("nobody writes")?;
+    let resumed = load.wait_for_reports(cluster, &SURVIVORS, off.max(locked));
+    let resumed = resumed.context("nobody writes")?;
     let count = load.check(cluster, &SURVIVORS)?;
     cluster.lab.heal_all()?;
-    death::come_back(cluster, "after-guard", &[VICTIM])?;
-    unprotect(cluster)?;
-    Ok(format!(
-        "reset {} after it was cut off, writing resumed {} later; {count} numbers are there",
-        seconds(off - failure),
-        seconds(resumed - off)
-    ))
+    death::come_back(cluster, &format!("after-guard-{failure:?}"), &[VICTIM])?;
+    Ok((resumed - failed, count))
 }

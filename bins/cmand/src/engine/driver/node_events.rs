@@ -7,9 +7,10 @@ use cman_io::{
     state_file::{FirstReleaseVotes, StoredState},
 };
 use cman_ipc::Message;
-use cman_node::{Event, LastWill};
+use cman_node::{Event, FenceWork, LastWill};
 use cman_record::Record;
 use cman_services::{ClientEvent, PortEvent, Session};
+use cman_types::NodeId;
 
 impl NodeDriver {
     /// Handles all events of the node. The last one may end the thread.
@@ -99,8 +100,12 @@ impl NodeDriver {
         }
         let now = self.node.open_fencings().map(|(node, work)| (node, work.clone())).collect();
         let before = std::mem::replace(&mut self.progress.fencings, now);
-        let changed =
-            self.progress.fencings.iter().filter(|(node, work)| before.get(node) != Some(work));
+        // Attempts are repeated for hours. They must not displace all other events.
+        let is_new = |(node, work): &(&NodeId, &FenceWork)| match before.get(node) {
+            Some(FenceWork::Failed { .. }) => !matches!(work, FenceWork::Failed { .. }),
+            before => before != Some(work),
+        };
+        let changed = self.progress.fencings.iter().filter(is_new);
         let changed = changed.map(|(node, work)| (*node, FencingStep::Open(work.clone())));
         let closed = before.keys().filter(|node| !self.progress.fencings.contains_key(node));
         // Without a record the node is a member again.
