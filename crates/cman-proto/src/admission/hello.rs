@@ -223,6 +223,10 @@ impl Engine {
                 let frame = Box::new(Frame::Hello(hello));
                 let relay = Relay { origin: from, target: coordinator, frame };
                 self.push(To::Member(coordinator), Frame::Relay(relay));
+                if conflicts {
+                    // The coordinator may lack its address, and waits until it names one of us.
+                    self.push(To::Member(from), Frame::Hello(self.make_hello(now)));
+                }
             }
         }
     }

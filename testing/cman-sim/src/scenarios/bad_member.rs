@@ -19,7 +19,7 @@ use crate::{
     world::{World, message_load::MessageLoad},
 };
 
-const CASES: [(&str, &str, usize, PlainPlay); 14] = [
+const CASES: [(&str, &str, usize, PlainPlay); 15] = [
     //
     (
         "small-mtu",
@@ -103,6 +103,13 @@ const CASES: [(&str, &str, usize, PlainPlay); 14] = [
         "two nodes start with files that do not name those with quorum: they do not act alone",
         4,
         old_files_beside_a_quorum,
+    ),
+    //
+    (
+        "removed-node-knows-a-member",
+        "a removed node with an old key does not know the coordinator: the others get quorum",
+        4,
+        removed_node_knows_a_member,
     ),
     // CF-04.
     (
@@ -420,6 +427,28 @@ fn old_files_beside_a_quorum(world: &mut World) -> Check {
     world.start(1);
     world.run_for(token(world) * 10)?;
     expect(world, all_claim(world, &[1, 2, 3]), "the second old node joins the new ones")
+}
+
+/// The file of n3 names n2 to n4. The newer one names n1 instead of n3, and n4 is down.
+fn removed_node_knows_a_member(world: &mut World) -> Check {
+    world.configurations_change = true;
+    world.hosts.iter_mut().for_each(|host| host.observed = false);
+    let original = Cluster { multicast: false, ..(*world.cluster()).clone() };
+    let without = |config_version, host: usize| {
+        let hosts = Some(original.votes.iter().map(|(node, _)| *node).collect());
+        let mut file = Cluster { config_version, hosts, ..original.clone() };
+        file.votes.remove(host);
+        Rc::new(file)
+    };
+    world.copy_config(2, &without(1, 0));
+    world.start(2);
+    for host in [0, 1] {
+        world.copy_config(host, &without(2, 2));
+        world.hosts[host].keys = vec![Some(2), Some(0)];
+        world.start(host);
+    }
+    world.run_for(token(world) * 20)?;
+    expect(world, all_claim(world, &[0, 1]), "the nodes with the newer file have quorum")
 }
 
 /// The configuration gets two nodes, which are not started yet. Then a member restarts together
