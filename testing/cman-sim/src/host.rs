@@ -172,6 +172,8 @@ pub struct RunningNode {
     pub stored: Vec<(Store, bool)>,
     /// It was requested to leave or killed by an administrator, so a stop is expected.
     pub stop_expected: bool,
+    /// Whether this incarnation has sent a `Reject`.
+    pub has_rejected: bool,
     /// It was requested to leave.
     pub leaving: bool,
     /// Its clients carry state.

@@ -49,7 +49,9 @@ pub fn ended(hosts: &[Host], index: usize, by: NodeId) -> Check {
     if !holds_longer && !host.cluster.two_node {
         return fail(format!("disallowed by {by:?}, which did not hold quorum after it"));
     }
-    let theirs = killer.view().filter(|view| view.contains(&running.me));
+    // The rejection may be one of an earlier incarnation.
+    let is_sender = killer.running.as_ref().is_some_and(|killer| killer.has_rejected);
+    let theirs = killer.view().filter(|view| is_sender && view.contains(&running.me));
     if theirs.is_some_and(|theirs| host.view().is_some_and(|own| own.id == theirs.id)) {
         return fail(format!("disallowed by {by:?}, which is in its view"));
     }

@@ -66,6 +66,7 @@ impl World {
             reported_quorate: false,
             stored: Vec::new(),
             stop_expected: false,
+            has_rejected: false,
             leaving: false,
             dirty: false,
             removing: false,

@@ -231,6 +231,9 @@ impl World {
             self.history.promise(me, flush.ballot);
             flush.origin.into_iter().for_each(|origin| self.history.note_origin(origin));
         }
+        if let Some(running) = &mut self.hosts[index].running {
+            running.has_rejected |= content.kinds.has(FrameKind::Reject);
+        }
         self.note_own_ballot(index);
         self.note_stage(index, content);
         for (kind, place) in [
