@@ -71,7 +71,7 @@ pub(crate) enum Verb {
     /// Show the state of this node and its cluster
     Status(Status),
     /// Show the whole cluster: quorum, nodes, problems and the last events
-    Overview,
+    Overview(Top),
     /// Show the overview again after each event
     Top(Top),
     /// Print one line for monitoring. Exit: 0 good, 1 warning, 2 no quorum, 3 no daemon

@@ -83,16 +83,21 @@ impl Announcements {
         }
     }
 
-    /// The nodes that cannot reach each other, without the paths of node `own`, which it knows
-    /// better itself.
-    pub(crate) fn separated(&self, own: NodeId, config: &Config) -> Vec<PathTrouble> {
+    /// The members that cannot reach each other. Of the paths of this node only those are included
+    /// of which its status says nothing else.
+    pub(crate) fn separated(&self, status: &node::Status, config: &Config) -> Vec<PathTrouble> {
         let mut links: BTreeMap<(NodeId, NodeId), BTreeSet<u8>> = BTreeMap::new();
         for (&from, announcement) in &*self.0.lock() {
             for &(to, link) in &announcement.failed_paths {
                 links.entry((from.min(to), from.max(to))).or_default().insert(link);
             }
         }
-        links.retain(|(one, other), _| *one != own && *other != own);
+        let member = |id| status.nodes.iter().find(|node| node.id == id && node.member.is_some());
+        links.retain(|&(one, other), links| {
+            let Some((one, other)) = member(one).zip(member(other)) else { return false };
+            let is_own = [one.id, other.id].contains(&status.me.node);
+            !is_own || (links.len() > config.further_links.len() && !one.relayed && !other.relayed)
+        });
         let trouble = |((one, other), links): ((NodeId, NodeId), BTreeSet<u8>)| {
             let other = config.node(other).map_or_else(|| other.to_string(), |n| n.name.clone());
             let text = if links.len() > config.further_links.len() {
@@ -122,6 +127,7 @@ pub(crate) fn failed_paths(status: &node::Status) -> BTreeSet<FailedPath> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::events::test_support::{peer, status};
 
     fn id(node: u32) -> NodeId {
         NodeId::new(node).unwrap()
@@ -156,7 +162,10 @@ mod tests {
         all.set(id(2), failed(&[(1, 0), (3, 1)]));
         all.set(id(3), failed(&[(2, 1)]));
         let texts = |own| {
-            let troubles = all.separated(id(own), &config).into_iter();
+            let mut status = status(1, 3);
+            status.nodes = (1..=3).map(|node| peer(&status, node)).collect();
+            status.me.node = id(own);
+            let troubles = all.separated(&status, &config).into_iter();
             troubles.map(|trouble| format!("{} {}", trouble.node, trouble.text)).collect::<Vec<_>>()
         };
         assert_eq!(texts(1), ["2 it and n3 cannot reach each other on link 1"]);
@@ -164,6 +173,7 @@ mod tests {
         all.set(id(3), failed(&[(2, 0)]));
         let relayed = "2 it and n3 cannot reach each other; other members relay for them";
         assert_eq!(texts(1), [relayed]);
+        assert_eq!(texts(2), [relayed], "also at its ends");
         all.set(id(3), Announcement::default());
         all.set(id(2), Announcement::default());
         assert_eq!(texts(1), [""; 0]);

@@ -6,7 +6,7 @@ use cman_ipc::{
     NodesReply, Reply, Request, StatusReply, Welcome,
     classic::{AGENT_NAME_MAX, DeviceStatus, FenceStatus, OpenFencing},
     kind, paths,
-    reply::{MessageCounters, VersionReply},
+    reply::{DaemonMetrics, VersionReply},
 };
 use cman_types::NodeId;
 use std::{
@@ -111,7 +111,10 @@ impl Connection {
             Err(error) if error.is_busy() || matches!(error, Error::Closed) => error,
             Err(error @ Error::Forbidden { .. }) => {
                 let monitor = run_dir.join(paths::STATUS_SOCKET);
-                return Self::open_at(&monitor, program, patience).map_err(|_| error);
+                return Self::open_at(&monitor, program, patience).map_err(|second| match second {
+                    Error::Forbidden { .. } | Error::NotRunning { .. } => error,
+                    second => second,
+                });
             }
             opened => return opened,
         };
@@ -172,9 +175,9 @@ impl Connection {
     ///
     /// # Errors
     /// When there is no such answer. An older daemon replies with [`ErrorCode::Unsupported`].
-    pub fn message_counters(&mut self) -> Result<MessageCounters, Error> {
-        match self.request(Request::MessageCounters)? {
-            Reply::MessageCounters(counters) => Ok(counters),
+    pub fn daemon_metrics(&mut self) -> Result<DaemonMetrics, Error> {
+        match self.request(Request::DaemonMetrics)? {
+            Reply::DaemonMetrics(counters) => Ok(counters),
             _ => Err(Error::Unexpected),
         }
     }

@@ -11,7 +11,7 @@ use crate::{
     },
     network_paths::NetworkPathsReply,
     nodes::NodesReply,
-    reply::{FileChunk, LogsChunk, MemberEvents, MessageCounters, VersionReply},
+    reply::{DaemonMetrics, FileChunk, LogsChunk, MemberEvents, VersionReply},
     status::StatusReply,
 };
 use bytes::Bytes;
@@ -136,7 +136,7 @@ serialized! {
     BarrierChange DeviceStatus FenceStatus OpenFencing
     KeyChange KeyEntry KeyValue Ring
     ConfigEvent FencingEvent LinkEvent NodeEvent PortEvent QuorumEvent ShutdownEvent ViewEvent
-    ErrorReply FileChunk LogsChunk MemberEvents MessageCounters NetworkPathsReply NodesReply
+    ErrorReply FileChunk LogsChunk MemberEvents DaemonMetrics NetworkPathsReply NodesReply
     StatusReply VersionReply
 }
 

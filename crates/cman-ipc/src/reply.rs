@@ -45,7 +45,7 @@ pub enum Reply {
     /// The events of this member follow.
     MemberEvents(MemberEvents),
     /// The messages of the present view.
-    MessageCounters(MessageCounters),
+    DaemonMetrics(DaemonMetrics),
     /// The paths to the other members.
     NetworkPaths(NetworkPathsReply),
     /// All configured nodes.
@@ -102,9 +102,10 @@ pub struct MemberEvents {
     pub answered: bool,
 }
 
-/// The messages of this node since its view began, and the memory that they take now.
+/// The messages of this node since its view began, the memory that they take now, and the age of
+/// its key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct MessageCounters {
+pub struct DaemonMetrics {
     /// Messages of all members that were delivered to this node.
     pub delivered: u64,
     /// Packets of messages that this node sent.
@@ -115,6 +116,8 @@ pub struct MessageCounters {
     pub queued_bytes: u64,
     /// Messages that not all members have yet, in bytes.
     pub held_bytes: u64,
+    /// When the key of the cluster was stored, in seconds since 1970; `None` without a key.
+    pub key_stored_at_s: Option<u64>,
 }
 
 /// The largest size of a chunk in bytes, so that other replies are not delayed.
@@ -145,7 +148,7 @@ messages!(Reply {
     kind::REPLY | kind::KEY_NEXT => KeyEntry(entry),
     kind::REPLY | kind::LOGS => Logs(chunk),
     kind::REPLY | kind::MEMBER_EVENTS => MemberEvents(member),
-    kind::REPLY | kind::MESSAGE_COUNTERS => MessageCounters(counters),
+    kind::REPLY | kind::DAEMON_METRICS => DaemonMetrics(counters),
     kind::REPLY | kind::NETWORK_PATHS => NetworkPaths(paths),
     kind::REPLY | kind::NODES => Nodes(nodes),
     kind::REPLY | kind::RECORDER => Recorder(chunk),

@@ -73,8 +73,8 @@ pub enum Request {
     /// The events that this node and the other members remember -> for each node `MemberEvents`,
     /// then its events, oldest first; at the end `Done`. Not on a subscribed connection.
     MemberEvents,
-    /// The messages of the present view -> `MessageCounters`.
-    MessageCounters,
+    /// The messages of the present view -> `DaemonMetrics`.
+    DaemonMetrics,
     /// The paths to the other members -> `NetworkPaths`.
     NetworkPaths,
     /// All configured nodes -> `Nodes`.
@@ -104,7 +104,7 @@ impl Request {
                     | ClassicRequest::FenceGet { .. }
                     | ClassicRequest::FenceOpen
             ) | Self::MemberEvents
-                | Self::MessageCounters
+                | Self::DaemonMetrics
                 | Self::NetworkPaths
                 | Self::Nodes
                 | Self::PastEvents
@@ -129,7 +129,7 @@ impl Request {
             | Self::GroupSend { .. }
             | Self::Logs
             | Self::MemberEvents
-            | Self::MessageCounters
+            | Self::DaemonMetrics
             | Self::NetworkPaths
             | Self::Nodes
             | Self::PastEvents
@@ -151,7 +151,7 @@ messages!(Request {
     kind::LEAVE => Leave { remove, force },
     kind::LOGS => Logs,
     kind::MEMBER_EVENTS => MemberEvents,
-    kind::MESSAGE_COUNTERS => MessageCounters,
+    kind::DAEMON_METRICS => DaemonMetrics,
     kind::NETWORK_PATHS => NetworkPaths,
     kind::NODES => Nodes,
     kind::PAST_EVENTS => PastEvents,

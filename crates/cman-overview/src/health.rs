@@ -96,7 +96,10 @@ impl Overview {
             }
             _ => None,
         });
-        let left = left.filter(|(_, text)| node.state == NodeState::Dead && !text.is_empty());
+        // The history is older than the daemon.
+        let is_absent = matches!(node.state, NodeState::Dead | NodeState::NeverSeen)
+            && node.id != self.status.node;
+        let left = left.filter(|(_, text)| is_absent && !text.is_empty());
         let reason = left.map(|(_, text)| text).or(node.left_reason.as_ref());
         let reason = reason.map(|reason| escape_control(&with_names(reason, &self.nodes)));
         (left.map(|(at, _)| at).or(node.joined_at), reason)
@@ -120,7 +123,16 @@ impl Overview {
         let lossy = lossy.map(|NetworkPath { link, node, loss, .. }| {
             format!("link {link} loses {loss} % of the probes to node {node}")
         });
-        let troubles = troubles(&self.status).into_iter().chain(lossy);
+        // The texts about paths begin so, and also stand in the status.
+        let with_command = |trouble: String| {
+            let is_path = trouble.starts_with("node ") || trouble.starts_with("link ");
+            if is_path && !trouble.contains('`') {
+                trouble + "; see `cman_tool links`"
+            } else {
+                trouble
+            }
+        };
+        let troubles = troubles(&self.status).into_iter().chain(lossy).map(with_command);
         troubles.map(|trouble| with_names(&trouble, &self.nodes)).collect()
     }
 
@@ -186,11 +198,30 @@ impl Overview {
         format!("{cluster}: quorum, {members} of {all} nodes are here, {reserve}")
     }
 
-    /// The same with the absent nodes and the first problem, for monitoring.
+    /// The votes that give this node its quorum; without quorum, what it cannot know.
+    #[must_use]
+    pub fn reason(&self) -> String {
+        let absent = self.absent();
+        match &self.status.quorum {
+            quorum if quorum.quorate => format!("Votes: {}", quorum.why),
+            _ if absent.is_empty() => String::new(),
+            _ => format!("This node cannot tell whether others act without it: {}", some(&absent)),
+        }
+    }
+
+    /// The names of the other nodes that are no members.
+    fn absent(&self) -> Vec<String> {
+        let others = self.nodes.iter().filter(|node| node.id != self.status.node);
+        others
+            .filter(|node| node.state != NodeState::Member)
+            .map(|node| node.name.clone())
+            .collect()
+    }
+
+    /// The summary with the absent nodes and the first problem, for monitoring.
     #[must_use]
     pub fn line(&self) -> String {
-        let absent = self.nodes.iter().filter(|node| node.state != NodeState::Member);
-        let absent: Vec<String> = absent.map(|node| node.name.clone()).collect();
+        let absent = self.absent();
         let absent = (!absent.is_empty()).then(|| format!("absent: {}", some(&absent)));
         let trouble = self.troubles().into_iter().next();
         let parts = [self.summary()].into_iter().chain(absent).chain(trouble);

@@ -61,11 +61,10 @@ pub fn text(overview: &Overview, terminal: Option<Terminal>) -> String {
         Some(none) if none.is_empty() => "Services: none".to_owned(),
         Some(services) => format!("Services: {}", services.join(", ")),
     };
-    let services = match terminal {
-        Some(terminal) => shorten(&services, terminal.columns),
-        None => services,
-    };
-    let mut lines = vec![paint(&summary, &format!("{BOLD}{head}")), services, String::new()];
+    let mut lines = vec![paint(&summary, &format!("{BOLD}{head}"))];
+    let details = [overview.reason(), services].into_iter().filter(|line| !line.is_empty());
+    lines.extend(details.map(|line| shorten(&line, terminal.map_or(usize::MAX, |it| it.columns))));
+    lines.push(String::new());
     lines.extend(nodes(overview, terminal, paint));
     // The cursor is below the text.
     let used = lines.len() + terminal.map_or(0, |terminal| terminal.height(&summary));
@@ -130,7 +129,7 @@ fn nodes(
             Some(terminal) => shorten(&why, terminal.columns.saturating_sub(width + 37)),
             None => why,
         };
-        let state = format!("{:10}", words(node));
+        let state = format!("{:10}", words(overview, node));
         let state = if node.state == NodeState::Member { state } else { paint(&state, RED) };
         let line = format!("{own} {:width$}  {state}  {since:19}  {why}", node.name);
         lines.push(line.trim_end().to_owned());
@@ -148,8 +147,10 @@ fn shorten(text: &str, columns: usize) -> String {
     text.chars().take(columns.saturating_sub(1)).chain(['…']).collect()
 }
 
-const fn words(node: &NodeStatus) -> &'static str {
+fn words(overview: &Overview, node: &NodeStatus) -> &'static str {
     match node.state {
+        NodeState::NeverSeen if node.id == overview.status.node => "joining",
+        NodeState::NeverSeen if overview.since(node).1.is_some() => "absent",
         NodeState::Member => "member",
         NodeState::Dead => "absent",
         NodeState::Leaving => "leaving",
@@ -165,6 +166,7 @@ pub struct Json<'a> {
     cluster: &'a str,
     health: &'static str,
     summary: String,
+    reason: String,
     quorate: bool,
     may_fail: usize,
     nodes: Vec<NodeJson<'a>>,
@@ -194,7 +196,7 @@ impl<'a> Json<'a> {
                 id: node.id.get(),
                 name: &node.name,
                 state: node.state.name(),
-                state_text: words(node),
+                state_text: words(overview, node),
                 since: since.map(time::rfc3339_ms),
                 reason,
             }
@@ -204,6 +206,7 @@ impl<'a> Json<'a> {
             cluster: &overview.status.cluster,
             health: overview.health().name(),
             summary: overview.summary(),
+            reason: overview.reason(),
             quorate: overview.status.quorum.quorate,
             may_fail: overview.reserve(),
             nodes: overview.nodes.iter().map(node).collect(),

@@ -6,6 +6,7 @@ use std::{
     fs,
     io::{BufRead, BufReader, Read, Write},
     net::TcpStream,
+    path::Path,
     process::{Child, Command, Stdio},
     time::Duration,
 };
@@ -37,6 +38,19 @@ impl WebPage {
         BufReader::new(program.stdout.take().context("no output")?).read_line(&mut line)?;
         let address = line.trim_end().trim_end_matches('/').rsplit('/').next();
         Ok(Self { program, address: address.unwrap_or_default().to_owned() })
+    }
+
+    /// The document after Chromium has run its script. `profile` is an empty directory.
+    pub fn in_chromium(&self, profile: &Path) -> Result<String> {
+        let mut chromium = Command::new("chromium");
+        chromium.args(["--headless", "--disable-gpu", "--disable-quic", "--no-first-run"]);
+        chromium.args(["--disable-background-networking", "--disable-component-update"]);
+        // These tests run as root, for which it has no sandbox.
+        chromium.args(["--disable-sync", "--no-sandbox", "--virtual-time-budget=2000"]);
+        chromium.arg(format!("--user-data-dir={}", profile.display())).arg("--dump-dom");
+        let password = PASSWORD.replace(' ', "%20");
+        let output = chromium.arg(format!("http://test:{password}@{}/", self.address)).output();
+        Ok(String::from_utf8(output.context("install the package chromium")?.stdout)?)
     }
 
     /// The whole answer, with its head.

@@ -44,10 +44,9 @@ function drawNodes(now) {
   for (const node of [...nodes.filter(isLost), ...nodes.filter((node) => !isLost(node))]) {
     const row = add(rows, "tr");
     add(row, "td", { class: "name" }, node.name);
-    const state = add(row, "td");
-    add(state, "span", { class: `state ${node.state}` }, node.state_text);
-    if (node.reason) add(state, "div", { class: "faint" }, node.reason);
+    add(add(row, "td"), "span", { class: `state ${node.state}` }, node.state_text);
     add(row, "td", { class: "since" }, node.since ? time(Date.parse(node.since), now) : "");
+    if (node.reason) add(add(rows, "tr"), "td", { class: "reason faint", colspan: 3 }, node.reason);
   }
 }
 
@@ -167,7 +166,8 @@ function drawTimeline(now) {
 }
 
 async function load(file) {
-  const reply = await fetch(file, { signal: AbortSignal.timeout(PATIENCE_MS) });
+  // The address of the page may contain the password, which that of a request must not.
+  const reply = await fetch(new URL(file, location.origin + location.pathname), { signal: AbortSignal.timeout(PATIENCE_MS) });
   if (!reply.ok) throw new Error(`${reply.status} ${reply.statusText}`);
   return reply.text();
 }
@@ -176,6 +176,7 @@ function fail(text) {
   shown = {};
   get("head").className = "";
   get("summary").textContent = text;
+  get("reason").textContent = "";
   get("main").className = "old";
   document.title = "? Cluster";
 }
@@ -192,10 +193,11 @@ async function update() {
   document.title = `${overview.health === "ok" ? "" : "! "}${overview.cluster}`;
   get("head").className = overview.health;
   get("summary").textContent = overview.summary;
+  get("reason").textContent = overview.reason;
   get("main").className = "";
   get("main").hidden = false;
-  get("services").hidden = !overview.services;
-  get("services").textContent = `Services: ${overview.services?.join(", ") || "none"}`;
+  const services = overview.services ? overview.services.join(", ") || "none" : "only root may list them";
+  get("services").textContent = `Services: ${services}`;
   get("problems").hidden = !overview.troubles.length;
   fill(get("troubles"), "li", overview.troubles);
   fill(get("events"), "li", [...overview.events].reverse());

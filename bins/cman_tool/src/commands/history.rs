@@ -7,6 +7,7 @@ use crate::{
     output,
     render::{self, why::Story},
 };
+use cman_client::Connection;
 use cman_overview::history::{self, Recorded};
 use jiff::{Span, Timestamp, Zoned, civil::DateTime};
 use serde::Serialize;
@@ -14,7 +15,7 @@ use serde::Serialize;
 /// Prints the events that the members have stored.
 pub(super) fn run(common: &Common, args: &History) -> Result<(), Failure> {
     let since = args.since.as_deref().map(|text| start(text, &Zoned::now())).transpose()?;
-    let mut daemon = common.connect()?;
+    let mut daemon = connect(common)?;
     let nodes = daemon.nodes()?;
     let node = args.node.as_deref().map(|name| kill::find(&nodes, name)).transpose()?;
     let members = daemon.member_events()?;
@@ -31,6 +32,16 @@ pub(super) fn run(common: &Common, args: &History) -> Result<(), Failure> {
     }
     missing.iter().for_each(|missing| output::message(missing));
     Ok(())
+}
+
+/// The members have the records of a node whose daemon has ended.
+fn connect(common: &Common) -> Result<Connection, Failure> {
+    common.connect().map_err(Failure::from).map_err(|failure| match failure {
+        Failure::NotRunning { sentence, .. } => {
+            Failure::NotRunning { sentence, advice: "Ask on a member of the cluster.".to_owned() }
+        }
+        other => other,
+    })
 }
 
 /// An event as in `events --json`, and who recorded it.
@@ -57,14 +68,15 @@ struct WhyJson<'a> {
 
 /// Explains the last departure of a node.
 pub(super) fn why(common: &Common, args: &Why) -> Result<(), Failure> {
-    let mut daemon = common.connect()?;
+    let mut daemon = connect(common)?;
     let (status, nodes) = (daemon.status()?, daemon.nodes()?);
     let id = kill::find(&nodes, &args.node)?;
     let Some(node) = nodes.nodes.iter().find(|node| node.id == id) else { return Ok(()) };
     let mut members = daemon.member_events()?;
     history::align(&mut members);
-    let links = status.links.len();
-    let sentences = Story { node, nodes: &nodes.nodes, members: &members, links }.sentences();
+    let (links, has_quorum) = (status.links.len(), status.quorum.quorate);
+    let sentences =
+        Story { node, nodes: &nodes.nodes, members: &members, links, has_quorum }.sentences();
     if common.json {
         return output::json_line(&WhyJson { node: &node.name, sentences });
     }

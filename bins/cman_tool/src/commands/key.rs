@@ -22,7 +22,7 @@ use std::{
     fs::{self, Metadata},
     path::{Path, PathBuf},
     thread::sleep,
-    time::{Duration, Instant, SystemTime},
+    time::{Duration, Instant},
 };
 
 const DAY_S: u64 = 24 * 60 * 60;
@@ -39,11 +39,6 @@ pub(super) fn run(common: &Common, command: &KeyCommand) -> Result<(), Failure> 
 /// The time since the key was stored. If a clock was set back, it is 0.
 fn age_in_days(key: &Metadata) -> u64 {
     key.modified().ok().and_then(|at| at.elapsed().ok()).map_or(0, |age| age.as_secs() / DAY_S)
-}
-
-/// When the key of the daemon was stored; `None` without a key, or without the right to ask.
-pub(super) fn stored_at(common: &Common) -> Option<SystemTime> {
-    fs::metadata(used_file(common)?).ok()?.modified().ok()
 }
 
 /// The key file of the daemon; `None` if an earlier release does not tell.

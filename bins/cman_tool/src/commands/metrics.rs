@@ -1,12 +1,12 @@
 //! `cman_tool metrics`.
 
-use super::key;
 use crate::{
     cli::{Common, Metrics},
     failure::Failure,
     output,
     render::metrics::{self, Observed},
 };
+use cman_client::Error;
 use cman_overview::Overview;
 use std::io::{BufRead, BufReader, Read, stdin};
 
@@ -18,19 +18,23 @@ pub(super) fn run(common: &Common, args: &Metrics) -> Result<(), Failure> {
     if args.http {
         read_request();
     }
-    let text = metrics::text(read(common).ok().as_ref());
+    let observed = read(common);
+    // A job of cron would send mail about a daemon that does not run.
+    if let Err(error @ Error::Forbidden { .. }) = &observed {
+        output::message(&error.to_string());
+    }
+    let text = metrics::text(observed.ok().as_ref());
     output::text(&if args.http { response(&text) } else { text })
 }
 
-fn read(common: &Common) -> Result<Observed, Failure> {
+fn read(common: &Common) -> Result<Observed, Error> {
     let mut daemon = common.connect_monitor()?;
     let overview = Overview::read(&mut daemon)?;
     Ok(Observed {
-        key_stored_at: overview.status.encrypted.then(|| key::stored_at(common)).flatten(),
         overview,
         // An older daemon does not have these.
         fencings: daemon.open_fencings().unwrap_or_default(),
-        messages: daemon.message_counters().unwrap_or_default(),
+        messages: daemon.daemon_metrics().unwrap_or_default(),
     })
 }
 

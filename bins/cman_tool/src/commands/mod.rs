@@ -63,7 +63,7 @@ pub(crate) fn run(cli: Cli) -> Result<(), Failure> {
         Verb::Metrics(args) => metrics::run(&common, &args),
         Verb::Nodes(args) => nodes::run(&common, &args),
         Verb::Notify(args) => notify::run(&common, &args),
-        Verb::Overview => overview::run(&common),
+        Verb::Overview(_) => overview::run(&common),
         Verb::Top(args) => overview::top(&common, &args),
         Verb::Check => overview::check(&common),
         Verb::Report(args) => report::run(&common, &args),

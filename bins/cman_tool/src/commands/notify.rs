@@ -5,7 +5,11 @@ use crate::{
     failure::Failure,
     output, render,
 };
-use cman_client::ipc::Event;
+use cman_client::{
+    Connection, Error,
+    ipc::{Event, EventMessage, event::ShutdownEvent},
+};
+use cman_io::clock;
 use rustix::{
     fs::{MemfdFlags, memfd_create},
     process::{Pid, Signal, kill_process_group},
@@ -16,7 +20,7 @@ use std::{
     os::unix::{fs::PermissionsExt, process::CommandExt},
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
-    sync::mpsc,
+    sync::mpsc::{self, SyncSender},
     thread,
     time::{Duration, Instant},
 };
@@ -25,40 +29,70 @@ use std::{
 const INTERVAL: Duration = Duration::from_millis(20);
 /// Events that wait for slow programs. Later ones are lost.
 const WAITING_EVENTS_MAX: usize = 1000;
+/// The pause before the daemon is looked for again.
+const RECONNECT_PAUSE: Duration = Duration::from_millis(200);
 
-/// Runs all programs of the directories for each event, one after the other, until the daemon ends.
+/// An event, the word for it, and whether the node has quorum after it.
+type Notification = (EventMessage, &'static str, bool);
+
+/// Runs all programs of the directories for each event, one after the other. Waits for the daemon
+/// whenever none runs.
 pub(super) fn run(common: &Common, args: &Notify) -> Result<(), Failure> {
-    let mut daemon = common.connect()?;
+    let (queue, queued) = mpsc::sync_channel(WAITING_EVENTS_MAX);
+    thread::scope(|scope| {
+        // The daemon drops a client that does not read its events, and programs may be slow.
+        let reader = scope.spawn(move || {
+            loop {
+                match common.connect().and_then(|daemon| follow(daemon, &queue)) {
+                    Err(error @ Error::Forbidden { .. }) => return Err(error.into()),
+                    _ => thread::sleep(RECONNECT_PAUSE),
+                }
+            }
+        });
+        queued.into_iter().for_each(|notification| notify(args, &notification));
+        reader.join().unwrap_or(Ok(()))
+    })
+}
+
+/// Queues the events of one daemon. The last one is its end, also if it could not report that.
+fn follow(mut daemon: Connection, queue: &SyncSender<Notification>) -> Result<(), Error> {
     // The present view comes before the present quorum.
     let mut is_quorate = daemon.status()?.quorum.quorate;
     let mut events = daemon.subscribe()?;
-    let (queue, queued) = mpsc::sync_channel(WAITING_EVENTS_MAX);
-    // The daemon drops a client that does not read its events, and programs may be slow.
-    let reader = thread::spawn(move || -> Result<(), Failure> {
-        while let Some(event) = events.next_within(None)? {
-            let Some(reason) = reason(&event.event) else { continue };
-            if queue.try_send((event, reason)).is_err() {
-                output::message("cman_tool: the programs are too slow, so an event is lost");
-            }
-        }
-        Ok(())
-    });
-    for (event, reason) in queued {
-        if let Event::Quorum(change) = &event.event {
+    loop {
+        let message = events.next_within(None).ok().flatten().unwrap_or_else(lost_daemon);
+        let is_end = matches!(message.event, Event::Shutdown(_));
+        if let Event::Quorum(change) = &message.event {
             is_quorate = change.quorate;
         }
-        let input = serde_json::to_string(&render::json::event(&event)).unwrap_or_default() + "\n";
-        for program in args.directory.iter().flat_map(|it| programs(it)) {
-            let mut command = Command::new(&program);
-            command.env("CMAN_NOTIFICATION", reason);
-            command.env("CMAN_NOTIFICATION_QUORUM", if is_quorate { "1" } else { "0" });
-            let limit = Duration::from_secs(args.timeout);
-            if let Err(problem) = execute(&mut command, &input, limit) {
-                output::message(&format!("cman_tool: {}: {problem}", program.display()));
-            }
+        if let Some(reason) = reason(&message.event)
+            && queue.try_send((message, reason, is_quorate && !is_end)).is_err()
+        {
+            output::message("cman_tool: the programs are too slow, so an event is lost");
+        }
+        if is_end {
+            return Ok(());
         }
     }
-    reader.join().unwrap_or(Ok(()))
+}
+
+fn lost_daemon() -> EventMessage {
+    let text = "the connection to the daemon has ended".to_owned();
+    let at = u64::try_from(clock::wall().as_nanos()).unwrap_or(u64::MAX);
+    let event = Event::Shutdown(ShutdownEvent { text });
+    EventMessage { at, monotonic_ns: clock::now().as_nanos(), event }
+}
+
+fn notify(args: &Notify, (event, reason, is_quorate): &Notification) {
+    let input = serde_json::to_string(&render::json::event(event)).unwrap_or_default() + "\n";
+    for program in args.directory.iter().flat_map(|it| programs(it)) {
+        let mut command = Command::new(&program);
+        command.env("CMAN_NOTIFICATION", reason);
+        command.env("CMAN_NOTIFICATION_QUORUM", if *is_quorate { "1" } else { "0" });
+        if let Err(problem) = execute(&mut command, &input, Duration::from_secs(args.timeout)) {
+            output::message(&format!("cman_tool: {}: {problem}", program.display()));
+        }
+    }
 }
 
 /// The words of the notification daemon of 2009. `None` for events that do not concern the cluster.

@@ -7,7 +7,7 @@ use cman_client::ipc::{
     NetworkPath, NodeStatus,
     classic::{FencingState, OpenFencing},
     nodes::NodeState,
-    reply::MessageCounters,
+    reply::DaemonMetrics,
 };
 use cman_overview::Overview;
 use cman_types::NodeId;
@@ -17,10 +17,7 @@ use prometheus_client::{
     metrics::MetricType,
     registry::Registry,
 };
-use std::{
-    fmt,
-    time::{SystemTime, UNIX_EPOCH},
-};
+use std::fmt;
 
 /// The media type of the text.
 pub(crate) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -30,8 +27,7 @@ pub(crate) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0
 pub(crate) struct Observed {
     pub(crate) overview: Overview,
     pub(crate) fencings: Vec<OpenFencing>,
-    pub(crate) messages: MessageCounters,
-    pub(crate) key_stored_at: Option<SystemTime>,
+    pub(crate) messages: DaemonMetrics,
 }
 
 /// The text; `None` stands for a node without a daemon.
@@ -170,7 +166,7 @@ impl Page {
             each(|node| node.last_fenced.as_ref().map(|fenced| float(fenced.at / 1_000_000) / 1e3)),
         );
         let fencings = observed.fencings.iter().map(|open| {
-            let failed = open.state == FencingState::Failed;
+            let failed = open.state == FencingState::Failed || !open.problem.is_empty();
             (vec![("node", observed.name(open.node))], f64::from(failed))
         });
         let help = "Nodes that have to be fenced: 1 if that failed, otherwise 0";
@@ -211,7 +207,7 @@ impl Page {
     }
 
     fn add_daemon(&mut self, observed: &Observed) {
-        let Observed { messages, key_stored_at, overview, .. } = observed;
+        let Observed { messages, overview, .. } = observed;
         for (name, help, value) in [
             ("messages_delivered", "Messages delivered in this view", messages.delivered),
             ("packets_sent", "Packets of messages sent in this view", messages.sent_packets),
@@ -227,8 +223,7 @@ impl Page {
         ] {
             self.gauge(name, help, one(float(value)));
         }
-        let stored = key_stored_at.and_then(|at| at.duration_since(UNIX_EPOCH).ok());
-        let stored = stored.map(|at| (Vec::new(), at.as_secs_f64()));
+        let stored = messages.key_stored_at_s.map(|at| (Vec::new(), float(at)));
         self.gauge("key_timestamp_seconds", "When the cluster key was stored", stored);
     }
 }

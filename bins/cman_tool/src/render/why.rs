@@ -4,11 +4,12 @@ use cman_client::{
     MemberRecords,
     ipc::{
         Event, EventMessage, NodeStatus,
-        event::{NodeChange, NodeEvent, QuorumEvent},
+        event::{FencingChange, NodeChange, NodeEvent, QuorumEvent},
         nodes::NodeState,
     },
 };
 use cman_overview::{events, history, time, troubles::escape_control};
+use std::collections::BTreeMap;
 
 /// Problems of the network before a departure count as its cause within this time.
 const CAUSE_NS: u64 = 10 * 60 * 1_000_000_000;
@@ -18,6 +19,9 @@ const CLOCKS_NS: u64 = 250_000_000;
 const SAME_CAUSE_NS: u64 = 60 * 1_000_000_000;
 /// The latest problems that are shown.
 const CAUSES_MAX: usize = 3;
+
+const NO_QUORUM: &str = "This node has no quorum, so it cannot tell what the others have done \
+                         since it lost them. Ask one of them, too.";
 
 /// The node, and what the members have recorded.
 #[derive(Debug)]
@@ -29,6 +33,8 @@ pub(crate) struct Story<'a> {
     pub(crate) members: &'a [MemberRecords],
     /// The links of the node that is asked.
     pub(crate) links: usize,
+    /// Whether that node has quorum.
+    pub(crate) has_quorum: bool,
 }
 
 /// A departure in the records of a member.
@@ -51,6 +57,9 @@ impl Story<'_> {
             },
             None => self.nothing_known(),
         };
+        if !self.has_quorum {
+            sentences.push(NO_QUORUM.to_owned());
+        }
         sentences.extend(history::missing(self.members, self.nodes));
         let sentences = sentences.iter().map(|it| events::with_names(it, self.nodes));
         sentences.map(|it| escape_control(&it).replace('\n', " ")).collect()
@@ -80,14 +89,21 @@ impl Story<'_> {
     }
 
     fn tell(&self, departure: &Departure<'_>) -> Vec<String> {
-        let Departure { event, at, before, .. } = departure;
+        let Departure { event, at, .. } = departure;
         let name = &self.node.name;
         let evidence =
             if event.text.is_empty() { String::new() } else { format!(": {}", event.text) };
-        let what = format!("{name} {} at {}{evidence}.", verb(event), time::local(*at));
         let back = departure.after.iter().find(|message| self.is_arrival(message));
         let lost_quorum = lost_quorum(departure);
         let is_orderly = matches!(event.reason.as_str(), "left" | "removed");
+        // A witness without quorum removes nobody.
+        let is_unknown = back.is_none() && lost_quorum.is_some() && event.reason == "silent";
+        let what = if is_unknown {
+            format!("{} lost contact with {name}", departure.witness)
+        } else {
+            format!("{name} {}", verb(event))
+        };
+        let what = format!("{what} at {}{evidence}.", time::local(*at));
         let own_side = if is_orderly {
             OwnSide::default()
         } else {
@@ -98,7 +114,8 @@ impl Story<'_> {
             None if self.node.state == NodeState::Member => format!("{name} is a member again."),
             None => self.absence(departure.after),
         };
-        let sentences = [what].into_iter().chain(self.causes(before, *at)).chain(own_side.told);
+        let causes = if is_orderly { Vec::new() } else { self.causes(*at) };
+        let sentences = [what].into_iter().chain(causes).chain(own_side.told);
         let fencing = self.fencing(departure.after, back.map(|message| message.at));
         let sentences = sentences.chain(lost_quorum).chain(fencing).chain([fate]);
         let prevention = (own_side.ran_on && self.links == 1).then(|| {
@@ -224,29 +241,37 @@ impl Story<'_> {
         }
     }
 
-    /// Links and paths that went down before.
-    fn causes(&self, before: &[EventMessage], left_at: u64) -> Vec<String> {
-        let is_cause = |message: &&EventMessage| match &message.event {
-            Event::Link(link) => {
-                let is_near = message.at.saturating_add(CAUSE_NS) >= left_at;
-                is_near && !link.up && link.node.is_none_or(|node| node == self.node.id)
+    /// Links of other members, and their paths to the node, that had gone down and not come up.
+    fn causes(&self, left_at: u64) -> Vec<String> {
+        let near = left_at.saturating_sub(CAUSE_NS)..=left_at;
+        let mut last = BTreeMap::new();
+        for member in self.members.iter().filter(|member| member.node != self.node.id) {
+            for message in member.events.iter().flatten().filter(|it| near.contains(&it.at)) {
+                if let Event::Link(link) = &message.event
+                    && link.node.is_none_or(|node| node == self.node.id)
+                {
+                    last.insert((member.node, link.link, link.node), (link.up, message));
+                }
             }
-            _ => false,
-        };
-        let causes = before.iter().rev().filter(is_cause).take(CAUSES_MAX);
-        let mut causes: Vec<_> = causes
-            .map(|it| {
-                format!("Before that: {}.", events::line(it).trim_end().trim_end_matches('.'))
-            })
-            .collect();
-        causes.reverse();
-        causes
+        }
+        let down = last.into_iter().filter(|(_, (up, _))| !up).take(CAUSES_MAX);
+        down.map(|((member, ..), (_, message))| {
+            let (member, line) = (history::name(member, self.nodes), events::line(message));
+            format!("Before that, on {member}: {}.", line.trim_end().trim_end_matches('.'))
+        })
+        .collect()
     }
 
     /// How far its fencing got.
     fn fencing(&self, after: &[EventMessage], back_at: Option<u64>) -> Option<String> {
         let during = after.iter().take_while(|it| back_at.is_none_or(|back| it.at < back));
         let last = during.filter_map(|message| match &message.event {
+            // A request that the return of the node has ended says nothing.
+            Event::Fencing(event)
+                if back_at.is_some() && event.change == FencingChange::Requested =>
+            {
+                None
+            }
             Event::Fencing(event) if event.node == self.node.id => Some((message.at, &event.text)),
             _ => None,
         });
@@ -306,7 +331,7 @@ fn quorum_sentence(node: &str, at: u64, lost: &QuorumEvent) -> String {
 fn verb(event: &NodeEvent) -> String {
     let verb = match event.reason.as_str() {
         "ended" => "was lost",
-        "killed" => "was removed by an administrator",
+        "killed" => "was removed on request",
         "lagging" => "was removed because it could not keep up with the messages",
         "left" => "left in an orderly way",
         "parted" => "was separated from the others",
@@ -390,7 +415,8 @@ mod tests {
             (other.id, other.name) = (id(number), format!("n{number}"));
             other.state = NodeState::Member;
         }
-        let sentences = Story { node: &node, nodes: &nodes, members, links: 1 }.sentences();
+        let sentences =
+            Story { node: &node, nodes: &nodes, members, links: 1, has_quorum: true }.sentences();
         let without_times = |sentence: String| {
             let words = sentence.split(' ').filter(|word| !word.starts_with("19"));
             let is_time = |word: &&str| word.len() >= 8 && word.as_bytes()[2] == b':';
@@ -414,13 +440,24 @@ mod tests {
             change(3, NodeChange::Refused, "held_off", "it joined\u{1b} too often"),
         ];
         let expected = [
-            "n3 was removed because it fell silent at no heartbeat for 2004 ms.",
-            "Before that: link 0, path to n3 down: no answer.",
+            "n1 lost contact with n3 at no heartbeat for 2004 ms.",
+            "Before that, on n1: link 0, path to n3 down: no answer.",
             "n1 lost its quorum at 1 of 3 votes.",
             "Fencing at n1 could not fence n3.",
             "n3 has not returned: it joined\\u{1b} too often.",
         ];
         assert_eq!(told(NodeState::Dead, &[records(1, events)]), expected);
+    }
+
+    #[test]
+    fn causes_are_the_paths_that_were_still_down_at_any_member() {
+        let (node, text) = (Some(id(3)), String::new());
+        let up = Event::Link(LinkEvent { link: 0, node, up: true, multicast_heard: false, text });
+        let left = || change(3, NodeChange::Left, "silent", "");
+        let healed = records(1, vec![path_down(3), up, left()]);
+        let told = told(NodeState::Dead, &[healed, records(2, vec![view(), path_down(3), left()])]);
+        let causes: Vec<_> = told.iter().filter(|it| it.starts_with("Before")).collect();
+        assert_eq!(causes, ["Before that, on n2: link 0, path to n3 down: no answer."]);
     }
 
     #[test]
@@ -490,7 +527,7 @@ mod tests {
         let alone = records(1, vec![lost_quorum(), change(3, NodeChange::Left, "silent", "")]);
         let told_with = |own| told(NodeState::Member, &[alone.clone(), records(3, vec![own])]);
         assert!(told_with(quorate(true))[0].contains("have no departure of n3"));
-        assert!(told_with(quorate(false))[0].starts_with("n3 was removed because it fell silent"));
+        assert!(told_with(quorate(false))[0].starts_with("n1 lost contact with n3"));
     }
 
     #[test]

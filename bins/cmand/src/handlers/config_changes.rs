@@ -267,7 +267,7 @@ async fn on_switched(context: &Arc<Context>, id: ConfigId, agreed: bool) {
     } else {
         tracing::warn!("{text}{changes}");
     }
-    switch_key(context, id).await;
+    let key = if switch_key(context, id).await { ", with a new key" } else { "" };
     write_files(context, Some(&active)).await;
     let config = context.configuration.config();
     context.key_map.on_configuration(&config, context.startup.own_node.id);
@@ -280,11 +280,13 @@ async fn on_switched(context: &Arc<Context>, id: ConfigId, agreed: bool) {
     }
     context.configuration.notify_ended();
     context.events.subscribers.publish(Topic::State, &Message::Notice(Notice::Config { version }));
-    let config_event = ConfigEvent { config_version: version, other: None, text: active.text };
+    let config_event =
+        ConfigEvent { config_version: version, other: None, text: active.text + key };
     context.events.publish_now(Event::Config(config_event));
 }
 
-async fn switch_key(context: &Context, id: ConfigId) {
+/// Returns whether another key replaces the last one.
+async fn switch_key(context: &Context, id: ConfigId) -> bool {
     let (keys, before) = (Arc::clone(&context.keys), context.keys.path());
     let switched = spawn_blocking(move || keys.switch(id)).await;
     match (&before, context.keys.path()) {
@@ -292,10 +294,10 @@ async fn switch_key(context: &Context, id: ConfigId) {
         (None, Some(_)) => tracing::info!("datagrams are encrypted from now on"),
         _ => {}
     }
-    match switched.unwrap_or_else(|error| Err(io::Error::other(error))) {
-        Ok(is_new) if is_new && before.is_some() => {
-            tracing::info!("the cluster uses a new key from now on");
-        }
+    let switched = switched.unwrap_or_else(|error| Err(io::Error::other(error)));
+    let is_replaced = matches!(switched, Ok(true)) && before.is_some();
+    match switched {
+        Ok(_) if is_replaced => tracing::info!("the cluster uses a new key from now on"),
         Ok(_) => {}
         Err(error) => tracing::warn!(
             "the key of version {} cannot be written to the key file: {error}",
@@ -303,6 +305,7 @@ async fn switch_key(context: &Context, id: ConfigId) {
         ),
     }
     context.key_map.set_key_file(context.keys.path().as_deref());
+    is_replaced
 }
 
 /// The configuration in force survives a restart from now on, and other programs read it. `switch`:

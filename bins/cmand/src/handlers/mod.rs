@@ -59,8 +59,8 @@ async fn replies(context: &Context, request: Request) -> Result<Vec<Reply>, Engi
             kill(context, Command::Kill { node, because: String::new() }).await
         }
         Request::Leave { remove, force } => leave(context, remove, force).await,
-        Request::MessageCounters => {
-            Reply::MessageCounters(status::message_counters(&engine.status().await?))
+        Request::DaemonMetrics => {
+            Reply::DaemonMetrics(status::daemon_metrics(context, &engine.status().await?).await)
         }
         Request::Nodes => Reply::Nodes(status::nodes(context, &engine.status().await?)),
         Request::NetworkPaths => {

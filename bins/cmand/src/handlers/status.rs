@@ -14,7 +14,7 @@ use cman_io::clock;
 use cman_ipc::{
     NetworkPath, NetworkPathsReply,
     nodes::{NodeState, NodeStatus, NodesReply, PathKind},
-    reply::{MessageCounters, VersionReply},
+    reply::{DaemonMetrics, VersionReply},
     status::{
         DaemonStatus, FENCES_ON_REQUEST, Flag, HoldDown, LeasePromise, LinkStatus, PathTrouble,
         QuorumStatus, RejectedDatagrams, State, StatusReply, ViewStatus,
@@ -22,7 +22,11 @@ use cman_ipc::{
 };
 use cman_node as node;
 use cman_types::Instant;
-use std::{fs, time::Duration};
+use std::{
+    fs,
+    time::{Duration, UNIX_EPOCH},
+};
+use tokio::task::spawn_blocking;
 
 pub(crate) fn status(context: &Context, snapshot: &Snapshot) -> StatusReply {
     let Snapshot { at, status, ports, .. } = snapshot;
@@ -64,7 +68,7 @@ pub(crate) fn status(context: &Context, snapshot: &Snapshot) -> StatusReply {
         path_troubles: path_troubles(status)
             .into_iter()
             .chain(failed_paths)
-            .chain(context.announcements.separated(context.startup.own_node.id, &config))
+            .chain(context.announcements.separated(status, &config))
             .collect(),
         alarms: alarms(&network, context.multicast_group(), &context.health.state_dir, rights)
             .into_iter()
@@ -135,15 +139,20 @@ pub(crate) fn network_paths(snapshot: &Snapshot) -> NetworkPathsReply {
 }
 
 /// The messages of the present view; none without a view.
-pub(crate) fn message_counters(snapshot: &Snapshot) -> MessageCounters {
+pub(crate) async fn daemon_metrics(context: &Context, snapshot: &Snapshot) -> DaemonMetrics {
+    let key = context.keys.path();
+    let stored_at =
+        spawn_blocking(|| fs::metadata(key?).ok()?.modified().ok()).await.ok().flatten();
+    let stored_at = stored_at.and_then(|at| at.duration_since(UNIX_EPOCH).ok());
     let stats = snapshot.stream.unwrap_or_default();
     let bytes = |size| u64::try_from(size).unwrap_or(u64::MAX);
-    MessageCounters {
+    DaemonMetrics {
         delivered: stats.delivered_messages,
         sent_packets: stats.sent_units,
         repeated_packets: stats.resent_units + stats.repaired_units + stats.forwarded_units,
         queued_bytes: bytes(stats.queued_bytes),
         held_bytes: bytes(stats.held_bytes),
+        key_stored_at_s: stored_at.map(|at| at.as_secs()),
     }
 }
 

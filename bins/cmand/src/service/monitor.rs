@@ -238,14 +238,20 @@ impl StatusMonitor {
                 // With several links it is not known which one drops them.
                 let dead = node.paths.len() <= 1
                     && node.multicast.map_or(before.multicast_blocked, |passes| !passes);
+                let is_probed = !node.paths.is_empty();
                 let state = match node.last_evidence {
+                    // Probes show whether the path between two ordinary members is broken.
+                    None if is_probed => PathState {
+                        relayed: node.paths.iter().all(node::PathStatus::is_down),
+                        multicast_blocked: false,
+                    },
                     // Another node monitors it now.
                     None => PathState::default(),
                     // A silent node does not show that its path has improved.
                     Some(at) if now.since(at) >= silence => before,
                     Some(_) => PathState { relayed: node.relayed, multicast_blocked: dead },
                 };
-                (node.id, (state, node.last_evidence.is_some()))
+                (node.id, (state, node.last_evidence.is_some() || is_probed))
             })
             .collect();
         self.paths.retain(|node, _| observed.contains_key(node));
@@ -305,7 +311,7 @@ fn path_event(
         (true, _) => RELAYED,
         (false, true) => MULTICAST_BLOCKED,
         (false, false) if watched => "its datagrams arrive directly again",
-        (false, false) => "another node monitors this path now",
+        (false, false) => "this node does not monitor this path now",
     };
     LinkEvent {
         link: FIRST_LINK,
@@ -482,7 +488,7 @@ mod tests {
         assert_eq!(check_network(None, false), [""; 0]);
         assert_eq!(
             check_network(None, false),
-            ["2 true true: another node monitors this path now"]
+            ["2 true true: this node does not monitor this path now"]
         );
     }
 

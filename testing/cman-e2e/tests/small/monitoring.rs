@@ -78,10 +78,24 @@ fn faults_have_the_same_words_everywhere_and_every_member_explains_them() -> Res
     wait_visible(&stage, witness, &page, apart, "cman_problems 1.0\n")?;
     stage.cluster.lab_mut().heal()?;
 
+    stage.cluster.lab_mut().cut(witness, other)?;
+    for end in [witness, other] {
+        stage.cluster.wait_until("the cut is known at its end", SOON, |cluster| {
+            let node = cluster.node(end)?;
+            expect_words(
+                &node.tool_prints(&["overview"])?,
+                &[&format!("n{}: it and n{} {apart}", witness.min(other), witness.max(other))],
+            )?;
+            let down = format!("path to n{} down", witness + other - end);
+            expect_words(&node.tool_prints(&["history"])?, &[&down]).map(|()| true)
+        })?;
+    }
+    stage.cluster.lab_mut().heal()?;
+
     let node = stage.cluster.node(witness)?;
     let keyfile = node.keyfile().display().to_string();
     node.tool_prints(&["key", "rotate", "--keyfile", &keyfile])?;
-    wait_visible(&stage, witness, &page, "configuration 2: ", "cman_config_version 2.0\n")?;
+    wait_visible(&stage, witness, &page, "with a new key", "cman_key_timestamp_seconds ")?;
 
     let Loss { victim, stayers, .. } = stage.lose_node()?;
     let absent = format!("cman_member{{node=\"n{victim}\"}} 0.0\n");
@@ -106,7 +120,7 @@ fn faults_have_the_same_words_everywhere_and_every_member_explains_them() -> Res
     let name = format!("n{minority}");
     let why = stage.cluster.node(minority)?.tool_prints(&["why", &name])?;
     let missing = format!("n{witness} (no member)");
-    expect_words(&why, &[&format!("{name} was without"), "records of", &missing])?;
+    expect_words(&why, &[&format!("{name} was without"), "cannot tell", &missing])?;
 
     stage.cluster.lab_mut().heal()?;
     stage.cluster.wait_formed(&stayers, SOON)?;
@@ -119,7 +133,7 @@ fn faults_have_the_same_words_everywhere_and_every_member_explains_them() -> Res
         expect_words(&parted, &[&quorum, "was a member again", "second link"])?;
         let past = node.tool_prints(&["history"])?;
         let inquorate = format!("{name}: inquorate");
-        expect_words(&past, &["configuration 2", &unfenced, &inquorate])?;
+        expect_words(&past, &["with a new key", &unfenced, &inquorate])?;
         ensure!(!lost.contains("lost its quorum"), "four nodes had quorum: {lost}");
     }
     Ok(())
