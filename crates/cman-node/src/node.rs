@@ -687,6 +687,7 @@ fn config_of(setup: &Setup, me: MemberId, seed: u64) -> Config {
         // unless the clock was set back as well.
         epoch_floor: stored.max(Epoch(setup.wall_seconds)),
         promised_until: setup.promised_until,
+        multicast: setup.config.multicast,
         vote_state: setup.vote_state.clone(),
         payload_max: session_layer::PAYLOAD_MAX - cman_wire::DATA_HEAD,
         seed,

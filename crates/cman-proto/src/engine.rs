@@ -101,6 +101,10 @@ impl Engine {
             clock: Clock { last_input: now, last_timeout: now, next_timeout: Instant::FAR },
             cfg,
         };
+        if !engine.cfg.multicast {
+            // a side that this node does not name is known only from its next hello.
+            engine.votes.lease.listen_until(now + timing.share(35));
+        }
         engine.reserve_epochs();
         engine.end_input(now);
         engine

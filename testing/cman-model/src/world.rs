@@ -101,6 +101,7 @@ fn config(index: NodeIndex) -> Config {
         cluster_id: 1,
         epoch_floor: Epoch(0),
         promised_until: Instant::ZERO,
+        multicast: true,
         vote_state: Default::default(),
         payload_max: 1300,
         seed: u64::from(node_id(index).get()),

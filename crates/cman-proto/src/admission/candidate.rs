@@ -264,6 +264,7 @@ mod tests {
             cluster_id: 1,
             epoch_floor: Epoch(0),
             promised_until: Instant::ZERO,
+            multicast: true,
             vote_state: Default::default(),
             payload_max: 1300,
             seed: 1,

@@ -12,6 +12,8 @@ pub struct MemberLease {
     end: Instant,
     /// Until when promises of a former incarnation may hold.
     wait_until: Instant,
+    /// Until when the node listens for a quorum that counts by another configuration.
+    listens_until: Instant,
     /// All configured nodes are in this view, so no other node can have a lease.
     all_here: bool,
     /// For each hub, until when leases may run that it gave with a grant of this node, or to this
@@ -28,10 +30,16 @@ impl MemberLease {
         Self {
             end: Instant::ZERO,
             wait_until: promised_until,
+            listens_until: Instant::ZERO,
             all_here: false,
             promises: BTreeMap::new(),
             promised_until,
         }
+    }
+
+    /// The node grants nothing before this time, whatever its view is.
+    pub const fn listen_until(&mut self, until: Instant) {
+        self.listens_until = until;
     }
 
     /// Until when leases may run that this node has helped to give. The next incarnation must not
@@ -49,8 +57,8 @@ impl MemberLease {
 
     /// When this node may grant.
     #[must_use]
-    pub const fn wait_until(&self) -> Instant {
-        if self.all_here { Instant::ZERO } else { self.wait_until }
+    pub fn wait_until(&self) -> Instant {
+        if self.all_here { self.listens_until } else { self.wait_until.max(self.listens_until) }
     }
 
     /// Whether this node may grant now.

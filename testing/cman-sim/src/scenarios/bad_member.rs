@@ -19,7 +19,7 @@ use crate::{
     world::{World, message_load::MessageLoad},
 };
 
-const CASES: [(&str, &str, usize, PlainPlay); 15] = [
+const CASES: [(&str, &str, usize, PlainPlay); 16] = [
     //
     (
         "small-mtu",
@@ -103,6 +103,13 @@ const CASES: [(&str, &str, usize, PlainPlay); 15] = [
         "two nodes start with files that do not name those with quorum: they do not act alone",
         4,
         old_files_beside_a_quorum,
+    ),
+    //
+    (
+        "complete-beside-a-quorum",
+        "without multicast, all nodes of an old file start beside a quorum that names one of them",
+        4,
+        complete_beside_a_quorum,
     ),
     //
     (
@@ -394,59 +401,61 @@ fn copied_configuration(world: &mut World) -> Check {
     until(world, token(world) * 40, "all have quorum", |world| all_claim(world, &all))
 }
 
-/// The newest file names n2 to n4, and those of n1 and n2 name only these two.
-fn old_files_beside_a_quorum(world: &mut World) -> Check {
+/// A file without multicast that names only the nodes of these hosts.
+fn unicast_file(world: &mut World, config_version: u64, named: &[usize]) -> Cluster {
     world.configurations_change = true;
     world.hosts.iter_mut().for_each(|host| host.observed = false);
-    let original = Cluster { multicast: false, ..(*world.cluster()).clone() };
-    let file = |version, named: core::ops::Range<usize>| {
-        let two_node = named.len() == 2;
-        let hosts = Some(original.votes.iter().map(|(node, _)| *node).collect());
-        let votes = original.votes[named].to_vec();
-        let cluster = original.clone();
-        let wait_for_all = two_node;
-        Rc::new(Cluster {
-            config_version: version,
-            hosts,
-            votes,
-            two_node,
-            wait_for_all,
-            ..cluster
-        })
-    };
-    let newest = file(3, 1..4);
-    for host in [2, 3] {
-        world.copy_config(host, &newest);
+    Cluster {
+        config_version,
+        multicast: false,
+        hosts: Some(world.hosts.iter().map(|host| host.node).collect()),
+        votes: named.iter().map(|&host| (world.hosts[host].node, 1)).collect(),
+        ..(*world.cluster()).clone()
+    }
+}
+
+fn start_with(world: &mut World, file: Cluster, hosts: &[usize]) {
+    let file = Rc::new(file);
+    for &host in hosts {
+        world.copy_config(host, &file);
         world.start(host);
     }
-    until(world, token(world) * 4, "the new nodes have quorum", |world| all_claim(world, &[2, 3]))?;
-    world.copy_config(0, &file(2, 0..2));
-    world.copy_config(1, &file(1, 0..2));
-    world.start(0);
-    world.run_for(token(world))?;
-    world.start(1);
+}
+
+/// The newest file names n2 to n4, of which n3 and n4 run.
+fn start_new_nodes(world: &mut World) -> Check {
+    let newest = unicast_file(world, 3, &[1, 2, 3]);
+    start_with(world, newest, &[2, 3]);
+    until(world, token(world) * 4, "the new nodes have quorum", |world| all_claim(world, &[2, 3]))
+}
+
+/// The files of n1 and n2 name only these two, and differ.
+fn old_files_beside_a_quorum(world: &mut World) -> Check {
+    start_new_nodes(world)?;
+    for (host, version, wait) in [(0, 2, 1), (1, 1, 10)] {
+        let file = unicast_file(world, version, &[0, 1]);
+        start_with(world, Cluster { two_node: true, wait_for_all: true, ..file }, &[host]);
+        world.run_for(token(world) * wait)?;
+    }
+    expect(world, all_claim(world, &[1, 2, 3]), "the second old node joins the new ones")
+}
+
+/// The file of n1 and n2 names only these two, so they have all their nodes at once.
+fn complete_beside_a_quorum(world: &mut World) -> Check {
+    start_new_nodes(world)?;
+    let old = unicast_file(world, 1, &[0, 1]);
+    start_with(world, old, &[0, 1]);
     world.run_for(token(world) * 10)?;
     expect(world, all_claim(world, &[1, 2, 3]), "the second old node joins the new ones")
 }
 
 /// The file of n3 names n2 to n4. The newer one names n1 instead of n3, and n4 is down.
 fn removed_node_knows_a_member(world: &mut World) -> Check {
-    world.configurations_change = true;
-    world.hosts.iter_mut().for_each(|host| host.observed = false);
-    let original = Cluster { multicast: false, ..(*world.cluster()).clone() };
-    let without = |config_version, host: usize| {
-        let hosts = Some(original.votes.iter().map(|(node, _)| *node).collect());
-        let mut file = Cluster { config_version, hosts, ..original.clone() };
-        file.votes.remove(host);
-        Rc::new(file)
-    };
-    world.copy_config(2, &without(1, 0));
-    world.start(2);
-    for host in [0, 1] {
-        world.copy_config(host, &without(2, 2));
-        world.hosts[host].keys = vec![Some(2), Some(0)];
-        world.start(host);
-    }
+    let old = unicast_file(world, 1, &[1, 2, 3]);
+    start_with(world, old, &[2]);
+    (0..2).for_each(|host| world.hosts[host].keys = vec![Some(2), Some(0)]);
+    let newer = unicast_file(world, 2, &[0, 1, 3]);
+    start_with(world, newer, &[0, 1]);
     world.run_for(token(world) * 20)?;
     expect(world, all_claim(world, &[0, 1]), "the nodes with the newer file have quorum")
 }
