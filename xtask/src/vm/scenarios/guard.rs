@@ -14,7 +14,10 @@ const VICTIM: usize = 3;
 const SURVIVORS: [usize; 2] = [1, 2];
 
 /// After this time the others no longer work with locks that they had before.
-const LAST_LOCKS: Duration = Duration::from_secs(2);
+const LAST_LOCKS: Duration = Duration::from_secs(4);
+
+/// The token of the guests. A kernel whose daemon is stopped exchanges locks for so long.
+const TOKEN: Duration = Duration::from_secs(10);
 
 /// What the lock manager and GFS2 may need after the fencing, on emulated processors.
 const RECOVERY_MAX: Duration = Duration::from_secs(15);
@@ -76,7 +79,9 @@ fn fail(cluster: &mut Cluster<'_>, failure: Failure) -> Result<(Duration, usize)
             cluster.lab.change_on(network, |faults| faults.partition(&[&SURVIVORS, &[VICTIM]]))
         })?,
         Failure::DaemonStopped => {
-            let stop = "kill -STOP $(systemctl show --property=MainPID --value cman)";
+            // Otherwise systemd restarts the daemon before the patient watchdog resets the guest.
+            let stop = "systemctl service-watchdogs no && \
+                        kill -STOP $(systemctl show --property=MainPID --value cman)";
             cluster.run_on(VICTIM, stop).map(drop)?;
         }
         Failure::Killed => cluster.power.off(VICTIM)?,
@@ -86,7 +91,8 @@ fn fail(cluster: &mut Cluster<'_>, failure: Failure) -> Result<(Duration, usize)
     cluster.wait("the watchdog resets the guest", COMMAND_MAX, |cluster| {
         Ok(cluster.power.process(VICTIM).is_none())
     })?;
-    let (off, locked) = (Instant::now(), failed + LAST_LOCKS + LAST_LOCKS);
+    let connected = if matches!(failure, Failure::DaemonStopped) { TOKEN } else { Duration::ZERO };
+    let (off, locked) = (Instant::now(), failed + connected + LAST_LOCKS);
     let alone = cluster.reports(VICTIM, locked)?.len();
     ensure!(alone == 0, "n{VICTIM} wrote {alone} times after it was separated");
     for guest in SURVIVORS {
