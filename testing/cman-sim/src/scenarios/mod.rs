@@ -3,6 +3,7 @@
 
 mod bad_member;
 mod barriers;
+mod copied_files;
 mod deaths;
 mod dirty;
 mod fencing;
@@ -118,6 +119,7 @@ pub fn all() -> Vec<Scenario> {
         load::all(),
         no_data::all(),
         bad_member::all(),
+        copied_files::all(),
         proposers::all(),
         large::all(),
         schedules::as_scenarios(),
