@@ -20,8 +20,8 @@ fn pcs_manages_the_cluster() -> Result<()> {
     wait_for_members(&machines, 2)?;
     // Its resources would outlive a crash, so the guard knows of it until it has stopped in order.
     let mark = "test -e /run/cman-guard/programs/pacemaker";
-    machines
-        .run(2, &format!("{mark} && systemctl kill -s KILL pacemaker && sleep 0.5 && {mark}"))?;
+    let crash = "kill -s KILL $(systemctl show --property=MainPID --value pacemaker) && sleep 0.5";
+    [mark, crash, mark].into_iter().try_for_each(|script| machines.run(2, script).map(drop))?;
     machines.run(1, "pcs stonith describe fence_node && pcs stonith describe fence_cman")?;
     // Whether the node joins after a boot.
     machines.run(1, "! systemctl is-enabled cman && pcs cluster enable")?;
