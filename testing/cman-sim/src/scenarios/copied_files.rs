@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{cluster::Cluster, violation::Check, world::World};
 
-const CASES: [(&str, &str, usize, PlainPlay); 4] = [
+const CASES: [(&str, &str, usize, PlainPlay); 3] = [
     //
     (
         "copied-configuration",
@@ -23,13 +23,6 @@ const CASES: [(&str, &str, usize, PlainPlay); 4] = [
         4,
         old_files_beside_a_quorum,
     ),
-    //
-    (
-        "complete-beside-a-quorum",
-        "without multicast, all nodes of an old file start beside a quorum that names one of them",
-        4,
-        complete_beside_a_quorum,
-    ),
     //
     (
         "removed-node-knows-a-member",
@@ -40,7 +33,16 @@ const CASES: [(&str, &str, usize, PlainPlay); 4] = [
 ];
 
 pub(super) fn all() -> Vec<Scenario> {
-    CASES.into_iter().map(Scenario::plain).collect()
+    // R-86 without multicast, R-193 with it.
+    let complete = [("unicast", false), ("multicast", true)].map(|(name, multicast)| {
+        Scenario::new(
+            format!("complete-beside-a-quorum-{name}"),
+            "all nodes of an old file start beside a quorum that names one of them: they wait",
+            Cluster::plain(4),
+            move |world, _| complete_beside_a_quorum(world, multicast),
+        )
+    });
+    CASES.into_iter().map(Scenario::plain).chain(complete).collect()
 }
 
 /// Three nodes get two more. The operator copies the new file, starts the new nodes again and
@@ -91,15 +93,15 @@ fn start_with(world: &mut World, file: Cluster, hosts: &[usize]) {
 }
 
 /// The newest file names n2 to n4, of which n3 and n4 run.
-fn start_new_nodes(world: &mut World) -> Check {
-    let newest = unicast_file(world, 3, &[1, 2, 3]);
+fn start_new_nodes(world: &mut World, multicast: bool) -> Check {
+    let newest = Cluster { multicast, ..unicast_file(world, 3, &[1, 2, 3]) };
     start_with(world, newest, &[2, 3]);
     until(world, token(world) * 4, "the new nodes have quorum", |world| all_claim(world, &[2, 3]))
 }
 
 /// The files of n1 and n2 name only these two, and differ.
 fn old_files_beside_a_quorum(world: &mut World) -> Check {
-    start_new_nodes(world)?;
+    start_new_nodes(world, false)?;
     for (host, version, wait) in [(0, 2, 1), (1, 1, 10)] {
         let file = unicast_file(world, version, &[0, 1]);
         start_with(world, Cluster { two_node: true, wait_for_all: true, ..file }, &[host]);
@@ -109,9 +111,9 @@ fn old_files_beside_a_quorum(world: &mut World) -> Check {
 }
 
 /// The file of n1 and n2 names only these two, so they have all their nodes at once.
-fn complete_beside_a_quorum(world: &mut World) -> Check {
-    start_new_nodes(world)?;
-    let old = unicast_file(world, 1, &[0, 1]);
+fn complete_beside_a_quorum(world: &mut World, multicast: bool) -> Check {
+    start_new_nodes(world, multicast)?;
+    let old = Cluster { multicast, ..unicast_file(world, 1, &[0, 1]) };
     start_with(world, old, &[0, 1]);
     world.run_for(token(world) * 10)?;
     expect(world, all_claim(world, &[1, 2, 3]), "the second old node joins the new ones")
