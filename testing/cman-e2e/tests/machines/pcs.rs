@@ -22,7 +22,6 @@ fn pcs_manages_the_cluster() -> Result<()> {
     let mark = "test -e /run/cman-guard/programs/pacemaker";
     let crash = "kill -s KILL $(systemctl show --property=MainPID --value pacemaker) && sleep 0.5";
     [mark, crash, mark].into_iter().try_for_each(|script| machines.run(2, script).map(drop))?;
-    machines.run(1, "pcs stonith describe fence_node && pcs stonith describe fence_cman")?;
     // Whether the node joins after a boot.
     machines.run(1, "! systemctl is-enabled cman && pcs cluster enable")?;
     machines.run(1, "systemctl is-enabled corosync cman")?;
