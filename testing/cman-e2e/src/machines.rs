@@ -32,7 +32,19 @@ const LOOK: Duration = Duration::from_millis(100);
 
 /// Starts a machine with the base `$1`, the directory `$2`, the name `$3` and the network namespace
 /// `$4`. Its mounts are in a namespace of their own, so they end with it.
+///
+/// It has a control group of its own, which is removed after its end. In a common one, a unit that
+/// stops on one machine would remove the group of the same unit on another.
 const START: &str = r#"
+    for root in /sys/fs/cgroup /sys/fs/cgroup/unified /sys/fs/cgroup/systemd; do
+        case $root in */systemd) line='[0-9]*:name=systemd:' ;; *) line=0:: ;; esac
+        own=$root$(sed -n "s/^$line//p" /proc/$$/cgroup)
+        group=$own/cman-machine-$$
+        test -e "$own/cgroup.procs" && mkdir "$group" && groups="${groups:-} $group"
+    done
+    setsid -f sh -c "tail --pid=$$ -s 0.2 -f /dev/null; find ${groups:-/none} -type d -delete" \
+        </dev/null >/dev/null 2>&1
+    for group in ${groups:-}; do echo $$ >"$group/cgroup.procs"; done
     mount -t overlay overlay -o "lowerdir=$1,upperdir=$2/changes,workdir=$2/work" "$2/root"
     exec systemd-nspawn --quiet --register=no --keep-unit --capability=all --boot \
         --directory="$2/root" --machine="$3" --network-namespace-path="/run/netns/$4""#;
