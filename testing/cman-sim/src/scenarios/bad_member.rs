@@ -129,7 +129,7 @@ pub(super) fn all() -> Vec<Scenario> {
     let usual = CASES.into_iter().map(Scenario::plain).chain([changed_on_both_sides]);
     usual
         .chain(variant("200-ms", |cluster| cluster.token = Duration::from_millis(200)))
-        .chain(variant("60000-ms", |cluster| cluster.token = Duration::from_mins(1)))
+        .chain(variant("60000-ms", |cluster| cluster.token = Duration::from_secs(60)))
         .chain(variant("unicast", |cluster| cluster.multicast = false))
         .collect()
 }
