@@ -202,6 +202,7 @@ impl Engine {
         let (id, agreed) = (stored.cluster.id, stored.agreed);
         self.install_config(id);
         self.cfg.agreed = agreed;
+        self.votes.lease.wait_in_every_view();
         // Rejections of the earlier configuration do not count any more.
         (self.admission.rejected_until, self.admission.config_rejected) = (now, None);
         self.leave_if_removed(now);

@@ -12,7 +12,7 @@ pub struct MemberLease {
     end: Instant,
     /// Until when promises of a former incarnation may hold.
     wait_until: Instant,
-    /// Until when the node listens for a quorum that counts by another configuration.
+    /// Until when nodes with another configuration may have a quorum that this one does not know.
     listens_until: Instant,
     /// All configured nodes are in this view, so no other node can have a lease.
     all_here: bool,
@@ -40,6 +40,12 @@ impl MemberLease {
     /// The node grants nothing before this time, whatever its view is.
     pub const fn listen_until(&mut self, until: Instant) {
         self.listens_until = until;
+    }
+
+    /// The node takes over another configuration. A former incarnation may have promised a lease to
+    /// a node that this one does not name, so a view of all its nodes proves nothing.
+    pub fn wait_in_every_view(&mut self) {
+        self.listens_until = self.listens_until.max(self.wait_until);
     }
 
     /// Until when leases may run that this node has helped to give. The next incarnation must not

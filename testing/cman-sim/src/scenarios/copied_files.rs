@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use super::{
     PlainPlay, Scenario,
-    helpers::{all_claim, expect, settle, token, until},
+    helpers::{all_claim, expect, few_views, settle, token, until},
 };
 use crate::{cluster::Cluster, violation::Check, world::World};
 
@@ -27,7 +27,7 @@ const CASES: [(&str, &str, usize, PlainPlay); 3] = [
     (
         "removed-node-knows-a-member",
         "a removed node with an old key does not know the coordinator: the others get quorum",
-        4,
+        5,
         removed_node_knows_a_member,
     ),
 ];
@@ -119,13 +119,18 @@ fn complete_beside_a_quorum(world: &mut World, multicast: bool) -> Check {
     expect(world, all_claim(world, &[1, 2, 3]), "the second old node joins the new ones")
 }
 
-/// The file of n3 names n2 to n4. The newer one names n1 instead of n3, and n4 is down.
+/// The file of n3 names n2, n3 and n5. The newer one names all but n3. n5 is down, and n4 starts
+/// when the others have long been in a view without quorum.
 fn removed_node_knows_a_member(world: &mut World) -> Check {
-    let old = unicast_file(world, 1, &[1, 2, 3]);
+    let old = unicast_file(world, 1, &[1, 2, 4]);
     start_with(world, old, &[2]);
-    (0..2).for_each(|host| world.hosts[host].keys = vec![Some(2), Some(0)]);
-    let newer = unicast_file(world, 2, &[0, 1, 3]);
-    start_with(world, newer, &[0, 1]);
-    world.run_for(token(world) * 20)?;
-    expect(world, all_claim(world, &[0, 1]), "the nodes with the newer file have quorum")
+    let newer = unicast_file(world, 2, &[0, 1, 3, 4]);
+    for host in [0, 1, 3] {
+        world.installed.clear();
+        world.hosts[host].keys = vec![Some(2), Some(0)];
+        start_with(world, newer.clone(), &[host]);
+        world.run_for(token(world) * 10)?;
+    }
+    few_views(world, 1)?;
+    expect(world, all_claim(world, &[0, 1, 3]), "the nodes with the newer file have quorum")
 }
