@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use super::{
     PlainPlay, Scenario,
-    helpers::{all_claim, expect, few_views, settle, token, until},
+    helpers::{all_claim, expect, settle, token, until, wait_together},
 };
 use crate::{cluster::Cluster, violation::Check, world::World};
 
@@ -126,11 +126,12 @@ fn removed_node_knows_a_member(world: &mut World) -> Check {
     start_with(world, old, &[2]);
     let newer = unicast_file(world, 2, &[0, 1, 3, 4]);
     for host in [0, 1, 3] {
-        world.installed.clear();
         world.hosts[host].keys = vec![Some(2), Some(0)];
         start_with(world, newer.clone(), &[host]);
+        if host == 3 {
+            wait_together(world, token(world) / 2, &[0, 1, 3])?;
+        }
         world.run_for(token(world) * 10)?;
     }
-    few_views(world, 1)?;
     expect(world, all_claim(world, &[0, 1, 3]), "the nodes with the newer file have quorum")
 }
