@@ -229,7 +229,8 @@ fn a_broken_switch_is_tried_again_and_can_be_replaced_by_an_administrator() -> R
     });
     shown.with_context(|| fenced.logs())?;
     // The failure stays visible while other attempts run, and is recorded once.
-    fenced.cluster.wait_until("a fourth attempt", SOON, |cluster| {
+    // Attempts are 15 s apart.
+    fenced.cluster.wait_until("a fourth attempt", SOON * 3, |cluster| {
         let metrics = cluster.node(1)?.tool_prints(&["metrics"])?;
         ensure!(metrics.contains("cman_fencing_failed{node=\"n3\"} 1"), "{metrics}");
         Ok(fenced.switch.lines("begun").len() > 3)
