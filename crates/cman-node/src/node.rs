@@ -93,8 +93,6 @@ pub struct Node {
     pub(crate) device_expectation: DeviceExpectation,
     /// Why this node leaves with `remove` although its votes stay expected.
     votes_kept: Option<String>,
-    /// The end of the delay that another node announced last for the rejoin of this one.
-    pub(crate) rejoin_delayed_until: Instant,
     /// A stored configuration that this node may switch to.
     pub(crate) next_config: Option<NodeConfig>,
 }
@@ -135,7 +133,6 @@ impl Node {
             reported_device: false,
             device_expectation: DeviceExpectation::default(),
             votes_kept: None,
-            rejoin_delayed_until: Instant::ZERO,
             next_config: None,
             setup,
         };
@@ -168,23 +165,12 @@ impl Node {
                 self.on_data_probe(now, link, from, address, probe);
             }
             let via = if multicast { Via::Multicast } else { Via::Unicast };
-            self.record_rejoin_delay(now, &frame);
             self.engine.handle_frame(now, from, address, via, frame);
         }
         if let Some(ended) = self.session_layer.poll_ended() {
             self.engine.handle_ended(now, ended);
         }
         self.collect(now);
-    }
-
-    /// The engine's notice about a rejection does not contain the delay.
-    fn record_rejoin_delay(&mut self, now: Instant, frame: &Frame) {
-        if let Frame::Reject(reject) = frame
-            && reject.target == self.me
-            && reject.reason == RejectReason::RejoinDelayed
-        {
-            self.rejoin_delayed_until = now + reject.retry_after;
-        }
     }
 
     /// All sockets are empty, so later datagrams are fresh. Call this after every read loop, even
@@ -324,13 +310,8 @@ impl Node {
     pub(crate) fn collect(&mut self, now: Instant) {
         let mut batches = Batches::default();
         loop {
-            while let Some(output) = self.engine.poll_output() {
-                match output {
-                    cman_proto::Output::Send { to, frame } => {
-                        self.enqueue_frame(to, frame, &mut batches);
-                    }
-                    cman_proto::Output::Event(event) => self.handle_engine_event(now, event),
-                }
+            while let Some(event) = self.engine.poll_event() {
+                self.handle_engine_event(now, event, &mut batches);
             }
             if !self.poll_services(now) {
                 break;
@@ -436,8 +417,9 @@ impl Node {
         config.nodes().filter(|&node| node != self.me.node).flat_map(addresses).collect()
     }
 
-    fn handle_engine_event(&mut self, now: Instant, event: EngineEvent) {
+    fn handle_engine_event(&mut self, now: Instant, event: EngineEvent, batches: &mut Batches) {
         match event {
+            EngineEvent::Send { to, frame } => self.enqueue_frame(to, frame, batches),
             EngineEvent::View(change) => self.on_view(now, *change),
             EngineEvent::ConfigReceived { file, adopts, is_voter } => {
                 self.events.push_back(Event::ConfigReceived { file, adopts, is_voter });
@@ -472,7 +454,7 @@ impl Node {
             EngineEvent::Fatal(fatal) => self.events.push_back(fatal_event(fatal, self.me.node)),
             EngineEvent::Left => self.events.push_back(Event::Left),
             EngineEvent::Notice(notice) => {
-                let rejoin_delay = self.rejoin_delayed_until.since(now);
+                let rejoin_delay = self.engine.own_rejoin_delayed_until().unwrap_or(now).since(now);
                 let (warning, mut text) =
                     operator_text::notice(&notice, self.me.node, rejoin_delay);
                 if let Notice::DataPathFailed(node) = notice

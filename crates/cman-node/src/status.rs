@@ -85,7 +85,7 @@ impl Node {
             quorate,
             in_view: engine.view().is_some() && !engine.is_candidate(),
             leaves: engine.is_leaving() || engine.has_ended(),
-            rejoin_delayed: engine.is_rejoin_delayed(),
+            rejoin_delayed: engine.own_rejoin_delayed_until().is_some(),
             votes: engine.votes(),
         }
     }
@@ -136,7 +136,7 @@ impl Node {
             multicast: report.multicast.filter(|_| self.setup.config.multicast),
             size_limit: self.paths.size_limit(node),
             rejoin_delayed_until: if own {
-                engine.is_rejoin_delayed().then_some(self.rejoin_delayed_until)
+                engine.own_rejoin_delayed_until()
             } else {
                 // The node may have rejoined together with others whose rejoin is not delayed.
                 engine.rejoin_delayed_until(now, node).filter(|_| member.is_none())

@@ -6,12 +6,16 @@
 use cman_quorum::{Timing, ViewVotes, VoteRules};
 use cman_types::{Epoch, Instant, Member, MemberId, NodeId, NodeSet, Prng, View, ViewId};
 use cman_wire::Frame;
-use core::{net::SocketAddr, time::Duration};
-use std::collections::BTreeMap;
+use core::{
+    mem::{Discriminant, discriminant},
+    net::SocketAddr,
+    time::Duration,
+};
+use std::collections::{BTreeMap, VecDeque};
 
 use crate::{
     config::Config,
-    event::{Event, Notice, Output, To},
+    event::{Event, Notice, To},
     state::{
         admission::AdmissionState,
         ballots::BallotState,
@@ -19,18 +23,21 @@ use crate::{
         detection::{DetectionState, Heartbeats},
         durable::DurableState,
         hub::Hub,
-        leaving::Departure,
         messages::MessageState,
-        outputs::Outputs,
         phase::{Candidate, Phase},
+        requests::{Departure, Request, Wanted},
+        throttle::Throttle,
         votes::VotesState,
     },
 };
 
+/// The same notice is repeated after this time at the earliest.
+const NOTICE_PAUSE: Duration = Duration::from_secs(10);
+
 /// The protocol engine of one incarnation of one node.
 ///
 /// The caller reports inputs with `handle_*`; `now` must never go back. After each batch of inputs
-/// it drains [`Engine::poll_output`], and calls [`Engine::handle_timeout`] at
+/// it drains [`Engine::poll_event`], and calls [`Engine::handle_timeout`] at
 /// [`Engine::poll_timeout`] at the latest.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Engine {
@@ -47,10 +54,12 @@ pub struct Engine {
     pub(crate) config_updates: ConfigUpdates,
     pub(crate) detection: DetectionState,
     pub(crate) addresses: BTreeMap<MemberId, SocketAddr>,
-    /// Members that leave at the request of this node.
-    pub(crate) departures: BTreeMap<MemberId, Departure>,
+    /// What this node asks of the coordinator.
+    pub(crate) requests: Vec<Request>,
     pub(crate) messages: MessageState,
-    pub(crate) outputs: Outputs,
+    events: VecDeque<Event>,
+    /// The kinds of notices that were given lately, and about which node.
+    notices: Throttle<(Discriminant<Notice>, NodeId)>,
     pub(crate) clock: Clock,
 }
 
@@ -95,9 +104,10 @@ impl Engine {
             config_updates: ConfigUpdates::default(),
             detection: DetectionState::default(),
             addresses: BTreeMap::new(),
-            departures: BTreeMap::new(),
+            requests: Vec::new(),
             messages: MessageState::new(),
-            outputs: Outputs::default(),
+            events: VecDeque::new(),
+            notices: Throttle::default(),
             clock: Clock { last_input: now, last_timeout: now, next_timeout: Instant::FAR },
             cfg,
         };
@@ -111,8 +121,8 @@ impl Engine {
     }
 
     /// The next frame or event.
-    pub fn poll_output(&mut self) -> Option<Output> {
-        self.outputs.queue.pop_front()
+    pub fn poll_event(&mut self) -> Option<Event> {
+        self.events.pop_front()
     }
 
     /// When to call [`Engine::handle_timeout`] at the latest.
@@ -149,10 +159,10 @@ impl Engine {
         matches!(self.phase, Phase::InView)
     }
 
-    /// Whether other nodes delay the admission of this one, which has no quorum.
+    /// Until when other nodes delay the admission of this one.
     #[must_use]
-    pub fn is_rejoin_delayed(&self) -> bool {
-        self.clock.last_input < self.admission.rejoin_delayed_until
+    pub fn own_rejoin_delayed_until(&self) -> Option<Instant> {
+        Some(self.admission.rejoin_delayed_until).filter(|until| self.clock.last_input < *until)
     }
 
     /// The votes that the view has and needs.
@@ -230,7 +240,7 @@ impl Engine {
     /// Whether this node is about to leave.
     #[must_use]
     pub fn is_leaving(&self) -> bool {
-        self.departures.contains_key(&self.me())
+        self.departure_of(self.me()).is_some()
     }
 
     /// Whether this node looks for a view.
@@ -261,15 +271,26 @@ impl Engine {
     }
 
     pub(crate) fn emit(&mut self, event: Event) {
-        self.outputs.emit(event);
+        self.events.push_back(event);
     }
 
+    /// Gives a notice, unless one of the same kind about the same node was given shortly before.
     pub(crate) fn notice(&mut self, now: Instant, node: NodeId, notice: Notice) {
-        self.outputs.notice(now, node, notice);
+        if self.notices.allows(now, (discriminant(&notice), node), NOTICE_PAUSE) {
+            self.emit(Event::Notice(notice));
+        }
     }
 
     pub(crate) fn push(&mut self, to: To, frame: Frame) {
-        self.outputs.queue.push_back(Output::Send { to, frame });
+        self.emit(Event::Send { to, frame });
+    }
+
+    /// The departure of a member, if this node requests it.
+    pub(crate) fn departure_of(&self, member: MemberId) -> Option<&Departure> {
+        self.requests.iter().find_map(|request| match &request.wanted {
+            Wanted::Departure(departure) if departure.member == member => Some(departure),
+            _ => None,
+        })
     }
 
     /// A member by its identity, with the best address known.

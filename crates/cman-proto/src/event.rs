@@ -33,9 +33,9 @@ pub enum To {
     Peer(NodeId),
 }
 
-/// A frame to send, or an event.
+/// What the caller has to do, or to know.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub enum Output {
+pub enum Event {
     /// Send this frame.
     Send {
         /// Its receivers.
@@ -43,13 +43,6 @@ pub enum Output {
         /// The frame.
         frame: Frame,
     },
-    /// Something happened.
-    Event(Event),
-}
-
-/// Something happened.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub enum Event {
     /// A view was installed.
     View(Box<ViewChange>),
     /// The next message in the agreed order.
@@ -242,40 +235,4 @@ pub enum VotesKeptReason {
     NotInTime,
     /// No quorum exists that could reduce the expected votes.
     NoQuorum,
-}
-
-/// The topic of a notice. For each topic and node, notices are limited in rate.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub(crate) enum Topic {
-    ActingAsHub,
-    ConfigConflict,
-    Coordinator,
-    DataPath,
-    DataPathLost,
-    Disallowing,
-    Killing,
-    Multicast,
-    Rejected,
-    Rejecting,
-    Stall,
-    Votes,
-}
-
-impl Notice {
-    pub(crate) const fn topic(&self) -> Topic {
-        match self {
-            Self::ActingAsHub(_) => Topic::ActingAsHub,
-            Self::ConfigConflict { .. } => Topic::ConfigConflict,
-            Self::Killing { .. } => Topic::Killing,
-            Self::VotesKept(_) => Topic::Votes,
-            Self::CoordinatorLost(_) => Topic::Coordinator,
-            Self::DataPathLost => Topic::DataPathLost,
-            Self::Disallowing(_) => Topic::Disallowing,
-            Self::DataPathFailed(_) => Topic::DataPath,
-            Self::MulticastLost(_) => Topic::Multicast,
-            Self::Rejected(_) => Topic::Rejected,
-            Self::Rejecting(_) | Self::RejoinDelayed(..) => Topic::Rejecting,
-            Self::Stalled(_) => Topic::Stall,
-        }
-    }
 }

@@ -59,8 +59,7 @@ impl Engine {
         if !self.is_working() {
             self.tick_lease_renewal(now);
         }
-        self.tick_departures(now);
-        self.tick_vote_changes(now);
+        self.tick_requests(now);
         self.count_device(now);
         self.tick_config_changes(now);
         self.tick_last_man_standing(now);
@@ -135,8 +134,7 @@ impl Engine {
             Phase::Frozen(frozen) => self.frozen_due(frozen),
             Phase::Ended => Instant::FAR,
         };
-        let requests = self.vote_changes_due().min(self.departures_due());
-        let requests = requests.min(self.votes.device.due(now));
+        let requests = self.requests_due().min(self.votes.device.due(now));
         let due = due.min(self.heartbeats_due(now));
         self.clock.next_timeout = due.min(requests).min(self.messages.due(now)).max(now);
         self.assert_invariants(now);

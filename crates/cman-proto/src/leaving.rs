@@ -3,7 +3,7 @@
 //!
 //! The coordinator also evicts silent members (`detector::hub`) and lagging ones (`messages`).
 
-use cman_types::{Instant, MemberId, NodeId, NodeSet, View};
+use cman_types::{Instant, MemberId, NodeId, NodeSet, View, ViewId};
 use cman_wire::{
     Frame,
     frame::{Change, Kill, Leave, MembershipReason, Propose},
@@ -15,9 +15,9 @@ use crate::{
     event::{Event, Fatal, Notice, VotesKeptReason},
     state::{
         ballots::{MembershipChanges, ProposalDraft},
-        leaving::Departure,
         monitor::deputies,
         phase::Phase,
+        requests::{Departure, Wanted},
     },
 };
 
@@ -68,69 +68,51 @@ impl Engine {
         remove: bool,
         kill: Option<Kill>,
     ) {
-        let until = now + self.cfg.timing.token * 2;
-        let departure = self.departures.entry(member);
-        let departure =
-            departure.or_insert(Departure { remove, kill: None, until, resend_at: now });
-        // A node that is killed while it leaves must not be restarted.
-        departure.kill = departure.kill.take().or(kill);
-    }
-
-    pub(crate) fn tick_departures(&mut self, now: Instant) {
-        let (me, again) = (self.me(), now + self.resend_after());
-        let (view, patience) = (self.view.as_ref(), self.cfg.timing.token * 2);
-        let is_working = self.is_working();
-        self.departures.retain(|member, departure| {
-            if !is_working && *member != me {
-                departure.until = now + patience; // The time runs only while frames can be sent.
-            }
-            *member == me || now < departure.until && view.is_some_and(|view| view.contains(member))
-        });
-        let is_due = |departure: &Departure| now >= departure.due();
-        let due = self.departures.iter_mut().filter(|(_, departure)| is_due(departure));
-        let due: Vec<(MemberId, Departure)> = due
-            .map(|(member, departure)| {
-                departure.resend_at = again;
-                (*member, departure.clone())
-            })
-            .collect();
-        for (member, departure) in due {
-            if member == me && self.leaves_alone(now, &departure) {
+        for request in &mut self.requests {
+            if let Wanted::Departure(departure) = &mut request.wanted
+                && departure.member == member
+            {
+                // A node that is killed while it leaves must not be restarted.
+                departure.kill = departure.kill.take().or(kill);
                 return;
             }
-            if self.is_working() {
-                self.send_leave(now, member, &departure);
-            }
         }
+        let until =
+            if member == self.me() { now + self.cfg.timing.token * 2 } else { Instant::FAR };
+        self.request(now, Wanted::Departure(Departure { member, remove, kill }), until);
     }
 
-    pub(crate) fn departures_due(&self) -> Instant {
-        self.departures.values().map(Departure::due).min().unwrap_or(Instant::FAR)
-    }
-
-    /// Ends this node if no other one takes part in its departure.
-    fn leaves_alone(&mut self, now: Instant, departure: &Departure) -> bool {
+    /// The departure of another member is over when it is in the view no longer. This node ends at
+    /// once if no other one takes part in its own. That request stays, and tells how it ended.
+    pub(crate) fn settle_departure(
+        &mut self,
+        now: Instant,
+        departure: &Departure,
+        is_late: bool,
+    ) -> bool {
+        if departure.member != self.me() {
+            return !self.is_member(&departure.member);
+        }
         let alone = match (&self.phase, &self.view) {
             (Phase::InView, Some(view)) => view.members.len() == 1,
             (Phase::Candidate(_), _) | (_, None) => true,
             _ => false,
         };
-        if !alone && now < departure.until {
-            return false;
-        }
-        if departure.remove && !alone {
+        if departure.remove && is_late && !alone {
             self.notice(now, self.me().node, Notice::VotesKept(VotesKeptReason::NotInTime));
         }
-        self.give_up_lease();
-        self.finish_leaving(departure.kill.as_ref().map(|kill| kill.by));
-        true
+        if alone || is_late {
+            self.give_up_lease();
+            self.depart();
+        }
+        false
     }
 
     /// Asks the coordinator to propose a view without the member. If this node is the coordinator,
     /// it proposes that itself, or asks the first deputy in contact if it leaves.
-    fn send_leave(&mut self, now: Instant, member: MemberId, departure: &Departure) {
-        let Some(view) = self.view.as_ref().map(|view| view.id) else { return };
-        let leave = Leave { view, member, remove: departure.remove, kill: departure.kill.clone() };
+    pub(crate) fn send_leave(&mut self, now: Instant, view: ViewId, departure: Departure) {
+        let Departure { member, remove, kill } = departure;
+        let leave = Leave { view, member, remove, kill };
         if leave.kill.is_some() && member != self.me() {
             // If it hangs, it finds this when it wakes up.
             self.send(member, Frame::Leave(leave.clone()));
@@ -229,18 +211,11 @@ impl Engine {
         self.votes.count.eligible = false;
     }
 
-    /// The view without this node is decided.
+    /// The node has left. Messages that are still queued are lost; the event informs the clients
+    /// (R-44m).
     pub(crate) fn depart(&mut self) {
-        let departure = self.departures.get(&self.me());
-        let kill = departure.and_then(|departure| departure.kill.as_ref());
-        self.finish_leaving(kill.map(|kill| kill.by));
-    }
-
-    /// The node has left. Messages that are still queued are lost; the event informs the clients.
-    /// R-44m.
-    fn finish_leaving(&mut self, killed_by: Option<NodeId>) {
-        match killed_by {
-            Some(by) => self.end_fatally(Fatal::Killed { by }),
+        match self.departure_of(self.me()).and_then(|departure| departure.kill.as_ref()) {
+            Some(kill) => self.end_fatally(Fatal::Killed { by: kill.by }),
             None => {
                 self.phase = Phase::Ended;
                 self.emit(Event::Left);

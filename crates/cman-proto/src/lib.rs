@@ -17,6 +17,7 @@
 //! | `quorum_device` | the vote of the quorum device |
 //! | `last_man_standing` | votes of nodes that stay away |
 //! | `reconfiguration` | how a configuration reaches all nodes, and comes into force |
+//! | `requests` | what this node asks of the coordinator: one list, repeated until it is settled |
 //! | [`input`] | the inputs: calls the handlers above, and sets the next timeout |
 //! | [`report`] | the state of the peers, for tools |
 //!
@@ -39,6 +40,7 @@ mod messages;
 mod quorum_device;
 mod reconfiguration;
 pub mod report;
+mod requests;
 mod state;
 mod view_change;
 mod vote_changes;
@@ -46,6 +48,6 @@ mod vote_state;
 
 pub use config::Config;
 pub use engine::Engine;
-pub use event::{Event, Output, To, Via};
+pub use event::{Event, To, Via};
 pub use report::PeerReport;
 pub use state::device_vote::DeviceScope;

@@ -5,12 +5,13 @@
 
 use bytes::Bytes;
 use cman_quorum::{ClusterConfig, VoteChangeError};
-use cman_types::{ConfigId, Instant, MemberId, NodeId, VoteState};
+use cman_types::{ConfigId, Instant, MemberId, NodeId, ViewId, VoteState};
 use cman_wire::{
     Frame,
     frame::{ConfigFile, Configuration, ConfigurationReply, Hello},
 };
 use core::time::Duration;
+use tracing::debug;
 
 use crate::{
     engine::Engine,
@@ -18,7 +19,8 @@ use crate::{
     state::{
         ballots::ProposalDraft,
         config_conflicts::rank_of,
-        config_update::{ConfigProposal, ConfigRequest, ReceivedConfig, StoredConfig},
+        config_update::{ConfigProposal, ReceivedConfig, StoredConfig},
+        requests::{Request, Wanted},
     },
 };
 
@@ -66,16 +68,11 @@ impl Engine {
         }
         self.config_updates.requests += 1;
         let attempt = self.config_updates.requests;
-        self.config_updates.request = Some(ConfigRequest {
-            configuration: Configuration {
-                file,
-                agreed: false,
-                attempt,
-                vote_state: VoteState::default(),
-            },
-            resend_at: now,
-            until: now + self.config_change_timeout() + self.cfg.timing.token * 2,
-        });
+        let vote_state = VoteState::default();
+        let configuration = Configuration { file, agreed: false, attempt, vote_state };
+        self.requests.retain(|request| !matches!(request.wanted, Wanted::Configuration(_)));
+        let until = now + self.config_change_timeout() + self.cfg.timing.token * 2;
+        self.request(now, Wanted::Configuration(configuration), until);
         self.handle_timeout(now);
         Ok(())
     }
@@ -163,6 +160,9 @@ impl Engine {
         } else if self.is_preferred(now, from.node, agreed, id)
             && self.config_updates.may_adopt(agreed, id)
         {
+            if self.keeps_promises(now, from.node) {
+                return debug!("takes over version {} when its promises have ended", id.version);
+            }
             // Others may act by votes that the configuration alone does not show. This is on its
             // way to the disk before the configuration.
             self.learn_vote_state(vote_state);
@@ -191,6 +191,17 @@ impl Engine {
         (agreed, id) > own || is_same_version && conflicts.has_quorum(now, of, self.hello_window())
     }
 
+    /// Whether this node has to wait before it takes over the configuration of a node without
+    /// quorum. That may not name a node that has a lease by a promise of this one, and a view of
+    /// all its nodes would end the wait of R-86. No new promise is made while the offers go on.
+    fn keeps_promises(&mut self, now: Instant, offered_by: NodeId) -> bool {
+        if self.admission.config_conflicts.has_quorum(now, offered_by, self.hello_window()) {
+            return false;
+        }
+        self.config_updates.adopting_until = now + self.cfg.timing.share(50);
+        now < self.promised_until()
+    }
+
     /// Switches to the stored configuration of other nodes. This node gives up a view without
     /// quorum for it.
     fn adopt_config(&mut self, now: Instant) {
@@ -202,7 +213,7 @@ impl Engine {
         let (id, agreed) = (stored.cluster.id, stored.agreed);
         self.install_config(id);
         self.cfg.agreed = agreed;
-        self.votes.lease.wait_in_every_view();
+        self.config_updates.adopting_until = now;
         // Rejections of the earlier configuration do not count any more.
         (self.admission.rejected_until, self.admission.config_rejected) = (now, None);
         self.leave_if_removed(now);
@@ -262,13 +273,14 @@ impl Engine {
             }
             return;
         }
-        let is_it = |request: &mut ConfigRequest| {
-            let Configuration { file, attempt: present, .. } = &request.configuration;
-            (file.id, *present) == (id, attempt)
+        let is_it = |request: &Request| {
+            matches!(&request.wanted, Wanted::Configuration(wanted)
+                if (wanted.file.id, wanted.attempt) == (id, attempt))
         };
         if let Some(reason) = refusal
-            && self.config_updates.request.take_if(is_it).is_some()
+            && let Some(at) = self.requests.iter().position(is_it)
         {
+            self.requests.remove(at);
             let reason = String::from_utf8_lossy(&reason).into_owned();
             self.emit(Event::ConfigRefused { id, by, reason });
         }
@@ -283,47 +295,42 @@ impl Engine {
         self.send_config_reply(now, proposal.by, reply);
     }
 
-    /// Repeats this node's request, and continues the proposal of this coordinator.
+    /// A coordinator gives way to a preferred configuration, or continues its proposal.
     pub(crate) fn tick_config_changes(&mut self, now: Instant) {
         if self.coordinates() && !self.is_quorate(now) && self.is_overruled(now) {
             let why = "another node has a preferred configuration";
             return self.become_candidate(now, self.cfg.timing.share(10), why);
         }
-        self.tick_config_request(now);
         self.tick_config_proposal(now);
     }
 
-    fn tick_config_request(&mut self, now: Instant) {
-        let (own, me) = (self.cfg.id, self.me());
-        let resend_at = now + self.cfg.timing.share(50);
-        let waits = !self.is_working();
-        let Some(request) = &mut self.config_updates.request else { return };
-        let id = request.configuration.file.id;
-        let refusal = if id.version <= own.version {
+    /// Whether the request for a configuration is over. A view reports its success.
+    pub(crate) fn settle_config_request(&mut self, id: ConfigId, is_late: bool) -> bool {
+        let refusal = if id.version <= self.cfg.id.version {
             OVERTAKEN
-        } else if now >= request.until {
+        } else if is_late {
             "the members did not agree in time"
         } else {
-            if waits || now < request.resend_at {
-                return;
-            }
-            request.resend_at = resend_at;
-            let configuration = request.configuration.clone();
-            return self.send_config_request(now, configuration);
+            return false;
         };
-        self.config_updates.request = None;
-        if id != own {
-            self.emit(Event::ConfigRefused { id, by: me.node, reason: refusal.to_owned() });
+        if id != self.cfg.id {
+            self.emit(Event::ConfigRefused { id, by: self.me().node, reason: refusal.to_owned() });
         }
+        true
     }
 
-    fn send_config_request(&mut self, now: Instant, configuration: Configuration) {
+    pub(crate) fn send_config_request(
+        &mut self,
+        now: Instant,
+        view: ViewId,
+        configuration: Configuration,
+    ) {
         if self.coordinates() {
             if self.is_quorate(now) {
                 self.propose_config(now, self.me(), configuration);
             }
-        } else if let Some(coordinator) = self.coordinator() {
-            self.send(coordinator, Frame::Configuration(configuration));
+        } else {
+            self.send(view.coordinator, Frame::Configuration(configuration));
         }
     }
 
@@ -362,7 +369,7 @@ impl Engine {
         } else {
             let pause = self.cfg.timing.share(50);
             for to in missing {
-                if to != self.me() && self.config_updates.may_send(now, to.node, id, pause) {
+                if to != self.me() && self.config_updates.sent.allows(now, (to.node, id), pause) {
                     self.send(to, Frame::Configuration(configuration.clone()));
                 }
             }
@@ -393,12 +400,6 @@ impl Engine {
         }
     }
 
-    /// A view is installed, so an open request goes to its coordinator.
-    pub(crate) fn repeat_config_request(&mut self, now: Instant) {
-        let request = self.config_updates.request.iter_mut();
-        request.for_each(|request| request.resend_at = now);
-    }
-
     /// The sender of a hello runs on another configuration. It gets this node's if that is newer or
     /// preferred (CF-06).
     pub(crate) fn offer_config(&mut self, now: Instant, from: MemberId, hello: &Hello) {
@@ -412,7 +413,7 @@ impl Engine {
         if self.conflicts_with(hello)
             && is_useful
             && answers
-            && self.config_updates.may_send(now, from.node, own.1, pause)
+            && self.config_updates.sent.allows(now, (from.node, own.1), pause)
         {
             let file = ConfigFile { id: own.1, content: self.cfg.content.clone() };
             let vote_state = self.durable.vote_state.clone();

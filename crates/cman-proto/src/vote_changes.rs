@@ -1,7 +1,7 @@
 //! Votes and expected votes that administrators change while the cluster runs.
 
 use cman_quorum::{BallotVoteChanges, VoteAgreement, VoteChangeError};
-use cman_types::{ConfigId, Instant, MemberId, NodeSet, VoteChange};
+use cman_types::{ConfigId, Instant, MemberId, NodeSet, ViewId, VoteChange};
 use cman_wire::{Frame, frame::ChangeVotes};
 use core::time::Duration;
 use tracing::debug;
@@ -9,22 +9,19 @@ use tracing::debug;
 use crate::{
     engine::Engine,
     event::Event,
-    state::{ballots::ProposalDraft, vote_changes::VoteChangeRequest},
+    state::{
+        ballots::ProposalDraft,
+        requests::{Wanted, WantedVotes},
+    },
 };
 
 impl Engine {
     /// Requests a change of votes. [`Event::VoteChangeDone`] with this ticket reports the outcome,
     /// at the latest when no vote change was installed for eight tokens.
     pub fn request_vote_change(&mut self, now: Instant, ticket: u64, change: VoteChange) {
-        let request = VoteChangeRequest {
-            ticket,
-            change,
-            views_before: self.installed.count,
-            eligible: self.votes.count.eligible,
-            resend_at: now,
-            deadline: now + self.vote_change_timeout(),
-        };
-        self.votes.requests.push(request);
+        let (views_before, eligible) = (self.installed.count, self.votes.count.eligible);
+        let wanted = Wanted::Votes(WantedVotes { ticket, change, views_before, eligible });
+        self.request(now, wanted, now + self.vote_change_timeout());
         self.handle_timeout(now);
     }
 
@@ -45,30 +42,24 @@ impl Engine {
         (self.view.is_some() && self.is_working()).then_some(&self.votes.agreement)
     }
 
-    /// Reports the outcome of requests, and sends the others to the coordinator.
-    pub(crate) fn tick_vote_changes(&mut self, now: Instant) {
-        let again = now + self.resend_after();
-        let mut waiting = core::mem::take(&mut self.votes.requests);
-        waiting.retain_mut(|request| {
-            if let Some(result) = self.vote_change_outcome(now, request) {
-                self.emit(Event::VoteChangeDone { ticket: request.ticket, result });
-                return false;
-            }
-            if now >= request.resend_at {
-                request.resend_at = again;
-                self.send_vote_change(now, request.change);
-            }
-            true
-        });
-        // A change that this node starts itself freezes it, so no request was added meanwhile.
-        self.votes.requests.extend(waiting);
+    /// Reports the outcome of a request if it has one, and returns whether it has.
+    pub(crate) fn settle_vote_change(
+        &mut self,
+        now: Instant,
+        request: &WantedVotes,
+        is_late: bool,
+    ) -> bool {
+        let Some(result) = self.vote_change_outcome(now, request, is_late) else { return false };
+        self.emit(Event::VoteChangeDone { ticket: request.ticket, result });
+        true
     }
 
     /// The outcome of a request; `None` while it is open.
     fn vote_change_outcome(
         &self,
         now: Instant,
-        request: &VoteChangeRequest,
+        request: &WantedVotes,
+        is_late: bool,
     ) -> Option<Result<(), VoteChangeError>> {
         let Some(agreement) = self.current_agreement() else {
             return self.view.is_none().then_some(Err(VoteChangeError::NoView));
@@ -85,7 +76,7 @@ impl Engine {
         match self.check_vote_change(now, agreement, request.change) {
             Err(error) => Some(Err(error)),
             Ok(()) if in_force && eligible => Some(Ok(())),
-            Ok(()) => (now >= request.deadline).then_some(Err(VoteChangeError::NotInTime)),
+            Ok(()) => is_late.then_some(Err(VoteChangeError::NotInTime)),
         }
     }
 
@@ -103,11 +94,7 @@ impl Engine {
         self.cfg.rules.check_change(agreement, change)
     }
 
-    fn send_vote_change(&mut self, now: Instant, change: VoteChange) {
-        let Some(view) = self.view.as_ref().filter(|_| self.is_working()).map(|view| view.id)
-        else {
-            return;
-        };
+    pub(crate) fn send_vote_change(&mut self, now: Instant, view: ViewId, change: VoteChange) {
         if self.coordinates() {
             self.start_vote_change(now, change);
         } else {
@@ -175,16 +162,5 @@ impl Engine {
         let limit = now.before(timing.share(40));
         let late = self.hub().is_some_and(|hub| hub.silent_since(limit).next().is_some());
         is_certain && !late && !self.detection.stall.suspicion_paused(now)
-    }
-
-    /// A view is installed, so open requests go to its coordinator.
-    pub(crate) fn repeat_vote_changes(&mut self, now: Instant) {
-        self.votes.requests.iter_mut().for_each(|request| request.resend_at = now);
-    }
-
-    /// When the engine must act on a request.
-    pub(crate) fn vote_changes_due(&self) -> Instant {
-        let due = self.votes.requests.iter().map(|request| request.resend_at);
-        due.min().unwrap_or(Instant::FAR)
     }
 }

@@ -1,7 +1,7 @@
 //! Three engines, a network and a clock.
 
 use bytes::Bytes;
-use cman_proto::{Config, Engine, Event, Output, To, Via};
+use cman_proto::{Config, Engine, Event, To, Via};
 use cman_quorum::ClusterConfig;
 use cman_types::{Epoch, Incarnation, Instant, Member, MemberId, NodeId, Salt};
 use cman_wire::Frame;
@@ -364,15 +364,15 @@ impl World {
     fn drain(&mut self, index: NodeIndex, arrival: Arrival) {
         loop {
             let Some(engine) = &mut self.nodes[index].engine else { return };
-            let Some(output) = Arc::make_mut(engine).poll_output() else { return };
+            let Some(output) = Arc::make_mut(engine).poll_event() else { return };
             match output {
-                Output::Send { to, frame } => self.route(index, to, &frame, arrival),
-                Output::Event(Event::Store { vote_state, .. }) => {
+                Event::Send { to, frame } => self.route(index, to, &frame, arrival),
+                Event::Store { vote_state, .. } => {
                     self.with_engine(index, |engine, now| {
                         engine.handle_stored(now, vote_state.version);
                     });
                 }
-                Output::Event(event) => {
+                event => {
                     if let Some(observation) = Observation::of(&event) {
                         Arc::make_mut(&mut self.nodes[index].history).push(observation);
                     }

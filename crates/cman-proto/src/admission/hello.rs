@@ -141,8 +141,9 @@ impl Engine {
     pub(crate) fn on_hello(&mut self, now: Instant, from: MemberId, via: Via, hello: Hello) {
         self.observe_epoch(hello.epoch_seen);
         self.record_config_conflict(now, from.node, &hello);
-        self.offer_config(now, from, &hello);
+        // The hello comes first: it tells whether the configuration is that of a quorum.
         self.answer_conflicting_hello(now, from, &hello);
+        self.offer_config(now, from, &hello);
         if !self.takes_part(from.node) {
             return self.forward_hello(now, from, via, hello);
         }
@@ -175,14 +176,14 @@ impl Engine {
     }
 
     /// A node with another configuration may not name this node, or lack the present key. Then
-    /// multicasts do not reach it, and it would not wait for this side.
+    /// multicasts do not reach it, and it would not wait for this side. Every member
+    /// answers, because the coordinator may lack its address.
     fn answer_conflicting_hello(&mut self, now: Instant, from: MemberId, hello: &Hello) {
-        let answers = self.is_candidate() || self.coordinates();
         let pause = self.cfg.timing.heartbeat_interval * 2;
         if self.conflicts_with(hello)
-            && answers
+            && (self.is_candidate() || self.is_working())
             && !hello.receives_from.contains(self.me().node)
-            && self.admission.join_requests.may_reply(now, from.node, pause)
+            && self.admission.conflict_answers.allows(now, from.node, pause)
         {
             let own = self.make_hello(now);
             self.push(To::Member(from), Frame::Hello(own));
@@ -216,18 +217,13 @@ impl Engine {
         let direct = !matches!(via, Via::Relay(_));
         // A node may receive the coordinator's hellos, and not send it any: its configuration may
         // not name the coordinator.
-        let conflicts = self.conflicts_with(&hello);
-        if direct && (conflicts || !hello.receives_from.contains(coordinator.node)) {
-            let pause = self.cfg.timing.heartbeat_interval * 2;
-            if self.admission.join_requests.may_reply(now, from.node, pause) {
-                let frame = Box::new(Frame::Hello(hello));
-                let relay = Relay { origin: from, target: coordinator, frame };
-                self.push(To::Member(coordinator), Frame::Relay(relay));
-                if conflicts {
-                    // The coordinator may lack its address, and waits until it names one of us.
-                    self.push(To::Member(from), Frame::Hello(self.make_hello(now)));
-                }
-            }
+        let is_unheard =
+            self.conflicts_with(&hello) || !hello.receives_from.contains(coordinator.node);
+        let pause = self.cfg.timing.heartbeat_interval * 2;
+        if direct && is_unheard && self.admission.replies.allows(now, from.node, pause) {
+            let frame = Box::new(Frame::Hello(hello));
+            let relay = Relay { origin: from, target: coordinator, frame };
+            self.push(To::Member(coordinator), Frame::Relay(relay));
         }
     }
 

@@ -25,7 +25,7 @@ impl Engine {
         let forbidden = self.is_merge_forbidden(now, &from, hello);
         if let Some(until) = self.rejoin_delayed_until(now, from.node).filter(|_| !forbidden) {
             let pause = self.cfg.timing.heartbeat_interval * 2;
-            if self.admission.join_requests.may_reply(now, from.node, pause) {
+            if self.admission.replies.allows(now, from.node, pause) {
                 let no_data = self.admission.data_path_failures.contains(now, from.node);
                 let values = (u64::from(no_data), 0);
                 self.reject(now, from, RejectReason::RejoinDelayed, values, None, until.since(now));

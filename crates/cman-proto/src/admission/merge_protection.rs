@@ -109,7 +109,7 @@ impl Engine {
         if self.is_quorate(now) {
             let stays = preference(&me, &self.make_hello(now)) > preference(&from, hello);
             let pause = self.cfg.timing.heartbeat_interval * 2;
-            if stays && self.admission.join_requests.may_reply(now, from.node, pause) {
+            if stays && self.admission.replies.allows(now, from.node, pause) {
                 let by = (u64::from(me.node.get()), 0);
                 self.reject(now, from, RejectReason::Disallowed, by, None, Duration::ZERO);
             }

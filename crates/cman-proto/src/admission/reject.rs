@@ -183,10 +183,10 @@ impl Engine {
         if self.is_quorate(now) && !reject.quorate {
             return; // The other one gives way.
         }
-        let delayed = reject.reason == RejectReason::RejoinDelayed && !self.is_quorate(now);
-        if delayed {
+        if reject.reason == RejectReason::RejoinDelayed {
             self.admission.rejoin_delayed_until = now + reject.retry_after;
         }
+        let delayed = reject.reason == RejectReason::RejoinDelayed && !self.is_quorate(now);
         // A clone that has formed a view of its own must still end.
         let is_clone =
             reject.reason == RejectReason::DuplicateNode && reject.quorate && !self.is_quorate(now);

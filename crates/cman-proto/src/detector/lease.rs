@@ -39,11 +39,13 @@ impl Engine {
         }
     }
 
-    /// Whether this node may grant: no promise of a former incarnation holds any more, and
-    /// no other side has quorum by another configuration.
+    /// Whether this node may grant: no promise of a former incarnation holds any more, no
+    /// other side has quorum by another configuration, and it is not about to take one over.
     #[must_use]
     pub fn may_grant(&self, now: Instant) -> bool {
-        self.votes.lease.may_grant(now) && (self.is_quorate(now) || !self.is_refused_by_quorum(now))
+        let gives_way =
+            || self.is_refused_by_quorum(now) || now < self.config_updates.adopting_until;
+        self.votes.lease.may_grant(now) && (self.is_quorate(now) || !gives_way())
     }
 
     /// Until when leases may run that this node has helped to give. The next incarnation must know

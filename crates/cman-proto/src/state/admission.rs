@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use super::{
     config_conflicts::ConfigConflicts, data_path::DataPathFailures, join_requests::JoinRequests,
-    merge_protection::MergeProtection, rejoin_backoff::RejoinBackoff,
+    merge_protection::MergeProtection, rejoin_backoff::RejoinBackoff, throttle::Throttle,
 };
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -18,6 +18,10 @@ pub(crate) struct AdmissionState {
     /// The newest hello that this node sent.
     pub own_hello: Option<Hello>,
     pub join_requests: JoinRequests,
+    /// Nodes outside the view that were answered lately, or whose hello was forwarded.
+    pub replies: Throttle<NodeId>,
+    /// Nodes with another configuration that were sent a hello lately.
+    pub conflict_answers: Throttle<NodeId>,
     pub rejoin_backoff: RejoinBackoff,
     pub data_path_failures: DataPathFailures,
     pub merge_protection: MergeProtection,
@@ -58,6 +62,8 @@ impl AdmissionState {
             hellos: BTreeMap::new(),
             own_hello: None,
             join_requests: JoinRequests::default(),
+            replies: Throttle::default(),
+            conflict_answers: Throttle::default(),
             rejoin_backoff: RejoinBackoff::default(),
             data_path_failures: DataPathFailures::default(),
             merge_protection: MergeProtection::default(),

@@ -4,8 +4,9 @@ use bytes::Bytes;
 use cman_quorum::ClusterConfig;
 use cman_types::{ConfigId, Instant, MemberId, NodeId};
 use cman_wire::frame::{Configuration, ConfigurationReply};
-use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+
+use super::throttle::Throttle;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct ConfigUpdates {
@@ -15,16 +16,16 @@ pub(crate) struct ConfigUpdates {
     pub stored: Option<StoredConfig>,
     /// Configurations of other nodes that this one cannot use.
     unusable: BTreeSet<ConfigId>,
-    /// What this node requests of the coordinator.
-    pub request: Option<ConfigRequest>,
-    /// How many requests there were.
+    /// Until then this node is about to take over a configuration, and promises nothing (CF-06).
+    pub adopting_until: Instant,
+    /// How many configurations this node has requested.
     pub requests: u64,
     /// What this coordinator proposes to all members.
     pub proposal: Option<ConfigProposal>,
     /// The last refusal, and its receiver, which may repeat the request.
     pub refusal: Option<(MemberId, ConfigurationReply)>,
-    /// When this node last sent which configuration to which node.
-    sent: BTreeMap<(NodeId, ConfigId), Instant>,
+    /// Which configuration was sent to which node lately.
+    pub sent: Throttle<(NodeId, ConfigId)>,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -39,13 +40,6 @@ pub(crate) struct StoredConfig {
     pub cluster: ClusterConfig,
     pub content: Bytes,
     pub agreed: bool,
-}
-
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(crate) struct ConfigRequest {
-    pub configuration: Configuration,
-    pub resend_at: Instant,
-    pub until: Instant,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -80,17 +74,5 @@ impl ConfigUpdates {
     /// The stored configuration, if it is this one.
     pub(crate) fn stored(&self, id: ConfigId) -> Option<&ClusterConfig> {
         self.stored.as_ref().map(|stored| &stored.cluster).filter(|cluster| cluster.id == id)
-    }
-
-    /// Whether a node may get a configuration now, at most once per `pause`.
-    pub(crate) fn may_send(
-        &mut self,
-        now: Instant,
-        to: NodeId,
-        id: ConfigId,
-        pause: Duration,
-    ) -> bool {
-        self.sent.retain(|_, at| now.since(*at) < pause);
-        !self.sent.contains_key(&(to, id)) && self.sent.insert((to, id), now).is_none()
     }
 }

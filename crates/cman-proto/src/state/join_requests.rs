@@ -14,8 +14,6 @@ const PROBES_MAX: u32 = 8;
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct JoinRequests {
     requests: BTreeMap<NodeId, JoinRequest>,
-    /// When this node last answered each node outside its view, or forwarded its hello.
-    replied: BTreeMap<NodeId, Instant>,
     due: Option<Instant>,
 }
 
@@ -69,16 +67,6 @@ impl JoinRequests {
     /// When the requests must be processed again.
     pub(crate) fn due(&self) -> Instant {
         self.due.unwrap_or(Instant::FAR)
-    }
-
-    /// Whether a node outside the view may be answered now, or its hello forwarded: at most once in
-    /// `pause`.
-    pub(crate) fn may_reply(&mut self, now: Instant, node: NodeId, pause: Duration) -> bool {
-        if self.replied.get(&node).is_some_and(|&at| now.since(at) < pause) {
-            return false;
-        }
-        self.replied.insert(node, now);
-        true
     }
 
     /// Adds a request, or renews the one that `from` made before.
@@ -157,7 +145,6 @@ impl JoinRequests {
             }
             !old && !unanswered
         });
-        self.replied.retain(|_, at| now.since(*at) < token);
         failed
     }
 

@@ -14,9 +14,8 @@
 //! | `config_update` | the configuration that this node may switch to | `reconfiguration` |
 //! | `admission` | received hellos, join requests, delayed nodes | `admission` |
 //! | `durable` | what the state file holds | `engine` |
-//! | `leaving` | departures that this node requests | `leaving` |
+//! | `requests` | what this node asks of the coordinator | `requests` |
 //! | `messages` | the ordered stream of the view | `messages` |
-//! | `outputs` | frames and events for the caller | `engine` |
 
 pub(crate) mod admission;
 pub(crate) mod ballots;
@@ -28,14 +27,13 @@ pub(crate) mod device_vote;
 pub(crate) mod durable;
 pub(crate) mod hub;
 pub(crate) mod join_requests;
-pub(crate) mod leaving;
 pub(crate) mod merge_protection;
 pub(crate) mod messages;
 pub(crate) mod monitor;
-pub(crate) mod outputs;
 pub(crate) mod phase;
 pub(crate) mod rejoin_backoff;
 pub(crate) mod relay_routes;
+pub(crate) mod requests;
 pub(crate) mod stall;
-pub(crate) mod vote_changes;
+pub(crate) mod throttle;
 pub(crate) mod votes;

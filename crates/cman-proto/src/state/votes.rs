@@ -3,7 +3,7 @@
 use cman_quorum::{GrantTable, MemberLease, Timing, ViewVotes, VoteAgreement, VoteRules};
 use cman_types::Instant;
 
-use super::{device_vote::DeviceVote, vote_changes::VoteChangeRequest};
+use super::device_vote::DeviceVote;
 
 /// Everything that decides whether this node has quorum.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -20,8 +20,6 @@ pub(crate) struct VotesState {
     pub rules: VoteRules,
     /// The vote of this node's quorum device.
     pub device: DeviceVote,
-    /// Changes of votes that clients of this node requested.
-    pub requests: Vec<VoteChangeRequest>,
 }
 
 impl VotesState {
@@ -33,7 +31,6 @@ impl VotesState {
             agreement: VoteAgreement::default(),
             rules,
             device: DeviceVote::default(),
-            requests: Vec::new(),
         }
     }
 

@@ -59,8 +59,7 @@ impl Engine {
         self.view = Some(view);
         self.phase = Phase::InView;
         self.detection.heartbeats = Some(Heartbeats { hub, monitor });
-        self.repeat_vote_changes(now);
-        self.repeat_config_request(now);
+        self.repeat_requests(now);
         self.emit(Event::View(Box::new(event)));
         self.open_stream(now);
         self.leave_if_removed(now);

@@ -354,7 +354,7 @@ impl Engine {
         frozen.progress = now;
         let plan = (**plan).clone();
         let departing = propose.departing.contains(me.node);
-        let removes = self.departures.get(&me).is_some_and(|departure| departure.remove);
+        let removes = self.departure_of(me).is_some_and(|departure| departure.remove);
         let keeps_votes = removes && !propose.removing.contains(me.node);
         if !self.has_confirmed(propose.ballot) {
             self.ballots.pending.push(PendingView { propose, plan });

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use cman_order::Message;
-use cman_proto::{Config, Engine, Event, Output, To, Via};
+use cman_proto::{Config, Engine, Event, To, Via};
 use cman_quorum::ClusterConfig;
 use cman_types::{Epoch, Incarnation, Instant, Member, MemberId, NodeId, Salt};
 use cman_wire::{Frame, MESSAGE_MAX, codec};
@@ -156,19 +156,19 @@ impl Pairs {
     }
 
     fn take_outputs(&mut self, at: usize) {
-        while let Some(output) = self.nodes[at].engine.poll_output() {
+        while let Some(output) = self.nodes[at].engine.poll_event() {
             match output {
-                Output::Send { to, frame } => self.route(at, to, &frame),
-                Output::Event(Event::Store { epoch_ceiling, vote_state }) => {
+                Event::Send { to, frame } => self.route(at, to, &frame),
+                Event::Store { epoch_ceiling, vote_state } => {
                     self.nodes[at].ceiling = epoch_ceiling;
                     self.nodes[at].engine.handle_stored(self.now, vote_state.version);
                 }
-                Output::Event(Event::Deliver(deliver)) => {
+                Event::Deliver(deliver) => {
                     let number = deliver.payload.as_ref().try_into().unwrap();
                     let delivered = (deliver.sender.node, u64::from_be_bytes(number));
                     self.nodes[at].delivered.push(delivered);
                 }
-                Output::Event(_) => {}
+                _ => {}
             }
         }
     }

@@ -42,12 +42,6 @@ impl MemberLease {
         self.listens_until = until;
     }
 
-    /// The node takes over another configuration. A former incarnation may have promised a lease to
-    /// a node that this one does not name, so a view of all its nodes proves nothing.
-    pub fn wait_in_every_view(&mut self) {
-        self.listens_until = self.listens_until.max(self.wait_until);
-    }
-
     /// Until when leases may run that this node has helped to give. The next incarnation must not
     /// grant before.
     #[must_use]

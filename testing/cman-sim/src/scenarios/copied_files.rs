@@ -4,11 +4,11 @@ use std::rc::Rc;
 
 use super::{
     PlainPlay, Scenario,
-    helpers::{all_claim, expect, settle, token, until, wait_together},
+    helpers::{all_claim, coordinator, expect, settle, split, token, until, wait_together},
 };
-use crate::{cluster::Cluster, violation::Check, world::World};
+use crate::{cluster::Cluster, disk::DiskMode, violation::Check, world::World};
 
-const CASES: [(&str, &str, usize, PlainPlay); 3] = [
+const CASES: [(&str, &str, usize, PlainPlay); 8] = [
     //
     (
         "copied-configuration",
@@ -29,6 +29,41 @@ const CASES: [(&str, &str, usize, PlainPlay); 3] = [
         "a removed node with an old key does not know the coordinator: the others get quorum",
         5,
         removed_node_knows_a_member,
+    ),
+    // R-86, CF-06.
+    (
+        "copied-file-and-a-promise",
+        "a node restarts twice, and takes over a file without the node that has its promise",
+        3,
+        file_and_a_promise,
+    ),
+    //
+    (
+        "copied-files-known-to-a-candidate",
+        "only one of two old nodes receives the new ones: it does not follow the other",
+        4,
+        known_to_a_candidate,
+    ),
+    //
+    (
+        "copied-files-known-to-a-member",
+        "only a member receives the new nodes: its coordinator gains no quorum",
+        5,
+        known_to_a_member,
+    ),
+    //
+    (
+        "copied-file-after-a-refusal",
+        "a node that a quorum refused takes over a third file: it still helps no quorum",
+        4,
+        file_after_a_refusal,
+    ),
+    //
+    (
+        "copied-files-without-a-common-node",
+        "all nodes of an old file start beside a quorum that names none of them: they wait",
+        4,
+        without_a_common_node,
     ),
 ];
 
@@ -84,6 +119,21 @@ fn unicast_file(world: &mut World, config_version: u64, named: &[usize]) -> Clus
     }
 }
 
+/// The same with multicast.
+fn multicast_file(world: &mut World, config_version: u64, named: &[usize]) -> Cluster {
+    Cluster { multicast: true, ..unicast_file(world, config_version, named) }
+}
+
+fn cut_between(world: &mut World, host: usize, others: &[usize]) {
+    let paths: Vec<_> = others.iter().flat_map(|&other| [(host, other), (other, host)]).collect();
+    world.cut(&paths);
+}
+
+fn restart(world: &mut World, host: usize) {
+    world.crash(host);
+    world.start(host);
+}
+
 fn start_with(world: &mut World, file: Cluster, hosts: &[usize]) {
     let file = Rc::new(file);
     for &host in hosts {
@@ -134,4 +184,77 @@ fn removed_node_knows_a_member(world: &mut World) -> Check {
         world.run_for(token(world) * 10)?;
     }
     expect(world, all_claim(world, &[0, 1, 3]), "the nodes with the newer file have quorum")
+}
+
+/// n1 and n2 have quorum. n3 has a newer configuration that names n2 and itself. n2 restarts on
+/// the side of n3 while the lease of n1 runs, and again as soon as it has stored that configuration.
+fn file_and_a_promise(world: &mut World) -> Check {
+    split(world, &[2]);
+    let (old, newer) = (multicast_file(world, 1, &[0, 1]), multicast_file(world, 2, &[1, 2]));
+    start_with(world, old, &[0, 1]);
+    (world.hosts[2].cluster, world.hosts[2].config_agreed) = (Rc::new(newer), true);
+    world.start(2);
+    until(world, token(world) * 4, "the old nodes have quorum", |world| all_claim(world, &[0, 1]))?;
+    world.run_for(token(world) * 2)?;
+    world.heal();
+    split(world, &[0]);
+    // Meanwhile n2 sends a hello that names n3, which then waits for it no longer.
+    world.set_disk_mode(1, DiskMode::Works(token(world) / 8));
+    restart(world, 1);
+    let is_stored = |world: &World| world.hosts[1].cluster.config_version == 2;
+    until(world, token(world) * 4, "n2 has stored the configuration", is_stored)?;
+    restart(world, 1);
+    until(world, token(world) * 10, "n2 and n3 have quorum", |world| all_claim(world, &[1, 2]))
+}
+
+/// The old file names n1 and n2, the newer one n3 and n4. n1 receives only n2, and starts with n4.
+fn known_to_a_candidate(world: &mut World) -> Check {
+    cut_between(world, 0, &[2, 3]);
+    let (old, newer) = (multicast_file(world, 1, &[0, 1]), multicast_file(world, 2, &[2, 3]));
+    start_with(world, old.clone(), &[1]);
+    start_with(world, newer.clone(), &[2]);
+    world.run_for(token(world) * 3)?;
+    start_with(world, old, &[0]);
+    world.run_for(token(world) * 2)?;
+    expect(world, !all_claim(world, &[0]), "the old nodes have no quorum")?;
+    start_with(world, newer, &[3]);
+    until(world, token(world) * 4, "the new nodes have quorum", |world| all_claim(world, &[2, 3]))
+}
+
+/// The old file names n1, n2 and n5, which is down. The new nodes start when n1 and n2 are in a
+/// view, and may not grant yet.
+fn known_to_a_member(world: &mut World) -> Check {
+    let (old, newer) = (multicast_file(world, 1, &[0, 1, 4]), multicast_file(world, 2, &[2, 3]));
+    start_with(world, old, &[0, 1]);
+    wait_together(world, token(world), &[0, 1])?;
+    cut_between(world, coordinator(world), &[2, 3]);
+    start_with(world, newer, &[2, 3]);
+    world.run_for(token(world) * 4)?;
+    expect(world, all_claim(world, &[2, 3]), "the new nodes have quorum")
+}
+
+/// n3 and n4 have quorum, and refuse n1, whose file names n1 to n3. Then nothing of them arrives
+/// for less than the time to the next refusal, and n2 starts with a file between the two.
+fn file_after_a_refusal(world: &mut World) -> Check {
+    start_new_nodes(world, true)?;
+    let old = multicast_file(world, 1, &[0, 1, 2]);
+    start_with(world, old, &[0]);
+    world.run_for(token(world))?;
+    split(world, &[0, 1]);
+    world.run_for(token(world) * 3)?;
+    let between = multicast_file(world, 2, &[0, 1, 2]);
+    start_with(world, between, &[1]);
+    world.run_for(token(world) * 3)?;
+    expect(world, !all_claim(world, &[0]), "the old nodes have no quorum")
+}
+
+/// n1 and n2 have all their nodes at once, so the answer to their first hello has to stop them.
+fn without_a_common_node(world: &mut World) -> Check {
+    let (old, newer) = (multicast_file(world, 1, &[0, 1]), multicast_file(world, 2, &[2, 3]));
+    start_with(world, newer, &[2, 3]);
+    until(world, token(world) * 4, "the new nodes have quorum", |world| all_claim(world, &[2, 3]))?;
+    world.run_for(token(world) / 100)?;
+    start_with(world, old, &[0, 1]);
+    world.run_for(token(world) * 3)?;
+    expect(world, all_claim(world, &[2, 3]), "the new nodes keep quorum")
 }
