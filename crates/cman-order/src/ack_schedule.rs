@@ -1,6 +1,6 @@
 //! Decides when a member acknowledges to the coordinator what it holds. R-54o.
 
-use crate::{backoff::Backoff, limits::WINDOW_BYTES, times::Times};
+use crate::{backoff::Backoff, limits::WINDOW_BYTES, setup::Setup};
 use cman_types::Instant;
 use core::time::Duration;
 
@@ -25,17 +25,17 @@ pub(crate) struct AckSchedule {
 }
 
 impl AckSchedule {
-    pub(crate) fn new(me: u16, members: usize, times: Times) -> Self {
-        let members = u32::try_from(members).unwrap_or(u32::MAX).max(1);
-        let half = times.ack_interval / 2;
+    pub(crate) fn new(setup: &Setup) -> Self {
+        let members = u32::try_from(setup.members).unwrap_or(u32::MAX).max(1);
+        let half = setup.ack_interval() / 2;
         Self {
-            delay: half + half * u32::from(me) / members,
-            spacing: times.ack_spacing,
+            delay: half + half * u32::from(setup.me) / members,
+            spacing: setup.ack_spacing(),
             acknowledged: 0,
             acknowledged_at: None,
             since: None,
             bytes: 0,
-            repeat: Backoff::new(times.ack_interval * 2, times.heartbeat_interval),
+            repeat: Backoff::new(setup.ack_interval() * 2, setup.heartbeat_interval),
             due: Instant::FAR,
         }
     }
@@ -96,7 +96,10 @@ mod tests {
     const MS: Duration = Duration::from_millis(1);
 
     fn acks() -> AckSchedule {
-        AckSchedule::new(1, 4, Times::new(100 * MS, 1200 * MS, 4))
+        AckSchedule::new(&Setup {
+            heartbeat_interval: 100 * MS,
+            ..crate::stream::tests::setup(1, 4)
+        })
     }
 
     fn due_ms(acks: &AckSchedule) -> u128 {

@@ -2,8 +2,9 @@
 
 use crate::{
     fragment,
+    queue::Message,
     reassembly::Reassembly,
-    records::{Cursor, OrderRecords},
+    records::{Cursor, last_unit},
     store::Store,
 };
 use bytes::Bytes;
@@ -67,17 +68,16 @@ impl Deliverer {
             return;
         }
         self.blocked_at = None;
-        while let Some(OrderRecord { first, run }) = store.next_held(&mut self.cursor) {
-            for (number, unit) in (first..).zip(run.from..).take(to_size(run.count)) {
+        let (records, held) = (store.records(), store.held());
+        while let Some(OrderRecord { first, run }) = records.next_up_to(&mut self.cursor, held) {
+            for (number, unit) in (first..).zip(run.from..last_unit(run) + 1) {
                 let Some(payload) = store.get(run.sender, unit) else { return };
                 if number > stable && fragment::completes_safe(payload) {
                     self.blocked_at = Some(number);
                     return;
                 }
-                OrderRecords::pass(&mut self.cursor, 1);
-                self.deliver_unit(run.sender, unit, number, payload, |message| {
-                    out.push_back(message);
-                });
+                self.cursor.pass(1);
+                self.deliver_unit(run.sender, unit, number, payload, out);
             }
         }
     }
@@ -89,20 +89,16 @@ impl Deliverer {
         unit: u64,
         number: u64,
         payload: &Bytes,
-        mut out: impl FnMut(Delivery),
+        out: &mut VecDeque<Delivery>,
     ) {
         if let Some(last) = self.units.get_mut(usize::from(sender)) {
             debug_assert_eq!(unit, *last + 1, "units of a sender are delivered in order");
             *last = unit;
         }
-        self.reassembly.take(sender, payload, |whole| {
-            out(Delivery { sender, number, safe: whole.safe, payload: whole.payload });
+        self.reassembly.take(sender, payload, |Message { payload, safe }| {
+            out.push_back(Delivery { sender, number, safe, payload });
         });
     }
-}
-
-fn to_size(count: u32) -> usize {
-    usize::try_from(count).unwrap_or(usize::MAX)
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 //! down. Members that hold such units forward one of them to the coordinator, which then requests
 //! the others.
 
-use crate::{backoff::wait_after, limits::FORWARD_WAIT, store::Store, units::Units};
+use crate::{backoff::wait_after, limits::FORWARD_WAIT, store::Store};
 use cman_types::Instant;
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -60,7 +60,7 @@ impl UnorderedUnits {
             self.schedule.pop_first();
             let Some(watch) = self.watches.remove(&sender) else { continue };
             let last_ordered = store.records().last_ordered(sender);
-            let contiguous = store.units(sender).map_or(0, Units::contiguous);
+            let contiguous = store.contiguous(sender);
             if contiguous <= last_ordered {
                 continue;
             }

@@ -4,7 +4,8 @@
 //! last, 4: safe delivery), its length (seven bits a byte, low ones first, the top bit set in all
 //! but the last byte, at most four bytes), and that many bytes of the message.
 
-use bytes::Bytes;
+use cman_wire::{Field, field::Varint};
+use core::ops::Range;
 
 const FIRST: u8 = 1;
 const LAST: u8 = 2;
@@ -22,13 +23,6 @@ pub(crate) struct FragmentFlags {
     pub(crate) safe: bool,
 }
 
-/// A part of a message, or all of it.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Fragment {
-    pub(crate) kind: FragmentFlags,
-    pub(crate) bytes: Bytes,
-}
-
 /// Bytes in front of a fragment of `size` bytes.
 pub(crate) const fn head_size(size: usize) -> usize {
     match size {
@@ -43,66 +37,28 @@ pub(crate) const fn head_size(size: usize) -> usize {
 pub(crate) fn write(kind: FragmentFlags, bytes: &[u8], out: &mut Vec<u8>) {
     let flag = |set, flag| if set { flag } else { 0 };
     out.push(flag(kind.first, FIRST) | flag(kind.last, LAST) | flag(kind.safe, SAFE));
-    let mut rest = bytes.len();
-    while rest >= 0x80 {
-        out.push(low_bits(rest) | 0x80);
-        rest >>= 7;
-    }
-    out.push(low_bits(rest));
+    Varint(bytes.len() as u64).write(out);
     out.extend_from_slice(bytes);
 }
 
-fn low_bits(number: usize) -> u8 {
-    u8::try_from(number & 0x7f).unwrap_or(0)
-}
-
-/// Iterates over the fragments of a payload without copying. A malformed fragment ends the
-/// iteration. All members hold the same payload, so they all end at the same fragment. R-162.
-#[derive(Clone, Debug)]
-pub(crate) struct Fragments<'a> {
-    payload: &'a Bytes,
-    at: usize,
-}
-
-impl<'a> Fragments<'a> {
-    pub(crate) const fn of(payload: &'a Bytes) -> Self {
-        Self { payload, at: 0 }
-    }
-
-    /// The flags of the next fragment, and the range of its bytes in the payload.
-    fn head(&mut self) -> Option<(FragmentFlags, usize, usize)> {
-        let rest = self.payload.get(self.at..)?;
-        let (&flags, rest) = rest.split_first()?;
+/// The fragments of a payload: the flags of each, and where its bytes are. A malformed fragment
+/// ends the iteration. All members hold the same payload, so they all end at the same one. R-162.
+pub(crate) fn fragments(payload: &[u8]) -> impl Iterator<Item = (FragmentFlags, Range<usize>)> {
+    let mut at = 0;
+    core::iter::from_fn(move || {
+        let (&flags, rest) = payload.get(at..)?.split_first()?;
         let (size, head) = read_length(rest)?;
-        let from = self.at + 1 + head;
-        let to = from.checked_add(size).filter(|to| *to <= self.payload.len())?;
-        if flags & !(FIRST | LAST | SAFE) != 0 {
-            return None;
-        }
-        self.at = to;
+        let from = at + 1 + head;
+        let is_known = flags & !(FIRST | LAST | SAFE) == 0;
+        at = from.checked_add(size).filter(|to| is_known && *to <= payload.len())?;
         let has = |flag| flags & flag != 0;
-        Some((FragmentFlags { first: has(FIRST), last: has(LAST), safe: has(SAFE) }, from, to))
-    }
-}
-
-impl Iterator for Fragments<'_> {
-    type Item = Fragment;
-
-    fn next(&mut self) -> Option<Fragment> {
-        let (kind, from, to) = self.head()?;
-        Some(Fragment { kind, bytes: self.payload.slice(from..to) })
-    }
+        Some((FragmentFlags { first: has(FIRST), last: has(LAST), safe: has(SAFE) }, from..at))
+    })
 }
 
 /// Whether the last fragment of a safe message is in this payload.
-pub(crate) fn completes_safe(payload: &Bytes) -> bool {
-    let mut fragments = Fragments::of(payload);
-    while let Some((kind, ..)) = fragments.head() {
-        if kind.safe && kind.last {
-            return true;
-        }
-    }
-    false
+pub(crate) fn completes_safe(payload: &[u8]) -> bool {
+    fragments(payload).any(|(kind, _)| kind.safe && kind.last)
 }
 
 /// A length, and how many bytes encode it.
@@ -124,8 +80,7 @@ mod tests {
     const WHOLE: FragmentFlags = FragmentFlags { first: true, last: true, safe: false };
 
     fn read(payload: Vec<u8>) -> Vec<(FragmentFlags, usize)> {
-        let payload = Bytes::from(payload);
-        Fragments::of(&payload).map(|fragment| (fragment.kind, fragment.bytes.len())).collect()
+        fragments(&payload).map(|(kind, range)| (kind, range.len())).collect()
     }
 
     ///
@@ -163,8 +118,8 @@ mod tests {
     fn only_the_end_of_a_safe_message_makes_a_unit_wait() {
         let mut payload = Vec::new();
         write(FragmentFlags { first: true, last: false, safe: true }, b"begins", &mut payload);
-        assert!(!completes_safe(&payload.clone().into()));
+        assert!(!completes_safe(&payload));
         write(FragmentFlags { first: false, last: true, safe: true }, b"ends", &mut payload);
-        assert!(completes_safe(&payload.into()));
+        assert!(completes_safe(&payload));
     }
 }

@@ -2,7 +2,6 @@
 
 use crate::{
     fragment::{self, FragmentFlags, HEAD_MAX},
-    limits::ROOM_BYTES_MIN,
     queue::Queue,
 };
 use bytes::Bytes;
@@ -14,7 +13,7 @@ const REST_MIN: usize = 64;
 /// It stays in the queue until its last fragment is sent. R-42m.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Fragmenter {
-    /// Payload bytes of a unit.
+    /// Payload bytes of a unit; at least 64.
     room: usize,
     /// Bytes of the queue's first message that were sent in earlier units.
     sent: usize,
@@ -22,7 +21,7 @@ pub(crate) struct Fragmenter {
 
 impl Fragmenter {
     pub(crate) fn new(room: usize) -> Self {
-        Self { room: room.max(ROOM_BYTES_MIN), sent: 0 }
+        Self { room, sent: 0 }
     }
 
     /// Whether the queue fills three quarters of a unit, so that waiting for more messages would
@@ -80,10 +79,7 @@ impl Fragmenter {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        queue::Message,
-        reassembly::{ReassembledMessage, Reassembly},
-    };
+    use crate::{queue::Message, reassembly::Reassembly};
 
     fn queue_of(sizes: &[usize]) -> Queue {
         let mut queue = Queue::new();
@@ -124,7 +120,7 @@ mod tests {
                     assert!(unit.len() <= room && !unit.is_empty());
                     reassembly.take(0, &unit, |encoded_size| got.push(encoded_size));
                 }
-                let sent = sizes.iter().zip(1..).map(|(&size, fill)| ReassembledMessage {
+                let sent = sizes.iter().zip(1..).map(|(&size, fill)| Message {
                     payload: Bytes::from(vec![fill; size]),
                     safe: size % 2 == 1,
                 });

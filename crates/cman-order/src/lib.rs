@@ -27,7 +27,7 @@
 //! | `delivery`, `reassembly` | units back to messages, in sequence |
 //! | `recovery`, `ranges` | how the sequence of a view ends |
 //! | `stream` | combines all of these |
-//! | `limits`, `times`, `backoff` | limits and intervals, with their reasons |
+//! | `limits`, `setup`, `backoff` | limits and intervals, with their reasons |
 //!
 //! # Invariants
 //!
@@ -87,11 +87,11 @@ mod records;
 mod recovery;
 mod repair_responses;
 mod sequencer;
+mod setup;
 mod stats;
 mod store;
 mod stream;
 mod tail_relay;
-mod times;
 mod unit_requests;
 mod units;
 mod window;
@@ -99,5 +99,6 @@ mod window;
 pub use delivery::Delivery;
 pub use queue::{Message, Queue, SendError};
 pub use recovery::plan;
+pub use setup::Setup;
 pub use stats::Stats;
-pub use stream::{Closed, Output, Setup, Stream};
+pub use stream::{Closed, Output, Stream};

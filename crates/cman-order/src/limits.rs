@@ -63,7 +63,7 @@ pub(crate) const UNITS_AHEAD_MAX: u64 = 1 << 20;
 
 /// Units requested and not yet received. This bounds the load that responses put on the socket
 /// buffer.
-pub(crate) const OUTSTANDING_MAX: usize = 256;
+pub(crate) const OUTSTANDING_MAX: u64 = 256;
 
 /// Missing units that are tracked and requested together.
 pub(crate) const GAP_UNITS_MAX: u64 = 32;
@@ -73,7 +73,7 @@ pub(crate) const REQUEST_RANGES_MAX: usize = 48;
 
 /// Units sent to one requester within [`RESPONSE_PERIOD`]: twice what a correct member has
 /// outstanding.
-pub(crate) const RESPONSE_UNITS_MAX: usize = 2 * OUTSTANDING_MAX;
+pub(crate) const RESPONSE_UNITS_MAX: u64 = 2 * OUTSTANDING_MAX;
 
 /// Frames with order records sent to one requester within [`RESPONSE_PERIOD`].
 pub(crate) const RESPONSE_FRAMES_MAX: usize = 8;

@@ -2,6 +2,9 @@
 
 use cman_types::Prng;
 
+/// About how many members help at a time where the coordinator and a member miss each other.
+const HELPERS: u64 = 3;
+
 /// Member indices in the view, without this node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Peers(Vec<u16>);
@@ -16,6 +19,13 @@ impl Peers {
         self.0.is_empty()
     }
 
+    /// Whether this node is one of the few that help this time: all together would flood the
+    /// receiver. Neither the coordinator nor the member that needs the help counts. R-166.
+    pub(crate) fn is_helper(&self, prng: &mut Prng) -> bool {
+        let others = self.0.len().saturating_sub(1) as u64;
+        others <= HELPERS || prng.below(others) < HELPERS
+    }
+
     /// `peer` if it can be asked, otherwise a random member.
     pub(crate) fn or_another(&self, peer: u16, prng: &mut Prng) -> u16 {
         if self.0.binary_search(&peer).is_ok() { peer } else { self.any(prng).unwrap_or(peer) }
@@ -23,9 +33,7 @@ impl Peers {
 
     /// A random member.
     pub(crate) fn any(&self, prng: &mut Prng) -> Option<u16> {
-        let count = u64::try_from(self.0.len()).unwrap_or(u64::MAX);
-        let index = usize::try_from(prng.below(count)).unwrap_or(0);
-        self.0.get(index).copied()
+        self.0.get(usize::try_from(prng.below(self.0.len() as u64)).ok()?).copied()
     }
 
     /// A replacement for `silent`, which did not respond: a random member the first time, then each

@@ -58,13 +58,11 @@ impl Queue {
         if message.payload.len() > MESSAGE_BYTES_MAX {
             return Err(SendError::TooLong);
         }
-        let more = memory_cost(&message);
-        if !self.messages.is_empty() && self.bytes + more > QUEUE_BYTES_MAX {
+        if !self.messages.is_empty() && self.bytes + memory_cost(&message) > QUEUE_BYTES_MAX {
             self.refusing = true;
             return Err(SendError::Full);
         }
-        self.bytes += more;
-        self.messages.push_back(message);
+        self.push_always(message);
         Ok(())
     }
 
@@ -94,12 +92,6 @@ impl Queue {
         let reopened = self.refusing && self.bytes < QUEUE_BYTES_MAX / 2;
         self.refusing &= !reopened;
         reopened
-    }
-
-    /// Whether the queue refused a message and has not reopened since.
-    #[must_use]
-    pub fn is_full(&self) -> bool {
-        self.refusing
     }
 
     /// Whether the queue is empty.
@@ -152,12 +144,12 @@ mod tests {
     fn full_then_open_once() {
         let mut queue = Queue::new();
         while queue.push(message(1 << 20)) == Ok(()) {}
-        assert_eq!((queue.len(), queue.is_full(), queue.reopened()), (7, true, false));
+        assert_eq!((queue.len(), queue.refusing, queue.reopened()), (7, true, false));
         while queue.bytes() >= QUEUE_BYTES_MAX / 2 {
             assert!(!queue.reopened());
             queue.pop();
         }
-        assert!(queue.reopened() && !queue.reopened() && !queue.is_full());
+        assert!(queue.reopened() && !queue.reopened() && !queue.refusing);
     }
 
     #[test]

@@ -21,43 +21,19 @@ impl Ranges {
         Self(union)
     }
 
-    /// The lowest number.
-    pub(crate) fn first(&self) -> Option<u64> {
-        self.0.first().map(|(first, _)| *first)
-    }
-
     /// The end of the range that contains `number`.
     pub(crate) fn end_of(&self, number: u64) -> Option<u64> {
         let (first, last) = self.0.get(self.0.partition_point(|(_, last)| *last < number))?;
         (*first <= number).then_some(*last)
     }
 
-    /// The numbers that are not in `other`.
-    pub(crate) fn without(&self, other: &Self) -> Self {
-        let mut left = Vec::new();
-        let mut others = other.0.iter().peekable();
-        for &(mut first, last) in &self.0 {
-            while others.next_if(|(_, end)| *end < first).is_some() {}
-            loop {
-                match others.peek() {
-                    Some(&&(from, to)) if from <= last => {
-                        if first < from {
-                            left.push((first, from - 1));
-                        }
-                        if to >= last {
-                            break;
-                        }
-                        first = to + 1;
-                        others.next();
-                    }
-                    _ => {
-                        left.push((first, last));
-                        break;
-                    }
-                }
-            }
-        }
-        Self(left)
+    /// The first range of the numbers that are not in `other`.
+    pub(crate) fn first_without(&self, other: &Self) -> Option<(u64, u64)> {
+        self.0.iter().find_map(|&(first, last)| {
+            let first = other.end_of(first).map_or(Some(first), |end| end.checked_add(1))?;
+            let next = other.0.get(other.0.partition_point(|(from, _)| *from <= first));
+            (first <= last).then(|| (first, next.map_or(last, |(from, _)| last.min(from - 1))))
+        })
     }
 }
 
@@ -88,9 +64,8 @@ mod tests {
             };
             let (a, b) = (some(), some());
             let (in_a, in_b) = (numbers(&a), numbers(&b));
-            let left = Ranges::union(a).without(&Ranges::union(b));
-            assert_eq!(numbers(&left.0), &in_a - &in_b);
-            assert_eq!(left.clone(), Ranges::union(left.0));
+            let left = Ranges::union((&in_a - &in_b).into_iter().map(|one| (one, one)).collect());
+            assert_eq!(Ranges::union(a).first_without(&Ranges::union(b)), left.0.first().copied());
         }
     }
 }

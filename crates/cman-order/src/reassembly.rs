@@ -1,20 +1,14 @@
 //! Reassembles messages from units.
 
 use crate::{
-    fragment::{Fragment, Fragments},
+    fragment::fragments,
     limits::{MESSAGE_BYTES_MAX, ROOM_BYTES_MIN},
+    queue::Message,
 };
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 
 /// Most fragments of a message: a correct sender fills units of the least size.
 const FRAGMENTS_MAX: usize = 2 * MESSAGE_BYTES_MAX / ROOM_BYTES_MIN;
-
-/// A complete message.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct ReassembledMessage {
-    pub(crate) payload: Bytes,
-    pub(crate) safe: bool,
-}
 
 /// The incomplete message of each sender, if any. It is lost when the view ends, and its sender
 /// sends it again. R-42m.
@@ -36,18 +30,14 @@ impl Reassembly {
 
     /// Takes the units of a sender one after another and calls `done` with each completed message.
     /// A message within one unit is not copied; a split one is copied once.
-    pub(crate) fn take(
-        &mut self,
-        sender: u16,
-        unit: &Bytes,
-        mut done: impl FnMut(ReassembledMessage),
-    ) {
+    pub(crate) fn take(&mut self, sender: u16, unit: &Bytes, mut done: impl FnMut(Message)) {
         let Some(partial) = self.partial.get_mut(usize::from(sender)) else { return };
-        for Fragment { kind, bytes } in Fragments::of(unit) {
+        for (kind, range) in fragments(unit) {
+            let bytes = unit.slice(range);
             if kind.first {
                 *partial = None;
                 if kind.last {
-                    done(ReassembledMessage { payload: bytes, safe: kind.safe });
+                    done(Message { payload: bytes, safe: kind.safe });
                     continue;
                 }
                 *partial = Some(Partial::default());
@@ -58,7 +48,7 @@ impl Reassembly {
             if !begun.add(bytes) {
                 *partial = None;
             } else if kind.last {
-                done(ReassembledMessage { payload: begun.join(), safe: kind.safe });
+                done(Message { payload: begun.fragments.concat().into(), safe: kind.safe });
                 *partial = None;
             }
         }
@@ -71,14 +61,6 @@ impl Partial {
         self.size += fragment.len();
         self.fragments.push(fragment);
         self.size <= MESSAGE_BYTES_MAX && self.fragments.len() <= FRAGMENTS_MAX
-    }
-
-    fn join(&self) -> Bytes {
-        let mut whole = BytesMut::with_capacity(self.size);
-        for fragment in &self.fragments {
-            whole.extend_from_slice(fragment);
-        }
-        whole.freeze()
     }
 }
 

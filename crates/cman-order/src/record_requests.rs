@@ -4,7 +4,7 @@ use crate::{
     backoff::Backoff,
     limits::{ORDER_WAIT, REORDER_WAIT, RESPONSE_WAIT},
     peers::Peers,
-    records::OrderRecords,
+    store::Store,
 };
 use cman_types::{Instant, Prng};
 use core::time::Duration;
@@ -45,23 +45,21 @@ impl RecordRequests {
         self.tries = 0;
     }
 
-    /// The member to ask now, and the range of sequence numbers. `unordered`: this node holds units
-    /// without a record.
+    /// The member to ask now, and the range of sequence numbers.
     pub(crate) fn wanted(
         &mut self,
         now: Instant,
-        records: &OrderRecords,
-        unordered: bool,
+        store: &Store,
         peers: &Peers,
         prng: &mut Prng,
     ) -> Option<(u16, (u64, u64))> {
-        let missing_to = records.missing_to();
-        if unordered && missing_to.is_none() {
+        let missing_to = store.records().missing_to();
+        if store.has_unordered() && missing_to.is_none() {
             self.unordered.start(now);
         } else {
             self.unordered.stop();
         }
-        let first = records.end() + 1;
+        let first = store.records().end() + 1;
         let last = match missing_to {
             Some(last) => {
                 self.gap.start_in(now, REORDER_WAIT);

@@ -18,6 +18,11 @@ impl Cursor {
     pub(crate) const fn at(self) -> u64 {
         self.at
     }
+
+    /// Moves on by `count` units of the run that [`OrderRecords::next`] returned.
+    pub(crate) const fn pass(&mut self, count: u64) {
+        self.at += count;
+    }
 }
 
 /// What came of an added run.
@@ -57,6 +62,24 @@ pub(crate) fn skip_units(ordered: OrderRecord, count: u64) -> Option<OrderRecord
         first: first.saturating_add(count),
         run: Run { from: run.from.saturating_add(count), count: u32::try_from(left).ok()?, ..run },
     })
+}
+
+/// The run up to the sequence number `last`; `None` if nothing remains.
+pub(crate) fn up_to(mut ordered: OrderRecord, last: u64) -> Option<OrderRecord> {
+    let width = last.checked_sub(ordered.first)?.saturating_add(1);
+    ordered.run.count = ordered.run.count.min(u32::try_from(width).unwrap_or(u32::MAX));
+    Some(ordered)
+}
+
+/// Whether the run has units, and all its numbers are possible.
+pub(crate) fn is_valid(&OrderRecord { first, run }: &OrderRecord) -> bool {
+    let fits = |from: u64| from > 0 && from.checked_add(run.count.into()).is_some();
+    run.count > 0 && fits(first) && fits(run.from)
+}
+
+/// The last unit of a run.
+pub(crate) fn last_unit(run: Run) -> u64 {
+    run.from.saturating_add(run.count.into()).saturating_sub(1)
 }
 
 /// The last sequence number of a run.
@@ -110,25 +133,22 @@ impl OrderRecords {
     /// Adds a run. Invalid numbers are rejected, and the memory is bounded.
     pub(crate) fn add(&mut self, ordered: OrderRecord) -> Added {
         let OrderRecord { first, run } = ordered;
-        let count = u64::from(run.count);
-        let fits = |from: u64| from > 0 && from.checked_add(count).is_some();
-        if usize::from(run.sender) >= self.last_ordered.len() || count == 0 || !fits(first) {
-            return Added::Rejected;
-        }
-        if !fits(run.from) || self.run_count() >= STORE_RUNS_MAX {
+        let of_member = usize::from(run.sender) < self.last_ordered.len();
+        if !of_member || !is_valid(&ordered) || self.run_count() >= STORE_RUNS_MAX {
             return Added::Rejected;
         }
         if first > self.end + 1 {
             self.known_end = self.known_end.max(last_sequence(&ordered));
             return self.keep_beyond_gap(first, run);
         }
-        let Some(new) = skip_units(ordered, self.end + 1 - first) else { return Added::Nothing };
-        if new.run.from != self.last_ordered(run.sender) + 1 {
-            return Added::Rejected;
+        let added = self.append(ordered);
+        // Runs behind the gap may have become contiguous. Contradicting ones are dropped.
+        while let Some(entry) = self.beyond_gap.first_entry().filter(|it| *it.key() <= self.end + 1)
+        {
+            let (first, run) = entry.remove_entry();
+            self.append(OrderRecord { first, run });
         }
-        self.append(new);
-        self.append_unblocked();
-        Added::New
+        added
     }
 
     fn keep_beyond_gap(&mut self, first: u64, run: Run) -> Added {
@@ -142,36 +162,28 @@ impl OrderRecords {
         Added::Nothing
     }
 
-    /// Appends the runs of `beyond_gap` that have become contiguous; drops contradicting ones.
-    fn append_unblocked(&mut self) {
-        while let Some(entry) = self.beyond_gap.first_entry() {
-            if *entry.key() > self.end + 1 {
-                break;
-            }
-            let (first, run) = entry.remove_entry();
-            let new = skip_units(OrderRecord { first, run }, self.end + 1 - first);
-            if let Some(new) = new.filter(|new| new.run.from == self.last_ordered(run.sender) + 1) {
-                self.append(new);
-            }
+    /// Appends what is new of a run that begins at or before the end of the sequence.
+    fn append(&mut self, ordered: OrderRecord) -> Added {
+        let Some(new) = skip_units(ordered, self.end + 1 - ordered.first) else {
+            return Added::Nothing;
+        };
+        if new.run.from != self.last_ordered(new.run.sender) + 1 {
+            return Added::Rejected;
         }
-    }
-
-    fn append(&mut self, new: OrderRecord) {
-        debug_assert_eq!(new.first, self.end + 1, "sequence numbers have no gaps");
-        debug_assert_eq!(new.run.from, self.last_ordered(new.run.sender) + 1, "nor have units");
         self.end = last_sequence(&new);
         self.known_end = self.known_end.max(self.end);
         if let Some(last_ordered) = self.last_ordered.get_mut(usize::from(new.run.sender)) {
-            *last_ordered = new.run.from + u64::from(new.run.count) - 1;
+            *last_ordered = last_unit(new.run);
         }
         if let Some(OrderRecord { run, .. }) = self.runs.back_mut()
             && run.sender == new.run.sender
             && let Some(count) = run.count.checked_add(new.run.count)
         {
             run.count = count;
-            return;
+        } else {
+            self.runs.push_back(new);
         }
-        self.runs.push_back(new);
+        Added::New
     }
 
     /// The records after the cursor, up to the end of a run.
@@ -189,9 +201,9 @@ impl OrderRecords {
         }
     }
 
-    /// Moves the cursor by `count` units of the run that [`Self::next`] returned.
-    pub(crate) fn pass(cursor: &mut Cursor, count: u64) {
-        cursor.at += count;
+    /// The same, but only up to the sequence number `last`.
+    pub(crate) fn next_up_to(&self, cursor: &mut Cursor, last: u64) -> Option<OrderRecord> {
+        up_to(self.next(cursor)?, last)
     }
 
     /// Frees the records of the first `count` units of the first run.
@@ -214,12 +226,8 @@ impl OrderRecords {
     /// The contiguous records of a range of sequence numbers.
     pub(crate) fn range(&self, first: u64, last: u64) -> impl Iterator<Item = OrderRecord> + '_ {
         let start = self.runs.partition_point(|run| last_sequence(run) < first);
-        self.runs.range(start..).take_while(move |run| run.first <= last).filter_map(move |run| {
-            let mut part = skip_units(*run, first.saturating_sub(run.first))?;
-            let width = last.checked_sub(part.first)?.saturating_add(1);
-            part.run.count = part.run.count.min(u32::try_from(width).unwrap_or(u32::MAX));
-            Some(part)
-        })
+        let runs = self.runs.range(start..);
+        runs.map_while(move |run| up_to(skip_units(*run, first.saturating_sub(run.first))?, last))
     }
 
     /// All records, including those behind a gap.
@@ -291,13 +299,13 @@ mod tests {
         let mut records = records(&[run(1, 0, 1, 2)]);
         let mut cursor = Cursor::default();
         assert_eq!(records.next(&mut cursor), Some(run(1, 0, 1, 2)));
-        OrderRecords::pass(&mut cursor, 2);
+        cursor.pass(2);
         assert_eq!(records.next(&mut cursor), None);
         assert_eq!(records.add(run(3, 0, 3, 2)), Added::New);
         assert_eq!(records.next(&mut cursor), Some(run(3, 0, 3, 2)));
         records.free(1);
         records.free(3);
-        OrderRecords::pass(&mut cursor, 2);
+        cursor.pass(2);
         assert_eq!((records.first(), records.next(&mut cursor)), (None, None));
         assert_eq!(records.add(run(5, 1, 1, 1)), Added::New);
         assert_eq!(records.next(&mut cursor), Some(run(5, 1, 1, 1)));

@@ -3,7 +3,7 @@
 use crate::{
     limits::UNITS_AHEAD_MAX,
     ranges::Ranges,
-    records::{last_sequence, skip_units},
+    records::{is_valid, last_sequence, last_unit, skip_units, up_to},
 };
 use cman_wire::frame::{Holdings, OrderRecord, Run};
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,8 +23,9 @@ pub fn plan(lineage: &[(u16, &Holdings)]) -> (Vec<OrderRecord>, u64) {
     let delivered = lineage.iter().map(|(_, held)| held.delivered).min().unwrap_or(0);
     let delivered = delivered.min(u64::MAX - 1);
     let stable = lineage.iter().map(|(_, held)| held.stable).max().unwrap_or(0);
-    let mut walk = Walk::new(lineage);
-    for record in records(lineage) {
+    let records = records(lineage);
+    let mut walk = Walk::new(lineage, &records);
+    for record in records {
         walk.step(record, delivered);
     }
     walk.take_tail();
@@ -34,20 +35,10 @@ pub fn plan(lineage: &[(u16, &Holdings)]) -> (Vec<OrderRecord>, u64) {
 /// All valid order records of the members, in sequence.
 fn records(lineage: &[(u16, &Holdings)]) -> Vec<OrderRecord> {
     let all = lineage.iter().flat_map(|(_, held)| held.records.iter().copied());
-    let mut records: Vec<_> = all.filter(makes_sense).collect();
+    let mut records: Vec<_> = all.filter(is_valid).collect();
     records.sort_unstable();
     records.dedup();
     records
-}
-
-fn makes_sense(record: &OrderRecord) -> bool {
-    let OrderRecord { first, run } = record;
-    let fits = |from: u64| from > 0 && from.checked_add(run.count.into()).is_some();
-    run.count > 0 && fits(*first) && fits(run.from)
-}
-
-fn units_of(run: Run) -> (u64, u64) {
-    (run.from, run.from + u64::from(run.count) - 1)
 }
 
 /// Walks along the sequence and builds the plan.
@@ -69,22 +60,20 @@ struct Walk {
 }
 
 impl Walk {
-    fn new(lineage: &[(u16, &Holdings)]) -> Self {
+    fn new(lineage: &[(u16, &Holdings)], records: &[OrderRecord]) -> Self {
         let mut held: BTreeMap<u16, Vec<_>> = BTreeMap::new();
         let mut named: BTreeMap<u16, Vec<_>> = BTreeMap::new();
-        for (_, of) in lineage {
-            for &(sender, first, last) in &of.units {
-                held.entry(sender).or_default().push((first.max(1), last.min(u64::MAX - 1)));
-            }
-            for record in of.records.iter().filter(|record| makes_sense(record)) {
-                named.entry(record.run.sender).or_default().push(units_of(record.run));
-            }
+        for &(sender, first, last) in lineage.iter().flat_map(|(_, of)| &of.units) {
+            held.entry(sender).or_default().push((first.max(1), last.min(u64::MAX - 1)));
+        }
+        for &OrderRecord { run, .. } in records {
+            named.entry(run.sender).or_default().push((run.from, last_unit(run)));
         }
         let held: BTreeMap<_, _> =
             held.into_iter().map(|(sender, ranges)| (sender, Ranges::union(ranges))).collect();
         let unnamed = held.iter().filter_map(|(&sender, units)| {
             let named = Ranges::union(named.remove(&sender).unwrap_or_default());
-            Some((sender, units.without(&named).first()?))
+            Some((sender, units.first_without(&named)?.0))
         });
         Self {
             unnamed: unnamed.collect(),
@@ -101,10 +90,8 @@ impl Walk {
     /// Handles one run of records: R-25 (a) and (b).
     fn step(&mut self, record: OrderRecord, delivered: u64) {
         let sender = record.run.sender;
-        if record.first <= delivered {
-            let known = u64::from(record.run.count).min(delivered - record.first + 1);
-            let units = (record.run.from, record.run.from + known - 1);
-            self.placed.entry(sender).or_default().push(units);
+        if let Some(OrderRecord { run, .. }) = up_to(record, delivered) {
+            self.placed.entry(sender).or_default().push((run.from, last_unit(run)));
         }
         self.at = self.at.max(delivered);
         let passed = (self.at + 1).saturating_sub(record.first);
@@ -120,7 +107,7 @@ impl Walk {
 
     fn take(&mut self, mut record: OrderRecord) {
         let sender = record.run.sender;
-        let (first, last) = units_of(record.run);
+        let (first, last) = (record.run.from, last_unit(record.run));
         if self.hole && !self.lineage.contains(&sender) {
             return;
         }
@@ -162,9 +149,7 @@ impl Walk {
         for &sender in &self.lineage {
             let Some(held) = self.held.get(&sender) else { continue };
             let placed = Ranges::union(self.placed.remove(&sender).unwrap_or_default());
-            let left = held.without(&placed);
-            let Some(first) = left.first() else { continue };
-            let Some(last) = left.end_of(first) else { continue };
+            let Some((first, last)) = held.first_without(&placed) else { continue };
             // Nothing is taken after a unit that no member holds.
             if self.stopped.get(&sender).is_some_and(|stopped| *stopped < first) {
                 continue;

@@ -7,7 +7,6 @@ use crate::{
     },
     store::Store,
 };
-use bytes::Bytes;
 use cman_types::Instant;
 use cman_wire::frame::Run;
 use std::collections::BTreeMap;
@@ -26,18 +25,8 @@ pub(crate) struct RepairResponses {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Usage {
     since: Instant,
-    units: usize,
+    units: u64,
     orders: usize,
-}
-
-/// A unit to be sent again.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct RepairUnit {
-    pub(crate) sender: u16,
-    pub(crate) unit: u64,
-    pub(crate) payload: Bytes,
-    /// Whether enough members requested the unit to send it to all.
-    pub(crate) to_all: bool,
 }
 
 impl RepairResponses {
@@ -46,41 +35,23 @@ impl RepairResponses {
         Self { usage: vec![usage; members], request_counts: BTreeMap::new() }
     }
 
-    fn usage(&mut self, now: Instant, to: u16) -> Option<&mut Usage> {
-        let usage = self.usage.get_mut(usize::from(to))?;
-        if now - usage.since >= RESPONSE_PERIOD {
+    /// Each request of `to` calls this: it begins a new period if the last one has ended.
+    pub(crate) fn on_request(&mut self, now: Instant, to: u16) {
+        let usage = self.usage.get_mut(usize::from(to));
+        if let Some(usage) = usage.filter(|usage| now - usage.since >= RESPONSE_PERIOD) {
             *usage = Usage { since: now, units: 0, orders: 0 };
         }
-        Some(usage)
     }
 
-    /// The stored units of these ranges, as many as `to` may still receive in this period.
-    pub(crate) fn units(
-        &mut self,
-        now: Instant,
-        to: u16,
-        ranges: &[(u16, u64, u64)],
-        store: &Store,
-    ) -> Vec<RepairUnit> {
-        let used = self.usage(now, to).map_or(RESPONSE_UNITS_MAX, |usage| usage.units);
-        let mut left = RESPONSE_UNITS_MAX.saturating_sub(used);
-        let mut answers = Vec::new();
-        for &(sender, first, last) in ranges {
-            // `held_in` walks only over stored units, so an absurd range costs nothing.
-            let Some(units) = store.units(sender) else { continue };
-            for (unit, payload) in units.held_in(first, last).take(left) {
-                let to_all = self.is_widely_requested(now, sender, unit);
-                answers.push(RepairUnit { sender, unit, payload: payload.clone(), to_all });
-            }
-            left = RESPONSE_UNITS_MAX.saturating_sub(used + answers.len());
-        }
-        if let Some(usage) = self.usage(now, to) {
-            usage.units += answers.len();
-        }
-        answers
+    /// Whether `to` may receive another unit in this period. If so, the unit is counted.
+    pub(crate) fn may_send_unit(&mut self, to: u16) -> bool {
+        let usage =
+            self.usage.get_mut(usize::from(to)).filter(|usage| usage.units < RESPONSE_UNITS_MAX);
+        usage.map(|usage| usage.units += 1).is_some()
     }
 
-    fn is_widely_requested(&mut self, now: Instant, sender: u16, unit: u64) -> bool {
+    /// Counts a request for a unit. Returns whether it is the one after which the unit goes to all.
+    pub(crate) fn is_widely_requested(&mut self, now: Instant, sender: u16, unit: u64) -> bool {
         if self.request_counts.len() >= REQUEST_COUNTS_MAX {
             self.request_counts.retain(|_, (since, _)| now - *since < MULTICAST_REPAIR_PERIOD);
         }
@@ -100,13 +71,12 @@ impl RepairResponses {
     /// is empty if `to` has used up its limit.
     pub(crate) fn records(
         &mut self,
-        now: Instant,
         to: u16,
         (first, last): (u64, u64),
         runs_max: usize,
         store: &Store,
     ) -> Vec<(u64, Vec<Run>)> {
-        let Some(usage) = self.usage(now, to) else { return Vec::new() };
+        let Some(usage) = self.usage.get_mut(usize::from(to)) else { return Vec::new() };
         let left = RESPONSE_FRAMES_MAX.saturating_sub(usage.orders);
         let records: Vec<_> = store.records().range(first, last).take(left * runs_max).collect();
         let mut frames: Vec<_> = records

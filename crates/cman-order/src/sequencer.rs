@@ -2,11 +2,10 @@
 
 use crate::{
     backoff::Backoff,
-    limits::{FLOW_UPDATE_UNITS, ORDER_RUNS_MAX, ORDER_WAIT, REMINDERS_MAX, SLOW_AFTER},
+    limits::{FLOW_UPDATE_UNITS, ORDER_WAIT, REMINDERS_MAX, SLOW_AFTER},
     records::Added,
+    setup::Setup,
     store::Store,
-    times::Times,
-    units::Units,
 };
 use cman_types::Instant;
 use cman_wire::frame::{OrderRecord, Run};
@@ -51,11 +50,12 @@ struct Progress {
 }
 
 impl Sequencer {
-    pub(crate) fn new(now: Instant, me: u16, members: usize, times: Times) -> Self {
+    pub(crate) fn new(now: Instant, setup: &Setup) -> Self {
+        let Setup { me, members, token, heartbeat_interval, .. } = *setup;
         Self {
             me,
-            token: times.token,
-            ack_interval: times.ack_interval,
+            token,
+            ack_interval: setup.ack_interval(),
             senders_with_units: Vec::new(),
             is_queued: vec![false; members],
             members: vec![Progress { held: 0, progress_at: now }; members],
@@ -66,7 +66,7 @@ impl Sequencer {
             lag_check_due: Instant::FAR,
             announced: (0, 0),
             announced_at: now,
-            tail: Backoff::new(ORDER_WAIT, times.heartbeat_interval),
+            tail: Backoff::new(ORDER_WAIT, heartbeat_interval),
             reminders: BTreeSet::new(),
         }
     }
@@ -98,11 +98,11 @@ impl Sequencer {
             if let Some(known) = self.is_queued.get_mut(usize::from(sender)) {
                 *known = false;
             }
-            let contiguous = store.units(sender).map_or(0, Units::contiguous);
             let from = store.records().last_ordered(sender) + 1;
-            let Some(count) = (contiguous + 1).checked_sub(from).filter(|count| *count > 0) else {
+            let count = (store.contiguous(sender) + 1).saturating_sub(from);
+            if count == 0 {
                 continue;
-            };
+            }
             let run = Run { sender, from, count: u32::try_from(count).unwrap_or(u32::MAX) };
             let first = store.records().end() + 1;
             if store.order(OrderRecord { first, run }) == Added::New {
@@ -123,20 +123,6 @@ impl Sequencer {
         self.lag_check_due = self.lag_check_due.min(now + SLOW_AFTER);
         self.tail.restart(now);
         Some((begin, runs))
-    }
-
-    /// Most runs of a frame in a datagram that fits a unit with `room` bytes of payload.
-    pub(crate) const fn runs_max(room: usize) -> usize {
-        // A run takes 14 bytes, and the head of a sequence frame 14 bytes more than that of a data
-        // frame.
-        let fit = room.saturating_sub(14) / 14;
-        if fit < 1 {
-            1
-        } else if fit < ORDER_RUNS_MAX {
-            fit
-        } else {
-            ORDER_RUNS_MAX
-        }
     }
 
     /// Handles the acknowledgement of a member that holds everything up to `held`.

@@ -5,7 +5,7 @@ use crate::{
         RANGES_REPORTED_MAX, REPAIR_BYTES_MAX, REPAIR_RUNS_MAX, STORE_BYTES_MAX, UNIT_BYTES_MAX,
         UNIT_OVERHEAD,
     },
-    records::{Added, Cursor, OrderRecords},
+    records::{Added, Cursor, OrderRecords, up_to},
     units::{Inserted, Units},
 };
 use bytes::Bytes;
@@ -55,6 +55,11 @@ impl Store {
     /// The units of a sender; `None` if there is no such member.
     pub(crate) fn units(&self, sender: u16) -> Option<&Units> {
         self.units.get(usize::from(sender))
+    }
+
+    /// All units of a sender up to this number were received.
+    pub(crate) fn contiguous(&self, sender: u16) -> u64 {
+        self.units(sender).map_or(0, Units::contiguous)
     }
 
     pub(crate) fn get(&self, sender: u16, unit: u64) -> Option<&Bytes> {
@@ -108,21 +113,13 @@ impl Store {
     /// Advances `held`, run by run.
     pub(crate) fn advance(&mut self) {
         while let Some(OrderRecord { run, .. }) = self.records.next(&mut self.held) {
-            let contiguous = self.units.get(usize::from(run.sender)).map_or(0, Units::contiguous);
-            let here = (contiguous + 1).saturating_sub(run.from).min(run.count.into());
+            let here =
+                (self.contiguous(run.sender) + 1).saturating_sub(run.from).min(run.count.into());
             if here == 0 {
                 break;
             }
-            OrderRecords::pass(&mut self.held, here);
+            self.held.pass(here);
         }
-    }
-
-    /// The held records after a cursor.
-    pub(crate) fn next_held(&self, cursor: &mut Cursor) -> Option<OrderRecord> {
-        let mut next = self.records.next(cursor)?;
-        let width = self.held().checked_sub(cursor.at())?.min(next.run.count.into());
-        next.run.count = u32::try_from(width).ok()?;
-        (width > 0).then_some(next)
     }
 
     /// The memory that a unit takes; 0 if it is not here.
@@ -133,11 +130,9 @@ impl Store {
     /// Frees all units up to a sequence number, which must be held.
     pub(crate) fn free(&mut self, to: u64) {
         debug_assert!(to <= self.held(), "what is not held is not freed");
-        while let Some(OrderRecord { first, run }) = self.records.first() {
-            let count = (to + 1).saturating_sub(first).min(run.count.into());
-            if count == 0 {
-                break;
-            }
+        while let Some(OrderRecord { run, .. }) = self.records.first().and_then(|it| up_to(it, to))
+        {
+            let count = u64::from(run.count);
             if let Some(units) = self.units.get_mut(usize::from(run.sender)) {
                 self.bytes -= (0..count).map(|_| memory_cost(units.free())).sum::<usize>();
             }

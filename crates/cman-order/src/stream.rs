@@ -25,38 +25,17 @@ use crate::{
     record_requests::RecordRequests,
     repair_responses::RepairResponses,
     sequencer::Sequencer,
+    setup::Setup,
     stats::Stats,
     store::Store,
     tail_relay::TailRelay,
-    times::Times,
     unit_requests::UnitRequests,
     window::Window,
 };
-use cman_types::{Instant, Prng, ViewId};
-use cman_wire::frame::Frame;
-use core::time::Duration;
+use bytes::Bytes;
+use cman_types::{Instant, Prng};
+use cman_wire::frame::{Data, Frame, Run, Sequence};
 use std::collections::VecDeque;
-
-/// The parameters of a stream.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub struct Setup {
-    /// The view whose messages the stream carries.
-    pub view: ViewId,
-    /// The number of members; at least one.
-    pub members: usize,
-    /// This node's index in the view's member list.
-    pub me: u16,
-    /// The coordinator's index.
-    pub coordinator: u16,
-    /// Payload bytes of a data frame that fills a datagram; at least 64.
-    pub room: usize,
-    /// The longest wait between two repetitions.
-    pub heartbeat_interval: Duration,
-    /// A member that is silent for this time counts as dead.
-    pub token: Duration,
-    /// The seed for random choices.
-    pub seed: u64,
-}
 
 /// What the caller has to do.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -84,7 +63,6 @@ enum Phase {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Stream {
     setup: Setup,
-    times: Times,
     phase: Phase,
     peers: Peers,
     prng: Prng,
@@ -128,10 +106,8 @@ impl Stream {
     pub fn open(now: Instant, setup: Setup, queue: Queue) -> Self {
         let setup = Setup { room: setup.room.max(ROOM_BYTES_MIN), ..setup };
         let Setup { me, members, coordinator, heartbeat_interval, .. } = setup;
-        let times = Times::new(heartbeat_interval, setup.token, members);
         Self {
             setup,
-            times,
             phase: Phase::Open,
             peers: Peers::new((0..).take(members), me),
             prng: Prng::new(setup.seed),
@@ -147,8 +123,8 @@ impl Stream {
             stable: 0,
             flow_limit: 0,
             announced_stable: 0,
-            sequencer: (me == coordinator).then(|| Sequencer::new(now, me, members, times)),
-            ack_schedule: AckSchedule::new(me, members, times),
+            sequencer: (me == coordinator).then(|| Sequencer::new(now, &setup)),
+            ack_schedule: AckSchedule::new(&setup),
             unit_requests: UnitRequests::new(members, heartbeat_interval),
             record_requests: RecordRequests::new(coordinator, heartbeat_interval),
             unordered_units: UnorderedUnits::new(heartbeat_interval),
@@ -230,7 +206,7 @@ impl Stream {
     #[must_use]
     pub fn is_ordering_stalled(&self, now: Instant) -> bool {
         let since = self.resend.since().into_iter().chain(self.unordered_units.since()).min();
-        self.phase == Phase::Open && since.is_some_and(|since| now - since >= self.times.token)
+        self.phase == Phase::Open && since.is_some_and(|since| now - since >= self.setup.token)
     }
 
     /// The highest sequence number known to be held by all members.
@@ -244,7 +220,16 @@ impl Stream {
     pub fn stats(&self) -> Stats {
         Stats { held_bytes: self.store.bytes(), queued_bytes: self.queue.bytes(), ..self.stats }
     }
+
+    fn data_frame(&self, sender: u16, unit: u64, payload: Bytes) -> Frame {
+        Frame::Data(Data { view: self.setup.view, sender, unit, payload })
+    }
+
+    fn sequence_frame(&self, first: u64, runs: Vec<Run>) -> Frame {
+        let (stable, flow_limit) = (self.stable, self.flow_limit);
+        Frame::Sequence(Sequence { view: self.setup.view, first, runs, stable, flow_limit })
+    }
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

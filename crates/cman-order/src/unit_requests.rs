@@ -4,7 +4,7 @@ use crate::{
     backoff::wait_after,
     limits::{GAP_UNITS_MAX, OUTSTANDING_MAX, RESPONSE_WAIT},
     peers::Peers,
-    units::Units,
+    store::Store,
 };
 use cman_types::{Instant, Prng};
 use core::time::Duration;
@@ -22,7 +22,7 @@ pub(crate) struct UnitRequests {
     /// Senders of which more units are known to exist than `gaps` covers.
     unchecked: BTreeSet<u16>,
     /// Units requested and not yet received.
-    outstanding: usize,
+    outstanding: u64,
     /// Whether a gap waits only because too many units are outstanding.
     throttled: bool,
     /// When [`Self::wanted`] has something to do.
@@ -49,7 +49,7 @@ struct Gap {
     first: u64,
     last: u64,
     /// How many units of the range are missing.
-    missing: usize,
+    missing: u64,
     /// How often the range was requested, and from which member last.
     tries: u32,
     last_helper: u16,
@@ -81,14 +81,14 @@ impl UnitRequests {
     pub(crate) fn missing(&self) -> u64 {
         let of_sender = |sender: &u16| {
             let of = self.senders.get(usize::from(*sender))?;
-            let looked_after: u64 = of.gaps.iter().map(|gap| to_u64(gap.missing)).sum();
+            let looked_after: u64 = of.gaps.iter().map(|gap| gap.missing).sum();
             Some(looked_after.saturating_add(of.known_to.saturating_sub(of.checked_to)))
         };
         let senders = self.with_gaps.union(&self.unchecked);
         senders.filter_map(of_sender).fold(0, u64::saturating_add)
     }
 
-    /// Records that a missing unit arrived from member `from`. `units` holds it already. Gaps in
+    /// Records that a missing unit arrived from member `from`. `store` holds it already. Gaps in
     /// front of it are requested from `due` on.
     pub(crate) fn on_unit(
         &mut self,
@@ -96,7 +96,7 @@ impl UnitRequests {
         sender: u16,
         unit: u64,
         from: u16,
-        units: &Units,
+        store: &Store,
     ) {
         let Some(of) = self.senders.get_mut(usize::from(sender)) else { return };
         of.known_to = of.known_to.max(unit);
@@ -106,7 +106,7 @@ impl UnitRequests {
             if from != sender {
                 of.helper = from;
             }
-            self.check_to(sender, unit, due, units);
+            self.check_to(sender, unit, due, store);
         } else {
             self.fill(sender, unit, from);
         }
@@ -119,34 +119,33 @@ impl UnitRequests {
         due: Instant,
         sender: u16,
         known_to: u64,
-        units: &Units,
+        store: &Store,
     ) {
         let Some(of) = self.senders.get_mut(usize::from(sender)) else { return };
         if known_to > of.known_to {
             of.known_to = known_to;
-            self.check_to(sender, known_to, due, units);
+            self.check_to(sender, known_to, due, store);
         }
     }
 
     /// Requests only the units up to these goals, one for each sender. R-26.
-    pub(crate) fn set_goals<'a>(
+    pub(crate) fn set_goals(
         &mut self,
         now: Instant,
         goals: &[u64],
         longest: Duration,
-        units_of: impl Fn(u16) -> Option<&'a Units>,
+        store: &Store,
     ) {
         *self = Self { due: now, ..Self::new(self.senders.len(), longest) };
         for (sender, &goal) in (0..).zip(goals) {
-            if let Some(units) = units_of(sender) {
-                self.note_existing(now, sender, goal, units);
-            }
+            self.note_existing(now, sender, goal, store);
         }
     }
 
     /// Adds the gaps up to `to`, as far as the receive window allows.
-    fn check_to(&mut self, sender: u16, to: u64, due: Instant, units: &Units) {
-        let Some(of) = self.senders.get_mut(usize::from(sender)) else { return };
+    fn check_to(&mut self, sender: u16, to: u64, due: Instant, store: &Store) {
+        let of = self.senders.get_mut(usize::from(sender)).zip(store.units(sender));
+        let Some((of, units)) = of else { return };
         for (first, last) in units.missing(of.checked_to + 1, to) {
             of.add(first, last, due);
         }
@@ -186,26 +185,24 @@ impl UnitRequests {
     }
 
     /// The ranges to request now, by the member to ask.
-    pub(crate) fn wanted<'a>(
+    pub(crate) fn wanted(
         &mut self,
         now: Instant,
         peers: &Peers,
         prng: &mut Prng,
-        units_of: impl Fn(u16) -> Option<&'a Units>,
+        store: &Store,
     ) -> Wanted {
         let mut wanted = Wanted::new();
         for sender in core::mem::take(&mut self.unchecked) {
-            let known_to = self.senders.get(usize::from(sender)).map(|of| of.known_to);
-            if let Some((known_to, units)) = known_to.zip(units_of(sender)) {
-                self.check_to(sender, known_to, now, units);
-            }
+            let known_to = self.senders.get(usize::from(sender)).map_or(0, |of| of.known_to);
+            self.check_to(sender, known_to, now, store);
         }
         if now < self.due && !(self.throttled && self.outstanding < OUTSTANDING_MAX / 2) {
             return wanted;
         }
         (self.due, self.throttled) = (Instant::FAR, false);
         for &sender in &self.with_gaps {
-            let of = self.senders.get_mut(usize::from(sender)).zip(units_of(sender));
+            let of = self.senders.get_mut(usize::from(sender)).zip(store.units(sender));
             let Some((of, units)) = of else { continue };
             for gap in &mut of.gaps {
                 let again = gap.tries > 0;
@@ -219,7 +216,9 @@ impl UnitRequests {
                     if again && of.helper == gap.last_helper {
                         of.helper = peers.instead_of(gap.last_helper, gap.tries, prng);
                     }
-                    gap.record_request(now, peers.or_another(of.helper, prng), self.longest);
+                    gap.last_helper = peers.or_another(of.helper, prng);
+                    gap.due = now + wait_after(RESPONSE_WAIT, self.longest, gap.tries);
+                    gap.tries = gap.tries.saturating_add(1);
                     let ranges = wanted.entry(gap.last_helper).or_default();
                     let missing = units.missing(gap.first, gap.last);
                     ranges.extend(missing.into_iter().map(|(first, last)| (sender, first, last)));
@@ -238,7 +237,7 @@ impl SenderGaps {
             self.gaps.push_back(Gap {
                 first,
                 last: end,
-                missing: usize::try_from(end - first + 1).unwrap_or(usize::MAX),
+                missing: end - first + 1,
                 tries: 0,
                 last_helper: self.helper,
                 due,
@@ -246,16 +245,4 @@ impl SenderGaps {
             first = end + 1;
         }
     }
-}
-
-impl Gap {
-    fn record_request(&mut self, now: Instant, of: u16, longest: Duration) {
-        self.last_helper = of;
-        self.due = now + wait_after(RESPONSE_WAIT, longest, self.tries);
-        self.tries = self.tries.saturating_add(1);
-    }
-}
-
-fn to_u64(size: usize) -> u64 {
-    u64::try_from(size).unwrap_or(u64::MAX)
 }

@@ -46,11 +46,6 @@ impl Units {
         self.table.get(self.index(unit)?)?.as_ref()
     }
 
-    /// Whether the unit was received, even if it is freed by now.
-    pub(crate) fn received(&self, unit: u64) -> bool {
-        unit <= self.contiguous || self.get(unit).is_some()
-    }
-
     pub(crate) fn insert(&mut self, unit: u64, payload: Bytes) -> Inserted {
         if unit <= self.contiguous {
             return Inserted::Duplicate;
@@ -86,38 +81,31 @@ impl Units {
         let first = first.max(self.freed + 1);
         let index = usize::try_from(first - self.freed - 1).unwrap_or(usize::MAX);
         let places = self.table.range(index.min(self.table.len())..);
-        let numbered = (first..=last.max(first)).zip(places);
-        numbered
-            .take_while(move |(unit, _)| *unit <= last)
-            .filter_map(|(unit, place)| Some((unit, place.as_ref()?)))
+        (first..=last).zip(places).filter_map(|(unit, place)| Some((unit, place.as_ref()?)))
     }
 
     /// The stored units as ranges (first, last).
     pub(crate) fn ranges(&self) -> Vec<(u64, u64)> {
-        let mut ranges: Vec<(u64, u64)> = Vec::new();
-        for (number, place) in (self.freed + 1..).zip(&self.table) {
-            match ranges.last_mut() {
-                _ if place.is_none() => {}
-                Some((_, last)) if *last + 1 == number => *last = number,
-                _ => ranges.push((number, number)),
-            }
-        }
-        ranges
+        as_ranges(self.held_in(0, u64::MAX).map(|(unit, _)| unit))
     }
 
     /// The units of a range that were never received, as ranges (first, last).
     pub(crate) fn missing(&self, first: u64, last: u64) -> Vec<(u64, u64)> {
-        let mut missing: Vec<(u64, u64)> = Vec::new();
-        let last = last.min(self.reach());
-        for unit in first.max(self.contiguous + 1)..=last {
-            match missing.last_mut() {
-                _ if self.received(unit) => {}
-                Some((_, last)) if *last + 1 == unit => *last = unit,
-                _ => missing.push((unit, unit)),
-            }
-        }
-        missing
+        let units = first.max(self.contiguous + 1)..=last.min(self.reach());
+        as_ranges(units.filter(|unit| self.get(*unit).is_none()))
     }
+}
+
+/// Joins ascending numbers into ranges (first, last).
+fn as_ranges(numbers: impl Iterator<Item = u64>) -> Vec<(u64, u64)> {
+    let mut ranges: Vec<(u64, u64)> = Vec::new();
+    for number in numbers {
+        match ranges.last_mut() {
+            Some((_, last)) if *last + 1 == number => *last = number,
+            _ => ranges.push((number, number)),
+        }
+    }
+    ranges
 }
 
 #[cfg(test)]
@@ -147,7 +135,7 @@ mod tests {
     fn freed_units_came() {
         let mut units = units(&[1, 2, 3]);
         assert_eq!((units.free(), units.free()), (4, 4));
-        assert!(units.received(1) && units.get(1).is_none() && units.get(3).is_some());
+        assert!(units.missing(1, 3).is_empty() && units.get(1).is_none() && units.get(3).is_some());
         assert_eq!(units.insert(1, Bytes::new()), Inserted::Duplicate);
         assert_eq!(units.ranges(), [(3, 3)]);
     }

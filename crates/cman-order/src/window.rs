@@ -2,7 +2,7 @@
 
 use crate::{
     limits::{SENDER_ACTIVE_FOR, SENDER_COUNT_PERIOD, WINDOW_BYTES, WINDOW_UNITS_MIN},
-    records::{Cursor, OrderRecords},
+    records::Cursor,
     store::{Store, memory_cost},
 };
 use cman_types::Instant;
@@ -59,17 +59,14 @@ impl Window {
 
     /// Removes the own units up to `flow`, which all members that keep up hold.
     pub(crate) fn advance(&mut self, store: &Store, flow: u64) {
-        while let Some(next) = store.records().next(&mut self.cursor) {
-            let count = flow.saturating_sub(self.cursor.at()).min(next.run.count.into());
-            if count == 0 {
-                break;
-            }
+        while let Some(next) = store.records().next_up_to(&mut self.cursor, flow) {
+            let count = u64::from(next.run.count);
             if next.run.sender == self.me {
                 let units = next.run.from..next.run.from + count;
                 self.units = self.units.saturating_sub(count);
                 self.bytes -= units.map(|unit| store.memory_cost_of(self.me, unit)).sum::<usize>();
             }
-            OrderRecords::pass(&mut self.cursor, count);
+            self.cursor.pass(count);
         }
     }
 

@@ -91,21 +91,3 @@ impl From<PortRequest> for ClientRequest {
         Self::Port(request)
     }
 }
-
-impl From<BarrierEvent> for ClientEvent {
-    fn from(event: BarrierEvent) -> Self {
-        Self::Barrier(event)
-    }
-}
-
-impl From<FenceEvent> for ClientEvent {
-    fn from(event: FenceEvent) -> Self {
-        Self::Fence(event)
-    }
-}
-
-impl From<PortEvent> for ClientEvent {
-    fn from(event: PortEvent) -> Self {
-        Self::Port(event)
-    }
-}

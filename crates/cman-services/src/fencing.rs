@@ -18,7 +18,7 @@ use cman_types::{NodeId, NodeSet};
 use cman_wire::{choice, record};
 
 pub use record::FenceRecord;
-pub(crate) use state_machine::{Fencing, Operation, Snapshot};
+pub(crate) use state_machine::{Fencing, Snapshot};
 pub(crate) use work::Absence;
 pub use work::FenceWork;
 
@@ -78,12 +78,11 @@ choice!(FenceStep {
 });
 
 impl FenceStep {
-    const fn text(&self) -> &Bytes {
-        static NONE: Bytes = Bytes::new();
+    /// The size of the text in this step.
+    pub(crate) const fn text_bytes(&self) -> usize {
         match self {
-            Self::Done { agent, .. } => agent,
-            Self::Start { .. } | Self::Settle { .. } | Self::Guarded { .. } => &NONE,
-            Self::Failed { problem } => problem,
+            Self::Done { agent: text, .. } | Self::Failed { problem: text } => text.len(),
+            Self::Start { .. } | Self::Settle { .. } | Self::Guarded { .. } => 0,
         }
     }
 }

@@ -1,7 +1,6 @@
 //! Replicated services over the ordered stream: all members of a view apply the same operations in
-//! the same order, and so have the same state. Specified in `docs/spec`: `groups.md`, which also
-//! covers services in general, `ports.md`, `barriers.md`, `fencing.md` and `announcements.md`. Code
-//! and tests cite their rules.
+//! the same order, and so have the same state. `docs/spec/services.md` specifies what all
+//! services share, and each one has a page beside it. Code and tests cite their rules.
 //!
 //! The crate does no I/O, reads no clock and uses no random numbers. The caller passes in views,
 //! delivered messages and requests of clients, and handles the outputs: messages to multicast and
@@ -12,7 +11,6 @@
 //! | [`services`] | [`Services`] combines the rest: `on_*` in, [`Services::poll`] out |
 //! | [`client`] | requests, events and errors of clients |
 //! | [`output`] | the inputs and outputs: [`ViewInfo`], [`Session`], [`Output`] |
-//! | `service` | the interface of all services |
 //! | `sync` | synchronizes members that come from different views |
 //! | `message` | the messages that members multicast |
 //! | [`announcements`] | what members make known to all others |
@@ -21,9 +19,9 @@
 //! | [`groups`] | closed process groups |
 //! | [`ports`] | bound ports, and messages to ports |
 //!
-//! To add a service: implement `service::Service`, add a variant to each type in [`client`] and to
-//! `message::Message`, append a field to `message::Snapshots` (as `cman_wire::frame::Appended`,
-//! because older releases do not send it), and call it wherever [`Services`] calls all others.
+//! To add a service: add a variant to each type in [`client`] and to `message::Message`, append a
+//! field to `message::Snapshots` (as `cman_wire::frame::Appended`, because older releases do not
+//! send it), and call the service wherever [`Services`] calls all others.
 //!
 //! Invariants: (1) members that stayed together since a sync have the same state after the same
 //! deliveries; (2) groups, ports and barriers contain only nodes that are members of the view:
@@ -70,7 +68,6 @@ pub mod groups;
 mod message;
 pub mod output;
 pub mod ports;
-mod service;
 pub mod services;
 mod sync;
 

@@ -1,21 +1,19 @@
-//! The messages that members multicast: section 5 of `docs/spec/groups.md`.
+//! The messages that members multicast: "Encoding" on the page of each service in `docs/spec`.
 
 #[cfg(test)]
 mod tests;
 
 use crate::{
     announcements::VALUE_MAX,
-    barriers::{self, BarrierRegistration},
-    fencing,
-    groups::{self, Membership},
-    output::Output,
-    ports::{self, PortSet},
+    barriers::{NodeRegistrations, RegistrationOp},
+    fencing::{self, AGENT_MAX, FenceRequest},
+    ports::PortSet,
 };
 use bytes::Bytes;
-use cman_types::{BarrierName, ViewId};
+use cman_types::{BarrierName, GroupName, NodeId, ViewId};
 use cman_wire::{
     Field, choice,
-    field::{Name, Rest},
+    field::{Item, Name, Rest, Varint},
     record,
 };
 use std::collections::BTreeMap;
@@ -23,15 +21,19 @@ use std::collections::BTreeMap;
 /// The most bytes of a message to a group besides the name and the payload.
 const HEAD_SIZE_MAX: usize = 2 + 1 + 4 + 10;
 
+/// How many memberships the clients of one node have at most: with the longest names the node's
+/// snapshot still fits well into one message of the stream.
+pub(crate) const MEMBERSHIPS_MAX: usize = 16_384;
+
 /// A message: an operation of a service, or the state of its sender.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Message<'a> {
     /// The second part contains the snapshots of services that only later releases have (G-21).
     Snapshots(Box<Snapshots>, Rest<'a>),
-    Group(groups::Operation<'a>),
-    Port(ports::Operation<'a>),
-    Barrier(barriers::Operation),
-    Fence(fencing::Operation),
+    Group(GroupOperation<'a>),
+    Port(PortOperation<'a>),
+    Barrier(BarrierOperation),
+    Fence(FenceOperation),
     Announcement(Rest<'a>),
 }
 
@@ -44,12 +46,70 @@ choice!(Message<'a> {
     6 = Announcement(value),
 });
 
+/// An operation of a process. Its node is that of the sender, so a member cannot send for processes
+/// of another (G-08). It borrows the name, because most operations are for known groups.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum GroupOperation<'a> {
+    Join { group: Name<'a>, pid: u32 },
+    Leave { group: Name<'a>, pid: u32 },
+    Died { group: Name<'a>, pid: u32 },
+    Message { group: Name<'a>, pid: u32, number: Varint, payload: Rest<'a> },
+}
+
+choice!(GroupOperation<'a> {
+    1 = Join { group, pid },
+    2 = Leave { group, pid },
+    3 = Died { group, pid },
+    4 = Message { group, pid, number, payload },
+});
+
+/// A port of the sender was bound or closed, or a message goes `to` one node or to all. `from` is
+/// the port of the sending client; 0 if it has none.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum PortOperation<'a> {
+    Open { port: u8 },
+    Close { port: u8 },
+    Message { to: Option<NodeId>, port: u8, from: u8, payload: Rest<'a> },
+}
+
+choice!(PortOperation<'a> {
+    1 = Open { port },
+    2 = Close { port },
+    3 = Message { to, port, from, payload },
+});
+
+/// A change of the sender's registration of a barrier.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct BarrierOperation {
+    /// Identifies the operation at its sender.
+    pub(crate) number: u64,
+    pub(crate) name: BarrierName,
+    pub(crate) op: RegistrationOp,
+}
+
+record!(BarrierOperation { number: u64, name: BarrierName, op: RegistrationOp });
+
+/// The request of a client of the sender to the fencing record.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct FenceOperation {
+    /// Identifies the request at its sender.
+    pub(crate) number: u64,
+    pub(crate) request: FenceRequest,
+}
+
+record!(FenceOperation { number: u64, request: FenceRequest }, |it| {
+    it.request.step.text_bytes() <= AGENT_MAX
+});
+
+/// The snapshots of the members of a view.
+pub(crate) type AllSnapshots = BTreeMap<NodeId, Snapshots>;
+
 /// What the services store about one member (G-21).
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Snapshots {
     /// The view of the sync. A message of an earlier view is ignored.
     pub(crate) view: ViewId,
-    pub(crate) barriers: BTreeMap<BarrierName, BarrierRegistration>,
+    pub(crate) barriers: NodeRegistrations,
     /// About all nodes, because the fenced ones cannot send their own.
     pub(crate) fencing: fencing::Snapshot,
     pub(crate) groups: Vec<Membership>,
@@ -60,7 +120,7 @@ pub(crate) struct Snapshots {
 record!(
     Snapshots {
         view: ViewId,
-        barriers: BTreeMap<BarrierName, BarrierRegistration>,
+        barriers: NodeRegistrations,
         fencing: fencing::Snapshot,
         groups: Vec<Membership>,
         ports: PortSet,
@@ -69,24 +129,36 @@ record!(
     |snapshots| snapshots.announcement.len() <= VALUE_MAX
 );
 
+/// A process of the node that sends its snapshot.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub(crate) struct Membership {
+    pub(crate) group: GroupName,
+    pub(crate) pid: u32,
+}
+
+record!(Membership { group: GroupName, pid: u32 });
+
+impl Item<'_> for Membership {
+    const LIST: &'static str = "memberships";
+    const COUNT_MAX: usize = MEMBERSHIPS_MAX;
+
+    fn in_order(memberships: &[Self]) -> bool {
+        memberships.is_sorted_by(|a, b| a < b)
+    }
+}
+
 impl Message<'_> {
     /// The message as bytes. Those of clients are written into one buffer of the right size.
     pub(crate) fn to_bytes(&self) -> Bytes {
         let size = match self {
-            Self::Group(groups::Operation::Message { group: Name(group), payload, .. }) => {
+            Self::Group(GroupOperation::Message { group: Name(group), payload, .. }) => {
                 group.len() + payload.0.len()
             }
-            Self::Port(ports::Operation::Message { payload, .. }) => payload.0.len(),
+            Self::Port(PortOperation::Message { payload, .. }) => payload.0.len(),
             _ => 0,
         };
         let mut bytes = Vec::with_capacity(HEAD_SIZE_MAX + size);
         self.write(&mut bytes);
         bytes.into()
-    }
-}
-
-impl From<Message<'_>> for Output {
-    fn from(message: Message<'_>) -> Self {
-        Self::Multicast { payload: message.to_bytes(), safe: false, urgent: false }
     }
 }

@@ -1,10 +1,10 @@
 //! The inputs and outputs of the services.
 
-use crate::{client::ClientEvent, groups::GroupEvent};
+use crate::{client::ClientEvent, groups::GroupEvent, message::Message};
 use bytes::Bytes;
 use cman_types::{NodeId, NodeSet, View, ViewId};
 use cman_wire::{field::Item, record};
-use std::sync::Arc;
+use std::{collections::VecDeque, sync::Arc};
 
 /// A connection of a client of this node. The caller assigns the numbers and never reuses one while
 /// the daemon runs.
@@ -81,4 +81,32 @@ pub enum Output {
         /// The view.
         view: ViewId,
     },
+}
+
+/// The outputs that the caller has not polled yet. All services write to the same one, so that
+/// clients receive their events in the order of the stream (G-02).
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(crate) struct Outbox(pub(crate) VecDeque<Output>);
+
+impl Outbox {
+    pub(crate) fn push(&mut self, output: Output) {
+        self.0.push_back(output);
+    }
+
+    pub(crate) fn multicast(&mut self, message: &Message<'_>) {
+        self.multicast_as(message, false);
+    }
+
+    /// Sends a message that may be `safe`. Snapshots go before everything that waits (G-21).
+    pub(crate) fn multicast_as(&mut self, message: &Message<'_>, safe: bool) {
+        let urgent = matches!(message, Message::Snapshots(..));
+        self.push(Output::Multicast { payload: message.to_bytes(), safe, urgent });
+    }
+
+    /// Sends an event to a client, if there is one.
+    pub(crate) fn notify(&mut self, session: Option<Session>, event: ClientEvent) {
+        if let Some(session) = session {
+            self.push(Output::Client { session, event });
+        }
+    }
 }

@@ -9,53 +9,37 @@
 //! delivered the same messages since. A view with a single class needs no sync.
 
 use crate::{
-    message::Snapshots,
-    output::{Output, ViewInfo},
+    message::{AllSnapshots, Snapshots},
+    output::{Outbox, Output, ViewInfo},
 };
 use bytes::Bytes;
 use cman_types::{Instant, MemberId, NodeId, NodeSet, ViewId};
 use core::time::Duration;
-use std::collections::{BTreeMap, VecDeque};
-
-/// An operation and its sender.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(crate) struct Operation {
-    pub(crate) sender: MemberId,
-    pub(crate) payload: Bytes,
-}
 
 /// Tracks which members are synchronized with this node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Sync {
     me: MemberId,
     /// The time that a member has for its snapshot.
-    time_max: Duration,
+    pub(crate) time_max: Duration,
     /// The members of the view, sorted.
     members: Vec<MemberId>,
     /// The members of this node's class (G-20), sorted: all members, unless a sync is in progress.
     synced: Vec<MemberId>,
     /// The sync in progress, if any.
-    round: Option<SyncRound>,
+    pub(crate) round: Option<SyncRound>,
 }
 
 /// A sync in progress.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-struct SyncRound {
-    view: ViewId,
+pub(crate) struct SyncRound {
+    pub(crate) view: ViewId,
     /// The received snapshots.
-    snapshots: BTreeMap<MemberId, Snapshots>,
-    /// The operations delivered meanwhile, in order.
-    held: VecDeque<Operation>,
+    pub(crate) snapshots: AllSnapshots,
+    /// The operations delivered meanwhile with their senders, in order (G-23).
+    pub(crate) held: Vec<(MemberId, Bytes)>,
     /// When the coordinator removes the members whose snapshots are missing.
     deadline: Instant,
-}
-
-/// The result of a sync.
-#[derive(Debug)]
-pub(crate) struct SyncResult {
-    pub(crate) view: ViewId,
-    pub(crate) snapshots: BTreeMap<MemberId, Snapshots>,
-    pub(crate) held: VecDeque<Operation>,
 }
 
 impl Sync {
@@ -63,83 +47,62 @@ impl Sync {
         Self { me, time_max, members: Vec::new(), synced: vec![me], round: None }
     }
 
-    pub(crate) const fn set_time_max(&mut self, time_max: Duration) {
-        self.time_max = time_max;
-    }
-
-    /// Aborts a sync (G-25). Returns the held operations of this node's class. Members of the class
-    /// that stay together hold the same operations and apply them alike; members of other classes
-    /// do the same among themselves.
-    pub(crate) fn abort(&mut self) -> VecDeque<Operation> {
-        let Some(round) = self.round.take() else { return VecDeque::new() };
-        let mut held = round.held;
-        held.retain(|operation| self.is_synced(&operation.sender));
-        held
-    }
-
-    /// Keeps the members of the class that entered the new view together with this node (G-10).
-    pub(crate) fn retain_synced(&mut self, info: &ViewInfo<'_>) {
+    /// Keeps the members of the class that entered the new view together with this node (G-20).
+    /// Returns their nodes, and whether the class lost any.
+    pub(crate) fn on_view(&mut self, info: &ViewInfo<'_>) -> (NodeSet, bool) {
         self.members = info.view.ids().collect();
         let came: NodeSet = info.transitional.iter().copied().collect();
-        let me = self.me;
-        self.synced.retain(|synced| {
-            *synced == me || (came.contains(synced.node) && info.view.contains(synced))
-        });
+        let before = self.synced.len();
+        self.synced
+            .retain(|it| *it == self.me || (came.contains(it.node) && info.view.contains(it)));
+        (self.synced.iter().map(|member| member.node).collect(), self.synced.len() < before)
     }
 
-    /// Whether all members of the view are one class. All members agree on this (G-20).
-    pub(crate) fn is_complete(&self) -> bool {
-        self.synced == self.members
-    }
-
-    /// Starts a sync.
-    pub(crate) fn start(&mut self, now: Instant, view: ViewId) {
-        let deadline = now + self.time_max;
-        let (snapshots, held) = (BTreeMap::new(), VecDeque::new());
-        self.round = Some(SyncRound { view, snapshots, held, deadline });
+    /// Starts a sync, unless all members of the view are one class. All members agree on this
+    /// (G-20). Returns whether it started.
+    pub(crate) fn start(&mut self, now: Instant, view: ViewId) -> bool {
+        let (snapshots, deadline) = (AllSnapshots::new(), now + self.time_max);
+        let round = SyncRound { view, snapshots, held: Vec::new(), deadline };
+        self.round = (self.synced != self.members).then_some(round);
+        self.round.is_some()
     }
 
     /// Adds the snapshots of a member. Only the first message counts, and only if it belongs to
-    /// this view (G-27). Returns the result once all have arrived (G-22).
-    pub(crate) fn on_snapshots(
-        &mut self,
-        sender: MemberId,
-        message: Snapshots,
-    ) -> Option<SyncResult> {
+    /// this view (G-21). Ends the sync and returns it once all have arrived (G-22).
+    pub(crate) fn on_snapshots(&mut self, sender: MemberId, new: Snapshots) -> Option<SyncRound> {
         let round = self.round.as_mut()?;
-        if message.view != round.view || self.members.binary_search(&sender).is_err() {
+        if new.view != round.view || self.members.binary_search(&sender).is_err() {
             return None;
         }
-        round.snapshots.entry(sender).or_insert(message);
+        round.snapshots.entry(sender.node).or_insert(new);
         if round.snapshots.len() < self.members.len() {
             return None;
         }
         self.synced.clone_from(&self.members);
-        let SyncRound { view, snapshots, held, .. } = self.round.take()?;
-        Some(SyncResult { view, snapshots, held })
+        self.round.take()
     }
 
     /// Holds back an operation until the end of the sync in progress (G-23).
-    pub(crate) fn hold(&mut self, operation: Operation) {
+    pub(crate) fn hold(&mut self, sender: MemberId, payload: Bytes) {
         if let Some(round) = &mut self.round {
-            round.held.push_back(operation);
+            round.held.push((sender, payload));
         }
     }
 
     /// At the deadline the coordinator removes the members whose snapshots are missing, and repeats
     /// this after the same time. It removes no member before its own snapshot was delivered, since
     /// until then the stream itself is stalled (G-24).
-    pub(crate) fn on_timeout(&mut self, now: Instant, out: &mut VecDeque<Output>) {
+    pub(crate) fn on_timeout(&mut self, now: Instant, out: &mut Outbox) {
         if now < self.due() {
             return;
         }
         let Some(round) = &mut self.round else { return };
         round.deadline = now + self.time_max;
-        if !round.snapshots.contains_key(&self.me) {
-            return;
+        if round.snapshots.contains_key(&self.me.node) {
+            let nodes = self.members.iter().map(|member| member.node);
+            let silent = nodes.filter(|node| !round.snapshots.contains_key(node));
+            out.push(Output::Evict { nodes: silent.collect() });
         }
-        let silent = self.members.iter().filter(|member| !round.snapshots.contains_key(member));
-        out.push_back(Output::Evict { nodes: silent.map(|member| member.node).collect() });
     }
 
     /// When the coordinator has to check the deadline.
@@ -148,24 +111,9 @@ impl Sync {
         round.map_or(Instant::FAR, |round| round.deadline)
     }
 
-    pub(crate) const fn is_under_way(&self) -> bool {
-        self.round.is_some()
-    }
-
-    /// The size of the held operations, in bytes.
-    pub(crate) fn held_bytes(&self) -> usize {
-        let held = self.round.iter().flat_map(|round| &round.held);
-        held.map(|operation| operation.payload.len()).sum()
-    }
-
     /// Whether the member is synchronized with this node.
     pub(crate) fn is_synced(&self, member: &MemberId) -> bool {
         self.synced.binary_search(member).is_ok()
-    }
-
-    /// The nodes that are synchronized with this one, sorted.
-    pub(crate) fn synced_nodes(&self) -> Vec<NodeId> {
-        self.synced.iter().map(|member| member.node).collect()
     }
 
     /// Whether the node is a member of the view and synchronized with this one.

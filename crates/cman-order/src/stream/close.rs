@@ -2,11 +2,16 @@
 
 use super::{Phase, Stream};
 use crate::{
-    delivery::Delivery, fragment, limits::RECOVERY_WAIT, peers::Peers, queue::Queue,
-    records::skip_units,
+    delivery::Delivery,
+    fragment,
+    limits::RECOVERY_WAIT,
+    peers::Peers,
+    queue::Queue,
+    records::{last_unit, skip_units},
 };
 use cman_types::Instant;
 use cman_wire::frame::{Holdings, OrderRecord};
+use std::collections::VecDeque;
 
 /// The result of a closed stream.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -48,10 +53,10 @@ impl Stream {
         let mut goals = vec![0; self.setup.members];
         for OrderRecord { run, .. } in plan {
             if let Some(goal) = goals.get_mut(usize::from(run.sender)) {
-                *goal = run.from.saturating_add(run.count.into()).saturating_sub(1).max(*goal);
+                *goal = last_unit(*run).max(*goal);
             }
         }
-        self.unit_requests.set_goals(now, &goals, RECOVERY_WAIT, |sender| self.store.units(sender));
+        self.unit_requests.set_goals(now, &goals, RECOVERY_WAIT, &self.store);
         self.due = now;
     }
 
@@ -64,19 +69,13 @@ impl Stream {
         }
     }
 
-    /// Whether units of the plan are still missing.
-    #[must_use]
-    pub fn lacks(&self) -> bool {
-        self.missing() > 0
-    }
-
     /// Closes the view and delivers the rest of its sequence. R-27. Of the outputs that
     /// [`Self::poll`] has not returned yet, frames are dropped and deliveries come first. R-160.
     #[must_use]
     pub fn close(mut self, plan: &[OrderRecord], stable: u64) -> Closed {
         let mut end = End {
-            before: core::mem::take(&mut self.deliveries).into(),
-            after: Vec::new(),
+            before: core::mem::take(&mut self.deliveries),
+            after: VecDeque::new(),
             parted: false,
             next: self.delivered() + 1,
             stable: self.stable.max(stable),
@@ -84,7 +83,7 @@ impl Stream {
         for ordered in plan {
             self.deliver_run(*ordered, &mut end);
         }
-        Closed { before: end.before, after: end.after, queue: self.queue }
+        Closed { before: end.before.into(), after: end.after.into(), queue: self.queue }
     }
 
     fn deliver_run(&mut self, ordered: OrderRecord, end: &mut End) {
@@ -93,8 +92,7 @@ impl Stream {
         // Skip units that were delivered already, even if the plan contains them.
         let known = (delivered + 1).saturating_sub(ordered.run.from);
         let Some(rest) = skip_units(ordered, known) else { return };
-        let last = rest.run.from.saturating_add(rest.run.count.into()).saturating_sub(1);
-        for unit in rest.run.from..=last {
+        for unit in rest.run.from..=last_unit(rest.run) {
             let number = if ordered.first == 0 {
                 0
             } else {
@@ -105,18 +103,16 @@ impl Stream {
             let Some(payload) = self.store.get(sender, unit).filter(|_| unit == next) else {
                 return;
             };
-            let payload = payload.clone();
-            let out = end.place(number, fragment::completes_safe(&payload));
-            self.deliverer
-                .deliver_unit(sender, unit, number, &payload, |message| out.push(message));
+            let out = end.place(number, fragment::completes_safe(payload));
+            self.deliverer.deliver_unit(sender, unit, number, payload, out);
         }
     }
 }
 
 /// Sorts the last deliveries of a view.
 struct End {
-    before: Vec<Delivery>,
-    after: Vec<Delivery>,
+    before: VecDeque<Delivery>,
+    after: VecDeque<Delivery>,
     /// Whether the rest belongs after the transitional event.
     parted: bool,
     /// The next sequence number, while there is no gap.
@@ -125,7 +121,7 @@ struct End {
 }
 
 impl End {
-    fn place(&mut self, number: u64, completes_safe: bool) -> &mut Vec<Delivery> {
+    fn place(&mut self, number: u64, completes_safe: bool) -> &mut VecDeque<Delivery> {
         self.parted |= number != self.next || (completes_safe && number > self.stable);
         self.next += 1;
         if self.parted { &mut self.after } else { &mut self.before }

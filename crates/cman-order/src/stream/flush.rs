@@ -4,14 +4,10 @@ use super::{Output, Phase, Stream};
 use crate::{
     limits::{BURST_UNITS, PACKING_WAIT, REQUEST_RANGES_MAX},
     sequencer::Sequencer,
-    unit_requests::Wanted,
 };
 use bytes::Bytes;
 use cman_types::Instant;
-use cman_wire::frame::{Ack, Data, Frame, RepairRequest, Run, Sequence};
-
-/// About how many members forward a unit.
-const FORWARDERS: u64 = 3;
+use cman_wire::frame::{Ack, Frame, RepairRequest};
 
 /// Acknowledgements repeated without effect before other members are asked. R-165.
 const TRIES_BEFORE_OTHERS: u32 = 2;
@@ -69,7 +65,7 @@ impl Stream {
     fn notice_stall(&mut self, now: Instant) {
         let late = now - self.due;
         if let Some(sequencer) =
-            self.sequencer.as_mut().filter(|_| late > self.times.heartbeat_interval)
+            self.sequencer.as_mut().filter(|_| late > self.setup.heartbeat_interval)
         {
             sequencer.excuse_stall(now, late);
         }
@@ -141,8 +137,7 @@ impl Stream {
         if let Some(sequencer) = &mut self.sequencer {
             sequencer.on_unit(me);
         }
-        let data = Data { view: self.setup.view, sender: me, unit: self.sent, payload };
-        self.multicast(Frame::Data(data));
+        self.multicast(self.data_frame(me, self.sent, payload));
     }
 
     fn multicast(&mut self, frame: Frame) {
@@ -156,20 +151,10 @@ impl Stream {
         let Some(sequencer) = &mut self.sequencer else { return };
         let Some((mut first, runs)) = sequencer.order(now, &mut self.store) else { return };
         sequencer.mark_announced(now);
-        for runs in runs.chunks(Sequencer::runs_max(self.setup.room)) {
-            self.multicast_sequence(first, runs.to_vec());
+        for runs in runs.chunks(self.setup.runs_max()) {
+            self.multicast(self.sequence_frame(first, runs.to_vec()));
             first += runs.iter().map(|run| u64::from(run.count)).sum::<u64>();
         }
-    }
-
-    fn multicast_sequence(&mut self, first: u64, runs: Vec<Run>) {
-        let order = self.sequence_frame(first, runs);
-        self.multicast(order);
-    }
-
-    fn sequence_frame(&self, first: u64, runs: Vec<Run>) -> Frame {
-        let (stable, flow_limit) = (self.stable, self.flow_limit);
-        Frame::Sequence(Sequence { view: self.setup.view, first, runs, stable, flow_limit })
     }
 
     /// Delivers messages. Returns whether this included a safe message that had been waiting.
@@ -177,8 +162,7 @@ impl Stream {
         let waited = self.deliverer.blocked_at();
         let waiting = self.deliveries.len();
         self.deliverer.deliver(&self.store, self.stable, &mut self.deliveries);
-        let delivered = self.deliveries.len() - waiting;
-        self.stats.delivered_messages += u64::try_from(delivered).unwrap_or(u64::MAX);
+        self.stats.delivered_messages += (self.deliveries.len() - waiting) as u64;
         let passed = self.deliverer.delivered().min(self.window.passed());
         self.store.free(self.stable.min(passed));
         waited.is_some_and(|number| number <= self.stable)
@@ -195,15 +179,17 @@ impl Stream {
                 self.acknowledge(now);
                 self.ack_schedule.update(now, self.store.held(), self.stable, urgent);
             }
-            if self.tail_relay.should_relay(self.store.held(), self.setup.members, &mut self.prng) {
-                self.multicast_sequence(next, Vec::new());
+            if self.tail_relay.should_relay(self.store.held(), self.setup.members)
+                && self.peers.is_helper(&mut self.prng)
+            {
+                self.multicast(self.sequence_frame(next, Vec::new()));
             }
             return;
         };
         if sequencer.should_announce(now, was_urgent) {
             sequencer.mark_announced(now);
             sequencer.add_reminders(next - 1);
-            self.multicast_sequence(next, Vec::new());
+            self.multicast(self.sequence_frame(next, Vec::new()));
         }
         let reminders = self.sequencer.as_mut().map(Sequencer::take_reminders).unwrap_or_default();
         for member in reminders {
@@ -256,7 +242,7 @@ impl Stream {
 
     fn resend_unit(&mut self, sender: u16, unit: u64, to_all: bool) {
         let Some(payload) = self.store.get(sender, unit).cloned() else { return };
-        let frame = Frame::Data(Data { view: self.setup.view, sender, unit, payload });
+        let frame = self.data_frame(sender, unit, payload);
         let to = self.setup.coordinator;
         self.frames.push_back(if to_all {
             Output::Multicast(frame)
@@ -271,14 +257,7 @@ impl Stream {
         if self.sequencer.is_some() {
             return;
         }
-        let unordered = self.store.has_unordered();
-        let wanted = self.record_requests.wanted(
-            now,
-            self.store.records(),
-            unordered,
-            &self.peers,
-            &mut self.prng,
-        );
+        let wanted = self.record_requests.wanted(now, &self.store, &self.peers, &mut self.prng);
         if let Some((of, range)) = wanted {
             self.request_records(of, range);
         }
@@ -300,9 +279,7 @@ impl Stream {
         if peers.is_empty() {
             return;
         }
-        let units_of = |sender| self.store.units(sender);
-        let wanted: Wanted = self.unit_requests.wanted(now, peers, &mut self.prng, units_of);
-        for (of, ranges) in wanted {
+        for (of, ranges) in self.unit_requests.wanted(now, peers, &mut self.prng, &self.store) {
             for units in ranges.chunks(REQUEST_RANGES_MAX) {
                 let count = units.iter().map(|(_, first, last)| last - first + 1);
                 self.stats.requested_units += count.sum::<u64>();
@@ -321,8 +298,7 @@ impl Stream {
             return self.unordered_units.clear();
         }
         for (sender, unit) in self.unordered_units.overdue(now, &self.store) {
-            let others = u64::try_from(self.setup.members.saturating_sub(2)).unwrap_or(u64::MAX);
-            if others <= FORWARDERS || self.prng.below(others) < FORWARDERS {
+            if self.peers.is_helper(&mut self.prng) {
                 self.stats.forwarded_units += 1;
                 self.resend_unit(sender, unit, false);
             }

@@ -4,12 +4,11 @@
 use super::{Output, Phase, Stream};
 use crate::{
     limits::{REORDER_WAIT, UNITS_AHEAD_MAX},
-    records::Added,
-    sequencer::Sequencer,
-    units::{Inserted, Units},
+    records::{Added, last_unit},
+    units::Inserted,
 };
-use cman_types::Instant;
-use cman_wire::frame::{Ack, Data, Frame, OrderRecord, RepairRequest, Sequence};
+use cman_types::{Instant, ViewId};
+use cman_wire::frame::{Ack, Data, OrderRecord, RepairRequest, Sequence};
 
 impl Stream {
     /// Handles a unit that came from member `from`: its sender, or a member that repairs. Units are
@@ -18,14 +17,14 @@ impl Stream {
         let sender = data.sender;
         let of_member = usize::from(sender) < self.setup.members;
         let invented = sender == self.setup.me && data.unit > self.sent;
-        if data.view != self.setup.view || !self.is_peer(from) || !of_member || invented {
+        if !self.is_of_peer(data.view, from) || !of_member || invented {
             self.stats.refused += 1;
             return;
         }
         match self.store.insert(sender, data.unit, &data.payload) {
             Inserted::New => self.on_new_unit(now, from, data),
             Inserted::Duplicate => self.stats.duplicate_units += 1,
-            Inserted::TooFarAhead => self.note_unit_exists(now + REORDER_WAIT, sender, data.unit),
+            Inserted::TooFarAhead => self.note_unit_exists(now, sender, data.unit),
         }
     }
 
@@ -35,9 +34,7 @@ impl Stream {
             self.unit_requests.fill(sender, data.unit, from);
             return;
         }
-        if let Some(units) = self.store.units(sender) {
-            self.unit_requests.on_unit(now + REORDER_WAIT, sender, data.unit, from, units);
-        }
+        self.unit_requests.on_unit(now + REORDER_WAIT, sender, data.unit, from, &self.store);
         self.window.on_unit(now, sender);
         self.ack_schedule.on_unit(data.payload.len());
         if let Some(sequencer) = &mut self.sequencer {
@@ -48,21 +45,21 @@ impl Stream {
     }
 
     /// Records that the units of `sender` up to this one exist.
-    fn note_unit_exists(&mut self, due: Instant, sender: u16, unit: u64) {
+    fn note_unit_exists(&mut self, now: Instant, sender: u16, unit: u64) {
         let Some(units) = self.store.units(sender).filter(|_| self.phase == Phase::Open) else {
             return;
         };
         if unit > units.contiguous().saturating_add(UNITS_AHEAD_MAX) {
             self.stats.refused += 1;
         } else if sender != self.setup.me {
-            self.unit_requests.note_existing(due, sender, unit, units);
+            self.unit_requests.note_existing(now + REORDER_WAIT, sender, unit, &self.store);
         }
     }
 
     /// Handles order records that came from member `from`: the coordinator, or a member that
     /// repairs.
     pub fn on_sequence(&mut self, now: Instant, from: u16, order: &Sequence) {
-        if order.view != self.setup.view || !self.is_peer(from) {
+        if !self.is_of_peer(order.view, from) {
             self.stats.refused += 1;
             return;
         }
@@ -86,83 +83,62 @@ impl Stream {
     /// Adds the runs of a frame. Returns the last sequence number that it announces; `None` if it
     /// is invalid. The valid runs in front of an invalid one are kept. R-167.
     fn take_runs(&mut self, now: Instant, from: u16, order: &Sequence) -> Option<u64> {
-        let mut first = order.first;
-        let mut progress = false;
-        let mut sane = true;
-        if first == 0 {
-            return None;
-        }
-        for run in &order.runs {
-            let last_unit = run.from.saturating_add(run.count.into()).saturating_sub(1);
-            let invented = run.sender == self.setup.me && last_unit > self.sent;
-            let next = first.checked_add(run.count.into());
-            let (Some(next), false) = (next, invented) else {
-                sane = false;
-                break;
-            };
-            match self.store.order(OrderRecord { first, run: *run }) {
-                Added::New => progress = true,
-                Added::Nothing => {}
-                Added::Rejected => {
-                    sane = false;
-                    break;
-                }
+        let mut end = order.first.checked_sub(1)?;
+        for &run in &order.runs {
+            if run.sender == self.setup.me && last_unit(run) > self.sent {
+                return None;
             }
-            self.note_unit_exists(now + REORDER_WAIT, run.sender, last_unit);
-            first = next;
+            match self.store.order(OrderRecord { first: end + 1, run }) {
+                Added::New => self.record_requests.on_records(from),
+                Added::Nothing => {}
+                Added::Rejected => return None,
+            }
+            self.note_unit_exists(now, run.sender, last_unit(run));
+            // The store rejects a run whose numbers overflow.
+            end += u64::from(run.count);
         }
-        if progress {
-            self.record_requests.on_records(from);
-        }
-        sane.then(|| first - 1)
+        Some(end)
     }
 
     /// Handles a repair request; also while the view ends.
     pub fn on_repair_request(&mut self, now: Instant, from: u16, request: &RepairRequest) {
-        if request.view != self.setup.view || !self.is_peer(from) {
+        if !self.is_of_peer(request.view, from) {
             self.stats.refused += 1;
             return;
         }
-        let view = self.setup.view;
+        self.repair_responses.on_request(now, from);
         if let Some(range) = request.records.filter(|_| self.phase == Phase::Open) {
-            let runs_max = Sequencer::runs_max(self.setup.room);
-            for (first, runs) in
-                self.repair_responses.records(now, from, range, runs_max, &self.store)
-            {
-                let order = Sequence {
-                    view,
-                    first,
-                    runs,
-                    stable: self.stable,
-                    flow_limit: self.flow_limit,
-                };
-                self.frames.push_back(Output::Unicast(from, Frame::Sequence(order)));
+            let runs_max = self.setup.runs_max();
+            for (first, runs) in self.repair_responses.records(from, range, runs_max, &self.store) {
+                self.frames.push_back(Output::Unicast(from, self.sequence_frame(first, runs)));
             }
         }
         for &(sender, _, last) in &request.units {
             // Only one of the two may reach the sender. R-131.
-            self.note_unit_exists(now + REORDER_WAIT, sender, last);
+            self.note_unit_exists(now, sender, last);
         }
-        for answer in self.repair_responses.units(now, from, &request.units, &self.store) {
-            self.stats.repaired_units += 1;
-            let data = Frame::Data(Data {
-                view,
-                sender: answer.sender,
-                unit: answer.unit,
-                payload: answer.payload,
-            });
-            if answer.to_all {
-                self.stats.repaired_for_all += 1;
-                self.frames.push_back(Output::Multicast(data.clone()));
+        for &(sender, first, last) in &request.units {
+            // `held_in` walks only over stored units, so an absurd range costs nothing.
+            let Some(units) = self.store.units(sender) else { continue };
+            for (unit, payload) in units.held_in(first, last) {
+                if !self.repair_responses.may_send_unit(from) {
+                    return;
+                }
+                self.stats.repaired_units += 1;
+                let data = self.data_frame(sender, unit, payload.clone());
+                if self.repair_responses.is_widely_requested(now, sender, unit) {
+                    self.stats.repaired_for_all += 1;
+                    self.frames.push_back(Output::Multicast(data.clone()));
+                }
+                // Multicast may not reach the requester.
+                self.frames.push_back(Output::Unicast(from, data));
             }
-            // Multicast may not reach the requester.
-            self.frames.push_back(Output::Unicast(from, data));
         }
     }
 
     /// Handles an acknowledgement, at the coordinator. R-54o.
     pub fn on_ack(&mut self, now: Instant, from: u16, ack: &Ack) {
-        if ack.view != self.setup.view || !self.is_peer(from) {
+        if !self.is_of_peer(ack.view, from) {
             self.stats.refused += 1;
             return;
         }
@@ -171,13 +147,13 @@ impl Stream {
         }
         let Some(sequencer) = &mut self.sequencer else { return };
         sequencer.on_ack(now, from, ack.held, self.store.records().end());
-        if self.store.units(from).map_or(0, Units::contiguous) < ack.sent {
-            self.note_unit_exists(now + REORDER_WAIT, from, ack.sent);
+        if self.store.contiguous(from) < ack.sent {
+            self.note_unit_exists(now, from, ack.sent);
         }
     }
 
-    /// Whether this is the index of another member.
-    fn is_peer(&self, index: u16) -> bool {
-        index != self.setup.me && usize::from(index) < self.setup.members
+    /// Whether a frame is of this view, and came from another member.
+    fn is_of_peer(&self, view: ViewId, from: u16) -> bool {
+        view == self.setup.view && from != self.setup.me && usize::from(from) < self.setup.members
     }
 }

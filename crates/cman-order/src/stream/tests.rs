@@ -8,8 +8,10 @@ use crate::{
     recovery::plan,
 };
 use bytes::Bytes;
+use cman_types::ViewId;
 use cman_types::{Epoch, Incarnation, MemberId, NodeId, Salt};
 use cman_wire::frame::{Ack, Data, RepairRequest, Run, Sequence};
+use core::time::Duration;
 
 const MS: Duration = Duration::from_millis(1);
 
@@ -19,7 +21,7 @@ fn view() -> ViewId {
     ViewId { epoch: Epoch(1), coordinator }
 }
 
-fn setup(me: u16, members: usize) -> Setup {
+pub(crate) fn setup(me: u16, members: usize) -> Setup {
     let (heartbeat_interval, token) = (167 * MS, 2000 * MS);
     Setup {
         view: view(),
@@ -401,7 +403,7 @@ fn sent_messages_are_delivered_and_the_rest_waits() {
     let holdings = stream.holdings();
     let (sequence, stable) = plan(&[(1, &holdings)]);
     stream.recover(Instant::ZERO, &[1], &sequence);
-    assert!(!stream.lacks());
+    assert_eq!(stream.missing(), 0);
     let Closed { before, after, mut queue } = stream.close(&sequence, stable);
     assert_eq!(texts(&before), ["agreed"]);
     assert_eq!(texts(&after), ["safe", "next"]);

@@ -86,7 +86,7 @@ impl World {
             let endings = self.recover(&members);
             let end = self.now + 20_000 * MS;
             let recovered = self.run_until(end, |world| {
-                let lacks = |at: &usize| world.nodes[*at].stream.as_ref().unwrap().lacks();
+                let lacks = |at: &usize| world.nodes[*at].stream.as_ref().unwrap().missing() > 0;
                 !members.iter().any(lacks)
             });
             assert!(recovered, "R-26: not recovered");

@@ -8,7 +8,10 @@ use super::{
     BarrierChange, BarrierError, BarrierEvent, BarrierOptions,
     registrations::{BarrierRegistration, RegistrationOp},
 };
-use crate::output::{Output, Session};
+use crate::{
+    ClientEvent,
+    output::{Outbox, Session},
+};
 use cman_types::{BarrierName, Instant};
 use core::time::Duration;
 use std::collections::{BTreeSet, VecDeque};
@@ -18,7 +21,7 @@ use std::collections::{BTreeSet, VecDeque};
 pub(crate) struct LocalBarrier {
     name: BarrierName,
     /// The connected clients that registered it.
-    pub(crate) holders: BTreeSet<Session>,
+    holders: BTreeSet<Session>,
     autodelete: bool,
     /// The timeout of waits in seconds; 0 for none.
     timeout: u32,
@@ -26,7 +29,8 @@ pub(crate) struct LocalBarrier {
     /// deleted the barrier yet.
     complete: bool,
     waiters: Vec<Waiter>,
-    pub(crate) in_flight: Option<InFlight>,
+    /// The entry whose operation was sent and not delivered yet, with the number of that.
+    pub(crate) in_flight: Option<(u64, PendingOp)>,
     pub(crate) queue: VecDeque<PendingOp>,
 }
 
@@ -38,13 +42,6 @@ struct Waiter {
     deadline: Instant,
     /// Whether the wait has timed out.
     late: bool,
-}
-
-/// An operation that was sent and not delivered yet.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(crate) struct InFlight {
-    pub(crate) number: u64,
-    pub(crate) pending: PendingOp,
 }
 
 /// A queued request or cleanup.
@@ -68,8 +65,6 @@ pub(crate) enum Task {
     },
     /// The last wait timed out, or its client is gone.
     StopWaiting,
-    /// The last client is gone.
-    Unregister,
 }
 
 impl LocalBarrier {
@@ -96,16 +91,13 @@ impl LocalBarrier {
     pub(crate) fn next(
         &mut self,
         registration: Option<BarrierRegistration>,
-        out: &mut VecDeque<Output>,
+        out: &mut Outbox,
     ) -> Option<PendingOp> {
         if self.in_flight.is_some() {
             return None;
         }
-        let given_up = registration.is_some_and(|registration| {
-            registration.waiting
-                && !registration.enabled
-                && self.waiters.iter().all(|waiter| waiter.late)
-        });
+        let given_up = registration.is_some_and(|own| own.waiting && !own.enabled)
+            && self.waiters.iter().all(|waiter| waiter.late);
         if !given_up {
             self.end_late(out);
         }
@@ -113,7 +105,8 @@ impl LocalBarrier {
             return Some(pending);
         }
         let task = if registration.is_some() && self.is_idle() {
-            Task::Unregister
+            // The last client is gone.
+            Task::Delete
         } else if given_up {
             Task::StopWaiting
         } else {
@@ -127,7 +120,7 @@ impl LocalBarrier {
         &mut self,
         pending: &PendingOp,
         registration: Option<BarrierRegistration>,
-        out: &mut VecDeque<Output>,
+        out: &mut Outbox,
     ) -> Option<RegistrationOp> {
         let result = match (&pending.task, registration) {
             (Task::Register { nodes, .. }, Some(registration)) if registration.nodes != *nodes => {
@@ -142,47 +135,33 @@ impl LocalBarrier {
                 Ok(())
             }
             (_, None) => Ok(()),
-            (Task::Change(change), Some(registration)) => {
-                match self.change(*change, registration) {
-                    Ok(Some(op)) => return Some(op),
-                    Ok(None) => Ok(()),
-                    Err(error) => Err(error),
+            // The number of nodes and the timeout cannot change after the arrival (BR-07).
+            (Task::Change(change), Some(own)) => match *change {
+                BarrierChange::Nodes(_) | BarrierChange::Timeout(_) if own.has_arrived() => {
+                    Err(BarrierError::AlreadyArrived { name: self.name.clone() })
                 }
-            }
+                BarrierChange::Nodes(nodes) => return Some(RegistrationOp::SetNodes(nodes)),
+                BarrierChange::Enable => return Some(RegistrationOp::Enable),
+                BarrierChange::Autodelete(on) => {
+                    self.autodelete = on;
+                    Ok(())
+                }
+                BarrierChange::Timeout(seconds) => {
+                    self.timeout = seconds;
+                    Ok(())
+                }
+                BarrierChange::Nothing => Ok(()),
+            },
             (Task::Wait { .. }, Some(_)) => return Some(RegistrationOp::Wait),
             (Task::StopWaiting, Some(_)) => return Some(RegistrationOp::StopWaiting),
-            (Task::Delete | Task::Unregister, Some(_)) => return Some(RegistrationOp::Unregister),
+            (Task::Delete, Some(_)) => return Some(RegistrationOp::Unregister),
         };
         self.answer(pending.session, result, out);
         None
     }
 
-    /// BR-07.
-    fn change(
-        &mut self,
-        change: BarrierChange,
-        registration: BarrierRegistration,
-    ) -> Result<Option<RegistrationOp>, BarrierError> {
-        match change {
-            BarrierChange::Autodelete(on) => self.autodelete = on,
-            BarrierChange::Enable => return Ok(Some(RegistrationOp::Enable)),
-            BarrierChange::Nodes(_) | BarrierChange::Timeout(_) if registration.has_arrived() => {
-                return Err(BarrierError::AlreadyArrived { name: self.name.clone() });
-            }
-            BarrierChange::Nodes(nodes) => return Ok(Some(RegistrationOp::SetNodes(nodes))),
-            BarrierChange::Timeout(seconds) => self.timeout = seconds,
-            BarrierChange::Nothing => {}
-        }
-        Ok(None)
-    }
-
     /// Finishes an entry after its operation was delivered. `possible`: whether it was applied.
-    pub(crate) fn finish(
-        &mut self,
-        pending: PendingOp,
-        possible: bool,
-        out: &mut VecDeque<Output>,
-    ) {
+    pub(crate) fn finish(&mut self, pending: PendingOp, possible: bool, out: &mut Outbox) {
         let PendingOp { session, task } = pending;
         let result = match task {
             Task::Register { nodes, .. } if !possible => Err(self.other_count(nodes)),
@@ -200,7 +179,6 @@ impl LocalBarrier {
                 Ok(())
             }
             Task::StopWaiting => return self.end_late(out),
-            Task::Unregister => return,
         };
         self.answer(session, result, out);
     }
@@ -228,38 +206,25 @@ impl LocalBarrier {
     }
 
     /// Ends all waits without success (BR-09).
-    fn forget(&mut self, out: &mut VecDeque<Output>) {
+    fn forget(&mut self, out: &mut Outbox) {
         self.complete = false;
         self.holders.clear();
         self.wake(Err(self.not_found()), out);
     }
 
     /// All nodes have arrived (BR-10). Earlier requests that wait for this get their replies.
-    pub(crate) fn completed(&mut self, out: &mut VecDeque<Output>) {
+    pub(crate) fn completed(&mut self, out: &mut Outbox) {
         self.wake(Ok(()), out);
-        let mut sessions: Vec<Session> = Vec::new();
-        if let Some(in_flight) = &mut self.in_flight
-            && in_flight.pending.ends_with_completion()
-        {
-            sessions.extend(in_flight.pending.session.take());
+        let in_flight = self.in_flight.iter_mut().map(|(_, pending)| pending);
+        let ended = in_flight.chain(&mut self.queue).filter(|it| it.ends_with_completion());
+        for session in ended.map(|pending| pending.session.take()).collect::<Vec<_>>() {
+            self.answer(session, Ok(()), out);
         }
-        let queue = core::mem::take(&mut self.queue).into_iter();
-        let (ended, left): (VecDeque<PendingOp>, VecDeque<PendingOp>) =
-            queue.partition(PendingOp::ends_with_completion);
-        self.queue = left;
-        sessions.extend(ended.into_iter().filter_map(|pending| pending.session));
-        for session in sessions {
-            self.answer(Some(session), Ok(()), out);
-        }
+        self.queue.retain(|pending| !pending.ends_with_completion());
         if self.autodelete {
             self.holders.clear();
         }
         self.complete = !self.holders.is_empty();
-    }
-
-    /// BR-13.
-    pub(crate) fn node_lost(&mut self, out: &mut VecDeque<Output>) {
-        self.wake(Err(BarrierError::NodeLost { name: self.name.clone() }), out);
     }
 
     /// Ends the session of a client (BR-15).
@@ -267,10 +232,8 @@ impl LocalBarrier {
         self.holders.remove(&session);
         self.waiters.retain(|waiter| waiter.session != session);
         self.queue.retain(|pending| pending.session != Some(session));
-        if let Some(in_flight) = &mut self.in_flight
-            && in_flight.pending.session == Some(session)
-        {
-            in_flight.pending.session = None;
+        if let Some((_, pending)) = &mut self.in_flight {
+            pending.session.take_if(|one| *one == session);
         }
     }
 
@@ -287,14 +250,15 @@ impl LocalBarrier {
         }
     }
 
-    fn wake(&mut self, result: Result<(), BarrierError>, out: &mut VecDeque<Output>) {
+    /// Ends all waits with this result.
+    pub(crate) fn wake(&mut self, result: Result<(), BarrierError>, out: &mut Outbox) {
         for waiter in core::mem::take(&mut self.waiters) {
             self.answer(Some(waiter.session), result.clone(), out);
         }
     }
 
-    /// BR-08.
-    fn end_late(&mut self, out: &mut VecDeque<Output>) {
+    /// Answers the waits that have timed out (BR-08).
+    fn end_late(&mut self, out: &mut Outbox) {
         let late: Vec<Waiter> = self.waiters.extract_if(.., |waiter| waiter.late).collect();
         for waiter in late {
             let error = BarrierError::TimedOut { name: self.name.clone() };
@@ -302,16 +266,8 @@ impl LocalBarrier {
         }
     }
 
-    fn answer(
-        &self,
-        session: Option<Session>,
-        result: Result<(), BarrierError>,
-        out: &mut VecDeque<Output>,
-    ) {
-        if let Some(session) = session {
-            let event = BarrierEvent { name: self.name.clone(), result };
-            out.push_back(Output::Client { session, event: event.into() });
-        }
+    fn answer(&self, session: Option<Session>, result: Result<(), BarrierError>, out: &mut Outbox) {
+        out.notify(session, ClientEvent::Barrier(BarrierEvent { name: self.name.clone(), result }));
     }
 
     fn not_found(&self) -> BarrierError {

@@ -1,14 +1,14 @@
 //! The barrier registrations of all nodes. They are the same at all synchronized members (BR-01).
 
-use cman_types::{BarrierName, NodeId};
+use cman_types::{BarrierName, NodeId, NodeSet};
 use cman_wire::{choice, field::Item, record};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// Most barriers of one node (BR-04).
 pub(crate) const BARRIERS_MAX: usize = 1024;
 
 /// The registrations of one node.
-pub(crate) type Snapshot = BTreeMap<BarrierName, BarrierRegistration>;
+pub(crate) type NodeRegistrations = BTreeMap<BarrierName, BarrierRegistration>;
 
 /// One node's registration of a barrier.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -62,173 +62,80 @@ choice!(RegistrationOp {
     6 = SetNodes(nodes),
 });
 
-/// An operation of a node.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Operation {
-    /// Identifies the operation at its sender.
-    pub(crate) number: u64,
-    pub(crate) name: BarrierName,
-    pub(crate) op: RegistrationOp,
-}
-
-record!(Operation { number: u64, name: BarrierName, op: RegistrationOp });
-
 /// The registrations of all nodes.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(crate) struct Registrations {
-    /// Each barrier has at least one registration.
-    by_name: BTreeMap<BarrierName, BTreeMap<NodeId, BarrierRegistration>>,
-}
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Registrations(pub(super) BTreeMap<NodeId, NodeRegistrations>);
 
 impl Registrations {
-    pub(crate) const fn none() -> Self {
-        Self { by_name: BTreeMap::new() }
+    pub(super) fn of(&self, name: &BarrierName, node: NodeId) -> Option<BarrierRegistration> {
+        self.0.get(&node)?.get(name).copied()
     }
 
-    pub(crate) fn of(&self, name: &BarrierName, node: NodeId) -> Option<&BarrierRegistration> {
-        self.by_name.get(name)?.get(&node)
+    fn with_name(&self, name: &BarrierName) -> impl Iterator<Item = &BarrierRegistration> {
+        self.0.values().filter_map(move |of_node| of_node.get(name))
     }
 
-    pub(crate) fn names(&self) -> impl Iterator<Item = &BarrierName> {
-        self.by_name.keys()
-    }
-
-    /// All registrations by name and node.
-    pub(crate) fn all(&self) -> impl Iterator<Item = (&BarrierName, NodeId, &BarrierRegistration)> {
-        self.by_name.iter().flat_map(|(name, registrations)| {
-            registrations.iter().map(move |(node, registration)| (name, *node, registration))
-        })
+    pub(super) fn all(&self) -> impl Iterator<Item = (&BarrierName, NodeId, BarrierRegistration)> {
+        self.0.iter().flat_map(|(&node, all)| all.iter().map(move |(name, &it)| (name, node, it)))
     }
 
     /// Applies an operation (BR-06 to BR-09). Returns false, and changes nothing, if it is not
     /// possible.
-    pub(crate) fn apply(&mut self, node: NodeId, name: &BarrierName, op: RegistrationOp) -> bool {
+    pub(super) fn apply(&mut self, node: NodeId, name: &BarrierName, op: RegistrationOp) -> bool {
+        let Some(own) = self.0.get_mut(&node).and_then(|of_node| of_node.get_mut(name)) else {
+            let RegistrationOp::Register { nodes, enable } = op else { return false };
+            return self.add(
+                node,
+                name,
+                BarrierRegistration { nodes, enabled: enable, waiting: false },
+            );
+        };
         match op {
-            RegistrationOp::Register { nodes, enable } => {
-                self.registration(node, name, nodes, enable)
-            }
-            RegistrationOp::Enable => {
-                self.alter(node, name, |registration| registration.enabled = true)
-            }
-            RegistrationOp::Wait => {
-                self.alter(node, name, |registration| registration.waiting = true)
-            }
-            RegistrationOp::StopWaiting => {
-                self.alter(node, name, |registration| registration.waiting = false)
-            }
-            RegistrationOp::Unregister => self.remove(node, name),
-            RegistrationOp::SetNodes(nodes) => {
-                let stays =
-                    self.of(name, node).is_some_and(|registration| !registration.has_arrived());
-                stays && self.alter(node, name, |registration| registration.nodes = nodes)
-            }
+            RegistrationOp::Register { nodes, .. } if nodes != own.nodes => return false,
+            RegistrationOp::Register { enable, .. } => own.enabled |= enable,
+            RegistrationOp::Enable => own.enabled = true,
+            RegistrationOp::Wait => own.waiting = true,
+            RegistrationOp::StopWaiting => own.waiting = false,
+            RegistrationOp::Unregister => _ = self.0.entry(node).or_default().remove(name),
+            RegistrationOp::SetNodes(_) if own.has_arrived() => return false,
+            RegistrationOp::SetNodes(nodes) => own.nodes = nodes,
         }
-    }
-
-    /// All registrations of a barrier must have the same number of nodes (BR-06).
-    fn registration(&mut self, node: NodeId, name: &BarrierName, nodes: u32, enable: bool) -> bool {
-        if let Some(own) = self.of(name, node) {
-            return own.nodes == nodes
-                && self.alter(node, name, |registration| registration.enabled |= enable);
-        }
-        let others = self.by_name.get(name).into_iter().flat_map(BTreeMap::values);
-        if others.clone().any(|registration| registration.nodes != nodes) {
-            return false;
-        }
-        let own = self.by_name.values().filter(|registrations| registrations.contains_key(&node));
-        if own.count() >= BARRIERS_MAX {
-            return false;
-        }
-        let registration = BarrierRegistration { nodes, enabled: enable, waiting: false };
-        self.by_name.entry(name.clone()).or_default().insert(node, registration);
         true
     }
 
-    fn alter(
-        &mut self,
-        node: NodeId,
-        name: &BarrierName,
-        how: impl FnOnce(&mut BarrierRegistration),
-    ) -> bool {
-        let registration =
-            self.by_name.get_mut(name).and_then(|registrations| registrations.get_mut(&node));
-        registration.map(how).is_some()
-    }
-
-    fn remove(&mut self, node: NodeId, name: &BarrierName) -> bool {
-        let Some(registrations) = self.by_name.get_mut(name) else { return false };
-        let was_there = registrations.remove(&node).is_some();
-        if registrations.is_empty() {
-            self.by_name.remove(name);
+    /// A new registration must have the same number of nodes as all others of its name (BR-06).
+    fn add(&mut self, node: NodeId, name: &BarrierName, new: BarrierRegistration) -> bool {
+        let is_full = self.0.get(&node).is_some_and(|of_node| of_node.len() >= BARRIERS_MAX);
+        if is_full || self.with_name(name).any(|other| other.nodes != new.nodes) {
+            return false;
         }
-        was_there
+        self.0.entry(node).or_default().insert(name.clone(), new);
+        true
     }
 
-    /// Removes the registrations of nodes that are not in `kept` (BR-12).
-    pub(crate) fn keep(&mut self, kept: &[NodeId]) {
-        self.by_name.retain(|_, registrations| {
-            registrations.retain(|node, _| kept.binary_search(node).is_ok());
-            !registrations.is_empty()
-        });
-    }
-
-    /// Ends all waits at barriers for a fixed number of nodes (BR-13).
-    pub(crate) fn wake_fixed(&mut self) {
-        let registrations = self.by_name.values_mut().flat_map(BTreeMap::values_mut);
-        for registration in registrations.filter(|registration| registration.nodes > 0) {
-            registration.waiting = false;
+    /// Removes the registrations of lost nodes (G-10), and ends all waits at barriers for a number
+    /// of nodes (BR-13).
+    pub(super) fn on_nodes_lost(&mut self, kept: &NodeSet) {
+        self.0.retain(|node, _| kept.contains(*node));
+        for registration in self.0.values_mut().flat_map(BTreeMap::values_mut) {
+            registration.waiting &= registration.nodes == 0;
         }
     }
 
-    /// If the barrier is complete: the number of nodes that had to arrive (BR-02, BR-10).
-    pub(crate) fn complete(&self, name: &BarrierName, members: &[NodeId]) -> Option<u32> {
-        let registrations = self.by_name.get(name)?;
-        let counts: BTreeSet<u32> =
-            registrations.values().map(|registration| registration.nodes).collect();
-        counts.into_iter().find(|&nodes| {
-            let has_arrived = |registration: &BarrierRegistration| {
-                registration.nodes == nodes && registration.has_arrived()
-            };
-            if nodes == 0 {
-                members.iter().all(|member| registrations.get(member).is_some_and(has_arrived))
-            } else {
-                let come =
-                    registrations.values().filter(|registration| has_arrived(registration)).count();
-                u32::try_from(come).is_ok_and(|come| come >= nodes)
-            }
-        })
-    }
-
-    /// Removes the registrations for that number of nodes. Returns their nodes.
-    pub(crate) fn end(&mut self, name: &BarrierName, nodes: u32) -> Vec<NodeId> {
-        let Some(registrations) = self.by_name.get_mut(name) else { return Vec::new() };
-        let of_barrier = |(node, registration): (&NodeId, &BarrierRegistration)| {
-            (registration.nodes == nodes).then_some(*node)
+    /// Removes the registrations of the complete barriers of this name, in a view of that many
+    /// `members` (BR-10). Returns their nodes.
+    pub(super) fn end_complete(&mut self, name: &BarrierName, members: usize) -> Vec<NodeId> {
+        // Each number of nodes is a barrier of its own.
+        let mut arrived: BTreeMap<u32, usize> = BTreeMap::new();
+        for registration in self.with_name(name).filter(|it| it.has_arrived()) {
+            *arrived.entry(registration.nodes).or_default() += 1;
+        }
+        let is_complete = |&BarrierRegistration { nodes, .. }: &_| {
+            let needed = if nodes == 0 { members } else { nodes as usize };
+            arrived.get(&nodes).is_some_and(|count| *count >= needed)
         };
-        let ended = registrations.iter().filter_map(of_barrier).collect();
-        registrations.retain(|_, registration| registration.nodes != nodes);
-        if registrations.is_empty() {
-            self.by_name.remove(name);
-        }
-        ended
-    }
-
-    /// The registrations of one node.
-    pub(crate) fn snapshot_of(&self, node: NodeId) -> Snapshot {
-        let of_node =
-            |(name, registrations): (&BarrierName, &BTreeMap<NodeId, BarrierRegistration>)| {
-                registrations.get(&node).map(|registration| (name.clone(), *registration))
-            };
-        self.by_name.iter().filter_map(of_node).collect()
-    }
-
-    /// Replaces all registrations by the snapshots of the members (BR-14).
-    pub(crate) fn replace_all(&mut self, snapshots: BTreeMap<NodeId, Snapshot>) {
-        self.by_name.clear();
-        for (node, snapshot) in snapshots {
-            for (name, registration) in snapshot {
-                self.by_name.entry(name).or_default().insert(node, registration);
-            }
-        }
+        let ended =
+            self.0.iter_mut().filter(|(_, of_node)| of_node.get(name).is_some_and(is_complete));
+        ended.filter_map(|(node, of_node)| of_node.remove(name).map(|_| *node)).collect()
     }
 }

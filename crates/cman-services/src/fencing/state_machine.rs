@@ -4,29 +4,14 @@ use super::{
     AGENT_MAX, Absence, FenceError, FenceEvent, FenceRecord, FenceRequest, FenceStep, FenceWork,
 };
 use crate::{
-    message::Message,
-    output::{Output, Session, ViewInfo},
-    service::Service,
+    ClientEvent, Services,
+    message::{AllSnapshots, FenceOperation, Message},
+    output::{Outbox, Session, ViewInfo},
 };
 use bytes::Bytes;
 use cman_types::{MemberId, NodeId, NodeSet, limits::NODES_MAX};
 use cman_wire::record;
-use std::collections::{BTreeMap, VecDeque};
-
-/// What a member sends about a request of one of its clients.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(crate) struct Operation {
-    /// Identifies the request at its sender.
-    pub(crate) number: u64,
-    pub(crate) request: FenceRequest,
-}
-
-record!(Operation { number: u64, request: FenceRequest }, |operation| operation
-    .request
-    .step
-    .text()
-    .len()
-    <= AGENT_MAX);
+use std::collections::BTreeMap;
 
 /// What a member knows about all nodes.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -54,19 +39,63 @@ pub(crate) struct Fencing {
     /// The members of the last view, sorted, and its epoch.
     members: Vec<MemberId>,
     epoch: u64,
-    known: Snapshot,
+    /// This is the snapshot, too. It is about all nodes, because fenced ones cannot send theirs.
+    pub(crate) known: Snapshot,
     /// The clients that wait for the delivery of this node's operations.
-    pending: BTreeMap<u64, (Session, NodeId)>,
+    pending: BTreeMap<u64, Session>,
     /// The nodes that clients of this node fence.
     running: BTreeMap<NodeId, Session>,
     /// The number of the last operation that this node sent.
     sent: u64,
 }
 
+impl Services {
+    /// The last reported fencing of a node.
+    #[must_use]
+    pub fn fenced(&self, node: NodeId) -> Option<&FenceRecord> {
+        self.fencing.known.records.get(&node)
+    }
+
+    /// The last reported fencings of all nodes.
+    pub fn all_fenced(&self) -> impl Iterator<Item = (NodeId, &FenceRecord)> {
+        self.fencing.known.records.iter().map(|(node, record)| (*node, record))
+    }
+
+    /// The milliseconds within which a guard resets the machine of a node that lost its quorum: the
+    /// guard of a member, or the one that a node had when it was lost.
+    #[must_use]
+    pub fn guard_of(&self, node: NodeId) -> Option<u32> {
+        if self.fencing.member(node).is_some() {
+            // It may have returned without the guard that it had before.
+            return self.fencing.known.guards.get(&node).copied();
+        }
+        self.fencing.known.absent.get(&node)?.guard_ms
+    }
+
+    /// What the members do about a node that has to be fenced.
+    #[must_use]
+    pub fn open_fencing(&self, node: NodeId) -> Option<&FenceWork> {
+        self.fencing.open_for(node)
+    }
+
+    /// The last failure of the open fencing of a node, also while another attempt runs.
+    #[must_use]
+    pub fn fencing_failure(&self, node: NodeId) -> Option<&FenceWork> {
+        let absence = self.fencing.known.absent.get(&node)?;
+        absence.work.as_ref().and(absence.failure.as_ref())
+    }
+
+    /// The nodes that have to be fenced.
+    pub fn open_fencings(&self) -> impl Iterator<Item = (NodeId, &FenceWork)> {
+        let absent = self.fencing.known.absent.iter();
+        absent.filter_map(|(node, absence)| Some((*node, absence.work.as_ref()?)))
+    }
+}
+
 impl Fencing {
-    pub(crate) fn new(me: MemberId) -> Self {
+    pub(crate) fn new(me: NodeId) -> Self {
         Self {
-            me: me.node,
+            me,
             members: Vec::new(),
             epoch: 0,
             known: Snapshot::default(),
@@ -76,37 +105,8 @@ impl Fencing {
         }
     }
 
-    pub(crate) fn of(&self, node: NodeId) -> Option<&FenceRecord> {
-        self.known.records.get(&node)
-    }
-
-    pub(crate) fn all(&self) -> impl Iterator<Item = (NodeId, &FenceRecord)> {
-        self.known.records.iter().map(|(node, record)| (*node, record))
-    }
-
-    pub(crate) fn open_for(&self, node: NodeId) -> Option<&FenceWork> {
+    fn open_for(&self, node: NodeId) -> Option<&FenceWork> {
         self.known.absent.get(&node)?.work.as_ref()
-    }
-
-    /// The last failure of an open fencing.
-    pub(crate) fn failure_of(&self, node: NodeId) -> Option<&FenceWork> {
-        let absence = self.known.absent.get(&node)?;
-        absence.work.as_ref().and(absence.failure.as_ref())
-    }
-
-    /// The guard of a member, or the one that a node had when it was lost.
-    pub(crate) fn guard_of(&self, node: NodeId) -> Option<u32> {
-        if self.members.iter().any(|member| member.node == node) {
-            // It may have returned without the guard that it had before.
-            return self.known.guards.get(&node).copied();
-        }
-        self.known.absent.get(&node)?.guard_ms
-    }
-
-    /// The nodes that have to be fenced.
-    pub(crate) fn open(&self) -> impl Iterator<Item = (NodeId, &FenceWork)> {
-        let absent = self.known.absent.iter();
-        absent.filter_map(|(node, absence)| Some((*node, absence.work.as_ref()?)))
     }
 
     /// Incarnations that are no longer in the view went down (FR-04). Those that did not leave have
@@ -149,34 +149,33 @@ impl Fencing {
         });
     }
 
-    /// FR-02.
+    /// Sends a request; the client is answered when it was delivered (FR-02).
     pub(crate) fn on_client(
         &mut self,
         session: Session,
         request: FenceRequest,
-        out: &mut VecDeque<Output>,
+        out: &mut Outbox,
     ) -> Result<(), FenceError> {
-        let size = request.step.text().len();
+        let size = request.step.text_bytes();
         if size > AGENT_MAX {
             return Err(FenceError::AgentTooLong { size });
         }
-        self.pending.insert(self.sent + 1, (session, request.node));
+        self.pending.insert(self.sent + 1, session);
         self.send(request, out);
         Ok(())
     }
 
-    fn send(&mut self, request: FenceRequest, out: &mut VecDeque<Output>) {
+    fn send(&mut self, request: FenceRequest, out: &mut Outbox) {
         self.sent += 1;
         // A guard may end as soon as its withdrawal is delivered (FR-09).
         let safe = matches!(request.step, FenceStep::Guarded { .. });
-        let payload = Message::Fence(Operation { number: self.sent, request }).to_bytes();
-        out.push_back(Output::Multicast { payload, safe, urgent: false });
+        out.multicast_as(&Message::Fence(FenceOperation { number: self.sent, request }), safe);
     }
 
     /// A report remains valid when its client is gone, but another one may fence the nodes that it
     /// was about to fence (FR-07).
-    pub(crate) fn close_session(&mut self, session: Session, out: &mut VecDeque<Output>) {
-        self.pending.retain(|_, (one, _)| *one != session);
+    pub(crate) fn close_session(&mut self, session: Session, out: &mut Outbox) {
+        self.pending.retain(|_, one| *one != session);
         let of_client = self.running.iter().filter(|(_, one)| **one == session);
         let ended: Vec<NodeId> = of_client.map(|(node, _)| *node).collect();
         for node in ended {
@@ -185,7 +184,7 @@ impl Fencing {
         }
     }
 
-    fn give_up(&mut self, node: NodeId, out: &mut VecDeque<Output>) {
+    fn give_up(&mut self, node: NodeId, out: &mut Outbox) {
         let step = FenceStep::Failed { problem: Bytes::new() };
         self.send(FenceRequest { node, step }, out);
     }
@@ -194,19 +193,39 @@ impl Fencing {
         self.members.iter().find(|member| member.node == node).copied()
     }
 
-    fn apply(&mut self, sender: MemberId, request: FenceRequest) -> Result<(), FenceError> {
-        let FenceRequest { node, step } = request;
+    /// Applies the request of a client of any member, and answers the client if it is here.
+    pub(crate) fn on_operation(
+        &mut self,
+        sender: MemberId,
+        operation: FenceOperation,
+        out: &mut Outbox,
+    ) {
+        let FenceOperation { number, request: FenceRequest { node, step } } = operation;
+        let starts = matches!(step, FenceStep::Start { .. });
+        let ends = matches!(step, FenceStep::Done { .. } | FenceStep::Failed { .. });
+        let mut result = Ok(());
         match step {
             FenceStep::Done { at, agent } => self.note(node, at, agent),
-            FenceStep::Start { if_lost } => return self.start(sender, node, if_lost),
+            FenceStep::Start { if_lost } => result = self.start(sender, node, if_lost),
             FenceStep::Failed { problem } => self.fail(sender, node, problem),
             FenceStep::Settle { unknown } => self.settle(&unknown),
             FenceStep::Guarded { within_ms } => self.set_guard(node, within_ms),
         }
-        Ok(())
+        if sender.node != self.me {
+            return;
+        }
+        let (client, started) = (self.pending.remove(&number), starts && result.is_ok());
+        match client {
+            Some(session) if started => _ = self.running.insert(node, session),
+            Some(_) if ends => _ = self.running.remove(&node),
+            // The client that wanted to fence the node is gone.
+            None if started => self.give_up(node, out),
+            _ => {}
+        }
+        out.notify(client, ClientEvent::Fence(FenceEvent { node, result }));
     }
 
-    /// FR-03.
+    /// Records that a node was fenced (FR-03).
     fn note(&mut self, node: NodeId, at: u64, agent: Bytes) {
         let member = self.member(node);
         let known = self.known.records.contains_key(&node);
@@ -224,10 +243,10 @@ impl Fencing {
         self.drop_settled();
     }
 
-    /// FR-07.
+    /// Lets one client at a time fence a node (FR-07).
     fn start(&mut self, sender: MemberId, node: NodeId, if_lost: bool) -> Result<(), FenceError> {
         let (member, epoch) = (self.member(node), self.epoch);
-        if member.is_none() && self.of(node).is_some_and(|record| record.fenced) {
+        if member.is_none() && self.known.records.get(&node).is_some_and(|record| record.fenced) {
             return Err(FenceError::AlreadyFenced);
         }
         if let Some(FenceWork::Running { by, .. }) = self.open_for(node) {
@@ -243,7 +262,7 @@ impl Fencing {
         Ok(())
     }
 
-    /// FR-08.
+    /// Requests the fencing of unknown nodes, once after the start of the cluster (FR-08).
     fn settle(&mut self, unknown: &NodeSet) {
         if core::mem::replace(&mut self.known.is_settled, true) {
             return;
@@ -256,7 +275,7 @@ impl Fencing {
         }
     }
 
-    /// FR-09.
+    /// Records or withdraws the guard of a member (FR-09).
     fn set_guard(&mut self, node: NodeId, within_ms: u32) {
         if within_ms == 0 {
             self.known.guards.remove(&node);
@@ -265,7 +284,7 @@ impl Fencing {
         }
     }
 
-    /// FR-07.
+    /// Ends the attempt of the sender, so that another client may begin (FR-07).
     fn fail(&mut self, sender: MemberId, node: NodeId, problem: Bytes) {
         let Some(absence) = self.known.absent.get_mut(&node) else { return };
         if !matches!(absence.work, Some(FenceWork::Running { by, .. }) if by == sender) {
@@ -277,83 +296,36 @@ impl Fencing {
         absence.failure = failure.or(absence.failure.take());
         self.drop_settled();
     }
-}
 
-impl Service for Fencing {
-    type Operation<'a> = Operation;
-
-    type Snapshot = Snapshot;
-
-    /// The snapshot is about all nodes, because the fenced ones cannot send their own.
-    fn snapshot(&self) -> Snapshot {
-        self.known.clone()
-    }
-
-    /// What is known about lost nodes is kept; see [`Self::on_view`].
-    fn on_nodes_lost(&mut self, _kept: &[NodeId], _out: &mut VecDeque<Output>) {}
-
-    /// FR-05.
-    fn on_synced(&mut self, snapshots: BTreeMap<NodeId, Snapshot>, _out: &mut VecDeque<Output>) {
+    /// Combines what all members know (FR-05).
+    pub(crate) fn on_synced(&mut self, all: AllSnapshots) {
         let mut known = Snapshot::default();
-        for (member, snapshot) in snapshots {
-            known.is_settled |= snapshot.is_settled;
+        for (member, snapshots) in all {
+            let Snapshot { records, absent, guards, is_settled } = snapshots.fencing;
+            known.is_settled |= is_settled;
             // Each member knows its own guard best.
-            known.guards.extend(snapshot.guards.into_iter().filter(|(node, _)| *node == member));
-            for (node, record) in snapshot.records {
-                let stands = match known.records.remove(&node) {
-                    Some(other) => record.or_newer(other),
-                    None => record,
-                };
-                known.records.insert(node, stands);
-            }
-            for (node, absence) in snapshot.absent {
-                let absence = absence.reported_by(member);
-                let stands = match known.absent.remove(&node) {
-                    Some(other) => absence.combined(other),
-                    None => absence,
-                };
-                known.absent.insert(node, stands);
-            }
-        }
-        // All members drop the same ones.
-        while known.records.len() > NODES_MAX {
-            known.records.pop_last();
-        }
-        while known.absent.len() > NODES_MAX {
-            known.absent.pop_last();
+            known.guards.extend(guards.into_iter().filter(|(node, _)| *node == member));
+            merge(&mut known.records, records, FenceRecord::or_newer);
+            let absent = absent.into_iter().map(|(node, it)| (node, it.reported_by(member)));
+            merge(&mut known.absent, absent, Absence::combined);
         }
         self.known = known;
         self.drop_settled();
     }
+}
 
-    fn on_operation(
-        &mut self,
-        sender: MemberId,
-        operation: Operation,
-        _delivered: &Bytes,
-        out: &mut VecDeque<Output>,
-    ) {
-        let Operation { number, request } = operation;
-        let node = request.node;
-        let starts = matches!(request.step, FenceStep::Start { .. });
-        let ends = matches!(request.step, FenceStep::Done { .. } | FenceStep::Failed { .. });
-        let result = self.apply(sender, request);
-        if sender.node != self.me {
-            return;
-        }
-        match self.pending.remove(&number) {
-            Some((session, node)) => {
-                if starts && result.is_ok() {
-                    self.running.insert(node, session);
-                } else if ends {
-                    self.running.remove(&node);
-                }
-                let event = FenceEvent { node, result };
-                out.push_back(Output::Client { session, event: event.into() });
-            }
-            // The client that wanted to fence the node is gone.
-            None if starts && result.is_ok() => self.give_up(node, out),
-            None => {}
-        }
+/// Adds the reports of a member about nodes. `combine` decides between a report and an earlier one.
+fn merge<T>(
+    known: &mut BTreeMap<NodeId, T>,
+    reports: impl IntoIterator<Item = (NodeId, T)>,
+    combine: fn(T, T) -> T,
+) {
+    for (node, report) in reports {
+        let stands = known.remove(&node).into_iter().fold(report, combine);
+        known.insert(node, stands);
+    }
+    // All members drop the same ones.
+    while known.len() > NODES_MAX {
+        known.pop_last();
     }
 }

@@ -1,9 +1,9 @@
 //! One group: all its members, and which of them are clients of this node.
 
 use super::{GroupConfig, GroupEvent};
-use crate::output::{Output, Session};
+use crate::output::{Outbox, Output, Session};
 use cman_types::{GroupName, Process, group::Reason};
-use std::{collections::VecDeque, sync::Arc};
+use std::sync::Arc;
 
 /// One group.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -18,7 +18,7 @@ pub(crate) struct Group {
 
 /// The membership of a client of this node. It lasts from the request to join until the end of the
 /// membership was delivered. Operations are delivered in the order of the requests.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct LocalMember {
     /// `None` once the client is gone.
     pub(crate) session: Option<Session>,
@@ -31,12 +31,11 @@ pub(crate) struct LocalMember {
     pub(crate) sent: u64,
 }
 
-/// The processes that joined or left, with the reason.
-pub(crate) type Difference = Vec<(Process, Reason)>;
-
 impl Group {
-    pub(crate) fn has(&self, process: Process) -> bool {
-        self.members.binary_search(&process).is_ok()
+    /// Whether a client of this node receives the messages of a process, which must be a member
+    /// (G-06).
+    pub(crate) fn receives_from(&self, process: Process) -> bool {
+        !self.listeners.is_empty() && self.members.binary_search(&process).is_ok()
     }
 
     /// Whether the group has no members and no client is joining.
@@ -44,52 +43,26 @@ impl Group {
         self.members.is_empty() && self.local_members.is_empty()
     }
 
-    /// Adds a member. Returns false if it was one already.
-    pub(crate) fn insert(&mut self, process: Process) -> bool {
-        let place = self.members.binary_search(&process);
-        if let Err(at) = place {
-            self.members.insert(at, process);
-        }
-        place.is_err()
-    }
-
-    /// Removes a member. Returns false if it was none.
-    pub(crate) fn remove(&mut self, process: Process) -> bool {
-        let place = self.members.binary_search(&process);
-        if let Ok(at) = place {
-            self.members.remove(at);
-        }
-        place.is_ok()
-    }
-
     pub(crate) fn local_of(&mut self, session: Session) -> Option<&mut LocalMember> {
         self.local_members.iter_mut().find(|local| local.session == Some(session))
     }
 
-    pub(crate) fn local_with(&mut self, pid: u32) -> Option<&mut LocalMember> {
-        self.local_members.iter_mut().find(|local| local.pid == pid)
-    }
-
-    /// Replaces the members by those of the snapshots, sorted (G-11, G-12). Known members that are
+    /// Replaces the members by those of the snapshots, sorted (G-11). Known members that are
     /// missing there have died unnoticed and are reported one by one. All new ones joined with
     /// their nodes and are reported together.
     pub(crate) fn replace_members(
         &mut self,
         name: &GroupName,
-        reported: Vec<Process>,
-        out: &mut VecDeque<Output>,
+        new: Vec<Process>,
+        out: &mut Outbox,
     ) {
-        let mut gone = self.members.clone();
-        gone.retain(|one| reported.binary_search(one).is_err());
-        for one in gone {
-            self.remove(one);
-            self.notify_change(name, with_reason(Reason::ProcessDown, [one]), Vec::new(), out);
+        for gone in without(&self.members, &new) {
+            self.members.retain(|one| *one != gone);
+            self.notify_change(name, Reason::ProcessDown, &[gone], out);
         }
-        let came: Vec<_> = reported.iter().copied().filter(|&one| !self.has(one)).collect();
-        self.members = reported;
-        if !came.is_empty() {
-            self.notify_change(name, Vec::new(), with_reason(Reason::NodeUp, came), out);
-        }
+        let came = without(&new, &self.members);
+        self.members = new;
+        self.notify_change(name, Reason::NodeUp, &came, out);
     }
 
     /// Updates the clients that receive events. Call it when a client has joined or is gone.
@@ -98,35 +71,33 @@ impl Group {
         self.listeners = joined.filter_map(|local| local.session).collect();
     }
 
-    /// Whether any client of this node receives events.
-    pub(crate) fn has_listeners(&self) -> bool {
-        !self.listeners.is_empty()
-    }
-
-    /// Sends a membership change to the clients of this node.
+    /// Notifies the clients of this node that these processes joined or left, if there are any.
     pub(crate) fn notify_change(
         &self,
         name: &GroupName,
-        left: Difference,
-        joined: Difference,
-        out: &mut VecDeque<Output>,
+        reason: Reason,
+        processes: &[Process],
+        out: &mut Outbox,
     ) {
-        if self.has_listeners() {
-            let (group, members) = (name.clone(), self.members.clone());
-            self.notify(GroupEvent::Config(GroupConfig { group, members, left, joined }), out);
+        if self.listeners.is_empty() || processes.is_empty() {
+            return;
         }
+        let changed = processes.iter().map(|&process| (process, reason)).collect();
+        let (left, joined) = match reason {
+            Reason::Join | Reason::NodeUp => (Vec::new(), changed),
+            Reason::Leave | Reason::NodeDown | Reason::ProcessDown => (changed, Vec::new()),
+        };
+        let (group, members) = (name.clone(), self.members.clone());
+        self.notify(GroupEvent::Config(GroupConfig { group, members, left, joined }), out);
     }
 
     /// Sends an event to the clients of this node.
-    pub(crate) fn notify(&self, event: GroupEvent, out: &mut VecDeque<Output>) {
-        out.push_back(Output::Group { listeners: self.listeners.clone(), event });
+    pub(crate) fn notify(&self, event: GroupEvent, out: &mut Outbox) {
+        out.push(Output::Group { listeners: self.listeners.clone(), event });
     }
 }
 
-/// Adds the same reason to all processes.
-pub(crate) fn with_reason(
-    reason: Reason,
-    processes: impl IntoIterator<Item = Process>,
-) -> Difference {
-    processes.into_iter().map(|process| (process, reason)).collect()
+/// The processes that are not among the sorted `others`.
+fn without(processes: &[Process], others: &[Process]) -> Vec<Process> {
+    processes.iter().copied().filter(|one| others.binary_search(one).is_err()).collect()
 }

@@ -2,19 +2,11 @@
 
 use super::*;
 use crate::{
-    barriers::{Operation as BarrierOperation, RegistrationOp},
-    fencing::{
-        AGENT_MAX, Absence, FenceRecord, FenceRequest, FenceStep, FenceWork,
-        Operation as FenceOperation, Snapshot,
-    },
-    groups::Operation as GroupOperation,
-    ports::Operation as PortOperation,
+    barriers::BarrierRegistration,
+    fencing::{Absence, FenceRecord, FenceStep, FenceWork, Snapshot},
 };
-use cman_types::{Epoch, GroupName, Incarnation, MemberId, NodeId, Salt};
-use cman_wire::{
-    WireError,
-    field::{Varint, read_all},
-};
+use cman_types::{Epoch, Incarnation, MemberId, Salt};
+use cman_wire::{WireError, field::read_all};
 use proptest::{collection::vec, prelude::*};
 
 fn node(id: u32) -> NodeId {

@@ -2,23 +2,15 @@
 
 use super::PortError;
 use crate::output::Session;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
-/// The ports of this node's clients (PT-03). A port has several entries only while earlier ones are
-/// ending, because their `close` was not delivered yet.
+/// The ports of this node's clients, from the request to bind until the session ends (PT-03).
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Binders {
-    ports: BTreeMap<u8, VecDeque<Binder>>,
-    sessions: BTreeMap<Session, u8>,
-}
-
-/// An entry exists from the request to bind until the `close` was delivered.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
-struct Binder {
-    /// `None` once the client is gone.
-    session: Option<Session>,
-    /// Whether the node's `open` was delivered.
-    open: bool,
+    by_port: BTreeMap<u8, Session>,
+    by_session: BTreeMap<Session, u8>,
+    /// How many `open` of a port were not delivered yet. All but the last are of earlier binders.
+    opening: BTreeMap<u8, usize>,
 }
 
 impl Binders {
@@ -27,66 +19,45 @@ impl Binders {
         if port == 0 {
             return Err(PortError::Zero);
         }
-        if let Some(&port) = self.sessions.get(&session) {
+        if let Some(&port) = self.by_session.get(&session) {
             return Err(PortError::HasPort { port });
         }
-        if self.has_bound(port) {
+        if self.by_port.contains_key(&port) {
             return Err(PortError::Taken { port });
         }
-        let binder = Binder { session: Some(session), open: false };
-        self.ports.entry(port).or_default().push_back(binder);
-        self.sessions.insert(session, port);
+        self.by_port.insert(port, session);
+        self.by_session.insert(session, port);
+        *self.opening.entry(port).or_default() += 1;
         Ok(())
     }
 
     /// Ends the session of a client. Returns its port.
     pub(super) fn close(&mut self, session: Session) -> Option<u8> {
-        let port = self.sessions.remove(&session)?;
-        let mut binders = self.ports.get_mut(&port).into_iter().flatten();
-        if let Some(binder) = binders.find(|binder| binder.session == Some(session)) {
-            binder.session = None;
-        }
+        let port = self.by_session.remove(&session)?;
+        self.by_port.remove(&port);
         Some(port)
     }
 
     /// An `open` of this node was delivered. They come in the order of the requests.
     pub(super) fn opened(&mut self, port: u8) {
-        let mut binders = self.ports.get_mut(&port).into_iter().flatten();
-        if let Some(binder) = binders.find(|binder| !binder.open) {
-            binder.open = true;
-        }
-    }
-
-    /// A `close` of this node was delivered.
-    pub(super) fn closed(&mut self, port: u8) {
-        let Some(binders) = self.ports.get_mut(&port) else { return };
-        if binders.front().is_some_and(|binder| binder.open && binder.session.is_none()) {
-            binders.pop_front();
-        }
-        if binders.is_empty() {
-            self.ports.remove(&port);
+        if let Some(count @ 2..) = self.opening.remove(&port) {
+            self.opening.insert(port, count - 1);
         }
     }
 
     /// The port of a client; 0 if it has none.
     pub(super) fn port_of(&self, session: Session) -> u8 {
-        self.sessions.get(&session).copied().unwrap_or(0)
+        self.by_session.get(&session).copied().unwrap_or(0)
     }
 
-    /// Whether a client has requested the port, even before the delivery.
-    pub(super) fn has_bound(&self, port: u8) -> bool {
-        let last = self.ports.get(&port).and_then(VecDeque::back);
-        last.is_some_and(|binder| binder.session.is_some())
+    /// The client that has bound the port. The daemon has port 0 (PT-17).
+    pub(super) fn binder(&self, port: u8) -> Option<Session> {
+        if port == 0 { Some(Session::DAEMON) } else { self.by_port.get(&port).copied() }
     }
 
-    /// The client that receives events of the port: from the delivery of its own `open` until it is
-    /// gone. The daemon receives those of port 0 (PT-17).
+    /// The client that receives events of the port: its binder, once its own `open` was delivered.
     pub(super) fn listener(&self, port: u8) -> Option<Session> {
-        if port == 0 {
-            return Some(Session::DAEMON);
-        }
-        let first = self.ports.get(&port)?.front()?;
-        first.session.filter(|_| first.open)
+        self.binder(port).filter(|_| !self.opening.contains_key(&port))
     }
 }
 
@@ -108,15 +79,10 @@ mod tests {
         binders.bind(two, 11).unwrap();
         binders.opened(11);
         assert_eq!(binders.listener(11), None, "that was the first one's");
-        binders.closed(11);
-        assert_eq!(binders.listener(11), None);
         binders.opened(11);
         assert_eq!(binders.listener(11), Some(two));
-        binders.closed(11);
-        assert_eq!(binders.listener(11), Some(two), "the release was not delivered");
         binders.close(two);
         assert_eq!(binders.listener(11), None, "the client has disconnected");
-        binders.closed(11);
         assert_eq!(binders, Binders::default());
     }
 }

@@ -6,8 +6,7 @@ use core::fmt;
 /// Bytes of a set.
 const SIZE: usize = 32;
 
-/// The ports that a node has bound. Port 0 is always among them: it is the node's own
-/// (PT-01).
+/// The ports that a node has bound. Port 0 is always among them: it is the node's own (PT-17).
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct PortSet {
     /// Port `p` is bit `p % 8` of byte `p / 8`.
@@ -48,24 +47,14 @@ impl PortSet {
         (0..=u8::MAX).filter(move |port| set.contains(*port))
     }
 
-    /// Adds a port. Returns false if it was in the set.
-    pub(crate) fn insert(&mut self, port: u8) -> bool {
+    /// Adds or removes a port. Returns whether that changed the set; port 0 never does.
+    pub(crate) fn set(&mut self, port: u8, is_bound: bool) -> bool {
         let (byte, bit) = place(port);
-        let was = self.contains(port);
-        if let Some(bits) = self.bits.get_mut(byte) {
-            *bits |= bit;
+        let changes = port != 0 && self.contains(port) != is_bound;
+        if let Some(bits) = self.bits.get_mut(byte).filter(|_| changes) {
+            *bits ^= bit;
         }
-        !was
-    }
-
-    /// Removes a port. Returns false if it was not in the set, and for port 0.
-    pub(crate) fn remove(&mut self, port: u8) -> bool {
-        let (byte, bit) = place(port);
-        let goes = port != 0 && self.contains(port);
-        if let Some(bits) = self.bits.get_mut(byte).filter(|_| goes) {
-            *bits &= !bit;
-        }
-        goes
+        changes
     }
 }
 
@@ -81,7 +70,7 @@ mod tests {
     #[test]
     fn port_0_stays() {
         let mut set = PortSet::default();
-        assert!(!set.insert(0) && !set.remove(0));
+        assert!(!set.set(0, true) && !set.set(0, false));
         assert_eq!(set.iter().collect::<Vec<_>>(), [0]);
         assert!(read_all::<PortSet>(&[0xfe; SIZE]).is_err());
     }
@@ -89,7 +78,7 @@ mod tests {
     #[test]
     fn bits_match_the_specification() {
         let mut set = PortSet::default();
-        assert!(set.insert(11) && set.insert(255));
+        assert!(set.set(11, true) && set.set(255, true));
         let mut expected = [0; SIZE];
         (expected[0], expected[1], expected[31]) = (1, 8, 128);
         assert_eq!(set.bits, expected);
@@ -101,9 +90,9 @@ mod tests {
             let (mut set, mut model) = (PortSet::default(), BTreeSet::from([0]));
             for (comes, port) in steps {
                 if comes {
-                    prop_assert_eq!(set.insert(port), model.insert(port));
+                    prop_assert_eq!(set.set(port, true), model.insert(port));
                 } else {
-                    prop_assert_eq!(set.remove(port), model.remove(&port));
+                    prop_assert_eq!(set.set(port, false), model.remove(&port));
                 }
                 prop_assert_eq!(set.iter().collect::<BTreeSet<_>>(), model.clone());
             }

@@ -116,7 +116,7 @@ fn nonsense_is_survived_in_every_phase() {
                 stream.recover(now, &[0, 1, 2, 77], &plan);
             }
             flush(&mut stream, now);
-            let _ = (stream.lagging(now), stream.lacks(), stream.holdings());
+            let _ = (stream.lagging(now), stream.missing(), stream.holdings());
         }
         let closed = stream.close(&nonsense.plan(), nonsense.number());
         assert!(closed.queue.len() <= 100);
