@@ -42,7 +42,7 @@ pub(crate) fn write(kind: FragmentFlags, bytes: &[u8], out: &mut Vec<u8>) {
 }
 
 /// The fragments of a payload: the flags of each, and where its bytes are. A malformed fragment
-/// ends the iteration. All members hold the same payload, so they all end at the same one. R-162.
+/// ends the iteration. All members hold the same payload, so they all end at the same one. R-163.
 pub(crate) fn fragments(payload: &[u8]) -> impl Iterator<Item = (FragmentFlags, Range<usize>)> {
     let mut at = 0;
     core::iter::from_fn(move || {
@@ -83,7 +83,7 @@ mod tests {
         fragments(&payload).map(|(kind, range)| (kind, range.len())).collect()
     }
 
-    ///
+    ///
     #[test]
     fn what_is_written_is_read() {
         for size in [0, 1, 127, 128, 16_383, 16_384, (1 << 21) - 1, 1 << 21] {
@@ -102,7 +102,7 @@ mod tests {
         }
     }
 
-    /// what came before it is good.
+    /// what came before it is good.
     #[test]
     fn what_is_malformed_ends_the_unit() {
         let mut good = Vec::new();

@@ -97,7 +97,7 @@ mod tests {
         assert_eq!(got, ["ab", "xy"]);
     }
 
-    /// a fragment that goes on without a beginning is skipped.
+    /// a fragment that goes on without a beginning is skipped.
     #[test]
     fn what_makes_no_sense_is_dropped() {
         let got = taken(&[

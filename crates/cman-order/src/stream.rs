@@ -146,7 +146,7 @@ impl Stream {
     }
 
     /// Queues a message without a limit. An `urgent` one goes in front of all messages except a
-    /// partly sent one. R-171.
+    /// partly sent one. R-40m.
     pub fn send_always(&mut self, message: Message, urgent: bool) {
         if urgent {
             self.queue.insert(usize::from(self.fragmenter.is_mid_message()), message);

@@ -35,7 +35,7 @@ impl Announcements {
         Some(())
     }
 
-    /// Changes the value of a node, and reports it if it is new. A value that is too long is ignored.
+    /// Changes the value of a node, and reports it if it is new. One that is too long is ignored.
     pub(crate) fn set(&mut self, node: NodeId, value: Bytes, out: &mut Outbox) {
         let before = match value.len() {
             0 => self.values.remove(&node),

@@ -168,7 +168,7 @@ impl Services {
     }
 
     /// Whether a sync is in progress. Operations delivered meanwhile are held back. If the stream
-    /// sends only urgent messages until the end of the sync, there are none (G-26).
+    /// sends only urgent messages until the end of the sync, there are none (G-23).
     #[must_use]
     pub const fn is_syncing(&self) -> bool {
         self.sync.round.is_some()

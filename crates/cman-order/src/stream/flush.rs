@@ -9,7 +9,7 @@ use bytes::Bytes;
 use cman_types::Instant;
 use cman_wire::frame::{Ack, Frame, RepairRequest};
 
-/// Acknowledgements repeated without effect before other members are asked. R-165.
+/// Acknowledgements repeated without effect before other members are asked. R-54o.
 const TRIES_BEFORE_OTHERS: u32 = 2;
 
 impl Stream {

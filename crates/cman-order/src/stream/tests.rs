@@ -220,7 +220,7 @@ fn the_end_is_repeated_until_all_hold_it() {
     assert_eq!(stream.due(), Instant::FAR);
 }
 
-/// messages of services are never refused. An urgent one is sent after a message that is
+/// R-40m: messages of services are never refused. An urgent one is sent after a message that is
 /// partly sent, and before all that wait.
 #[test]
 fn urgent_messages_go_before_all_that_wait() {

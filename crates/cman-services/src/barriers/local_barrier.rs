@@ -227,7 +227,7 @@ impl LocalBarrier {
         self.complete = !self.holders.is_empty();
     }
 
-    /// Ends the session of a client (BR-15).
+    /// Ends the session of a client (G-18).
     pub(crate) fn close(&mut self, session: Session) {
         self.holders.remove(&session);
         self.waiters.retain(|waiter| waiter.session != session);

@@ -4,7 +4,7 @@ use cman_types::{BarrierName, NodeId, NodeSet};
 use cman_wire::{choice, field::Item, record};
 use std::collections::BTreeMap;
 
-/// Most barriers of one node (BR-04).
+/// Most barriers of one node, so that its snapshot stays small.
 pub(crate) const BARRIERS_MAX: usize = 1024;
 
 /// The registrations of one node.
@@ -29,7 +29,7 @@ impl Item<'_> for BarrierRegistration {
 }
 
 impl BarrierRegistration {
-    /// Whether the node has arrived (BR-03).
+    /// Whether the node has arrived (BR-01).
     #[must_use]
     pub const fn has_arrived(&self) -> bool {
         self.enabled || self.waiting

@@ -32,7 +32,7 @@ record!(Snapshot {
     is_settled: bool,
 });
 
-/// The state of this service. The known things are the same at all synchronized nodes (FR-01).
+/// The state of this service. The known things are the same at all synchronized nodes (G-02).
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Fencing {
     me: NodeId,

@@ -27,7 +27,7 @@ pub(crate) struct LocalMember {
     pub(crate) joined: bool,
     /// Whether the end of the membership was sent.
     pub(crate) leaving: bool,
-    /// The number of the last message that it sent (G-09).
+    /// The number of the last message that it sent (G-06).
     pub(crate) sent: u64,
 }
 

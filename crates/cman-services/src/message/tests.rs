@@ -135,14 +135,14 @@ fn snapshots_are_bounded() {
         move |all: &mut Snapshots| all.groups = (0..count).map(&of).collect()
     };
     assert_eq!(read(&memberships(16_384)), Ok(()));
-    assert_eq!(read(&memberships(16_385)), Err(WireError::TooMany("memberships")), "G-17");
+    assert_eq!(read(&memberships(16_385)), Err(WireError::TooMany("memberships")), "G-13");
     let barriers = |count: u32| {
         let registration = BarrierRegistration { nodes: 1, enabled: false, waiting: false };
         let of = move |number: u32| (barrier(&number.to_be_bytes()), registration);
         move |all: &mut Snapshots| all.barriers = (0..count).map(of).collect()
     };
     assert_eq!(read(&barriers(1024)), Ok(()));
-    assert_eq!(read(&barriers(1025)), Err(WireError::TooMany("registrations")), "BR-04");
+    assert_eq!(read(&barriers(1025)), Err(WireError::TooMany("registrations")), "BR-01");
     let value = |size| move |all: &mut Snapshots| all.announcement = vec![0; size].into();
     assert_eq!(read(&value(VALUE_MAX)), Ok(()));
     assert_eq!(read(&value(VALUE_MAX + 1)), Err(WireError::Value("Snapshots")), "AN-01");

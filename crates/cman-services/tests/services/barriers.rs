@@ -75,7 +75,7 @@ fn registrations(cluster: &mut Cluster, id: u32) -> usize {
     cluster.node(id).services.barriers().count()
 }
 
-/// BR-03, BR-08, BR-10: all pass when the last has arrived, and not before.
+/// BR-01, BR-08, BR-10: all pass when the last has arrived, and not before.
 #[test]
 fn no_client_passes_before_the_last_arrival() {
     for nodes in [0, 3] {
@@ -300,7 +300,7 @@ fn a_timeout_of_one_client_is_its_own() {
     assert_eq!(answer(&mut cluster, 2), "done");
 }
 
-/// BR-12: a barrier for all members does not wait for lost nodes.
+/// G-10: a barrier for all members does not wait for lost nodes.
 #[test]
 fn barrier_for_all_needs_the_remaining_members() {
     let mut cluster = registered(3, 0, PLAIN);
@@ -396,7 +396,7 @@ fn a_wait_under_way_survives_a_loss() {
     assert_eq!((answer(&mut cluster, 1), answer(&mut cluster, 2)), ("done", "done"));
 }
 
-/// BR-14: sides that waited apart meet.
+/// G-22: sides that waited apart meet.
 #[test]
 fn sides_that_meet_wait_together() {
     let mut cluster = Cluster::formed(3);
@@ -413,7 +413,7 @@ fn sides_that_meet_wait_together() {
     (1..=3).for_each(|id| assert_eq!(answer(&mut cluster, id), "done"));
 }
 
-/// BR-14, BR-02: numbers that differ are two barriers.
+/// G-22, BR-01: numbers that differ are two barriers.
 #[test]
 fn sides_that_meet_with_two_numbers_keep_both() {
     let mut cluster = Cluster::formed(4);
@@ -436,7 +436,7 @@ fn sides_that_meet_with_two_numbers_keep_both() {
     assert_eq!((received(&mut cluster, 3), received(&mut cluster, 4)), (vec![], vec![]));
 }
 
-/// BR-15: nothing remains of a client that is killed, whatever it had started.
+/// G-18: nothing remains of a client that is killed, whatever it had started.
 #[test]
 fn a_client_that_goes_leaves_nothing() {
     for delivered in 0..3 {
@@ -458,7 +458,7 @@ fn a_client_that_goes_leaves_nothing() {
     }
 }
 
-/// BR-15: the registration of another client of the node remains. A client that disconnects while
+/// G-18: the registration of another client of the node remains. A client that disconnects while
 /// it waits no longer waits.
 #[test]
 fn a_client_that_goes_leaves_the_claims_of_others() {
@@ -543,7 +543,7 @@ fn one_after_the_other() {
     assert_eq!(received(&mut cluster, 1), [(6, "done")]);
 }
 
-/// BR-04.
+/// BR-01.
 #[test]
 fn there_is_an_end_to_barriers() {
     const MAX: u32 = 1024;

@@ -248,7 +248,7 @@ impl Run {
         }
     }
 
-    /// BR-15: all clients disconnect, and nothing remains.
+    /// G-18: all clients disconnect, and nothing remains.
     fn end(&mut self) {
         for (node, session) in self.random_nodes.clients() {
             self.close(node, session);

@@ -27,7 +27,7 @@ fn all_members_receive_a_join() {
     assert_eq!(cluster.received(3, 30), received);
 }
 
-/// G-05, G-07: a leave is one change with exactly that process, and the process receives it as
+/// G-04, G-07: a leave is one change with exactly that process, and the process receives it as
 /// well.
 #[test]
 fn all_members_and_the_leaver_receive_a_leave() {
@@ -54,7 +54,7 @@ fn leaver_receives_messages_until_it_has_left() {
     assert_eq!(cluster.received(1, 10), ["g: n2:200#1 \"early\"", "g: [n2:200] -n1:100 Leave"]);
 }
 
-/// G-05, G-18: a process that disconnects without leaving is reported once, as dead.
+/// G-04, G-18: a process that disconnects without leaving is reported once, as dead.
 #[test]
 fn death_of_a_process_is_reported_once() {
     let mut cluster = two_members();
@@ -180,7 +180,7 @@ fn a_process_comes_back_once_it_has_left() {
     cluster.join(1, 11, "g", 100).unwrap();
 }
 
-/// G-14, G-15: refused if not in the group, or leaving already.
+/// G-13: refused if not in the group, or leaving already.
 #[test]
 fn only_members_leave_and_send() {
     let mut cluster = two_members();
@@ -196,7 +196,7 @@ fn only_members_leave_and_send() {
     assert!(cluster.send_text(1, 10, "g", "x").is_err());
 }
 
-/// G-14: a process can leave before its join was delivered.
+/// G-13: a process can leave before its join was delivered.
 #[test]
 fn leave_while_joining_is_a_join_and_a_leave() {
     let mut cluster = two_members();
@@ -207,7 +207,7 @@ fn leave_while_joining_is_a_join_and_a_leave() {
     assert_eq!(cluster.received(3, 30), received);
 }
 
-/// G-09, G-15: messages may be sent at once, since they come after the own join; empty ones, too.
+/// G-06, G-13: messages may be sent at once, since they come after the own join; empty ones, too.
 #[test]
 fn member_sends_before_its_join_is_confirmed() {
     let mut cluster = two_members();
@@ -221,7 +221,7 @@ fn member_sends_before_its_join_is_confirmed() {
     assert_eq!(cluster.received(1, 10), received);
 }
 
-/// G-16: the sorted members of any group; an unknown group has none.
+/// G-13: the sorted members of any group; an unknown group has none.
 #[test]
 fn any_client_can_request_the_members() {
     let mut cluster = two_members();

@@ -55,7 +55,7 @@ fn all_know(cluster: &Cluster, of: u32, what: Option<(u64, bool)>) {
     }
 }
 
-/// FR-01, FR-02, FR-03: all members have the record, and only then the reporting client receives
+/// FR-03, FR-02: all members have the record, and only then the reporting client receives
 /// the reply.
 #[test]
 fn all_members_note_it() {

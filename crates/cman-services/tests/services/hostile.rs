@@ -160,7 +160,7 @@ fn other_incarnations_are_ignored() {
     assert!(cluster.members(1, "h").is_empty());
 }
 
-/// G-17: no node has more memberships than fit into its snapshot.
+/// G-13: no node has more memberships than fit into its snapshot.
 #[test]
 fn memberships_are_bounded() {
     const MAX: u32 = 16_384;

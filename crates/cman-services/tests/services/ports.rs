@@ -41,7 +41,7 @@ fn received(cluster: &mut Cluster, id: u32) -> Vec<String> {
 /// The known ports of another node, without port 0; none if they are unknown.
 fn ports(cluster: &Cluster, id: u32, of: u32) -> Option<Vec<u8>> {
     let ports = cluster.nodes[&id].services.ports(node_id(of))?;
-    assert!(ports.contains(0), "PT-01");
+    assert!(ports.contains(0), "PT-17");
     Some(ports.iter().filter(|port| *port != 0).collect())
 }
 
@@ -57,7 +57,7 @@ fn two_binders() -> Cluster {
     cluster
 }
 
-/// PT-02, PT-06
+/// G-03, PT-06
 #[test]
 fn bound_ports_are_known_everywhere() {
     let mut cluster = two_binders();
@@ -70,7 +70,7 @@ fn bound_ports_are_known_everywhere() {
     assert_eq!(received(&mut cluster, 1), [""; 0], "another port is nothing to it");
 }
 
-/// PT-01, PT-03
+/// PT-17, PT-03
 #[test]
 fn a_port_has_one_binder_and_a_client_one_port() {
     let mut cluster = Cluster::formed(2);
@@ -86,7 +86,7 @@ fn a_port_has_one_binder_and_a_client_one_port() {
     assert_eq!(cluster.node(1).queue.len(), 1, "what is refused is not sent");
 }
 
-/// PT-04, PT-12: what a client sends after its bind reaches it.
+/// PT-03, PT-12: what a client sends after its bind reaches it.
 #[test]
 fn binder_receives_its_own_messages_at_once() {
     let mut cluster = Cluster::formed(2);
@@ -98,7 +98,7 @@ fn binder_receives_its_own_messages_at_once() {
     assert_eq!(received(&mut cluster, 1), ["1 +1", "1 1:11 mine"]);
 }
 
-/// PT-03, PT-05, PT-06
+/// PT-03, G-18, PT-06
 #[test]
 fn a_port_is_free_when_its_client_is_gone() {
     let mut cluster = two_binders();
@@ -120,7 +120,7 @@ fn a_port_is_free_when_its_client_is_gone() {
     assert_eq!(received(&mut cluster, 2), ["1 -1"]);
 }
 
-/// PT-07, PT-11
+/// PT-07
 #[test]
 fn messages_reach_one_or_all_binders() {
     let mut cluster = two_binders();
@@ -137,7 +137,7 @@ fn messages_reach_one_or_all_binders() {
     assert_eq!(received(&mut cluster, 3), ["7 +3", "7 3:12 myself"]);
 }
 
-/// PT-08, PT-09: there is no event for the ports of a lost node, but one when it returns.
+/// G-10, PT-09: there is no event for the ports of a lost node, but one when it returns.
 #[test]
 fn lost_nodes_are_removed_and_new_ones_reported() {
     let mut cluster = two_binders();
@@ -160,7 +160,7 @@ fn lost_nodes_are_removed_and_new_ones_reported() {
     }
 }
 
-/// PT-05: requests of a node during its separation come after its snapshot in the sync.
+/// G-18: requests of a node during its separation come after its snapshot in the sync.
 #[test]
 fn a_port_that_comes_and_goes_during_a_sync() {
     let mut cluster = two_binders();
@@ -175,7 +175,7 @@ fn a_port_that_comes_and_goes_during_a_sync() {
     assert_eq!(ports(&cluster, 1, 2).unwrap(), [12]);
 }
 
-/// PT-10: the own report of a node counts, also at nodes with another state.
+/// G-22: the own report of a node counts, also at nodes with another state.
 #[test]
 fn damaged_memory_heals() {
     let mut cluster = two_binders();
@@ -216,7 +216,7 @@ fn damaged_memory_heals() {
     assert!(matches!(nodes[0].poll(), Some(Output::Synced { .. })));
 }
 
-/// PT-02: messages of a node that is not synchronised are ignored.
+/// G-03: messages of a node that is not synchronised are ignored.
 #[test]
 fn other_incarnations_bind_no_ports() {
     let mut cluster = two_binders();

@@ -57,7 +57,7 @@ impl Run {
         self.receive_all();
     }
 
-    /// PT-08: binders learn of lost nodes by the view, after the events of the old one.
+    /// G-10: binders learn of lost nodes by the view, after the events of the old one.
     fn view(&mut self, side: &[u32]) {
         let from: BTreeMap<u32, Option<usize>> =
             side.iter().map(|id| (*id, self.random_nodes.cluster.nodes[id].stream)).collect();
@@ -173,7 +173,7 @@ impl Run {
         assert_eq!(self.received - before, self.binders.len() as u64);
     }
 
-    /// PT-05: all clients go, and nothing is bound.
+    /// G-18: all clients go, and nothing is bound.
     fn end(&mut self) {
         for (node, session) in core::mem::take(&mut self.binders).into_keys() {
             self.random_nodes.cluster.close(node, session);

@@ -76,7 +76,7 @@ fn member_that_dies_before_its_snapshot_never_appears() {
     cluster.check_settled(&[1, 2]);
 }
 
-/// G-20, G-27: the next view does the work again, and what is left over of the first does not
+/// G-20, G-21: the next view does the work again, and what is left over of the first does not
 /// count in it.
 #[test]
 fn a_sync_that_was_cut_short_is_done_again() {
@@ -96,7 +96,7 @@ fn a_sync_that_was_cut_short_is_done_again() {
     cluster.check_settled(&[1, 2, 3, 4]);
 }
 
-/// G-27: a snapshot of an earlier view is ignored.
+/// G-21: a snapshot of an earlier view is ignored.
 #[test]
 fn late_snapshot_is_ignored() {
     let mut cluster = meeting();
@@ -201,7 +201,7 @@ fn synced_event_comes_between_the_view_and_messages() {
     assert_eq!(*view, cluster.streams.last().unwrap().view.id);
 }
 
-/// G-26: if each node sends only its snapshot, no node holds operations.
+/// G-23: if each node sends only its snapshot, no node holds operations.
 #[test]
 fn nothing_waits_where_parts_come_first() {
     let mut cluster = meeting();
@@ -386,7 +386,7 @@ fn the_first_word_counts() {
     cluster.check_settled(&[1, 2, 3]);
 }
 
-/// G-12: the own state of a node counts, also against its snapshot. (No correct node sends such a
+/// G-22: the own state of a node counts, also against its snapshot. (No correct node sends such a
 /// snapshot.)
 #[test]
 fn own_state_takes_precedence() {

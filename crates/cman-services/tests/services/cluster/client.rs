@@ -209,7 +209,7 @@ impl Membership {
         self.members = Some(members);
     }
 
-    /// G-06, G-09.
+    /// G-06.
     fn message(&mut self, me: Process, sender: Process, number: u64, payload: bytes::Bytes) {
         let is_in = self.members.as_ref().is_some_and(|members| members.contains(&sender));
         assert!(

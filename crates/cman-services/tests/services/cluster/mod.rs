@@ -77,7 +77,7 @@ pub(crate) struct Cluster {
     /// Whether the end of a view loses messages of nodes that do not continue, if no member
     /// delivered them.
     pub(crate) lossy: bool,
-    /// Whether nodes send nothing but their snapshot during a sync (G-26).
+    /// Whether nodes send nothing but their snapshot during a sync (G-23).
     pub(crate) gated: bool,
     /// The nodes that leave in order with the next view.
     departed: Vec<NodeId>,
@@ -440,7 +440,7 @@ impl Cluster {
         self.check(id);
     }
 
-    /// This holds at a node at any time (G-03, G-26, PT-02): all listed processes are on members of
+    /// This holds at a node at any time (G-03, G-23): all listed processes are on members of
     /// its view.
     fn check(&self, id: u32) {
         let node = &self.nodes[&id];
