@@ -346,7 +346,7 @@ impl Node {
         self.report_quorum(now);
     }
 
-    /// Puts a frame into the datagrams for its destination and lane.
+    /// Puts a frame into the datagrams for its destination and lane.
     fn enqueue_frame(&self, to: To, frame: Frame, batches: &mut Batches) {
         let receiver = match to {
             To::Member(id) => Some(id.node),

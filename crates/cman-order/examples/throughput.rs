@@ -5,7 +5,7 @@
 #![expect(clippy::unwrap_used, reason = "an example that cannot go on stops")]
 
 use bytes::Bytes;
-use cman_order::{Message, Output, Queue, Setup, Stream};
+use cman_order::{Message, Queue, Setup, Stream};
 use cman_types::{Epoch, Incarnation, Instant, MemberId, NodeId, Salt, ViewId};
 use cman_wire::frame::Frame;
 use core::time::Duration;
@@ -56,18 +56,14 @@ fn run(size: usize, members: usize, senders: usize, count: usize) -> Duration {
                 }
             }
             stream.flush(now);
-            while let Some(out) = stream.poll() {
-                let from = u16::try_from(me).unwrap();
-                match out {
-                    Output::Deliver(_) => delivered[me] += 1,
-                    Output::Unicast(to, frame) => inbox[usize::from(to)].push((from, frame)),
-                    Output::Multicast(frame) => {
-                        for to in (0..members).filter(|to| *to != me) {
-                            inbox[to].push((from, frame.clone()));
-                        }
-                    }
+            let from = u16::try_from(me).unwrap();
+            while let Some((to, frame)) = stream.poll_frame() {
+                let is_receiver = |at: &usize| to.map_or(*at != me, |to| usize::from(to) == *at);
+                for at in (0..members).filter(is_receiver) {
+                    inbox[at].push((from, frame.clone()));
                 }
             }
+            delivered[me] += core::iter::from_fn(|| stream.poll_delivery()).count();
         }
     }
     begin.elapsed()

@@ -7,7 +7,7 @@
 //!    ([`Stream::on_data`], [`Stream::on_sequence`], [`Stream::on_repair_request`],
 //!    [`Stream::on_ack`]),
 //! 2. calls [`Stream::flush`] after all pending input, and at the latest at [`Stream::due`],
-//! 3. handles the outputs of [`Stream::poll`]: frames to send, messages to deliver,
+//! 3. handles [`Stream::poll_frame`] and [`Stream::poll_delivery`],
 //! 4. ends the stream with its view: [`Stream::freeze`]; [`Stream::holdings`] for the proposer,
 //!    which computes a [`plan`] from those of all members; [`Stream::recover`]; [`Stream::close`].
 //!
@@ -46,7 +46,7 @@
 //!
 //! ```
 //! use bytes::Bytes;
-//! use cman_order::{Message, Output, Queue, Setup, Stream};
+//! use cman_order::{Message, Queue, Setup, Stream};
 //! use cman_types::{Epoch, Incarnation, Instant, MemberId, NodeId, Salt, ViewId};
 //! use core::time::Duration;
 //!
@@ -65,9 +65,9 @@
 //! let mut stream = Stream::open(Instant::ZERO, setup, Queue::new());
 //! stream.send(Message { payload: Bytes::from_static(b"hello"), safe: true }).unwrap();
 //! stream.flush(Instant::ZERO);
-//! let Some(Output::Deliver(delivery)) = stream.poll() else { panic!() };
+//! let delivery = stream.poll_delivery().unwrap();
 //! assert_eq!((delivery.number, &delivery.payload[..]), (1, &b"hello"[..]));
-//! assert_eq!((stream.poll(), stream.due()), (None, Instant::FAR));
+//! assert_eq!((stream.poll_frame(), stream.due()), (None, Instant::FAR));
 //! ```
 #![forbid(unsafe_code)]
 
@@ -101,4 +101,4 @@ pub use queue::{Message, Queue, SendError};
 pub use recovery::plan;
 pub use setup::Setup;
 pub use stats::Stats;
-pub use stream::{Closed, Output, Stream};
+pub use stream::{Closed, Outgoing, Stream};

@@ -37,16 +37,8 @@ use cman_types::{Instant, Prng};
 use cman_wire::frame::{Data, Frame, Run, Sequence};
 use std::collections::VecDeque;
 
-/// What the caller has to do.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub enum Output {
-    /// Send a frame to all other members.
-    Multicast(Frame),
-    /// Send a frame to one member.
-    Unicast(u16, Frame),
-    /// Deliver a message to this node's clients.
-    Deliver(Delivery),
-}
+/// A frame to send: to the member with this index, or to all other members.
+pub type Outgoing = (Option<u16>, Frame);
 
 /// The phase of the view.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -94,7 +86,7 @@ pub struct Stream {
     tail_relay: TailRelay,
     repair_responses: RepairResponses,
 
-    frames: VecDeque<Output>,
+    frames: VecDeque<Outgoing>,
     deliveries: VecDeque<Delivery>,
     due: Instant,
     stats: Stats,
@@ -171,9 +163,14 @@ impl Stream {
         &self.queue
     }
 
-    /// The next output after a flush; `None` when there is no more. Frames come before deliveries.
-    pub fn poll(&mut self) -> Option<Output> {
-        self.frames.pop_front().or_else(|| self.deliveries.pop_front().map(Output::Deliver))
+    /// The next frame to send after a flush.
+    pub fn poll_frame(&mut self) -> Option<Outgoing> {
+        self.frames.pop_front()
+    }
+
+    /// The next message to deliver after a flush.
+    pub fn poll_delivery(&mut self) -> Option<Delivery> {
+        self.deliveries.pop_front()
     }
 
     /// When to call [`Self::flush`] at the latest, even without input; [`Instant::FAR`] when idle.

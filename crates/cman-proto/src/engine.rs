@@ -213,7 +213,7 @@ impl Engine {
         &self.cfg.cluster.timing
     }
 
-    /// Until when the admission of a node is delayed. R-126.
+    /// Until when the admission of a node is delayed. R-125.
     #[must_use]
     pub fn rejoin_delayed_until(&self, now: Instant, node: NodeId) -> Option<Instant> {
         let backoff = &self.admission.rejoin_backoff;

@@ -1,5 +1,5 @@
 //! Members leave cleanly: at their own request, or because an administrator kills them (R-78,
-//!
+//!
 //!
 //! The coordinator also evicts silent members (`detector::hub`) and lagging ones (`messages`).
 
@@ -29,7 +29,7 @@ impl Engine {
     }
 
     /// Removes a member, as soon as there is a working view. `because`: the reason for the
-    /// operators, or nothing. R-79.
+    /// operators, or nothing. R-78.
     ///
     /// # Errors
     /// This node is in no view or is leaving, or the node is not a member.
@@ -212,7 +212,7 @@ impl Engine {
     }
 
     /// The node has left. Messages that are still queued are lost; the event informs the clients
-    /// (R-44m).
+    /// (R-40m).
     pub(crate) fn depart(&mut self) {
         match self.departure_of(self.me()).and_then(|departure| departure.kill.as_ref()) {
             Some(kill) => self.end_fatally(Fatal::Killed { by: kill.by }),

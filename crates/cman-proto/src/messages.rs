@@ -1,8 +1,8 @@
 //! The messages of the view: the engine passes frames to the ordered stream, and takes from it what
 //! must be sent and delivered.
 
-use cman_order::{Delivery, Message, Output, Queue, SendError, Setup, Stream};
-use cman_types::{Instant, MemberId, NodeSet, View, ViewId};
+use cman_order::{Delivery, Message, Queue, SendError, Setup, Stream};
+use cman_types::{Instant, MemberId, NodeSet, ViewId};
 use cman_wire::{
     Frame,
     frame::{Holdings, MembershipReason, Plan, ViewEnd},
@@ -33,7 +33,7 @@ impl Engine {
     }
 
     /// Sends a message even if the queue is full: for the services, such as the snapshot of a state
-    /// transfer. An `urgent` message goes before all others in the queue.
+    /// transfer (R-40m). An `urgent` message goes before all others in the queue.
     pub fn send_unbounded(&mut self, now: Instant, message: Message, urgent: bool) {
         self.begin_input(now);
         match &mut self.messages.stream {
@@ -169,22 +169,18 @@ impl Engine {
 
     /// Sends and delivers what the stream has ready. R-63r.
     pub(crate) fn drain_stream(&mut self) {
-        while let Some(output) = self.messages.stream_mut().and_then(Stream::poll) {
-            match output {
-                Output::Multicast(frame) => self.multicast_stream_frame(frame),
-                Output::Unicast(index, frame) => {
-                    let Some(id) = self.id_at(index) else { continue };
-                    if matches!(frame, Frame::Data(_)) {
-                        self.push(To::Member(id), frame);
-                    } else {
-                        self.send(id, frame);
-                    }
+        while let Some((to, frame)) = self.messages.stream_mut().and_then(Stream::poll_frame) {
+            match to.map(|index| self.id_at(index)) {
+                None => self.multicast_stream_frame(frame),
+                Some(Some(id)) if matches!(frame, Frame::Data(_)) => {
+                    self.push(To::Member(id), frame)
                 }
-                Output::Deliver(delivery) => {
-                    let deliver = self.view.as_ref().and_then(|view| deliver(view, delivery));
-                    self.emit_delivery(deliver);
-                }
+                Some(Some(id)) => self.send(id, frame),
+                Some(None) => {}
             }
+        }
+        while let Some(delivery) = self.messages.stream_mut().and_then(Stream::poll_delivery) {
+            self.emit_delivery(delivery);
         }
         let reopened = match &mut self.messages.stream {
             StreamState::Waiting(queue) => queue.reopened(),
@@ -209,16 +205,16 @@ impl Engine {
         self.push(To::All, frame);
     }
 
-    fn emit_delivery(&mut self, deliver: Option<Deliver>) {
-        if let Some(deliver) = deliver {
-            self.emit(Event::Deliver(deliver));
-        }
+    fn emit_delivery(&mut self, delivery: Delivery) {
+        let (Some(view), Some(sender)) = (&self.view, self.id_at(delivery.sender)) else { return };
+        let Delivery { number, safe, payload, .. } = delivery;
+        self.emit(Event::Deliver(Deliver { view: view.id, sender, number, safe, payload }));
     }
 
     // --- the end of a view ------------------------------------------------------------------
 
     /// The view has ended: the stream sends, orders and delivers nothing in it any more (R-22,
-    ///
+    ///
     pub(crate) fn freeze_stream(&mut self) {
         // Messages that are ready belong to the time before the freeze.
         self.drain_stream();
@@ -278,7 +274,6 @@ impl Engine {
                 return;
             }
         };
-        let Some(view) = self.view.clone() else { return };
         let (sequence, stable, members) = match self.own_lineage(plan) {
             Some(lineage) => {
                 let members = lineage.members.iter().collect();
@@ -288,11 +283,11 @@ impl Engine {
         };
         let closed = stream.close(sequence, stable);
         for delivery in closed.before {
-            self.emit_delivery(deliver(&view, delivery));
+            self.emit_delivery(delivery);
         }
         self.emit(Event::Transitional(members));
         for delivery in closed.after {
-            self.emit_delivery(deliver(&view, delivery));
+            self.emit_delivery(delivery);
         }
         self.messages.stream = StreamState::Waiting(closed.queue);
     }
@@ -323,10 +318,4 @@ impl Engine {
             open @ StreamState::Open(_) => open,
         };
     }
-}
-
-fn deliver(view: &View, delivery: Delivery) -> Option<Deliver> {
-    let sender = view.members.get(usize::from(delivery.sender))?.id;
-    let Delivery { number, safe, payload, .. } = delivery;
-    Some(Deliver { view: view.id, sender, number, safe, payload })
 }

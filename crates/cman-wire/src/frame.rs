@@ -310,7 +310,7 @@ pub enum HelloKind {
     Coordinator,
 }
 
-/// The announcement of a candidate or coordinator..
+/// The announcement of a candidate or coordinator..
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Hello {
     /// The sender's role.
@@ -646,7 +646,7 @@ pub struct ViewSuperseded {
     pub members: NodeSet,
 }
 
-/// A request that a member leaves..
+/// A request that a member leaves. R-78.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Leave {
     /// The sender's view.
@@ -659,7 +659,7 @@ pub struct Leave {
     pub kill: Option<Kill>,
 }
 
-/// Who kills a member, and why. R-79.
+/// Who kills a member, and why. R-78.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Kill {
     /// The node on which an administrator or a program requested it.

@@ -212,7 +212,7 @@ fn each_view_is_synced_soon_after_its_install() {
     assert_eq!(bus.synced, BTreeMap::from([(1, second), (2, second), (3, first)]));
 }
 
-///
+///
 #[test]
 fn three_nodes_form_one_view() {
     let mut bus = Bus::new(3);
@@ -265,7 +265,7 @@ fn coordinator_and_deputy_die_together() {
     }
 }
 
-///
+///
 #[test]
 fn a_restarted_node_is_back_within_a_second() {
     for dead in [1, 3] {
@@ -334,7 +334,7 @@ fn a_node_with_a_full_disk_gives_up_its_votes_to_the_others() {
     }
 }
 
-///
+///
 #[test]
 fn killed_node_is_informed_and_evicted() {
     for victim in [1, 2] {
@@ -386,7 +386,7 @@ impl Bus {
     }
 }
 
-///
+///
 #[test]
 fn node_is_evicted_during_a_view_change_or_its_leave() {
     let mut bus = Bus::new(3);

@@ -1,4 +1,4 @@
-//! Ends a view..
+//! Ends a view..
 
 use super::{Phase, Stream};
 use crate::{
@@ -70,7 +70,7 @@ impl Stream {
     }
 
     /// Closes the view and delivers the rest of its sequence. R-27. Of the outputs that
-    /// [`Self::poll`] has not returned yet, frames are dropped and deliveries come first. R-160.
+    /// the caller has not polled yet, frames are dropped and deliveries come first. R-160.
     #[must_use]
     pub fn close(mut self, plan: &[OrderRecord], stable: u64) -> Closed {
         let mut end = End {

@@ -1,6 +1,6 @@
 //! Does what follows from the input: sends, orders, delivers and requests.
 
-use super::{Output, Phase, Stream};
+use super::{Phase, Stream};
 use crate::{
     limits::{BURST_UNITS, PACKING_WAIT, REQUEST_RANGES_MAX},
     sequencer::Sequencer,
@@ -13,7 +13,7 @@ use cman_wire::frame::{Ack, Frame, RepairRequest};
 const TRIES_BEFORE_OTHERS: u32 = 2;
 
 impl Stream {
-    /// Call this after all pending input was handled; [`Self::poll`] then returns the outputs. Many
+    /// Call this after all pending input was handled; it makes frames and deliveries. Many
     /// inputs for one flush lead to few frames. R-161.
     pub fn flush(&mut self, now: Instant) {
         match self.phase {
@@ -142,7 +142,7 @@ impl Stream {
 
     fn multicast(&mut self, frame: Frame) {
         if !self.peers.is_empty() {
-            self.frames.push_back(Output::Multicast(frame));
+            self.frames.push_back((None, frame));
         }
     }
 
@@ -194,7 +194,7 @@ impl Stream {
         let reminders = self.sequencer.as_mut().map(Sequencer::take_reminders).unwrap_or_default();
         for member in reminders {
             let order = self.sequence_frame(next, Vec::new());
-            self.frames.push_back(Output::Unicast(member, order));
+            self.frames.push_back((Some(member), order));
         }
     }
 
@@ -214,7 +214,7 @@ impl Stream {
 
     fn send_ack(&mut self) {
         let ack = Ack { view: self.setup.view, held: self.store.held(), sent: self.sent };
-        self.frames.push_back(Output::Unicast(self.setup.coordinator, Frame::Ack(ack)));
+        self.frames.push_back((Some(self.setup.coordinator), Frame::Ack(ack)));
     }
 
     /// Resends the first own unit without an order record: either the coordinator did not receive
@@ -243,12 +243,7 @@ impl Stream {
     fn resend_unit(&mut self, sender: u16, unit: u64, to_all: bool) {
         let Some(payload) = self.store.get(sender, unit).cloned() else { return };
         let frame = self.data_frame(sender, unit, payload);
-        let to = self.setup.coordinator;
-        self.frames.push_back(if to_all {
-            Output::Multicast(frame)
-        } else {
-            Output::Unicast(to, frame)
-        });
+        self.frames.push_back(((!to_all).then_some(self.setup.coordinator), frame));
     }
 
     /// Requests missing units and records. R-51o.
@@ -268,7 +263,7 @@ impl Stream {
         self.stats.requested_records += 1;
         let request =
             RepairRequest { view: self.setup.view, units: Vec::new(), records: Some(range) };
-        self.frames.push_back(Output::Unicast(of, Frame::RepairRequest(request)));
+        self.frames.push_back((Some(of), Frame::RepairRequest(request)));
     }
 
     fn request_units(&mut self, now: Instant) {
@@ -285,7 +280,7 @@ impl Stream {
                 self.stats.requested_units += count.sum::<u64>();
                 let request =
                     RepairRequest { view: self.setup.view, units: units.to_vec(), records: None };
-                self.frames.push_back(Output::Unicast(of, Frame::RepairRequest(request)));
+                self.frames.push_back((Some(of), Frame::RepairRequest(request)));
             }
         }
     }

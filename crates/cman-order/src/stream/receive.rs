@@ -1,7 +1,7 @@
 //! Handles frames of other members. Responses to requests are queued; everything else is sent by
 //! the next flush.
 
-use super::{Output, Phase, Stream};
+use super::{Phase, Stream};
 use crate::{
     limits::{REORDER_WAIT, UNITS_AHEAD_MAX},
     records::{Added, last_unit},
@@ -110,7 +110,7 @@ impl Stream {
         if let Some(range) = request.records.filter(|_| self.phase == Phase::Open) {
             let runs_max = self.setup.runs_max();
             for (first, runs) in self.repair_responses.records(from, range, runs_max, &self.store) {
-                self.frames.push_back(Output::Unicast(from, self.sequence_frame(first, runs)));
+                self.frames.push_back((Some(from), self.sequence_frame(first, runs)));
             }
         }
         for &(sender, _, last) in &request.units {
@@ -128,10 +128,10 @@ impl Stream {
                 let data = self.data_frame(sender, unit, payload.clone());
                 if self.repair_responses.is_widely_requested(now, sender, unit) {
                     self.stats.repaired_for_all += 1;
-                    self.frames.push_back(Output::Multicast(data.clone()));
+                    self.frames.push_back((None, data.clone()));
                 }
                 // Multicast may not reach the requester.
-                self.frames.push_back(Output::Unicast(from, data));
+                self.frames.push_back((Some(from), data));
             }
         }
     }

@@ -68,13 +68,11 @@ impl Cluster {
             let mut frames = Vec::new();
             for (me, stream) in (0..).zip(&mut self.streams) {
                 stream.flush(self.now);
-                while let Some(out) = stream.poll() {
-                    match out {
-                        Output::Deliver(delivery) => self.delivered[usize::from(me)].push(delivery),
-                        Output::Multicast(frame) => frames.push((me, None, frame)),
-                        Output::Unicast(to, frame) => frames.push((me, Some(to), frame)),
-                    }
+                while let Some((to, frame)) = stream.poll_frame() {
+                    frames.push((me, to, frame));
                 }
+                let deliveries = core::iter::from_fn(|| stream.poll_delivery());
+                self.delivered[usize::from(me)].extend(deliveries);
             }
             if frames.is_empty() {
                 return;
@@ -158,9 +156,9 @@ fn all_deliver_the_same_and_then_are_silent() {
 
 /// The order frames that a stream sends.
 fn orders(stream: &mut Stream) -> Vec<Sequence> {
-    let sent = core::iter::from_fn(|| stream.poll());
+    let sent = core::iter::from_fn(|| stream.poll_frame());
     let order = |out| match out {
-        Output::Multicast(Frame::Sequence(order)) => Some(order),
+        (None, Frame::Sequence(order)) => Some(order),
         _ => None,
     };
     sent.filter_map(order).collect()
@@ -176,8 +174,8 @@ fn a_flush_orders_all_that_came() {
         assert_eq!(other.send(message(text, false)), Ok(()));
         other.flush(now + 10 * MS);
         other.flush(now + 20 * MS);
-        let Some(Output::Multicast(Frame::Data(data))) = other.poll() else { panic!("no unit") };
-        while other.poll().is_some() {}
+        let Some((None, Frame::Data(data))) = other.poll_frame() else { panic!("no unit") };
+        while other.poll_frame().is_some() {}
         data
     });
     let mut coordinator = Stream::open(now, setup(0, 3), Queue::new());
@@ -189,7 +187,7 @@ fn a_flush_orders_all_that_came() {
     coordinator.on_data(now, 2, &third);
     coordinator.on_data(now, 1, first);
     assert_eq!(coordinator.send(message("own", false)), Ok(()));
-    assert_eq!(coordinator.poll(), None, "R-161");
+    assert_eq!(coordinator.poll_frame(), None, "R-161");
     coordinator.flush(now);
     let run = |sender, count| Run { sender, from: 1, count };
     let runs = vec![run(2, 1), run(1, 2), run(0, 1)];
@@ -365,10 +363,10 @@ fn frozen_streams_serve_but_do_not_deliver() {
     assert_eq!(streams[0].send(message("waits", false)), Ok(()));
     assert_eq!(streams[1].send(message("late", false)), Ok(()));
     streams[1].flush(now);
-    let Some(Output::Multicast(Frame::Data(late))) = streams[1].poll() else { panic!("no unit") };
+    let Some((None, Frame::Data(late))) = streams[1].poll_frame() else { panic!("no unit") };
     streams[0].on_data(now, 1, &late);
     streams[0].flush(now);
-    assert_eq!((streams[0].poll(), streams[0].due()), (None, Instant::FAR));
+    assert_eq!((streams[0].poll_frame(), streams[0].due()), (None, Instant::FAR));
     let holdings = streams[0].holdings();
     assert_eq!((holdings.delivered, holdings.units), (1, vec![(1, late.unit, late.unit)]));
     let units = vec![(1, late.unit, late.unit)];
@@ -377,8 +375,8 @@ fn frozen_streams_serve_but_do_not_deliver() {
         2,
         &RepairRequest { view: view(), units, records: Some((1, u64::MAX)) },
     );
-    assert_eq!(streams[0].poll(), Some(Output::Unicast(2, Frame::Data(late))));
-    assert_eq!(streams[0].poll(), None);
+    assert_eq!(streams[0].poll_frame(), Some((Some(2), Frame::Data(late))));
+    assert_eq!(streams[0].poll_frame(), None);
 }
 
 /// R-25, R-40m, R-42m, P4: the last member of a view delivers all messages that it sent as a whole.

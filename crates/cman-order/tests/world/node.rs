@@ -6,7 +6,7 @@ use crate::{
     net::Flight,
 };
 use bytes::Bytes;
-use cman_order::{Delivery, Message, Output, SendError, Stream};
+use cman_order::{Delivery, Message, SendError, Stream};
 use cman_types::Instant;
 use cman_wire::frame::Frame;
 
@@ -100,20 +100,19 @@ impl World {
         stream.flush(now);
         assert!(stream.due() > now, "a flush left work at {now:?}: {:?}", stream.stats());
         self.held_max = self.held_max.max(stream.stats().held_bytes);
-        while let Some(out) = self.nodes[at].stream.as_mut().and_then(Stream::poll) {
-            match out {
-                Output::Deliver(delivery) => self.deliver(at, &delivery, When::Open),
-                Output::Unicast(to, frame) => {
-                    let to = self.views[self.nodes[at].view].members[usize::from(to)];
-                    self.send(at, to, frame);
-                }
-                Output::Multicast(frame) => {
-                    let members = self.views[self.nodes[at].view].members.clone();
+        while let Some((to, frame)) = self.nodes[at].stream.as_mut().and_then(Stream::poll_frame) {
+            let members = self.views[self.nodes[at].view].members.clone();
+            match to {
+                Some(to) => self.send(at, members[usize::from(to)], frame),
+                None => {
                     for to in members.into_iter().filter(|to| *to != at) {
                         self.send(at, to, frame.clone());
                     }
                 }
             }
+        }
+        while let Some(delivery) = self.nodes[at].stream.as_mut().and_then(Stream::poll_delivery) {
+            self.deliver(at, &delivery, When::Open);
         }
         let node = &mut self.nodes[at];
         if node.stream.as_mut().is_some_and(Stream::reopened) {

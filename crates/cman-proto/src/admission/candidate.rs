@@ -1,5 +1,5 @@
-//! A candidate listens, sends hellos, and proposes a view if no better node does (R-16, R-34 to
-//!
+//! A candidate listens, sends hellos, and proposes a view if no better node does (R-34 to
+//!
 
 use cman_types::{Instant, MemberId};
 use cman_wire::frame::{HelloKind, MembershipReason};
@@ -101,12 +101,12 @@ impl Engine {
         }
     }
 
-    /// the best candidate proposes first, each next one half a token later. A node that
+    /// the best candidate proposes first, each next one half a token later. A node that
     /// receives no hellos listens for a token more.
     ///
     /// All candidates are compared by their last hello, this node too. If a node compared its
     /// present state with older hellos of the others, all nodes could take themselves for the best.
-    ///
+    ///
     fn is_own_turn(&mut self, now: Instant) -> bool {
         let timing = self.cfg.timing;
         let others = self.other_candidates(now);
@@ -132,7 +132,7 @@ impl Engine {
         listened && now.since(candidate.since) >= first + turn + alone
     }
 
-    /// Candidates with a two-way path to this node, and their preferences. R-82h.
+    /// Candidates with a two-way path to this node, and their preferences. R-125.
     fn other_candidates(&self, now: Instant) -> BTreeMap<MemberId, Preference> {
         let (limit, me) = (now.before(self.hello_window()), self.me());
         let respects_backoff = match &self.phase {
@@ -272,7 +272,7 @@ mod tests {
         Engine::new(now, cfg)
     }
 
-    /// R-82h: a delay of a minute counts for four tokens.
+    /// a delay of a minute counts for four tokens.
     #[test]
     fn a_candidate_ignores_delays_after_four_tokens() {
         let begin = Instant::ZERO + TOKEN;

@@ -1,5 +1,5 @@
-//! Hellos: how a node announces itself, and how it reacts to the hellos of others (R-06, R-64r,
-//!
+//! Hellos: how a node announces itself, and how it reacts to the hellos of others (R-74, R-64r,
+//!
 
 use cman_types::{Instant, MemberId, NodeId, NodeSet, View};
 use cman_wire::{

@@ -20,7 +20,7 @@ impl Engine {
     pub(super) fn on_hello_as_coordinator(&mut self, now: Instant, from: MemberId, hello: &Hello) {
         let Some(view) = &self.view else { return };
         if view.contains(&from) && hello.epoch_seen < view.id.epoch {
-            return; // Sent before the view was installed.
+            return; // Sent before the view was installed.
         }
         let forbidden = self.is_merge_forbidden(now, &from, hello);
         if let Some(until) = self.rejoin_delayed_until(now, from.node).filter(|_| !forbidden) {
@@ -46,7 +46,7 @@ impl Engine {
         known.is_some_and(|known| known.id != *from && !self.replaces(now, &known, from))
     }
 
-    /// whether a new incarnation of a member's node takes its place. From the same
+    /// whether a new incarnation of a member's node takes its place. From the same
     /// address it does, because a port has one owner. From another address it does not while the
     /// member replies.
     fn replaces(&mut self, now: Instant, known: &Member, from: &MemberId) -> bool {

@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// Number of echoes in one frame. With them a heartbeat fits a datagram. If the echoes take several
-/// datagrams, each is useful without the others. R-111.
+/// datagrams, each is useful without the others. R-110.
 const ECHOES_MAX: usize = 256;
 
 impl Engine {

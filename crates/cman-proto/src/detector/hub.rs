@@ -90,7 +90,7 @@ impl Engine {
         }
     }
 
-    /// A member replied, and may have granted. R-113.
+    /// A member replied, and may have granted. R-110.
     pub(crate) fn on_heartbeat_reply(
         &mut self,
         now: Instant,

@@ -129,7 +129,7 @@ impl RejoinBackoff {
     }
 
     /// The same for a view without quorum. It needs all nodes, so no delay is longer than
-    /// `limit`. R-126.
+    /// `limit`. R-125.
     pub(crate) fn until_at_most(
         &self,
         now: Instant,
@@ -214,7 +214,7 @@ mod tests {
         assert_eq!(waits, [1, 2, 4, 8, 16, 32, 60, 60]);
     }
 
-    /// the delay is bounded from its beginning.
+    /// the delay is bounded from its beginning.
     #[test]
     fn without_quorum_delays_are_short() {
         let mut backoff = RejoinBackoff::default();

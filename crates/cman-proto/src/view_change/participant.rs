@@ -395,7 +395,7 @@ impl Engine {
         }
     }
 
-    /// The promised ballot is decided. R-28.
+    /// The promised ballot is decided. R-27.
     pub(crate) fn on_install(&mut self, now: Instant, from: MemberId, install: &Install) {
         if install.ballot.coordinator == from {
             self.install_recovered(now, install.ballot);

@@ -114,7 +114,7 @@ impl Engine {
         self.advance(now);
     }
 
-    /// The highest wire version that all members support, by their hellos. R-115.
+    /// The highest wire version that all members support, by their hellos. R-190.
     fn common_wire_version(&self, members: &[Member]) -> u8 {
         let own = self.installed.wire_version;
         let supported = |member: &Member| {

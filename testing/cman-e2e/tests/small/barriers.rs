@@ -150,7 +150,7 @@ fn invalid_requests_are_refused_and_waits_time_out() -> Result<()> {
     Ok(())
 }
 
-/// BR-12, BR-13. The recording of the daemon is also replayed.
+/// G-10, BR-13. The recording of the daemon is also replayed.
 #[test]
 fn a_node_that_dies_is_not_waited_for() -> Result<()> {
     let mut cluster = binaries::cluster(&Conf::new(3).token(TOKEN_MS))?;
@@ -200,7 +200,7 @@ fn process_that_waits(cluster: &Cluster, number: usize, barrier: &str) -> Result
     Ok(child)
 }
 
-/// BR-15: while it waits, or anywhere on the way there.
+/// G-18: while it waits, or anywhere on the way there.
 #[test]
 fn a_client_that_is_killed_leaves_no_barrier() -> Result<()> {
     let cluster = formed()?;

@@ -140,7 +140,7 @@ fn receive_all(client: &Client) -> Result<Vec<Notice>> {
     Ok(notices)
 }
 
-/// PT-06 to PT-09, PT-12, PT-15: 5 % of the datagrams are lost. A node dies while all nodes write,
+/// PT-06 to PT-09, PT-12, G-02: 5 % of the datagrams are lost. A node dies while all nodes write,
 /// and returns.
 #[test]
 fn ports_under_loss_and_death() -> Result<()> {
@@ -216,7 +216,7 @@ fn first_difference<'a>(a: &'a [Notice], b: &'a [Notice]) -> Option<(&'a Notice,
     a.iter().zip(b).find(|(one, other)| one != other)
 }
 
-/// PT-03, PT-05, PT-06: bindings are reported as events, and shown in the status.
+/// PT-03, G-18, PT-06: bindings are reported as events, and shown in the status.
 #[test]
 fn a_port_comes_and_goes_with_its_client() -> Result<()> {
     let cluster = formed()?;

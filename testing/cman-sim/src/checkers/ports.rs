@@ -1,4 +1,4 @@
-//! Ports: the bindings that nodes store, and the events of binders (PT-02, PT-06 to PT-10, PT-15).
+//! Ports: the bindings that nodes store, and the events of binders (PT-06 to PT-09, G-02, G-03).
 //!
 //! Each message to a port contains its sender and its number among those that the sender sent to
 //! that port. So a binder detects missing and repeated messages.
@@ -131,7 +131,7 @@ impl Binder {
         }
     }
 
-    /// PT-08: bindings and numbers of nodes that did not come along are void.
+    /// G-10: bindings and numbers of nodes that did not come along are void.
     fn forget_absent(&mut self, along: &BTreeSet<NodeId>) {
         for (_, bound) in self.bound.iter_mut().filter(|(node, _)| !along.contains(node)) {
             *bound = false;
@@ -210,7 +210,7 @@ impl Ports {
         all.into_iter().try_for_each(|(port, log)| self.histories.check(&me, &step, &port, log))
     }
 
-    /// Checks the bindings that the node stores after a step (PT-02).
+    /// Checks the bindings that the node stores after a step (G-03).
     ///
     /// # Errors
     /// It stores a binding of a node that is not in its view.

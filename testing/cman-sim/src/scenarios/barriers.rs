@@ -37,7 +37,7 @@ const WOKEN_MIN: u64 = 3;
 
 pub(super) fn all() -> Vec<Scenario> {
     vec![
-        // BR-05, BR-10 to BR-13, BR-15.
+        // BR-05, BR-10 to BR-13, G-18.
         Scenario::new(
             "barriers",
             "clients meet at barriers while nodes and clients die and the network fails",

@@ -48,7 +48,7 @@ pub(super) fn all() -> Vec<Scenario> {
         Cluster::plain(5),
         twin_epoch,
     ));
-    //
+    //
     all.push(Scenario::new(
         "late-install",
         "decisions are late by up to 0.6 T and meet the next ballot",
@@ -109,7 +109,7 @@ fn timed() -> Vec<Scenario> {
         ("kill-9-coordinator-and-member", "both die at once: one view, quorum stays", |world| {
             vec![coordinator(world), member(world)]
         }),
-        //
+        //
         ("kill-9-half", "half of the cluster crashes at once, with the coordinator", |world| {
             let first = coordinator(world);
             let rest = world.living().into_iter().filter(|&host| host != first);

@@ -20,14 +20,14 @@ const NODES: usize = 1000;
 
 pub(super) fn all() -> Vec<Scenario> {
     vec![
-        //
+        //
         Scenario::new(
             "thousand-nodes-idle",
             "a thousand nodes form one view; members work no harder than among a hundred",
             Cluster::plain(NODES),
             |world, _| idle(world),
         ),
-        //
+        //
         Scenario::new(
             "thousand-nodes-one-fails",
             "one of a thousand crashes: one view within token + 300 ms",

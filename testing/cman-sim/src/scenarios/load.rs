@@ -23,7 +23,7 @@ use crate::{
 };
 
 const CASES: [(&str, &str, usize, PlainPlay); 11] = [
-    // P2.
+    // P2.
     (
         "join-storm-while-loaded",
         "seven nodes join nine that send much: few views, no quorum lost, no pause",

@@ -253,7 +253,7 @@ fn replayed_answers(world: &mut World) -> Check {
 }
 
 /// Views a minute that a node may cause without which no quorum exists: it is lost after T, and as
-/// a candidate it ignores delays after 4 T (R-82h), so it comes and goes once in 5 T of 2 s. One
+/// a candidate it ignores delays after 4 T, so it comes and goes once in 5 T of 2 s. One
 /// more, because minutes begin at any time.
 const NEEDED_NODE_MAX: usize = 13;
 

@@ -96,7 +96,7 @@ fn both(a: usize, b: usize) -> Paths {
 
 fn lasting() -> Vec<Scenario> {
     let cases = [
-        // R-16, R-61r.
+        // R-34, R-61r.
         ("star-centre-dies", "only paths to and from one node are left; then it crashes", None),
         //
         (
@@ -194,7 +194,7 @@ fn chain_around_coordinator(world: &mut World) -> Check {
 
 fn weather() -> Vec<Scenario> {
     vec![
-        //
+        //
         Scenario::new(
             "reorder-0.6T",
             "2 % of all datagrams are late by up to 0.6 T: nothing happens",

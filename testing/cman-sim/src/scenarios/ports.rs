@@ -32,7 +32,7 @@ const COMPARED_MIN: u64 = 4_000;
 
 pub(super) fn all() -> Vec<Scenario> {
     vec![
-        // PT-07 to PT-09, PT-15.
+        // PT-07 to PT-09, G-02.
         Scenario::new(
             "ports-of-all-nodes",
             "5 % loss, a crash, a partition: binders receive the same events and bindings",

@@ -292,7 +292,7 @@ fn two_node(world: &mut World) -> Check {
     expect(world, claims_quorum, "one of two goes on alone")
 }
 
-///
+///
 fn two_node_apart(world: &mut World) -> Check {
     settle(world)?;
     let within = token(world) * 6;

@@ -27,7 +27,7 @@ pub(super) fn all() -> Vec<Scenario> {
         Cluster::plain(3),
         |world, _| plug_pulled(world),
     ));
-    //
+    //
     all.push(Scenario::new(
         "state-rolled-back",
         "a state directory is rolled back to older and older contents, the clock with it",

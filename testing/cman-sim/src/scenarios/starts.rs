@@ -28,14 +28,14 @@ pub(super) fn all() -> Vec<Scenario> {
     let mut all = Vec::new();
     for (nodes, seconds) in [(3, 2), (16, 4), (32, 8)] {
         all.push(Scenario::new(
-            //
+            //
             format!("cold-start-{nodes}"),
             "nodes started together: one view, quorate, in a few seconds and at most 4 views",
             Cluster::plain(nodes),
             move |world, _| cold_start(world, Duration::from_secs(seconds)),
         ));
     }
-    //
+    //
     all.push(Scenario::new(
         "old-hello",
         "a hello from before the join arrives after it, and causes no view",
@@ -63,14 +63,14 @@ pub(super) fn all() -> Vec<Scenario> {
         Cluster::plain(3),
         |world, _| leave_last(world),
     ));
-    //
+    //
     all.push(Scenario::new(
         "kill-member",
         "an administrator kills a member",
         Cluster::plain(5),
         |world, _| kill(world, false),
     ));
-    //
+    //
     all.push(Scenario::new(
         "kill-coordinator",
         "an administrator kills the coordinator",

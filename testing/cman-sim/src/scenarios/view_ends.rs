@@ -72,7 +72,7 @@ pub(super) fn all() -> Vec<Scenario> {
             5,
             deaf_flush,
         ),
-        //
+        //
         (
             "skip-then-meet",
             "a plan with a hole fails; a member that can fill the hole is in the next one",

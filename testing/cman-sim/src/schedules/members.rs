@@ -33,7 +33,7 @@ pub(crate) fn heavy() -> Cluster {
 const WINDOW: u32 = 30;
 
 /// Most views of a node in that time. No quorum exists without the stalling node (decision 0008).
-/// It is lost after T, and as a candidate it ignores delays after 4 T (R-82h), so it comes and goes
+/// It is lost after T, and as a candidate it ignores delays after 4 T, so it comes and goes
 /// once in 5 T. One more, because windows begin at any time.
 const VIEWS_MAX: usize = 13;
 

@@ -29,7 +29,7 @@ pub(super) const TWIN: Schedule = Schedule {
     run: twin,
 };
 
-/// hellos sent before a view that arrive in it.
+/// hellos sent before a view that arrive in it.
 pub(super) const LATE_HELLO: Schedule = Schedule {
     name: "late-hello",
     text: "hellos of a node that joins arrive when it has joined already",

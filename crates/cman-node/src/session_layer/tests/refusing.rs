@@ -198,7 +198,7 @@ fn a_notice_names_each_cause() {
     assert!(notice.contains("; 1 from 10.0.0.9:5405: of a cluster with another name"), "{notice}");
 }
 
-///
+///
 #[test]
 fn a_datagram_of_the_other_lane_does_not_open() {
     let (mut a, mut b) = verified_pair();

@@ -352,7 +352,7 @@ fn challenges_are_spaced() {
     assert_eq!(challenges, 2);
 }
 
-///
+///
 #[test]
 fn one_answer_verifies_both_lanes() {
     let (mut a, mut b) = verified_pair();

@@ -88,7 +88,7 @@ impl Nonsense {
 /// Flushes, and checks that the number of responses is bounded.
 fn flush(stream: &mut Stream, now: Instant) {
     stream.flush(now);
-    let outputs = core::iter::from_fn(|| stream.poll()).count();
+    let outputs = core::iter::from_fn(|| stream.poll_frame()).count();
     assert!(outputs < 20_000, "{outputs} outputs");
     assert!(stream.stats().held_bytes <= STORE_BYTES_MAX + (1 << 20));
 }
@@ -145,10 +145,10 @@ fn greedy_requester_gets_a_limited_share() {
         assert_eq!(stream.send(message(&"x".repeat(1200), false)), Ok(()));
     }
     stream.flush(Instant::ZERO);
-    while stream.poll().is_some() {}
+    while stream.poll_frame().is_some() {}
     let units = vec![(0, 1, u64::MAX); 40];
     let request = RepairRequest { view: view(), units, records: Some((1, u64::MAX)) };
     (0..100).for_each(|_| stream.on_repair_request(Instant::ZERO, 1, &request));
-    let answers = core::iter::from_fn(|| stream.poll()).count();
+    let answers = core::iter::from_fn(|| stream.poll_frame()).count();
     assert!((100..1000).contains(&answers), "{answers} frames");
 }

@@ -1,4 +1,4 @@
-//! G-04 to G-09: the events of a client are consistent. The first event of a group is its own join;
+//! G-04 to G-06: the events of a client are consistent. The first event of a group is its own join;
 //! each change leads from the members before to the members after; messages come from members,
 //! numbered without a gap.
 

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | [`stale_entries`] | groups list processes of members of the view only | G-03 |
 //! | [`super::histories`] | clients of members that stay together receive the same events | G-02 |
-//! | [`listing`] | events of a client are consistent, beginning with its join | G-04 to G-09 |
+//! | [`listing`] | events of a client are consistent, beginning with its join | G-04 to G-06 |
 
 mod listing;
 mod stale_entries;
