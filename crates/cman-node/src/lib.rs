@@ -4,21 +4,24 @@
 //! the simulator drive the same code. See [`node::Node`] for the caller's contract.
 #![forbid(unsafe_code)]
 
-mod device_expectation;
+pub mod client_requests;
 pub mod input;
 mod link_set;
-pub mod messages;
 pub mod node;
+mod notices;
 mod operator_text;
 pub mod output;
 mod path_probes;
 mod paths;
+mod quorum_device;
 mod reconfiguration;
 mod recorded;
+mod routing;
 pub mod session_layer;
 mod status;
-mod vote_commands;
+mod views;
 
+pub use client_requests::{PortUnknown, Refused};
 pub use cman_order::{Message, SendError, Stats as StreamStats};
 pub use cman_proto::event::{Deliver, Rejection};
 pub use cman_quorum::{ClusterConfig, DeviceError, Timing, VoteChangeError, VoteRules};
@@ -31,7 +34,6 @@ pub use cman_services::{
 pub use cman_wire::frame::ConfigFile;
 pub use input::{Command, CommandError, Lane, NodeConfig, Setup, WIRE_VERSIONS};
 pub use link_set::{LinkSet, Links};
-pub use messages::{PortUnknown, Refused};
 pub use node::Node;
 pub use output::{
     Destination, DeviceStatus, Event, LastWill, MemberChange, NodeStatus, Rejected, State, Status,

@@ -1,56 +1,28 @@
 //! The whole node.
 
 use cman_crypto::Cipher;
-use cman_proto::{
-    Config, Engine, Via,
-    event::{Event as EngineEvent, Fatal, Notice, Rejection, To, ViewChange},
-};
+use cman_proto::{Config, Engine, Via, event::Event as EngineEvent};
 use cman_quorum::{DeviceWatch, ViewVotes};
 use cman_services::Services;
-use cman_types::{Epoch, Instant, Member, MemberId, NodeId, Prng, View, ViewId, VoteVersion};
-use cman_wire::{
-    Frame,
-    frame::{Reject, RejectReason},
-};
-use core::{net::SocketAddr, time::Duration};
+use cman_types::{Epoch, Instant, Member, MemberId, NodeId, Prng, ViewId, VoteVersion};
+use cman_wire::Frame;
+use core::net::SocketAddr;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::{
-    device_expectation::DeviceExpectation,
-    input::{Command, CommandError, Lane, NodeConfig, Setup},
+    input::{Command, CommandError, NodeConfig, Setup},
+    notices::fatal_event,
     operator_text,
-    output::{Destination, Event, LastWill, MemberChange, Store, Transmit, ViewEvent},
+    output::{Event, Store, Transmit},
     paths::Paths,
-    session_layer::{
-        self, ReceivedFrame, SessionLayer, SessionLayerConfig, UnknownSender, UnknownSenderKind,
-        UnknownSenderNotice,
-    },
+    quorum_device::DeviceExpectation,
+    routing::Batches,
+    session_layer::{self, ReceivedFrame, SessionLayer, SessionLayerConfig},
     status::ShownViews,
 };
 
 /// The longest reason for killing a node, in characters. Longer ones are cut.
 const KILL_REASON_MAX: usize = 1024;
-
-/// Most members that are told of the end of this node. One of them has to live.
-const WILL_RECEIVERS_MAX: usize = 16;
-
-/// The lane, the destination and the only node that may open the datagram.
-type Route = (Lane, Destination, Option<NodeId>);
-
-/// Frames by route, sorted. Usually there are none, or all have the same route.
-#[derive(Default)]
-struct Batches(Vec<(Route, Vec<Frame>)>);
-
-impl Batches {
-    fn put(&mut self, route: Route, frame: Frame) {
-        let found = self.0.binary_search_by(|(other, _)| other.cmp(&route));
-        match found.map(|at| self.0.get_mut(at)) {
-            Ok(Some((_, frames))) => frames.push(frame),
-            Ok(None) => {}
-            Err(at) => self.0.insert(at, (route, vec![frame])),
-        }
-    }
-}
 
 /// A whole node without I/O.
 ///
@@ -70,9 +42,9 @@ pub struct Node {
     /// When each member joined, without interruption since.
     pub(crate) joined_at: BTreeMap<NodeId, Instant>,
     /// The members of the view installed last.
-    members: BTreeSet<MemberId>,
-    /// The first view with these members; see [`ViewEvent::ring`].
-    ring: Option<ViewId>,
+    pub(crate) members: BTreeSet<MemberId>,
+    /// The first view with these members; see [`ViewEvent::ring`](crate::ViewEvent::ring).
+    pub(crate) ring: Option<ViewId>,
     pub(crate) shown: ShownViews,
     pub(crate) services: Services,
     /// A client was refused during a sync and has to be notified of its end.
@@ -81,7 +53,7 @@ pub struct Node {
     pub(crate) events: VecDeque<Event>,
     /// The last view whose state transfer has ended, and how many of `events` came before.
     pub(crate) synced: Option<(usize, ViewId)>,
-    reported_quorate: bool,
+    pub(crate) reported_quorate: bool,
     /// The votes of the last quorum event: present, expected, needed.
     reported_votes: (u32, u32, u32),
     /// Votes may have changed since the last quorum event.
@@ -92,7 +64,7 @@ pub struct Node {
     pub(crate) reported_device: bool,
     pub(crate) device_expectation: DeviceExpectation,
     /// Why this node leaves with `remove` although its votes stay expected.
-    votes_kept: Option<String>,
+    pub(crate) votes_kept: Option<String>,
     /// A stored configuration that this node may switch to.
     pub(crate) next_config: Option<NodeConfig>,
 }
@@ -317,67 +289,15 @@ impl Node {
                 break;
             }
         }
-        self.reject_unknown_senders();
-        while let Some(notice) = self.session_layer.poll_unknown_sender_notice(now) {
-            let text = operator_text::unknown_senders(&notice, self.config_id().version);
-            let rejections = self.rejections_of(&notice);
-            self.events.push_back(Event::Notice { warning: true, text, rejections });
-        }
-        for ((lane, to, receiver), frames) in batches.0 {
-            let mut sealed = self.session_layer.seal(to, receiver, lane, &frames);
-            // Probes of the data port travel on all links, like everything on the control port.
-            let is_message = lane == Lane::Data && !matches!(to, Destination::DataPort(_));
-            if is_message {
-                let links = self.paths.for_messages(receiver);
-                sealed.iter_mut().for_each(|transmit| transmit.links = links);
-            }
-            if to == Destination::Multicast {
-                self.transmits.extend(self.copies_of(&sealed, is_message));
-            }
-            self.transmits.extend(sealed);
-        }
+        self.reject_unknown_senders(now);
+        self.seal(batches);
         while let Some(transmit) = self.session_layer.poll_transmit() {
             self.transmits.push_back(transmit);
         }
         while let Some(text) = self.session_layer.poll_notice() {
-            let rejections = Vec::new();
-            self.events.push_back(Event::Notice { warning: true, text, rejections });
+            self.warn(text);
         }
         self.report_quorum(now);
-    }
-
-    /// Puts a frame into the datagrams for its destination and lane.
-    fn enqueue_frame(&self, to: To, frame: Frame, batches: &mut Batches) {
-        let receiver = match to {
-            To::Member(id) => Some(id.node),
-            // The incarnation at a configured address is unknown before it has sent anything.
-            To::All | To::Peer(_) => None,
-        };
-        let lane = if frame.uses_data_lane() { Lane::Data } else { Lane::Control };
-        let mut put = |to, frame| batches.put((lane, to, receiver), frame);
-        match to {
-            To::All if self.setup.config.multicast => put(Destination::Multicast, frame),
-            To::All => {
-                for address in self.all_addresses() {
-                    put(Destination::Unicast(address), frame.clone());
-                }
-            }
-            To::Member(id) => {
-                if let Some(address) = self.address_of(&id) {
-                    let probe = matches!(frame, Frame::DataProbe(_));
-                    let to = if probe { Destination::DataPort } else { Destination::Unicast };
-                    put(to(address), frame);
-                }
-            }
-            To::Peer(node) => {
-                // Without multicast, frames for all already go to each configured address.
-                if self.setup.config.multicast {
-                    for address in self.setup.config.addresses_of(node) {
-                        put(Destination::Unicast(address), frame.clone());
-                    }
-                }
-            }
-        }
     }
 
     /// Whether all configured nodes are members of the view.
@@ -386,35 +306,6 @@ impl Node {
         self.engine
             .view()
             .is_some_and(|view| view.members.len() >= self.setup.config.nodes().count())
-    }
-
-    pub(crate) fn address_of(&self, id: &MemberId) -> Option<SocketAddr> {
-        let listed = || {
-            // Other members may have listed it before the port changed.
-            let mut address = self.engine.address_of(id).filter(|address| address.port() != 0)?;
-            address.set_port(self.setup.config.port);
-            Some(address)
-        };
-        self.session_layer
-            .address_of(id)
-            .or_else(listed)
-            .or_else(|| self.setup.config.addresses_of(id.node).next())
-            .filter(|address| address.port() != 0)
-    }
-
-    /// The addresses of all other nodes: the learnt ones of members, the configured ones of others.
-    fn all_addresses(&self) -> Vec<SocketAddr> {
-        let member = |node: NodeId| {
-            let view = self.engine.view()?;
-            self.address_of(&view.member_of_node(node)?.id)
-        };
-        let config = &self.setup.config;
-        let addresses = |node| {
-            let known = member(node);
-            let configured = config.addresses_of(node).filter(move |_| known.is_none());
-            known.into_iter().chain(configured)
-        };
-        config.nodes().filter(|&node| node != self.me.node).flat_map(addresses).collect()
     }
 
     fn handle_engine_event(&mut self, now: Instant, event: EngineEvent, batches: &mut Batches) {
@@ -453,89 +344,7 @@ impl Node {
             }
             EngineEvent::Fatal(fatal) => self.events.push_back(fatal_event(fatal, self.me.node)),
             EngineEvent::Left => self.events.push_back(Event::Left),
-            EngineEvent::Notice(notice) => {
-                let rejoin_delay = self.engine.own_rejoin_delayed_until().unwrap_or(now).since(now);
-                let (warning, mut text) =
-                    operator_text::notice(&notice, self.me.node, rejoin_delay);
-                if let Notice::DataPathFailed(node) = notice
-                    && let Some(limit) = self.paths.size_limit(node)
-                {
-                    text = operator_text::datagrams_lost(node, limit);
-                }
-                if let Notice::VotesKept(_) = notice {
-                    self.votes_kept = Some(text.clone());
-                }
-                let rejections = rejection_in(&notice, self.me.node).into_iter().collect();
-                self.events.push_back(Event::Notice { warning, text, rejections });
-            }
-        }
-    }
-
-    fn on_view(&mut self, now: Instant, change: ViewChange) {
-        check_view(&change, &self.me);
-        self.session_layer.set_wire_version(change.wire_version);
-        self.update_joined_at(now, &change);
-        self.update_sessions(&change.view);
-        self.update_session_peers(now);
-        self.install_view_in_services(now, &change);
-        let came = |change: &cman_wire::frame::Change| MemberChange {
-            node: change.node,
-            reason: change.reason,
-            evidence: operator_text::evidence(change),
-        };
-        self.votes_recounted |= change.vote_change.is_some() || !change.not_expected.is_empty();
-        let switched = change.configuration;
-        let ring = self.update_ring(&change);
-        if !change.is_same_ring() {
-            self.end_device_vote(now);
-        }
-        let event = ViewEvent {
-            text: operator_text::view(&change, |node| self.is_configured(node)),
-            reasons: change.changes.iter().map(came).collect(),
-            view: change.view,
-            ring,
-            transitional: change.transitional,
-            joined: change.joined,
-            left: change.left,
-            vote_change: change.vote_change,
-            configuration: switched,
-        };
-        self.shown.add(now, &event);
-        self.events.push_back(Event::View(event));
-        switched.into_iter().for_each(|id| self.enter_config(now, id));
-        self.write_last_will();
-    }
-
-    /// The members that may have to propose the next view are told of the end of this node.
-    fn write_last_will(&mut self) {
-        let others = self.engine.proposers().filter(|id| *id != self.me).take(WILL_RECEIVERS_MAX);
-        let to = others.filter_map(|id| self.address_of(&id)).collect();
-        let bytes = self.session_layer.last_will();
-        self.events.push_back(Event::LastWill(LastWill { bytes, to }));
-    }
-
-    /// The ring to which a new view belongs ([`ViewEvent::ring`]).
-    fn update_ring(&mut self, change: &ViewChange) -> ViewId {
-        let ring = self.ring.filter(|_| change.is_same_ring()).unwrap_or(change.view.id);
-        *self.ring.insert(ring)
-    }
-
-    /// Incarnations that are no longer members must prove again that they are alive.
-    fn update_sessions(&mut self, view: &View) {
-        let members: BTreeSet<MemberId> = view.ids().collect();
-        let gone: Vec<MemberId> = self.members.difference(&members).copied().collect();
-        self.session_layer.retain_members(&view.members, &gone);
-        self.members = members;
-    }
-
-    fn update_joined_at(&mut self, now: Instant, change: &ViewChange) {
-        let members = &change.view;
-        self.joined_at.retain(|&node, _| members.member_of_node(node).is_some());
-        for node in &change.joined {
-            self.joined_at.insert(*node, now);
-        }
-        for node in members.nodes() {
-            self.joined_at.entry(node).or_insert(now);
+            EngineEvent::Notice(notice) => self.report_notice(now, &notice),
         }
     }
 
@@ -560,99 +369,6 @@ impl Node {
             operator_text::quorum(&quorum_status)
         };
         self.events.push_back(Event::Quorum { quorate, votes, expected, needed, text });
-    }
-
-    /// The rejections that belong to a notice. Unconfigured senders have none, because they have
-    /// proved nothing.
-    fn rejections_of(&self, notice: &UnknownSenderNotice) -> Vec<Rejection> {
-        if notice.kind == UnknownSenderKind::NotConfigured {
-            return Vec::new();
-        }
-        let rejection = |sender: &UnknownSender| Rejection {
-            by: self.me.node,
-            node: sender.id.node,
-            reason: RejectReason::DuplicateNode,
-            ours: 0,
-            theirs: 0,
-            other: Some(sender.address),
-        };
-        notice.named.iter().map(rejection).collect()
-    }
-
-    /// Sends a rejection to unconfigured nodes that hold the cluster's key.
-    fn reject_unknown_senders(&mut self) {
-        for sender in self.session_layer.unknown_senders() {
-            let (reason, retry_after) = match sender.kind {
-                UnknownSenderKind::NotConfigured => {
-                    (RejectReason::NotConfigured, self.engine.timing().token * 2)
-                }
-                // A node that is in a view keeps its node id.
-                UnknownSenderKind::SameNodeId if self.engine.is_working() => {
-                    (RejectReason::DuplicateNode, Duration::ZERO)
-                }
-                UnknownSenderKind::SameNodeId => continue,
-            };
-            let reject = Frame::Reject(Reject {
-                target: sender.id,
-                reason,
-                ours: self.config_id().version,
-                theirs: 0,
-                other_address: None,
-                retry_after,
-                quorate: self.reported_quorate,
-            });
-            let to = Destination::Unicast(sender.address);
-            let receiver = Some(sender.id.node);
-            let sealed = self.session_layer.seal(to, receiver, Lane::Control, &[reject]);
-            self.transmits.extend(sealed);
-        }
-    }
-}
-
-fn check_view(change: &ViewChange, me: &MemberId) {
-    let in_view = |node: &NodeId| change.view.member_of_node(*node).is_some();
-    debug_assert!(change.view.contains(me), "a node is in its own views");
-    debug_assert!(change.transitional.iter().all(in_view), "they came to this view");
-    debug_assert!(change.joined.iter().all(in_view), "they came to this view");
-}
-
-/// The last event of a node that has to end.
-fn fatal_event(fatal: Fatal, me: NodeId) -> Event {
-    match fatal {
-        Fatal::Killed { by } => Event::Fatal {
-            text: format!("killed by an administrator on node {by}"),
-            rejection: None,
-        },
-        Fatal::Rejected(rejection) => Event::Fatal {
-            // A final rejection has no delay.
-            text: operator_text::rejection(&rejection, me, Duration::ZERO),
-            rejection: Some(rejection),
-        },
-    }
-}
-
-/// The rejection that a notice reports, if any.
-fn rejection_in(notice: &Notice, me: NodeId) -> Option<Rejection> {
-    match notice {
-        Notice::Rejecting(rejection) | Notice::Rejected(rejection) => Some(rejection.clone()),
-        &Notice::RejoinDelayed(node, _) => Some(Rejection {
-            by: me,
-            node,
-            reason: RejectReason::RejoinDelayed,
-            ours: 0,
-            theirs: 0,
-            other: None,
-        }),
-        Notice::Stalled(_)
-        | Notice::CoordinatorLost(_)
-        | Notice::ActingAsHub(_)
-        | Notice::Disallowing(_)
-        | Notice::MulticastLost(_)
-        | Notice::ConfigConflict { .. }
-        | Notice::DataPathFailed(_)
-        | Notice::DataPathLost
-        | Notice::Killing { .. }
-        | Notice::VotesKept(_) => None,
     }
 }
 

@@ -6,9 +6,11 @@
 //!
 //! | module | what |
 //! |---|---|
+//! | `link_for_messages` | the choice of the path that carries messages |
 //! | `path` | the state of one path: whether it works, its loss, its latency |
 //! | `size_search` | the largest datagram that passes |
 
+mod link_for_messages;
 mod path;
 mod size_search;
 
@@ -63,9 +65,6 @@ const MULTICAST_ROUNDS: u32 = 4;
 /// With one link there is nothing to choose, so its paths are probed only for this time after
 /// somebody has asked for their state.
 const MEASURED_FOR: Duration = Duration::from_secs(10);
-
-/// An earlier link must have lost hardly anything for this time before messages return.
-const SETTLING_TIME: Duration = Duration::from_secs(3);
 
 impl Paths {
     /// Those of a node that has only the first link.
@@ -199,17 +198,6 @@ impl Paths {
         path.on_reply(now, reply.nonce, reply.padding > 0);
     }
 
-    /// The links on which messages for a node travel; for all members if it is `None`. R-203.
-    pub(crate) fn for_messages(&self, node: Option<NodeId>) -> LinkSet {
-        let of = PeerPaths::for_messages;
-        let links = match node {
-            _ if !self.links.passive => None,
-            Some(node) => self.nodes.get(&node).map(of),
-            None => self.nodes.values().filter(|node| node.is_member).map(of).reduce(LinkSet::or),
-        };
-        links.unwrap_or(LinkSet::ALL)
-    }
-
     /// The largest datagram that passes between this node and another, if larger ones are lost on
     /// all links.
     pub(crate) fn size_limit(&self, node: NodeId) -> Option<SizeLimit> {
@@ -224,34 +212,6 @@ impl Paths {
         let Some(PeerPaths { paths, chosen, .. }) = found else { return Vec::new() };
         let carries = |link: u8| chosen.is_none_or(|chosen| chosen == link);
         paths.iter().map(|(&link, path)| path.status(link, carries(link))).collect()
-    }
-}
-
-impl PeerPaths {
-    /// All links, while it is open whether the chosen path still works.
-    fn for_messages(&self) -> LinkSet {
-        let chosen = self.chosen.and_then(|link| Some((link, self.paths.get(&link)?)));
-        chosen
-            .filter(|(_, path)| !path.is_late())
-            .map_or(LinkSet::ALL, |(link, _)| LinkSet::only(link))
-    }
-
-    /// Chooses the path for messages; none if all of them have to be used. R-202.
-    fn choose(&mut self, now: Instant, passive: bool) {
-        if !passive {
-            self.chosen = None;
-            return;
-        }
-        let first = |is_usable: &dyn Fn(&Path) -> bool| {
-            self.paths.iter().find(|(_, path)| is_usable(path)).map(|(&link, _)| link)
-        };
-        let present = self.chosen.filter(|link| self.paths.get(link).is_some_and(Path::is_good));
-        self.chosen = match present {
-            Some(present) => first(&|path| path.is_clean_for(now, SETTLING_TIME))
-                .filter(|better| *better < present)
-                .or(Some(present)),
-            None => first(&Path::is_good),
-        };
     }
 }
 

@@ -3,7 +3,7 @@
 use cman_types::{ConfigId, Instant, NodeId};
 use core::{mem, net::SocketAddr};
 
-use crate::{device_expectation::DeviceExpectation, input::NodeConfig, node::Node, output::Event};
+use crate::{input::NodeConfig, node::Node, output::Event, quorum_device::DeviceExpectation};
 
 impl Node {
     /// The configuration is on disk, so this node may switch to it.
@@ -41,7 +41,7 @@ impl Node {
                  the cluster",
                 id.version
             );
-            self.events.push_back(Event::Notice { warning: true, text, rejections: Vec::new() });
+            self.warn(text);
         }
         self.setup.address.set_port(port);
         self.update_session_peers(now);

@@ -27,7 +27,7 @@
 //! | `delivery`, `reassembly` | units back to messages, in sequence |
 //! | `recovery`, `ranges` | how the sequence of a view ends |
 //! | `stream` | combines all of these |
-//! | `limits`, `setup`, `backoff` | limits and intervals, with their reasons |
+//! | `message_limits`, `setup`, `backoff` | limits and intervals, with their reasons |
 //!
 //! # Invariants
 //!
@@ -77,7 +77,7 @@ mod delivery;
 mod forwarding;
 mod fragment;
 mod fragmenter;
-pub mod limits;
+pub mod message_limits;
 mod peers;
 mod queue;
 mod ranges;

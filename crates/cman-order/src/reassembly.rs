@@ -2,7 +2,7 @@
 
 use crate::{
     fragment::fragments,
-    limits::{MESSAGE_BYTES_MAX, ROOM_BYTES_MIN},
+    message_limits::{MESSAGE_BYTES_MAX, ROOM_BYTES_MIN},
     queue::Message,
 };
 use bytes::Bytes;

@@ -2,7 +2,7 @@
 
 use crate::{
     backoff::Backoff,
-    limits::{ORDER_WAIT, REORDER_WAIT, RESPONSE_WAIT},
+    message_limits::{ORDER_WAIT, REORDER_WAIT, RESPONSE_WAIT},
     peers::Peers,
     store::Store,
 };

@@ -1,7 +1,7 @@
 //! Computes how the sequence of a view ends: R-25, as a pure function of the members' holdings.
 
 use crate::{
-    limits::UNITS_AHEAD_MAX,
+    message_limits::UNITS_AHEAD_MAX,
     ranges::Ranges,
     records::{is_valid, last_sequence, last_unit, skip_units, up_to},
 };

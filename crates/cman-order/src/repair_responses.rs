@@ -1,7 +1,7 @@
 //! Responses to repair requests, limited in rate. R-51o.
 
 use crate::{
-    limits::{
+    message_limits::{
         MULTICAST_REPAIR_PERIOD, MULTICAST_REPAIR_REQUESTS, RESPONSE_FRAMES_MAX, RESPONSE_PERIOD,
         RESPONSE_UNITS_MAX,
     },

@@ -2,7 +2,7 @@
 
 use crate::{
     backoff::Backoff,
-    limits::{FLOW_UPDATE_UNITS, ORDER_WAIT, REMINDERS_MAX, SLOW_AFTER},
+    message_limits::{FLOW_UPDATE_UNITS, ORDER_WAIT, REMINDERS_MAX, SLOW_AFTER},
     records::Added,
     setup::Setup,
     store::Store,

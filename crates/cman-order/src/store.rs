@@ -1,7 +1,7 @@
 //! Stores the units of a view and their order records.
 
 use crate::{
-    limits::{
+    message_limits::{
         RANGES_REPORTED_MAX, REPAIR_BYTES_MAX, REPAIR_RUNS_MAX, STORE_BYTES_MAX, UNIT_BYTES_MAX,
         UNIT_OVERHEAD,
     },
@@ -164,7 +164,7 @@ pub(crate) const fn memory_cost(size: usize) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::limits::{RECEIVE_WINDOW, STORE_RUNS_MAX};
+    use crate::message_limits::{RECEIVE_WINDOW, STORE_RUNS_MAX};
     use cman_types::{Epoch, Incarnation, MemberId, NodeId, Salt, ViewId, VoteState};
     use cman_wire::{
         Frame, MESSAGE_MAX, codec,

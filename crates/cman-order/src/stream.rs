@@ -19,7 +19,7 @@ use crate::{
     delivery::{Deliverer, Delivery},
     forwarding::UnorderedUnits,
     fragmenter::Fragmenter,
-    limits::{ORDER_WAIT, ROOM_BYTES_MIN},
+    message_limits::{ORDER_WAIT, ROOM_BYTES_MIN},
     peers::Peers,
     queue::{Message, Queue, SendError},
     record_requests::RecordRequests,

@@ -2,7 +2,7 @@
 
 use crate::{
     backoff::wait_after,
-    limits::{GAP_UNITS_MAX, OUTSTANDING_MAX, RESPONSE_WAIT},
+    message_limits::{GAP_UNITS_MAX, OUTSTANDING_MAX, RESPONSE_WAIT},
     peers::Peers,
     store::Store,
 };

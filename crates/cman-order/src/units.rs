@@ -1,6 +1,6 @@
 //! The units of one sender.
 
-use crate::limits::RECEIVE_WINDOW;
+use crate::message_limits::RECEIVE_WINDOW;
 use bytes::Bytes;
 use std::collections::VecDeque;
 

@@ -1,7 +1,7 @@
 //! Flow control: how much a sender may have in flight. R-55o.
 
 use crate::{
-    limits::{SENDER_ACTIVE_FOR, SENDER_COUNT_PERIOD, WINDOW_BYTES, WINDOW_UNITS_MIN},
+    message_limits::{SENDER_ACTIVE_FOR, SENDER_COUNT_PERIOD, WINDOW_BYTES, WINDOW_UNITS_MIN},
     records::Cursor,
     store::{Store, memory_cost},
 };

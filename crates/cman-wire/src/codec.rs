@@ -13,7 +13,7 @@ use crate::{
         Leave, Nack, Probe, ProbeAck, Propose, RecoveryPlan, RecoveryStatus, Reject, Relay,
         RelayOffer, RelayRequest, RepairRequest, Sequence, Stopped, ViewSuperseded,
     },
-    limits::FRAME_HEAD,
+    frame_limits::FRAME_HEAD,
     part::{self, Part},
     reader::Reader,
 };

@@ -3,8 +3,8 @@
 use cman_types::limits::DATAGRAM_MAX;
 
 use crate::{
-    error::WireError, field::Field, frame::DataProbe, header::HEADER_SIZE, limits::FRAME_HEAD,
-    reader::Reader,
+    error::WireError, field::Field, frame::DataProbe, frame_limits::FRAME_HEAD,
+    header::HEADER_SIZE, reader::Reader,
 };
 
 /// Bytes that encryption adds to a datagram.

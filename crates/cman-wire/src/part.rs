@@ -1,6 +1,6 @@
 //! One part of a frame that is too long for a datagram.
 
-use crate::{error::WireError, field::Field, limits::MESSAGE_MAX, reader::Reader};
+use crate::{error::WireError, field::Field, frame_limits::MESSAGE_MAX, reader::Reader};
 
 /// The frame kind of a part.
 pub(crate) const KIND: u8 = 64;

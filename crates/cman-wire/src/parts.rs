@@ -4,7 +4,7 @@ use crate::{
     codec,
     error::WireError,
     frame::Frame,
-    limits::{FRAME_HEAD, MESSAGE_MAX},
+    frame_limits::{FRAME_HEAD, MESSAGE_MAX},
     part::{PART_HEAD, Part, SLICE_MIN},
 };
 use std::{

@@ -4,7 +4,7 @@ use super::{Phase, Stream};
 use crate::{
     delivery::Delivery,
     fragment,
-    limits::RECOVERY_WAIT,
+    message_limits::RECOVERY_WAIT,
     peers::Peers,
     queue::Queue,
     records::{last_unit, skip_units},

@@ -2,7 +2,7 @@
 
 use super::{Phase, Stream};
 use crate::{
-    limits::{BURST_UNITS, PACKING_WAIT, REQUEST_RANGES_MAX},
+    message_limits::{BURST_UNITS, PACKING_WAIT, REQUEST_RANGES_MAX},
     sequencer::Sequencer,
 };
 use bytes::Bytes;

@@ -3,7 +3,7 @@
 
 use super::{Phase, Stream};
 use crate::{
-    limits::{REORDER_WAIT, UNITS_AHEAD_MAX},
+    message_limits::{REORDER_WAIT, UNITS_AHEAD_MAX},
     records::{Added, last_unit},
     units::Inserted,
 };

@@ -4,7 +4,7 @@ mod bad_peers;
 
 use super::*;
 use crate::{
-    limits::{REPAIR_BYTES_MAX, WINDOW_BYTES},
+    message_limits::{REPAIR_BYTES_MAX, WINDOW_BYTES},
     recovery::plan,
 };
 use bytes::Bytes;

@@ -1,5 +1,5 @@
 //! A candidate listens, sends hellos, and proposes a view if no better node does (R-34 to
-//!
+//!
 
 use cman_types::{Instant, MemberId};
 use cman_wire::frame::{HelloKind, MembershipReason};

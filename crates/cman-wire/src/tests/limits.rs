@@ -5,7 +5,7 @@ use crate::{
     Frame, MESSAGE_MAX, WIRE_VERSION, WireError,
     codec::{self, decode_long},
     frame::{Change, MembershipReason, Plan, RecoveryPlan, ViewEnd},
-    limits::FRAME_HEAD,
+    frame_limits::FRAME_HEAD,
 };
 use cman_types::{Member, NodeSet, VoteState, limits::NODES_MAX};
 use core::{

@@ -4,7 +4,7 @@ use super::{samples, strategies::frame};
 use crate::{
     Assembly, Frame, Packer, WIRE_VERSION, WireError,
     codec::{self, decode, decode_long},
-    limits::FRAME_HEAD,
+    frame_limits::FRAME_HEAD,
 };
 use proptest::{collection::vec, prelude::*};
 

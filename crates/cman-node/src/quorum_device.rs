@@ -1,14 +1,28 @@
-//! Commands that change votes, and the quorum device of this node.
+//! The quorum device of this node (R-172).
+//!
+//! `quorumd` in `cluster.conf` makes all nodes expect its votes from the start. If a program
+//! registers a device without it, the node requests that the cluster expects them.
 
 use cman_proto::DeviceScope;
-use cman_quorum::{DeviceError, device::Device};
+use cman_quorum::{DeviceError, VoteChangeError, device::Device};
 use cman_types::{Instant, ViewId};
 
 use crate::{
-    device_expectation::DeviceExpectation,
     node::Node,
     output::{DeviceStatus, Event},
 };
+
+/// The ticket of the request. Clients number theirs from 1.
+const DEVICE_TICKET: u64 = u64::MAX;
+
+/// What became of the request for the votes that the device has now.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct DeviceExpectation {
+    /// It is under way or granted. It is not repeated then, because an administrator may have
+    /// changed the expected votes since.
+    requested: bool,
+    refusal_reported: bool,
+}
 
 impl Node {
     pub(crate) fn register_device(
@@ -109,5 +123,38 @@ impl Node {
         let device = self.device.device()?;
         let alive = device.is_alive();
         Some(DeviceStatus { name: device.name.clone(), votes: device.votes, alive })
+    }
+
+    /// Called while the device votes for this node. Its votes count only if they are expected.
+    pub(crate) fn expect_device(&mut self, now: Instant) {
+        let expectation = &mut self.device_expectation;
+        if !expectation.requested {
+            expectation.requested = self.engine.request_device_votes(now, DEVICE_TICKET);
+        }
+    }
+
+    /// Reports the result of a request, to the operator if the node itself sent it.
+    pub(crate) fn report_vote_change(&mut self, ticket: u64, result: Result<(), VoteChangeError>) {
+        if ticket != DEVICE_TICKET {
+            self.events.push_back(Event::VoteChangeDone { ticket, result });
+            return;
+        }
+        let expectation = &mut self.device_expectation;
+        expectation.requested = result.is_ok();
+        let votes = self.device.device().map_or(0, |device| device.votes);
+        let text = match result {
+            Ok(()) => format!(
+                "the cluster now expects the votes of the quorum device; <quorumd \
+                 votes=\"{votes}\"/> in cluster.conf makes that permanent"
+            ),
+            Err(_) if expectation.refusal_reported => return,
+            Err(why) => format!(
+                "votes of the quorum device do not count yet, because the cluster does not expect \
+                 them: {why}. The node will ask again; <quorumd votes=\"{votes}\"/> in \
+                 cluster.conf makes that unnecessary"
+            ),
+        };
+        expectation.refusal_reported = result.is_err();
+        self.warn(text);
     }
 }

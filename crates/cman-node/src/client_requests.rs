@@ -71,7 +71,7 @@ impl Node {
         if !self.engine.accepts_message() {
             return Err(Refused::Full);
         }
-        // FR-02
+        // Only configured nodes have a record of their fencing (FR-02).
         if let ClientRequest::Fence(request) = &request
             && !self.is_configured(request.node)
         {
