@@ -5,6 +5,7 @@
 //! thread may write an event itself, so that a single message does not wait for another thread to
 //! wake up.
 
+pub(crate) mod chunks;
 pub(crate) mod error_replies;
 pub(crate) mod flow_control;
 pub(crate) mod large_messages;
@@ -12,7 +13,8 @@ pub(crate) mod socket;
 
 use bytes::{Bytes, BytesMut};
 use cman_io::lock::Lock;
-use cman_ipc::{GroupMessage, Message, Reply, encode, group};
+use cman_ipc::{ErrorCode, GroupMessage, Message, encode, group};
+use error_replies::error_reply;
 use flow_control::{ClientQuota, QueueMemory, SESSIONLESS_CLIENT_BYTES_MAX};
 use rustix::net::{self, SendFlags};
 use socket::ClientWriter;
@@ -59,7 +61,7 @@ pub(crate) struct ClientId(pub(crate) u64);
 #[derive(Debug)]
 pub(crate) struct ClientQueue {
     id: ClientId,
-    quota: Arc<ClientQuota>,
+    quota: ClientQuota,
     /// The name that the client reported.
     program: OnceLock<String>,
     queue: Lock<Queue>,
@@ -102,7 +104,7 @@ impl ClientQueue {
         static NEXT_ID: AtomicU64 = AtomicU64::new(1);
         Arc::new(Self {
             id: ClientId(NEXT_ID.fetch_add(1, Ordering::Relaxed)),
-            quota: Arc::new(ClientQuota::new(memory)),
+            quota: ClientQuota::new(memory),
             program: OnceLock::new(),
             queue: Queue { memory: memory.clone(), ..Queue::default() }.into(),
             socket: OnceLock::new(),
@@ -131,7 +133,7 @@ impl ClientQueue {
         self.id
     }
 
-    pub(crate) const fn quota(&self) -> &Arc<ClientQuota> {
+    pub(crate) const fn quota(&self) -> &ClientQuota {
         &self.quota
     }
 
@@ -239,7 +241,9 @@ impl ClientQueue {
         }
         let mut queue = self.queue.lock();
         self.quota.release_events(queue.clear());
-        if let Ok(frame) = encode(&Message::Reply(Reply::Error(error_replies::events_lost()))) {
+        let text = "this client missed events because it read them too slowly";
+        let advice = "connect again and request the current state";
+        if let Ok(frame) = encode(&Message::Reply(error_reply(ErrorCode::Failed, text, advice))) {
             // The queue is empty, except for a frame that is partly written.
             let _fits = self.quota.reserve_events(frame.len());
             queue.append(&frame);
@@ -360,12 +364,10 @@ impl ClientQueue {
 pub(crate) fn encode_frame(message: &Message) -> Option<Bytes> {
     let encoded = encode(message).or_else(|error| {
         tracing::warn!("cannot encode a message for a client: {error}");
-        match message {
-            Message::Reply(_) => {
-                encode(&Message::Reply(Reply::Error(error_replies::reply_too_large(&error))))
-            }
-            _ => Err(error),
-        }
+        let Message::Reply(_) = message else { return Err(error) };
+        let text = format!("the reply is too large to send: {error}");
+        let advice = "look at the log of the daemon";
+        encode(&Message::Reply(error_reply(ErrorCode::Failed, text, advice)))
     });
     encoded.ok().map(Bytes::from)
 }

@@ -1,11 +1,14 @@
-//! The connection of one client: handshake, requests and events.
+//! The connection of one client: its requests, and their replies.
 
-mod read_pace;
-mod request_reader;
-
+use super::{
+    handshake::{self, Role},
+    request_reader::{CloseReason, CloseSignals, READ_BYTES_GROUPS, RequestReader},
+};
 use crate::{
     client_queue::{
-        ClientQueue, ConnectionState, error_replies, error_replies::error_reply, socket,
+        ClientQueue, encode_frame,
+        error_replies::{error_reply, unsupported_request},
+        socket,
     },
     context::Context,
     engine::{
@@ -13,11 +16,7 @@ use crate::{
         requests::{group_list, request::NodeRequestKind, session::NodeSession},
     },
     events::subscribers::Topic,
-    handlers::{
-        self,
-        classic::{self, RequestTarget},
-        corosync, member_events, quorum_device,
-    },
+    handlers::{self, classic, corosync, member_events, quorum_device},
     key_map::statistics::Traffic,
     log::debug,
     start::client_sockets::Access,
@@ -25,35 +24,22 @@ use crate::{
 use bytes::Bytes;
 use cman_io::{passed_fds, shared_queue::QueueReader};
 use cman_ipc::{
-    Channel, ClassicRequest, CorosyncRequest, ErrorCode, ErrorReply, Hello, Message, Reply,
-    Request, Welcome, encode,
-    hello::{self, Ticket},
+    ClassicRequest, CorosyncRequest, ErrorCode, Message, Reply, Request, encode,
     reply::MemberEvents,
 };
-use cman_services::GroupRequest;
-use request_reader::{READ_BYTES_GROUPS, RequestReader};
-use rustix::net::{SendFlags, send};
 use std::{
     convert::Infallible,
-    future::Future,
     io,
     pin::{Pin, pin},
     sync::{Arc, atomic::Ordering},
     time::{Duration, Instant},
 };
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
     net::UnixStream,
     sync::watch,
     time::{sleep, timeout},
 };
 
-/// How long a client may take to send its first message.
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a rejected client may take to close the connection.
-const REJECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// Bytes read at once. Only group messages are large.
-const READ_BYTES: usize = 512;
 /// If more than this is queued, the next reply waits until the client has read the last one. Small,
 /// because chunks of the flight recorder are large.
 const PENDING_REPLY_BYTES_MAX: usize = 128 << 10;
@@ -72,51 +58,6 @@ const DRAIN_BYTES_MAX: usize = 8 << 20;
 const STATUS_TRIES: u32 = 5;
 const STATUS_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
-#[derive(Debug, thiserror::Error)]
-enum CloseReason {
-    #[error("it closed the connection")]
-    Closed,
-    #[error("it sent no greeting within {} s", HANDSHAKE_TIMEOUT.as_secs())]
-    HandshakeTimeout,
-    #[error("it read its events too slowly, or events were lost")]
-    Slow,
-    #[error("it violated the protocol: {0}")]
-    ProtocolViolation(String),
-    #[error("it supports only versions {lowest} to {highest}")]
-    Version { lowest: u16, highest: u16 },
-    #[error("it requested an unsupported kind of connection")]
-    Channel,
-    #[error("the daemon is stopping")]
-    DaemonStopping,
-    #[error("{0}")]
-    Io(#[from] io::Error),
-}
-
-/// Rejects a client, and waits until it has closed the connection: if
-/// the daemon closed first, a client that sends its request late would see a broken connection
-/// instead of the error.
-pub(crate) async fn reject(mut stream: UnixStream, error: ErrorReply) {
-    send_rejection(&stream, error);
-    let wait_for_close = async {
-        stream.shutdown().await?;
-        let mut ignored = [0; READ_BYTES];
-        while stream.read(&mut ignored).await? > 0 {}
-        io::Result::Ok(())
-    };
-    // The client may close early or never.
-    let _either = timeout(REJECT_TIMEOUT, wait_for_close).await;
-}
-
-/// Sends the error for a rejected client without waiting.
-pub(crate) fn send_rejection(stream: &UnixStream, error: ErrorReply) {
-    let reply = Message::Reply(Reply::Error(error));
-    if let Ok(bytes) = encode(&reply) {
-        // Bypasses the runtime, which does not know yet that a new connection is writable. The
-        // message always fits, unless the client is gone already.
-        let _gone = send(stream, &bytes, SendFlags::DONTWAIT | SendFlags::NOSIGNAL);
-    }
-}
-
 /// Serves one client until it disconnects, violates the protocol, or `stopping` is set.
 pub(crate) async fn serve(
     stream: UnixStream,
@@ -129,42 +70,30 @@ pub(crate) async fn serve(
         Ok(both) => both,
         Err(error) => return tracing::debug!("cannot serve a client: {error}"),
     };
-    let own = ClientQueue::new(context.clients.sessions.queue_memory());
-    let mut reader = RequestReader::new(reader, stopping, &context.clients.large_messages);
-    let role = handshake(&mut reader, &own, &context).await;
-    // A connection for events writes the queue of the connection for requests.
-    let replies = match &role {
-        Ok(Role::Events(events)) => events.clone(),
-        _ => own,
-    };
+    let mut replies = context.clients.sessions.new_queue();
+    let signals = CloseSignals { queues: [replies.clone(), replies.clone()], stopping };
+    let mut reader = RequestReader::new(reader, signals, &context.clients.large_messages);
+    let role = handshake::greet(&mut reader, &replies, &context).await;
+    if let Ok(Role::Events(events)) = &role {
+        // A connection for events writes the queue of the connection for requests.
+        replies = events.clone();
+        reader.signals.queues.fill(events.clone());
+    }
     let connection = async {
         let end = match role {
-            Ok(Role::Events(_)) => reader.reject_requests(&replies).await,
+            Ok(Role::Events(_)) => reader.read_message().await.err().unwrap_or_else(|| {
+                CloseReason::ProtocolViolation("this connection is only for events".to_owned())
+            }),
             Ok(Role::Requests { events, streaming }) => {
-                let replies = replies.clone();
-                let _connected = context.clients.sessions.register_client();
-                let traffic = Arc::default();
-                let statistics = context.key_map.connect(replies.program(), pid, &traffic);
-                let mut connection = ClientConnection {
-                    access,
-                    streaming,
-                    written_in_vain: None,
-                    replies,
-                    events,
-                    session: None,
-                    polls_device: false,
-                    next: None,
-                    replies_end: 0,
-                    traffic,
-                    statistics,
-                    context,
-                };
-                connection.run(&mut reader).await
+                reader.signals.queues = [replies.clone(), events];
+                ClientConnection::new(reader, access, streaming, pid, context).run().await
             }
             Err(end) => end,
         };
         if let CloseReason::ProtocolViolation(what) = &end {
-            replies.send(&Message::Reply(Reply::Error(error_replies::protocol_violation(what))));
+            let text = format!("the client violated the protocol: {what}");
+            let advice = "use a client of the same release as the daemon";
+            replies.send(&Message::Reply(error_reply(ErrorCode::Malformed, text, advice)));
         }
         replies.close();
         end
@@ -173,102 +102,17 @@ pub(crate) async fn serve(
         let written = replies.run_writer(writer).await;
         // If the client cannot be written to, it is gone.
         replies.close();
-        written
+        written.err().map(|error| format!("; writing to it failed: {error}"))
     };
     // The writer ends when the connection is closing and its queue is empty.
-    let (end, written) = tokio::join!(connection, write);
-    tracing::debug!(
-        "a client disconnected: {end}{}",
-        match written {
-            Ok(()) => String::new(),
-            Err(error) => format!("; writing to it failed: {error}"),
-        }
-    );
+    let (end, failure) = tokio::join!(connection, write);
+    tracing::debug!("a client disconnected: {end}{}", failure.unwrap_or_default());
 }
 
-enum Role {
-    /// Receives the events of another connection.
-    Events(Arc<ClientQueue>),
-    /// Sends requests. `events` receives its events. With `streaming`, group messages have no
-    /// replies and wait for capacity.
-    Requests { events: Arc<ClientQueue>, streaming: bool },
-}
-
-/// Receives the first message and replies to it.
-async fn handshake(
-    reader: &mut RequestReader,
-    replies: &Arc<ClientQueue>,
-    context: &Context,
-) -> Result<Role, CloseReason> {
-    let message = timeout(HANDSHAKE_TIMEOUT, reader.read_message(replies))
-        .await
-        .map_err(|_| CloseReason::HandshakeTimeout)??;
-    let Message::Hello(hello) = message else {
-        return Err(CloseReason::ProtocolViolation(
-            "the first message must be a greeting".to_owned(),
-        ));
-    };
-    let refuse = |error| replies.send(&Message::Reply(Reply::Error(error)));
-    let Some(version) = hello.common_version() else {
-        let Hello { lowest, highest, .. } = hello;
-        refuse(error_replies::no_common_version(lowest, highest));
-        return Err(CloseReason::Version { lowest, highest });
-    };
-    replies.set_program(&hello.program);
-    tracing::debug!("client {} uses protocol version {version}", replies.program());
-    let (role, ticket) = match hello.channel {
-        Channel::Stream => (Role::Requests { events: replies.clone(), streaming: true }, None),
-        Channel::CallsAndEvents => {
-            (Role::Requests { events: replies.clone(), streaming: false }, None)
-        }
-        Channel::Calls | Channel::StreamedCalls => {
-            let (events, ticket) =
-                (ClientQueue::new(context.clients.sessions.queue_memory()), random_ticket()?);
-            events.set_program(&hello.program);
-            context.clients.sessions.register_ticket(ticket, &events);
-            let streaming = hello.channel == Channel::StreamedCalls;
-            (Role::Requests { events, streaming }, Some(ticket))
-        }
-        Channel::Events(ticket) => match context.clients.sessions.redeem_ticket(ticket) {
-            Some(events) => (Role::Events(events), None),
-            None => {
-                refuse(error_replies::unknown_ticket());
-                return Err(CloseReason::Channel);
-            }
-        },
-        other => {
-            refuse(error_replies::unknown_channel(other));
-            return Err(CloseReason::Channel);
-        }
-    };
-    let session = Some(hello::Session { node: context.startup.own_node.id, ticket });
-    let release = env!("CARGO_PKG_VERSION").to_owned();
-    let pid = std::process::id();
-    let welcome = Message::Welcome(Welcome { version, pid, release, session });
-    match &role {
-        Role::Events(events) => events.send_first(&welcome),
-        Role::Requests { .. } => replies.send(&welcome),
-    }
-    Ok(role)
-}
-
-fn random_ticket() -> Result<Ticket, CloseReason> {
-    let mut bytes = [0; 16];
-    getrandom::fill(&mut bytes).map_err(io::Error::other)?;
-    Ok(Ticket(u128::from_ne_bytes(bytes)))
-}
-
-/// Waits until one of the two queues is closed.
-async fn closed(one: &ClientQueue, other: &ClientQueue) -> CloseReason {
-    let state = tokio::select! {
-        state = one.closed() => state,
-        state = other.closed() => state,
-    };
-    if state == ConnectionState::Overflowed { CloseReason::Slow } else { CloseReason::Closed }
-}
-
-/// A connection for requests.
+/// A connection for requests. It handles one request with a reply at a time, so replies have the
+/// order of their requests.
 struct ClientConnection {
+    reader: RequestReader,
     access: Access,
     /// Whether group messages have no replies and wait for capacity.
     streaming: bool,
@@ -293,6 +137,7 @@ struct ClientConnection {
 
 impl Drop for ClientConnection {
     fn drop(&mut self) {
+        self.context.clients.sessions.on_disconnect();
         self.context.events.on_disconnect(self.events.id());
         self.context.key_map.disconnect(self.events.id(), self.statistics.as_deref());
         // The queue for replies is closed after the last message.
@@ -303,13 +148,36 @@ impl Drop for ClientConnection {
 }
 
 impl ClientConnection {
-    async fn run(&mut self, reader: &mut RequestReader) -> CloseReason {
-        let end = match self.serve_requests(reader).await {
-            Ok(never) => match never {},
-            Err(end) => end,
-        };
+    fn new(
+        reader: RequestReader,
+        access: Access,
+        streaming: bool,
+        pid: i32,
+        context: Arc<Context>,
+    ) -> Self {
+        context.clients.sessions.on_connect();
+        let ([replies, events], traffic) = (reader.signals.queues.clone(), Arc::default());
+        Self {
+            statistics: context.key_map.connect(replies.program(), pid, &traffic),
+            reader,
+            access,
+            streaming,
+            replies,
+            events,
+            written_in_vain: None,
+            session: None,
+            polls_device: false,
+            next: None,
+            replies_end: 0,
+            traffic,
+            context,
+        }
+    }
+
+    async fn run(mut self) -> CloseReason {
+        let Err(end) = self.serve_requests().await;
         if matches!(end, CloseReason::Closed | CloseReason::Slow | CloseReason::Io(_)) {
-            self.drain_one_way(reader);
+            self.drain_one_way();
         }
         if self.polls_device {
             // Its server may give the votes to another part of the cluster at once.
@@ -320,294 +188,219 @@ impl ClientConnection {
 
     /// PT-13: one-way requests that a client sent before it disconnected are handled, even if they
     /// were not read because of backpressure. Requests that need a reply are dropped.
-    fn drain_one_way(&mut self, reader: &mut RequestReader) {
+    fn drain_one_way(&mut self) {
         if self.access == Access::Monitor {
             return;
         }
         let mut room = DRAIN_BYTES_MAX;
-        let mut next = self.next.take();
         loop {
             // Anything invalid ends the stream of messages.
-            while let Some(message) = next.take().or_else(|| reader.next_message().ok().flatten()) {
-                match message {
-                    Message::Request(Request::Classic(request)) if !request.is_answered() => {
-                        self.handle_one_way(request);
-                    }
-                    Message::Request(Request::GroupSend { group, payload, safe })
-                        if self.streaming =>
-                    {
-                        self.session().send_to_group(group, payload, safe);
-                    }
-                    _ => {}
-                }
+            while let Ok(Some(_)) = self.handle_one_way() {}
+            match self.reader.read_available(room) {
+                0 => return,
+                length => room = room.saturating_sub(length),
             }
-            let length = reader.read_available(room);
-            if length == 0 {
-                return;
-            }
-            room = room.saturating_sub(length);
         }
     }
 
-    async fn serve_requests(
-        &mut self,
-        reader: &mut RequestReader,
-    ) -> Result<Infallible, CloseReason> {
+    async fn serve_requests(&mut self) -> Result<Infallible, CloseReason> {
         loop {
-            match self.next_message(reader).await? {
-                Message::Request(request) => self.handle_request(reader, request).await?,
-                Message::Unknown { kind } => {
-                    self.send_reply(reader, Reply::Error(error_replies::unsupported_request(kind)))
-                        .await?;
-                }
+            match self.next_message().await? {
+                Message::Request(request) => self.handle_request(request).await?,
+                Message::Unknown { kind } => self.send_reply(unsupported_request(kind)).await?,
                 other => {
-                    let kind = other.kind();
-                    return Err(CloseReason::ProtocolViolation(format!(
-                        "message {kind:#06x} is not a request"
-                    )));
+                    let what = format!("message {:#06x} is not a request", other.kind());
+                    return Err(CloseReason::ProtocolViolation(what));
                 }
             }
         }
     }
 
-    /// Returns the client's next message. Collected requests are sent before this function waits.
-    /// No message is read while too many requests are pending.
-    async fn next_message(&mut self, reader: &mut RequestReader) -> Result<Message, CloseReason> {
+    /// Returns the next message that needs a reply, and handles the others. Collected requests are
+    /// sent before this function waits. No message is read while too many requests are pending.
+    /// Nothing is lost if the future is dropped.
+    async fn next_message(&mut self) -> Result<Message, CloseReason> {
         if let Some(message) = self.next.take() {
             return Ok(message);
         }
         loop {
-            if let Some(message) = reader.next_message()? {
+            if let Some(message) = self.handle_one_way()? {
                 return Ok(message);
             }
-            let Self { session, replies, events, streaming, .. } = self;
+            let Self { reader, session, replies, events, streaming, .. } = self;
             if let Some(session) = session {
                 session.flush();
                 let may_read = async {
-                    session.requests_allowed().await;
+                    events.quota().requests_allowed().await;
                     // A client with another connection for events may not read while it sends.
                     if *streaming && Arc::ptr_eq(replies, events) {
                         events.drained_to(PENDING_EVENT_BYTES_MAX).await;
                     }
                 };
-                reader.wait(may_read, closed(replies, events)).await?;
+                reader.wait(may_read).await?;
             }
             if *streaming && let Some(pause) = reader.pace.pause(Instant::now()) {
-                reader.wait(sleep(pause), closed(replies, events)).await?;
+                reader.wait(sleep(pause)).await?;
             }
-            reader.read(closed(replies, events)).await?;
+            reader.read().await?;
         }
     }
 
-    async fn handle_request(
-        &mut self,
-        reader: &mut RequestReader,
-        request: Request,
-    ) -> Result<(), CloseReason> {
-        self.traffic.requests.fetch_add(1, Ordering::Relaxed);
-        if !self.access.permits(&request) {
-            return self.send_reply(reader, Reply::Error(error_replies::not_permitted())).await;
-        }
-        let kind = match request {
-            Request::Classic(request) => return self.handle_classic_request(reader, request).await,
-            Request::Corosync(CorosyncRequest::CloseSession) => {
-                return self.close_session(reader).await;
+    /// Handles the one-way requests that have arrived, up to the first other message.
+    fn handle_one_way(&mut self) -> Result<Option<Message>, CloseReason> {
+        loop {
+            let request = match self.reader.next_message()? {
+                Some(Message::Request(request)) => request,
+                other => return Ok(other),
+            };
+            self.traffic.requests.fetch_add(1, Ordering::Relaxed);
+            let is_one_way = match &request {
+                Request::Classic(request) => !request.is_answered(),
+                request => self.streaming && matches!(request, Request::GroupSend { .. }),
+            };
+            if !is_one_way || !self.access.permits(&request) {
+                return Ok(Some(Message::Request(request)));
             }
-            Request::Corosync(CorosyncRequest::ShareMemory) => {
-                return self.share_memory(reader).await;
+            self.reader.read_bytes = READ_BYTES_GROUPS;
+            if let Request::Classic(request) = &request {
+                debug::log_request(self.events.program(), request);
             }
-            Request::Corosync(request) => {
-                self.polls_device |= matches!(request, CorosyncRequest::PollDevice { .. });
-                let reply = corosync::handle(&self.context, &self.events, request).await;
-                self.write_events(reader).await?;
-                return self.send_reply(reader, reply).await;
-            }
-            Request::Subscribe => return self.subscribe(reader).await,
-            Request::PastEvents => return self.send_recent_events(reader).await,
-            Request::MemberEvents => return self.send_member_events(reader).await,
-            Request::GroupSend { group, payload, safe } if self.streaming => {
-                reader.read_bytes = READ_BYTES_GROUPS;
-                self.session().send_to_group(group, payload, safe);
-                return Ok(());
-            }
-            Request::GroupSend { group, payload, safe } => {
-                NodeRequestKind::Service(GroupRequest::Send { group, payload, safe }.into())
-            }
-            Request::GroupFlush => NodeRequestKind::Flush,
-            Request::GroupJoin { group, pid } => {
-                NodeRequestKind::Service(GroupRequest::Join { group, pid }.into())
-            }
-            Request::GroupLeave { group } => {
-                NodeRequestKind::Service(GroupRequest::Leave { group }.into())
-            }
-            Request::GroupList => NodeRequestKind::ListGroups,
-            Request::GroupMembers { group } => NodeRequestKind::GroupMembers(group),
-            request => {
-                for reply in handlers::handle_request(&self.context, request).await {
-                    self.send_reply(reader, reply).await?;
+            match NodeRequestKind::of(request) {
+                Ok(kind) => self.session().send_one_way(kind),
+                Err(Request::Classic(ClassicRequest::ShutdownReply { agree })) => {
+                    self.context.events.shutdown.record_answer(self.events.id(), agree);
                 }
-                return Ok(());
+                Err(_) => {}
             }
+        }
+    }
+
+    async fn handle_request(&mut self, request: Request) -> Result<(), CloseReason> {
+        let replies = match request {
+            request if !self.access.permits(&request) => {
+                let text = "only the admin socket accepts this request";
+                vec![error_reply(ErrorCode::NotPermitted, text, "repeat the request as root")]
+            }
+            Request::Corosync(CorosyncRequest::ShareMemory) => return self.share_memory().await,
+            Request::Subscribe => return self.subscribe().await,
+            Request::Classic(request) => vec![self.handle_classic(request).await?],
+            Request::Corosync(request) => vec![self.handle_corosync(request).await?],
+            Request::PastEvents => {
+                self.send_frames(self.context.events.history.latest()).await?;
+                vec![Reply::Done]
+            }
+            Request::MemberEvents => {
+                for (node, events) in
+                    self.reader.wait(member_events::collect(&self.context)).await?
+                {
+                    let member = MemberEvents { node, answered: events.is_some() };
+                    self.send_reply(Reply::MemberEvents(member)).await?;
+                    self.send_frames(events.unwrap_or_default()).await?;
+                }
+                vec![Reply::Done]
+            }
+            request => match NodeRequestKind::of(request) {
+                Ok(kind) => {
+                    let reply = self.session().request(kind);
+                    group_list::split_reply(self.reader.wait(reply).await?)
+                }
+                Err(request) => handlers::handle_request(&self.context, request).await,
+            },
         };
-        let reply = self.session().request(kind);
-        let reply = reader.wait(reply, closed(&self.replies, &self.events)).await?;
-        for part in group_list::split_reply(reply) {
-            self.send_reply(reader, part).await?;
+        for reply in replies {
+            self.send_reply(reply).await?;
         }
         Ok(())
     }
 
-    /// The client may look for an event of its request as soon as it has the reply. If it does not
-    /// read, earlier events wait for it, and only the first reply waits for them.
-    async fn write_events(&mut self, reader: &mut RequestReader) -> Result<(), CloseReason> {
+    async fn handle_corosync(&mut self, request: CorosyncRequest) -> Result<Reply, CloseReason> {
+        if request == CorosyncRequest::CloseSession {
+            let Some(mut session) = self.session.take() else { return Ok(Reply::Done) };
+            // The client has left all its groups when it receives the reply.
+            let reply = session.request(NodeRequestKind::Close);
+            drop(session);
+            return self.reader.wait(reply).await;
+        }
+        self.polls_device |= matches!(request, CorosyncRequest::PollDevice { .. });
+        let reply = corosync::handle(&self.context, &self.events, request).await;
+        // The client may look for an event of its request as soon as it has the reply. If it does
+        // not read, earlier events wait for it, and only the first reply waits for them.
         if self.written_in_vain != Some(self.events.quota().written_total()) {
             let written = timeout(EVENT_WRITE_TIMEOUT, self.events.drained_to(0));
-            let written = reader.wait(written, closed(&self.replies, &self.events)).await?;
+            let written = self.reader.wait(written).await?;
             self.written_in_vain = written.err().map(|_| self.events.quota().written_total());
         }
-        Ok(())
+        Ok(reply.unwrap_or_else(Reply::from))
     }
 
     /// Later requests arrive in memory that the client shares. The reply has the descriptor.
-    async fn share_memory(&mut self, reader: &mut RequestReader) -> Result<(), CloseReason> {
+    async fn share_memory(&mut self) -> Result<(), CloseReason> {
         let (queue, descriptor) = match QueueReader::create() {
             Ok(created) => created,
             Err(error) => {
                 let text = format!("there is no memory to share: {error}");
-                return self.send_reply(reader, error_reply(ErrorCode::Failed, text, "")).await;
+                return self.send_reply(error_reply(ErrorCode::Failed, text, "")).await;
             }
         };
         // Bypasses the queue of replies, which has to be empty for this.
-        reader.wait(self.replies.drained_to(0), closed(&self.replies, &self.events)).await?;
+        self.reader.wait(self.replies.drained_to(0)).await?;
         let reply = encode(&Message::Reply(Reply::Done)).map_err(io::Error::other)?;
-        passed_fds::send(reader.socket(), &reply, descriptor)?;
-        reader.read_from(queue);
+        passed_fds::send(self.reader.socket(), &reply, descriptor)?;
+        self.reader.read_from(queue);
         Ok(())
     }
 
-    /// The client has left all its groups when it receives the reply.
-    async fn close_session(&mut self, reader: &mut RequestReader) -> Result<(), CloseReason> {
-        let reply = match self.session.take() {
-            None => Reply::Done,
-            Some(session) => {
-                reader.wait(session.close(), closed(&self.replies, &self.events)).await?
-            }
-        };
-        self.send_reply(reader, reply).await
-    }
-
-    async fn handle_classic_request(
-        &mut self,
-        reader: &mut RequestReader,
-        request: ClassicRequest,
-    ) -> Result<(), CloseReason> {
-        if !request.is_answered() {
-            reader.read_bytes = READ_BYTES_GROUPS;
-            self.handle_one_way(request);
-            return Ok(());
-        }
+    async fn handle_classic(&mut self, request: ClassicRequest) -> Result<Reply, CloseReason> {
         debug::log_request(self.events.program(), &request);
-        let waits = matches!(request, ClassicRequest::BarrierWait { .. });
-        let reply = match classic::target_of(request) {
-            RequestTarget::Node(kind) if waits => self.wait_at_barrier(reader, kind).await?,
-            RequestTarget::Node(kind) => {
+        let is_barrier_wait = matches!(request, ClassicRequest::BarrierWait { .. });
+        match NodeRequestKind::of_classic(request) {
+            Ok(kind) if is_barrier_wait => self.wait_at_barrier(kind).await,
+            Ok(kind) => {
                 let reply = self.session().request(kind);
-                self.wait_for(reader, reply).await?
+                self.wait_for(reply).await
             }
-            RequestTarget::Service(request) => {
-                let answer = classic::handle(self.context.clone(), self.events.clone(), request);
-                self.wait_for(reader, answer).await?
+            Err(request) => {
+                let (context, events) = (self.context.clone(), self.events.clone());
+                let reply = self.wait_for(classic::handle(&context, &events, request)).await?;
+                Ok(reply.unwrap_or_else(Reply::from))
             }
-        };
-        self.send_reply(reader, reply).await
+        }
     }
 
     /// PT-16: waits until the client sends another request, because the other nodes may never
     /// arrive at the barrier.
-    async fn wait_at_barrier(
-        &mut self,
-        reader: &mut RequestReader,
-        kind: NodeRequestKind,
-    ) -> Result<Reply, CloseReason> {
+    async fn wait_at_barrier(&mut self, kind: NodeRequestKind) -> Result<Reply, CloseReason> {
         // BR-15: closing a separate session ends only this wait.
         let mut session =
             NodeSession::open(&self.context.clients.sessions, &self.events, self.streaming);
-        let reply = pin!(session.request(kind));
-        let reply = self.wait_until_next_request(reader, reply).await?;
-        Ok(reply.unwrap_or_else(error_replies::stopped_waiting))
-    }
-
-    /// Handles a request that has no reply.
-    fn handle_one_way(&mut self, request: ClassicRequest) {
-        debug::log_request(self.events.program(), &request);
-        match classic::target_of(request) {
-            RequestTarget::Node(kind) => self.session().send_one_way(kind),
-            RequestTarget::Service(request) => {
-                classic::handle_one_way(&self.context, &self.events, &request)
-            }
-        }
+        let reply = self.wait_until_next_request(pin!(session.request(kind))).await?;
+        let text = "the client stopped waiting: it has sent another request";
+        Ok(reply.unwrap_or_else(|| error_reply(ErrorCode::TimedOut, text, "")))
     }
 
     /// PT-16: waits for a reply that may take any time. One-way requests are handled meanwhile, and
     /// a disconnect is detected. Other requests wait.
-    async fn wait_for<T>(
-        &mut self,
-        reader: &mut RequestReader,
-        answer: impl Future<Output = T>,
-    ) -> Result<T, CloseReason> {
+    async fn wait_for<T>(&mut self, answer: impl Future<Output = T>) -> Result<T, CloseReason> {
         let mut answer = pin!(answer);
-        match self.wait_until_next_request(reader, answer.as_mut()).await? {
+        match self.wait_until_next_request(answer.as_mut()).await? {
             Some(answer) => Ok(answer),
-            None => reader.wait_without_reading(answer, closed(&self.replies, &self.events)).await,
+            None => self.reader.wait_without_reading(answer).await,
         }
     }
 
     /// Does the same, but returns `None` when the client sends a request that needs a reply.
     async fn wait_until_next_request<T>(
         &mut self,
-        reader: &mut RequestReader,
-        mut answer: Pin<&mut impl Future<Output = T>>,
+        answer: Pin<&mut impl Future<Output = T>>,
     ) -> Result<Option<T>, CloseReason> {
-        loop {
-            self.process_one_way(reader)?;
-            let Self { session, replies, events, next, .. } = self;
-            if next.is_some() {
-                return Ok(None);
-            }
-            let received = async {
-                let may_read = async {
-                    if let Some(session) = session {
-                        session.requests_allowed().await;
-                    }
-                };
-                reader.wait(may_read, closed(replies, events)).await?;
-                reader.read(closed(replies, events)).await
-            };
-            tokio::select! {
-                biased;
-                answer = answer.as_mut() => return Ok(Some(answer)),
-                received = received => received?,
-            }
+        self.session.iter_mut().for_each(NodeSession::flush);
+        tokio::select! {
+            biased;
+            answer = answer => return Ok(Some(answer)),
+            next = self.next_message() => self.next = Some(next?),
         }
-    }
-
-    /// Handles one-way requests up to the first message that needs a reply.
-    fn process_one_way(&mut self, reader: &mut RequestReader) -> Result<(), CloseReason> {
-        while self.next.is_none() {
-            match reader.next_message()? {
-                Some(Message::Request(Request::Classic(request)))
-                    if !request.is_answered() && self.access != Access::Monitor =>
-                {
-                    self.handle_one_way(request);
-                }
-                Some(other) => self.next = Some(other),
-                None => break,
-            }
-        }
-        if let Some(session) = &mut self.session {
-            session.flush();
-        }
-        Ok(())
+        self.session.iter_mut().for_each(NodeSession::flush);
+        Ok(None)
     }
 
     fn session(&mut self) -> &mut NodeSession {
@@ -619,9 +412,9 @@ impl ClientConnection {
     }
 
     /// Sends the current state and subscribes to all later events, without a gap between them.
-    async fn subscribe(&mut self, reader: &mut RequestReader) -> Result<(), CloseReason> {
+    async fn subscribe(&mut self) -> Result<(), CloseReason> {
         let now = self.current_status().await;
-        self.send_reply(reader, Reply::Done).await?;
+        self.send_reply(Reply::Done).await?;
         let good = self.context.lease_is_valid();
         let present = self
             .context
@@ -651,57 +444,25 @@ impl ClientConnection {
         None
     }
 
-    /// Sends the latest events, oldest first, and then the reply.
-    async fn send_recent_events(&mut self, reader: &mut RequestReader) -> Result<(), CloseReason> {
-        let frames = self.context.events.membership_log().recent_events();
-        self.send_events(reader, frames).await?;
-        self.send_reply(reader, Reply::Done).await
+    async fn send_reply(&mut self, reply: Reply) -> Result<(), CloseReason> {
+        self.send_frames(encode_frame(&Message::Reply(reply))).await?;
+        self.traffic.responses.fetch_add(1, Ordering::Relaxed);
+        Ok(())
     }
 
-    /// Sends the latest events of all members, and then the reply.
-    async fn send_member_events(&mut self, reader: &mut RequestReader) -> Result<(), CloseReason> {
-        let context = self.context.clone();
-        let members = member_events::collect(&context);
-        let members = reader.wait(members, closed(&self.replies, &self.events)).await?;
-        for (node, events) in members {
-            let member = MemberEvents { node, answered: events.is_some() };
-            self.send_reply(reader, Reply::MemberEvents(member)).await?;
-            self.send_events(reader, events.unwrap_or_default()).await?;
-        }
-        self.send_reply(reader, Reply::Done).await
-    }
-
-    /// Sends encoded events as a part of a reply.
-    async fn send_events(
+    /// Sends the parts of a reply. Each waits until the client has read the last one, or little is
+    /// queued. So a client that receives more events than it can read still gets its reply.
+    async fn send_frames(
         &mut self,
-        reader: &mut RequestReader,
-        frames: Vec<Bytes>,
+        frames: impl IntoIterator<Item = Bytes>,
     ) -> Result<(), CloseReason> {
         for frame in frames {
-            self.wait_for_room(reader).await?;
+            let room = self.replies.written_up_to(self.replies_end, PENDING_REPLY_BYTES_MAX);
+            self.reader.wait(room).await?;
             self.replies.push(&frame);
             self.replies_end = self.replies.quota().write_position();
         }
         Ok(())
-    }
-
-    async fn send_reply(
-        &mut self,
-        reader: &mut RequestReader,
-        reply: Reply,
-    ) -> Result<(), CloseReason> {
-        self.wait_for_room(reader).await?;
-        self.traffic.responses.fetch_add(1, Ordering::Relaxed);
-        self.replies.send(&Message::Reply(reply));
-        self.replies_end = self.replies.quota().write_position();
-        Ok(())
-    }
-
-    /// Waits until the client has read the last reply, or little is queued. So a client that
-    /// receives more events than it can read still gets its reply.
-    async fn wait_for_room(&self, reader: &mut RequestReader) -> Result<(), CloseReason> {
-        let room = self.replies.written_up_to(self.replies_end, PENDING_REPLY_BYTES_MAX);
-        reader.wait(room, closed(&self.replies, &self.events)).await
     }
 }
 

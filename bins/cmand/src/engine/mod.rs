@@ -14,7 +14,7 @@ use cman_io::{
     udp::{UdpConfig, UdpError},
     waker::Waker,
 };
-use cman_ipc::{ErrorCode, ErrorReply};
+use cman_ipc::{ErrorCode, ErrorReply, Reply};
 use cman_node::{
     Command, CommandError, Event, FenceRecord, FenceWork, Status, StreamStats, VoteChangeError,
 };
@@ -97,14 +97,19 @@ pub(crate) struct Snapshot {
 /// Events of the node that concern the whole daemon.
 #[derive(Debug)]
 pub(crate) enum EngineEvent {
-    /// `wall_ns` is the wall clock in nanoseconds since 1970, `at` the clock that runs since boot.
-    Event { wall_ns: u64, at: Instant, event: Box<Event> },
+    Node(Box<Event>),
     /// All changes of groups that come with this view were reported.
     Synced(ViewId),
     /// A client bound a port of this node, or released it.
-    Port { wall_ns: u64, at: Instant, port: u8, bound: bool },
+    Port {
+        port: u8,
+        bound: bool,
+    },
     /// The fencing of a node was requested, began or ended.
-    Fencing { wall_ns: u64, at: Instant, node: NodeId, step: FencingStep },
+    Fencing {
+        node: NodeId,
+        step: FencingStep,
+    },
     /// The queue was full, so events before this one are missing.
     Dropped,
 }
@@ -237,6 +242,12 @@ impl EngineHandle {
             }
             sleep(QUEUE_RETRY_INTERVAL).await;
         }
+    }
+}
+
+impl From<EngineError> for Reply {
+    fn from(error: EngineError) -> Self {
+        Self::Error(engine_unavailable(error))
     }
 }
 

@@ -5,7 +5,7 @@
 //! bounded, and this thread never waits for them. While it waits, the service thread may run the
 //! driver for a few requests of clients, which saves a wake-up.
 
-use crate::engine::{Outcome, driver::NodeDriver, requests::inbox::Shortcut};
+use crate::engine::{Outcome, driver::NodeDriver};
 use cman_io::{
     lock::Lock,
     sched::{self, SchedError},
@@ -92,10 +92,10 @@ impl SharedDriver {
             descriptors.clear();
         }
     }
-}
 
-impl Shortcut for SharedDriver {
-    fn try_dispatch(&self) -> bool {
+    /// Passes the requests of the inbox to the node, without waiting. Returns false if the engine
+    /// thread must do it.
+    pub(super) fn try_dispatch(&self) -> bool {
         let mut held = self.0.try_lock();
         held.as_deref_mut().and_then(Option::as_mut).is_some_and(NodeDriver::run_requests)
     }

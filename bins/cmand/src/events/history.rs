@@ -1,10 +1,10 @@
-//! The latest events on disk, so that they survive restarts.
+//! The latest events, in memory and on disk, so that they survive restarts.
 //!
 //! Each line of the file has the CRC-32 of an encoded event, and the event in Base64. A damaged
 //! line is ignored. The whole file is replaced after events, because it is small and events are
 //! rare. Its time of modification shows until when the daemon ran, to within a minute.
 
-use super::Events;
+use super::recent_events::RecentEvents;
 use crate::log::rate_limit::RateLimitedLog;
 use bytes::Bytes;
 use cman_io::{clock, lock::Lock, regular_file, replace_file};
@@ -44,41 +44,58 @@ const LAST_WRITE_MAX: Duration = Duration::from_secs(1);
 pub(crate) struct History {
     /// `None` if the daemon has no state directory.
     path: Option<PathBuf>,
+    latest: Lock<RecentEvents>,
+    /// Notified when there are events that the file does not have.
     changed: Notify,
     /// Held while the file is written.
     writing: Arc<Lock<()>>,
 }
 
 impl History {
+    /// Begins with the events of earlier daemons.
     pub(crate) fn new(state_dir: Option<&Path>) -> Self {
         let path = state_dir.map(|directory| directory.join(FILE));
-        Self { path, changed: Notify::new(), writing: Arc::default() }
+        let mut latest = RecentEvents::default();
+        path.iter().flat_map(|path| load(path)).for_each(|event| latest.push(event));
+        Self { path, latest: latest.into(), changed: Notify::new(), writing: Arc::default() }
     }
 
-    /// The encoded events of earlier daemons, oldest first.
-    pub(super) fn load(&self) -> Vec<Bytes> {
-        let Some(path) = &self.path else { return Vec::new() };
-        let content = regular_file::read(path, FILE_BYTES_MAX).unwrap_or_else(|error| {
-            if error.kind() != io::ErrorKind::NotFound {
-                tracing::warn!("cannot read {}: {error}; it begins anew", path.display());
-            }
-            Vec::new()
-        });
-        let lines = content.split(|byte| *byte == b'\n');
-        let mut events: Vec<Bytes> = lines.filter_map(event_of_line).collect();
-        let end = events.last().and_then(|last| unrecorded_end(path, last));
-        events.extend(end);
-        events
-    }
-
-    /// There are events that the file does not have.
-    pub(super) fn changed(&self) {
+    /// Adds an encoded event.
+    pub(super) fn add(&self, event: Bytes) {
+        self.latest.lock().push(event);
         self.changed.notify_one();
     }
 
-    async fn store(&self, events: Vec<Bytes>) -> io::Result<()> {
+    /// The latest encoded events, oldest first.
+    pub(crate) fn latest(&self) -> Vec<Bytes> {
+        self.latest.lock().frames()
+    }
+
+    /// Writes events soon after they happen, until it is aborted.
+    pub(crate) async fn run(&self) {
+        let mut errors = RateLimitedLog::default();
+        loop {
+            let written = if timeout(ALIVE_INTERVAL, self.changed.notified()).await.is_ok() {
+                sleep(TOGETHER).await;
+                self.store().await
+            } else {
+                self.touch().await
+            };
+            if let Err(error) = written {
+                errors.warn(clock::now(), || format!("cannot store the latest events: {error}"));
+            }
+        }
+    }
+
+    /// Writes the last events of this daemon.
+    pub(crate) async fn finish(&self) {
+        // The next daemon begins without them if the disk fails or hangs.
+        let _stored = timeout(LAST_WRITE_MAX, self.store()).await;
+    }
+
+    async fn store(&self) -> io::Result<()> {
         let Some(path) = self.path.clone() else { return Ok(()) };
-        let writing = self.writing.clone();
+        let (events, writing) = (self.latest(), self.writing.clone());
         let write = move || {
             let _one_at_a_time = writing.lock();
             let lines: String = events.iter().map(|event| line(event)).collect();
@@ -94,32 +111,19 @@ impl History {
     }
 }
 
-/// Writes events soon after they happen, until it is aborted.
-pub(crate) async fn run(events: &Events) {
-    let mut errors = RateLimitedLog::default();
-    loop {
-        let changed = timeout(ALIVE_INTERVAL, events.history.changed.notified()).await.is_ok();
-        let written = if changed {
-            sleep(TOGETHER).await;
-            store(events).await
-        } else {
-            events.history.touch().await
-        };
-        if let Err(error) = written {
-            errors.warn(clock::now(), || format!("cannot store the latest events: {error}"));
+/// The encoded events of earlier daemons, oldest first.
+fn load(path: &Path) -> Vec<Bytes> {
+    let content = regular_file::read(path, FILE_BYTES_MAX).unwrap_or_else(|error| {
+        if error.kind() != io::ErrorKind::NotFound {
+            tracing::warn!("cannot read {}: {error}; it begins anew", path.display());
         }
-    }
-}
-
-/// Writes the last events of this daemon.
-pub(crate) async fn finish(events: &Events) {
-    // The next daemon begins without them if the disk fails or hangs.
-    let _stored = timeout(LAST_WRITE_MAX, store(events)).await;
-}
-
-async fn store(events: &Events) -> io::Result<()> {
-    let latest = events.membership_log().recent_events();
-    events.history.store(latest).await
+        Vec::new()
+    });
+    let lines = content.split(|byte| *byte == b'\n');
+    let mut events: Vec<Bytes> = lines.filter_map(event_of_line).collect();
+    let end = events.last().and_then(|last| unrecorded_end(path, last));
+    events.extend(end);
+    events
 }
 
 fn line(event: &[u8]) -> String {
@@ -171,10 +175,12 @@ mod tests {
     async fn damage_costs_only_the_damaged_lines() {
         let dir = tempfile::tempdir().unwrap();
         let history = History::new(Some(dir.path()));
-        assert_eq!(history.load(), [""; 0]);
+        let stored = || History::new(Some(dir.path())).latest();
+        assert_eq!(history.latest(), [""; 0]);
         let events = ["one", "two", "three"].map(event);
-        history.store(events.to_vec()).await.unwrap();
-        assert_eq!(history.load(), events);
+        events.iter().for_each(|event| history.add(event.clone()));
+        history.store().await.unwrap();
+        assert_eq!(stored(), events);
         let path = dir.path().join(FILE);
         let mut content = fs::read(&path).unwrap();
         let second = content.iter().position(|byte| *byte == b'\n').unwrap() + 1;
@@ -182,10 +188,10 @@ mod tests {
         content.truncate(content.len() - 5);
         content.extend(b"\n\xff\xfe\nnonsense\n");
         fs::write(&path, content).unwrap();
-        assert_eq!(history.load(), events[..1]);
+        assert_eq!(stored(), events[..1]);
         fs::remove_file(&path).unwrap();
         fs::create_dir(&path).unwrap();
-        assert_eq!(history.load(), [""; 0], "a start goes on without it");
+        assert_eq!(stored(), [""; 0], "a start goes on without it");
     }
 
     #[tokio::test(flavor = "current_thread")]
@@ -199,13 +205,15 @@ mod tests {
         });
         let message = EventMessage { at: 1, monotonic_ns: 2, event };
         let before = SystemTime::now() - Duration::from_secs(5);
-        history.store(vec![encode(&Message::Event(message)).unwrap().into()]).await.unwrap();
+        history.add(encode(&Message::Event(message)).unwrap().into());
+        history.store().await.unwrap();
         history.touch().await.unwrap();
-        let events = history.load();
+        let history = History::new(Some(dir.path()));
+        let events = history.latest();
         let end = event_of(&events[1]).unwrap();
         assert!(matches!(end.event, Event::Shutdown(end) if end.text == KILLED));
         assert!(u128::from(end.at) > before.duration_since(UNIX_EPOCH).unwrap().as_nanos());
-        history.store(events.clone()).await.unwrap();
-        assert_eq!(history.load(), events, "its end is known now");
+        history.store().await.unwrap();
+        assert_eq!(History::new(Some(dir.path())).latest(), events, "its end is known now");
     }
 }

@@ -1,8 +1,11 @@
 //! What all members recorded: a daemon requests the events of the others, and answers such
 //! requests. The messages travel through port 0 of the nodes (PT-17).
 
-use crate::engine::requests::{
-    request::NodeRequestKind, session::NodeSession, session_table::SessionTable,
+use crate::{
+    client_queue::chunks,
+    engine::requests::{
+        request::NodeRequestKind, session::NodeSession, session_table::SessionTable,
+    },
 };
 use bytes::Bytes;
 use cman_io::{clock, lock::Lock};
@@ -181,17 +184,9 @@ fn parts(events: &[Bytes], bytes_max: usize) -> Vec<(Vec<u8>, bool)> {
         rest.is_some()
     };
     let latest = events.iter().rev().take_while(fits).count();
-    let mut parts = vec![(Vec::new(), false)];
-    for event in events.iter().skip(events.len() - latest) {
-        match parts.last_mut() {
-            Some((part, _)) if part.len() + event.len() <= PART_BYTES_MAX || part.is_empty() => {
-                part.extend_from_slice(event);
-            }
-            _ => parts.push((event.to_vec(), false)),
-        }
-    }
-    parts.last_mut().into_iter().for_each(|(_, last)| *last = true);
-    parts
+    let latest = events.iter().skip(events.len() - latest).cloned();
+    let parts = chunks::split(latest, Bytes::len, PART_BYTES_MAX).into_iter();
+    parts.map(|(events, last)| (events.concat(), last)).collect()
 }
 
 /// Separates the events of another member. Those that only later releases know are left out.

@@ -1,8 +1,6 @@
-//! Derives from the sequence of events since when a node is a member, the last view and quorum,
-//! and the latest events.
+//! Derives from the sequence of events since when a node is a member, and the last view and quorum.
 
-use crate::events::{convert, recent_events::RecentEvents};
-use bytes::Bytes;
+use crate::events::convert;
 use cman_ipc::{
     event::{Event, EventMessage, LinkEvent, NodeChange, NodeEvent, QuorumEvent},
     nodes::NodeState,
@@ -30,7 +28,6 @@ pub(crate) struct MembershipLog {
     /// The last reported rejection of each node that is not admitted, or that does not admit this
     /// one.
     rejections: BTreeMap<NodeId, (RejectReason, u64, u64)>,
-    recent_events: RecentEvents,
 }
 
 /// When a node last became a member.
@@ -58,7 +55,6 @@ impl MembershipLog {
             last_quorum: None,
             links_down: BTreeMap::new(),
             rejections: BTreeMap::new(),
-            recent_events: RecentEvents::default(),
         }
     }
 
@@ -96,21 +92,7 @@ impl MembershipLog {
             node::Event::Fatal { rejection, text } => {
                 self.record_rejections(rejection, text).into_iter().map(stamped).collect()
             }
-            node::Event::VoteChangeDone { .. }
-            | node::Event::Announced { .. }
-            | node::Event::ConfigReceived { .. }
-            | node::Event::ConfigSwitched { .. }
-            | node::Event::ConfigRefused { .. }
-            | node::Event::Deliver(_)
-            | node::Event::Device { .. }
-            | node::Event::DeviceAsked { .. }
-            | node::Event::Client { .. }
-            | node::Event::Group { .. }
-            | node::Event::LastWill(_)
-            | node::Event::Left
-            | node::Event::QueueReady
-            | node::Event::Store(_)
-            | node::Event::Transitional(_) => Vec::new(),
+            _ => Vec::new(),
         }
     }
 
@@ -123,16 +105,6 @@ impl MembershipLog {
                 self.links_down.insert((link, node), message.clone());
             }
         }
-    }
-
-    /// Stores an encoded event that was published.
-    pub(crate) fn keep_frame(&mut self, frame: Bytes) {
-        self.recent_events.push(frame);
-    }
-
-    /// The latest encoded events, oldest first.
-    pub(crate) fn recent_events(&self) -> Vec<Bytes> {
-        self.recent_events.frames()
     }
 
     /// The events that a new subscriber receives first: the last view, the last change of quorum,

@@ -9,7 +9,6 @@ mod recent_events;
 mod ring_changes;
 pub(crate) mod ring_watchers;
 pub(crate) mod shutdown_vote;
-pub(crate) mod shutdown_voters;
 pub(crate) mod subscribers;
 #[cfg(test)]
 pub(crate) mod test_support;
@@ -24,31 +23,29 @@ use cman_types::NodeId;
 use history::History;
 use membership_log::MembershipLog;
 use ring_watchers::RingWatchers;
-use shutdown_voters::ShutdownVoters;
+use shutdown_vote::ShutdownVote;
 use subscribers::{Subscribers, Topic};
 
 /// Publishes events and stores the latest ones.
 #[derive(Debug)]
 pub(crate) struct Events {
     pub(crate) subscribers: Subscribers,
-    pub(crate) shutdown: ShutdownVoters,
+    pub(crate) shutdown: ShutdownVote,
     pub(crate) rings: RingWatchers,
     pub(crate) history: History,
     membership_log: Lock<MembershipLog>,
 }
 
 impl Events {
-    /// For the node `own_node`, without subscribers. Begins with the events in the history.
+    /// For the node `own_node`, without subscribers.
     pub(crate) fn new(own_node: NodeId, history: History) -> Self {
-        let mut membership_log = MembershipLog::new(own_node);
-        history.load().into_iter().for_each(|frame| membership_log.keep_frame(frame));
         let subscribers = Subscribers::default();
         Self {
-            shutdown: ShutdownVoters::new(subscribers.clone()),
+            shutdown: ShutdownVote::new(subscribers.clone()),
             rings: RingWatchers::new(own_node, subscribers.clone()),
             subscribers,
             history,
-            membership_log: membership_log.into(),
+            membership_log: MembershipLog::new(own_node).into(),
         }
     }
 
@@ -60,8 +57,7 @@ impl Events {
         let is_kept = !matches!(event.event, Event::Port(_));
         let message = Message::Event(event);
         if is_kept && let Ok(frame) = encode(&message) {
-            self.membership_log().keep_frame(frame.into());
-            self.history.changed();
+            self.history.add(frame.into());
         }
         self.subscribers.publish(topic, &message);
     }

@@ -4,10 +4,16 @@
 //! its deadline. Until then a client may change its answer. The answer of a client that disconnects
 //! is discarded.
 
-use crate::client_queue::ClientId;
-use cman_types::Instant;
+use super::subscribers::{Subscribers, Topic};
+use crate::client_queue::{ClientId, ClientQueue};
+use cman_io::lock::Lock;
+use cman_ipc::{Message, Notice, Reply};
 use core::fmt;
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, future::pending, sync::Arc, time::Duration};
+use tokio::{
+    sync::{Notify, watch},
+    time::{Instant, timeout_at},
+};
 
 /// How the node is to leave.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -16,43 +22,41 @@ pub(crate) struct LeaveRequest {
     pub(crate) anyway: bool,
     /// Whether the remaining nodes reduce the expected votes.
     pub(crate) remove: bool,
-    /// Whether the node stays in any case: the configuration may not name it any more, and then it
-    /// leaves later.
-    pub(crate) only_asks: bool,
 }
 
-impl LeaveRequest {
-    /// The notification for the voters.
-    pub(crate) const fn notice(self) -> cman_ipc::Notice {
-        let Self { anyway, remove, .. } = self;
-        cman_ipc::Notice::TryShutdown { anyway, remove }
-    }
+/// The voters are the subscribers of [`Topic::ShutdownVote`].
+#[derive(Debug)]
+pub(crate) struct ShutdownVote {
+    subscribers: Subscribers,
+    state: Lock<State>,
+    /// Notified when the open vote may have ended.
+    changed: Notify,
+    /// The reply to the client that requested the shutdown, once the daemon ends.
+    last_reply: watch::Sender<Option<Reply>>,
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct ShutdownVote {
-    /// Registered clients and their names.
-    voters: BTreeMap<ClientId, String>,
-    vote: Option<OpenVote>,
+struct State {
+    open: Option<OpenVote>,
     /// Whether the node is leaving: a vote was successful, or none was needed.
     is_leaving: bool,
 }
 
 #[derive(Debug)]
 struct OpenVote {
-    requester: ClientId,
     request: LeaveRequest,
-    /// The clients that were asked and are still connected.
-    answers: BTreeMap<ClientId, Voter>,
-    limit: Duration,
+    /// The name and the answer of each client that was asked and is still connected.
+    answers: BTreeMap<ClientId, (String, Option<bool>)>,
     deadline: Instant,
 }
 
-#[derive(Debug)]
-struct Voter {
-    program: String,
-    /// `None` until the client answers.
-    agrees: Option<bool>,
+/// Ends the open vote when it is dropped, so that no vote outlives its requester.
+struct VoteGuard<'a>(&'a Lock<State>);
+
+impl Drop for VoteGuard<'_> {
+    fn drop(&mut self) {
+        self.0.lock().open = None;
+    }
 }
 
 /// Why no vote can start.
@@ -62,16 +66,8 @@ pub(crate) enum VoteConflict {
     Leaving,
 }
 
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum VoteOutcome {
-    /// The node leaves. Objections were overruled.
-    Leave { request: LeaveRequest, objections: Objections },
-    /// The node does not leave.
-    Stay(Objections),
-}
-
 /// The clients that did not agree.
-#[derive(Clone, PartialEq, Eq, Default, Debug)]
+#[derive(Debug)]
 pub(crate) struct Objections {
     objected: Vec<String>,
     /// Clients that did not answer within `limit`.
@@ -80,109 +76,107 @@ pub(crate) struct Objections {
 }
 
 impl ShutdownVote {
-    /// Registers a client. Returns the request that it must vote on, if a vote is open.
-    pub(crate) fn add_voter(&mut self, client: ClientId, program: &str) -> Option<LeaveRequest> {
-        self.voters.insert(client, program.to_owned());
-        let vote = self.vote.as_mut()?;
-        if vote.answers.contains_key(&client) {
-            return None;
-        }
-        vote.add_voter(client, program);
-        Some(vote.request)
+    pub(crate) fn new(subscribers: Subscribers) -> Self {
+        let (state, changed, last_reply) = Default::default();
+        Self { subscribers, state, changed, last_reply }
     }
 
-    /// Removes a client from future votes. It remains in an open vote.
-    pub(crate) fn remove_voter(&mut self, client: ClientId) {
-        self.voters.remove(&client);
-    }
-
-    /// A client has disconnected. If it requested the shutdown, the vote is cancelled.
-    pub(crate) fn disconnected(&mut self, client: ClientId) {
-        self.voters.remove(&client);
-        if let Some(vote) = &mut self.vote {
-            vote.answers.remove(&client);
-        }
-        if self.vote.as_ref().is_some_and(|vote| vote.requester == client) {
-            self.vote = None;
+    /// Whether a client takes part in later votes. A new voter joins an open vote, and a former one
+    /// remains in it.
+    pub(crate) fn set_voter(&self, client: &Arc<ClientQueue>, on: bool) {
+        self.subscribers.set(Topic::ShutdownVote, client, on);
+        if on && let Some(vote) = &mut self.state.lock().open {
+            vote.ask(client);
         }
     }
 
-    /// Starts a vote of all registered clients.
+    /// Asks the voters, which must answer within `limit`. Dropping the future cancels the vote. It
+    /// never completes if [`Self::decide_to_leave`] overrules the vote.
     ///
     /// # Errors
     /// A vote is open, or the node is leaving already.
-    pub(crate) fn start(
-        &mut self,
-        now: Instant,
-        requester: ClientId,
+    pub(crate) async fn hold(
+        &self,
         request: LeaveRequest,
         limit: Duration,
-    ) -> Result<(), VoteConflict> {
-        if self.is_leaving {
+    ) -> Result<Objections, VoteConflict> {
+        let deadline = Instant::now() + limit;
+        let _guard = self.open(OpenVote { request, answers: BTreeMap::new(), deadline })?;
+        let is_waiting = || self.state.lock().open.as_ref().is_some_and(OpenVote::lacks_answers);
+        while is_waiting() && timeout_at(deadline, self.changed.notified()).await.is_ok() {}
+        let vote = self.state.lock().open.take();
+        let Some(OpenVote { answers, .. }) = vote else { return pending().await };
+        let programs = |answer| {
+            let voters = answers.values().filter(|(_, given)| *given == answer);
+            voters.map(|(program, _)| program.clone()).collect()
+        };
+        Ok(Objections { objected: programs(Some(false)), unanswered: programs(None), limit })
+    }
+
+    fn open(&self, mut vote: OpenVote) -> Result<VoteGuard<'_>, VoteConflict> {
+        let mut state = self.state.lock();
+        if state.is_leaving {
             return Err(VoteConflict::Leaving);
         }
-        if self.vote.is_some() {
+        if state.open.is_some() {
             return Err(VoteConflict::VoteOpen);
         }
-        let answers = BTreeMap::new();
-        let mut vote = OpenVote { requester, request, answers, limit, deadline: now + limit };
-        for (client, program) in &self.voters {
-            vote.add_voter(*client, program);
-        }
-        self.vote = Some(vote);
-        Ok(())
+        self.subscribers.each(Topic::ShutdownVote, |client| vote.ask(client));
+        state.open = Some(vote);
+        Ok(VoteGuard(&self.state))
     }
 
     /// Records an answer. It has no effect if the client was not asked.
-    pub(crate) fn record_answer(&mut self, client: ClientId, agrees: bool) {
-        let vote = self.vote.as_mut();
-        if let Some(voter) = vote.and_then(|vote| vote.answers.get_mut(&client)) {
-            voter.agrees = Some(agrees);
+    pub(crate) fn record_answer(&self, client: ClientId, agrees: bool) {
+        if let Some(vote) = &mut self.state.lock().open {
+            vote.answers.entry(client).and_modify(|(_, answer)| *answer = Some(agrees));
+            self.changed.notify_one();
         }
     }
 
-    /// Returns the outcome of a finished vote once, with the client that requested it.
-    pub(crate) fn take_outcome(&mut self, now: Instant) -> Option<(ClientId, VoteOutcome)> {
-        let vote = self.vote.take_if(|vote| vote.is_over(now))?;
-        let OpenVote { requester, request, answers, limit, .. } = vote;
-        let mut objections = Objections { limit, ..Objections::default() };
-        for Voter { program, agrees } in answers.into_values() {
-            match agrees {
-                Some(true) => {}
-                Some(false) => objections.objected.push(program),
-                None => objections.unanswered.push(program),
-            }
+    pub(super) fn on_disconnect(&self, client: ClientId) {
+        if let Some(vote) = &mut self.state.lock().open {
+            vote.answers.remove(&client);
+            self.changed.notify_one();
         }
-        let stay = request.only_asks || !request.anyway && !objections.is_empty();
-        self.is_leaving = !stay;
-        let outcome = if stay {
-            VoteOutcome::Stay(objections)
-        } else {
-            VoteOutcome::Leave { request, objections }
-        };
-        Some((requester, outcome))
     }
 
     /// Decides that the node leaves, and cancels an open vote. Returns false if it was leaving
     /// already.
-    pub(crate) fn overrule(&mut self) -> bool {
-        self.vote = None;
-        !std::mem::replace(&mut self.is_leaving, true)
+    pub(crate) fn decide_to_leave(&self) -> bool {
+        let before =
+            std::mem::replace(&mut *self.state.lock(), State { open: None, is_leaving: true });
+        !before.is_leaving
     }
 
-    /// The latest time at which [`Self::take_outcome`] returns an outcome.
+    /// The latest time at which the vote ends; `None` if none is open.
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        self.vote.as_ref().map(|vote| vote.deadline)
+        self.state.lock().open.as_ref().map(|vote| vote.deadline)
+    }
+
+    /// The daemon ends, with this reply for the client that requested the shutdown.
+    pub(crate) fn set_last_reply(&self, reply: Reply) {
+        self.last_reply.send_replace(Some(reply));
+    }
+
+    /// Waits for that reply.
+    pub(crate) async fn last_reply(&self) -> Option<Reply> {
+        self.last_reply.subscribe().wait_for(Option::is_some).await.ok()?.clone()
     }
 }
 
 impl OpenVote {
-    fn add_voter(&mut self, client: ClientId, program: &str) {
-        self.answers.insert(client, Voter { program: program.to_owned(), agrees: None });
+    /// Sends the question to a client, once.
+    fn ask(&mut self, client: &ClientQueue) {
+        let LeaveRequest { anyway, remove } = self.request;
+        self.answers.entry(client.id()).or_insert_with(|| {
+            client.send(&Message::Notice(Notice::TryShutdown { anyway, remove }));
+            (client.program().to_owned(), None)
+        });
     }
 
-    fn is_over(&self, now: Instant) -> bool {
-        now >= self.deadline || self.answers.values().all(|voter| voter.agrees.is_some())
+    fn lacks_answers(&self) -> bool {
+        self.answers.values().any(|(_, answer)| answer.is_none())
     }
 }
 

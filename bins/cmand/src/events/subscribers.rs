@@ -69,7 +69,8 @@ impl Subscribers {
         }
     }
 
-    fn each(&self, topic: Topic, action: impl Fn(&ClientQueue)) {
+    /// Calls `action` for each subscriber of a topic.
+    pub(super) fn each(&self, topic: Topic, mut action: impl FnMut(&ClientQueue)) {
         let topics = self.0.lock();
         topics.get(&topic).into_iter().flatten().for_each(|(_, client)| action(client));
     }

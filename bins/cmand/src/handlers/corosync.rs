@@ -6,14 +6,13 @@ use crate::{
         error_replies::{error_reply, unsupported_request},
     },
     context::Context,
-    engine::EngineHandle,
+    engine::{EngineError, EngineHandle},
     events::{Events, subscribers::Topic},
     handlers::{device_state, kill, quorum_device},
     key_map::SharedKeyMap,
 };
 use cman_ipc::{CorosyncRequest, ErrorCode, Message, Reply, Request, corosync::device_key};
 use cman_keymap::KeyError;
-use cman_node::Command;
 use cman_types::VoteChange;
 use std::sync::Arc;
 
@@ -27,7 +26,7 @@ pub(crate) async fn handle(
     context: &Context,
     events: &Arc<ClientQueue>,
     request: CorosyncRequest,
-) -> Reply {
+) -> Result<Reply, EngineError> {
     let (keys, Events { subscribers, rings, shutdown, .. }) = (&context.key_map, &context.events);
     let done = |result: Result<(), KeyError>| result.map(|()| Reply::Done);
     let result = match request {
@@ -78,16 +77,11 @@ pub(crate) async fn handle(
         CorosyncRequest::KeyTrack { track, key, changes } => {
             done(keys.track(events, track, &key, changes))
         }
-        CorosyncRequest::KillBecause { node, reason } => {
-            return kill(context, Command::Kill { node, because: reason }).await;
-        }
+        CorosyncRequest::KillBecause { node, reason } => return kill(context, node, reason).await,
         CorosyncRequest::KeyUntrack { track } => done(keys.untrack(events.id(), track)),
-        other => {
-            let kind = Message::Request(Request::Corosync(other)).kind();
-            return Reply::Error(unsupported_request(kind));
-        }
+        other => Ok(unsupported_request(Message::Request(Request::Corosync(other)).kind())),
     };
-    result.unwrap_or_else(key_error_reply)
+    Ok(result.unwrap_or_else(key_error_reply))
 }
 
 /// Requests the expected votes that a client has written. If the cluster refuses them, the key gets
@@ -137,5 +131,5 @@ fn key_error_reply(error: KeyError) -> Reply {
         KeyError::ReadOnly => ErrorCode::NotPermitted,
         KeyError::Unsupported => ErrorCode::Unsupported,
     };
-    error_reply(code, error.to_string(), "")
+    error_reply(code, error, "")
 }

@@ -1,10 +1,6 @@
 //! Marks this node as dirty: its clients carry state that must not be merged.
 
-use crate::{
-    client_queue::error_replies::error_reply,
-    context::Context,
-    engine::{EngineError, engine_unavailable},
-};
+use crate::{client_queue::error_replies::error_reply, context::Context, engine::EngineError};
 use cman_ipc::{ErrorCode, Reply};
 use cman_node::Command;
 use std::{sync::Arc, time::Duration};
@@ -15,25 +11,21 @@ const VIEW_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Handles `SetDirty`. Clients may send it before the node has joined. The reply then waits for the
 /// first view, because only state that belongs to a view counts.
-pub(crate) async fn set_dirty(context: Arc<Context>) -> Reply {
-    loop {
-        match context.engine.status().await {
-            Ok(snapshot) if snapshot.status.view.is_none() => sleep(VIEW_POLL_INTERVAL).await,
-            Ok(_) => break,
-            Err(error) => return Reply::Error(engine_unavailable(error)),
-        }
+pub(crate) async fn set_dirty(context: Arc<Context>) -> Result<Reply, EngineError> {
+    while context.engine.status().await?.status.view.is_none() {
+        sleep(VIEW_POLL_INTERVAL).await;
     }
     // A separate task finishes the work even if the client disconnects.
     let done = tokio::spawn(async move { write_flag(&context).await });
-    done.await.unwrap_or_else(|_| Reply::Error(engine_unavailable(EngineError::Ended)))
+    done.await.map_err(|_| EngineError::Ended)?
 }
 
 /// Writes the file first, so that the next daemon finds it even after a crash.
-async fn write_flag(context: &Context) -> Reply {
+async fn write_flag(context: &Context) -> Result<Reply, EngineError> {
     let flag = &context.dirty_flag;
     if let Err(error) = flag.write() {
         let text = format!("cannot write {}: {error}", flag.path().display());
-        return error_reply(ErrorCode::Failed, text, "make room in the run directory");
+        return Ok(error_reply(ErrorCode::Failed, text, "make room in the run directory"));
     }
     let answer = context.engine.run_command(Command::SetDirty).await;
     // A stalled engine thread executes the command later.
@@ -47,9 +39,5 @@ async fn write_flag(context: &Context) -> Reply {
     } else {
         flag.undo_write();
     }
-    match answer {
-        Ok(Ok(())) => Reply::Done,
-        Ok(Err(why)) => error_reply(ErrorCode::NotMember, why.to_string(), ""),
-        Err(error) => Reply::Error(engine_unavailable(error)),
-    }
+    Ok(answer?.map_or_else(|why| error_reply(ErrorCode::NotMember, why, ""), |()| Reply::Done))
 }

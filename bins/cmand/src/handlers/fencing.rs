@@ -1,10 +1,6 @@
 //! Returns what is known about the fencing of nodes.
 
-use crate::{
-    client_queue::error_replies::error_reply,
-    context::Context,
-    engine::{FencingStep, engine_unavailable},
-};
+use crate::{client_queue::error_replies::error_reply, context::Context, engine::FencingStep};
 use cman_config::Config;
 use cman_ipc::{
     ErrorCode, Reply,
@@ -23,12 +19,8 @@ const BOTH_ACT: &str = "two nodes that lose each other both act, because the clu
                         neither by itself; see cman-two-nodes(7)";
 
 /// The reply to a request for the last fencing of a node.
-pub(crate) async fn last_fencing(context: &Context, node: NodeId) -> Reply {
-    let snapshot = match context.engine.status().await {
-        Ok(snapshot) => snapshot,
-        Err(error) => return Reply::Error(engine_unavailable(error)),
-    };
-    match snapshot.status.nodes.into_iter().find(|found| found.id == node) {
+pub(super) fn last_fencing(status: Status, node: NodeId) -> Reply {
+    match status.nodes.into_iter().find(|found| found.id == node) {
         Some(found) => Reply::Fence(found.fenced.map(fence_status).unwrap_or_default()),
         None => {
             let text = format!("there is no node {node} in the configuration");
@@ -37,15 +29,8 @@ pub(crate) async fn last_fencing(context: &Context, node: NodeId) -> Reply {
     }
 }
 
-/// The reply to a request for the nodes that have to be fenced.
-pub(crate) async fn open(context: &Context) -> Reply {
-    match context.engine.status().await {
-        Ok(snapshot) => Reply::FenceOpen(open_fencings(&snapshot.status)),
-        Err(error) => Reply::Error(engine_unavailable(error)),
-    }
-}
-
-fn open_fencings(status: &Status) -> Vec<OpenFencing> {
+/// The nodes that have to be fenced.
+pub(super) fn open_fencings(status: &Status) -> Vec<OpenFencing> {
     let open = |node: &NodeStatus| {
         let fencing = open_fencing(node.id, node.fencing.as_ref()?);
         let failure = node.fencing_failure.as_ref().map(|work| open_fencing(node.id, work).problem);

@@ -12,7 +12,7 @@ pub(crate) async fn collect(context: &Context) -> Vec<(NodeId, Option<Vec<Bytes>
     let view = context.engine.status().await.ok().and_then(|snapshot| snapshot.status.view);
     let others = view.iter().flat_map(|view| view.nodes()).filter(|node| *node != own_node);
     let others = context.clients.member_events.request(others.collect()).await;
-    let own = context.events.membership_log().recent_events();
+    let own = context.events.history.latest();
     [(own_node, Some(own))].into_iter().chain(others).collect()
 }
 
@@ -25,7 +25,7 @@ pub(crate) fn on_message(context: &Arc<Context>, from: NodeId, payload: &[u8]) {
     if let Some(request) = context.clients.member_events.on_message(from, payload) {
         let context = Arc::clone(context);
         tokio::spawn(async move {
-            let events = context.events.membership_log().recent_events();
+            let events = context.events.history.latest();
             context.clients.member_events.answer(request, events).await;
         });
     }

@@ -14,15 +14,19 @@ mod status;
 pub(crate) mod voting;
 
 use crate::{
-    client_queue::error_replies::{error_reply, unsupported_request},
+    client_queue::{
+        chunks,
+        error_replies::{error_reply, unsupported_request},
+    },
     context::Context,
-    engine::{EngineCommand, EngineError, Snapshot, engine_unavailable},
+    engine::{EngineCommand, EngineError, Snapshot},
 };
 use cman_ipc::{
     ErrorCode, Reply, Request,
     reply::{CHUNK_MAX, FileChunk, LogsChunk},
 };
 use cman_node::Command;
+use cman_types::NodeId;
 use std::time::Duration;
 
 /// In this time the other nodes answer the first probes of their paths.
@@ -42,23 +46,25 @@ async fn measured_paths(context: &Context) -> Result<Snapshot, EngineError> {
 
 /// Returns all replies to a request, in order. The connection itself handles `Subscribe`.
 pub(crate) async fn handle_request(context: &Context, request: Request) -> Vec<Reply> {
-    let replies = replies(context, request).await;
-    replies.unwrap_or_else(|error| vec![Reply::Error(engine_unavailable(error))])
+    replies(context, request).await.unwrap_or_else(|error| vec![error.into()])
 }
 
 async fn replies(context: &Context, request: Request) -> Result<Vec<Reply>, EngineError> {
     let engine = &context.engine;
     let reply = match request {
-        Request::Configuration => return Ok(configuration(context)),
+        Request::Configuration => {
+            return Ok(file_chunks(
+                [context.configuration.state().content()],
+                Reply::Configuration,
+            ));
+        }
         Request::Logs => return Ok(log_chunks(context.log.recent())),
         Request::Recorder => {
             let chunks = engine.request(EngineCommand::ReadRecorder).await?;
             return Ok(file_chunks(chunks.iter().map(AsRef::as_ref), Reply::Recorder));
         }
-        Request::Kill { node } => {
-            kill(context, Command::Kill { node, because: String::new() }).await
-        }
-        Request::Leave { remove, force } => leave(context, remove, force).await,
+        Request::Kill { node } => kill(context, node, String::new()).await?,
+        Request::Leave { remove, force } => leave(context, remove, force).await?,
         Request::DaemonMetrics => {
             Reply::DaemonMetrics(status::daemon_metrics(context, &engine.status().await?).await)
         }
@@ -70,38 +76,28 @@ async fn replies(context: &Context, request: Request) -> Result<Vec<Reply>, Engi
             Reply::Status(Box::new(status::status(context, &engine.status().await?)))
         }
         Request::Version => Reply::Version(status::version(context, &engine.status().await?)),
-        other => Reply::Error(unsupported_request(cman_ipc::Message::Request(other).kind())),
+        other => unsupported_request(cman_ipc::Message::Request(other).kind()),
     };
     Ok(vec![reply])
 }
 
-pub(crate) async fn kill(context: &Context, command: Command) -> Reply {
-    match context.engine.run_command(command).await {
-        Ok(Ok(())) => Reply::Done,
-        // The text contains the advice.
-        Ok(Err(why)) => error_reply(ErrorCode::Refused, why.to_string(), ""),
-        Err(error) => Reply::Error(engine_unavailable(error)),
-    }
+async fn kill(context: &Context, node: NodeId, because: String) -> Result<Reply, EngineError> {
+    let result = context.engine.run_command(Command::Kill { node, because }).await?;
+    // The text contains the advice.
+    Ok(result.map_or_else(|why| error_reply(ErrorCode::Refused, why, ""), |()| Reply::Done))
 }
 
-async fn leave(context: &Context, remove: bool, force: bool) -> Reply {
+async fn leave(context: &Context, remove: bool, force: bool) -> Result<Reply, EngineError> {
     match context.engine.run_command(shutdown::leave_command(context, remove)).await {
-        Ok(Ok(())) => {
-            tracing::info!("leaving the cluster: a client requested it");
-            Reply::Done
-        }
-        Ok(Err(why)) => error_reply(ErrorCode::Refused, why.to_string(), ""),
+        Ok(Ok(())) => tracing::info!("leaving the cluster: a client requested it"),
+        Ok(Err(why)) => return Ok(error_reply(ErrorCode::Refused, why, "")),
         Err(_) if force => {
             tracing::warn!("stopping without leaving the cluster: a client forced it");
             context.engine.stop();
-            Reply::Done
         }
-        Err(error) => Reply::Error(engine_unavailable(error)),
+        Err(error) => return Err(error),
     }
-}
-
-fn configuration(context: &Context) -> Vec<Reply> {
-    file_chunks([context.configuration.state().content()], Reply::Configuration)
+    Ok(Reply::Done)
 }
 
 /// Splits the parts of a file into chunks that fit into a reply.
@@ -116,25 +112,14 @@ fn file_chunks<'a>(
 }
 
 /// Splits log lines into chunks that fit into a reply.
-fn log_chunks(lines: Vec<String>) -> Vec<Reply> {
-    let mut chunks = vec![Vec::new()];
-    let mut bytes = 0;
-    for mut line in lines {
+fn log_chunks(mut lines: Vec<String>) -> Vec<Reply> {
+    for line in &mut lines {
         let limit = line.len().min(CHUNK_MAX / 2);
         let boundary = (0..=limit).rev().find(|at| line.is_char_boundary(*at));
         line.truncate(boundary.unwrap_or(0));
-        bytes += line.len();
-        if bytes > CHUNK_MAX {
-            bytes = line.len();
-            chunks.push(Vec::new());
-        }
-        if let Some(chunk) = chunks.last_mut() {
-            chunk.push(line);
-        }
     }
-    let count = chunks.len();
-    let chunk = |(number, lines)| Reply::Logs(LogsChunk { lines, last: number == count });
-    (1..).zip(chunks).map(chunk).collect()
+    let chunks = chunks::split(lines, String::len, CHUNK_MAX).into_iter();
+    chunks.map(|(lines, last)| Reply::Logs(LogsChunk { lines, last })).collect()
 }
 
 #[cfg(test)]

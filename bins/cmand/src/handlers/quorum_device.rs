@@ -4,53 +4,76 @@
 //! learns the members of each ballot before their view is installed, so it can vote in time.
 
 use super::device_state;
-use crate::{
-    client_queue::error_replies::error_reply, context::Context, engine::engine_unavailable,
+use crate::{client_queue::error_replies::error_reply, context::Context, engine::EngineError};
+use cman_ipc::{
+    ErrorCode, Reply,
+    classic::{DEVICE_NAME_MAX, DeviceStatus},
+    corosync::Ring,
 };
-use cman_ipc::{ErrorCode, Reply, corosync::Ring};
 use cman_node::{Command, CommandError, DeviceError};
 
+const REGISTER_FIRST: &str = "register it first";
+
 /// Runs a command about the device.
-pub(super) async fn device_command(context: &Context, command: Command) -> Reply {
-    match context.engine.run_command(command).await {
-        Ok(Ok(())) => {
+pub(super) async fn run(context: &Context, command: Command) -> Result<Reply, EngineError> {
+    Ok(match context.engine.run_command(command).await? {
+        Ok(()) => {
             device_state::refresh(context).await;
             Reply::Done
         }
-        Ok(Err(CommandError::Device(error))) => {
-            let code = match error {
-                DeviceError::Exists => ErrorCode::Exists,
-                DeviceError::Alive => ErrorCode::Busy,
-                DeviceError::Excluded => ErrorCode::NotPermitted,
-                DeviceError::Name | DeviceError::Missing => ErrorCode::Invalid,
-            };
-            device_error_reply(error, code)
-        }
-        Ok(Err(CommandError::Refused(why))) => error_reply(ErrorCode::Refused, why, ""),
-        Err(error) => Reply::Error(engine_unavailable(error)),
-    }
+        Err(CommandError::Device(error)) => device_error_reply(error),
+        Err(CommandError::Refused(why)) => error_reply(ErrorCode::Refused, why, ""),
+    })
 }
 
-pub(super) fn device_error_reply(error: DeviceError, code: ErrorCode) -> Reply {
-    let advice = match error {
-        DeviceError::Exists => "unregister that one first",
-        DeviceError::Missing => "register it first",
-        DeviceError::Excluded => "remove the option from cluster.conf",
-        DeviceError::Name | DeviceError::Alive => "",
+fn device_error_reply(error: DeviceError) -> Reply {
+    let (code, advice) = match error {
+        DeviceError::Exists => (ErrorCode::Exists, "unregister that one first"),
+        DeviceError::Alive => (ErrorCode::Busy, ""),
+        DeviceError::Excluded => (ErrorCode::NotPermitted, "remove the option from cluster.conf"),
+        DeviceError::Name => (ErrorCode::Invalid, ""),
+        DeviceError::Missing => (ErrorCode::Invalid, REGISTER_FIRST),
     };
-    error_reply(code, error.to_string(), advice)
+    error_reply(code, error, advice)
+}
+
+/// Runs a command that gives the device a name, unless the name is too long or in use.
+pub(super) async fn name_device(
+    context: &Context,
+    name: &[u8],
+    command: impl FnOnce(Vec<u8>) -> Command,
+) -> Result<Reply, EngineError> {
+    if name.len() > DEVICE_NAME_MAX {
+        return Ok(device_error_reply(DeviceError::Name));
+    }
+    if context.configuration.config().nodes.iter().any(|node| node.name.as_bytes() == name) {
+        let text = "a node of the cluster has that name";
+        return Ok(error_reply(ErrorCode::Already, text, "choose another name"));
+    }
+    run(context, command(name.to_vec())).await
+}
+
+pub(super) async fn status(context: &Context) -> Result<Reply, EngineError> {
+    let Some(device) = context.engine.status().await?.status.device else {
+        return Ok(error_reply(ErrorCode::NotFound, DeviceError::Missing, REGISTER_FIRST));
+    };
+    Ok(Reply::Device(DeviceStatus { name: device.name, alive: device.alive, votes: device.votes }))
 }
 
 /// The program of the device reports whether it votes for this node in this ring.
-pub(super) async fn poll_for_ring(context: &Context, ring: &Ring, available: bool) -> Reply {
+pub(super) async fn poll_for_ring(
+    context: &Context,
+    ring: &Ring,
+    available: bool,
+) -> Result<Reply, EngineError> {
     let Some(ballot) = context.events.rings.device_ballot(ring) else {
-        let text = "the members have just changed".to_owned();
-        return error_reply(ErrorCode::Busy, text, "wait for the next ring");
+        let text = "the members have just changed";
+        return Ok(error_reply(ErrorCode::Busy, text, "wait for the next ring"));
     };
-    device_command(context, Command::DevicePoll { available, ring: Some(ballot) }).await
+    run(context, Command::DevicePoll { available, ring: Some(ballot) }).await
 }
 
-/// The program of the device has ended.
+/// The program of the device has ended, so no client receives the reply.
 pub(crate) async fn withdraw_votes(context: &Context) {
-    device_command(context, Command::DevicePoll { available: false, ring: None }).await;
+    let _reply = run(context, Command::DevicePoll { available: false, ring: None }).await;
 }

@@ -2,22 +2,19 @@
 //! client or a signal requests it.
 
 use crate::{
-    client_queue::ClientQueue,
+    client_queue::{ClientQueue, error_replies::error_reply},
     context::Context,
-    engine::{EngineError, engine_unavailable},
-    events::{
-        shutdown_vote::{LeaveRequest, Objections, VoteConflict, VoteOutcome},
-        shutdown_voters::{NO_CLIENT, VoteResult},
-    },
+    events::shutdown_vote::{LeaveRequest, Objections, VoteConflict},
 };
-use cman_io::clock;
-use cman_ipc::{ErrorCode, ErrorReply, Reply};
+use cman_ipc::{ErrorCode, Reply};
 use cman_node::Command;
 use std::{
+    fmt::Display,
+    future::pending,
     sync::Arc,
     time::{Duration, Instant},
 };
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 /// The pause before a busy engine thread receives the command to leave again.
 const LEAVE_RETRY_INTERVAL: Duration = Duration::from_millis(200);
@@ -28,11 +25,12 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 const SIGNAL_LEAVE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause before a vote is tried again that conflicts with another one.
 const VOTE_RETRY_INTERVAL: Duration = Duration::from_millis(100);
+const STAYS: &str = "this node stays in the cluster";
 
 /// Handles the request of a client to leave. The reply follows after the node has left, or when the
 /// vote fails.
 pub(crate) async fn request(
-    context: &Context,
+    context: &Arc<Context>,
     client: &ClientQueue,
     request: LeaveRequest,
 ) -> Reply {
@@ -42,25 +40,26 @@ pub(crate) async fn request(
         tracing::info!("{} requested that this node leaves, but {in_use}", client.program());
         return stays_reply(&in_use, "unmount the file systems that use them");
     }
-    let limit = vote_limit(context);
-    match context.events.shutdown.start(
-        clock::now(),
-        (client.id(), client.program()),
-        request,
-        limit,
-    ) {
-        // All clients receive a reply when the daemon ends.
-        Ok(answer) => {
-            answer.await.unwrap_or_else(|_| Reply::Error(engine_unavailable(EngineError::Ended)))
+    let stays = async {
+        match hold_vote(context, request).await {
+            Err(conflict) => conflict_reply(conflict),
+            Ok(objections) if decide(context, client.program(), request, &objections) => {
+                pending().await
+            }
+            Ok(objections) => stays_reply(&objections, "stop the programs that need the cluster"),
         }
-        Err(why) => conflict_reply(why),
+    };
+    tokio::select! {
+        Some(reply) = context.events.shutdown.last_reply() => reply,
+        reply = stays => reply,
     }
 }
 
-/// How long programs may take to vote on a shutdown. Programs of corosync can set this in a key.
-fn vote_limit(context: &Context) -> Duration {
-    let limit_ms = context.key_map.number("cfg.shutdown_timeout");
-    limit_ms.map_or_else(|| context.configuration.config().shutdown_timeout, Duration::from_millis)
+/// Programs of corosync can set the time for their answers in a key.
+async fn hold_vote(context: &Context, request: LeaveRequest) -> Result<Objections, VoteConflict> {
+    let limit = context.key_map.number("cfg.shutdown_timeout").map(Duration::from_millis);
+    let limit = limit.unwrap_or_else(|| context.configuration.config().shutdown_timeout);
+    context.events.shutdown.hold(request, limit).await
 }
 
 /// A clause that names the lockspaces which are in use on this node. If it left, the others would
@@ -83,85 +82,61 @@ pub(crate) async fn ask_before_removal(context: &Context) -> Result<(), String> 
     if let Some(in_use) = lockspaces_in_use(context).await {
         return Err(format!("{in_use} there"));
     }
-    let request = LeaveRequest { anyway: false, remove: true, only_asks: true };
-    match vote_for_daemon(context, "a new configuration", request).await {
-        Some(Reply::Error(error)) => Err(error.text),
+    match vote_for_daemon(context, LeaveRequest { anyway: false, remove: true }).await {
+        Some(objections) if !objections.is_empty() => {
+            log_objections("a new configuration", &objections);
+            Err(format!("{STAYS}: {objections}"))
+        }
         _ => Ok(()),
     }
 }
 
 /// Holds a vote that no client has requested, after any other one. `None` if the node is leaving.
-async fn vote_for_daemon(context: &Context, reason: &str, request: LeaveRequest) -> Option<Reply> {
+async fn vote_for_daemon(context: &Context, request: LeaveRequest) -> Option<Objections> {
     loop {
-        let limit = vote_limit(context);
-        match context.events.shutdown.start(clock::now(), (NO_CLIENT, reason), request, limit) {
-            Ok(answer) => return Some(answer.await.unwrap_or(Reply::Done)),
-            Err(VoteConflict::Leaving) => return None,
+        match hold_vote(context, request).await {
             Err(VoteConflict::VoteOpen) => sleep(VOTE_RETRY_INTERVAL).await,
+            result => return result.ok(),
         }
     }
 }
 
-/// Completes votes until it is aborted.
-pub(crate) async fn run_votes(context: Arc<Context>) {
-    loop {
-        let now = clock::now();
-        if let Some(result) = context.events.shutdown.take_result(now) {
-            apply_result(&context, result);
-            continue;
-        }
-        let changed = context.events.shutdown.changed();
-        match context.events.shutdown.deadline() {
-            // Check the vote again in either case.
-            Some(deadline) => drop(timeout(deadline.since(now), changed).await),
-            None => changed.await,
-        }
+/// Begins to leave if the result of a vote permits it. Returns whether it does.
+fn decide(
+    context: &Arc<Context>,
+    requester: &str,
+    request: LeaveRequest,
+    objections: &Objections,
+) -> bool {
+    if objections.is_empty() {
+        tracing::info!("leaving the cluster: {requester} requested it");
+        context.dirty_flag.allow_removal();
+    } else if request.anyway {
+        tracing::info!("leaving the cluster: {requester} forced it, although {objections}");
+    } else {
+        log_objections(requester, objections);
+        return false;
     }
+    context.events.shutdown.decide_to_leave();
+    let limit = context.configuration.config().token * 2 + LEAVE_TIMEOUT;
+    tokio::spawn(leave(context.clone(), request.remove, limit));
+    true
 }
 
-fn apply_result(context: &Arc<Context>, VoteResult { requester, outcome }: VoteResult) {
-    match outcome {
-        VoteOutcome::Stay(objections) if objections.is_empty() => {
-            context.events.shutdown.reply_to_requester(&Reply::Done);
-        }
-        VoteOutcome::Stay(objections) => {
-            tracing::info!(
-                "{requester} requested that this node leaves the cluster, but it stays: \
-                 {objections}"
-            );
-            context.events.shutdown.reply_to_requester(&objections_reply(&objections));
-        }
-        VoteOutcome::Leave { request, objections } => {
-            let reason = if objections.is_empty() {
-                format!("{requester} requested it")
-            } else {
-                format!("{requester} forced it, although {objections}")
-            };
-            tracing::info!("leaving the cluster: {reason}");
-            if objections.is_empty() {
-                context.dirty_flag.allow_removal();
-            }
-            let limit = context.configuration.config().token * 2 + LEAVE_TIMEOUT;
-            tokio::spawn(leave(context.clone(), request.remove, limit));
-        }
-    }
-}
-
-fn objections_reply(objections: &Objections) -> Reply {
-    stays_reply(&objections.to_string(), "stop the programs that need the cluster")
+fn log_objections(requester: &str, objections: &Objections) {
+    tracing::info!(
+        "{requester} requested that this node leaves the cluster, but it stays: {objections}"
+    );
 }
 
 /// The node stays for this reason, until the client does something first.
-fn stays_reply(why: &str, first: &str) -> Reply {
-    Reply::Error(ErrorReply {
-        code: ErrorCode::Busy,
-        text: format!("this node stays in the cluster: {why}"),
-        advice: format!("{first} first, or leave anyway with `cman_tool leave force`"),
-    })
+fn stays_reply(why: &impl Display, first: &str) -> Reply {
+    let advice = format!("{first} first, or leave anyway with `cman_tool leave force`");
+    error_reply(ErrorCode::Busy, format!("{STAYS}: {why}"), &advice)
 }
 
-fn conflict_reply(conflict_reply: VoteConflict) -> Reply {
-    let (text, advice) = match conflict_reply {
+fn conflict_reply(conflict: VoteConflict) -> Reply {
+    let (text, advice) = match conflict {
         VoteConflict::VoteOpen => {
             ("the programs on this node are already voting on a shutdown", "wait for the result")
         }
@@ -169,14 +144,13 @@ fn conflict_reply(conflict_reply: VoteConflict) -> Reply {
             ("this node is already leaving the cluster", "wait until it has left")
         }
     };
-    let (text, advice) = (text.to_owned(), advice.to_owned());
-    Reply::Error(ErrorReply { code: ErrorCode::Already, text, advice })
+    error_reply(ErrorCode::Already, text, advice)
 }
 
 /// Handles SIGTERM and SIGINT. The first signal starts a vote of the clients. A second one
 /// (`again`) overrules them, or ends the daemon at once if it is leaving already.
 pub(crate) async fn on_stop_signal(context: Arc<Context>, signal: &str, again: bool) {
-    if again && context.events.shutdown.overrule() {
+    if again && context.events.shutdown.decide_to_leave() {
         tracing::warn!(
             "{signal} again: leaving the cluster without the consent of the programs on this \
              node"
@@ -192,13 +166,12 @@ pub(crate) async fn on_stop_signal(context: Arc<Context>, signal: &str, again: b
             "{signal}: {in_use}, so this daemon continues; send it again to leave"
         );
     }
-    let request = LeaveRequest { anyway: false, remove: false, only_asks: false };
-    match vote_for_daemon(&context, signal, request).await {
-        None => tracing::info!("{signal}: already leaving; send it again to stop at once"),
-        Some(Reply::Error(ErrorReply { code: ErrorCode::Busy, .. })) => tracing::warn!(
-            "this daemon continues; send {signal} again to leave without their consent"
-        ),
-        Some(_) => {}
+    let request = LeaveRequest { anyway: false, remove: false };
+    let Some(objections) = vote_for_daemon(&context, request).await else {
+        return tracing::info!("{signal}: already leaving; send it again to stop at once");
+    };
+    if !decide(&context, signal, request, &objections) {
+        tracing::warn!("this daemon continues; send {signal} again to leave without their consent");
     }
 }
 

@@ -1,16 +1,8 @@
-//! Requests that change votes: votes of nodes, expected votes, and the quorum device.
+//! Requests that change the votes of nodes, or the expected votes.
 
-use crate::{
-    client_queue::error_replies::error_reply,
-    context::Context,
-    engine::{EngineError, engine_unavailable},
-    handlers::quorum_device::{device_command, device_error_reply},
-};
-use cman_ipc::{
-    ClassicRequest, ErrorCode, Reply,
-    classic::{DEVICE_NAME_MAX, DeviceStatus},
-};
-use cman_node::{Command, DeviceError, VoteChangeError};
+use crate::{client_queue::error_replies::error_reply, context::Context, engine::EngineError};
+use cman_ipc::{ErrorCode, Reply};
+use cman_node::VoteChangeError;
 use cman_types::VoteChange;
 use std::{sync::Arc, time::Duration};
 use tokio::time::sleep;
@@ -18,57 +10,16 @@ use tokio::time::sleep;
 /// The pause before a request that failed during the start is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Handles a request about votes. Returns `None` for other requests. When the reply confirms a
-/// change, the change is in force on this node.
-pub(crate) async fn handle(context: &Context, request: &ClassicRequest) -> Option<Reply> {
-    let reply = match request {
-        ClassicRequest::SetVotes { node, votes } => {
-            let node = node.unwrap_or(context.startup.own_node.id);
-            change_votes(context, VoteChange::Votes { node, votes: *votes }).await
-        }
-        ClassicRequest::SetExpectedVotes { votes } => {
-            change_votes(context, VoteChange::Expected { votes: *votes }).await
-        }
-        ClassicRequest::DeviceRegister { name, votes } => {
-            let name = name.to_vec();
-            name_device(context, Command::DeviceRegister { name, votes: *votes }).await
-        }
-        ClassicRequest::DeviceUpdate { name, votes } => {
-            let name = name.to_vec();
-            name_device(context, Command::DeviceUpdate { name, votes: *votes }).await
-        }
-        ClassicRequest::DeviceUnregister => {
-            device_command(context, Command::DeviceUnregister).await
-        }
-        ClassicRequest::DevicePoll { available } => {
-            let available = *available;
-            device_command(context, Command::DevicePoll { available, ring: None }).await
-        }
-        ClassicRequest::DeviceGet => match context.engine.status().await {
-            Ok(snapshot) => match snapshot.status.device {
-                Some(found) => Reply::Device(DeviceStatus {
-                    name: found.name,
-                    alive: found.alive,
-                    votes: found.votes,
-                }),
-                None => device_error_reply(DeviceError::Missing, ErrorCode::NotFound),
-            },
-            Err(error) => Reply::Error(engine_unavailable(error)),
-        },
-        _ => return None,
-    };
-    Some(reply)
-}
-
-async fn change_votes(context: &Context, change: VoteChange) -> Reply {
-    match context.engine.change_votes(change).await {
-        Ok(Ok(())) => {
-            tracing::info!("votes changed on request of a client: {}", describe(context, change));
-            Reply::Done
-        }
-        Ok(Err(error)) => vote_error_reply(error),
-        Err(error) => Reply::Error(engine_unavailable(error)),
+/// When the reply confirms a change, the change is in force on this node.
+pub(super) async fn change_votes(
+    context: &Context,
+    change: VoteChange,
+) -> Result<Reply, EngineError> {
+    if let Err(error) = context.engine.change_votes(change).await? {
+        return Ok(vote_error_reply(error));
     }
+    tracing::info!("votes changed on request of a client: {}", describe(context, change));
+    Ok(Reply::Done)
 }
 
 /// Requests the changes of votes from the command line, until each is done or refused permanently.
@@ -128,8 +79,8 @@ fn describe(context: &Context, change: VoteChange) -> String {
     match change {
         VoteChange::Votes { node, votes } => {
             let config = context.configuration.config();
-            let configured = config.nodes.iter().find(|known| known.id == node);
-            let name = configured.map_or_else(|| node.to_string(), |known| known.name.clone());
+            let name =
+                config.node(node).map_or_else(|| node.to_string(), |known| known.name.clone());
             format!("node {name} has {votes} votes")
         }
         VoteChange::Expected { votes: 1 } => "1 vote is expected".to_owned(),
@@ -155,21 +106,5 @@ fn vote_error_reply(error: VoteChangeError) -> Reply {
         }
         _ => (ErrorCode::Invalid, "see `cman_tool status` for the votes"),
     };
-    error_reply(code, error.to_string(), advice)
-}
-
-/// Runs a command that gives the quorum device a name, unless the name is too long or in use.
-async fn name_device(context: &Context, command: Command) -> Reply {
-    let (Command::DeviceRegister { name, .. } | Command::DeviceUpdate { name, .. }) = &command
-    else {
-        return device_command(context, command).await;
-    };
-    if name.len() > DEVICE_NAME_MAX {
-        return device_error_reply(DeviceError::Name, ErrorCode::Invalid);
-    }
-    if context.configuration.config().nodes.iter().any(|node| node.name.as_bytes() == *name) {
-        let text = "a node of the cluster has that name".to_owned();
-        return error_reply(ErrorCode::Already, text, "choose another name");
-    }
-    device_command(context, command).await
+    error_reply(code, error, advice)
 }

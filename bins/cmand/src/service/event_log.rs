@@ -20,38 +20,16 @@ pub(super) fn log_event(event: &Event, config: &Config) {
             }
             tracing::info!("{}", view.text);
         }
-        Event::Quorum { quorate, text, .. } => log_quorum_change(*quorate, text),
-        Event::Notice { warning, text, .. } => {
-            let text = with_names(text, config);
-            if *warning { tracing::warn!("{text}") } else { tracing::info!("{text}") }
-        }
-        Event::Device { alive: true, text } => tracing::info!("{text}"),
-        Event::Device { alive: false, text } => tracing::warn!("{text}"),
-        Event::VoteChangeDone { .. }
-        | Event::Announced { .. }
-        | Event::DeviceAsked { .. }
-        | Event::ConfigReceived { .. }
-        | Event::ConfigSwitched { .. }
-        | Event::ConfigRefused { .. }
-        | Event::Deliver(_)
-        | Event::Fatal { .. }
-        | Event::Client { .. }
-        | Event::Group { .. }
-        | Event::LastWill(_)
-        | Event::Left
-        | Event::QueueReady
-        | Event::Store(_)
-        | Event::Transitional(_) => {}
+        // Lost quorum is a warning, because services on this node must stop.
+        Event::Quorum { quorate, text, .. } => log(!quorate, text),
+        Event::Notice { warning, text, .. } => log(*warning, &with_names(text, config)),
+        Event::Device { alive, text } => log(!alive, text),
+        _ => {}
     }
 }
 
-/// Lost quorum is a warning, because services on this node must stop.
-fn log_quorum_change(quorate: bool, text: &str) {
-    if quorate {
-        tracing::info!("{text}");
-    } else {
-        tracing::warn!("{text}");
-    }
+fn log(is_warning: bool, text: &str) {
+    if is_warning { tracing::warn!("{text}") } else { tracing::info!("{text}") }
 }
 
 /// One sentence about the nodes that were lost, or evicted by an administrator.

@@ -9,15 +9,15 @@ pub(crate) mod systemd;
 
 use crate::{
     announcements::Announcement,
-    client_queue::error_replies,
-    clients::{connection, legacy_connection},
+    client_queue::error_replies::error_reply,
+    clients::{connection, handshake, legacy_connection},
     configuration::ConfigTask,
     context::Context,
     engine::{
         EngineEvent, Outcome,
-        requests::outbox::{OutboundEvent, Outbox},
+        requests::outbox::{Outbox, Outgoing, QueuedEvent},
     },
-    events::{history, notifications},
+    events::notifications,
     handlers::{config_changes, device_state, fencing, member_events, shutdown, voting},
     log::{debug, rate_limit::RateLimitedLog},
     start::{
@@ -27,10 +27,11 @@ use crate::{
 };
 use cman_io::clock;
 use cman_ipc::{
-    ErrorCode, ErrorReply, Reply,
+    ErrorCode, Message, Notice, Reply,
     event::{Event as ClientEvent, EventMessage, PortEvent, ShutdownEvent},
 };
 use cman_node::Event;
+use cman_services::Session;
 use std::{
     future::poll_fn, io, os::unix::net::UnixListener as StdUnixListener, pin::pin, sync::Arc,
     task::Poll, time::Duration,
@@ -167,21 +168,21 @@ impl Service {
         outbox: Outbox,
         mut outcome: oneshot::Receiver<Outcome>,
     ) -> Outcome {
-        let monitor = tokio::spawn(monitor::run(self.context.clone()));
-        let other_family = tokio::spawn(other_family::run(self.context.clone()));
-        let votes = tokio::spawn(shutdown::run_votes(self.context.clone()));
-        let configuration = tokio::spawn(config_changes::run(self.context.clone()));
-        let links = tokio::spawn(link_upkeep::run(self.context.clone()));
-        let devices = tokio::spawn(device_state::run(self.context.clone()));
         let context = self.context.clone();
-        let history = tokio::spawn(async move { history::run(&context.events).await });
-        let startup_votes = tokio::spawn(voting::request_startup_votes(self.context.clone()));
+        let mut tasks = JoinSet::new();
+        tasks.spawn(monitor::run(context.clone()));
+        tasks.spawn(other_family::run(context.clone()));
+        let configuration = tokio::spawn(config_changes::run(context.clone()));
+        tasks.spawn(link_upkeep::run(context.clone()));
+        tasks.spawn(device_state::run(context.clone()));
+        tasks.spawn(voting::request_startup_votes(context.clone()));
+        let history = tokio::spawn(async move { context.events.history.run().await });
         let outcome = loop {
             let open = self.accept_paused_until.is_none();
             tokio::select! {
                 biased;
-                events = outbox.next() => {
-                    self.deliver(events);
+                outgoing = outbox.next() => {
+                    self.deliver(outgoing);
                     // Lets the writers run, even under high message load.
                     yield_now().await;
                 }
@@ -200,12 +201,9 @@ impl Service {
                 Some(gone) = self.clients.join_next() => self.on_gone(gone),
             }
         };
-        monitor.abort();
-        other_family.abort();
-        links.abort();
-        devices.abort();
-        votes.abort();
-        startup_votes.abort();
+        tasks.abort_all();
+        // An open vote must not succeed because the voters are disconnected.
+        self.context.events.shutdown.decide_to_leave();
         self.deliver(outbox.take());
         self.finish_config_tasks(configuration).await;
         self.notify_shutdown(&outcome).await;
@@ -221,84 +219,92 @@ impl Service {
         }
     }
 
-    /// Delivers the events of the engine thread, in order.
-    fn deliver(&self, events: Vec<OutboundEvent>) {
-        let sessions = &self.context.clients.sessions;
-        for event in events {
-            match event {
-                OutboundEvent::Clients { recipients, message } => {
-                    sessions.send(&recipients, message)
+    /// Delivers the messages and events of the engine thread, in order.
+    fn deliver(&self, Outgoing { messages, events, .. }: Outgoing) {
+        let mut events = events.into_iter().peekable();
+        for (index, (recipients, message)) in messages.into_iter().enumerate() {
+            while let Some(event) = events.next_if(|event| event.messages_before <= index) {
+                self.publish(event);
+            }
+            match (&*recipients, message) {
+                ([Session::DAEMON], Message::Notice(Notice::PortMessage { node, payload, .. })) => {
+                    member_events::on_message(&self.context, node, &payload);
                 }
-                OutboundEvent::Daemon { from, payload } => {
-                    member_events::on_message(&self.context, from, &payload);
-                }
-                OutboundEvent::Engine(event) => self.publish(event),
+                (recipients, message) => self.context.clients.sessions.send(recipients, message),
             }
         }
+        events.for_each(|event| self.publish(event));
     }
 
-    fn publish(&self, event: EngineEvent) {
-        let (wall_ns, at, event) = match event {
-            EngineEvent::Event { wall_ns, at, event } => (wall_ns, at, event),
-            EngineEvent::Port { wall_ns, at, port, bound } => {
-                let event = ClientEvent::Port(PortEvent {
-                    node: self.context.startup.own_node.id,
-                    port,
-                    bound,
-                });
-                let message = EventMessage { at: wall_ns, monotonic_ns: at.as_nanos(), event };
-                self.context.events.publish(message);
-                return;
+    fn publish(&self, QueuedEvent { wall_ns, at, event, .. }: QueuedEvent) {
+        let Context { events, startup, .. } = &*self.context;
+        let publish = |event| {
+            events.publish(EventMessage { at: wall_ns, monotonic_ns: at.as_nanos(), event });
+        };
+        match event {
+            EngineEvent::Node(event) => {
+                self.on_node_event(&event);
+                let messages = events.membership_log().record(wall_ns, at, &event);
+                messages.into_iter().for_each(|message| events.publish(message));
+                let quorate = self.context.lease_is_valid();
+                events.rings.on_event(&event, quorate);
+                notifications::on_event(&events.subscribers, &event, quorate);
             }
-            EngineEvent::Fencing { wall_ns, at, node, step } => {
+            EngineEvent::Port { port, bound } => {
+                publish(ClientEvent::Port(PortEvent { node: startup.own_node.id, port, bound }));
+            }
+            EngineEvent::Fencing { node, step } => {
                 if let Some(event) = fencing::event(&self.context, node, step) {
-                    let event = ClientEvent::Fencing(event);
-                    let message = EventMessage { at: wall_ns, monotonic_ns: at.as_nanos(), event };
-                    self.context.events.publish(message);
+                    publish(ClientEvent::Fencing(event));
                 }
-                return;
             }
-            EngineEvent::Synced(view) => return self.context.events.rings.on_synced(view),
+            EngineEvent::Synced(view) => events.rings.on_synced(view),
             EngineEvent::Dropped => {
                 tracing::warn!(
                     "event queue overflowed; disconnecting all event subscribers, which must \
                      reconnect"
                 );
-                let (events, quorate) = (&self.context.events, self.context.lease_is_valid());
+                let quorate = self.context.lease_is_valid();
                 events.subscribers.on_events_lost();
                 events.rings.on_events_lost(quorate);
-                return notifications::notify_state(&events.subscribers, quorate);
+                notifications::notify_state(&events.subscribers, quorate);
             }
-        };
-        event_log::log_event(&event, &self.context.configuration.config());
-        if let Event::View(view) = &*event {
-            if !view.is_switch() {
-                self.systemd.status(&view.text);
-            }
-            let further = |first| self.context.health.further_links.addresses_of(first);
-            self.context.key_map.on_view(&view.view, further);
         }
-        match &*event {
-            // This node's own value may be newer.
-            Event::Announced { node, value } if *node != self.context.startup.own_node.id => {
-                let announcement = Announcement::decode(value);
-                self.context.key_map.set_device(*node, announcement.device.as_ref());
-                self.context.announcements.set(*node, announcement);
+    }
+
+    /// Passes an event to the parts of the daemon that it concerns.
+    fn on_node_event(&self, event: &Event) {
+        let Context { configuration, key_map, health, announcements, startup, .. } = &*self.context;
+        event_log::log_event(event, &configuration.config());
+        debug::log_event(event);
+        match *event {
+            Event::View(ref view) => {
+                if !view.is_switch() {
+                    self.systemd.status(&view.text);
+                }
+                key_map.on_view(&view.view, |first| health.further_links.addresses_of(first));
             }
-            Event::Quorum { quorate: true, .. } => self.context.key_map.on_quorum_gained(),
+            // This node's own value may be newer.
+            Event::Announced { node, ref value } if node != startup.own_node.id => {
+                let announcement = Announcement::decode(value);
+                key_map.set_device(node, announcement.device.as_ref());
+                announcements.set(node, announcement);
+            }
+            Event::Quorum { quorate: true, .. } => {
+                key_map.on_quorum_gained();
+                configuration.add_task(ConfigTask::Agreed);
+            }
+            Event::ConfigReceived { ref file, adopts, is_voter } => {
+                configuration.add_task(ConfigTask::Store { file: file.clone(), adopts, is_voter });
+            }
+            Event::ConfigSwitched { id, agreed } => {
+                configuration.add_task(ConfigTask::Switched { id, agreed });
+            }
+            Event::ConfigRefused { id, by, ref reason } => {
+                configuration.add_task(ConfigTask::Refused { id, by, reason: reason.clone() });
+            }
             _ => {}
         }
-        debug::log_event(&event);
-        let messages = self.context.events.membership_log().record(wall_ns, at, &event);
-        for message in messages {
-            self.context.events.publish(message);
-        }
-        if let Some(task) = config_task(&event) {
-            self.context.configuration.add_task(task);
-        }
-        let (events, quorate) = (&self.context.events, self.context.lease_is_valid());
-        events.rings.on_event(&event, quorate);
-        notifications::on_event(&events.subscribers, &event, quorate);
     }
 
     fn on_stop_signal(&mut self, signal: &'static str) {
@@ -324,18 +330,23 @@ impl Service {
         while let Some(gone) = self.clients.try_join_next() {
             self.on_gone(gone);
         }
-        if access == Access::User
-            && let Err(error) = self.admit(&stream)
-        {
-            return self.reject(stream, error);
+        // These are the credentials of the moment in which the client connected. Without them the
+        // client counts as a user that does not exist.
+        let (user, gid) =
+            stream.peer_cred().map_or((u32::MAX, u32::MAX), |peer| (peer.uid(), peer.gid()));
+        let is_root = user == 0 || gid == 0;
+        if access == Access::User && !is_root && !self.context.key_map.permits(user, gid) {
+            let text = format!("user {user} with group {gid} may not use this daemon");
+            let advice = format!("as root, set the key uidgid.uid.{user} or uidgid.gid.{gid} to 1");
+            return self.reject(stream, error_reply(ErrorCode::NotPermitted, text, &advice));
         }
-        let user = stream.peer_cred().map_or(u32::MAX, |peer| peer.uid());
         let place = Place { user, size: protocol.slots() };
         if let Err(taken) = self.places.take(place, access == Access::Admin) {
-            match protocol {
-                ClientProtocol::Current => self.reject(stream, error_replies::too_many_clients()),
-                // The old protocol has no message for this.
-                ClientProtocol::Legacy => drop(stream),
+            // The old protocol has no message for this.
+            if protocol == ClientProtocol::Current {
+                let text = "too many clients are connected to this daemon";
+                let advice = "close some of them, or try again";
+                self.reject(stream, error_reply(ErrorCode::Busy, text, advice));
             }
             let what = || format!("rejected a client of user {user}: {taken} are connected");
             return self.accept_errors.warn(clock::now(), what);
@@ -359,26 +370,14 @@ impl Service {
         client.into_iter().for_each(|place| self.places.free(place));
     }
 
-    /// Checks whether the user of a connection may use this daemon: root, and those that the key
-    /// map permits. It is the user of the moment in which the client connected.
-    fn admit(&self, stream: &UnixStream) -> Result<(), ErrorReply> {
-        // Without credentials the client counts as a user that does not exist.
-        let (uid, gid) =
-            stream.peer_cred().map_or((u32::MAX, u32::MAX), |peer| (peer.uid(), peer.gid()));
-        if uid == 0 || gid == 0 || self.context.key_map.permits(uid, gid) {
-            return Ok(());
-        }
-        Err(error_replies::not_admitted(uid, gid))
-    }
-
     /// Sends the reason to a rejected client. If there are too many, their connections close at
     /// once.
-    fn reject(&mut self, stream: UnixStream, error: ErrorReply) {
+    fn reject(&mut self, stream: UnixStream, error: Reply) {
         while self.rejected.try_join_next().is_some() {}
         if self.rejected.len() < REJECTIONS_MAX {
-            self.rejected.spawn(connection::reject(stream, error));
+            self.rejected.spawn(handshake::reject(stream, error));
         } else {
-            connection::send_rejection(&stream, error);
+            handshake::send_rejection(&stream, error);
         }
     }
 
@@ -402,12 +401,12 @@ impl Service {
             Outcome::Stopped => "this daemon was forced to stop".to_owned(),
             Outcome::Fatal(text) => text.clone(),
         };
-        self.context.events.shutdown.reply_to_requester(&final_reply(outcome));
+        self.context.events.shutdown.set_last_reply(final_reply(outcome));
         self.context.events.publish_now(ClientEvent::Shutdown(ShutdownEvent { text }));
         self.stopping.send_replace(true);
         let all = async { while self.clients.join_next().await.is_some() {} };
         // Clients that do not read in time are disconnected.
-        let _cut_off = tokio::join!(wait_in_turns(all), history::finish(&self.context.events));
+        let _cut_off = tokio::join!(wait_in_turns(all), self.context.events.history.finish());
     }
 }
 
@@ -434,11 +433,9 @@ async fn wait_in_turns(all: impl Future<Output = ()>) -> bool {
 fn final_reply(outcome: &Outcome) -> Reply {
     match outcome {
         Outcome::Left | Outcome::Stopped => Reply::Done,
-        Outcome::Fatal(text) | Outcome::LeftWithVotes(text) => Reply::Error(ErrorReply {
-            code: ErrorCode::Failed,
-            text: text.clone(),
-            advice: String::new(),
-        }),
+        Outcome::Fatal(text) | Outcome::LeftWithVotes(text) => {
+            error_reply(ErrorCode::Failed, text, "")
+        }
     }
 }
 
@@ -455,23 +452,6 @@ impl Watchdog {
             Some(watchdog) => drop(watchdog.ticks.tick().await),
             None => std::future::pending().await,
         }
-    }
-}
-
-/// What an event of the node means for configurations.
-fn config_task(event: &Event) -> Option<ConfigTask> {
-    match event {
-        Event::ConfigReceived { file, adopts, is_voter } => {
-            Some(ConfigTask::Store { file: file.clone(), adopts: *adopts, is_voter: *is_voter })
-        }
-        Event::ConfigSwitched { id, agreed } => {
-            Some(ConfigTask::Switched { id: *id, agreed: *agreed })
-        }
-        Event::ConfigRefused { id, by, reason } => {
-            Some(ConfigTask::Refused { id: *id, by: *by, reason: reason.clone() })
-        }
-        Event::Quorum { quorate: true, .. } => Some(ConfigTask::Agreed),
-        _ => None,
     }
 }
 

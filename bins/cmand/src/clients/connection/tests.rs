@@ -2,9 +2,11 @@
 
 mod groups;
 mod ports;
+mod shutdown;
 
 use super::*;
 use crate::{
+    clients::handshake::{REJECT_TIMEOUT, reject, send_rejection},
     configuration::{Configuration, cluster_keys::ClusterKeys, selection::Selection},
     context::{Clients, StartupInfo},
     dirty_flag::DirtyFlag,
@@ -24,8 +26,9 @@ use crate::{
 use cman_config::{Config, NodeConfig};
 use cman_io::{interface::Interface, lease_page::LeaseWriter, waker::Waker};
 use cman_ipc::{
-    Decoder, ErrorCode,
+    Channel, Decoder, ErrorCode, Hello,
     event::{Event, EventMessage, QuorumEvent, ShutdownEvent},
+    hello::Ticket,
 };
 use cman_types::{Instant, NodeId};
 use std::{
@@ -33,7 +36,7 @@ use std::{
     sync::mpsc::{Receiver, sync_channel},
     thread,
 };
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// Serves any number of clients. The engine accepts every command.
 struct Harness {
@@ -200,6 +203,10 @@ impl Client {
     }
 }
 
+fn busy() -> Reply {
+    error_reply(ErrorCode::Busy, "too many", "")
+}
+
 fn code(reply: &Reply) -> ErrorCode {
     match reply {
         Reply::Error(error) => error.code,
@@ -355,7 +362,7 @@ async fn only_the_slow_subscriber_is_disconnected() {
 #[tokio::test(flavor = "current_thread")]
 async fn rejected_client_receives_the_reason_even_if_it_sends_late() {
     let (ours, theirs) = UnixStream::pair().unwrap();
-    let turning = tokio::spawn(reject(theirs, error_replies::too_many_clients()));
+    let turning = tokio::spawn(reject(theirs, busy()));
     let mut client = Client { stream: ours, decoder: Decoder::new() };
     sleep(Duration::from_millis(100)).await;
     client.send(&Message::Hello(Hello::from_program("test"))).await;
@@ -368,8 +375,7 @@ async fn rejected_client_receives_the_reason_even_if_it_sends_late() {
 #[tokio::test(flavor = "current_thread")]
 async fn rejected_client_that_does_not_close_is_disconnected() {
     let (ours, theirs) = UnixStream::pair().unwrap();
-    let hung_up =
-        timeout(REJECT_TIMEOUT * 5, reject(theirs, error_replies::too_many_clients())).await;
+    let hung_up = timeout(REJECT_TIMEOUT * 5, reject(theirs, busy())).await;
     assert!(hung_up.is_ok(), "it waits for a silent client");
     drop(ours);
 }
@@ -380,7 +386,7 @@ async fn client_rejected_without_waiting_receives_the_reason() {
     let path = dir.path().join("socket");
     let socket = tokio::net::UnixListener::bind(&path).unwrap();
     let stream = UnixStream::connect(&path).await.unwrap();
-    send_rejection(&socket.accept().await.unwrap().0, error_replies::too_many_clients());
+    send_rejection(&socket.accept().await.unwrap().0, busy());
     let mut client = Client { stream, decoder: Decoder::new() };
     assert_eq!(client.receive_error().await, ErrorCode::Busy);
     assert_eq!(client.receive().await, None);

@@ -6,7 +6,7 @@ use cman_io::{clock, interface::Interface};
 use cman_node::{Command, CommandError, Links, VoteChangeError};
 use cman_record::Record;
 use cman_types::{Instant, VoteChange};
-use std::{net::IpAddr, sync::PoisonError};
+use std::net::IpAddr;
 use tokio::sync::oneshot;
 
 /// Commands that are executed before datagrams are read again.
@@ -33,8 +33,7 @@ impl NodeDriver {
                 let _gave_up = answer.send(result);
             }
             EngineCommand::ReadRecorder(answer) => {
-                let chunks =
-                    self.recorder.lock().unwrap_or_else(PoisonError::into_inner).chunks(now);
+                let chunks = super::lock(&self.recorder).chunks(now);
                 let _gave_up = answer.send(chunks);
             }
             EngineCommand::PeerResolved { node, address } => {

@@ -1,5 +1,6 @@
 //! Runs the node: passes datagrams, time, commands and requests to it, and sends what it returns.
 
+mod client_requests;
 mod commands;
 mod node_events;
 
@@ -8,10 +9,7 @@ use crate::{
     engine::{
         EngineCommand, EngineControl, Outcome,
         network::Network,
-        requests::{
-            dispatcher::{ReadBudget, RequestDispatcher},
-            node_api::RecordingNode,
-        },
+        requests::dispatcher::{ReadBudget, RequestDispatcher},
         transmit::{Transmitter, io_lane},
     },
 };
@@ -30,7 +28,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
     os::fd::OwnedFd,
-    sync::{Arc, Mutex, PoisonError, atomic::Ordering, mpsc::Receiver},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::Ordering, mpsc::Receiver},
     time::Duration,
 };
 use tokio::sync::oneshot;
@@ -148,7 +146,7 @@ impl NodeDriver {
         if let Some(companion) = self.companion.filter(|_| *outcome != Outcome::Stopped) {
             companion.forget_will();
         }
-        self.recorder.lock().unwrap_or_else(PoisonError::into_inner).finish(clock::now());
+        lock(&self.recorder).finish(clock::now());
         if !finish_disk_writes(self.commands, self.disk) {
             tracing::warn!("cannot write the last state to the state directory");
         }
@@ -255,7 +253,7 @@ impl NodeDriver {
             };
             // The lock is released before the node handles the datagram, because the node's cipher
             // records what it decrypts.
-            recorder.lock().unwrap_or_else(PoisonError::into_inner).record(now, &datagram_record);
+            lock(recorder).record(now, &datagram_record);
             node.handle_datagram(now, link, source, multicast, bytes);
             if node.lease_deadline() == Instant::ZERO && lease.deadline().is_some() {
                 lease.publish(None);
@@ -276,32 +274,22 @@ impl NodeDriver {
         self.transmitter.flush(&self.network);
     }
 
-    /// Passes requests of clients to the node.
-    fn dispatch_requests(&mut self, now: Instant) {
-        let Self { node, recorder, record_outputs, .. } = self;
-        let mut node_api =
-            RecordingNode { node, recorder, record_outputs: *record_outputs, ports_changed: false };
-        let more = self.dispatcher.dispatch(now, &mut node_api);
-        if node_api.ports_changed {
-            self.report_port_changes();
-        }
-        if more {
-            // Requests are left, so do not wait before the next run.
-            self.waker.wake();
-        }
-    }
-
     fn record(&self, now: Instant, record: &Record<'_>) {
-        self.recorder.lock().unwrap_or_else(PoisonError::into_inner).record(now, record);
+        lock(&self.recorder).record(now, record);
     }
 
     /// Records an output of the node if outputs are recorded.
     fn record_output<'a>(&self, output: impl FnOnce() -> Record<'a>) {
         if self.record_outputs {
-            let mut recorder = self.recorder.lock().unwrap_or_else(PoisonError::into_inner);
-            recorder.record_on(&output());
+            lock(&self.recorder).record_on(&output());
         }
     }
+}
+
+/// The guard must be released before the node handles an input, so that a panic in the node can
+/// save the recording.
+fn lock(recorder: &Mutex<Recorder>) -> MutexGuard<'_, Recorder> {
+    recorder.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Waits until the last state is on disk. Returns false on timeout. The command queue is closed

@@ -1,15 +1,11 @@
 //! Passes the events of the node to the disk, to the companion and to clients.
 
 use super::NodeDriver;
-use crate::engine::{EngineEvent, FencingStep, Outcome, requests::node_api::client_output};
-use cman_io::{
-    clock,
-    state_file::{FirstReleaseVotes, StoredState},
-};
+use crate::engine::{EngineEvent, FencingStep, Outcome};
+use cman_io::state_file::{FirstReleaseVotes, StoredState};
 use cman_ipc::Message;
 use cman_node::{Event, FenceWork, LastWill};
 use cman_record::Record;
-use cman_services::{ClientEvent, PortEvent, Session};
 use cman_types::NodeId;
 
 impl NodeDriver {
@@ -37,19 +33,13 @@ impl NodeDriver {
                     first_release: FirstReleaseVotes::default(),
                     boot_id: self.boot_id.clone(),
                 }),
-                Event::Client {
-                    session: Session::DAEMON,
-                    event: ClientEvent::Port(PortEvent::Message { node, payload, .. }),
-                } => self.dispatcher.deliver_to_daemon(node, payload),
                 Event::LastWill(LastWill { bytes, to }) => {
                     if let Some(companion) = &self.companion {
                         let to = to.into_iter().map(|address| self.network.scope(address));
                         companion.set_will(&bytes, to);
                     }
                 }
-                Event::Client { session, event } => {
-                    self.dispatcher.deliver(session.0, client_output(event));
-                }
+                Event::Client { session, event } => self.dispatcher.deliver(session, event),
                 Event::Group { listeners, event } => {
                     self.dispatcher.send(listeners, Message::Group(event));
                 }
@@ -69,8 +59,7 @@ impl NodeDriver {
     }
 
     fn forward_event(&mut self, event: Event) {
-        let event = Box::new(event);
-        self.dispatcher.publish(EngineEvent::Event { wall_ns: wall_ns(), at: clock::now(), event });
+        self.dispatcher.publish(EngineEvent::Node(Box::new(event)));
     }
 
     pub(super) fn report_port_changes(&mut self) {
@@ -79,23 +68,14 @@ impl NodeDriver {
         let before = std::mem::replace(&mut self.progress.ports, now);
         for &port in before.symmetric_difference(&self.progress.ports) {
             let bound = self.progress.ports.contains(&port);
-            self.dispatcher.publish(EngineEvent::Port {
-                wall_ns: wall_ns(),
-                at: clock::now(),
-                port,
-                bound,
-            });
+            self.dispatcher.publish(EngineEvent::Port { port, bound });
         }
     }
 
     /// Reports what has changed about the nodes that have to be fenced. Usually there are none.
     pub(super) fn report_fencings(&mut self) {
-        if self.node.open_fencings().eq(self
-            .progress
-            .fencings
-            .iter()
-            .map(|(node, work)| (*node, work)))
-        {
+        let reported = self.progress.fencings.iter().map(|(node, work)| (*node, work));
+        if self.node.open_fencings().eq(reported) {
             return;
         }
         let now = self.node.open_fencings().map(|(node, work)| (node, work.clone())).collect();
@@ -112,14 +92,8 @@ impl NodeDriver {
         let done = closed.filter_map(|node| {
             Some((*node, FencingStep::Done(self.node.last_fencing(*node)?.clone())))
         });
-        for (node, step) in done.chain(changed).collect::<Vec<_>>() {
-            let (wall_ns, at) = (wall_ns(), clock::now());
-            self.dispatcher.publish(EngineEvent::Fencing { wall_ns, at, node, step });
+        for (node, step) in done.chain(changed) {
+            self.dispatcher.publish(EngineEvent::Fencing { node, step });
         }
     }
-}
-
-/// The wall clock in nanoseconds since 1970.
-fn wall_ns() -> u64 {
-    u64::try_from(clock::wall().as_nanos()).unwrap_or(u64::MAX)
 }

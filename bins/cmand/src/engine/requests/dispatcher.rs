@@ -4,19 +4,18 @@
 use super::{
     backpressure::{ReadProgress, receive_rate},
     inbox::{Batch, Inbox},
-    node_api::{ClientOutput, NodeApi, error_reply},
-    outbox::{OutboundEvent, Outbox},
+    outbox::{Outbox, Outgoing},
+    refusals::refusal,
     request::{NodeRequest, NodeRequestKind},
 };
 use crate::{
     client_queue::{ClientQueue, ConnectionState},
     engine::EngineEvent,
 };
-use bytes::Bytes;
-use cman_ipc::{GroupEvent, GroupRefused, Message, Notice, Reply, group::HEAD_MAX};
+use cman_ipc::{GroupEvent, GroupRefused, Message, Notice, Reply};
 use cman_node::{Event, Refused};
-use cman_services::{ClientRequest, GroupRequest, Session};
-use cman_types::{Instant, NodeId};
+use cman_services::{ClientError, ClientEvent, ClientRequest, GroupRequest, PortEvent, Session};
+use cman_types::Instant;
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::Arc,
@@ -53,16 +52,14 @@ const RECIPIENTS_AT_COST_OF_ONE: usize = 8;
 /// The longest pause in reading data for slow clients. One datagram can fill a gap that thousands
 /// of messages wait for, and the cluster removes a node that makes no progress.
 const SLOW_PAUSE_MAX: Duration = Duration::from_millis(50);
-/// Memory for one process in a change of group members.
-const PROCESS_BYTES: usize = 16;
 
 #[derive(Debug)]
 pub(crate) struct RequestDispatcher {
     inbox: Inbox,
     outbox: Outbox,
-    sessions: BTreeMap<u64, SessionQueue>,
+    sessions: BTreeMap<Session, SessionQueue>,
     /// Sessions with requests, in the order in which they are handled.
-    ready_sessions: VecDeque<u64>,
+    ready_sessions: VecDeque<Session>,
     /// Since when the node is at capacity.
     full_since: Option<Instant>,
     /// While a client is slow, no data is read before this time.
@@ -73,19 +70,13 @@ pub(crate) struct RequestDispatcher {
     pause_started_at: Instant,
     /// Total length of the pauses before that one.
     paused_total: Duration,
-    /// Events of this run.
-    outgoing: Vec<OutboundEvent>,
-    /// How many of them are for the whole daemon.
-    engine_events: usize,
-    /// Bytes of the others, for all their recipients together.
-    outgoing_bytes: usize,
+    /// What the node has produced in this run.
+    outgoing: Outgoing,
     /// How many data datagrams cause about as many bytes of events as the clients can take at once:
     /// few if each message has thousands of recipients.
     datagram_limit: usize,
     /// Whether events for the whole daemon were dropped since the last one was sent.
     events_dropped: bool,
-    /// Events about configurations that would have been dropped.
-    kept_events: Vec<EngineEvent>,
 }
 
 #[derive(Debug)]
@@ -129,18 +120,19 @@ impl RequestDispatcher {
             data_read_at: Instant::ZERO,
             pause_started_at: Instant::ZERO,
             paused_total: Duration::ZERO,
-            outgoing: Vec::new(),
-            engine_events: 0,
-            outgoing_bytes: 0,
+            outgoing: Outgoing::default(),
             datagram_limit: DATAGRAMS_MAX,
             events_dropped: false,
-            kept_events: Vec::new(),
         }
     }
 
-    /// Passes requests to the node while it has capacity. Returns true if requests are left that
-    /// can be handled now.
-    pub(crate) fn dispatch(&mut self, now: Instant, node_api: &mut impl NodeApi) -> bool {
+    /// Passes requests to the node while it has capacity. A request that `execute` refuses has had
+    /// no effect. Returns true if requests are left that can be handled now.
+    pub(crate) fn dispatch(
+        &mut self,
+        now: Instant,
+        mut execute: impl FnMut(Session, &NodeRequestKind) -> Result<Reply, Refused>,
+    ) -> bool {
         for batch in self.inbox.take() {
             self.enqueue(batch);
         }
@@ -151,7 +143,7 @@ impl RequestDispatcher {
         let mut left = REQUESTS_PER_RUN;
         while left > 0 {
             let Some(session) = self.ready_sessions.pop_front() else { break };
-            match self.dispatch_session(now, session, node_api, &mut left) {
+            match self.dispatch_session(now, session, &mut execute, &mut left) {
                 BatchEnd::Empty => {}
                 BatchEnd::NodeFull => node_full.push_back(session),
                 BatchEnd::MoreQueued => self.ready_sessions.push_back(session),
@@ -187,23 +179,19 @@ impl RequestDispatcher {
     fn dispatch_session(
         &mut self,
         now: Instant,
-        session: u64,
-        node_api: &mut impl NodeApi,
+        session: Session,
+        mut execute: impl FnMut(Session, &NodeRequestKind) -> Result<Reply, Refused>,
         left: &mut usize,
     ) -> BatchEnd {
         let Some(queue) = self.sessions.get_mut(&session) else { return BatchEnd::Empty };
         let (mut requests, mut bytes, mut node_full, mut closed) = (0, 0, false, false);
-        let mut refused = Vec::new();
         while requests < REQUESTS_PER_SESSION.min(*left) && bytes < BYTES_PER_SESSION {
             let Some(request) = queue.requests.pop_front() else { break };
             let waits_for_capacity = queue.waits_for_capacity || request.waits_for_capacity();
             let still_full =
                 waits_for_capacity && self.full_since.is_some() && request.needs_capacity();
-            let result = if still_full {
-                Err(Refused::Full)
-            } else {
-                execute(now, session, node_api, &request.kind)
-            };
+            let result =
+                if still_full { Err(Refused::Full) } else { execute(session, &request.kind) };
             if waits_for_capacity && result == Err(Refused::Full) {
                 self.full_since.get_or_insert(now);
                 queue.requests.push_front(request);
@@ -215,19 +203,14 @@ impl RequestDispatcher {
             closed |= matches!(request.kind, NodeRequestKind::Close);
             if result.is_ok() && request.has_deferred_reply() {
                 queue.deferred_reply = request.reply_to;
-                continue;
+            } else if let Some(refused) = reply(request, result.unwrap_or_else(refusal)) {
+                let message = Message::Group(GroupEvent::Refused(refused));
+                self.outgoing.add_message(Arc::new([session]), message);
             }
-            refused.extend(reply(request, result));
         }
         *left -= requests;
         queue.client_queue.quota().release_requests(bytes);
         let empty = queue.requests.is_empty();
-        for refused in refused {
-            self.deliver(
-                session,
-                ClientOutput::Event(Message::Group(GroupEvent::Refused(refused))),
-            );
-        }
         if closed {
             self.sessions.remove(&session);
         }
@@ -238,87 +221,72 @@ impl RequestDispatcher {
         }
     }
 
-    /// Handles an event of the node for a client.
-    pub(crate) fn deliver(&mut self, session: u64, output: ClientOutput) {
-        match output {
-            ClientOutput::Answer(reply) => self.complete_deferred(session, reply),
-            ClientOutput::Event(message) => self.send(Arc::new([Session(session)]), message),
-        }
-    }
-
-    /// Handles a message of another daemon.
-    pub(crate) fn deliver_to_daemon(&mut self, from: NodeId, payload: Bytes) {
-        self.outgoing_bytes = self.outgoing_bytes.saturating_add(payload.len());
-        self.outgoing.push(OutboundEvent::Daemon { from, payload });
-    }
-
-    /// Sends the reply to a request that took time.
-    fn complete_deferred(&mut self, session: u64, reply: Reply) {
+    /// Handles an event of the node for one client.
+    pub(crate) fn deliver(&mut self, session: Session, event: ClientEvent) {
+        let result = match event {
+            ClientEvent::Barrier(event) => event.result.map_err(ClientError::from),
+            ClientEvent::Fence(event) => event.result.map_err(ClientError::from),
+            ClientEvent::Port(event) => {
+                return self.send(Arc::new([session]), Message::Notice(port_notice(event)));
+            }
+        };
         let queue = self.sessions.get_mut(&session);
         if let Some(reply_to) = queue.and_then(|queue| queue.deferred_reply.take()) {
+            let reply = result.map_err(Refused::Client).map_or_else(refusal, |()| Reply::Done);
             // The client may have disconnected.
             let _gone = reply_to.send(reply);
         }
     }
 
-    /// Sends a message of the node to clients. The service thread copies it for them, because there
-    /// may be thousands.
+    /// Sends a message of the node to clients.
     pub(crate) fn send(&mut self, recipients: Arc<[Session]>, message: Message) {
-        let bytes = memory_bytes(&message).saturating_mul(recipients.len());
-        self.outgoing_bytes = self.outgoing_bytes.saturating_add(bytes);
-        self.outgoing.push(OutboundEvent::Clients { recipients, message });
+        self.outgoing.add_message(recipients, message);
     }
 
     /// Sends an event for the whole daemon. If the queue is full, the event is dropped and the loss
-    /// is reported later. Events about configurations are kept and sent then, because the cluster
+    /// is reported later. An event about a configuration is never dropped, because the cluster
     /// waits for an answer.
     pub(crate) fn publish(&mut self, event: EngineEvent) {
-        if self.is_event_queue_full() {
+        if !self.is_event_queue_full() {
+            self.report_dropped_events();
+        } else if !matches!(&event, EngineEvent::Node(event) if concerns_configuration(event)) {
             self.events_dropped = true;
-            if matches!(&event, EngineEvent::Event { event, .. } if concerns_configuration(event)) {
-                self.kept_events.push(event);
-            }
             return;
         }
-        self.report_dropped_events();
-        self.outgoing.push(OutboundEvent::Engine(event));
-        self.engine_events += 1;
+        self.outgoing.add_event(event);
     }
 
     fn is_event_queue_full(&self) -> bool {
-        self.engine_events + self.outbox.engine_events() >= ENGINE_EVENTS_MAX
+        self.outgoing.events.len() + self.outbox.event_count() >= ENGINE_EVENTS_MAX
     }
 
     /// Reports dropped events, if there are any.
     fn report_dropped_events(&mut self) {
         if std::mem::take(&mut self.events_dropped) {
-            let kept = std::mem::take(&mut self.kept_events);
-            self.engine_events += 1 + kept.len();
-            let engine_events = [EngineEvent::Dropped].into_iter().chain(kept);
-            self.outgoing.extend(engine_events.map(OutboundEvent::Engine));
+            self.outgoing.add_event(EngineEvent::Dropped);
         }
     }
 
-    /// Writes the events of this run to the clients, or passes them to the service thread.
+    /// Writes the messages of this run to the clients, or passes them to the service thread.
     pub(crate) fn flush(&mut self) {
         if self.events_dropped && !self.is_event_queue_full() {
             self.report_dropped_events();
         }
-        if self.outgoing_bytes <= INLINE_BYTES_MAX && self.try_send_inline().is_some() {
-            self.outgoing.clear();
+        let is_little = self.outgoing.events.is_empty() && self.outgoing.bytes <= INLINE_BYTES_MAX;
+        if is_little && self.try_send_inline().is_some() {
+            self.outgoing.messages.clear();
+            self.outgoing.bytes = 0;
         }
-        self.outbox.push(&mut self.outgoing, self.engine_events, self.outgoing_bytes);
-        (self.engine_events, self.outgoing_bytes) = (0, 0);
+        self.outbox.push(&mut self.outgoing);
     }
 
-    /// Writes all events of this run directly to their clients, or none. They must not overtake
+    /// Writes all messages of this run directly to their clients, or none. They must not overtake
     /// others that wait in the outbox.
     fn try_send_inline(&self) -> Option<()> {
         let mut writes = Vec::new();
-        for event in &self.outgoing {
-            let OutboundEvent::Clients { recipients, message } = event else { return None };
+        for (recipients, message) in &self.outgoing.messages {
             for session in recipients.iter() {
-                let queue = &self.sessions.get(&session.0)?.client_queue;
+                let queue = &self.sessions.get(session)?.client_queue;
                 if writes.len() == INLINE_EVENTS_MAX || !queue.is_idle() {
                     return None;
                 }
@@ -350,7 +318,7 @@ impl RequestDispatcher {
     /// were sent already.
     pub(crate) fn after_read(&mut self, now: Instant, datagrams: usize, bytes: usize) {
         // Several recipients of the same event are served in parallel.
-        let event_bytes = self.outgoing_bytes / RECIPIENTS_AT_COST_OF_ONE;
+        let event_bytes = self.outgoing.bytes / RECIPIENTS_AT_COST_OF_ONE;
         if let Some(bytes_per_datagram) = event_bytes.checked_div(datagrams) {
             // Data that could not be delivered yet predicts little about the next run, so the limit
             // at most doubles.
@@ -384,8 +352,7 @@ impl RequestDispatcher {
         };
         let behind = self.sessions.values().filter(is_behind).count();
         let sessions = self.sessions.values_mut().filter(|queue| is_behind(&&**queue));
-        let clients =
-            sessions.map(|queue| (&**queue.client_queue.quota(), &mut queue.read_progress));
+        let clients = sessions.map(|queue| (queue.client_queue.quota(), &mut queue.read_progress));
         receive_rate(self.paused_total, behind, clients)
     }
 }
@@ -397,31 +364,16 @@ const fn concerns_configuration(event: &Event) -> bool {
     )
 }
 
-/// Executes one request.
-fn execute(
-    now: Instant,
-    session: u64,
-    node_api: &mut impl NodeApi,
-    kind: &NodeRequestKind,
-) -> Result<Reply, Refused> {
-    let id = Session(session);
-    match kind {
-        NodeRequestKind::Close => node_api.close_session(now, id),
-        NodeRequestKind::Flush => {}
-        NodeRequestKind::ListGroups => return Ok(node_api.list_groups()),
-        NodeRequestKind::IsPortBound(node, port) => return Ok(node_api.is_port_bound(*node, *port)),
-        NodeRequestKind::GroupMembers(group) => {
-            return Ok(Reply::GroupMembers(node_api.group_members(group)));
-        }
-        // Cloning shares the payload.
-        NodeRequestKind::Service(request) => node_api.handle_request(now, id, request.clone())?,
+fn port_notice(event: PortEvent) -> Notice {
+    match event {
+        PortEvent::Opened { node } => Notice::PortOpened { node },
+        PortEvent::Closed { node } => Notice::PortClosed { node },
+        PortEvent::Message { node, port, payload } => Notice::PortMessage { node, port, payload },
     }
-    Ok(Reply::Done)
 }
 
 /// Sends the reply to a request. Returns the error if the client expects no reply.
-fn reply(request: NodeRequest, result: Result<Reply, Refused>) -> Option<GroupRefused> {
-    let reply = result.unwrap_or_else(|refused| Reply::Error(error_reply(&refused)));
+fn reply(request: NodeRequest, reply: Reply) -> Option<GroupRefused> {
     match (request.reply_to, reply, request.kind) {
         (Some(reply_to), reply, _) => {
             // The client may have disconnected.
@@ -435,20 +387,6 @@ fn reply(request: NodeRequest, result: Result<Reply, Refused>) -> Option<GroupRe
         ) => Some(GroupRefused { group, error }),
         (None, _, _) => None,
     }
-}
-
-/// Approximate memory that an event takes until its client has read it.
-fn memory_bytes(message: &Message) -> usize {
-    HEAD_MAX
-        + match message {
-            Message::Group(GroupEvent::Message(message)) => message.payload.len(),
-            Message::Group(GroupEvent::Config(config)) => {
-                let processes = config.members.len() + config.left.len() + config.joined.len();
-                processes.saturating_mul(PROCESS_BYTES)
-            }
-            Message::Notice(Notice::PortMessage { payload, .. }) => payload.len(),
-            _ => HEAD_MAX,
-        }
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! The list of all groups, split into chunks so that it does not delay other messages. Also finds
 //! the lockspaces in use on a node.
 
+use crate::client_queue::chunks;
 use cman_ipc::{
     Reply,
     group::ListedGroup,
@@ -42,22 +43,8 @@ pub(crate) fn lockspaces<'a>(
 /// Splits a long list of groups into several replies. Other replies are returned unchanged.
 pub(crate) fn split_reply(reply: Reply) -> Vec<Reply> {
     let Reply::GroupList(whole) = reply else { return vec![reply] };
-    let mut chunks = vec![Vec::new()];
-    let mut bytes = 0;
-    for listed in whole.groups {
-        let more = encoded_bytes(&listed);
-        if bytes > 0 && bytes + more > CHUNK_MAX {
-            chunks.push(Vec::new());
-            bytes = 0;
-        }
-        bytes += more;
-        if let Some(chunk) = chunks.last_mut() {
-            chunk.push(listed);
-        }
-    }
-    let count = chunks.len();
-    let chunk = |(number, groups)| GroupListChunk { groups, last: number == count };
-    (1..).zip(chunks).map(chunk).map(Reply::GroupList).collect()
+    let chunks = chunks::split(whole.groups, encoded_bytes, CHUNK_MAX).into_iter();
+    chunks.map(|(groups, last)| Reply::GroupList(GroupListChunk { groups, last })).collect()
 }
 
 fn encoded_bytes(listed: &ListedGroup) -> usize {

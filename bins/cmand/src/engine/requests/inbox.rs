@@ -1,14 +1,15 @@
 //! The queue of client requests to the engine thread.
 
 use super::request::NodeRequest;
-use crate::client_queue::ClientQueue;
+use crate::{client_queue::ClientQueue, engine::thread::SharedDriver};
 use cman_io::{lock::Lock, waker::Waker};
-use std::{fmt::Debug, sync::Arc};
+use cman_services::Session;
+use std::sync::Arc;
 
 /// Requests of one session, in order.
 #[derive(Debug)]
 pub(crate) struct Batch {
-    pub(crate) session: u64,
+    pub(crate) session: Session,
     /// Receives the events of the session. Its quota counts the requests.
     pub(crate) client_queue: Arc<ClientQueue>,
     /// Whether requests wait while the node is at capacity. Otherwise the client receives an error.
@@ -16,22 +17,22 @@ pub(crate) struct Batch {
     pub(crate) requests: Vec<NodeRequest>,
 }
 
+impl Batch {
+    pub(super) const fn new(session: Session, queue: Arc<ClientQueue>, waits: bool) -> Self {
+        Self { session, client_queue: queue, waits_for_capacity: waits, requests: Vec::new() }
+    }
+}
+
 /// Larger batches are left to the engine thread, while the service thread reads the next one.
 const SHORTCUT_BYTES_MAX: usize = 4 << 10;
-
-/// A way to the node that needs no other thread.
-pub(crate) trait Shortcut: Debug + Send + Sync {
-    /// Passes the requests of the inbox to the node, without waiting. Returns false if the engine
-    /// thread must do it.
-    fn try_dispatch(&self) -> bool;
-}
 
 /// Clones lead to the same engine thread.
 #[derive(Clone, Debug)]
 pub(crate) struct Inbox {
     batches: Arc<Lock<Vec<Batch>>>,
     waker: Waker,
-    shortcut: Option<Arc<dyn Shortcut>>,
+    /// A way to the node that needs no other thread.
+    shortcut: Option<Arc<SharedDriver>>,
 }
 
 impl Inbox {
@@ -41,7 +42,7 @@ impl Inbox {
     }
 
     /// The same inbox, for a thread that passes a few requests to the node by itself.
-    pub(crate) fn with_shortcut(self, shortcut: Arc<dyn Shortcut>) -> Self {
+    pub(crate) fn with_shortcut(self, shortcut: Arc<SharedDriver>) -> Self {
         Self { shortcut: Some(shortcut), ..self }
     }
 

@@ -19,7 +19,7 @@
 //! | [`inbox`], [`outbox`] | the queues between the service thread and the engine thread |
 //! | [`dispatcher`] | engine thread: passes requests to the node, fairly between clients |
 //! | [`backpressure`] | engine thread: how fast data is received while clients are behind |
-//! | [`node_api`] | engine thread: the functions of the node that clients use |
+//! | [`refusals`] | the errors of the node, as replies |
 //! | [`group_list`] | the reply that lists all groups |
 //! | [`session_table`] | service thread: all sessions |
 //! | [`session`] | service thread: one session |
@@ -31,8 +31,8 @@ pub(crate) mod backpressure;
 pub(crate) mod dispatcher;
 pub(crate) mod group_list;
 pub(crate) mod inbox;
-pub(crate) mod node_api;
 pub(crate) mod outbox;
+pub(crate) mod refusals;
 pub(crate) mod request;
 pub(crate) mod session;
 pub(crate) mod session_table;

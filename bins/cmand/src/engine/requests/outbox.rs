@@ -1,22 +1,76 @@
-//! The queue of events from the engine thread to the service thread, in the order of the node.
+//! The queue from the engine thread to the service thread, in the order of the node.
 
 use crate::engine::EngineEvent;
-use bytes::Bytes;
-use cman_io::lock::Lock;
-use cman_ipc::Message;
+use cman_io::{clock, lock::Lock};
+use cman_ipc::{GroupEvent, Message, Notice, group::HEAD_MAX};
 use cman_services::Session;
-use cman_types::NodeId;
+use cman_types::Instant;
 use std::sync::Arc;
 use tokio::sync::Notify;
 
+/// Memory for one process in a change of group members.
+const PROCESS_BYTES: usize = 16;
+
+/// What the node has produced in one run, or in several.
+#[derive(Debug, Default)]
+pub(crate) struct Outgoing {
+    /// Each message with its recipients. The service thread copies it for them, because there may
+    /// be thousands.
+    pub(crate) messages: Vec<(Arc<[Session]>, Message)>,
+    /// Bytes of the messages, for all their recipients together.
+    pub(crate) bytes: usize,
+    pub(crate) events: Vec<QueuedEvent>,
+}
+
+/// An event for the whole daemon, with its time and its place among the messages.
 #[derive(Debug)]
-pub(crate) enum OutboundEvent {
-    /// The same message for these clients.
-    Clients { recipients: Arc<[Session]>, message: Message },
-    /// A message of the daemon of another node.
-    Daemon { from: NodeId, payload: Bytes },
-    /// For the whole daemon.
-    Engine(EngineEvent),
+pub(crate) struct QueuedEvent {
+    pub(crate) messages_before: usize,
+    /// The wall clock in nanoseconds since 1970.
+    pub(crate) wall_ns: u64,
+    /// The clock that runs since boot.
+    pub(crate) at: Instant,
+    pub(crate) event: EngineEvent,
+}
+
+impl Outgoing {
+    pub(super) fn add_message(&mut self, recipients: Arc<[Session]>, message: Message) {
+        let bytes = memory_bytes(&message).saturating_mul(recipients.len());
+        self.bytes = self.bytes.saturating_add(bytes);
+        self.messages.push((recipients, message));
+    }
+
+    pub(super) fn add_event(&mut self, event: EngineEvent) {
+        let wall_ns = u64::try_from(clock::wall().as_nanos()).unwrap_or(u64::MAX);
+        let messages_before = self.messages.len();
+        self.events.push(QueuedEvent { messages_before, wall_ns, at: clock::now(), event });
+    }
+
+    pub(super) const fn is_empty(&self) -> bool {
+        self.messages.is_empty() && self.events.is_empty()
+    }
+
+    /// Moves everything of `later` to the end.
+    fn append(&mut self, later: &mut Self) {
+        later.events.iter_mut().for_each(|event| event.messages_before += self.messages.len());
+        self.events.append(&mut later.events);
+        self.messages.append(&mut later.messages);
+        self.bytes = self.bytes.saturating_add(std::mem::take(&mut later.bytes));
+    }
+}
+
+/// Approximate memory that a message takes until its client has read it.
+fn memory_bytes(message: &Message) -> usize {
+    HEAD_MAX
+        + match message {
+            Message::Group(GroupEvent::Message(message)) => message.payload.len(),
+            Message::Group(GroupEvent::Config(config)) => {
+                let processes = config.members.len() + config.left.len() + config.joined.len();
+                processes.saturating_mul(PROCESS_BYTES)
+            }
+            Message::Notice(Notice::PortMessage { payload, .. }) => payload.len(),
+            _ => HEAD_MAX,
+        }
 }
 
 /// Clones lead to the same service thread.
@@ -31,74 +85,62 @@ struct Shared {
 
 #[derive(Debug, Default)]
 struct Pending {
-    events: Vec<OutboundEvent>,
-    /// How many of `events` are [`OutboundEvent::Engine`].
-    engine_events: usize,
-    /// Bytes of the events for clients.
-    bytes: usize,
-    /// All events were taken and delivered.
+    outgoing: Outgoing,
+    /// Everything was taken and delivered.
     drained: bool,
 }
 
 impl Outbox {
-    /// Moves all events of `batch` into the queue. So many are for the whole daemon, and the others
-    /// have so many bytes.
-    pub(crate) fn push(&self, batch: &mut Vec<OutboundEvent>, engine_events: usize, bytes: usize) {
+    /// Moves everything of `batch` into the queue.
+    pub(super) fn push(&self, batch: &mut Outgoing) {
         if batch.is_empty() {
             return;
         }
         let mut pending = self.0.pending.lock();
-        pending.bytes = pending.bytes.saturating_add(bytes);
-        let was_empty = pending.events.is_empty();
         pending.drained = false;
-        pending.engine_events = pending.engine_events.saturating_add(engine_events);
-        if was_empty {
-            std::mem::swap(&mut pending.events, batch);
-            // The next batch is likely to have a similar length.
-            batch.reserve(pending.events.len());
-        } else {
-            pending.events.append(batch);
+        if !pending.outgoing.is_empty() {
+            // The service thread was woken already.
+            return pending.outgoing.append(batch);
         }
+        std::mem::swap(&mut pending.outgoing, batch);
+        // The next batch is likely to have a similar length.
+        batch.messages.reserve(pending.outgoing.messages.len());
         drop(pending);
-        // Otherwise the service thread was woken already.
-        if was_empty {
-            self.0.ready.notify_one();
-        }
+        self.0.ready.notify_one();
     }
 
     /// The number of queued events for the whole daemon.
-    pub(crate) fn engine_events(&self) -> usize {
-        self.0.pending.lock().engine_events
+    pub(super) fn event_count(&self) -> usize {
+        self.0.pending.lock().outgoing.events.len()
     }
 
-    /// Queued bytes of events for clients.
-    pub(crate) fn bytes(&self) -> usize {
-        self.0.pending.lock().bytes
+    /// Queued bytes of messages.
+    pub(super) fn bytes(&self) -> usize {
+        self.0.pending.lock().outgoing.bytes
     }
 
-    /// Whether all events were delivered, so that a message sent now by another path cannot
-    /// overtake one.
-    pub(crate) fn is_drained(&self) -> bool {
+    /// Whether everything was delivered, so that a message sent now by another path cannot overtake
+    /// anything.
+    pub(super) fn is_drained(&self) -> bool {
         self.0.pending.lock().drained
     }
 
-    /// Waits for events and takes all. Only one task may call this, after it has delivered the
-    /// events that it took before.
-    pub(crate) async fn next(&self) -> Vec<OutboundEvent> {
+    /// Waits until something is queued, and takes it. Only one task may call this, after it has
+    /// delivered what it took before.
+    pub(crate) async fn next(&self) -> Outgoing {
         loop {
-            let events = self.take();
-            if !events.is_empty() {
-                return events;
+            let outgoing = self.take();
+            if !outgoing.is_empty() {
+                return outgoing;
             }
             self.0.ready.notified().await;
         }
     }
 
-    /// Takes all queued events.
-    pub(crate) fn take(&self) -> Vec<OutboundEvent> {
+    /// Takes everything that is queued.
+    pub(crate) fn take(&self) -> Outgoing {
         let mut pending = self.0.pending.lock();
-        let taken = std::mem::take(&mut *pending).events;
-        pending.drained = taken.is_empty();
-        taken
+        pending.drained = pending.outgoing.is_empty();
+        std::mem::take(&mut pending.outgoing)
     }
 }

@@ -1,7 +1,13 @@
 //! A request of a client to the node.
 
-use cman_ipc::Reply;
-use cman_services::{ClientRequest, GroupRequest, PortRequest};
+use cman_ipc::{
+    ClassicRequest, Reply, Request,
+    classic::{BarrierChange as Change, barrier},
+};
+use cman_services::{
+    BarrierChange, BarrierOptions, BarrierRequest, ClientRequest, FenceRequest, FenceStep,
+    GroupRequest, PortRequest,
+};
 use cman_types::{GroupName, NodeId};
 use tokio::sync::oneshot;
 
@@ -28,6 +34,80 @@ pub(crate) enum NodeRequestKind {
     IsPortBound(Option<NodeId>, u8),
     /// A request that the node may refuse.
     Service(ClientRequest),
+}
+
+impl NodeRequestKind {
+    /// Converts a request that the node handles. The error is a request for the service thread.
+    pub(crate) fn of(request: Request) -> Result<Self, Request> {
+        let request = match request {
+            Request::GroupSend { group, payload, safe } => {
+                GroupRequest::Send { group, payload, safe }
+            }
+            Request::GroupJoin { group, pid } => GroupRequest::Join { group, pid },
+            Request::GroupLeave { group } => GroupRequest::Leave { group },
+            Request::GroupFlush => return Ok(Self::Flush),
+            Request::GroupList => return Ok(Self::ListGroups),
+            Request::GroupMembers { group } => return Ok(Self::GroupMembers(group)),
+            Request::Classic(request) => {
+                return Self::of_classic(request).map_err(Request::Classic);
+            }
+            other => return Err(other),
+        };
+        Ok(Self::Service(request.into()))
+    }
+
+    /// Does the same for the classic interface.
+    pub(crate) fn of_classic(request: ClassicRequest) -> Result<Self, ClassicRequest> {
+        let fence = |node, step| FenceRequest { node, step }.into();
+        Ok(Self::Service(match request {
+            ClassicRequest::BarrierRegister { name, flags, nodes }
+                if flags & barrier::MULTISTEP == 0 =>
+            {
+                let (autodelete, enabled) =
+                    (flags & barrier::AUTODELETE != 0, flags & barrier::ENABLED != 0);
+                let options = BarrierOptions { autodelete, enabled };
+                BarrierRequest::Register { name, nodes, options }.into()
+            }
+            ClassicRequest::BarrierChange { name, change } => {
+                BarrierRequest::Change { name, change: barrier_change(change) }.into()
+            }
+            ClassicRequest::BarrierCheck { name } => {
+                BarrierRequest::Change { name, change: BarrierChange::Nothing }.into()
+            }
+            ClassicRequest::BarrierDelete { name } => BarrierRequest::Delete { name }.into(),
+            ClassicRequest::BarrierWait { name } => BarrierRequest::Wait { name }.into(),
+            ClassicRequest::FenceSet { node, at, agent } => {
+                fence(node, FenceStep::Done { at, agent })
+            }
+            ClassicRequest::FenceStart { node, if_lost } => {
+                fence(node, FenceStep::Start { if_lost })
+            }
+            ClassicRequest::FenceGuard { node, within_ms } => {
+                fence(node, FenceStep::Guarded { within_ms })
+            }
+            ClassicRequest::FenceFailed { node, problem } => {
+                fence(node, FenceStep::Failed { problem })
+            }
+            ClassicRequest::FenceSettle { node, unknown } => {
+                fence(node, FenceStep::Settle { unknown: unknown.into_iter().collect() })
+            }
+            ClassicRequest::PortBind { port } => PortRequest::Bind { port }.into(),
+            ClassicRequest::PortSend { to, port, payload } => {
+                PortRequest::Send { to, port, payload }.into()
+            }
+            ClassicRequest::PortIsBound { node, port } => return Ok(Self::IsPortBound(node, port)),
+            other => return Err(other),
+        }))
+    }
+}
+
+const fn barrier_change(change: Change) -> BarrierChange {
+    match change {
+        Change::Autodelete(on) => BarrierChange::Autodelete(on),
+        Change::Enable => BarrierChange::Enable,
+        Change::Nodes(nodes) => BarrierChange::Nodes(nodes),
+        Change::Timeout(seconds) => BarrierChange::Timeout(seconds),
+    }
 }
 
 impl NodeRequest {

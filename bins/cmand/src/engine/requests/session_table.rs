@@ -20,27 +20,17 @@ use std::{
 
 #[derive(Debug)]
 pub(crate) struct SessionTable {
-    inbox: Inbox,
+    pub(super) inbox: Inbox,
     /// The memory of all client queues.
     queue_memory: Arc<QueueMemory>,
     inner: Lock<Inner>,
     client_count: AtomicU32,
 }
 
-/// Counts a client as connected until it is dropped.
-#[derive(Debug)]
-pub(crate) struct ConnectionGuard(Arc<SessionTable>);
-
-impl Drop for ConnectionGuard {
-    fn drop(&mut self) {
-        self.0.client_count.fetch_sub(1, Ordering::Relaxed);
-    }
-}
-
 #[derive(Debug, Default)]
 struct Inner {
     last_id: u64,
-    queues: BTreeMap<u64, Arc<ClientQueue>>,
+    queues: BTreeMap<Session, Arc<ClientQueue>>,
     /// Queues for events that wait for a second connection of the same client.
     tickets: BTreeMap<Ticket, Weak<ClientQueue>>,
     slow_log: RateLimitedLog,
@@ -53,36 +43,36 @@ impl SessionTable {
         Arc::new(Self { inbox, queue_memory, inner, client_count })
     }
 
-    pub(crate) const fn queue_memory(&self) -> &Arc<QueueMemory> {
-        &self.queue_memory
+    /// A queue whose memory counts for all clients together.
+    pub(crate) fn new_queue(&self) -> Arc<ClientQueue> {
+        ClientQueue::new(&self.queue_memory)
     }
 
     /// Counts a new client. A client with one connection for requests and one for events counts
     /// once.
-    pub(crate) fn register_client(self: &Arc<Self>) -> ConnectionGuard {
+    pub(crate) fn on_connect(&self) {
         self.client_count.fetch_add(1, Ordering::Relaxed);
-        ConnectionGuard(self.clone())
+    }
+
+    pub(crate) fn on_disconnect(&self) {
+        self.client_count.fetch_sub(1, Ordering::Relaxed);
     }
 
     pub(crate) fn client_count(&self) -> u32 {
         self.client_count.load(Ordering::Relaxed)
     }
 
-    /// Opens a session whose events go to `queue`. Returns its id.
-    pub(super) fn open(&self, queue: &Arc<ClientQueue>) -> u64 {
+    /// Opens a session whose events go to `queue`.
+    pub(super) fn open(&self, queue: &Arc<ClientQueue>) -> Session {
         let mut inner = self.inner.lock();
         inner.last_id += 1;
-        let id = inner.last_id;
+        let id = Session(inner.last_id);
         inner.queues.insert(id, queue.clone());
         id
     }
 
-    pub(super) fn close(&self, id: u64) {
+    pub(super) fn close(&self, id: Session) {
         self.inner.lock().queues.remove(&id);
-    }
-
-    pub(super) const fn inbox(&self) -> &Inbox {
-        &self.inbox
     }
 
     /// A connection that presents this ticket receives the events of `events`.
@@ -117,7 +107,7 @@ impl SessionTable {
     /// `push` returns false if it has disconnected the client.
     fn push_to(&self, recipients: &[Session], push: impl Fn(&ClientQueue) -> bool) {
         let Inner { queues, slow_log, .. } = &mut *self.inner.lock();
-        let queues = recipients.iter().filter_map(|id| queues.get(&id.0));
+        let queues = recipients.iter().filter_map(|id| queues.get(id));
         for program in queues.filter(|queue| !push(queue)).map(|queue| queue.program()) {
             let what =
                 || format!("disconnected the client {program}: it read its events too slowly");

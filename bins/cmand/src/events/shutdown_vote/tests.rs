@@ -1,211 +1,166 @@
 use super::*;
+use crate::events::test_support::{client, received};
+use std::{future::poll_fn, pin::Pin, task::Poll};
+use tokio::time::advance;
 
 const LIMIT: Duration = Duration::from_millis(5000);
-const REQUESTER: ClientId = ClientId(99);
-const PLAIN: LeaveRequest = LeaveRequest { anyway: false, remove: false, only_asks: false };
-const ANYWAY: LeaveRequest = LeaveRequest { anyway: true, remove: true, only_asks: false };
+const PLAIN: LeaveRequest = LeaveRequest { anyway: false, remove: true };
+const QUESTION: Message = Message::Notice(Notice::TryShutdown { anyway: false, remove: true });
 
-fn at(ms: u64) -> Instant {
-    Instant::ZERO + Duration::from_millis(ms)
+type Holding<'a> = Pin<Box<dyn Future<Output = Result<Objections, VoteConflict>> + 'a>>;
+
+/// Registered clients with these names.
+fn voters<const N: usize>(names: [&str; N]) -> (ShutdownVote, [Arc<ClientQueue>; N]) {
+    let (vote, clients) = (ShutdownVote::new(Subscribers::default()), names.map(client));
+    clients.iter().for_each(|client| vote.set_voter(client, true));
+    (vote, clients)
 }
 
-fn client(id: u64) -> ClientId {
-    ClientId(id)
+/// Starts a vote that has to wait for answers.
+async fn start(vote: &ShutdownVote) -> Holding<'_> {
+    let mut holding: Holding<'_> = Box::pin(vote.hold(PLAIN, LIMIT));
+    assert_eq!(outcome(&mut holding).await, "open");
+    holding
 }
 
-/// Starts a vote. Returns the clients that it waits for.
-fn start(
-    vote: &mut ShutdownVote,
-    now: Instant,
-    requester: ClientId,
-    request: LeaveRequest,
-    limit: Duration,
-) -> Result<Vec<ClientId>, VoteConflict> {
-    vote.start(now, requester, request, limit)?;
-    Ok(vote.vote.as_ref().unwrap().answers.keys().copied().collect())
-}
-
-/// Two voters, 1 `clvmd` and 2 `rgmanager`, and a vote that starts at 1000 ms.
-fn open_vote(request: LeaveRequest) -> ShutdownVote {
-    let mut vote = ShutdownVote::default();
-    assert_eq!(vote.add_voter(client(1), "clvmd"), None);
-    assert_eq!(vote.add_voter(client(2), "rgmanager"), None);
-    assert_eq!(
-        start(&mut vote, at(1000), REQUESTER, request, LIMIT),
-        Ok(vec![client(1), client(2)])
-    );
-    vote
-}
-
-/// The outcome at this time, as text.
-fn outcome(vote: &mut ShutdownVote, ms: u64) -> String {
-    match vote.take_outcome(at(ms)) {
-        None => "-".to_owned(),
-        Some((requester, outcome)) => {
-            assert_eq!(requester, REQUESTER);
-            match outcome {
-                VoteOutcome::Leave { request, objections } => {
-                    format!("leave {} {objections}", request.remove).trim_end().to_owned()
-                }
-                VoteOutcome::Stay(objections) => format!("stay: {objections}"),
-            }
-        }
+/// The objections as text, if the vote has ended.
+async fn outcome(holding: &mut Holding<'_>) -> String {
+    match poll_fn(|context| Poll::Ready(holding.as_mut().poll(context))).await {
+        Poll::Pending => "open".to_owned(),
+        Poll::Ready(objections) => objections.unwrap().to_string(),
     }
 }
 
-#[test]
-fn vote_without_voters_ends_at_once() {
-    let mut vote = ShutdownVote::default();
-    assert_eq!(start(&mut vote, at(0), REQUESTER, PLAIN, LIMIT), Ok(vec![]));
-    assert_eq!(outcome(&mut vote, 0), "leave false");
+#[tokio::test(start_paused = true)]
+async fn vote_without_voters_ends_at_once() {
+    let ((vote, []), began) = (voters([]), Instant::now());
+    assert!(vote.hold(PLAIN, LIMIT).await.unwrap().is_empty());
+    assert_eq!((vote.deadline(), Instant::now()), (None, began));
+}
+
+#[tokio::test(start_paused = true)]
+async fn all_clients_must_agree() {
+    let (vote, [clvmd, rgmanager]) = voters(["clvmd", "rgmanager"]);
+    let mut holding = start(&vote).await;
+    assert_eq!((received(&clvmd), received(&rgmanager)), (vec![QUESTION], vec![QUESTION]));
+    assert_eq!(vote.deadline(), Some(Instant::now() + LIMIT));
+    vote.record_answer(clvmd.id(), true);
+    assert_eq!(outcome(&mut holding).await, "open");
+    vote.record_answer(rgmanager.id(), true);
+    assert_eq!((&*outcome(&mut holding).await, vote.deadline()), ("", None));
+}
+
+#[tokio::test(start_paused = true)]
+async fn objection_counts_after_all_have_answered() {
+    let (vote, [clvmd, unnamed]) = voters(["clvmd", ""]);
+    let mut holding = start(&vote).await;
+    vote.record_answer(unnamed.id(), false);
+    assert_eq!(outcome(&mut holding).await, "open", "it may be replaced until the other answers");
+    vote.record_answer(clvmd.id(), true);
+    assert_eq!(outcome(&mut holding).await, "an unnamed program objects");
+    // Answers to the last vote do not count.
+    let mut holding = start(&vote).await;
+    assert_eq!(received(&clvmd), [QUESTION, QUESTION], "once for each vote");
+    vote.record_answer(unnamed.id(), false);
+    vote.record_answer(clvmd.id(), false);
+    assert_eq!(outcome(&mut holding).await, "clvmd and an unnamed program object");
+}
+
+#[tokio::test(start_paused = true)]
+async fn last_answer_of_a_client_counts() {
+    let (vote, [clvmd, rgmanager]) = voters(["clvmd", "rgmanager"]);
+    let mut holding = start(&vote).await;
+    vote.record_answer(clvmd.id(), false);
+    vote.record_answer(clvmd.id(), true);
+    vote.record_answer(rgmanager.id(), true);
+    assert_eq!(outcome(&mut holding).await, "");
+}
+
+#[tokio::test(start_paused = true)]
+async fn missing_answer_is_an_objection_at_the_deadline() {
+    let (vote, [clvmd, _]) = voters(["clvmd", "rgmanager"]);
+    let mut holding = start(&vote).await;
+    vote.record_answer(clvmd.id(), false);
+    advance(LIMIT - Duration::from_millis(1)).await;
+    assert_eq!(outcome(&mut holding).await, "open");
+    advance(Duration::from_millis(2)).await;
+    let expected = "clvmd objects, and rgmanager has not answered within 5000 ms";
+    assert_eq!(outcome(&mut holding).await, expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn answer_of_a_disconnected_client_is_discarded() {
+    let (vote, [clvmd, rgmanager]) = voters(["clvmd", "rgmanager"]);
+    let mut holding = start(&vote).await;
+    vote.record_answer(clvmd.id(), false);
+    vote.on_disconnect(clvmd.id());
+    assert_eq!(outcome(&mut holding).await, "open");
+    vote.on_disconnect(rgmanager.id());
+    assert_eq!(outcome(&mut holding).await, "");
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_one_vote_is_open_until_its_requester_is_gone() {
+    let (vote, _) = voters(["clvmd"]);
+    let holding = start(&vote).await;
+    assert_eq!(vote.hold(PLAIN, LIMIT).await.unwrap_err(), VoteConflict::VoteOpen);
+    assert!(vote.deadline().is_some(), "the second requester changed nothing");
+    drop(holding);
     assert_eq!(vote.deadline(), None);
-    assert_eq!(start(&mut vote, at(1), client(5), PLAIN, LIMIT), Err(VoteConflict::Leaving));
+    drop(start(&vote).await);
 }
 
-#[test]
-fn all_clients_must_agree() {
-    let mut vote = open_vote(PLAIN);
-    assert_eq!((outcome(&mut vote, 1000), vote.deadline()), ("-".into(), Some(at(6000))));
-    vote.record_answer(client(1), true);
-    assert_eq!(outcome(&mut vote, 1500), "-");
-    vote.record_answer(client(2), true);
-    assert_eq!(outcome(&mut vote, 1500), "leave false");
-    assert_eq!(outcome(&mut vote, 9000), "-", "once");
+#[tokio::test(start_paused = true)]
+async fn overruled_vote_has_no_result_and_is_the_last_one() {
+    let (vote, [clvmd]) = voters(["clvmd"]);
+    let mut holding = start(&vote).await;
+    assert_eq!((vote.decide_to_leave(), vote.decide_to_leave()), (true, false));
+    vote.record_answer(clvmd.id(), true);
+    advance(LIMIT * 2).await;
+    assert_eq!((&*outcome(&mut holding).await, vote.deadline()), ("open", None));
+    assert_eq!(vote.hold(PLAIN, LIMIT).await.unwrap_err(), VoteConflict::Leaving);
 }
 
-#[test]
-fn objection_counts_after_all_have_answered() {
-    let mut vote = open_vote(PLAIN);
-    vote.record_answer(client(2), false);
-    assert_eq!(outcome(&mut vote, 1500), "-", "it may be replaced until the other has spoken");
-    vote.record_answer(client(1), true);
-    assert_eq!(outcome(&mut vote, 1500), "stay: rgmanager objects");
-    assert_eq!(
-        start(&mut vote, at(1600), REQUESTER, PLAIN, LIMIT),
-        Ok(vec![client(1), client(2)]),
-        "anew"
-    );
-    assert_eq!(outcome(&mut vote, 1600), "-", "replies to the last vote do not count");
+#[tokio::test(start_paused = true)]
+async fn new_client_joins_an_open_vote() {
+    let ((vote, [clvmd]), late) = (voters(["clvmd"]), client("late"));
+    let mut holding = start(&vote).await;
+    let deadline = vote.deadline();
+    advance(LIMIT / 2).await;
+    vote.set_voter(&late, true);
+    vote.set_voter(&late, true);
+    assert_eq!(received(&late), [QUESTION], "asked once");
+    vote.record_answer(clvmd.id(), true);
+    assert_eq!(outcome(&mut holding).await, "open");
+    assert_eq!(vote.deadline(), deadline, "no client gets more time");
+    vote.record_answer(late.id(), false);
+    assert_eq!(outcome(&mut holding).await, "late objects");
 }
 
-#[test]
-fn last_answer_of_a_client_counts() {
-    let mut vote = open_vote(PLAIN);
-    vote.record_answer(client(1), false);
-    vote.record_answer(client(1), true);
-    vote.record_answer(client(2), true);
-    assert_eq!(outcome(&mut vote, 1500), "leave false");
+#[tokio::test(start_paused = true)]
+async fn removed_client_remains_in_an_open_vote() {
+    let (vote, [clvmd]) = voters(["clvmd"]);
+    let mut holding = start(&vote).await;
+    vote.set_voter(&clvmd, false);
+    assert_eq!(outcome(&mut holding).await, "open");
+    vote.record_answer(clvmd.id(), false);
+    assert_eq!(outcome(&mut holding).await, "clvmd objects");
+    assert!(vote.hold(PLAIN, LIMIT).await.unwrap().is_empty(), "it is not asked again");
 }
 
-#[test]
-fn missing_answer_is_an_objection_at_the_deadline() {
-    let mut vote = open_vote(PLAIN);
-    vote.record_answer(client(1), true);
-    assert_eq!(outcome(&mut vote, 5999), "-");
-    assert_eq!(outcome(&mut vote, 6000), "stay: rgmanager has not answered within 5000 ms");
-    let mut vote = open_vote(PLAIN);
-    vote.record_answer(client(1), false);
-    assert_eq!(
-        outcome(&mut vote, 6000),
-        "stay: clvmd objects, and rgmanager has not answered within 5000 ms"
-    );
+#[tokio::test(start_paused = true)]
+async fn answers_of_other_clients_and_before_the_vote_are_ignored() {
+    let (vote, [clvmd]) = voters(["clvmd"]);
+    vote.record_answer(clvmd.id(), false);
+    let mut holding = start(&vote).await;
+    vote.record_answer(client("other").id(), false);
+    vote.record_answer(clvmd.id(), true);
+    assert_eq!(outcome(&mut holding).await, "");
 }
 
-#[test]
-fn forced_request_waits_but_ignores_objections() {
-    let mut vote = open_vote(ANYWAY);
-    vote.record_answer(client(1), false);
-    assert_eq!(outcome(&mut vote, 1500), "-");
-    vote.record_answer(client(2), false);
-    assert_eq!(outcome(&mut vote, 1500), "leave true clvmd and rgmanager object");
-    let mut vote = open_vote(ANYWAY);
-    assert_eq!(
-        outcome(&mut vote, 6000),
-        "leave true clvmd and rgmanager have not answered within 5000 ms"
-    );
-}
-
-#[test]
-fn answer_of_a_disconnected_client_is_discarded() {
-    let mut vote = open_vote(PLAIN);
-    vote.record_answer(client(1), true);
-    vote.record_answer(client(2), false);
-    vote.disconnected(client(2));
-    assert_eq!(outcome(&mut vote, 1500), "leave false");
-    let mut vote = open_vote(PLAIN);
-    vote.disconnected(client(1));
-    vote.disconnected(client(2));
-    assert_eq!(outcome(&mut vote, 1500), "leave false");
-}
-
-#[test]
-fn vote_is_cancelled_without_its_requester() {
-    let mut vote = open_vote(PLAIN);
-    vote.disconnected(REQUESTER);
-    assert_eq!((outcome(&mut vote, 9000), vote.deadline()), ("-".into(), None));
-    assert_eq!(start(&mut vote, at(9000), REQUESTER, PLAIN, LIMIT), Ok(vec![client(1), client(2)]));
-}
-
-#[test]
-fn only_one_vote_is_open() {
-    let mut vote = open_vote(PLAIN);
-    assert_eq!(start(&mut vote, at(2000), client(7), ANYWAY, LIMIT), Err(VoteConflict::VoteOpen));
-    vote.disconnected(client(7));
-    vote.record_answer(client(1), true);
-    vote.record_answer(client(2), true);
-    assert_eq!(outcome(&mut vote, 2000), "leave false", "the second asker changed nothing");
-}
-
-#[test]
-fn new_client_joins_an_open_vote() {
-    let mut vote = open_vote(PLAIN);
-    vote.record_answer(client(1), true);
-    assert_eq!(vote.add_voter(client(3), "late"), Some(PLAIN));
-    assert_eq!(vote.add_voter(client(3), "late"), None, "asked once");
-    vote.record_answer(client(2), true);
-    assert_eq!(outcome(&mut vote, 2000), "-");
-    assert_eq!(vote.deadline(), Some(at(6000)), "no client gets more time");
-    vote.record_answer(client(3), false);
-    assert_eq!(outcome(&mut vote, 2000), "stay: late objects");
-}
-
-#[test]
-fn removed_client_remains_in_an_open_vote() {
-    let mut vote = open_vote(PLAIN);
-    vote.remove_voter(client(2));
-    vote.record_answer(client(1), true);
-    assert_eq!(outcome(&mut vote, 1500), "-");
-    vote.record_answer(client(2), false);
-    assert_eq!(outcome(&mut vote, 1500), "stay: rgmanager objects");
-    assert_eq!(
-        start(&mut vote, at(1600), REQUESTER, PLAIN, LIMIT),
-        Ok(vec![client(1)]),
-        "not asked again"
-    );
-}
-
-#[test]
-fn answers_of_other_clients_are_ignored() {
-    let mut vote = open_vote(PLAIN);
-    vote.record_answer(client(8), false);
-    vote.disconnected(client(8));
-    vote.record_answer(client(1), true);
-    vote.record_answer(client(2), true);
-    assert_eq!(outcome(&mut vote, 1500), "leave false");
-    let mut vote = ShutdownVote::default();
-    vote.record_answer(client(1), false);
-    assert_eq!(start(&mut vote, at(0), REQUESTER, PLAIN, LIMIT), Ok(vec![]));
-}
-
-#[test]
-fn only_the_first_names_are_listed() {
-    let mut vote = ShutdownVote::default();
-    for id in 1..=9 {
-        vote.add_voter(client(id), &format!("p{id}"));
-    }
-    assert!(start(&mut vote, at(0), REQUESTER, PLAIN, LIMIT).is_ok());
-    assert_eq!(
-        outcome(&mut vote, 5000),
-        "stay: p1, p2, p3, p4, p5 and 4 more have not answered within 5000 ms"
-    );
+#[tokio::test(start_paused = true)]
+async fn only_the_first_names_are_listed() {
+    let (vote, _) = voters(["p1", "p2", "p3", "p4", "p5", "p6", "p7", "p8", "p9"]);
+    let expected = "p1, p2, p3, p4, p5 and 4 more have not answered within 5000 ms";
+    assert_eq!(vote.hold(PLAIN, LIMIT).await.unwrap().to_string(), expected);
 }

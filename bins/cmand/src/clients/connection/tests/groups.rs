@@ -2,16 +2,11 @@
 //! capacity.
 
 use super::*;
-use crate::engine::requests::{
-    dispatcher::RequestDispatcher,
-    group_list,
-    node_api::{ClientOutput, NodeApi},
-    outbox::OutboundEvent,
-};
+use crate::engine::requests::dispatcher::RequestDispatcher;
 use cman_ipc::reply::GroupListChunk;
 use cman_ipc::{GroupConfig, GroupEvent, GroupMessage, GroupRefused};
 use cman_node::Refused;
-use cman_services::{ClientRequest, GroupError, Session as Id};
+use cman_services::{ClientRequest, GroupError, GroupRequest, Session as Id};
 use cman_types::{GroupName, Incarnation, Instant, Process, group::Reason};
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -24,73 +19,67 @@ pub(super) struct Switches {
 }
 
 /// Replaces the node of the engine thread.
-pub(super) trait TestNode: NodeApi + Send + 'static {
-    /// Returns the new events, with the session that receives each.
-    fn outputs(&mut self) -> Vec<(u64, ClientOutput)>;
+pub(super) trait TestNode: Send + 'static {
+    fn execute(&mut self, id: Id, kind: &NodeRequestKind) -> Result<Reply, Refused>;
+
+    /// Passes on the new events.
+    fn deliver(&mut self, dispatcher: &mut RequestDispatcher);
 }
 
 /// A node with one process in one group.
 struct Alone {
     switches: Arc<Switches>,
-    outputs: Vec<(u64, ClientOutput)>,
+    outputs: Vec<(Id, GroupEvent)>,
 }
 
 impl TestNode for Alone {
-    fn outputs(&mut self) -> Vec<(u64, ClientOutput)> {
-        std::mem::take(&mut self.outputs)
+    fn execute(&mut self, id: Id, kind: &NodeRequestKind) -> Result<Reply, Refused> {
+        match kind {
+            NodeRequestKind::Service(ClientRequest::Group(request)) => {
+                let event = self.handle_request(request.clone())?;
+                self.outputs.push((id, event));
+            }
+            NodeRequestKind::Close => self.switches.closed.store(true, Ordering::Relaxed),
+            NodeRequestKind::Flush => {}
+            NodeRequestKind::ListGroups => {
+                let members: Vec<Process> = (0..MANY).map(process).collect();
+                let groups = [(&chat(), members.as_slice()), (&other(), members.as_slice())];
+                return Ok(group_list::list_reply(groups.into_iter()));
+            }
+            NodeRequestKind::GroupMembers(_) => return Ok(Reply::GroupMembers(vec![process(9)])),
+            other => panic!("{other:?}"),
+        }
+        Ok(Reply::Done)
+    }
+
+    fn deliver(&mut self, dispatcher: &mut RequestDispatcher) {
+        for (id, event) in self.outputs.drain(..) {
+            dispatcher.send(Arc::new([id]), Message::Group(event));
+        }
     }
 }
 
-impl NodeApi for Alone {
-    fn handle_request(
-        &mut self,
-        _: Instant,
-        id: Id,
-        request: ClientRequest,
-    ) -> Result<(), Refused> {
-        let ClientRequest::Group(request) = request else { panic!("{request:?}") };
+impl Alone {
+    fn handle_request(&self, request: GroupRequest) -> Result<GroupEvent, Refused> {
         match request {
             GroupRequest::Join { group, pid } => {
                 let joined = vec![(process(pid), Reason::Join)];
                 let members = vec![process(pid)];
-                let config = GroupConfig { group, members, left: Vec::new(), joined };
-                let config = Message::Group(GroupEvent::Config(config));
-                self.outputs.push((id.0, ClientOutput::Event(config)));
+                Ok(GroupEvent::Config(GroupConfig { group, members, left: Vec::new(), joined }))
             }
             GroupRequest::Send { .. } if self.switches.full.load(Ordering::Relaxed) => {
-                return Err(Refused::Full);
+                Err(Refused::Full)
             }
             GroupRequest::Send { group, .. } if group != chat() => {
-                return Err(Refused::Client(GroupError::NotJoined { group }.into()));
+                Err(Refused::Client(GroupError::NotJoined { group }.into()))
             }
             GroupRequest::Send { group, payload, .. } => {
                 let (sender, incarnation) = (process(9), Incarnation(1));
                 let message = GroupMessage { group, sender, incarnation, number: 1, payload };
-                let message = Message::Group(GroupEvent::Message(message));
-                self.outputs.push((id.0, ClientOutput::Event(message)));
+                Ok(GroupEvent::Message(message))
             }
             other => panic!("{other:?}"),
         }
-        Ok(())
-    }
-
-    fn close_session(&mut self, _: Instant, _: Id) {
-        self.switches.closed.store(true, Ordering::Relaxed);
-    }
-
-    fn list_groups(&self) -> Reply {
-        let members: Vec<Process> = (0..MANY).map(process).collect();
-        group_list::list_reply(
-            [(&chat(), members.as_slice()), (&other(), members.as_slice())].into_iter(),
-        )
-    }
-
-    fn group_members(&self, _: &GroupName) -> Vec<Process> {
-        vec![process(9)]
-    }
-
-    fn is_port_bound(&self, _: Option<NodeId>, port: u8) -> Reply {
-        Reply::Is(port == 11)
     }
 }
 
@@ -142,10 +131,8 @@ impl GroupHarness {
                 if !decided.full.load(Ordering::Relaxed) {
                     dispatcher.capacity_available();
                 }
-                dispatcher.dispatch(Instant::ZERO, &mut node);
-                for (session, output) in node.outputs() {
-                    dispatcher.deliver(session, output);
-                }
+                dispatcher.dispatch(Instant::ZERO, |id, kind| node.execute(id, kind));
+                node.deliver(&mut dispatcher);
                 dispatcher.flush();
                 thread::sleep(Duration::from_micros(100));
             }
@@ -153,10 +140,8 @@ impl GroupHarness {
         let sessions = harness.context.clients.sessions.clone();
         tokio::spawn(async move {
             loop {
-                for event in outbox.next().await {
-                    if let OutboundEvent::Clients { recipients, message } = event {
-                        sessions.send(&recipients, message);
-                    }
+                for (recipients, message) in outbox.next().await.messages {
+                    sessions.send(&recipients, message);
                 }
             }
         });

@@ -4,18 +4,15 @@ use super::{
     groups::{GroupHarness, Switches, TestNode},
     *,
 };
-use crate::engine::requests::node_api::{ClientOutput, NodeApi, client_output};
+use crate::engine::requests::dispatcher::RequestDispatcher;
 use bytes::Bytes;
 use cman_ipc::{
     ErrorCode, Notice,
     classic::{BarrierChange, PORT_MESSAGE_MAX},
 };
 use cman_node::Refused;
-use cman_services::{ClientRequest, Output, Services, Session as Id, ViewInfo};
-use cman_types::{
-    BarrierName, Epoch, GroupName, Incarnation, Instant, Member, MemberId, Process, Salt, View,
-    ViewId,
-};
+use cman_services::{ClientEvent, Output, Services, Session as Id, ViewInfo};
+use cman_types::{BarrierName, Epoch, Incarnation, Instant, Member, MemberId, Salt, View, ViewId};
 use std::sync::atomic::Ordering;
 use tokio::sync::oneshot;
 
@@ -24,7 +21,7 @@ struct Alone {
     me: MemberId,
     services: Services,
     switches: Arc<Switches>,
-    outputs: Vec<(u64, ClientOutput)>,
+    outputs: Vec<(Id, ClientEvent)>,
 }
 
 impl Alone {
@@ -46,7 +43,7 @@ impl Alone {
             match out {
                 Output::Multicast { payload, .. } => self.services.on_deliver(self.me, payload),
                 Output::Client { session, event } => {
-                    self.outputs.push((session.0, client_output(event)));
+                    self.outputs.push((session, event));
                 }
                 Output::Group { .. }
                 | Output::Evict { .. }
@@ -58,41 +55,26 @@ impl Alone {
 }
 
 impl TestNode for Alone {
-    fn outputs(&mut self) -> Vec<(u64, ClientOutput)> {
-        std::mem::take(&mut self.outputs)
-    }
-}
-
-impl NodeApi for Alone {
-    fn handle_request(
-        &mut self,
-        now: Instant,
-        id: Id,
-        request: ClientRequest,
-    ) -> Result<(), Refused> {
-        if self.switches.full.load(Ordering::Relaxed) {
-            return Err(Refused::Full);
+    fn execute(&mut self, id: Id, kind: &NodeRequestKind) -> Result<Reply, Refused> {
+        match kind {
+            NodeRequestKind::Service(_) if self.switches.full.load(Ordering::Relaxed) => {
+                return Err(Refused::Full);
+            }
+            NodeRequestKind::Service(request) => {
+                self.services.on_client(Instant::ZERO, id, request.clone())?;
+            }
+            NodeRequestKind::Close => self.services.close_session(id),
+            NodeRequestKind::IsPortBound(_, port) => {
+                return Ok(Reply::Is(self.services.is_bound_here(*port)));
+            }
+            other => panic!("{other:?}"),
         }
-        self.services.on_client(now, id, request)?;
         self.turn();
-        Ok(())
+        Ok(Reply::Done)
     }
 
-    fn close_session(&mut self, _: Instant, id: Id) {
-        self.services.close_session(id);
-        self.turn();
-    }
-
-    fn list_groups(&self) -> Reply {
-        Reply::Done
-    }
-
-    fn group_members(&self, _: &GroupName) -> Vec<Process> {
-        Vec::new()
-    }
-
-    fn is_port_bound(&self, _: Option<NodeId>, port: u8) -> Reply {
-        Reply::Is(self.services.is_bound_here(port))
+    fn deliver(&mut self, dispatcher: &mut RequestDispatcher) {
+        self.outputs.drain(..).for_each(|(id, event)| dispatcher.deliver(id, event));
     }
 }
 
@@ -263,27 +245,16 @@ async fn only_the_slow_binder_is_disconnected() {
 }
 
 /// A connection that can wait for a long call, and the client's end.
-fn long_call(harness: &GroupHarness) -> (ClientConnection, RequestReader, Client) {
+fn long_call(harness: &GroupHarness) -> (ClientConnection, Client) {
     let (ours, theirs) = UnixStream::pair().unwrap();
     let (reader, _) = socket::split(theirs).unwrap();
     let stopping = harness.harness.stopping.subscribe();
-    let reader = RequestReader::new(reader, stopping, &Default::default());
-    let replies = ClientQueue::new(&Arc::default());
-    let connection = ClientConnection {
-        access: Access::Public,
-        written_in_vain: None,
-        streaming: false,
-        events: replies.clone(),
-        replies,
-        session: None,
-        polls_device: false,
-        next: None,
-        replies_end: 0,
-        traffic: Arc::default(),
-        statistics: None,
-        context: harness.harness.context.clone(),
-    };
-    (connection, reader, Client { stream: ours, decoder: Decoder::new() })
+    let queue = ClientQueue::new(&Arc::default());
+    let signals = CloseSignals { queues: [queue.clone(), queue], stopping };
+    let reader = RequestReader::new(reader, signals, &Default::default());
+    let context = harness.harness.context.clone();
+    let connection = ClientConnection::new(reader, Access::Public, false, 0, context);
+    (connection, Client { stream: ours, decoder: Decoder::new() })
 }
 
 /// PT-16
@@ -291,7 +262,7 @@ fn long_call(harness: &GroupHarness) -> (ClientConnection, RequestReader, Client
 async fn one_way_requests_are_handled_while_a_call_waits() {
     let harness = GroupHarness::with(Alone::new);
     let (mut calls, mut notices) = binder(&harness, 11).await;
-    let (mut connection, mut reader, mut client) = long_call(&harness);
+    let (mut connection, mut client) = long_call(&harness);
     let (answer, waited_for) = oneshot::channel();
     let exchange = async {
         client.send(&send(11, "one")).await;
@@ -304,12 +275,14 @@ async fn one_way_requests_are_handled_while_a_call_waits() {
         assert_eq!(notices.receive().await, received(11, "of another"));
         answer.send(Reply::Done).unwrap();
     };
-    let (answered, ()) = tokio::join!(connection.wait_for(&mut reader, waited_for), exchange);
+    let (answered, ()) = tokio::join!(connection.wait_for(waited_for), exchange);
     assert_eq!(answered.unwrap().unwrap(), Reply::Done);
-    let next = connection.next_message(&mut reader).await.unwrap();
+    let next = connection.next_message().await.unwrap();
     assert_eq!(next, Message::Request(is_bound(11)));
-    let next = connection.next_message(&mut reader).await.unwrap();
-    assert_eq!(next, send(11, "after the question"));
+    client.send(&Message::Request(is_bound(12))).await;
+    assert_eq!(connection.next_message().await.unwrap(), Message::Request(is_bound(12)));
+    drop(connection);
+    assert_eq!(notices.receive().await, received(0, "after the question"));
 }
 
 /// PT-16: the waiting thread of a program has ended, and the program continues to use the
@@ -339,18 +312,18 @@ async fn another_request_ends_the_wait_at_a_barrier() {
 async fn long_call_ends_with_its_client_and_with_the_daemon() {
     let harness = GroupHarness::with(Alone::new);
     let (_answer, waited_for) = oneshot::channel::<Reply>();
-    let (mut connection, mut reader, client) = long_call(&harness);
+    let (mut connection, client) = long_call(&harness);
     drop(client);
-    let end = connection.wait_for(&mut reader, waited_for).await;
+    let end = connection.wait_for(waited_for).await;
     assert!(matches!(end, Err(CloseReason::Closed)), "{end:?}");
     let (_answer, waited_for) = oneshot::channel::<Reply>();
-    let (mut connection, mut reader, mut client) = long_call(&harness);
+    let (mut connection, mut client) = long_call(&harness);
     client.send(&Message::Request(is_bound(11))).await;
     let end_it = async {
         sleep(Duration::from_millis(50)).await;
         harness.harness.stopping.send_replace(true);
     };
-    let (end, ()) = tokio::join!(connection.wait_for(&mut reader, waited_for), end_it);
+    let (end, ()) = tokio::join!(connection.wait_for(waited_for), end_it);
     assert!(matches!(end, Err(CloseReason::DaemonStopping)), "{end:?}");
 }
 
@@ -361,17 +334,17 @@ async fn long_call_ends_with_its_client_despite_unread_requests() {
     let harness = GroupHarness::with(Alone::new);
     let (_calls, mut notices) = binder(&harness, 11).await;
     let (_answer, waited_for) = oneshot::channel::<Reply>();
-    let (mut connection, mut reader, mut client) = long_call(&harness);
+    let (mut connection, mut client) = long_call(&harness);
     client.send(&Message::Request(is_bound(11))).await;
     client.send(&send(11, "last word")).await;
     let leave = async {
         sleep(Duration::from_millis(50)).await;
         drop(client);
     };
-    let both = async { tokio::join!(connection.wait_for(&mut reader, waited_for), leave) };
+    let both = async { tokio::join!(connection.wait_for(waited_for), leave) };
     let (end, ()) = timeout(Duration::from_secs(10), both).await.expect("it holds its place");
     assert!(matches!(end, Err(CloseReason::Closed)), "{end:?}");
-    connection.drain_one_way(&mut reader);
+    connection.drain_one_way();
     drop(connection);
     assert_eq!(notices.receive().await, received(0, "last word"));
 }

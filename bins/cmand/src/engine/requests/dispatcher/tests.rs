@@ -5,7 +5,7 @@ use crate::{client_queue::socket::split, engine::requests::group_list};
 use bytes::Bytes;
 use cman_io::waker::Waker;
 use cman_ipc::{ErrorCode, GroupMessage};
-use cman_services::{BarrierName, BarrierRequest, GroupError};
+use cman_services::{BarrierEvent, BarrierName, BarrierRequest, GroupError};
 use cman_types::{ConfigId, GroupName, Incarnation, NodeId, Process};
 use tokio::{net::UnixStream, sync::oneshot, task::yield_now};
 
@@ -17,42 +17,30 @@ struct FakeNode {
     closed: Vec<u64>,
 }
 
-impl NodeApi for FakeNode {
-    fn handle_request(
-        &mut self,
-        _: Instant,
-        id: Session,
-        request: ClientRequest,
-    ) -> Result<(), Refused> {
-        let ClientRequest::Group(request) = request else { return Ok(()) };
-        match request {
-            GroupRequest::Send { .. } if self.room == 0 => Err(Refused::Full),
-            GroupRequest::Send { payload, .. } => {
-                self.room -= 1;
-                self.taken.push((id.0, payload));
-                Ok(())
+impl FakeNode {
+    fn execute(&mut self, id: Session, kind: &NodeRequestKind) -> Result<Reply, Refused> {
+        match kind {
+            NodeRequestKind::Service(ClientRequest::Group(request)) => match request.clone() {
+                GroupRequest::Send { .. } if self.room == 0 => return Err(Refused::Full),
+                GroupRequest::Send { payload, .. } => {
+                    self.room -= 1;
+                    self.taken.push((id.0, payload));
+                }
+                GroupRequest::Leave { group } => {
+                    return Err(Refused::Client(GroupError::NotJoined { group }.into()));
+                }
+                _ => {}
+            },
+            NodeRequestKind::Close => self.closed.push(id.0),
+            NodeRequestKind::ListGroups => {
+                return Ok(group_list::list_reply(
+                    [(&group(), [process()].as_slice())].into_iter(),
+                ));
             }
-            GroupRequest::Leave { group } => {
-                Err(Refused::Client(GroupError::NotJoined { group }.into()))
-            }
-            _ => Ok(()),
+            NodeRequestKind::GroupMembers(_) => return Ok(Reply::GroupMembers(vec![process()])),
+            _ => {}
         }
-    }
-
-    fn close_session(&mut self, _: Instant, id: Session) {
-        self.closed.push(id.0);
-    }
-
-    fn list_groups(&self) -> Reply {
-        group_list::list_reply([(&group(), [process()].as_slice())].into_iter())
-    }
-
-    fn group_members(&self, _: &GroupName) -> Vec<Process> {
-        vec![process()]
-    }
-
-    fn is_port_bound(&self, _: Option<NodeId>, port: u8) -> Reply {
-        Reply::Is(port == 11)
+        Ok(Reply::Done)
     }
 }
 
@@ -100,7 +88,7 @@ impl Harness {
 
     fn push(&self, session: u64, waits_for_capacity: bool, requests: Vec<NodeRequest>) {
         self.inbox.push(Batch {
-            session,
+            session: Session(session),
             client_queue: self.client_queue.clone(),
             waits_for_capacity,
             requests,
@@ -129,14 +117,18 @@ impl Harness {
         if room > 0 {
             self.dispatcher.capacity_available();
         }
-        self.dispatcher.dispatch(Instant::ZERO, &mut self.node)
+        self.dispatch(Instant::ZERO)
+    }
+
+    fn dispatch(&mut self, now: Instant) -> bool {
+        self.dispatcher.dispatch(now, |session, kind| self.node.execute(session, kind))
     }
 
     fn taken(&self) -> Vec<(u64, char)> {
         self.node.taken.iter().map(|(id, bytes)| (*id, bytes[0].into())).collect()
     }
 
-    fn flushed(&mut self) -> Vec<OutboundEvent> {
+    fn flushed(&mut self) -> Outgoing {
         self.dispatcher.flush();
         self.outbox.take()
     }
@@ -228,14 +220,14 @@ fn deferred_reply_is_sent_when_the_node_reports_it() {
     let mut second = harness.request(2, false, wait());
     harness.serve(9);
     assert!(first.try_recv().is_err() && second.try_recv().is_err(), "no message has arrived");
-    let done = || ClientOutput::Answer(Reply::Done);
-    harness.dispatcher.deliver(2, done());
+    let done = || BarrierEvent { name: name.clone(), result: Ok(()) }.into();
+    harness.dispatcher.deliver(Session(2), done());
     assert_eq!(second.try_recv().unwrap(), Reply::Done);
     assert!(first.try_recv().is_err(), "it still waits");
     harness.push(1, false, vec![NodeRequest { kind: NodeRequestKind::Close, reply_to: None }]);
     harness.serve(9);
     assert_eq!(harness.node.closed, [1]);
-    harness.dispatcher.deliver(1, done());
+    harness.dispatcher.deliver(Session(1), done());
     assert_eq!(first.try_recv(), Err(oneshot::error::TryRecvError::Closed));
 }
 
@@ -256,38 +248,48 @@ fn dropped_engine_events_are_reported() {
     for _ in 0..ENGINE_EVENTS_MAX + 7 {
         harness.dispatcher.publish(EngineEvent::Dropped);
     }
-    assert_eq!(harness.flushed().len(), ENGINE_EVENTS_MAX);
+    assert_eq!(harness.flushed().events.len(), ENGINE_EVENTS_MAX);
     harness.dispatcher.publish(EngineEvent::Dropped);
-    assert_eq!(harness.flushed().len(), 2, "the loss, and then the report");
+    assert_eq!(harness.flushed().events.len(), 2, "the loss, and then the report");
 }
 
 /// CF-03: the cluster waits until each member has answered.
 #[test]
 fn events_about_configurations_are_not_dropped() {
     let mut harness = Harness::new();
-    for _ in 0..ENGINE_EVENTS_MAX {
-        harness.dispatcher.publish(EngineEvent::Dropped);
+    for _ in 0..=ENGINE_EVENTS_MAX {
+        harness.dispatcher.publish(EngineEvent::Port { port: 1, bound: true });
     }
     let switched = |version| {
         let id = ConfigId { version, hash: 0 };
         Event::ConfigSwitched { id, agreed: true }
     };
     for version in [6, 7] {
-        let event = switched(version).into();
-        harness.dispatcher.publish(EngineEvent::Event { wall_ns: 1, at: Instant::ZERO, event });
+        harness.dispatcher.publish(EngineEvent::Node(switched(version).into()));
     }
-    assert_eq!(harness.flushed().len(), ENGINE_EVENTS_MAX);
-    // Without another event.
-    let flushed = harness.flushed();
-    let [
-        OutboundEvent::Engine(EngineEvent::Dropped),
-        OutboundEvent::Engine(EngineEvent::Event { event: first, .. }),
-        OutboundEvent::Engine(EngineEvent::Event { event: second, .. }),
-    ] = &flushed[..]
-    else {
-        panic!("{flushed:?}");
+    let mut events = |from| {
+        let events = harness.flushed().events.into_iter().skip(from);
+        events.map(|queued| queued.event).collect::<Vec<_>>()
+    };
+    let kept = events(ENGINE_EVENTS_MAX);
+    let [EngineEvent::Node(first), EngineEvent::Node(second)] = &kept[..] else {
+        panic!("{kept:?}")
     };
     assert_eq!([&**first, &**second], [&switched(6), &switched(7)]);
+    assert!(matches!(events(0)[..], [EngineEvent::Dropped]), "without another event");
+}
+
+#[test]
+fn events_keep_their_place_among_the_messages_of_several_runs() {
+    let mut harness = Harness::new();
+    for _ in 0..2 {
+        harness.dispatcher.send(first(), message(1));
+        harness.dispatcher.publish(EngineEvent::Dropped);
+        harness.dispatcher.send(first(), message(1));
+        harness.dispatcher.flush();
+    }
+    let places = harness.flushed().events.into_iter().map(|event| event.messages_before);
+    assert_eq!(places.collect::<Vec<_>>(), [1, 3]);
 }
 
 #[test]
@@ -307,7 +309,7 @@ fn data_pauses_for_the_service_thread_and_slows_for_clients() {
         ReadBudget::PausedUntil(again),
         "no client has read it"
     );
-    assert_eq!(harness.flushed().len(), 16);
+    assert_eq!(harness.flushed().messages.len(), 16);
     harness.client_queue.quota().reserve_events(16 << 20);
     assert_eq!(
         harness.dispatcher.read_budget(now),
@@ -381,7 +383,7 @@ fn event_for_many_recipients_is_queued_once_and_limits_reading() {
     for (client_queue, session) in queues.iter().zip(1..) {
         let client_queue = client_queue.clone();
         harness.inbox.push(Batch {
-            session,
+            session: Session(session),
             client_queue,
             waits_for_capacity: true,
             requests: vec![],
@@ -393,7 +395,7 @@ fn event_for_many_recipients_is_queued_once_and_limits_reading() {
     harness.dispatcher.after_read(Instant::ZERO, 80, 100_000);
     harness.dispatcher.flush();
     let (bytes, flushed) = (harness.outbox.bytes(), harness.flushed());
-    let [OutboundEvent::Clients { recipients, .. }] = &flushed[..] else { panic!("{flushed:?}") };
+    let [(recipients, _)] = &flushed.messages[..] else { panic!("{flushed:?}") };
     assert!(recipients.len() == 100 && bytes > 10_000_000);
     let share = |harness: &mut Harness| match harness.dispatcher.read_budget(Instant::ZERO) {
         ReadBudget::Datagrams(share) => share,
@@ -412,9 +414,9 @@ fn node_at_capacity_is_not_tried_all_the_time() {
     harness.send(1, b"ab");
     harness.serve(0);
     harness.node.room = 1;
-    harness.dispatcher.dispatch(Instant::ZERO, &mut harness.node);
+    harness.dispatch(Instant::ZERO);
     assert!(harness.taken().is_empty(), "the queue is still full");
-    harness.dispatcher.dispatch(Instant::ZERO + FULL_RETRY_INTERVAL, &mut harness.node);
+    harness.dispatch(Instant::ZERO + FULL_RETRY_INTERVAL);
     assert_eq!(harness.taken(), [(1, 'a')], "it may have forgotten to");
 }
 
@@ -429,9 +431,9 @@ async fn few_events_are_written_inline_if_the_outbox_is_drained() {
     harness.send(1, b"a");
     harness.serve(1);
     harness.dispatcher.send(first(), message(1));
-    assert_eq!(harness.flushed().len(), 1, "the end of the batch was not reported");
+    assert_eq!(harness.flushed().messages.len(), 1, "the end of the batch was not reported");
     harness.dispatcher.send(first(), message(1));
-    assert_eq!(harness.flushed().len(), 1, "what was taken may not be passed on yet");
+    assert_eq!(harness.flushed().messages.len(), 1, "what was taken may not be passed on yet");
     assert!(harness.outbox.take().is_empty());
     harness.dispatcher.send(first(), message(1));
     assert!(harness.flushed().is_empty());
@@ -440,7 +442,7 @@ async fn few_events_are_written_inline_if_the_outbox_is_drained() {
         for _ in 0..count {
             harness.dispatcher.send(first(), message(bytes));
         }
-        assert_eq!(harness.flushed().len(), count, "too many, and too long");
+        assert_eq!(harness.flushed().messages.len(), count, "too many, and too long");
         assert!(harness.outbox.take().is_empty());
     }
 }

@@ -1,21 +1,62 @@
-//! Reads the messages of a client.
+//! Reads the messages of a client, and detects the end of its connection.
 
-use super::{CloseReason, READ_BYTES, closed, read_pace::ReadPace};
+use super::{handshake::HANDSHAKE_TIMEOUT, read_pace::ReadPace};
 use crate::client_queue::{
-    ClientQueue,
+    ClientQueue, ConnectionState,
     large_messages::{LargeMessageSlots, Slot},
     socket::{self, ClientReader},
 };
 use cman_io::shared_queue::QueueReader;
 use cman_ipc::{Decoder, Message};
 use rustix::net::{RecvFlags, recv};
-use std::{future::Future, io, os::fd::AsFd};
+use std::{io, os::fd::AsFd, sync::Arc};
 use tokio::{io::AsyncReadExt, sync::watch};
 
-/// Bytes read at once from a client that sends group messages.
+/// Bytes read at once. Only messages to groups and ports are large or many.
+pub(super) const READ_BYTES: usize = 512;
+/// Bytes read at once from a client that sends such messages.
 pub(super) const READ_BYTES_GROUPS: usize = 64 << 10;
 /// A message of which more than this is missing needs a slot.
 const LARGE_MESSAGE_BYTES: usize = 64 << 10;
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum CloseReason {
+    #[error("it closed the connection")]
+    Closed,
+    #[error("it sent no greeting within {} s", HANDSHAKE_TIMEOUT.as_secs())]
+    HandshakeTimeout,
+    #[error("it read its events too slowly, or events were lost")]
+    Slow,
+    #[error("it violated the protocol: {0}")]
+    ProtocolViolation(String),
+    #[error("it was refused: {0}")]
+    Refused(String),
+    #[error("the daemon is stopping")]
+    DaemonStopping,
+    #[error("{0}")]
+    Io(#[from] io::Error),
+}
+
+/// What ends a connection, apart from its client.
+pub(super) struct CloseSignals {
+    /// The queues for replies and for events, which may be the same.
+    pub(super) queues: [Arc<ClientQueue>; 2],
+    pub(super) stopping: watch::Receiver<bool>,
+}
+
+impl CloseSignals {
+    /// Waits until one of the queues is closed, or the daemon stops.
+    async fn reason(&mut self) -> CloseReason {
+        let state = tokio::select! {
+            biased;
+            state = self.queues[0].closed() => state,
+            state = self.queues[1].closed() => state,
+            _ = self.stopping.wait_for(|stopping| *stopping) => return CloseReason::DaemonStopping,
+        };
+        if state == ConnectionState::Overflowed { CloseReason::Slow } else { CloseReason::Closed }
+    }
+}
+
 pub(super) struct RequestReader {
     reader: ClientReader,
     /// Where requests arrive, if not on the socket.
@@ -23,7 +64,7 @@ pub(super) struct RequestReader {
     decoder: Decoder,
     /// Bytes to read at once.
     pub(super) read_bytes: usize,
-    stopping: watch::Receiver<bool>,
+    pub(super) signals: CloseSignals,
     slots: LargeMessageSlots,
     /// Held while a large message arrives.
     slot: Option<Slot>,
@@ -33,12 +74,12 @@ pub(super) struct RequestReader {
 impl RequestReader {
     pub(super) fn new(
         reader: ClientReader,
-        stopping: watch::Receiver<bool>,
+        signals: CloseSignals,
         slots: &LargeMessageSlots,
     ) -> Self {
         let (decoder, slots, pace) = (Decoder::new(), slots.clone(), ReadPace::default());
         let (read_bytes, shared, slot) = (READ_BYTES, None, None);
-        Self { reader, shared, decoder, read_bytes, stopping, slots, slot, pace }
+        Self { reader, shared, decoder, read_bytes, signals, slots, slot, pace }
     }
 
     pub(super) fn socket(&self) -> impl AsFd {
@@ -61,24 +102,18 @@ impl RequestReader {
     }
 
     /// Waits for the next message, unless the connection closes before.
-    pub(super) async fn read_message(
-        &mut self,
-        queue: &ClientQueue,
-    ) -> Result<Message, CloseReason> {
+    pub(super) async fn read_message(&mut self) -> Result<Message, CloseReason> {
         loop {
             if let Some(message) = self.next_message()? {
                 return Ok(message);
             }
-            self.read(closed(queue, queue)).await?;
+            self.read().await?;
         }
     }
 
     /// Waits for data, unless the connection closes before.
-    pub(super) async fn read(
-        &mut self,
-        closed: impl Future<Output = CloseReason>,
-    ) -> Result<(), CloseReason> {
-        let Self { reader, shared, decoder, read_bytes, stopping, slots, slot, .. } = self;
+    pub(super) async fn read(&mut self) -> Result<(), CloseReason> {
+        let Self { reader, shared, decoder, read_bytes, signals, slots, slot, .. } = self;
         let arrives = async {
             if slot.is_none() && decoder.missing() > LARGE_MESSAGE_BYTES {
                 tokio::select! {
@@ -105,8 +140,7 @@ impl RequestReader {
         };
         let length = tokio::select! {
             length = arrives => length?,
-            end = closed => return Err(end),
-            _ = stopping.wait_for(|stopping| *stopping) => return Err(CloseReason::DaemonStopping),
+            end = signals.reason() => return Err(end),
         };
         self.pace.count(length);
         if length == 0 { Err(CloseReason::Closed) } else { Ok(()) }
@@ -131,13 +165,11 @@ impl RequestReader {
     pub(super) async fn wait<T>(
         &mut self,
         future: impl Future<Output = T>,
-        closed: impl Future<Output = CloseReason>,
     ) -> Result<T, CloseReason> {
         tokio::select! {
             biased;
             done = future => Ok(done),
-            end = closed => Err(end),
-            _ = self.stopping.wait_for(|stopping| *stopping) => Err(CloseReason::DaemonStopping),
+            end = self.signals.reason() => Err(end),
         }
     }
 
@@ -145,27 +177,14 @@ impl RequestReader {
     pub(super) async fn wait_without_reading<T>(
         &mut self,
         future: impl Future<Output = T>,
-        closed: impl Future<Output = CloseReason>,
     ) -> Result<T, CloseReason> {
-        let Self { reader, stopping, .. } = self;
         tokio::select! {
             biased;
             done = future => Ok(done),
-            end = closed => Err(end),
-            closed = socket::peer_closed(reader) => {
+            end = self.signals.reason() => Err(end),
+            closed = socket::peer_closed(&self.reader) => {
                 Err(closed.map_or_else(CloseReason::Io, |()| CloseReason::Closed))
             }
-            _ = stopping.wait_for(|stopping| *stopping) => Err(CloseReason::DaemonStopping),
-        }
-    }
-
-    /// Waits for the end of a connection that must not send requests.
-    pub(super) async fn reject_requests(&mut self, queue: &ClientQueue) -> CloseReason {
-        match self.read_message(queue).await {
-            Ok(_) => {
-                CloseReason::ProtocolViolation("this connection is only for events".to_owned())
-            }
-            Err(end) => end,
         }
     }
 }

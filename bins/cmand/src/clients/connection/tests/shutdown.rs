@@ -1,0 +1,67 @@
+//! Tests of requests to leave, with a client that votes.
+
+use super::*;
+use cman_ipc::Notice;
+
+fn shutdown(anyway: bool) -> Request {
+    Request::Classic(ClassicRequest::Shutdown { anyway, remove: false })
+}
+
+/// Opens a vote. Returns its requester, and the only voter.
+async fn open_vote(harness: &Harness, anyway: bool) -> (Client, Client) {
+    let mut voter = harness.welcome(Access::Admin).await;
+    let notify = Request::Classic(ClassicRequest::Notify { on: true });
+    assert_eq!(voter.request(notify).await, Reply::Done);
+    let mut requester = harness.welcome(Access::Admin).await;
+    requester.send(&Message::Request(shutdown(anyway))).await;
+    let question = Notice::TryShutdown { anyway, remove: false };
+    assert_eq!(voter.receive().await, Some(Message::Notice(question)));
+    (requester, voter)
+}
+
+async fn answer(voter: &mut Client, agree: bool) {
+    voter.send(&Message::Request(Request::Classic(ClassicRequest::ShutdownReply { agree }))).await;
+}
+
+async fn wait_for_end_of_vote(harness: &Harness) {
+    let ended = async {
+        while harness.context.events.shutdown.deadline().is_some() {
+            sleep(Duration::from_millis(1)).await;
+        }
+    };
+    timeout(Duration::from_secs(4), ended).await.expect("it ends before its deadline");
+}
+
+#[tokio::test(flavor = "current_thread")]
+async fn objection_is_the_reply() {
+    let harness = Harness::new();
+    let (mut requester, mut voter) = open_vote(&harness, false).await;
+    assert_eq!(code(&voter.request(shutdown(true)).await), ErrorCode::Already);
+    answer(&mut voter, false).await;
+    let Some(Message::Reply(Reply::Error(error))) = requester.receive().await else { panic!() };
+    assert_eq!(error.text, "this node stays in the cluster: test objects");
+    assert!(harness.context.events.shutdown.decide_to_leave(), "it was not leaving");
+}
+
+#[tokio::test(flavor = "current_thread")]
+async fn successful_or_forced_request_is_answered_when_the_daemon_ends() {
+    for (anyway, agree) in [(false, true), (true, false)] {
+        let harness = Harness::new();
+        let (mut requester, mut voter) = open_vote(&harness, anyway).await;
+        answer(&mut voter, agree).await;
+        wait_for_end_of_vote(&harness).await;
+        assert_eq!(code(&voter.request(shutdown(true)).await), ErrorCode::Already);
+        harness.context.events.shutdown.set_last_reply(Reply::Is(true));
+        harness.stopping.send_replace(true);
+        assert_eq!(requester.receive().await, Some(Message::Reply(Reply::Is(true))));
+    }
+}
+
+#[tokio::test(flavor = "current_thread")]
+async fn vote_is_cancelled_when_the_requester_disconnects() {
+    let harness = Harness::new();
+    let (requester, _voter) = open_vote(&harness, true).await;
+    drop(requester);
+    wait_for_end_of_vote(&harness).await;
+    assert!(harness.context.events.shutdown.decide_to_leave(), "it was not leaving");
+}

@@ -1,0 +1,50 @@
+//! Executes the requests of clients.
+
+use super::NodeDriver;
+use crate::engine::requests::{group_list, refusals, request::NodeRequestKind};
+use cman_ipc::Reply;
+use cman_record::Record;
+use cman_services::{ClientRequest, PortRequest};
+use cman_types::Instant;
+
+impl NodeDriver {
+    /// Passes requests of clients to the node, and records them.
+    pub(super) fn dispatch_requests(&mut self, now: Instant) {
+        let Self { node, recorder, record_outputs, dispatcher, .. } = self;
+        let record = |record: &Record<'_>| super::lock(recorder).record(now, record);
+        let mut ports_changed = false;
+        let more = dispatcher.dispatch(now, |session, kind| match kind {
+            NodeRequestKind::Service(request) => {
+                record(&Record::request(session, request));
+                ports_changed |= matches!(request, ClientRequest::Port(PortRequest::Bind { .. }));
+                // Cloning shares the payload.
+                let answer = node.handle_client(now, session, request.clone());
+                if *record_outputs {
+                    record(&Record::answer(&answer));
+                }
+                answer.map(|()| Reply::Done)
+            }
+            NodeRequestKind::Close => {
+                record(&Record::Close(session));
+                ports_changed = true;
+                node.close_session(now, session);
+                Ok(Reply::Done)
+            }
+            NodeRequestKind::Flush => Ok(Reply::Done),
+            NodeRequestKind::ListGroups => Ok(group_list::list_reply(node.groups())),
+            NodeRequestKind::GroupMembers(group) => {
+                Ok(Reply::GroupMembers(node.group_members(group).to_vec()))
+            }
+            &NodeRequestKind::IsPortBound(at, port) => {
+                Ok(node.is_bound(at, port).map_or_else(refusals::port_unknown, Reply::Is))
+            }
+        });
+        if ports_changed {
+            self.report_port_changes();
+        }
+        if more {
+            // Requests are left, so do not wait before the next run.
+            self.waker.wake();
+        }
+    }
+}

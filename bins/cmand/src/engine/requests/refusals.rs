@@ -1,0 +1,63 @@
+//! The errors of the node, as replies to clients.
+
+use crate::client_queue::error_replies::error_reply;
+use cman_ipc::{ErrorCode, Reply};
+use cman_node::{PortUnknown, Refused};
+use cman_services::{BarrierError, ClientError, FenceError, GroupError, PortError};
+
+/// Converts a refusal into an error for the client.
+pub(super) fn refusal(refused: Refused) -> Reply {
+    let (code, advice) = match &refused {
+        Refused::Full => (ErrorCode::Busy, "try again"),
+        Refused::NoNode(_) => (ErrorCode::NotFound, "see `cman_tool nodes`"),
+        Refused::Client(ClientError::Barrier(error)) => barrier_error(error),
+        Refused::Client(ClientError::Fence(error)) => match error {
+            FenceError::AlreadyFenced | FenceError::NotLost => (ErrorCode::Exists, ""),
+            FenceError::Running { .. } => (ErrorCode::Already, "wait until it is fenced"),
+            _ => (ErrorCode::Invalid, ""),
+        },
+        // The texts of these errors contain the advice.
+        Refused::Client(ClientError::Group(error)) => match error {
+            GroupError::AlreadyJoined { .. } => (ErrorCode::Exists, ""),
+            GroupError::NotJoined { .. } => (ErrorCode::NotJoined, ""),
+            GroupError::StillLeaving { .. } => (ErrorCode::Busy, ""),
+            GroupError::TooLong { .. } => (ErrorCode::Invalid, ""),
+            _ => (ErrorCode::Refused, ""),
+        },
+        Refused::Client(ClientError::Port(error)) => match error {
+            PortError::Zero => (ErrorCode::Invalid, "use a port of 1 to 255"),
+            PortError::Taken { .. } => (ErrorCode::Exists, "use another port"),
+            PortError::HasPort { .. } => {
+                (ErrorCode::Exists, "use another connection for another port")
+            }
+            _ => (ErrorCode::Refused, ""),
+        },
+    };
+    error_reply(code, refused, advice)
+}
+
+const fn barrier_error(error: &BarrierError) -> (ErrorCode, &'static str) {
+    match error {
+        BarrierError::AlreadyArrived { .. } => {
+            (ErrorCode::Invalid, "delete it and register it again")
+        }
+        BarrierError::NodeLost { .. } => {
+            (ErrorCode::NodeLost, "wait again if enough nodes are left")
+        }
+        BarrierError::NotFound { .. } => (ErrorCode::NotFound, "register it first"),
+        BarrierError::OtherCount { .. } => {
+            (ErrorCode::Invalid, "use the same number as the other nodes, or another name")
+        }
+        BarrierError::TimedOut { .. } => (ErrorCode::TimedOut, "wait again, or delete it"),
+        _ => (ErrorCode::Refused, "delete barriers that are not needed any more"),
+    }
+}
+
+pub(crate) fn port_unknown(unknown: PortUnknown) -> Reply {
+    let (code, advice) = match unknown {
+        PortUnknown::NoNode(_) => (ErrorCode::NotFound, "see `cman_tool nodes`"),
+        PortUnknown::NotMember(_) => (ErrorCode::NotMember, "wait until it has joined"),
+        PortUnknown::NotYet(_) => (ErrorCode::Busy, "try again"),
+    };
+    error_reply(code, unknown, advice)
+}
