@@ -43,17 +43,43 @@ pub(crate) trait Messages: Sized {
     fn read(kind: u16, body: &mut &[u8]) -> Result<Option<Self>>;
 }
 
-/// Declares the kind of each variant, and its fields in the order of the body. `within` lists the
-/// variants that contain another such enum, `elsewhere` those with a layout of their own in
+/// Declares an enum of messages. Each variant has its fields in the order of the body, then the
+/// number of its kind, and the name of the constant for that in [`crate::kind`]. `within` lists the
+/// variants that contain another such enum, `elsewhere` the one with a layout of its own in
 /// [`crate::group`].
 macro_rules! messages {
     (
-        $type:ident {
-            $($kind:expr => $variant:ident $(($item:ident))? $({ $($field:ident),+ })?,)+
-        }
-        $(within { $($inner:ident),+ })?
-        $(elsewhere { $other_kind:expr => $other:ident })?
+        $(#[$attribute:meta])*
+        pub enum $type:ident {$(
+            $(#[$doc:meta])*
+            $variant:ident
+            $(($item:ident: $item_type:ty))?
+            $({ $($(#[$field_doc:meta])* $field:ident: $field_type:ty,)+ })?
+            = $kind:expr $(=> $name:ident)?,
+        )+}
+        $(within { $($(#[$inner_doc:meta])* $inner:ident($inner_type:ty),)+ })?
+        $(elsewhere {
+            $(#[$other_doc:meta])*
+            $other:ident $other_fields:tt = $other_kind:expr => $other_name:ident,
+        })?
+        kinds in $kinds:ident
     ) => {
+        $(#[$attribute])*
+        pub enum $type {
+            $($($(#[$inner_doc])* $inner($inner_type),)+)?
+            $(
+                $(#[$doc])*
+                $variant $(($item_type))? $({ $($(#[$field_doc])* $field: $field_type,)+ })?,
+            )+
+            $($(#[$other_doc])* $other $other_fields,)?
+        }
+
+        #[allow(missing_docs, reason = "each kind has the name of its message")]
+        pub(crate) mod $kinds {
+            $($(pub const $name: u16 = $kind;)?)+
+            $(pub const $other_name: u16 = $other_kind;)?
+        }
+
         impl $crate::body::Messages for $type {
             const KINDS: &'static [u16] = &[$($kind),+];
 

@@ -4,7 +4,7 @@
 //! Each request has its own kind. The serializer writes the bodies; a node id of zero stands for
 //! "none", which each request explains.
 
-use crate::{body::messages, ids, kind};
+use crate::{body::messages, ids};
 use bytes::Bytes;
 use cman_types::{BarrierName, NodeId};
 use serde::{Deserialize, Serialize};
@@ -16,193 +16,197 @@ pub const DEVICE_NAME_MAX: usize = 255;
 /// The longest name of a fence agent, in bytes.
 pub const AGENT_NAME_MAX: usize = 254;
 
-/// A request of the classic interface. Each names its reply and its errors.
-#[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
-pub enum ClassicRequest {
-    /// Create a barrier, or use an existing one -> `Done`; `Invalid` when it exists with another
-    /// number of nodes.
-    BarrierRegister {
-        /// Its name.
-        name: BarrierName,
-        /// [`barrier`] flags.
-        flags: u32,
-        /// The number of nodes that the barrier waits for; 0 for all current members.
-        nodes: u32,
-    },
-    /// Change a barrier -> `Done`; `NotFound`, `Invalid`.
-    BarrierChange {
-        /// Its name.
-        name: BarrierName,
-        /// The change.
-        change: BarrierChange,
-    },
-    /// Check that clients of this node have registered a barrier -> `Done`; `NotFound`.
-    BarrierCheck {
-        /// Its name.
-        name: BarrierName,
-    },
-    /// Arrive at the barrier, and wait until all nodes have arrived -> `Done`, after any time;
-    /// `NotFound`, `TimedOut`, `NodeLost`.
-    BarrierWait {
-        /// Its name.
-        name: BarrierName,
-    },
-    /// Delete a barrier -> `Done`; `NotFound`.
-    BarrierDelete {
-        /// Its name.
-        name: BarrierName,
-    },
-    /// Register the quorum device of this node. It is not alive until it is polled. If a device
-    /// with this name is registered, its votes change -> `Done`; `Exists` when a device with
-    /// another name is registered, `Already` when a node has that name, `NotFound` before the first
-    /// view.
-    DeviceRegister {
-        /// Its name, at most [`DEVICE_NAME_MAX`] bytes.
-        name: Bytes,
-        /// The votes that it adds to this node.
-        votes: u32,
-    },
-    /// Change the name and the votes of the quorum device -> `Done`; `Invalid` without one,
-    /// `Already` when a node has that name.
-    DeviceUpdate {
-        /// Its new name, at most [`DEVICE_NAME_MAX`] bytes.
-        name: Bytes,
-        /// The votes that it adds to this node.
-        votes: u32,
-    },
-    /// Unregister the quorum device -> `Done`; `Invalid` without one, `Busy` while it is alive.
-    DeviceUnregister,
-    /// Report that the device is alive, or that it is not -> `Done`; `Invalid` without one.
-    DevicePoll {
-        /// Whether it is alive.
-        available: bool,
-    },
-    /// The quorum device -> [`Reply::Device`](crate::Reply::Device); `NotFound` without one.
-    DeviceGet,
-    /// The fencing record of a node -> [`Reply::Fence`](crate::Reply::Fence); `NotFound`.
-    FenceGet {
-        /// The node.
-        node: NodeId,
-    },
-    /// Record on all members that a node was fenced -> `Done`; `NotFound`.
-    FenceSet {
-        /// The node.
-        node: NodeId,
-        /// The time, in seconds since 1970.
-        at: u64,
-        /// The fence agent, at most [`AGENT_NAME_MAX`] bytes.
-        agent: Bytes,
-    },
-    /// Declare that this client is about to fence a node -> `Done` if no other client does. This
-    /// ends with [`FenceSet`](Self::FenceSet), [`FenceFailed`](Self::FenceFailed) or the
-    /// connection; `Already` while another client fences the node, `Exists` when it is fenced or
-    /// need not be, `NotFound`.
-    FenceStart {
-        /// The node.
-        node: NodeId,
-        /// Whether to fence it only if it was lost.
-        if_lost: bool,
-    },
-    /// Report that this client could not fence a node -> `Done`; `NotFound`.
-    FenceFailed {
-        /// The node.
-        node: NodeId,
-        /// Why, at most [`AGENT_NAME_MAX`] bytes.
-        problem: Bytes,
-    },
-    /// Report that the cluster has started, and name the nodes whose state is unknown: they have to
-    /// be fenced. Only the first such request since the start has an effect -> `Done`; `NotFound`.
-    FenceSettle {
-        /// The node of the client.
-        node: NodeId,
-        /// The nodes that were not members.
-        unknown: Vec<NodeId>,
-    },
-    /// Report that a guard resets the machine of a node soon after its quorum lease has ended ->
-    /// `Done`; `NotFound`.
-    FenceGuard {
-        /// The node of the client.
-        node: NodeId,
-        /// Within how many milliseconds; 0 if no guard runs any more.
-        within_ms: u32,
-    },
-    /// The nodes that have to be fenced -> [`Reply::FenceOpen`](crate::Reply::FenceOpen).
-    FenceOpen,
-    /// Subscribe to [`Notice`](crate::Notice)s, except for those of ports and views, or unsubscribe
-    /// -> `Done`. The daemon asks subscribers before a shutdown.
-    Notify {
-        /// Whether to subscribe.
-        on: bool,
-    },
-    /// Subscribe to views, or unsubscribe -> `Done`.
-    NotifyViews {
-        /// Whether to subscribe.
-        on: bool,
-    },
-    /// Bind a port, whose messages then arrive on this connection -> `Done`; `Exists` when another
-    /// connection has bound it, or this one has bound another port.
-    PortBind {
-        /// 1 to 255.
-        port: u8,
-    },
-    /// Send a message to a port. It has no reply. Nodes on which no client has bound the port drop
-    /// it.
-    PortSend {
-        /// The destination; `None` for all nodes, including this one.
-        to: Option<NodeId>,
-        /// 1 to 255.
-        port: u8,
-        /// At most [`PORT_MESSAGE_MAX`] bytes.
-        payload: Bytes,
-    },
-    /// Whether a client of a node has bound a port -> [`Reply::Is`](crate::Reply::Is); `NotFound`
-    /// for a node that is not configured, `NotMember`, `Busy` while it is unknown.
-    PortIsBound {
-        /// The node; `None` for this one.
-        node: Option<NodeId>,
-        /// 0 to 255.
-        port: u8,
-    },
-    /// Select the debug messages in the daemon's log -> `Done`.
-    SetDebug {
-        /// [`debug`] bits.
-        mask: u32,
-    },
-    /// Declare that clients of this node have state that must not be merged, until the daemon ends
-    /// -> `Done`; `NotMember` before the first view.
-    SetDirty,
-    /// Change the expected votes of the cluster -> `Done`; `Invalid`.
-    SetExpectedVotes {
-        /// At least 1.
-        votes: u32,
-    },
-    /// Make all members read their configuration until they have this version -> `Done`; `Invalid`.
-    SetConfigVersion {
-        /// The version.
-        version: u64,
-    },
-    /// Change the votes of a node -> `Done`; `Invalid`, `NotFound`, `NotMember`.
-    SetVotes {
-        /// The node; `None` for this one.
-        node: Option<NodeId>,
-        /// At least 1.
-        votes: u32,
-    },
-    /// Leave the cluster if no client of this node objects -> `Done` just before the daemon ends;
-    /// `Busy` when a client objects or does not answer in time, `Already` while another shutdown is
-    /// requested.
-    Shutdown {
-        /// Whether objections are ignored.
-        anyway: bool,
-        /// Whether the remaining members lower their expected votes.
-        remove: bool,
-    },
-    /// Answer [`Notice::TryShutdown`](crate::Notice::TryShutdown). It has no reply.
-    ShutdownReply {
-        /// Whether the client agrees.
-        agree: bool,
-    },
+messages! {
+    /// A request of the classic interface. Each names its reply and its errors.
+    #[derive(Clone, PartialEq, Eq, Debug)]
+    #[non_exhaustive]
+    pub enum ClassicRequest {
+        /// Create a barrier, or use an existing one -> `Done`; `Invalid` when it exists with
+        /// another number of nodes.
+        BarrierRegister {
+            /// Its name.
+            name: BarrierName,
+            /// [`barrier`] flags.
+            flags: u32,
+            /// The number of nodes that the barrier waits for; 0 for all current members.
+            nodes: u32,
+        } = 0x0040 => BARRIER_REGISTER,
+        /// Change a barrier -> `Done`; `NotFound`, `Invalid`.
+        BarrierChange {
+            /// Its name.
+            name: BarrierName,
+            /// The change.
+            change: BarrierChange,
+        } = 0x0041 => BARRIER_CHANGE,
+        /// Check that clients of this node have registered a barrier -> `Done`; `NotFound`.
+        BarrierCheck {
+            /// Its name.
+            name: BarrierName,
+        } = 0x0057 => BARRIER_CHECK,
+        /// Arrive at the barrier, and wait until all nodes have arrived -> `Done`, after any time;
+        /// `NotFound`, `TimedOut`, `NodeLost`.
+        BarrierWait {
+            /// Its name.
+            name: BarrierName,
+        } = 0x0042 => BARRIER_WAIT,
+        /// Delete a barrier -> `Done`; `NotFound`.
+        BarrierDelete {
+            /// Its name.
+            name: BarrierName,
+        } = 0x0043 => BARRIER_DELETE,
+        /// Register the quorum device of this node. It is not alive until it is polled. If a device
+        /// with this name is registered, its votes change -> `Done`; `Exists` when a device with
+        /// another name is registered, `Already` when a node has that name, `NotFound` before the
+        /// first view.
+        DeviceRegister {
+            /// Its name, at most [`DEVICE_NAME_MAX`] bytes.
+            name: Bytes,
+            /// The votes that it adds to this node.
+            votes: u32,
+        } = 0x0044 => DEVICE_REGISTER,
+        /// Change the name and the votes of the quorum device -> `Done`; `Invalid` without one,
+        /// `Already` when a node has that name.
+        DeviceUpdate {
+            /// Its new name, at most [`DEVICE_NAME_MAX`] bytes.
+            name: Bytes,
+            /// The votes that it adds to this node.
+            votes: u32,
+        } = 0x0056 => DEVICE_UPDATE,
+        /// Unregister the quorum device -> `Done`; `Invalid` without one, `Busy` while it is alive.
+        DeviceUnregister = 0x0045 => DEVICE_UNREGISTER,
+        /// Report that the device is alive, or that it is not -> `Done`; `Invalid` without one.
+        DevicePoll {
+            /// Whether it is alive.
+            available: bool,
+        } = 0x0046 => DEVICE_POLL,
+        /// The quorum device -> [`Reply::Device`](crate::Reply::Device); `NotFound` without one.
+        DeviceGet = 0x0047 => DEVICE_GET,
+        /// The fencing record of a node -> [`Reply::Fence`](crate::Reply::Fence); `NotFound`.
+        FenceGet {
+            /// The node.
+            node: NodeId,
+        } = 0x0048 => FENCE_GET,
+        /// Record on all members that a node was fenced -> `Done`; `NotFound`.
+        FenceSet {
+            /// The node.
+            node: NodeId,
+            /// The time, in seconds since 1970.
+            at: u64,
+            /// The fence agent, at most [`AGENT_NAME_MAX`] bytes.
+            agent: Bytes,
+        } = 0x0049 => FENCE_SET,
+        /// Declare that this client is about to fence a node -> `Done` if no other client does.
+        /// This ends with [`FenceSet`](Self::FenceSet), [`FenceFailed`](Self::FenceFailed) or the
+        /// connection; `Already` while another client fences the node, `Exists` when it is fenced
+        /// or need not be, `NotFound`.
+        FenceStart {
+            /// The node.
+            node: NodeId,
+            /// Whether to fence it only if it was lost.
+            if_lost: bool,
+        } = 0x0058 => FENCE_START,
+        /// Report that this client could not fence a node -> `Done`; `NotFound`.
+        FenceFailed {
+            /// The node.
+            node: NodeId,
+            /// Why, at most [`AGENT_NAME_MAX`] bytes.
+            problem: Bytes,
+        } = 0x0059 => FENCE_FAILED,
+        /// Report that the cluster has started, and name the nodes whose state is unknown: they
+        /// have to be fenced. Only the first such request since the start has an effect -> `Done`;
+        /// `NotFound`.
+        FenceSettle {
+            /// The node of the client.
+            node: NodeId,
+            /// The nodes that were not members.
+            unknown: Vec<NodeId>,
+        } = 0x005b => FENCE_SETTLE,
+        /// Report that a guard resets the machine of a node soon after its quorum lease has ended
+        /// -> `Done`; `NotFound`.
+        FenceGuard {
+            /// The node of the client.
+            node: NodeId,
+            /// Within how many milliseconds; 0 if no guard runs any more.
+            within_ms: u32,
+        } = 0x005c => FENCE_GUARD,
+        /// The nodes that have to be fenced -> [`Reply::FenceOpen`](crate::Reply::FenceOpen).
+        FenceOpen = 0x005a => FENCE_OPEN,
+        /// Subscribe to [`Notice`](crate::Notice)s, except for those of ports and views, or
+        /// unsubscribe -> `Done`. The daemon asks subscribers before a shutdown.
+        Notify {
+            /// Whether to subscribe.
+            on: bool,
+        } = 0x004a => NOTIFY,
+        /// Subscribe to views, or unsubscribe -> `Done`.
+        NotifyViews {
+            /// Whether to subscribe.
+            on: bool,
+        } = 0x004b => NOTIFY_VIEWS,
+        /// Bind a port, whose messages then arrive on this connection -> `Done`; `Exists` when
+        /// another connection has bound it, or this one has bound another port.
+        PortBind {
+            /// 1 to 255.
+            port: u8,
+        } = 0x004c => PORT_BIND,
+        /// Send a message to a port. It has no reply. Nodes on which no client has bound the port
+        /// drop it.
+        PortSend {
+            /// The destination; `None` for all nodes, including this one.
+            to: Option<NodeId>,
+            /// 1 to 255.
+            port: u8,
+            /// At most [`PORT_MESSAGE_MAX`] bytes.
+            payload: Bytes,
+        } = 0x004d => PORT_SEND,
+        /// Whether a client of a node has bound a port -> [`Reply::Is`](crate::Reply::Is);
+        /// `NotFound` for a node that is not configured, `NotMember`, `Busy` while it is unknown.
+        PortIsBound {
+            /// The node; `None` for this one.
+            node: Option<NodeId>,
+            /// 0 to 255.
+            port: u8,
+        } = 0x004e => PORT_IS_BOUND,
+        /// Select the debug messages in the daemon's log -> `Done`.
+        SetDebug {
+            /// [`debug`] bits.
+            mask: u32,
+        } = 0x004f => SET_DEBUG,
+        /// Declare that clients of this node have state that must not be merged, until the daemon
+        /// ends -> `Done`; `NotMember` before the first view.
+        SetDirty = 0x0050 => SET_DIRTY,
+        /// Change the expected votes of the cluster -> `Done`; `Invalid`.
+        SetExpectedVotes {
+            /// At least 1.
+            votes: u32,
+        } = 0x0051 => SET_EXPECTED_VOTES,
+        /// Make all members read their configuration until they have this version -> `Done`;
+        /// `Invalid`.
+        SetConfigVersion {
+            /// The version.
+            version: u64,
+        } = 0x0052 => SET_CONFIG_VERSION,
+        /// Change the votes of a node -> `Done`; `Invalid`, `NotFound`, `NotMember`.
+        SetVotes {
+            /// The node; `None` for this one.
+            node: Option<NodeId>,
+            /// At least 1.
+            votes: u32,
+        } = 0x0053 => SET_VOTES,
+        /// Leave the cluster if no client of this node objects -> `Done` just before the daemon
+        /// ends; `Busy` when a client objects or does not answer in time, `Already` while another
+        /// shutdown is requested.
+        Shutdown {
+            /// Whether objections are ignored.
+            anyway: bool,
+            /// Whether the remaining members lower their expected votes.
+            remove: bool,
+        } = 0x0054 => SHUTDOWN,
+        /// Answer [`Notice::TryShutdown`](crate::Notice::TryShutdown). It has no reply.
+        ShutdownReply {
+            /// Whether the client agrees.
+            agree: bool,
+        } = 0x0055 => SHUTDOWN_REPLY,
+    } kinds in kinds
 }
 
 /// Flags of a barrier.
@@ -301,37 +305,24 @@ impl ClassicRequest {
     /// Returns whether only the admin socket accepts this request.
     #[must_use]
     pub const fn needs_admin(&self) -> bool {
-        match self {
-            Self::DeviceRegister { .. }
-            | Self::DeviceUpdate { .. }
-            | Self::DeviceUnregister
-            | Self::DevicePoll { .. }
-            | Self::FenceSet { .. }
-            | Self::FenceStart { .. }
-            | Self::FenceFailed { .. }
-            | Self::FenceSettle { .. }
-            | Self::FenceGuard { .. }
-            | Self::SetDebug { .. }
-            | Self::SetDirty
-            | Self::SetExpectedVotes { .. }
-            | Self::SetConfigVersion { .. }
-            | Self::SetVotes { .. }
-            | Self::Shutdown { .. } => true,
+        // A request that is not listed here is refused on the other sockets.
+        !matches!(
+            self,
             Self::BarrierRegister { .. }
-            | Self::BarrierChange { .. }
-            | Self::BarrierCheck { .. }
-            | Self::BarrierWait { .. }
-            | Self::BarrierDelete { .. }
-            | Self::DeviceGet
-            | Self::FenceGet { .. }
-            | Self::FenceOpen
-            | Self::Notify { .. }
-            | Self::NotifyViews { .. }
-            | Self::PortBind { .. }
-            | Self::PortSend { .. }
-            | Self::PortIsBound { .. }
-            | Self::ShutdownReply { .. } => false,
-        }
+                | Self::BarrierChange { .. }
+                | Self::BarrierCheck { .. }
+                | Self::BarrierWait { .. }
+                | Self::BarrierDelete { .. }
+                | Self::DeviceGet
+                | Self::FenceGet { .. }
+                | Self::FenceOpen
+                | Self::Notify { .. }
+                | Self::NotifyViews { .. }
+                | Self::PortBind { .. }
+                | Self::PortSend { .. }
+                | Self::PortIsBound { .. }
+                | Self::ShutdownReply { .. }
+        )
     }
 
     /// Returns whether the request has a reply.
@@ -349,41 +340,9 @@ impl ClassicRequest {
             Self::FenceSet { agent: text, .. } | Self::FenceFailed { problem: text, .. } => {
                 text.len() <= AGENT_NAME_MAX
             }
-            // PT-11
+            // PT-11: port 0 belongs to the daemon.
             Self::PortSend { port, payload, .. } => *port != 0 && payload.len() <= PORT_MESSAGE_MAX,
             _ => true,
         }
     }
 }
-
-messages!(ClassicRequest {
-    kind::BARRIER_REGISTER => BarrierRegister { name, flags, nodes },
-    kind::BARRIER_CHANGE => BarrierChange { name, change },
-    kind::BARRIER_CHECK => BarrierCheck { name },
-    kind::BARRIER_WAIT => BarrierWait { name },
-    kind::BARRIER_DELETE => BarrierDelete { name },
-    kind::DEVICE_REGISTER => DeviceRegister { name, votes },
-    kind::DEVICE_UPDATE => DeviceUpdate { name, votes },
-    kind::DEVICE_UNREGISTER => DeviceUnregister,
-    kind::DEVICE_POLL => DevicePoll { available },
-    kind::DEVICE_GET => DeviceGet,
-    kind::FENCE_GET => FenceGet { node },
-    kind::FENCE_SET => FenceSet { node, at, agent },
-    kind::FENCE_START => FenceStart { node, if_lost },
-    kind::FENCE_FAILED => FenceFailed { node, problem },
-    kind::FENCE_SETTLE => FenceSettle { node, unknown },
-    kind::FENCE_GUARD => FenceGuard { node, within_ms },
-    kind::FENCE_OPEN => FenceOpen,
-    kind::NOTIFY => Notify { on },
-    kind::NOTIFY_VIEWS => NotifyViews { on },
-    kind::PORT_BIND => PortBind { port },
-    kind::PORT_SEND => PortSend { to, port, payload },
-    kind::PORT_IS_BOUND => PortIsBound { node, port },
-    kind::SET_DEBUG => SetDebug { mask },
-    kind::SET_DIRTY => SetDirty,
-    kind::SET_EXPECTED_VOTES => SetExpectedVotes { votes },
-    kind::SET_CONFIG_VERSION => SetConfigVersion { version },
-    kind::SET_VOTES => SetVotes { node, votes },
-    kind::SHUTDOWN => Shutdown { anyway, remove },
-    kind::SHUTDOWN_REPLY => ShutdownReply { agree },
-});

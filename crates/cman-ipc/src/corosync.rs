@@ -4,109 +4,111 @@
 //! A *ring* is a view whose members have exchanged the state of their groups. Its id is the
 //! coordinator's node id and the epoch of the view.
 
-use crate::{body::messages, ids, kind};
+use crate::{body::messages, ids};
 use cman_types::{Epoch, NodeId};
 use serde::{Deserialize, Serialize};
 
-/// A request of the corosync interface. Each names its reply and its errors.
-#[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
-pub enum CorosyncRequest {
-    /// End all memberships of this client in groups, as if its process had died -> `Done` when no
-    /// further event of a group will follow.
-    CloseSession,
-    /// Send all later requests through memory that the client and the daemon share -> `Done`, with
-    /// the descriptor of a queue of `cman-io`. Whenever the daemon waits for requests, the client
-    /// wakes it with a byte on the socket.
-    ShareMemory,
-    /// Whether this node has quorum at this moment -> `Is`.
-    IsQuorate,
-    /// The current ring -> `Ring`.
-    RingGet,
-    /// Receive [`CorosyncEvent::Ring`] for each later ring -> `Ring`, the current one.
-    WatchRings,
-    /// Receive events of quorum, and with `nodes` those of members -> `Done`. Replaces the previous
-    /// request.
-    TrackQuorum {
-        /// Whether to receive [`CorosyncEvent::Nodes`], too.
-        nodes: bool,
-        /// Whether to receive [`CorosyncEvent::ExpectedVotes`], too.
-        votes: bool,
-        /// Whether to receive the current state.
-        current: bool,
-        /// Whether to receive changes.
-        changes: bool,
-    },
-    /// The quorum device of this node votes for this ring, or not -> `Done`; `Busy` if the members
-    /// have changed; `Invalid` without a device.
-    PollDevice {
-        /// The ring of the last [`CorosyncEvent::Nodes`].
-        ring: Ring,
-        /// Whether it votes for this ring.
-        votes: bool,
-    },
-    /// Vote on a shutdown of this node that another client requests -> `Done`. The client receives
-    /// [`Notice::TryShutdown`](crate::Notice::TryShutdown) and answers with
-    /// [`ShutdownReply`](crate::ClassicRequest::ShutdownReply). A client that ends this agrees.
-    VoteOnShutdown {
-        /// Whether to vote.
-        on: bool,
-    },
-    /// The value of a key -> `Key`; `NotFound`.
-    KeyGet {
-        /// The key.
-        key: String,
-    },
-    /// Create or change a key -> `Done`; `NotPermitted` for a read-only key, `Invalid` for a value
-    /// that does not fit its type, `BadName` for a name that no key can have.
-    KeySet {
-        /// The key.
-        key: String,
-        /// The new value; a text without the zero at its end.
-        value: KeyValue,
-    },
-    /// Delete a key -> `Done`; `NotPermitted`, `NotFound`.
-    KeyDelete {
-        /// The key.
-        key: String,
-    },
-    /// Add a number to an integer; the result wraps around -> `Done`; `NotPermitted`, `NotFound`,
-    /// `Invalid`.
-    KeyAdd {
-        /// The key.
-        key: String,
-        /// The number.
-        number: i8,
-    },
-    /// The next key in ascending order -> `KeyEntry`; `NotFound` at the end.
-    KeyNext {
-        /// The beginning of its name.
-        prefix: String,
-        /// The key before it; empty for the first one.
-        after: String,
-    },
-    /// Receive [`CorosyncEvent::KeyChanged`] -> `Done`.
-    KeyTrack {
-        /// A number of the client's choice, for the events.
-        track: u64,
-        /// The key; empty for all keys.
-        key: String,
-        /// The changes, as bits of [`change`].
-        changes: u8,
-    },
-    /// Remove a member from the cluster, and let all members log the reason -> `Done`; `Refused` if
-    /// it is no member.
-    KillBecause {
-        /// The node.
-        node: NodeId,
-        /// Why.
-        reason: String,
-    },
-    /// End a [`KeyTrack`](Self::KeyTrack) -> `Done`; `NotFound`.
-    KeyUntrack {
-        /// Its number.
-        track: u64,
-    },
+messages! {
+    /// A request of the corosync interface. Each names its reply and its errors.
+    #[derive(Clone, PartialEq, Eq, Debug)]
+    #[non_exhaustive]
+    pub enum CorosyncRequest {
+        /// End all memberships of this client in groups, as if its process had died -> `Done` when
+        /// no further event of a group will follow.
+        CloseSession = 0x0060 => CLOSE_SESSION,
+        /// Send all later requests through memory that the client and the daemon share -> `Done`,
+        /// with the descriptor of a queue of `cman-io`. Whenever the daemon waits for requests, the
+        /// client wakes it with a byte on the socket.
+        ShareMemory = 0x0066 => SHARE_MEMORY,
+        /// Whether this node has quorum at this moment -> `Is`.
+        IsQuorate = 0x0061 => IS_QUORATE,
+        /// The current ring -> `Ring`.
+        RingGet = 0x0065 => RING_GET,
+        /// Receive [`CorosyncEvent::Ring`] for each later ring -> `Ring`, the current one.
+        WatchRings = 0x0062 => WATCH_RINGS,
+        /// Receive events of quorum, and with `nodes` those of members -> `Done`. Replaces the
+        /// previous request.
+        TrackQuorum {
+            /// Whether to receive [`CorosyncEvent::Nodes`], too.
+            nodes: bool,
+            /// Whether to receive [`CorosyncEvent::ExpectedVotes`], too.
+            votes: bool,
+            /// Whether to receive the current state.
+            current: bool,
+            /// Whether to receive changes.
+            changes: bool,
+        } = 0x0063 => TRACK_QUORUM,
+        /// The quorum device of this node votes for this ring, or not -> `Done`; `Busy` if the
+        /// members have changed; `Invalid` without a device.
+        PollDevice {
+            /// The ring of the last [`CorosyncEvent::Nodes`].
+            ring: Ring,
+            /// Whether it votes for this ring.
+            votes: bool,
+        } = 0x0067 => POLL_DEVICE,
+        /// Vote on a shutdown of this node that another client requests -> `Done`. The client
+        /// receives [`Notice::TryShutdown`](crate::Notice::TryShutdown) and answers with
+        /// [`ShutdownReply`](crate::ClassicRequest::ShutdownReply). A client that ends this agrees.
+        VoteOnShutdown {
+            /// Whether to vote.
+            on: bool,
+        } = 0x0064 => VOTE_ON_SHUTDOWN,
+        /// The value of a key -> `Key`; `NotFound`.
+        KeyGet {
+            /// The key.
+            key: String,
+        } = 0x0070 => KEY_GET,
+        /// Create or change a key -> `Done`; `NotPermitted` for a read-only key, `Invalid` for a
+        /// value that does not fit its type, `BadName` for a name that no key can have.
+        KeySet {
+            /// The key.
+            key: String,
+            /// The new value; a text without the zero at its end.
+            value: KeyValue,
+        } = 0x0071 => KEY_SET,
+        /// Delete a key -> `Done`; `NotPermitted`, `NotFound`.
+        KeyDelete {
+            /// The key.
+            key: String,
+        } = 0x0072 => KEY_DELETE,
+        /// Add a number to an integer; the result wraps around -> `Done`; `NotPermitted`,
+        /// `NotFound`, `Invalid`.
+        KeyAdd {
+            /// The key.
+            key: String,
+            /// The number.
+            number: i8,
+        } = 0x0073 => KEY_ADD,
+        /// The next key in ascending order -> `KeyEntry`; `NotFound` at the end.
+        KeyNext {
+            /// The beginning of its name.
+            prefix: String,
+            /// The key before it; empty for the first one.
+            after: String,
+        } = 0x0074 => KEY_NEXT,
+        /// Receive [`CorosyncEvent::KeyChanged`] -> `Done`.
+        KeyTrack {
+            /// A number of the client's choice, for the events.
+            track: u64,
+            /// The key; empty for all keys.
+            key: String,
+            /// The changes, as bits of [`change`].
+            changes: u8,
+        } = 0x0075 => KEY_TRACK,
+        /// Remove a member from the cluster, and let all members log the reason -> `Done`;
+        /// `Refused` if it is no member.
+        KillBecause {
+            /// The node.
+            node: NodeId,
+            /// Why.
+            reason: String,
+        } = 0x0077 => KILL_BECAUSE,
+        /// End a [`KeyTrack`](Self::KeyTrack) -> `Done`; `NotFound`.
+        KeyUntrack {
+            /// Its number.
+            track: u64,
+        } = 0x0076 => KEY_UNTRACK,
+    } kinds in request_kinds
 }
 
 /// The bits of [`CorosyncRequest::KeyTrack`]. An event has exactly one of the first three.
@@ -196,36 +198,38 @@ pub struct KeyEntry {
     pub size: u32,
 }
 
-/// An event of the corosync interface.
-///
-/// After a membership change, clients receive the changes of their groups, then `Ring`, `Nodes` and
-/// `Quorum`. The daemon sends each kind to all clients before the next one.
-#[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
-pub enum CorosyncEvent {
-    /// There is a new ring, and all groups have reported their changes.
-    Ring(Ring),
-    /// The same for clients that track quorum.
-    Nodes {
-        /// The ring.
-        ring: Ring,
-        /// The members that were not in the previous ring.
-        joined: Vec<NodeId>,
-        /// The members of the previous ring that are not in this one. A node that has restarted is
-        /// in both lists.
-        left: Vec<NodeId>,
-    },
-    /// Quorum was gained or lost, or there is a new ring.
-    Quorum {
-        /// Whether this node has quorum.
-        quorate: bool,
-        /// The current ring.
-        ring: Ring,
-    },
-    /// The expected votes have changed.
-    ExpectedVotes(u32),
-    /// A key has changed.
-    KeyChanged(KeyChange),
+messages! {
+    /// An event of the corosync interface.
+    ///
+    /// After a membership change, clients receive the changes of their groups, then `Ring`, `Nodes`
+    /// and `Quorum`. The daemon sends each kind to all clients before the next one.
+    #[derive(Clone, PartialEq, Eq, Debug)]
+    #[non_exhaustive]
+    pub enum CorosyncEvent {
+        /// There is a new ring, and all groups have reported their changes.
+        Ring(ring: Ring) = 0x4040 => RING,
+        /// The same for clients that track quorum.
+        Nodes {
+            /// The ring.
+            ring: Ring,
+            /// The members that were not in the previous ring.
+            joined: Vec<NodeId>,
+            /// The members of the previous ring that are not in this one. A node that has restarted
+            /// is in both lists.
+            left: Vec<NodeId>,
+        } = 0x4041 => RING_NODES,
+        /// Quorum was gained or lost, or there is a new ring.
+        Quorum {
+            /// Whether this node has quorum.
+            quorate: bool,
+            /// The current ring.
+            ring: Ring,
+        } = 0x4042 => RING_QUORUM,
+        /// The expected votes have changed.
+        ExpectedVotes(votes: u32) = 0x4044 => EXPECTED_VOTES,
+        /// A key has changed.
+        KeyChanged(change: KeyChange) = 0x4043 => KEY_CHANGED,
+    } kinds in event_kinds
 }
 
 /// A ring. Before its first view a node is alone in ring 0.
@@ -272,30 +276,3 @@ impl CorosyncRequest {
         )
     }
 }
-
-messages!(CorosyncRequest {
-    kind::CLOSE_SESSION => CloseSession,
-    kind::SHARE_MEMORY => ShareMemory,
-    kind::IS_QUORATE => IsQuorate,
-    kind::RING_GET => RingGet,
-    kind::WATCH_RINGS => WatchRings,
-    kind::TRACK_QUORUM => TrackQuorum { nodes, votes, current, changes },
-    kind::POLL_DEVICE => PollDevice { ring, votes },
-    kind::VOTE_ON_SHUTDOWN => VoteOnShutdown { on },
-    kind::KEY_GET => KeyGet { key },
-    kind::KEY_SET => KeySet { key, value },
-    kind::KEY_DELETE => KeyDelete { key },
-    kind::KEY_ADD => KeyAdd { key, number },
-    kind::KEY_NEXT => KeyNext { prefix, after },
-    kind::KEY_TRACK => KeyTrack { track, key, changes },
-    kind::KEY_UNTRACK => KeyUntrack { track },
-    kind::KILL_BECAUSE => KillBecause { node, reason },
-});
-
-messages!(CorosyncEvent {
-    kind::RING => Ring(ring),
-    kind::RING_NODES => Nodes { ring, joined, left },
-    kind::RING_QUORUM => Quorum { quorate, ring },
-    kind::EXPECTED_VOTES => ExpectedVotes(votes),
-    kind::KEY_CHANGED => KeyChanged(change),
-});

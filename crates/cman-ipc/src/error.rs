@@ -13,97 +13,74 @@ pub struct ErrorReply {
     pub advice: String,
 }
 
-/// Error codes.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
-#[serde(from = "u16", into = "u16")]
-#[non_exhaustive]
-pub enum ErrorCode {
+/// Declares [`ErrorCode`] with the number of each variant on the socket.
+macro_rules! error_codes {
+    ($($(#[$doc:meta])* $variant:ident = $number:literal,)+) => {
+        /// Error codes.
+        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+        #[serde(from = "u16", into = "u16")]
+        #[non_exhaustive]
+        pub enum ErrorCode {
+            $($(#[$doc])* $variant,)+
+            /// A code of a newer daemon.
+            Other(u16),
+        }
+
+        impl From<u16> for ErrorCode {
+            fn from(code: u16) -> Self {
+                match code {
+                    $($number => Self::$variant,)+
+                    other => Self::Other(other),
+                }
+            }
+        }
+
+        impl From<ErrorCode> for u16 {
+            fn from(code: ErrorCode) -> Self {
+                match code {
+                    $(ErrorCode::$variant => $number,)+
+                    ErrorCode::Other(other) => other,
+                }
+            }
+        }
+    };
+}
+
+error_codes! {
     /// The operation is already in progress, or the name is in use.
-    Already,
+    Already = 10,
     /// A new object cannot have this name.
-    BadName,
+    BadName = 17,
     /// Not possible at the moment, for example during a view change: try again.
-    Busy,
+    Busy = 1,
     /// The daemon is about to end.
-    Ending,
+    Ending = 16,
     /// The requested state exists already, for example the process is a member of the group.
-    Exists,
+    Exists = 8,
     /// The daemon tried and failed.
-    Failed,
+    Failed = 2,
     /// The request is invalid in any state of the cluster.
-    Invalid,
+    Invalid = 11,
     /// The request cannot be decoded.
-    Malformed,
+    Malformed = 3,
     /// The named object does not exist.
-    NotFound,
+    NotFound = 13,
     /// Only the admin socket accepts this request.
-    NotPermitted,
+    NotPermitted = 4,
     /// A node that the barrier waits for has failed.
-    NodeLost,
+    NodeLost = 12,
     /// The node is not a member of the cluster.
-    NotMember,
+    NotMember = 14,
     /// The client is not a member of the group.
-    NotJoined,
+    NotJoined = 9,
     /// The request is not possible in the present state, for example for an unknown node.
-    Refused,
+    Refused = 5,
     /// The time limit has passed.
-    TimedOut,
+    TimedOut = 15,
     /// The daemon does not know this request.
-    Unsupported,
+    Unsupported = 6,
     /// There is no common protocol version.
-    Version,
-    /// A code of a newer daemon.
-    Other(u16),
-}
-
-impl From<u16> for ErrorCode {
-    fn from(code: u16) -> Self {
-        match code {
-            1 => Self::Busy,
-            2 => Self::Failed,
-            3 => Self::Malformed,
-            4 => Self::NotPermitted,
-            5 => Self::Refused,
-            6 => Self::Unsupported,
-            7 => Self::Version,
-            8 => Self::Exists,
-            9 => Self::NotJoined,
-            10 => Self::Already,
-            11 => Self::Invalid,
-            12 => Self::NodeLost,
-            13 => Self::NotFound,
-            14 => Self::NotMember,
-            15 => Self::TimedOut,
-            16 => Self::Ending,
-            17 => Self::BadName,
-            other => Self::Other(other),
-        }
-    }
-}
-
-impl From<ErrorCode> for u16 {
-    fn from(code: ErrorCode) -> Self {
-        match code {
-            ErrorCode::Busy => 1,
-            ErrorCode::Failed => 2,
-            ErrorCode::Malformed => 3,
-            ErrorCode::NotPermitted => 4,
-            ErrorCode::Refused => 5,
-            ErrorCode::Unsupported => 6,
-            ErrorCode::Version => 7,
-            ErrorCode::Exists => 8,
-            ErrorCode::NotJoined => 9,
-            ErrorCode::Already => 10,
-            ErrorCode::Invalid => 11,
-            ErrorCode::NodeLost => 12,
-            ErrorCode::NotFound => 13,
-            ErrorCode::NotMember => 14,
-            ErrorCode::TimedOut => 15,
-            ErrorCode::Ending => 16,
-            ErrorCode::BadName => 17,
-            ErrorCode::Other(other) => other,
-        }
-    }
+    Version = 7,
 }
 
 #[cfg(test)]

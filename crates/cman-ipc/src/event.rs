@@ -2,7 +2,7 @@
 
 use crate::{
     body::{Field, Messages, messages},
-    ids, kind,
+    ids,
     nodes::NodeState,
 };
 use cman_types::{Epoch, NodeId};
@@ -19,26 +19,28 @@ pub struct EventMessage {
     pub event: Event,
 }
 
-/// The kinds of events.
-#[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
-pub enum Event {
-    /// A configuration became active, or another node has a different one.
-    Config(ConfigEvent),
-    /// The fencing of a node was requested, began or ended.
-    Fencing(FencingEvent),
-    /// A link, or the path to a node over it, went up or down.
-    Link(LinkEvent),
-    /// A node joined, left, or was refused.
-    Node(NodeEvent),
-    /// A port was bound or released on this node.
-    Port(PortEvent),
-    /// Quorum was gained or lost.
-    Quorum(QuorumEvent),
-    /// The daemon is about to end.
-    Shutdown(ShutdownEvent),
-    /// A view was installed.
-    View(ViewEvent),
+messages! {
+    /// The kinds of events.
+    #[derive(Clone, PartialEq, Eq, Debug)]
+    #[non_exhaustive]
+    pub enum Event {
+        /// A configuration became active, or another node has a different one.
+        Config(event: ConfigEvent) = 0x4003 => EVENT_CONFIG,
+        /// The fencing of a node was requested, began or ended.
+        Fencing(event: FencingEvent) = 0x400b => EVENT_FENCING,
+        /// A link, or the path to a node over it, went up or down.
+        Link(event: LinkEvent) = 0x4004 => EVENT_LINK,
+        /// A node joined, left, or was refused.
+        Node(event: NodeEvent) = 0x4005 => EVENT_NODE,
+        /// A port was bound or released on this node.
+        Port(event: PortEvent) = 0x400a => EVENT_PORT,
+        /// Quorum was gained or lost.
+        Quorum(event: QuorumEvent) = 0x4002 => EVENT_QUORUM,
+        /// The daemon is about to end.
+        Shutdown(event: ShutdownEvent) = 0x4006 => EVENT_SHUTDOWN,
+        /// A view was installed.
+        View(event: ViewEvent) = 0x4001 => EVENT_VIEW,
+    } kinds in kinds
 }
 
 /// A view was installed.
@@ -240,17 +242,6 @@ pub struct ShutdownEvent {
     /// The reason, one sentence.
     pub text: String,
 }
-
-messages!(Event {
-    kind::EVENT_CONFIG => Config(event),
-    kind::EVENT_FENCING => Fencing(event),
-    kind::EVENT_LINK => Link(event),
-    kind::EVENT_NODE => Node(event),
-    kind::EVENT_PORT => Port(event),
-    kind::EVENT_QUORUM => Quorum(event),
-    kind::EVENT_SHUTDOWN => Shutdown(event),
-    kind::EVENT_VIEW => View(event),
-});
 
 /// The times precede the event.
 impl Messages for EventMessage {

@@ -41,15 +41,18 @@ const SEND_FIELDS: usize = 2;
 /// Flag: deliver when all nodes have received the message.
 const SAFE: u8 = 1;
 
-/// An event of a group that this client is a member of.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub enum GroupEvent {
-    /// Its members changed.
-    Config(GroupConfig),
-    /// A message.
-    Message(GroupMessage),
-    /// A message of this client was refused.
-    Refused(GroupRefused),
+messages! {
+    /// An event of a group that this client is a member of.
+    #[derive(Clone, PartialEq, Eq, Hash, Debug)]
+    pub enum GroupEvent {
+        /// Its members changed.
+        Config(config: GroupConfig) = 0x4007 => EVENT_GROUP_CONFIG,
+        /// A message of this client was refused.
+        Refused(refused: GroupRefused) = 0x4009 => EVENT_GROUP_REFUSED,
+    } elsewhere {
+        /// A message.
+        Message(GroupMessage) = 0x4008 => EVENT_GROUP_MESSAGE,
+    } kinds in kinds
 }
 
 /// A membership change. All members receive it at the same position among the messages.
@@ -164,11 +167,6 @@ fn read_name(body: &mut Bytes, names: &mut NameCache) -> Option<GroupName> {
     body.advance(len);
     Some(name)
 }
-
-messages!(GroupEvent {
-    kind::EVENT_GROUP_CONFIG => Config(config),
-    kind::EVENT_GROUP_REFUSED => Refused(refused),
-} elsewhere { kind::EVENT_GROUP_MESSAGE => Message });
 
 fields!(GroupConfig { group, members, left, joined });
 fields!(GroupRefused { group, error });

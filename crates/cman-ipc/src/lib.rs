@@ -61,7 +61,6 @@ pub mod group;
 mod header;
 pub mod hello;
 mod ids;
-#[expect(missing_docs, reason = "each kind has the name of its message")]
 pub mod kind;
 pub mod message;
 pub mod network_paths;

@@ -1,57 +1,57 @@
 //! Events for clients of the classic interface, in the order in which they happened.
 
-use crate::{
-    body::{fields, messages},
-    kind,
-};
+use crate::body::{fields, messages};
 use bytes::Bytes;
 use cman_types::NodeId;
 
-/// An event. Clients that have bound a port receive those of the port, clients with
-/// [`Notify`](crate::ClassicRequest::Notify) the first three, and clients with
-/// [`NotifyViews`](crate::ClassicRequest::NotifyViews) the views.
-#[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
-pub enum Notice {
-    /// Members, votes or expected votes changed. Later replies include the change.
-    State {
-        /// Whether this node has quorum.
-        quorate: bool,
-    },
-    /// Another client requests a shutdown of this node. Answer with
-    /// [`ShutdownReply`](crate::ClassicRequest::ShutdownReply).
-    TryShutdown {
-        /// Whether the node will leave regardless of the answers.
-        anyway: bool,
-        /// Whether the remaining members will lower their expected votes.
-        remove: bool,
-    },
-    /// A new configuration became active.
-    Config {
-        /// Its version.
-        version: u64,
-    },
-    /// A node, possibly this one, has bound the port of this client.
-    PortOpened {
-        /// The node.
-        node: NodeId,
-    },
-    /// A node, possibly this one, has released the port of this client. Not sent for failed nodes.
-    PortClosed {
-        /// The node.
-        node: NodeId,
-    },
-    /// A message to the port of this client.
-    PortMessage {
-        /// The node of the sender.
-        node: NodeId,
-        /// The port that the sender has bound; 0 if none.
-        port: u8,
-        /// The content.
-        payload: Bytes,
-    },
-    /// A view was installed.
-    View(ViewNotice),
+messages! {
+    /// An event. Clients that have bound a port receive those of the port, clients with
+    /// [`Notify`](crate::ClassicRequest::Notify) the first three, and clients with
+    /// [`NotifyViews`](crate::ClassicRequest::NotifyViews) the views.
+    #[derive(Clone, PartialEq, Eq, Debug)]
+    #[non_exhaustive]
+    pub enum Notice {
+        /// Members, votes or expected votes changed. Later replies include the change.
+        State {
+            /// Whether this node has quorum.
+            quorate: bool,
+        } = 0x4020 => NOTICE_STATE,
+        /// Another client requests a shutdown of this node. Answer with
+        /// [`ShutdownReply`](crate::ClassicRequest::ShutdownReply).
+        TryShutdown {
+            /// Whether the node will leave regardless of the answers.
+            anyway: bool,
+            /// Whether the remaining members will lower their expected votes.
+            remove: bool,
+        } = 0x4021 => NOTICE_TRY_SHUTDOWN,
+        /// A new configuration became active.
+        Config {
+            /// Its version.
+            version: u64,
+        } = 0x4022 => NOTICE_CONFIG,
+        /// A node, possibly this one, has bound the port of this client.
+        PortOpened {
+            /// The node.
+            node: NodeId,
+        } = 0x4023 => NOTICE_PORT_OPENED,
+        /// A node, possibly this one, has released the port of this client. Not sent for failed
+        /// nodes.
+        PortClosed {
+            /// The node.
+            node: NodeId,
+        } = 0x4024 => NOTICE_PORT_CLOSED,
+        /// A message to the port of this client.
+        PortMessage {
+            /// The node of the sender.
+            node: NodeId,
+            /// The port that the sender has bound; 0 if none.
+            port: u8,
+            /// The content.
+            payload: Bytes,
+        } = 0x4025 => NOTICE_PORT_MESSAGE,
+        /// A view was installed.
+        View(view: ViewNotice) = 0x4026 => NOTICE_VIEW,
+    } kinds in kinds
 }
 
 /// A view as node ids.
@@ -64,15 +64,5 @@ pub struct ViewNotice {
     /// The nodes that joined, in ascending order.
     pub joined: Vec<NodeId>,
 }
-
-messages!(Notice {
-    kind::NOTICE_STATE => State { quorate },
-    kind::NOTICE_TRY_SHUTDOWN => TryShutdown { anyway, remove },
-    kind::NOTICE_CONFIG => Config { version },
-    kind::NOTICE_PORT_OPENED => PortOpened { node },
-    kind::NOTICE_PORT_CLOSED => PortClosed { node },
-    kind::NOTICE_PORT_MESSAGE => PortMessage { node, port, payload },
-    kind::NOTICE_VIEW => View(view),
-});
 
 fields!(ViewNotice { members, left, joined });

@@ -14,50 +14,52 @@ use crate::{
 use cman_types::{NodeId, Process};
 use serde::{Deserialize, Serialize};
 
-/// The reply to a request.
-#[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
-pub enum Reply {
-    /// A part of the configuration in force.
-    Configuration(FileChunk),
-    /// The quorum device.
-    Device(DeviceStatus),
-    /// The request was accepted. There is no further data.
-    Done,
-    /// The request failed.
-    Error(ErrorReply),
-    /// The fencing record of a node.
-    Fence(FenceStatus),
-    /// The nodes that have to be fenced, in ascending order.
-    FenceOpen(Vec<OpenFencing>),
-    /// A part of the list of groups, in ascending order of their names.
-    GroupList(GroupListChunk),
-    /// The members of a group in ascending order.
-    GroupMembers(Vec<Process>),
-    /// Yes or no.
-    Is(bool),
-    /// The value of a key.
-    Key(KeyValue),
-    /// A key, without its value.
-    KeyEntry(KeyEntry),
-    /// A part of the latest log lines, oldest first.
-    Logs(LogsChunk),
-    /// The events of this member follow.
-    MemberEvents(MemberEvents),
-    /// The messages of the present view.
-    DaemonMetrics(DaemonMetrics),
-    /// The paths to the other members.
-    NetworkPaths(NetworkPathsReply),
-    /// All configured nodes.
-    Nodes(NodesReply),
-    /// A part of the flight recorder.
-    Recorder(FileChunk),
-    /// The current ring.
-    Ring(Ring),
-    /// The state of this node and its cluster.
-    Status(Box<StatusReply>),
-    /// Versions.
-    Version(VersionReply),
+messages! {
+    /// The reply to a request.
+    #[derive(Clone, PartialEq, Eq, Debug)]
+    #[non_exhaustive]
+    pub enum Reply {
+        /// A part of the configuration in force.
+        Configuration(chunk: FileChunk) = kind::REPLY | kind::CONFIGURATION,
+        /// The quorum device.
+        Device(device: DeviceStatus) = kind::REPLY | kind::DEVICE_GET,
+        /// The request was accepted. There is no further data.
+        Done = kind::DONE,
+        /// The request failed.
+        Error(error: ErrorReply) = kind::ERROR,
+        /// The fencing record of a node.
+        Fence(fence: FenceStatus) = kind::REPLY | kind::FENCE_GET,
+        /// The nodes that have to be fenced, in ascending order.
+        FenceOpen(open: Vec<OpenFencing>) = kind::REPLY | kind::FENCE_OPEN,
+        /// A part of the list of groups, in ascending order of their names.
+        GroupList(chunk: GroupListChunk) = kind::REPLY | kind::GROUP_LIST,
+        /// The members of a group in ascending order.
+        GroupMembers(members: Vec<Process>) = kind::REPLY | kind::GROUP_MEMBERS,
+        /// Yes or no.
+        Is(yes: bool) = kind::IS,
+        /// The value of a key.
+        Key(value: KeyValue) = kind::REPLY | kind::KEY_GET,
+        /// A key, without its value.
+        KeyEntry(entry: KeyEntry) = kind::REPLY | kind::KEY_NEXT,
+        /// A part of the latest log lines, oldest first.
+        Logs(chunk: LogsChunk) = kind::REPLY | kind::LOGS,
+        /// The events of this member follow.
+        MemberEvents(member: MemberEvents) = kind::REPLY | kind::MEMBER_EVENTS,
+        /// The messages of the present view.
+        DaemonMetrics(counters: DaemonMetrics) = kind::REPLY | kind::DAEMON_METRICS,
+        /// The paths to the other members.
+        NetworkPaths(paths: NetworkPathsReply) = kind::REPLY | kind::NETWORK_PATHS,
+        /// All configured nodes.
+        Nodes(nodes: NodesReply) = kind::REPLY | kind::NODES,
+        /// A part of the flight recorder.
+        Recorder(chunk: FileChunk) = kind::REPLY | kind::RECORDER,
+        /// The current ring.
+        Ring(ring: Ring) = kind::REPLY | kind::WATCH_RINGS,
+        /// The state of this node and its cluster.
+        Status(status: Box<StatusReply>) = kind::REPLY | kind::STATUS,
+        /// Versions.
+        Version(version: VersionReply) = kind::REPLY | kind::VERSION,
+    } kinds in kinds
 }
 
 /// A part of a file. The parts in order are the file.
@@ -133,28 +135,5 @@ pub struct VersionReply {
     /// The version of the wire protocol in the current view.
     pub wire_version: u16,
 }
-
-messages!(Reply {
-    kind::REPLY | kind::CONFIGURATION => Configuration(chunk),
-    kind::REPLY | kind::DEVICE_GET => Device(device),
-    kind::DONE => Done,
-    kind::ERROR => Error(error),
-    kind::REPLY | kind::FENCE_GET => Fence(fence),
-    kind::REPLY | kind::FENCE_OPEN => FenceOpen(open),
-    kind::REPLY | kind::GROUP_LIST => GroupList(chunk),
-    kind::REPLY | kind::GROUP_MEMBERS => GroupMembers(members),
-    kind::IS => Is(yes),
-    kind::REPLY | kind::KEY_GET => Key(value),
-    kind::REPLY | kind::KEY_NEXT => KeyEntry(entry),
-    kind::REPLY | kind::LOGS => Logs(chunk),
-    kind::REPLY | kind::MEMBER_EVENTS => MemberEvents(member),
-    kind::REPLY | kind::DAEMON_METRICS => DaemonMetrics(counters),
-    kind::REPLY | kind::NETWORK_PATHS => NetworkPaths(paths),
-    kind::REPLY | kind::NODES => Nodes(nodes),
-    kind::REPLY | kind::RECORDER => Recorder(chunk),
-    kind::REPLY | kind::WATCH_RINGS => Ring(ring),
-    kind::REPLY | kind::STATUS => Status(status),
-    kind::REPLY | kind::VERSION => Version(version),
-});
 
 fields!(GroupListChunk { groups, last });
