@@ -1,62 +1,57 @@
-//! Decodes the commands of the old library (CL-05).
+//! The commands of the old library (CL-05): the requests that each one becomes, and its answer.
 
 use crate::{
     c_struct::StructReader,
     calls::{self, ClassicCall},
+    cluster,
     constants::{AGENT_ROOM, NODENAME_MAX},
     errno::Errno,
     frame::DATA,
+    nodes::{self, Nodes},
 };
+use cman_ipc::{Reply, Request, StatusReply};
+use cman_types::NodeId;
+use core::fmt;
 
 /// Set in commands that only the admin socket accepts.
 const ADMIN: u32 = 0x8000_0000;
 
+/// The status and the data for the client.
+pub(crate) type Answer = Result<(i32, Vec<u8>), Errno>;
+
+/// What the meaning of a command depends on.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Situation {
+    /// The local node.
+    pub(crate) own: NodeId,
+    pub(crate) quorate: bool,
+    /// The port that the client has bound.
+    pub(crate) port: Option<u8>,
+}
+
 /// A decoded command.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Debug)]
 pub(crate) enum Command {
-    /// Is the daemon running?
-    Active,
-    /// Does this node have quorum?
-    Quorate,
-    /// A message to a port; it has no reply.
-    Send { payload: Vec<u8>, port: u8, node: i32 },
-    /// Another command without a reply.
+    /// This status is the answer, without a request to the daemon.
+    Status(i32),
+    /// A command without a reply.
     OneWay(ClassicCall),
-    /// A command with a reply.
     Query(Query),
 }
 
-/// Commands that are answered from the daemon's replies.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Query {
-    Addresses {
-        node: i32,
-    },
-    AllNodes,
-    /// Bind a port.
-    Bind {
-        port: u8,
-    },
-    Cluster,
-    /// The quorum device alone, as the libraries from late 2006 on request it.
-    Device,
-    ExtraInfo,
-    Fencing {
-        node: i32,
-    },
-    Node {
-        id: i32,
-        name: Vec<u8>,
-    },
-    NodeCount,
-    NodeExtra {
-        node: i32,
-    },
-    /// An action. The reply is its success, or yes or no.
-    Action(ClassicCall),
-    /// The number of clients.
-    Subsystems,
-    Version,
+/// A command that is answered from the daemon's replies.
+pub(crate) struct Query {
+    pub(crate) call: ClassicCall,
+    /// The request that follows if the first one succeeds.
+    pub(crate) follow_up: Option<ClassicCall>,
+    /// Creates the answer from the replies to both.
+    pub(crate) answer: Box<dyn Fn(Reply, Option<Reply>) -> Answer + Send + Sync>,
+}
+
+impl fmt::Debug for Query {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Query").field(&self.call).field(&self.follow_up).finish()
+    }
 }
 
 /// CL-04: returns whether only the admin socket accepts this command.
@@ -80,38 +75,112 @@ pub(crate) const fn is_answered(command: u32) -> bool {
 ///
 /// # Errors
 /// CL-06: fails when the command is unknown, incomplete or invalid.
-pub(crate) fn read(command: u32, body: &[u8]) -> Result<Command, Errno> {
+pub(crate) fn read(command: u32, body: &[u8], situation: Situation) -> Result<Command, Errno> {
     let body = StructReader(body);
-    let query = match command {
+    Ok(match command {
         DATA => {
             let port = u8::try_from(body.unsigned(4)?).map_err(|_| Errno::INVAL)?;
-            let (node, payload) = (body.int(0)?, body.rest(8)?.to_vec());
-            return Ok(Command::Send { payload, port, node });
+            Command::OneWay(calls::send_data(body.rest(8)?, port, body.int(0)?, situation.port)?)
         }
-        0xbc => return Ok(Command::OneWay(calls::reply_to_shutdown(body.int(0)? != 0))),
-        0x5 => return Ok(Command::Quorate),
-        0x7 => Query::AllNodes,
-        0x9 => Query::Version,
-        0xb => return Ok(Command::Active),
-        0xd => Query::Subsystems,
-        0xe => Query::NodeCount,
+        0xbc => Command::OneWay(calls::reply_to_shutdown(body.int(0)? != 0)),
+        // CL-10: the lease decides.
+        0x5 => Command::Status(situation.quorate.into()),
+        // The daemon is active.
+        0xb => Command::Status(1),
+        0x7 | 0xe | 0x90 | 0xbf | 0xc5 => about_nodes(command, body, situation.own)?,
+        0x9 => query(ClassicCall::query(Request::Version), None, |reply, _| match reply {
+            Reply::Version(version) => Ok((0, cluster::version(&version))),
+            _ => Err(Errno::IO),
+        }),
+        0xd => from_status(|status| (cluster::counted(status.active_subsystems), Vec::new())),
+        0x91 => from_status(|status| (0, cluster::cluster(status))),
+        0x92 => from_status(|status| (0, cluster::extra_info(status, usize::MAX))),
+        0xbe => {
+            let node = body.int(0)?;
+            query(calls::fencing(node)?, None, move |reply, _| match reply {
+                Reply::Fence(status) => Ok((0, nodes::write_fencing(node, &status))),
+                _ => Err(Errno::IO),
+            })
+        }
+        // The quorum device alone, as the libraries from late 2006 on request it.
+        0xc4 => query(ClassicCall::device(), None, |reply, _| match reply {
+            Reply::Device(device) => Ok((0, nodes::write_device(&device))),
+            _ => Err(Errno::IO),
+        }),
+        0x101 => match (u8::try_from(body.int(0)?), situation.port) {
+            (Ok(port), None) => query(calls::bind(port)?, None, confirmation),
+            // A program that stopped receiving may bind the same port again.
+            (Ok(port), Some(bound)) if port == bound => Command::Status(0),
+            _ => return Err(Errno::INVAL),
+        },
+        other => query(action(other, body)?, None, confirmation),
+    })
+}
+
+/// Decodes a command that is answered from the list of nodes.
+fn about_nodes(command: u32, body: StructReader<'_>, own: NodeId) -> Result<Command, Errno> {
+    Ok(match command {
+        0x7 => from_nodes(own, true, |nodes| {
+            Ok((nodes.count(), nodes.all().flat_map(|node| node.write()).collect()))
+        }),
+        0xe => from_nodes(own, true, |nodes| Ok((nodes.count(), Vec::new()))),
         0x90 => {
             let (id, name) = (body.int(4)?, body.text(24, NODENAME_MAX)?.to_vec());
-            Query::Node { id, name }
+            from_nodes(own, nodes::is_device(id), move |nodes| {
+                Ok((0, nodes.one(id, &name)?.write()))
+            })
         }
-        0x91 => Query::Cluster,
-        0x92 => Query::ExtraInfo,
-        0xbe => Query::Fencing { node: body.int(0)? },
-        0xbf => Query::Addresses { node: body.int(0)? },
-        0xc4 => Query::Device,
-        0xc5 => Query::NodeExtra { node: body.int(0)? },
-        0x101 => {
-            let port = u8::try_from(body.int(0)?).map_err(|_| Errno::INVAL)?;
-            Query::Bind { port }
+        0xbf => {
+            let id = body.int(0)?;
+            from_nodes(own, false, move |all| Ok((0, nodes::write_addresses(&all.addresses(id)?))))
         }
-        other => Query::Action(action(other, body)?),
-    };
-    Ok(Command::Query(query))
+        0xc5 => {
+            let (id, status) = (body.int(0)?, ClassicCall::query(Request::Status));
+            query(ClassicCall::query(Request::Nodes), Some(status), move |known, status| {
+                let (Reply::Nodes(known), Some(Reply::Status(status))) = (known, status) else {
+                    return Err(Errno::IO);
+                };
+                Ok((0, Nodes::new(own, known, None)?.extra(id, status.quorum.expected_votes)?))
+            })
+        }
+        _ => return Err(Errno::INVAL),
+    })
+}
+
+fn query(
+    call: ClassicCall,
+    follow_up: Option<ClassicCall>,
+    answer: impl Fn(Reply, Option<Reply>) -> Answer + Send + Sync + 'static,
+) -> Command {
+    Command::Query(Query { call, follow_up, answer: Box::new(answer) })
+}
+
+fn from_status(answer: fn(&StatusReply) -> (i32, Vec<u8>)) -> Command {
+    query(ClassicCall::query(Request::Status), None, move |reply, _| match reply {
+        Reply::Status(status) => Ok(answer(&status)),
+        _ => Err(Errno::IO),
+    })
+}
+
+fn from_nodes(
+    own: NodeId,
+    with_device: bool,
+    answer: impl Fn(&Nodes) -> Answer + Send + Sync + 'static,
+) -> Command {
+    let device = with_device.then(ClassicCall::device);
+    query(ClassicCall::query(Request::Nodes), device, move |known, device| {
+        let Reply::Nodes(known) = known else { return Err(Errno::IO) };
+        answer(&Nodes::new(own, known, device.map_or(Ok(None), nodes::device)?)?)
+    })
+}
+
+/// The answer to an action: its success, or yes or no.
+fn confirmation(reply: Reply, _: Option<Reply>) -> Answer {
+    match reply {
+        Reply::Done => Ok((0, Vec::new())),
+        Reply::Is(is) => Ok((is.into(), Vec::new())),
+        _ => Err(Errno::IO),
+    }
 }
 
 /// Decodes a command that is one request.

@@ -5,14 +5,11 @@
 //! on at once (CL-03).
 
 use crate::{
-    calls::ClassicCall,
-    cluster,
-    command::{self, Command, Query},
-    errno::{CallKind, Errno},
+    command::{self, Answer, Command, Query, Situation},
+    errno::Errno,
     frame::{self, Decoder, LegacyMessage, ProtocolError, VERSION},
-    nodes::{self, Node, Nodes},
 };
-use cman_ipc::{Message, Reply, Request};
+use cman_ipc::{ClassicRequest, Message, Reply, Request};
 use cman_types::NodeId;
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -60,12 +57,10 @@ pub struct LegacyTranslator {
 #[derive(Debug)]
 struct PendingCommand {
     command: u32,
+    /// Its call is the latest request to the daemon.
     query: Query,
-    /// The latest request to the daemon.
-    current: ClassicCall,
-    /// The request that follows it.
-    follow_up: Option<ClassicCall>,
-    replies: Vec<Reply>,
+    /// The reply to the first request, while that to the second one is missing.
+    first_reply: Option<Reply>,
 }
 
 impl LegacyTranslator {
@@ -153,148 +148,58 @@ impl LegacyTranslator {
         if command::needs_client(command) && self.socket != SocketKind::Client {
             return Err(Errno::INVAL);
         }
-        match command::read(command, &body.ok_or(Errno::INVAL)?)? {
-            Command::Send { payload, port, node } => {
-                let call = crate::calls::send_data(&payload, port, node, self.port)?;
-                self.outputs.push_back(Output::Request(call.request));
-            }
+        let situation = Situation { own: self.own, quorate, port: self.port };
+        match command::read(command, &body.ok_or(Errno::INVAL)?, situation)? {
+            Command::Status(status) => self.answer(command, Ok((status, Vec::new()))),
             Command::OneWay(call) => self.outputs.push_back(Output::Request(call.request)),
-            Command::Active => self.answer(command, Ok((1, Vec::new()))),
-            // CL-10
-            Command::Quorate => self.answer(command, Ok((quorate.into(), Vec::new()))),
-            // CL-08: a program that stopped receiving may bind the same port again.
-            Command::Query(Query::Bind { port }) if self.port == Some(port) => {
-                self.answer(command, Ok((0, Vec::new())));
-            }
-            Command::Query(Query::Bind { .. }) if self.port.is_some() => {
-                return Err(Errno::INVAL);
-            }
             Command::Query(query) => {
-                let (first, follow_up) = query.requests()?;
-                self.outputs.push_back(Output::Request(first.request.clone()));
-                let (current, replies) = (first, Vec::new());
-                let waiting = PendingCommand { command, query, current, follow_up, replies };
-                self.waiting = Some(waiting);
+                self.request(PendingCommand { command, query, first_reply: None })
             }
         }
         Ok(())
     }
 
+    fn request(&mut self, pending: PendingCommand) {
+        self.outputs.push_back(Output::Request(pending.query.call.request.clone()));
+        self.waiting = Some(pending);
+    }
+
     fn handle_reply(&mut self, reply: Reply) {
         // Without a pending command this is the daemon's reason to disconnect the client.
         let Some(mut waiting) = self.waiting.take() else { return };
-        if let Some((again, pause)) = waiting.retry_after(&reply) {
-            self.outputs.push_back(Output::RequestAfter(again, pause));
+        let PendingCommand { command, query, first_reply } = &mut waiting;
+        let kind = query.call.kind;
+        // CL-09: the request is repeated while the daemon is overloaded.
+        if let Reply::Error(error) = &reply
+            && let Some(pause) = kind.retry_pause(error.code)
+        {
+            self.outputs.push_back(Output::RequestAfter(query.call.request.clone(), pause));
             self.waiting = Some(waiting);
             return;
         }
-        let refused = matches!(reply, Reply::Error(_));
-        waiting.replies.push(reply);
-        if let Some(follow_up) = waiting.follow_up.take().filter(|_| !refused) {
-            self.outputs.push_back(Output::Request(follow_up.request.clone()));
-            waiting.current = follow_up;
-            self.waiting = Some(waiting);
-            return;
+        let answer = match (first_reply.take(), reply, query.follow_up.take()) {
+            (Some(first), second, _) => (query.answer)(first, Some(second)),
+            (None, Reply::Error(error), _) => {
+                kind.returned(kind.errno(error.code)).map(|status| (status, Vec::new()))
+            }
+            (None, first, None) => (query.answer)(first, None),
+            (None, first, Some(follow_up)) => {
+                (query.call, *first_reply) = (follow_up, Some(first));
+                return self.request(waiting);
+            }
+        };
+        if let Request::Classic(ClassicRequest::PortBind { port }) = query.call.request
+            && answer.is_ok()
+        {
+            self.port = Some(port);
         }
-        let PendingCommand { command, query, replies, current, .. } = waiting;
-        let answer = query.answer(self.own, current.kind, replies);
-        if let (Query::Bind { port }, Ok(_)) = (&query, &answer) {
-            self.port = Some(*port);
-        }
-        self.answer(command, answer);
+        self.answer(*command, answer);
     }
 
-    fn answer(&mut self, command: u32, answer: Result<(i32, Vec<u8>), Errno>) {
+    fn answer(&mut self, command: u32, answer: Answer) {
         if command::is_answered(command) {
             let (status, data) = answer.unwrap_or_else(|errno| (-errno.number(), Vec::new()));
             self.outputs.push_back(Output::ToClient(frame::reply(command, status, &data)));
         }
-    }
-}
-
-impl PendingCommand {
-    /// CL-09: returns the request to repeat after this reply, and the pause before it.
-    fn retry_after(&self, reply: &Reply) -> Option<(Request, Duration)> {
-        let Reply::Error(error) = reply else { return None };
-        Some((self.current.request.clone(), self.current.kind.retry_pause(error.code)?))
-    }
-}
-
-impl Query {
-    /// Returns the first request to the daemon, and the one that follows it.
-    fn requests(&self) -> Result<(ClassicCall, Option<ClassicCall>), Errno> {
-        let one = |request| (ClassicCall::query(request), None);
-        Ok(match self {
-            Self::AllNodes | Self::NodeCount => {
-                (ClassicCall::query(Request::Nodes), Some(ClassicCall::device()))
-            }
-            Self::Node { id, .. } if nodes::is_device(*id) => {
-                (ClassicCall::query(Request::Nodes), Some(ClassicCall::device()))
-            }
-            Self::NodeExtra { .. } => {
-                (ClassicCall::query(Request::Nodes), Some(ClassicCall::query(Request::Status)))
-            }
-            Self::Node { .. } | Self::Addresses { .. } => one(Request::Nodes),
-            Self::Cluster | Self::ExtraInfo | Self::Subsystems => one(Request::Status),
-            Self::Device => (ClassicCall::device(), None),
-            Self::Version => one(Request::Version),
-            Self::Bind { port } => (crate::calls::bind(*port)?, None),
-            Self::Fencing { node } => (crate::calls::fencing(*node)?, None),
-            Self::Action(call) => (call.clone(), None),
-        })
-    }
-
-    /// Creates the reply to the client from the replies of the daemon.
-    fn answer(
-        &self,
-        own: NodeId,
-        call: CallKind,
-        replies: Vec<Reply>,
-    ) -> Result<(i32, Vec<u8>), Errno> {
-        let mut replies = replies.into_iter();
-        let first = match replies.next().ok_or(Errno::IO)? {
-            Reply::Error(error) => {
-                return call.returned(call.errno(error.code)).map(|status| (status, Vec::new()));
-            }
-            first => first,
-        };
-        Ok(match (self, first) {
-            (Self::Action(_) | Self::Bind { .. }, Reply::Done) => (0, Vec::new()),
-            (Self::Action(_), Reply::Is(is)) => (is.into(), Vec::new()),
-            (Self::Cluster, Reply::Status(status)) => (0, cluster::cluster(&status)),
-            (Self::ExtraInfo, Reply::Status(status)) => {
-                (0, cluster::extra_info(&status, usize::MAX))
-            }
-            (Self::Subsystems, Reply::Status(status)) => {
-                (cluster::counted(status.active_subsystems), Vec::new())
-            }
-            (Self::Version, Reply::Version(version)) => (0, cluster::version(&version)),
-            (Self::Fencing { node }, Reply::Fence(status)) => {
-                (0, nodes::write_fencing(*node, &status))
-            }
-            (Self::Device, Reply::Device(device)) => (0, nodes::write_device(&device)),
-            (Self::NodeExtra { node }, Reply::Nodes(known)) => {
-                let Some(Reply::Status(status)) = replies.next() else { return Err(Errno::IO) };
-                let nodes = Nodes::new(own, known, None)?;
-                (0, nodes.extra(*node, status.quorum.expected_votes)?)
-            }
-            (_, Reply::Nodes(known)) => {
-                let device = replies.next().map_or(Ok(None), nodes::device)?;
-                self.answer_from_nodes(&Nodes::new(own, known, device)?)?
-            }
-            _ => return Err(Errno::IO),
-        })
-    }
-
-    fn answer_from_nodes(&self, nodes: &Nodes) -> Result<(i32, Vec<u8>), Errno> {
-        Ok(match self {
-            Self::Addresses { node } => (0, nodes::write_addresses(&nodes.addresses(*node)?)),
-            Self::AllNodes => {
-                (nodes.count(), nodes.all().flat_map(|node| Node::write(&node)).collect())
-            }
-            Self::Node { id, name } => (0, nodes.one(*id, name)?.write()),
-            Self::NodeCount => (nodes.count(), Vec::new()),
-            _ => return Err(Errno::IO),
-        })
     }
 }

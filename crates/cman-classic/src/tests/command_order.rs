@@ -1,4 +1,4 @@
-//! CL-03, CL-08 to CL-10: the order of commands, and commands without a reply.
+//! CL-03, CL-09, CL-10: the order of commands, and commands without a reply.
 
 use super::*;
 use cman_ipc::{ClassicRequest, Notice};
