@@ -2,10 +2,10 @@
 
 use crate::{error::Error, events::Events, wire::Wire};
 use cman_ipc::{
-    ClassicRequest, ErrorCode, EventMessage, Hello, ListedGroup, Message, NetworkPathsReply,
+    Channel, ClassicRequest, ErrorCode, EventMessage, ListedGroup, Message, NetworkPathsReply,
     NodesReply, Reply, Request, StatusReply, Welcome,
     classic::{AGENT_NAME_MAX, DeviceStatus, FenceStatus, OpenFencing},
-    kind, paths,
+    paths,
     reply::{DaemonMetrics, VersionReply},
 };
 use cman_types::NodeId;
@@ -66,7 +66,7 @@ pub struct Connection {
 /// Another process may keep a copy: the daemon ends what the client holds when the last one closes.
 impl AsFd for Connection {
     fn as_fd(&self) -> BorrowedFd<'_> {
-        self.wire.as_fd()
+        self.wire.socket.as_fd()
     }
 }
 
@@ -95,7 +95,7 @@ impl Connection {
     }
 
     fn open_at(socket: &Path, program: &str, patience: Duration) -> Result<Self, Error> {
-        let (wire, welcome) = Wire::greet(socket, Hello::from_program(program), patience)?;
+        let (wire, welcome) = Wire::greet(socket, program, Channel::Stream, patience)?;
         Ok(Self { wire, welcome, patience })
     }
 
@@ -187,16 +187,10 @@ impl Connection {
     /// # Errors
     /// When there is no such answer.
     pub fn quorum_device(&mut self) -> Result<Option<DeviceStatus>, Error> {
-        match self.request(Request::Classic(ClassicRequest::DeviceGet)) {
-            Ok(Reply::Device(device)) => Ok(Some(device)),
-            Ok(_) => Err(Error::Unexpected),
-            // An older daemon has no quorum devices.
-            Err(error)
-                if matches!(error.code(), Some(ErrorCode::NotFound | ErrorCode::Unsupported)) =>
-            {
-                Ok(None)
-            }
-            Err(error) => Err(error),
+        match self.look_up(ClassicRequest::DeviceGet)? {
+            Some(Reply::Device(device)) => Ok(Some(device)),
+            Some(_) => Err(Error::Unexpected),
+            None => Ok(None),
         }
     }
 
@@ -206,15 +200,10 @@ impl Connection {
     /// # Errors
     /// When there is no such answer.
     pub fn fencing(&mut self, node: NodeId) -> Result<FenceStatus, Error> {
-        match self.request(Request::Classic(ClassicRequest::FenceGet { node })) {
-            Ok(Reply::Fence(status)) => Ok(status),
-            Ok(_) => Err(Error::Unexpected),
-            Err(error)
-                if matches!(error.code(), Some(ErrorCode::NotFound | ErrorCode::Unsupported)) =>
-            {
-                Ok(FenceStatus::default())
-            }
-            Err(error) => Err(error),
+        match self.look_up(ClassicRequest::FenceGet { node })? {
+            Some(Reply::Fence(status)) => Ok(status),
+            Some(_) => Err(Error::Unexpected),
+            None => Ok(FenceStatus::default()),
         }
     }
 
@@ -299,16 +288,10 @@ impl Connection {
     /// # Errors
     /// Fails without such a reply, for example when the daemon's release has no groups.
     pub fn groups(&mut self) -> Result<Vec<ListedGroup>, Error> {
-        let mut groups = Vec::new();
-        let mut reply = self.request(Request::GroupList)?;
-        loop {
-            let Reply::GroupList(chunk) = reply else { return Err(Error::Unexpected) };
-            groups.extend(chunk.groups);
-            if chunk.last {
-                return Ok(groups);
-            }
-            reply = self.receive_reply()?;
-        }
+        self.request_chunks(Request::GroupList, |reply| match reply {
+            Reply::GroupList(chunk) => Some((chunk.groups, chunk.last)),
+            _ => None,
+        })
     }
 
     /// Makes the daemon leave the cluster and end. Returns when the daemon has accepted the
@@ -336,10 +319,7 @@ impl Connection {
         remove: bool,
         patience: Option<Duration>,
     ) -> Result<(), Error> {
-        let request = Request::Classic(ClassicRequest::Shutdown { anyway, remove });
-        let message = Message::Request(request);
-        let incoming = self.wire.exchange_slowly(&message, self.patience, patience)?;
-        Self::expect_done(Self::expect_reply(incoming)?)
+        self.execute_within(Request::Classic(ClassicRequest::Shutdown { anyway, remove }), patience)
     }
 
     /// Proposes the configuration in the file of this node, which must have this version; 0 stands
@@ -350,10 +330,7 @@ impl Connection {
     /// Fails when the daemon refuses, for example because of an error in its file.
     pub fn set_config_version(&mut self, version: u64) -> Result<(), Error> {
         let request = Request::Classic(ClassicRequest::SetConfigVersion { version });
-        let limit = self.patience.max(SWITCH_TIMEOUT);
-        let message = Message::Request(request);
-        let incoming = self.wire.exchange_slowly(&message, self.patience, Some(limit))?;
-        Self::expect_done(Self::expect_reply(incoming)?)
+        self.execute_within(request, Some(self.patience.max(SWITCH_TIMEOUT)))
     }
 
     /// Enables debug messages in the daemon's log; `mask` has the bits of
@@ -398,16 +375,10 @@ impl Connection {
     /// # Errors
     /// When there is no such answer.
     pub fn logs(&mut self) -> Result<Vec<String>, Error> {
-        let mut lines = Vec::new();
-        let mut reply = self.request(Request::Logs)?;
-        loop {
-            let Reply::Logs(chunk) = reply else { return Err(Error::Unexpected) };
-            lines.extend(chunk.lines);
-            if chunk.last {
-                return Ok(lines);
-            }
-            reply = self.receive_reply()?;
-        }
+        self.request_chunks(Request::Logs, |reply| match reply {
+            Reply::Logs(chunk) => Some((chunk.lines, chunk.last)),
+            _ => None,
+        })
     }
 
     /// The events that the daemon remembers, oldest first.
@@ -415,20 +386,10 @@ impl Connection {
     /// # Errors
     /// When there is no such answer.
     pub fn past_events(&mut self) -> Result<Vec<EventMessage>, Error> {
-        let mut events = Vec::new();
-        let question = Message::Request(Request::PastEvents);
-        let mut incoming = self.wire.exchange(&question, self.patience)?;
-        loop {
-            match incoming {
-                Some(Message::Event(event)) => events.push(event),
-                // An event of a newer daemon.
-                Some(Message::Unknown { kind }) if kind::is_event(kind) => {}
-                incoming => match Self::expect_reply(incoming)? {
-                    Reply::Done => return Ok(events),
-                    _ => return Err(Error::Unexpected),
-                },
-            }
-            incoming = self.wire.receive(Some(self.patience))?;
+        self.send(Request::PastEvents)?;
+        match self.receive_events()? {
+            (events, Reply::Done) => Ok(events),
+            _ => Err(Error::Unexpected),
         }
     }
 
@@ -438,32 +399,21 @@ impl Connection {
     /// # Errors
     /// When there is no such answer.
     pub fn member_events(&mut self) -> Result<Vec<MemberRecords>, Error> {
-        let mut members = Vec::new();
-        let question = Message::Request(Request::MemberEvents);
-        let mut incoming = self.wire.exchange(&question, self.patience)?;
-        loop {
-            match (incoming, members.last_mut()) {
-                (Some(Message::Event(event)), Some(MemberRecords { events: Some(events), .. })) => {
-                    events.push(event);
-                }
-                // An event of a newer daemon.
-                (Some(Message::Unknown { kind }), _) if kind::is_event(kind) => {}
-                (incoming, _) => match Self::expect_reply(incoming) {
-                    Ok(Reply::MemberEvents(member)) => members.push(MemberRecords {
-                        node: member.node,
-                        events: member.answered.then(Vec::new),
-                    }),
-                    Ok(Reply::Done) => return Ok(members),
-                    Ok(_) => return Err(Error::Unexpected),
-                    Err(Error::Refused(error)) if error.code == ErrorCode::Unsupported => {
-                        let (node, events) = (self.status()?.node, Some(self.past_events()?));
-                        return Ok(vec![MemberRecords { node, events }]);
-                    }
-                    Err(error) => return Err(error),
-                },
+        let mut reply = match self.request(Request::MemberEvents) {
+            Err(error) if error.code() == Some(ErrorCode::Unsupported) => {
+                let (node, events) = (self.status()?.node, Some(self.past_events()?));
+                return Ok(vec![MemberRecords { node, events }]);
             }
-            incoming = self.wire.receive(Some(self.patience))?;
+            reply => reply?,
+        };
+        let mut members = Vec::new();
+        while let Reply::MemberEvents(member) = reply {
+            let events;
+            (events, reply) = self.receive_events()?;
+            let events = member.answered.then_some(events);
+            members.push(MemberRecords { node: member.node, events });
         }
+        expect_done(reply).map(|()| members)
     }
 
     /// The content of the flight recorder, as a file. Admin socket only.
@@ -484,18 +434,10 @@ impl Connection {
 
     /// Requests a file, and puts its parts together.
     fn file(&mut self, request: Request) -> Result<Vec<u8>, Error> {
-        let mut file = Vec::new();
-        let mut reply = self.request(request)?;
-        loop {
-            let (Reply::Configuration(chunk) | Reply::Recorder(chunk)) = reply else {
-                return Err(Error::Unexpected);
-            };
-            file.extend(chunk.bytes);
-            if chunk.last {
-                return Ok(file);
-            }
-            reply = self.receive_reply()?;
-        }
+        self.request_chunks(request, |reply| match reply {
+            Reply::Configuration(chunk) | Reply::Recorder(chunk) => Some((chunk.bytes, chunk.last)),
+            _ => None,
+        })
     }
 
     /// Turns the connection into a stream of events. The current view and quorum state come first.
@@ -513,42 +455,82 @@ impl Connection {
     /// # Errors
     /// [`Error::TimedOut`] when the connection is still open.
     pub fn wait_for_end(mut self, patience: Option<Duration>) -> Result<(), Error> {
-        match self.wire.receive(patience) {
-            Ok(None) | Err(Error::Closed) => Ok(()),
-            Ok(Some(Message::Reply(Reply::Error(error)))) => Err(Error::Refused(error)),
-            Ok(Some(_)) => Err(Error::Unexpected),
+        match self.wire.receive_answer(patience) {
+            Ok(_) => Err(Error::Unexpected),
+            Err(Error::Closed) => Ok(()),
             Err(error) => Err(error),
         }
     }
 
     /// Sends a request whose reply is only a confirmation.
     fn execute(&mut self, request: Request) -> Result<(), Error> {
-        Self::expect_done(self.request(request)?)
+        self.execute_within(request, Some(self.patience))
     }
 
-    fn expect_done(reply: Reply) -> Result<(), Error> {
-        match reply {
-            Reply::Done => Ok(()),
+    /// Does the same with another limit for the reply; `None` is no limit.
+    fn execute_within(&mut self, request: Request, limit: Option<Duration>) -> Result<(), Error> {
+        self.send(request)?;
+        expect_done(self.receive_reply(limit)?)
+    }
+
+    fn request(&mut self, request: Request) -> Result<Reply, Error> {
+        self.send(request)?;
+        self.receive_reply(Some(self.patience))
+    }
+
+    /// Returns `None` if the object does not exist, or an older daemon does not know the request.
+    fn look_up(&mut self, request: ClassicRequest) -> Result<Option<Reply>, Error> {
+        let reply = self.request(Request::Classic(request));
+        match reply.as_ref().err().and_then(Error::code) {
+            Some(ErrorCode::NotFound | ErrorCode::Unsupported) => Ok(None),
+            _ => reply.map(Some),
+        }
+    }
+
+    /// Puts the parts of a reply together. `chunk` returns the items of one, and whether it is the
+    /// last.
+    fn request_chunks<T>(
+        &mut self,
+        request: Request,
+        chunk: fn(Reply) -> Option<(Vec<T>, bool)>,
+    ) -> Result<Vec<T>, Error> {
+        self.send(request)?;
+        let mut all = Vec::new();
+        loop {
+            let reply = self.receive_reply(Some(self.patience))?;
+            let (items, is_last) = chunk(reply).ok_or(Error::Unexpected)?;
+            all.extend(items);
+            if is_last {
+                return Ok(all);
+            }
+        }
+    }
+
+    fn send(&mut self, request: Request) -> Result<(), Error> {
+        self.wire.send(&Message::Request(request), self.patience)
+    }
+
+    fn receive_reply(&mut self, limit: Option<Duration>) -> Result<Reply, Error> {
+        match self.wire.receive_answer(limit)? {
+            Message::Reply(reply) => Ok(reply),
             _ => Err(Error::Unexpected),
         }
     }
 
-    fn request(&mut self, request: Request) -> Result<Reply, Error> {
-        let incoming = self.wire.exchange(&Message::Request(request), self.patience)?;
-        Self::expect_reply(incoming)
-    }
-
-    fn receive_reply(&mut self) -> Result<Reply, Error> {
-        let incoming = self.wire.receive(Some(self.patience))?;
-        Self::expect_reply(incoming)
-    }
-
-    fn expect_reply(incoming: Option<Message>) -> Result<Reply, Error> {
-        match incoming {
-            Some(Message::Reply(Reply::Error(error))) => Err(Error::Refused(error)),
-            Some(Message::Reply(reply)) => Ok(reply),
-            Some(_) => Err(Error::Unexpected),
-            None => Err(Error::Closed),
+    /// Receives the next reply, and the events before it.
+    fn receive_events(&mut self) -> Result<(Vec<EventMessage>, Reply), Error> {
+        let mut events = Vec::new();
+        loop {
+            match self.wire.receive_answer(Some(self.patience))? {
+                Message::Event(event) => events.push(event),
+                Message::Reply(reply) => return Ok((events, reply)),
+                _ => return Err(Error::Unexpected),
+            }
         }
     }
+}
+
+/// Checks the reply to a request that is only confirmed.
+pub(crate) fn expect_done(reply: Reply) -> Result<(), Error> {
+    if reply == Reply::Done { Ok(()) } else { Err(Error::Unexpected) }
 }

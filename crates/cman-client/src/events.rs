@@ -1,7 +1,7 @@
 //! Events as an iterator.
 
 use crate::{error::Error, wire::Wire};
-use cman_ipc::{EventMessage, Message, kind};
+use cman_ipc::{EventMessage, Message};
 use std::{
     os::fd::{AsFd, BorrowedFd},
     time::Duration,
@@ -30,14 +30,10 @@ impl Events {
         &mut self,
         patience: Option<Duration>,
     ) -> Result<Option<EventMessage>, Error> {
-        loop {
-            match self.wire.receive(patience)? {
-                Some(Message::Event(event)) => return Ok(Some(event)),
-                // An event of a newer daemon that this release does not know.
-                Some(Message::Unknown { kind }) if kind::is_event(kind) => {}
-                Some(_) => return Err(Error::Unexpected),
-                None => return Ok(None),
-            }
+        match self.wire.receive(patience)? {
+            Some(Message::Event(event)) => Ok(Some(event)),
+            Some(_) => Err(Error::Unexpected),
+            None => Ok(None),
         }
     }
 }
@@ -53,6 +49,6 @@ impl Iterator for Events {
 /// Readable when an event arrives or the daemon closes the connection.
 impl AsFd for Events {
     fn as_fd(&self) -> BorrowedFd<'_> {
-        self.wire.as_fd()
+        self.wire.socket.as_fd()
     }
 }

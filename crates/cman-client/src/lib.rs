@@ -34,6 +34,7 @@
 #![forbid(unsafe_code)]
 
 pub mod connection;
+mod daemon_socket;
 pub mod environment;
 pub mod error;
 pub mod events;

@@ -21,27 +21,21 @@ pub use pending::{PendingReply, PendingSend};
 
 use crate::{
     connection::{REPLY_TIMEOUT, Socket},
+    daemon_socket::{DaemonSocket, from_now},
     error::Error,
     wire::Wire,
 };
 use cman_io::{passed_fds, shared_queue::QueueWriter};
 use cman_ipc::{
-    Channel, CorosyncRequest, Hello, Message, Reply, Request, Welcome,
+    Channel, CorosyncRequest, Message, Reply, Request, Welcome,
     hello::{Session, Ticket},
 };
 use pending::{ReplyQueue, SendBuffer, SharedQueue};
-use rustix::{
-    event::{PollFd, PollFlags, Timespec, poll},
-    io::Errno,
-    net::{Shutdown, shutdown},
-};
+use rustix::event::PollFlags;
 use std::{
     io,
-    os::{
-        fd::{AsFd, BorrowedFd},
-        unix::net::UnixStream,
-    },
-    path::{Path, PathBuf},
+    os::fd::{AsFd, BorrowedFd},
+    path::Path,
     sync::{Mutex, MutexGuard, PoisonError},
     thread::sleep,
     time::Duration,
@@ -77,8 +71,7 @@ const SHARED_RETRY_PAUSE: Duration = Duration::from_millis(1);
 /// A connection for requests and their replies. Replies may take any time.
 #[derive(Debug)]
 pub struct RequestConnection {
-    stream: UnixStream,
-    socket: PathBuf,
+    socket: DaemonSocket,
     welcome: Welcome,
     /// Locked briefly, never while this client waits.
     replies: Mutex<ReplyQueue>,
@@ -132,12 +125,10 @@ impl RequestConnection {
         patience: Duration,
         channel: Channel,
     ) -> Result<Self, Error> {
-        let hello = Hello { channel, ..Hello::from_program(program) };
-        let (wire, welcome) = Wire::greet(&run_dir.join(socket.file()), hello, patience)?;
-        // The daemon sends nothing after the greeting until it receives a request.
-        let (stream, socket) = wire.into_stream();
+        let (wire, welcome) =
+            Wire::greet(&run_dir.join(socket.file()), program, channel, patience)?;
         let (replies, outgoing) = (Mutex::default(), Mutex::default());
-        Ok(Self { stream, socket, welcome, replies, outgoing, shares_memory: false })
+        Ok(Self { socket: wire.socket, welcome, replies, outgoing, shares_memory: false })
     }
 
     /// Sends all later requests through memory that the daemon shares with this process. So a
@@ -154,20 +145,20 @@ impl RequestConnection {
             if let Some(message) = replies.decoder.next_message()? {
                 break message;
             }
-            match passed_fds::receive(&self.stream, &mut bytes) {
+            match passed_fds::receive(&self.socket, &mut bytes) {
                 Ok((0, _)) => return Err(Error::Closed),
                 Ok((len, passed)) => {
                     replies.decoder.feed(bytes.get(..len).unwrap_or_default());
                     descriptor = descriptor.or(passed);
                 }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(failed(&self.socket, error)),
+                Err(error) => return Err(self.socket.failed(error)),
             }
         };
         drop(replies);
         if let (Message::Reply(Reply::Done), Some(descriptor)) = (reply, descriptor) {
-            let queue = QueueWriter::open(&descriptor);
-            let queue = queue.map_err(|error| failed(&self.socket, error))?;
+            let queue =
+                QueueWriter::open(&descriptor).map_err(|error| self.socket.failed(error))?;
             lock(&self.outgoing).shared = Some(SharedQueue::new(queue));
             self.shares_memory = true;
         }
@@ -197,12 +188,7 @@ impl RequestConnection {
     /// unusable.
     pub fn request(&self, request: Request) -> Result<Reply, Error> {
         let mut pending = self.begin_request(request)?;
-        loop {
-            match pending.step()? {
-                Progress::Done(reply) => return Ok(reply),
-                Progress::Waits(wait) => self.wait(wait)?,
-            }
-        }
+        complete(|| pending.step(), |wait| self.wait(wait))
     }
 
     /// The same in steps that never block.
@@ -220,12 +206,7 @@ impl RequestConnection {
     /// Fails when the request is too long or the connection is unusable.
     pub fn send(&self, request: Request) -> Result<(), Error> {
         let mut pending = self.begin_send(request)?;
-        loop {
-            match pending.step()? {
-                Progress::Done(()) => return Ok(()),
-                Progress::Waits(wait) => self.wait(wait)?,
-            }
-        }
+        complete(|| pending.step(), |wait| self.wait(wait))
     }
 
     /// Sends a request that has no reply if the socket has room. Returns `false` if it has none;
@@ -282,55 +263,43 @@ impl RequestConnection {
     /// Returns whether the daemon or this side closed the connection. Never blocks.
     #[must_use]
     pub fn is_closed(&self) -> bool {
-        let mut fds = [PollFd::new(&self.stream, PollFlags::RDHUP)];
-        let gone = PollFlags::RDHUP | PollFlags::HUP | PollFlags::ERR | PollFlags::NVAL;
-        match poll(&mut fds, Some(&Timespec::default())) {
-            Ok(_) => fds.iter().any(|fd| fd.revents().intersects(gone)),
-            Err(_) => false,
-        }
+        self.socket.is_closed()
     }
 
     /// Closes the connection. Threads that wait on it get an error.
     pub fn close(&self) {
-        // Fails only if the connection is closed already.
-        let _closed = shutdown(&self.stream, Shutdown::Both);
+        self.socket.close();
     }
 
     fn wait(&self, wait: Wait) -> Result<(), Error> {
-        if self.shares_memory && wait == Wait::Turn {
-            sleep(SHARED_RETRY_PAUSE);
-            return Ok(());
+        match wait {
+            Wait::Arrival => self.socket.wait(PollFlags::IN, None).map(drop),
+            Wait::Room => self.socket.wait(PollFlags::OUT, None).map(drop),
+            Wait::Turn if self.shares_memory => {
+                sleep(SHARED_RETRY_PAUSE);
+                Ok(())
+            }
+            Wait::Turn => self.socket.wait(PollFlags::empty(), from_now(RETRY_PAUSE)).map(drop),
         }
-        wait_for(self, wait).map_err(|error| self.failed(error))
-    }
-
-    fn failed(&self, error: Errno) -> Error {
-        failed(&self.socket, error.into())
     }
 }
 
 impl AsFd for RequestConnection {
     fn as_fd(&self) -> BorrowedFd<'_> {
-        self.stream.as_fd()
+        self.socket.as_fd()
     }
 }
 
-fn wait_for(socket: impl AsFd, wait: Wait) -> Result<(), Errno> {
-    let (flags, limit) = match wait {
-        Wait::Arrival => (PollFlags::IN, None),
-        Wait::Room => (PollFlags::OUT, None),
-        Wait::Turn => (PollFlags::empty(), Timespec::try_from(RETRY_PAUSE).ok()),
-    };
-    match poll(&mut [PollFd::new(&socket, flags)], limit.as_ref()) {
-        Ok(_) | Err(Errno::INTR) => Ok(()),
-        Err(error) => Err(error),
-    }
-}
-
-fn failed(socket: &Path, source: io::Error) -> Error {
-    match source.kind() {
-        io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe => Error::Closed,
-        _ => Error::Io { socket: socket.to_owned(), source },
+/// Repeats a step until the operation is complete.
+fn complete<T>(
+    mut step: impl FnMut() -> Result<Progress<T>, Error>,
+    wait: impl Fn(Wait) -> Result<(), Error>,
+) -> Result<T, Error> {
+    loop {
+        match step()? {
+            Progress::Done(result) => return Ok(result),
+            Progress::Waits(what) => wait(what)?,
+        }
     }
 }
 

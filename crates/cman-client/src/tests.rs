@@ -202,14 +202,11 @@ fn turned_away(early: bool) {
     });
     let mut wire = Wire::connect(&socket, REPLY_TIMEOUT).unwrap();
     let hello = Message::Hello(Hello::from_program("test"));
-    let input = if early {
-        wire.exchange(&hello, REPLY_TIMEOUT)
-    } else {
+    if !early {
         daemon.join().unwrap();
-        wire.exchange(&hello, REPLY_TIMEOUT)
-    };
-    match input.unwrap() {
-        Some(Message::Reply(Reply::Error(error))) => assert_eq!(error.text, "No."),
+    }
+    match wire.send(&hello, REPLY_TIMEOUT).and_then(|()| wire.receive_answer(Some(REPLY_TIMEOUT))) {
+        Err(Error::Refused(error)) => assert_eq!(error.text, "No."),
         other => panic!("{other:?}"),
     }
 }

@@ -2,24 +2,17 @@
 
 use super::{
     GroupName, Incoming, ListedGroup, Lost, Process,
-    protocol::{self, GroupProtocol, OUT_BYTES, READ_BYTES, is_closed},
+    protocol::{self, GroupProtocol, OUT_BYTES},
 };
 use crate::{
-    connection::{REPLY_TIMEOUT, Socket},
+    connection::{REPLY_TIMEOUT, expect_done},
+    daemon_socket::from_now,
     error::Error,
-    wire::{Wire, from_now},
 };
 use cman_ipc::{Reply, Request, Welcome};
-use rustix::{
-    event::{PollFd, PollFlags, Timespec, poll},
-    io::Errno,
-};
+use rustix::event::PollFlags;
 use std::{
-    io::{self, Read, Write},
-    os::{
-        fd::{AsFd, BorrowedFd},
-        unix::net::UnixStream,
-    },
+    os::fd::{AsFd, BorrowedFd},
     path::{Path, PathBuf},
     thread,
     time::{Duration, Instant},
@@ -33,11 +26,7 @@ const AGAIN_AFTER: Duration = Duration::from_millis(100);
 pub struct Groups {
     run_dir: PathBuf,
     program: String,
-    stream: UnixStream,
-    socket: PathBuf,
-    welcome: Welcome,
-    group_protocol: GroupProtocol,
-    buffer: Box<[u8]>,
+    protocol: GroupProtocol,
     /// The longest time without any progress of the daemon while this process waits for it; `None`
     /// is no limit.
     patience: Option<Duration>,
@@ -85,35 +74,21 @@ impl Groups {
         pid: u32,
         patience: Option<Duration>,
     ) -> Result<Self, Error> {
-        let greeting = patience.unwrap_or(REPLY_TIMEOUT);
-        let mut wire = Wire::connect(&run_dir.join(Socket::Public.file()), greeting)?;
-        let (welcome, me) =
-            protocol::accept_welcome(wire.exchange(&protocol::hello(program), greeting)?, pid)?;
-        // The daemon sends nothing after the greeting until it receives a request.
-        let (stream, socket) = wire.into_stream();
-        stream.set_nonblocking(true).map_err(|error| Error::connecting(socket.clone(), error))?;
-        Ok(Self {
-            run_dir: run_dir.to_owned(),
-            program: program.to_owned(),
-            stream,
-            socket,
-            welcome,
-            group_protocol: GroupProtocol::new(me),
-            buffer: vec![0; READ_BYTES].into(),
-            patience,
-        })
+        let protocol =
+            GroupProtocol::open(run_dir, program, pid, patience.unwrap_or(REPLY_TIMEOUT))?;
+        Ok(Self { run_dir: run_dir.to_owned(), program: program.to_owned(), protocol, patience })
     }
 
     /// The daemon's process id and release.
     #[must_use]
     pub const fn daemon(&self) -> &Welcome {
-        &self.welcome
+        &self.protocol.welcome
     }
 
     /// The address of this process in groups.
     #[must_use]
     pub const fn own_process(&self) -> Process {
-        self.group_protocol.me()
+        self.protocol.me
     }
 
     /// The former name of [`own_process`](Self::own_process).
@@ -131,7 +106,7 @@ impl Groups {
     /// Fails when this process is already a member ([`Error::code`] `Exists`), when an earlier
     /// membership has not ended yet ([`Error::is_busy`]), or without a reply.
     pub fn join(&mut self, group: &GroupName) -> Result<(), Error> {
-        self.request(self.group_protocol.join(group)).and_then(protocol::expect_done)
+        self.request(self.protocol.join(group)).and_then(expect_done)
     }
 
     /// Requests to leave a group. Messages arrive until the [`GroupConfig`](cman_ipc::GroupConfig)
@@ -140,7 +115,7 @@ impl Groups {
     /// # Errors
     /// Fails when this process is not a member, or without a reply.
     pub fn leave(&mut self, group: &GroupName) -> Result<(), Error> {
-        self.request(Request::GroupLeave { group: group.clone() }).and_then(protocol::expect_done)
+        self.request(Request::GroupLeave { group: group.clone() }).and_then(expect_done)
     }
 
     /// The current members of a group, in ascending order.
@@ -167,7 +142,7 @@ impl Groups {
     /// # Errors
     /// Fails without a reply.
     pub fn subscribe(&mut self) -> Result<(), Error> {
-        self.request(Request::Subscribe).and_then(protocol::expect_done)
+        self.request(Request::Subscribe).and_then(expect_done)
     }
 
     /// Sends a message to all members of a group, including this process. With `safe` it is
@@ -179,13 +154,13 @@ impl Groups {
     /// [`GROUP_MESSAGE_MAX`](super::GROUP_MESSAGE_MAX), when too many events wait to be
     /// [received](Self::receive), or when the connection is broken.
     pub fn send(&mut self, group: &GroupName, payload: &[u8], safe: bool) -> Result<(), Error> {
-        if self.group_protocol.out().len() >= OUT_BYTES {
+        if self.protocol.unwritten() >= OUT_BYTES {
             // This comes first, so that a message for which this function fails was not sent.
             self.write_down_to(OUT_BYTES - 1)?;
         }
-        self.group_protocol.send(group, payload, safe)?;
-        if self.group_protocol.out().len() >= OUT_BYTES {
-            self.write()?;
+        self.protocol.send(group, payload, safe)?;
+        if self.protocol.unwritten() >= OUT_BYTES {
+            self.protocol.write()?;
         }
         Ok(())
     }
@@ -204,19 +179,19 @@ impl Groups {
     /// # Errors
     /// Fails without a reply.
     pub fn confirm(&mut self) -> Result<(), Error> {
-        self.request(Request::GroupFlush).and_then(protocol::expect_done)
+        self.request(Request::GroupFlush).and_then(expect_done)
     }
 
     /// The number of own messages that this process has not received back.
     #[must_use]
     pub const fn unconfirmed(&self) -> u64 {
-        self.group_protocol.unconfirmed()
+        self.protocol.unconfirmed
     }
 
     /// The state that would be lost with this connection.
     #[must_use]
     pub fn lost(&self) -> Lost {
-        self.group_protocol.lost()
+        self.protocol.lost()
     }
 
     /// Returns the next event. `patience` limits the wait, `None` is no limit; the result is `None`
@@ -228,14 +203,13 @@ impl Groups {
     pub fn receive(&mut self, patience: Option<Duration>) -> Result<Option<Incoming>, Error> {
         let deadline = patience.and_then(from_now);
         loop {
-            if let Some(incoming) = self.group_protocol.next()? {
+            if let Some(incoming) = self.protocol.next()? {
                 return Ok(Some(incoming));
             }
-            if let Err(end) = self.write() {
-                return self.group_protocol.next_or(end).map(Some);
-            }
-            if !self.read()? && !self.wait(deadline)? {
-                return Ok(None);
+            match self.transfer(deadline) {
+                Ok(true) => {}
+                Ok(false) => return Ok(None),
+                Err(end) => return self.protocol.next_or(end).map(Some),
             }
         }
     }
@@ -248,14 +222,9 @@ impl Groups {
     /// Fails with the error of the last attempt when no daemon answered in time.
     pub fn reconnect(&mut self, patience: Duration) -> Result<Lost, Error> {
         let deadline = from_now(patience);
-        let lost = self.group_protocol.lost();
+        let lost = self.protocol.lost();
         loop {
-            match Self::connect(
-                &self.run_dir,
-                &self.program,
-                self.group_protocol.me().pid,
-                self.patience,
-            ) {
+            match Self::connect(&self.run_dir, &self.program, self.protocol.me.pid, self.patience) {
                 Ok(new) => {
                     *self = new;
                     return Ok(lost);
@@ -270,106 +239,37 @@ impl Groups {
 
     fn request(&mut self, request: Request) -> Result<Reply, Error> {
         self.write_down_to(0)?;
-        self.group_protocol.buffer_all()?;
-        if self.group_protocol.is_full() {
-            return Err(Error::Unread);
-        }
-        self.group_protocol.queue_request(request)?;
+        self.protocol.queue_request(request)?;
         loop {
-            if let Some(reply) = self.group_protocol.reply()? {
+            if let Some(reply) = self.protocol.reply()? {
                 return Ok(reply);
             }
-            if self.group_protocol.is_full() {
-                return Err(Error::Unread);
-            }
-            self.write()?;
-            if !self.read()? {
-                self.wait_for_daemon()?;
-            }
+            self.wait_for_daemon()?;
         }
     }
 
     /// Writes until at most `len` bytes are left, and reads meanwhile.
     fn write_down_to(&mut self, len: usize) -> Result<(), Error> {
-        self.write()?;
-        while self.group_protocol.out().len() > len {
-            self.group_protocol.buffer_all()?;
-            if self.group_protocol.is_full() {
-                return Err(Error::Unread);
-            }
-            // The daemon reads only after it could send its own messages.
-            if !self.read()? {
-                self.wait_for_daemon()?;
-            }
-            self.write()?;
+        self.protocol.write()?;
+        while self.protocol.must_write(len)? {
+            self.wait_for_daemon()?;
         }
         Ok(())
     }
 
-    /// Writes as much as the socket takes.
-    fn write(&mut self) -> Result<(), Error> {
-        while !self.group_protocol.out().is_empty() {
-            match self.stream.write(self.group_protocol.out()) {
-                Ok(len) => self.group_protocol.written(len),
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
-                // The daemon's reason for closing may still be unread.
-                Err(error) if is_closed(&error) => return self.read_close_reason(),
-                Err(error) => return Err(self.group_protocol.failed(&self.socket, error)),
-            }
-        }
-        Ok(())
+    /// Transfers or waits, at most as long as the daemon may make no progress.
+    fn wait_for_daemon(&mut self) -> Result<(), Error> {
+        let Some(after) = self.patience else { return self.transfer(None).map(drop) };
+        if self.transfer(from_now(after))? { Ok(()) } else { Err(Error::TimedOut { after }) }
     }
 
-    /// The daemon closed the connection during a write: reads its reason.
-    fn read_close_reason(&mut self) -> Result<(), Error> {
-        while self.read()? {
-            self.group_protocol.buffer_all()?;
+    /// Writes or reads once, or waits until that is possible. Returns false at the deadline.
+    fn transfer(&mut self, deadline: Option<Instant>) -> Result<bool, Error> {
+        if self.protocol.write()? || self.protocol.read()? {
+            return Ok(true);
         }
-        Err(Error::Closed)
-    }
-
-    /// Reads once. Returns whether there was data.
-    fn read(&mut self) -> Result<bool, Error> {
-        loop {
-            match self.stream.read(&mut self.buffer) {
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                read => return self.group_protocol.handle_read(&self.socket, &self.buffer, read),
-            }
-        }
-    }
-
-    /// Waits until the socket is ready, at most as long as the daemon may make no progress.
-    fn wait_for_daemon(&self) -> Result<(), Error> {
-        let Some(after) = self.patience else { return self.wait(None).map(drop) };
-        if self.wait(from_now(after))? { Ok(()) } else { Err(Error::TimedOut { after }) }
-    }
-
-    /// Waits until the socket is readable, or writable if there is something to write. Returns
-    /// whether it is.
-    fn wait(&self, deadline: Option<Instant>) -> Result<bool, Error> {
-        let write =
-            if self.group_protocol.out().is_empty() { PollFlags::empty() } else { PollFlags::OUT };
-        let mut fds = [PollFd::new(&self.stream, PollFlags::IN | write)];
-        loop {
-            let left = deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
-            if left == Some(Duration::ZERO) {
-                return Ok(false);
-            }
-            let timeout = left.map(|left| Timespec {
-                tv_sec: i64::try_from(left.as_secs()).unwrap_or(i64::MAX),
-                tv_nsec: left.subsec_nanos().into(),
-            });
-            match poll(&mut fds, timeout.as_ref()) {
-                Ok(ready) => return Ok(ready > 0),
-                // Continue with the remaining time, so that repeated signals do not prolong the
-                // wait.
-                Err(Errno::INTR) => {}
-                Err(error) => {
-                    return Err(Error::Io { socket: self.socket.clone(), source: error.into() });
-                }
-            }
-        }
+        let write = if self.protocol.unwritten() > 0 { PollFlags::OUT } else { PollFlags::empty() };
+        self.protocol.socket.wait(PollFlags::IN | write, deadline)
     }
 }
 
@@ -377,6 +277,6 @@ impl Groups {
 /// call [`receive`](Groups::receive) with a timeout of zero until it returns nothing.
 impl AsFd for Groups {
     fn as_fd(&self) -> BorrowedFd<'_> {
-        self.stream.as_fd()
+        self.protocol.socket.as_fd()
     }
 }

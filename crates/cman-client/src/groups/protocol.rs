@@ -1,22 +1,23 @@
-//! The protocol for groups, without the socket.
+//! The connection for groups, in steps that never block. The two kinds of `Groups` add the waiting.
 
 use super::{GROUP_MESSAGE_MAX, GroupName, Incoming, Lost, Process};
-use crate::error::Error;
+use crate::{connection::Socket, daemon_socket::DaemonSocket, error::Error, wire::Wire};
 use bytes::{Buf, BytesMut};
 use cman_ipc::{
-    Decoder, ErrorReply, GroupEvent, Hello, ListedGroup, Message, Reply, Request, Welcome, encode,
-    group, kind,
+    Channel, Decoder, ErrorReply, GroupEvent, ListedGroup, Message, Reply, Request, Welcome,
+    encode, group, kind,
 };
+use rustix::net::RecvFlags;
 use std::{
     collections::{BTreeSet, VecDeque},
-    io,
     path::Path,
+    time::Duration,
 };
 
 /// Bytes to send that are buffered before they are written.
 pub(super) const OUT_BYTES: usize = 64 << 10;
 /// The size of the read buffer in bytes.
-pub(super) const READ_BYTES: usize = 128 << 10;
+const READ_BYTES: usize = 128 << 10;
 /// The limit in bytes for events that arrived during a request. Above it nothing more is read.
 const BUFFERED_BYTES_MAX: usize = 64 << 20;
 /// The size in bytes that a buffered event counts for, in addition to its payload.
@@ -25,18 +26,22 @@ const EVENT_OVERHEAD_BYTES: usize = 128;
 /// The state of one connection.
 #[derive(Debug)]
 pub(super) struct GroupProtocol {
+    pub(super) socket: DaemonSocket,
+    pub(super) welcome: Welcome,
+    read_buffer: Box<[u8]>,
     decoder: Decoder,
     /// Bytes to send.
     out: BytesMut,
     /// Events that arrived during a request.
     buffered: VecDeque<Incoming>,
     buffered_bytes: usize,
-    me: Process,
+    /// The address of this process in groups.
+    pub(super) me: Process,
     groups: BTreeSet<GroupName>,
     /// Requests without a reply, oldest first. The caller waits only for the last one.
     pending: VecDeque<PendingRequest>,
     /// Own messages that were neither refused nor received back.
-    unconfirmed: u64,
+    pub(super) unconfirmed: u64,
     /// An error that arrived last and that answers no current request: a late reply, or the reason
     /// why the daemon closes the connection.
     final_error: Option<ErrorReply>,
@@ -53,31 +58,21 @@ enum PendingRequest {
     Other,
 }
 
-/// The greeting of this client.
-pub(super) fn hello(program: &str) -> Message {
-    Message::Hello(Hello::from_program(program))
-}
-
-/// Checks the daemon's answer to the greeting. Fails if the daemon has no groups.
-pub(super) fn accept_welcome(
-    answer: Option<Message>,
-    pid: u32,
-) -> Result<(Welcome, Process), Error> {
-    match answer {
-        Some(Message::Welcome(welcome)) => {
-            let session = welcome.session.ok_or(Error::NoGroups)?;
-            Ok((welcome, Process { node: session.node, pid }))
-        }
-        Some(Message::Reply(Reply::Error(error))) => Err(Error::Refused(error)),
-        Some(_) => Err(Error::Unexpected),
-        None => Err(Error::Closed),
-    }
-}
-
 impl GroupProtocol {
-    /// The state after the greeting, for this process.
-    pub(super) fn new(me: Process) -> Self {
-        Self {
+    /// Connects as the process `pid`. This blocks. It fails if the daemon has no groups.
+    pub(super) fn open(
+        run_dir: &Path,
+        program: &str,
+        pid: u32,
+        patience: Duration,
+    ) -> Result<Self, Error> {
+        let socket = run_dir.join(Socket::Public.file());
+        let (wire, welcome) = Wire::greet(&socket, program, Channel::Stream, patience)?;
+        let me = Process { node: welcome.session.ok_or(Error::NoGroups)?.node, pid };
+        Ok(Self {
+            socket: wire.socket,
+            welcome,
+            read_buffer: vec![0; READ_BYTES].into(),
             decoder: Decoder::new(),
             out: BytesMut::new(),
             buffered: VecDeque::new(),
@@ -87,12 +82,7 @@ impl GroupProtocol {
             pending: VecDeque::new(),
             unconfirmed: 0,
             final_error: None,
-        }
-    }
-
-    /// The address of this process in groups.
-    pub(super) const fn me(&self) -> Process {
-        self.me
+        })
     }
 
     /// The state that is lost when the connection ends.
@@ -100,13 +90,10 @@ impl GroupProtocol {
         Lost { groups: self.groups.iter().cloned().collect(), unconfirmed: self.unconfirmed }
     }
 
-    /// Own messages that were not received back.
-    pub(super) const fn unconfirmed(&self) -> u64 {
-        self.unconfirmed
-    }
-
     /// Buffers a request. It is pending until [`Self::reply`] has returned its reply.
     pub(super) fn queue_request(&mut self, request: Request) -> Result<(), Error> {
+        self.buffer_all()?;
+        self.check_room()?;
         let pending = match &request {
             // Events of the group may arrive before the reply.
             Request::GroupJoin { group, .. } => {
@@ -139,37 +126,55 @@ impl GroupProtocol {
         Ok(())
     }
 
-    /// The bytes to write.
-    pub(super) fn out(&self) -> &[u8] {
-        &self.out
+    /// The number of bytes that are not written yet.
+    pub(super) fn unwritten(&self) -> usize {
+        self.out.len()
     }
 
-    /// Removes `len` written bytes from the buffer.
-    pub(super) fn written(&mut self, len: usize) {
-        self.out.advance(len);
+    /// Returns whether more than `len` bytes are not written yet. The caller must then read while
+    /// it waits, because the daemon reads only after it could send its own messages.
+    pub(super) fn must_write(&mut self, len: usize) -> Result<bool, Error> {
+        if self.out.len() <= len {
+            return Ok(false);
+        }
+        self.buffer_all()?;
+        self.check_room().map(|()| true)
     }
 
-    /// Processes the result of a read from the socket. Returns whether there was data.
-    pub(super) fn handle_read(
-        &mut self,
-        socket: &Path,
-        buffer: &[u8],
-        read: io::Result<usize>,
-    ) -> Result<bool, Error> {
-        match read {
-            Ok(0) => Err(self.closed()),
+    /// Writes as much as the socket takes. Returns whether it took anything.
+    pub(super) fn write(&mut self) -> Result<bool, Error> {
+        if self.out.is_empty() {
+            return Ok(false);
+        }
+        match self.socket.write(&self.out) {
             Ok(len) => {
-                self.decoder.feed(buffer.get(..len).unwrap_or_default());
-                Ok(true)
+                self.out.advance(len);
+                Ok(len > 0)
             }
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(false),
-            Err(error) => Err(self.failed(socket, error)),
+            // The daemon's reason for closing may still be unread.
+            Err(Error::Closed) => loop {
+                self.buffer_all()?;
+                if !self.read()? {
+                    return Err(self.closed());
+                }
+            },
+            Err(error) => Err(error),
         }
     }
 
-    /// Returns whether the program must take events before more may be read.
-    pub(super) const fn is_full(&self) -> bool {
-        self.buffered_bytes >= BUFFERED_BYTES_MAX
+    /// Reads once. Returns whether there was data.
+    pub(super) fn read(&mut self) -> Result<bool, Error> {
+        let len = match self.socket.read(&mut self.read_buffer, RecvFlags::empty()) {
+            Err(Error::Closed) => return Err(self.closed()),
+            len => len?,
+        };
+        self.decoder.feed(self.read_buffer.get(..len).unwrap_or_default());
+        Ok(len > 0)
+    }
+
+    /// Fails if the program must take events before more may be read.
+    const fn check_room(&self) -> Result<(), Error> {
+        if self.buffered_bytes < BUFFERED_BYTES_MAX { Ok(()) } else { Err(Error::Unread) }
     }
 
     /// Returns the next event.
@@ -178,30 +183,29 @@ impl GroupProtocol {
             self.buffered_bytes -= weight(&incoming);
             return Ok(Some(incoming));
         }
-        loop {
-            match self.receive()? {
-                None => return Ok(None),
-                Some(Received::Incoming(incoming)) => return Ok(Some(incoming)),
-                Some(Received::Reply(reply)) => self.handle_late_reply(reply)?,
+        while let Some(message) = self.decoder.next_message()? {
+            if let Some(incoming) = self.handle(message)? {
+                return Ok(Some(incoming));
             }
         }
+        Ok(None)
     }
 
     /// Returns the reply to the latest request if all of it has arrived. Buffers the events before
     /// it.
     pub(super) fn reply(&mut self) -> Result<Option<Reply>, Error> {
-        loop {
-            match self.receive()? {
-                None => return Ok(None),
-                Some(Received::Incoming(incoming)) => self.buffer(incoming),
-                Some(Received::Reply(reply)) => {
-                    let reply = self.complete_reply(reply);
-                    if self.pending.is_empty() {
-                        return reply.map(Some);
-                    }
-                }
+        while let Some(message) = self.decoder.next_message()? {
+            let Message::Reply(reply) = message else {
+                self.buffer(message)?;
+                continue;
+            };
+            self.final_error = None;
+            let reply = self.complete_reply(reply);
+            if self.pending.is_empty() {
+                return reply.map(Some);
             }
         }
+        self.check_room().map(|()| None)
     }
 
     /// Handles a reply that no caller waits for: its request was abandoned, or it is the daemon's
@@ -244,32 +248,24 @@ impl GroupProtocol {
     }
 
     /// Buffers all events that have arrived, so that more can be read.
-    pub(super) fn buffer_all(&mut self) -> Result<(), Error> {
-        while let Some(arrived) = self.receive()? {
-            match arrived {
-                Received::Incoming(incoming) => self.buffer(incoming),
-                Received::Reply(reply) => self.handle_late_reply(reply)?,
-            }
+    fn buffer_all(&mut self) -> Result<(), Error> {
+        while let Some(message) = self.decoder.next_message()? {
+            self.buffer(message)?;
         }
         Ok(())
     }
 
-    fn buffer(&mut self, incoming: Incoming) {
-        self.buffered_bytes += weight(&incoming);
-        self.buffered.push_back(incoming);
+    fn buffer(&mut self, message: Message) -> Result<(), Error> {
+        if let Some(incoming) = self.handle(message)? {
+            self.buffered_bytes += weight(&incoming);
+            self.buffered.push_back(incoming);
+        }
+        Ok(())
     }
 
     /// The error for the end of the connection.
-    pub(super) fn closed(&mut self) -> Error {
+    fn closed(&mut self) -> Error {
         self.final_error.take().map_or(Error::Closed, Error::Refused)
-    }
-
-    /// Converts an error of the socket.
-    pub(super) fn failed(&mut self, socket: &Path, source: io::Error) -> Error {
-        if is_closed(&source) {
-            return self.closed();
-        }
-        Error::Io { socket: socket.to_owned(), source }
     }
 
     /// Returns the next event that arrived before the connection ended, and after the last one the
@@ -282,21 +278,19 @@ impl GroupProtocol {
         Ok(incoming)
     }
 
-    fn receive(&mut self) -> Result<Option<Received>, Error> {
-        loop {
-            let Some(message) = self.decoder.next_message()? else { return Ok(None) };
-            self.final_error = None;
-            return Ok(Some(match message {
-                Message::Event(event) => Received::Incoming(Incoming::Cluster(event)),
-                Message::Group(event) => {
-                    self.track_membership(&event);
-                    Received::Incoming(Incoming::Group(event))
-                }
-                Message::Reply(reply) => Received::Reply(reply),
-                // An event of a newer daemon that this release does not know.
-                Message::Unknown { kind } if kind::is_event(kind) => continue,
-                _ => return Err(Error::Unexpected),
-            }));
+    /// Handles a message that no caller waits for. Returns it if it is an event for the program.
+    fn handle(&mut self, message: Message) -> Result<Option<Incoming>, Error> {
+        self.final_error = None;
+        match message {
+            Message::Event(event) => Ok(Some(Incoming::Cluster(event))),
+            Message::Group(event) => {
+                self.track_membership(&event);
+                Ok(Some(Incoming::Group(event)))
+            }
+            Message::Reply(reply) => self.handle_late_reply(reply).map(|()| None),
+            // An event of a newer daemon that this release does not know.
+            Message::Unknown { kind } if kind::is_event(kind) => Ok(None),
+            _ => Err(Error::Unexpected),
         }
     }
 
@@ -316,17 +310,6 @@ impl GroupProtocol {
     }
 }
 
-/// Returns whether the daemon has closed the connection. Messages that it sent before may still be
-/// unread.
-pub(super) fn is_closed(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset)
-}
-
-/// Checks the reply to a request that is only confirmed.
-pub(super) fn expect_done(reply: Reply) -> Result<(), Error> {
-    if reply == Reply::Done { Ok(()) } else { Err(Error::Unexpected) }
-}
-
 /// Checks the reply to a request for the members of a group.
 pub(super) fn expect_members(reply: Reply) -> Result<Vec<Process>, Error> {
     if let Reply::GroupMembers(members) = reply { Ok(members) } else { Err(Error::Unexpected) }
@@ -335,11 +318,6 @@ pub(super) fn expect_members(reply: Reply) -> Result<Vec<Process>, Error> {
 /// Checks the reply to a request for all groups.
 pub(super) fn expect_group_list(reply: Reply) -> Result<Vec<ListedGroup>, Error> {
     if let Reply::GroupList(list) = reply { Ok(list.groups) } else { Err(Error::Unexpected) }
-}
-
-enum Received {
-    Incoming(Incoming),
-    Reply(Reply),
 }
 
 fn weight(incoming: &Incoming) -> usize {

@@ -2,13 +2,17 @@
 
 use super::{
     GroupName, Incoming, ListedGroup, Process,
-    protocol::{self, GroupProtocol, OUT_BYTES, READ_BYTES, is_closed},
+    protocol::{self, GroupProtocol, OUT_BYTES},
 };
-use crate::{connection::REPLY_TIMEOUT, connection::Socket, error::Error, wire::Wire};
+use crate::{
+    connection::{REPLY_TIMEOUT, expect_done},
+    error::Error,
+};
 use cman_ipc::{Reply, Request, Welcome};
 use std::{
     io,
-    path::{Path, PathBuf},
+    os::{fd::AsFd, unix::net},
+    path::Path,
 };
 use tokio::{io::Interest, net::UnixStream, task::spawn_blocking};
 
@@ -18,11 +22,9 @@ use tokio::{io::Interest, net::UnixStream, task::spawn_blocking};
 /// be executed later; a message for which [`Self::send`] was cancelled was not sent.
 #[derive(Debug)]
 pub struct Groups {
-    stream: UnixStream,
-    socket: PathBuf,
-    welcome: Welcome,
-    group_protocol: GroupProtocol,
-    buffer: Box<[u8]>,
+    /// A second descriptor of the socket of `protocol`, which the runtime watches.
+    watched: UnixStream,
+    protocol: GroupProtocol,
 }
 
 impl Groups {
@@ -33,34 +35,28 @@ impl Groups {
     /// Fails when no daemon runs there, when the caller may not use the socket, or when the daemon
     /// has no groups.
     pub async fn open(run_dir: &Path, program: &str) -> Result<Self, Error> {
-        let socket = run_dir.join(Socket::Public.file());
-        let hello = protocol::hello(program);
-        let greet = move || {
-            let mut wire = Wire::connect(&socket, REPLY_TIMEOUT)?;
-            let answer = wire.exchange(&hello, REPLY_TIMEOUT)?;
-            let greeted = protocol::accept_welcome(answer, std::process::id())?;
-            Ok::<_, Error>((wire, greeted))
-        };
-        let (wire, (welcome, me)) = spawn_blocking(greet).await.map_err(|_| Error::Closed)??;
-        let (stream, socket) = wire.into_stream();
-        let stream = stream
-            .set_nonblocking(true)
-            .and_then(|()| UnixStream::from_std(stream))
-            .map_err(|source| Error::Io { socket: socket.clone(), source })?;
-        let buffer = vec![0; READ_BYTES].into();
-        Ok(Self { stream, socket, welcome, group_protocol: GroupProtocol::new(me), buffer })
+        let (run_dir, program) = (run_dir.to_owned(), program.to_owned());
+        let open =
+            move || GroupProtocol::open(&run_dir, &program, std::process::id(), REPLY_TIMEOUT);
+        let protocol = spawn_blocking(open).await.map_err(|_| Error::Closed)??;
+        let watched = protocol.socket.as_fd().try_clone_to_owned().and_then(|socket| {
+            let socket = net::UnixStream::from(socket);
+            socket.set_nonblocking(true)?;
+            UnixStream::from_std(socket)
+        });
+        Ok(Self { watched: watched.map_err(|error| protocol.socket.failed(error))?, protocol })
     }
 
     /// The daemon's process id and release.
     #[must_use]
     pub const fn daemon(&self) -> &Welcome {
-        &self.welcome
+        &self.protocol.welcome
     }
 
     /// The address of this process in groups.
     #[must_use]
     pub const fn own_process(&self) -> Process {
-        self.group_protocol.me()
+        self.protocol.me
     }
 
     /// The former name of [`own_process`](Self::own_process).
@@ -73,13 +69,13 @@ impl Groups {
     /// The number of own messages that this process has not received back.
     #[must_use]
     pub const fn unconfirmed(&self) -> u64 {
-        self.group_protocol.unconfirmed()
+        self.protocol.unconfirmed
     }
 
     /// The state that would be lost with this connection.
     #[must_use]
     pub fn lost(&self) -> super::Lost {
-        self.group_protocol.lost()
+        self.protocol.lost()
     }
 
     /// See [`super::Groups::join`].
@@ -87,7 +83,7 @@ impl Groups {
     /// # Errors
     /// As there.
     pub async fn join(&mut self, group: &GroupName) -> Result<(), Error> {
-        self.request(self.group_protocol.join(group)).await.and_then(protocol::expect_done)
+        self.request(self.protocol.join(group)).await.and_then(expect_done)
     }
 
     /// See [`super::Groups::leave`].
@@ -95,9 +91,7 @@ impl Groups {
     /// # Errors
     /// As there.
     pub async fn leave(&mut self, group: &GroupName) -> Result<(), Error> {
-        self.request(Request::GroupLeave { group: group.clone() })
-            .await
-            .and_then(protocol::expect_done)
+        self.request(Request::GroupLeave { group: group.clone() }).await.and_then(expect_done)
     }
 
     /// See [`super::Groups::members`].
@@ -123,7 +117,7 @@ impl Groups {
     /// # Errors
     /// As there.
     pub async fn subscribe(&mut self) -> Result<(), Error> {
-        self.request(Request::Subscribe).await.and_then(protocol::expect_done)
+        self.request(Request::Subscribe).await.and_then(expect_done)
     }
 
     /// See [`super::Groups::send`].
@@ -136,12 +130,12 @@ impl Groups {
         payload: &[u8],
         safe: bool,
     ) -> Result<(), Error> {
-        if self.group_protocol.out().len() >= OUT_BYTES {
+        if self.protocol.unwritten() >= OUT_BYTES {
             // This comes first, so that a message for which this function fails, or is cancelled,
             // was not sent.
             self.write_down_to(OUT_BYTES - 1).await?;
         }
-        self.group_protocol.send(group, payload, safe)
+        self.protocol.send(group, payload, safe)
     }
 
     /// See [`super::Groups::flush`].
@@ -157,7 +151,7 @@ impl Groups {
     /// # Errors
     /// As there.
     pub async fn confirm(&mut self) -> Result<(), Error> {
-        self.request(Request::GroupFlush).await.and_then(protocol::expect_done)
+        self.request(Request::GroupFlush).await.and_then(expect_done)
     }
 
     /// Returns the next event. It is safe to drop the future and call again: no event is lost.
@@ -166,39 +160,28 @@ impl Groups {
     /// As [`super::Groups::receive`].
     pub async fn receive(&mut self) -> Result<Incoming, Error> {
         loop {
-            if let Some(incoming) = self.group_protocol.next()? {
+            if let Some(incoming) = self.protocol.next()? {
                 return Ok(incoming);
             }
             if let Err(end) = self.wait_for_io().await {
-                return self.group_protocol.next_or(end);
+                return self.protocol.next_or(end);
             }
         }
     }
 
     async fn request(&mut self, request: Request) -> Result<Reply, Error> {
         self.write_down_to(0).await?;
-        self.group_protocol.buffer_all()?;
-        if self.group_protocol.is_full() {
-            return Err(Error::Unread);
-        }
-        self.group_protocol.queue_request(request)?;
+        self.protocol.queue_request(request)?;
         loop {
-            if let Some(reply) = self.group_protocol.reply()? {
+            if let Some(reply) = self.protocol.reply()? {
                 return Ok(reply);
-            }
-            if self.group_protocol.is_full() {
-                return Err(Error::Unread);
             }
             self.wait_for_io().await?;
         }
     }
 
     async fn write_down_to(&mut self, len: usize) -> Result<(), Error> {
-        while self.group_protocol.out().len() > len {
-            self.group_protocol.buffer_all()?;
-            if self.group_protocol.is_full() {
-                return Err(Error::Unread);
-            }
+        while self.protocol.must_write(len)? {
             self.wait_for_io().await?;
         }
         Ok(())
@@ -207,39 +190,25 @@ impl Groups {
     /// Waits until the socket is readable, or writable if there is something to write, and reads
     /// and writes once.
     async fn wait_for_io(&mut self) -> Result<(), Error> {
-        let write = !self.group_protocol.out().is_empty();
+        let write = self.protocol.unwritten() > 0;
         let interest =
             if write { Interest::READABLE | Interest::WRITABLE } else { Interest::READABLE };
-        let ready = self.stream.ready(interest).await;
-        let ready = ready.map_err(|error| self.group_protocol.failed(&self.socket, error))?;
-        if ready.is_readable() {
-            self.read()?;
-        }
-        if write && ready.is_writable() {
-            match self.stream.try_write(self.group_protocol.out()) {
-                Ok(len) => self.group_protocol.written(len),
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                // The daemon's reason for closing may still be unread.
-                Err(error) if is_closed(&error) => return self.read_close_reason(),
-                Err(error) => return Err(self.group_protocol.failed(&self.socket, error)),
-            }
-        }
-        Ok(())
+        self.watched.ready(interest).await.map_err(|error| self.protocol.socket.failed(error))?;
+        self.if_ready(Interest::READABLE, GroupProtocol::read)?;
+        if write { self.if_ready(Interest::WRITABLE, GroupProtocol::write) } else { Ok(()) }
     }
 
-    /// The daemon closed the connection during a write: reads its reason.
-    fn read_close_reason(&mut self) -> Result<(), Error> {
-        loop {
-            self.group_protocol.buffer_all()?;
-            if !self.read()? {
-                return Err(self.group_protocol.closed());
-            }
-        }
-    }
-
-    /// Reads once. Returns whether there was data.
-    fn read(&mut self) -> Result<bool, Error> {
-        let read = self.stream.try_read(&mut self.buffer);
-        self.group_protocol.handle_read(&self.socket, &self.buffer, read)
+    /// Reads or writes if the socket is ready. If that moves nothing, the runtime waits for the
+    /// socket again.
+    fn if_ready(
+        &mut self,
+        interest: Interest,
+        step: fn(&mut GroupProtocol) -> Result<bool, Error>,
+    ) -> Result<(), Error> {
+        let result = self.watched.try_io(interest, || match step(&mut self.protocol) {
+            Ok(false) => Err(io::ErrorKind::WouldBlock.into()),
+            result => Ok(result.map(drop)),
+        });
+        result.unwrap_or(Ok(()))
     }
 }

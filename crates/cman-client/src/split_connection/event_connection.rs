@@ -1,25 +1,19 @@
 //! The connection for events.
 
-use super::{Progress, Wait, failed, lock, wait_for};
+use super::{Progress, Wait, complete, lock};
 use crate::{
     connection::{REPLY_TIMEOUT, Socket},
+    daemon_socket::{DaemonSocket, from_now},
     error::Error,
-    wire::{Wire, feed_from, from_now},
+    wire::Wire,
 };
 use cman_ipc::{Channel, Decoder, Hello, Message, Reply, hello::Ticket};
-use rustix::{
-    event::{PollFd, PollFlags, Timespec, poll},
-    io::{Errno, ioctl_fionread},
-    net::{RecvFlags, Shutdown, recv, shutdown},
-};
+use rustix::{event::PollFlags, io::ioctl_fionread, net::RecvFlags};
 use std::{
-    os::{
-        fd::{AsFd, BorrowedFd},
-        unix::net::UnixStream,
-    },
-    path::{Path, PathBuf},
+    os::fd::{AsFd, BorrowedFd},
+    path::Path,
     sync::Mutex,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 /// The largest number of bytes that one read takes.
@@ -30,8 +24,7 @@ const READ_AHEAD_MAX: usize = 64 << 10;
 /// A connection on which the daemon sends events.
 #[derive(Debug)]
 pub struct EventConnection {
-    stream: UnixStream,
-    socket: PathBuf,
+    socket: DaemonSocket,
     /// Locked briefly, never while this client waits.
     frames: Mutex<Frames>,
 }
@@ -85,20 +78,14 @@ impl EventConnection {
         let mut wire = Wire::connect(&run_dir.join(socket.file()), patience)?;
         let hello = Hello { channel: Channel::Events(ticket), ..Hello::from_program(program) };
         wire.send(&Message::Hello(hello), patience)?;
-        let (stream, socket) = wire.into_stream();
-        let line = Self { stream, socket, frames: Mutex::default() };
+        // Events may follow the greeting, and must stay in the socket.
+        let line = Self { socket: wire.socket, frames: Mutex::default() };
         loop {
             match line.try_take()? {
                 Progress::Done(Some(Message::Welcome(_))) => return Ok(line),
                 Progress::Done(Some(_)) => return Err(Error::Unexpected),
-                Progress::Done(None) | Progress::Waits(_) => {}
-            }
-            let left = end.map(|end| end.saturating_duration_since(Instant::now()));
-            let left = left.map(|left| Timespec::try_from(left).unwrap_or_default());
-            match poll(&mut [PollFd::new(&line, PollFlags::IN)], left.as_ref()) {
-                Ok(0) => return Err(Error::TimedOut { after: patience }),
-                Ok(_) | Err(Errno::INTR) => {}
-                Err(error) => return Err(failed(&line.socket, error.into())),
+                _ if line.socket.wait(PollFlags::IN, end)? => {}
+                _ => return Err(Error::TimedOut { after: patience }),
             }
         }
     }
@@ -110,7 +97,7 @@ impl EventConnection {
     /// [`Error::Closed`] when the daemon has ended, [`Error::Refused`] with the reason when the
     /// daemon disconnected this client.
     pub fn take(&self) -> Result<Option<Message>, Error> {
-        self.complete(Self::try_take)
+        self.read_whole(Reading::One)
     }
 
     /// The same without waiting for the rest of a partial message.
@@ -118,7 +105,7 @@ impl EventConnection {
     /// # Errors
     /// As [`take`](Self::take).
     pub fn try_take(&self) -> Result<Progress<Option<Message>>, Error> {
-        self.checked(Reading::One)
+        self.read(Reading::One)
     }
 
     /// As [`try_take`](Self::try_take), but leaves one byte of the message in the socket. So the
@@ -128,7 +115,7 @@ impl EventConnection {
     /// # Errors
     /// As [`take`](Self::take).
     pub fn try_take_and_hold(&self) -> Result<Progress<Option<Message>>, Error> {
-        self.checked(Reading::OneAndHold)
+        self.read(Reading::OneAndHold)
     }
 
     /// The same without a limit for the rest of a partial message.
@@ -136,7 +123,7 @@ impl EventConnection {
     /// # Errors
     /// As [`take`](Self::take).
     pub fn take_and_hold(&self) -> Result<Option<Message>, Error> {
-        self.complete(Self::try_take_and_hold)
+        self.read_whole(Reading::OneAndHold)
     }
 
     /// As [`take`](Self::take), but reads later messages at the same time, which is faster if there
@@ -145,7 +132,7 @@ impl EventConnection {
     /// # Errors
     /// As [`take`](Self::take).
     pub fn take_ahead(&self) -> Result<Option<Message>, Error> {
-        self.complete(|line| line.checked(Reading::Ahead))
+        self.read_whole(Reading::Ahead)
     }
 
     /// Ends the effect of [`try_take_and_hold`](Self::try_take_and_hold): the connection is
@@ -153,117 +140,96 @@ impl EventConnection {
     pub fn release(&self) {
         let mut frames = lock(&self.frames);
         if frames.decoder.missing() > 0 {
-            frames.release(&self.stream);
+            frames.release(&self.socket);
         }
     }
 
     /// Closes the connection. Threads that wait on it wake up.
     pub fn close(&self) {
-        // Fails only if the connection is closed already.
-        let _closed = shutdown(&self.stream, Shutdown::Both);
+        self.socket.close();
     }
 
     /// Waits for the rest of a partial message.
-    fn complete(
-        &self,
-        take: impl Fn(&Self) -> Result<Progress<Option<Message>>, Error>,
-    ) -> Result<Option<Message>, Error> {
-        loop {
-            match take(self)? {
-                Progress::Done(taken) => return Ok(taken),
-                Progress::Waits(wait) => {
-                    // A byte that is held would end the wait at once.
-                    self.release();
-                    wait_for(self, wait).map_err(|error| failed(&self.socket, error.into()))?;
-                }
-            }
-        }
-    }
-
-    fn checked(&self, reading: Reading) -> Result<Progress<Option<Message>>, Error> {
-        match self.read(reading)? {
-            Progress::Done(Some(Message::Reply(Reply::Error(error)))) => Err(Error::Refused(error)),
-            progress => Ok(progress),
-        }
+    fn read_whole(&self, reading: Reading) -> Result<Option<Message>, Error> {
+        let wait = |_| {
+            // A byte that is held would end the wait at once.
+            self.release();
+            self.socket.wait(PollFlags::IN, None).map(drop)
+        };
+        complete(|| self.read(reading), wait)
     }
 
     /// Returns the next message if all of it has arrived.
     fn read(&self, reading: Reading) -> Result<Progress<Option<Message>>, Error> {
         let mut frames = lock(&self.frames);
-        loop {
-            let missing = frames.decoder.missing();
-            if missing == 0 {
-                let message = frames.decoder.next_message();
-                if reading != Reading::OneAndHold && frames.decoder.missing() > 0 {
-                    frames.release(&self.stream);
-                }
-                return Ok(Progress::Done(message?));
-            }
+        while let missing @ 1.. = frames.decoder.missing() {
             let room = missing.min(READ_MAX);
-            let received = match reading {
-                Reading::One => frames.receive(&self.stream, room),
-                Reading::OneAndHold => frames.receive_and_hold(&self.stream, room),
-                Reading::Ahead => frames.receive_and_hold(&self.stream, READ_AHEAD_MAX),
+            let has_read = match reading {
+                Reading::One => frames.receive(&self.socket, room)?,
+                Reading::OneAndHold => frames.receive_and_hold(&self.socket, room)?,
+                Reading::Ahead => frames.receive_and_hold(&self.socket, READ_AHEAD_MAX)?,
             };
-            match received {
-                Ok(0) => return Err(Error::Closed),
-                Ok(_) | Err(Errno::INTR) => {}
-                Err(Errno::AGAIN) if frames.decoder.is_inside_message() => {
-                    return Ok(Progress::Waits(Wait::Arrival));
-                }
-                Err(Errno::AGAIN) => return Ok(Progress::Done(None)),
-                Err(error) => return Err(failed(&self.socket, error.into())),
+            if !has_read {
+                let is_partial = frames.decoder.is_inside_message();
+                return Ok(if is_partial {
+                    Progress::Waits(Wait::Arrival)
+                } else {
+                    Progress::Done(None)
+                });
             }
+        }
+        let message = frames.decoder.next_message();
+        if reading != Reading::OneAndHold && frames.decoder.missing() > 0 {
+            frames.release(&self.socket);
+        }
+        match message? {
+            Some(Message::Reply(Reply::Error(error))) => Err(Error::Refused(error)),
+            message => Ok(Progress::Done(message)),
         }
     }
 }
 
 impl Frames {
-    fn receive(&mut self, stream: &UnixStream, room: usize) -> Result<usize, Errno> {
-        self.release(stream);
-        feed_from(stream, &mut self.decoder, room, RecvFlags::DONTWAIT)
+    /// Receives at most `room` bytes. Returns whether there were any.
+    fn receive(&mut self, socket: &DaemonSocket, room: usize) -> Result<bool, Error> {
+        self.release(socket);
+        socket.feed(&mut self.decoder, room, RecvFlags::empty())
     }
 
-    /// Receives at most `room` new bytes and leaves the last one in the socket, which is never
-    /// empty meanwhile. Returns the number of new bytes; 0 at the end of the stream.
-    fn receive_and_hold(&mut self, stream: &UnixStream, room: usize) -> Result<usize, Errno> {
+    /// Does the same, but leaves the last byte in the socket, which is never empty meanwhile.
+    fn receive_and_hold(&mut self, socket: &DaemonSocket, room: usize) -> Result<bool, Error> {
         let held = usize::from(self.holds_byte);
-        let waiting = usize::try_from(ioctl_fionread(stream)?).unwrap_or(usize::MAX);
+        let waiting = ioctl_fionread(socket).map_err(|error| socket.failed(error))?;
+        let waiting = usize::try_from(waiting).unwrap_or(usize::MAX);
         if waiting <= held {
-            return if is_closed(stream) { Ok(0) } else { Err(Errno::AGAIN) };
+            return if socket.is_closed() { Err(Error::Closed) } else { Ok(false) };
         }
         let removed = room.saturating_add(held).min(waiting).saturating_sub(1);
         let before = self.decoder.buffer(removed.saturating_add(1)).len();
-        let removed = match removed {
-            0 => 0,
-            removed => feed_from(stream, &mut self.decoder, removed, RecvFlags::DONTWAIT)?,
-        };
-        let peek = RecvFlags::DONTWAIT | RecvFlags::PEEK;
-        let received = removed.saturating_add(feed_from(stream, &mut self.decoder, 1, peek)?);
+        if removed > 0 {
+            socket.feed(&mut self.decoder, removed, RecvFlags::empty())?;
+        }
+        if !socket.feed(&mut self.decoder, 1, RecvFlags::PEEK)? {
+            return Ok(false);
+        }
         // The byte that was held is part of an earlier read.
         let bytes = self.decoder.buffer(0);
         bytes.copy_within(before.saturating_add(held).., before);
         bytes.truncate(bytes.len().saturating_sub(held));
         self.holds_byte = true;
-        Ok(received.saturating_sub(held))
+        Ok(true)
     }
 
-    fn release(&mut self, stream: &UnixStream) {
+    fn release(&mut self, socket: &DaemonSocket) {
         if core::mem::take(&mut self.holds_byte) {
             // The byte is in the socket, unless this side has closed it.
-            let _closed = recv(stream, &mut [0; 1], RecvFlags::DONTWAIT);
+            let _closed = socket.read(&mut [0], RecvFlags::empty());
         }
     }
 }
 
-/// Returns whether the daemon has closed the connection.
-fn is_closed(stream: &UnixStream) -> bool {
-    let mut fds = [PollFd::new(stream, PollFlags::RDHUP)];
-    poll(&mut fds, Some(&Timespec::default())).is_ok_and(|ready| ready > 0)
-}
-
 impl AsFd for EventConnection {
     fn as_fd(&self) -> BorrowedFd<'_> {
-        self.stream.as_fd()
+        self.socket.as_fd()
     }
 }

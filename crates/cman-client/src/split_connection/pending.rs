@@ -4,13 +4,10 @@
 //! connection counts the replies that no caller waits for any more.
 
 use super::{Progress, RequestConnection, Wait, lock};
-use crate::{error::Error, wire::feed_from};
+use crate::error::Error;
 use cman_io::shared_queue::QueueWriter;
 use cman_ipc::{Decoder, Message, Reply, Request, encode};
-use rustix::{
-    io::Errno,
-    net::{RecvFlags, SendFlags, send},
-};
+use rustix::net::RecvFlags;
 use std::time::{Duration, Instant};
 
 /// The largest number of bytes that one read of a reply takes.
@@ -54,7 +51,7 @@ impl RequestConnection {
     /// Writes a frame as soon as the socket has room. Returns `false` while the frame, or the rest
     /// of an earlier one, waits for room. Once a part of a frame is written, the next writer
     /// completes it.
-    fn write(&self, frame: &mut Option<Vec<u8>>) -> Result<bool, Errno> {
+    fn write(&self, frame: &mut Option<Vec<u8>>) -> Result<bool, Error> {
         let mut outgoing = lock(&self.outgoing);
         let SendBuffer { rest, shared } = &mut *outgoing;
         loop {
@@ -74,48 +71,35 @@ impl RequestConnection {
 
     /// Appends as much as there is room for, and wakes the daemon if it waits. Nothing else would
     /// show that the daemon has ended, so this is checked now and then.
-    fn write_shared(&self, shared: &mut SharedQueue, bytes: &mut Vec<u8>) -> Result<(), Errno> {
+    fn write_shared(&self, shared: &mut SharedQueue, bytes: &mut Vec<u8>) -> Result<(), Error> {
         match shared.queue.write(bytes) {
             written if written == bytes.len() => bytes.clear(),
             written => drop(bytes.drain(..written)),
         }
         if shared.queue.must_wake_reader() {
-            let flags = SendFlags::NOSIGNAL | SendFlags::DONTWAIT;
-            return match send(&self.stream, &[0], flags) {
-                // A full socket wakes the daemon, too.
-                Ok(_) | Err(Errno::AGAIN) => Ok(()),
-                Err(error) => Err(error),
-            };
+            // A full socket wakes the daemon, too.
+            return self.socket.write(&[0]).map(drop);
         }
         if shared.checked_at.elapsed() < CHECK_INTERVAL {
             return Ok(());
         }
         shared.checked_at = Instant::now();
-        if self.is_closed() { Err(Errno::PIPE) } else { Ok(()) }
+        if self.is_closed() { Err(Error::Closed) } else { Ok(()) }
     }
 
     /// Writes as much as the socket takes and keeps the rest. Returns whether everything was
-    /// written. `NOSIGNAL`: a closed connection must not send SIGPIPE to the program.
+    /// written.
     fn write_some(
         &self,
         bytes: &mut Vec<u8>,
         shared: &mut Option<SharedQueue>,
-    ) -> Result<bool, Errno> {
-        if let Some(shared) = shared {
-            if !bytes.is_empty() {
-                self.write_shared(shared, bytes)?;
-            }
-            return Ok(bytes.is_empty());
+    ) -> Result<bool, Error> {
+        match shared {
+            _ if bytes.is_empty() => {}
+            Some(shared) => self.write_shared(shared, bytes)?,
+            None => drop(bytes.drain(..self.socket.write(bytes)?)),
         }
-        while !bytes.is_empty() {
-            match send(&self.stream, bytes, SendFlags::NOSIGNAL | SendFlags::DONTWAIT) {
-                Ok(sent) => drop(bytes.drain(..sent.min(bytes.len()))),
-                Err(Errno::INTR) => {}
-                Err(Errno::AGAIN) => return Ok(false),
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(true)
+        Ok(bytes.is_empty())
     }
 
     /// Returns the reply to the caller whose turn it is, if it has arrived.
@@ -127,12 +111,8 @@ impl RequestConnection {
                 Some(Message::Reply(reply)) => return Ok(Some(reply)),
                 Some(_) => return Err(Error::Unexpected),
                 None => {
-                    let now = RecvFlags::DONTWAIT;
-                    match feed_from(&self.stream, &mut replies.decoder, READ_MAX, now) {
-                        Ok(0) => return Err(Error::Closed),
-                        Ok(_) | Err(Errno::INTR) => {}
-                        Err(Errno::AGAIN) => return Ok(None),
-                        Err(error) => return Err(self.failed(error)),
+                    if !self.socket.feed(&mut replies.decoder, READ_MAX, RecvFlags::empty())? {
+                        return Ok(None);
                     }
                 }
             }
@@ -164,13 +144,12 @@ impl<'a> PendingSend<'a> {
     /// # Errors
     /// Fails when the connection is unusable.
     pub fn step(&mut self) -> Result<Progress<()>, Error> {
-        match self.calls.write(&mut self.frame) {
-            Ok(true) => Ok(Progress::Done(())),
+        Ok(match self.calls.write(&mut self.frame)? {
+            true => Progress::Done(()),
             // Shared memory does not notify anyone of its room.
-            Ok(false) if self.calls.shares_memory => Ok(Progress::Waits(Wait::Turn)),
-            Ok(false) => Ok(Progress::Waits(Wait::Room)),
-            Err(error) => Err(self.calls.failed(error)),
-        }
+            false if self.calls.shares_memory => Progress::Waits(Wait::Turn),
+            false => Progress::Waits(Wait::Room),
+        })
     }
 }
 
@@ -216,13 +195,9 @@ impl<'a> PendingReply<'a> {
         if let Progress::Waits(wait) = self.sending.step()? {
             return Ok(Progress::Waits(wait));
         }
-        match calls.reply()? {
-            Some(reply) => {
-                self.is_answered = true;
-                Ok(Progress::Done(reply))
-            }
-            None => Ok(Progress::Waits(Wait::Arrival)),
-        }
+        let Some(reply) = calls.reply()? else { return Ok(Progress::Waits(Wait::Arrival)) };
+        self.is_answered = true;
+        Ok(Progress::Done(reply))
     }
 }
 
