@@ -33,8 +33,15 @@ use cman_ipc::{
 use cman_node::Event;
 use cman_services::Session;
 use std::{
-    future::poll_fn, io, os::unix::net::UnixListener as StdUnixListener, pin::pin, sync::Arc,
-    task::Poll, time::Duration,
+    convert::Infallible,
+    future::{pending, poll_fn},
+    io,
+    os::unix::net::UnixListener as StdUnixListener,
+    pin::pin,
+    rc::Rc,
+    sync::Arc,
+    task::Poll,
+    time::Duration,
 };
 use systemd::Systemd;
 use tokio::{
@@ -42,7 +49,7 @@ use tokio::{
     signal::unix::{Signal, SignalKind, signal},
     sync::{oneshot, watch},
     task::{JoinError, JoinHandle, JoinSet, yield_now},
-    time::{Instant, Interval, MissedTickBehavior, interval, sleep_until, timeout},
+    time::{Instant, MissedTickBehavior, interval, sleep_until, timeout},
 };
 
 /// Clients that receive the reason for their rejection at the same time.
@@ -60,7 +67,7 @@ const ACCEPT_RETRY_AFTER: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub(crate) struct Service {
     context: Arc<Context>,
-    systemd: Systemd,
+    systemd: Rc<Systemd>,
     listeners: ClientListeners,
     /// Each returns its place.
     clients: JoinSet<Place>,
@@ -68,13 +75,12 @@ pub(crate) struct Service {
     /// Clients that receive the reason for their rejection.
     rejected: JoinSet<()>,
     /// No client is accepted before this time, because accepting failed.
-    accept_paused_until: Option<Instant>,
+    accept_after: Option<Instant>,
     accept_errors: RateLimitedLog,
     /// Set when all connections must close.
     stopping: watch::Sender<bool>,
     /// Whether SIGTERM or SIGINT was received.
     stop_requested: bool,
-    watchdog: Option<Watchdog>,
 }
 
 /// Listening sockets and signals.
@@ -106,13 +112,6 @@ impl Signals {
     }
 }
 
-#[derive(Debug)]
-struct Watchdog {
-    ticks: Interval,
-    /// The engine's progress at the last tick.
-    progress: u64,
-}
-
 impl ClientListeners {
     /// Must be called within a runtime.
     ///
@@ -129,10 +128,14 @@ impl ClientListeners {
     }
 }
 
-/// Waits for a client of any socket.
+/// Waits for the end of a pause, and then for a client of any socket.
 async fn next_client(
     sockets: &[(UnixListener, ClientSocket)],
+    paused_until: Option<Instant>,
 ) -> (io::Result<UnixStream>, ClientSocket) {
+    if let Some(end) = paused_until.filter(|end| Instant::now() < *end) {
+        sleep_until(end).await;
+    }
     poll_fn(|context| {
         for (listener, socket) in sockets {
             if let Poll::Ready(client) = listener.poll_accept(context) {
@@ -148,14 +151,13 @@ impl Service {
     /// Must be called within the runtime of `listeners`.
     pub(crate) fn new(context: Arc<Context>, systemd: Systemd, listeners: ClientListeners) -> Self {
         Self {
-            watchdog: systemd.watchdog().map(Watchdog::new),
             context,
-            systemd,
+            systemd: Rc::new(systemd),
             listeners,
             clients: JoinSet::new(),
             places: Places::new(ClientLimits::for_this_process()),
             rejected: JoinSet::new(),
-            accept_paused_until: None,
+            accept_after: None,
             accept_errors: RateLimitedLog::default(),
             stopping: watch::Sender::new(false),
             stop_requested: false,
@@ -176,9 +178,9 @@ impl Service {
         tasks.spawn(link_upkeep::run(context.clone()));
         tasks.spawn(device_state::run(context.clone()));
         tasks.spawn(voting::request_startup_votes(context.clone()));
+        let mut watchdog = pin!(run_watchdog(context.clone(), self.systemd.clone()));
         let history = tokio::spawn(async move { context.events.history.run().await });
         let outcome = loop {
-            let open = self.accept_paused_until.is_none();
             tokio::select! {
                 biased;
                 outgoing = outbox.next() => {
@@ -193,11 +195,10 @@ impl Service {
                 _ = self.listeners.signals.hangup.recv() => tracing::info!(
                     "SIGHUP has no effect; use `cman_tool version -r` to reload the file"
                 ),
-                (client, socket) = next_client(&self.listeners.sockets), if open => {
+                (client, socket) = next_client(&self.listeners.sockets, self.accept_after) => {
                     self.accept(client, socket);
                 }
-                () = wait_until(self.accept_paused_until) => self.accept_paused_until = None,
-                () = Watchdog::tick(&mut self.watchdog) => self.check_engine(),
+                never = &mut watchdog => match never {},
                 Some(gone) = self.clients.join_next() => self.on_gone(gone),
             }
         };
@@ -313,12 +314,12 @@ impl Service {
     }
 
     fn accept(&mut self, client: io::Result<UnixStream>, socket: ClientSocket) {
+        self.accept_after = client.is_err().then(|| Instant::now() + ACCEPT_RETRY_AFTER);
         match client {
             Ok(stream) => self.serve(stream, socket),
             Err(error) => {
                 let what = || format!("cannot accept a client: {error}");
                 self.accept_errors.warn(clock::now(), what);
-                self.accept_paused_until = Some(Instant::now() + ACCEPT_RETRY_AFTER);
             }
         }
     }
@@ -381,16 +382,6 @@ impl Service {
         }
     }
 
-    /// The engine is alive if its loop has run since it was woken at the last tick.
-    fn check_engine(&mut self) {
-        let Some(watchdog) = &mut self.watchdog else { return };
-        let progress = self.context.engine.progress();
-        if progress != watchdog.progress {
-            self.systemd.ping_watchdog();
-        }
-        watchdog.progress = progress;
-    }
-
     /// Informs clients that the daemon ends, and gives them time to read it.
     async fn notify_shutdown(&mut self, outcome: &Outcome) {
         self.systemd.stopping();
@@ -410,11 +401,19 @@ impl Service {
     }
 }
 
-/// Waits for ever without a deadline.
-async fn wait_until(moment: Option<Instant>) {
-    match moment {
-        Some(moment) => sleep_until(moment).await,
-        None => std::future::pending().await,
+/// Informs systemd that the engine is alive, twice within the time that systemd allows. The engine
+/// is alive if its loop has run since it was woken at the last tick.
+async fn run_watchdog(context: Arc<Context>, systemd: Rc<Systemd>) -> Infallible {
+    let Some(limit) = systemd.watchdog() else { return pending().await };
+    let mut ticks = interval(limit / 2);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut before = 0;
+    loop {
+        ticks.tick().await;
+        let progress = context.engine.progress();
+        if std::mem::replace(&mut before, progress) != progress {
+            systemd.ping_watchdog();
+        }
     }
 }
 
@@ -435,22 +434,6 @@ fn final_reply(outcome: &Outcome) -> Reply {
         Outcome::Left | Outcome::Stopped => Reply::Done,
         Outcome::Fatal(text) | Outcome::LeftWithVotes(text) => {
             error_reply(ErrorCode::Failed, text, "")
-        }
-    }
-}
-
-impl Watchdog {
-    /// Checks twice within the time that systemd allows.
-    fn new(limit: Duration) -> Self {
-        let mut ticks = interval(limit / 2);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        Self { ticks, progress: 0 }
-    }
-
-    async fn tick(watchdog: &mut Option<Self>) {
-        match watchdog {
-            Some(watchdog) => drop(watchdog.ticks.tick().await),
-            None => std::future::pending().await,
         }
     }
 }
@@ -477,6 +460,6 @@ mod tests {
         });
         let all = async { while clients.join_next().await.is_some() {} };
         assert!(wait_in_turns(all).await);
-        assert!(!wait_in_turns(std::future::pending()).await, "it has an end");
+        assert!(!wait_in_turns(pending()).await, "it has an end");
     }
 }
