@@ -39,8 +39,8 @@ impl Wire {
         }
     }
 
-    /// Sends one message. Waits at most `patience` while the socket is full. A daemon that refuses a
-    /// client may send its error and close before that: this error is returned.
+    /// Sends one message. Waits at most `patience` while the socket is full. A daemon that refuses
+    /// a client may send its error and close before that: this error is returned.
     pub(crate) fn send(&mut self, message: &Message, patience: Duration) -> Result<(), Error> {
         let frame = encode(message)?;
         let mut rest = frame.as_slice();
