@@ -5,6 +5,7 @@ use crate::{
     constants::dispatch,
     handle::Handle,
     inbox::{Ignore, Taken},
+    pointer::aligned,
     thread_step::{CallbackContext, Ids, ThreadStep},
 };
 use cman_classic::{
@@ -97,19 +98,4 @@ async fn confchg(to: CallbackContext, callback: Option<ConfchgCallback>, view: &
     let mut lists = lists.map(|ids| ids.iter().map(|id| id.get()).collect::<Vec<c_uint>>());
     let [members, left, joined] = lists.each_mut().map(|ids| Ids::of(ids));
     ThreadStep::Confchg { to, callback, members, left, joined }.run_on_caller().await;
-}
-
-/// A copy with the alignment of any C structure: programs read the data as their structures.
-fn aligned(payload: &[u8]) -> Vec<u64> {
-    let word = |bytes: &[u8]| {
-        let mut word = [0; 8];
-        for (place, byte) in word.iter_mut().zip(bytes) {
-            *place = *byte;
-        }
-        u64::from_ne_bytes(word)
-    };
-    let mut words: Vec<_> = payload.chunks(8).map(word).collect();
-    // Avoids an invalid pointer for an empty message.
-    words.push(0);
-    words
 }

@@ -8,8 +8,9 @@
 //! only there. If it ends, its thread-local destructor drops the future.
 
 use crate::{
+    guard::{allow_cancellation, catch_panic, forbid_cancellation, guarded, set_errno},
     handle::Handle,
-    registry,
+    handle_table::Table,
     thread_step::{self, ThreadStep},
 };
 use rustix::io::Errno;
@@ -17,7 +18,6 @@ use std::{
     cell::RefCell,
     ffi::{c_int, c_void},
     mem::{ManuallyDrop, needs_drop},
-    panic::{AssertUnwindSafe, catch_unwind},
     pin::Pin,
     ptr,
     sync::Arc,
@@ -26,6 +26,8 @@ use std::{
 
 /// The return value of a C function that fails.
 const FAILED: c_int = -1;
+
+static HANDLES: Table<Handle> = Table::new();
 
 /// A call in progress.
 type Call = Pin<Box<dyn Future<Output = Result<c_int, Errno>>>>;
@@ -66,19 +68,19 @@ where
 {
     const { assert!(!needs_drop::<F>(), "the thread may end before this is dropped") };
     thread_step::cancellation_point();
-    let mut program = thread_step::forbid_cancellation();
+    let mut program = forbid_cancellation();
     let mut next = begin(handle, what);
     loop {
         match next {
             CallState::Return(value) => {
-                thread_step::allow_cancellation(program);
+                allow_cancellation(program);
                 return value;
             }
             CallState::Do(depth, step) => {
-                thread_step::allow_cancellation(program);
+                allow_cancellation(program);
                 let outcome = step.run();
                 // A callback may have changed the program's setting.
-                program = thread_step::forbid_cancellation();
+                program = forbid_cancellation();
                 next = resume(depth, outcome);
             }
         }
@@ -92,19 +94,20 @@ fn begin<F>(handle: *mut c_void, what: F) -> CallState
 where
     F: AsyncFnOnce(&Handle) -> Result<c_int, Errno> + 'static,
 {
-    or_failed(CallState::Return(FAILED), || {
-        let handle = registry::find(handle.addr()).ok_or(Errno::INVAL)?;
+    let state = catch_panic(|| {
+        let handle = HANDLES.find(number_of(handle))?;
         let call: Call = Box::pin(async move { what(&handle).await });
         // Fails only while the thread is ending, and then it cannot be cancelled any more.
         let _ending = END.try_with(|_| ());
         let depth = CALLS.with(|calls| calls.borrow().len());
         advance(depth, call)
-    })
+    });
+    or_failed(state, CallState::Return(FAILED))
 }
 
 #[inline(never)]
 fn resume(depth: usize, outcome: c_int) -> CallState {
-    or_failed(CallState::Return(FAILED), || {
+    let state = catch_panic(|| {
         let call = CALLS.with(|calls| {
             let mut calls = calls.borrow_mut();
             // A callback may have skipped the end of inner calls with longjmp(3).
@@ -113,7 +116,8 @@ fn resume(depth: usize, outcome: c_int) -> CallState {
         });
         thread_step::set_result(outcome);
         advance(depth, call.ok_or(Errno::IO)?)
-    })
+    });
+    or_failed(state, CallState::Return(FAILED))
 }
 
 fn advance(depth: usize, mut call: Call) -> Result<CallState, Errno> {
@@ -129,16 +133,14 @@ fn advance(depth: usize, mut call: Call) -> Result<CallState, Errno> {
 
 /// Creates a handle. Returns the value for C: NULL with `errno` set on failure.
 pub(crate) fn open(open: impl FnOnce() -> Result<Handle, Errno>) -> *mut c_void {
-    silence_panics();
-    without_cancellation(ptr::null_mut(), || {
-        Ok(ptr::without_provenance_mut(registry::add(open()?)))
-    })
+    let number = or_failed(guarded(|| Ok(HANDLES.add(open()?))), 0);
+    ptr::without_provenance_mut(usize::try_from(number).unwrap_or_default())
 }
 
 /// Finishes a handle.
 pub(crate) fn finish(handle: *mut c_void) -> c_int {
-    without_cancellation(FAILED, || {
-        let handle = registry::remove(handle.addr()).ok_or(Errno::INVAL)?;
+    let finished = guarded(|| {
+        let handle = HANDLES.remove(number_of(handle))?;
         handle.finish();
         // Close the connection only if another thread or a calling callback still uses the handle.
         // A forked process that finishes its copy must not disturb the connection of its parent.
@@ -146,49 +148,18 @@ pub(crate) fn finish(handle: *mut c_void) -> c_int {
             handle.disconnect();
         }
         Ok(0)
+    });
+    or_failed(finished, FAILED)
+}
+
+fn number_of(handle: *mut c_void) -> u64 {
+    u64::try_from(handle.addr()).unwrap_or_default()
+}
+
+/// Returns the result, or `failed` with `errno` set.
+fn or_failed<T: Copy>(result: Result<T, Errno>, failed: T) -> T {
+    result.unwrap_or_else(|error| {
+        set_errno(error.raw_os_error());
+        failed
     })
 }
-
-/// Runs a short function without cancellation.
-fn without_cancellation<T: Copy>(failed: T, what: impl FnOnce() -> Result<T, Errno>) -> T {
-    let program = thread_step::forbid_cancellation();
-    let value = or_failed(failed, what);
-    thread_step::allow_cancellation(program);
-    value
-}
-
-/// Returns the result, or `failed` with `errno` set. No panic reaches C.
-#[inline(never)]
-fn or_failed<T>(failed: T, what: impl FnOnce() -> Result<T, Errno>) -> T {
-    // Data behind locks is consistent after a panic, see the modules that lock.
-    match catch_unwind(AssertUnwindSafe(what)) {
-        Ok(Ok(value)) => value,
-        Ok(Err(error)) => {
-            set_errno(error);
-            failed
-        }
-        Err(_) => {
-            set_errno(Errno::IO);
-            failed
-        }
-    }
-}
-
-fn set_errno(error: Errno) {
-    // SAFETY: returns the address of this thread's `errno`. There is no safe function for it.
-    let place = unsafe { libc::__errno_location() };
-    // SAFETY: the number belongs to this thread, and is valid until the thread ends.
-    unsafe { *place = error.raw_os_error() }
-}
-
-/// Panics print nothing, because standard error belongs to the program. The library contains its
-/// own copy of the standard library, so this does not affect other Rust code in the program.
-#[cfg(not(test))]
-fn silence_panics() {
-    static ONCE: std::sync::Once = std::sync::Once::new();
-    ONCE.call_once(|| std::panic::set_hook(Box::new(|_| {})));
-}
-
-/// Tests show their panics.
-#[cfg(test)]
-const fn silence_panics() {}

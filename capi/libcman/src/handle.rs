@@ -2,7 +2,8 @@
 
 use crate::{
     callbacks::Callbacks,
-    errno,
+    error::{self, of_classic},
+    guard::lock,
     inbox::{Ignore, Inbox, Taken},
     thread_step::{pause, wait},
 };
@@ -19,7 +20,7 @@ use std::{
     os::fd::RawFd,
     path::PathBuf,
     sync::{
-        Mutex, MutexGuard, PoisonError,
+        Mutex, MutexGuard,
         atomic::{AtomicBool, AtomicPtr, Ordering},
     },
     time::{Duration, Instant},
@@ -64,7 +65,7 @@ impl Handle {
                     EventConnection::open_within(&run_dir, socket, &program, ticket, left)?;
                 Ok((calls, events))
             });
-        let (calls, events) = connected.map_err(|error| errno::of_connecting(&error))?;
+        let (calls, events) = connected.map_err(|error| error::of_connecting(&error))?;
         Ok(Self {
             socket,
             run_dir,
@@ -89,7 +90,7 @@ impl Handle {
             let error = match self.exchange_once(call.request.clone()).await {
                 Ok(reply) => return Ok(reply),
                 Err(Error::Refused(error)) => error,
-                Err(error) => return Err(errno::of(&error)),
+                Err(error) => return Err(error::of_request(&error)),
             };
             match call.kind.retry_pause(error.code) {
                 Some(time) => drop(pause(time).await),
@@ -111,7 +112,7 @@ impl Handle {
     /// Sends a request. Returns an error number if the daemon refuses.
     pub(crate) async fn query(&self, call: &ClassicCall) -> Result<Reply, Errno> {
         match self.exchange(call).await? {
-            Reply::Error(error) => Err(errno::of_classic(call.kind.errno(error.code))),
+            Reply::Error(error) => Err(of_classic(call.kind.errno(error.code))),
             reply => Ok(reply),
         }
     }
@@ -121,11 +122,11 @@ impl Handle {
         &self,
         call: Result<ClassicCall, ClassicErrno>,
     ) -> Result<c_int, Errno> {
-        let call = call.map_err(errno::of_classic)?;
+        let call = call.map_err(of_classic)?;
         match self.exchange(&call).await? {
             Reply::Done => Ok(0),
             Reply::Error(error) => {
-                call.kind.returned(call.kind.errno(error.code)).map_err(errno::of_classic)
+                call.kind.returned(call.kind.errno(error.code)).map_err(of_classic)
             }
             _ => Err(self.protocol_error()),
         }
@@ -147,7 +148,7 @@ impl Handle {
 
     /// Sends a request without a reply.
     pub(crate) async fn send(&self, call: ClassicCall) -> Result<(), Errno> {
-        let failed = |error| errno::of(&error);
+        let failed = |error| error::of_request(&error);
         let mut pending = self.calls.begin_send(call.request).map_err(failed)?;
         loop {
             match pending.step().map_err(failed)? {
@@ -236,9 +237,4 @@ impl Handle {
         self.calls.close();
         self.inbox.close();
     }
-}
-
-/// The data of a poisoned lock is valid, because it is changed in one step.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,5 +1,6 @@
 //! Waiting messages, and the descriptor for the program.
 
+use crate::guard::lock;
 use cman_client::{
     EventConnection,
     ipc::{Message, Notice},
@@ -12,7 +13,7 @@ use rustix::{
 use std::{
     collections::VecDeque,
     os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd},
-    sync::{Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::{Mutex, OnceLock},
 };
 
 /// The messages that a dispatch leaves for a later one.
@@ -51,15 +52,12 @@ pub(crate) enum Taken {
 #[derive(Debug)]
 pub(crate) struct Inbox {
     events: EventConnection,
-    deferred: Mutex<Deferred>,
+    /// Messages that a dispatch ignored, oldest first.
+    deferred: Mutex<VecDeque<Notice>>,
     /// Readable when new data has arrived, while deferred messages keep the socket readable. It is
     /// created when a dispatch first ignores messages, because most programs never do that.
     arrivals: OnceLock<OwnedFd>,
 }
-
-/// Messages that a dispatch ignored, oldest first.
-#[derive(Debug, Default)]
-struct Deferred(VecDeque<Notice>);
 
 impl Inbox {
     pub(crate) fn new(events: EventConnection) -> Self {
@@ -74,16 +72,17 @@ impl Inbox {
     /// Returns the oldest message that is not ignored; ignored messages keep their order. `None` if
     /// there is none. Never blocks.
     pub(crate) fn take(&self, ignore: Ignore) -> Result<Progress<Option<Taken>>, Errno> {
-        let mut deferred = self.lock();
+        let mut deferred = lock(&self.deferred);
         if !ignore.nothing() {
             // Created before reading, because messages could not be deferred without it.
             self.watch_arrivals()?;
         }
-        let taken = match deferred.take(ignore) {
+        let wanted = deferred.iter().position(|notice| !ignore.covers(notice));
+        let taken = match wanted.and_then(|index| deferred.remove(index)) {
             Some(notice) => Ok(Progress::Done(Some(Taken::Notice(notice)))),
             None => self.receive(&mut deferred, ignore),
         };
-        if deferred.0.is_empty() {
+        if deferred.is_empty() {
             self.events.release();
         }
         taken
@@ -92,7 +91,7 @@ impl Inbox {
     /// Reads until a message is not ignored.
     fn receive(
         &self,
-        deferred: &mut Deferred,
+        deferred: &mut VecDeque<Notice>,
         ignore: Ignore,
     ) -> Result<Progress<Option<Taken>>, Errno> {
         loop {
@@ -105,7 +104,7 @@ impl Inbox {
             let taken = match read.map_err(|_| Errno::HOSTDOWN)? {
                 Progress::Waits(what) => return Ok(Progress::Waits(what)),
                 Progress::Done(Some(Message::Notice(notice))) if ignore.covers(&notice) => {
-                    deferred.0.push_back(notice);
+                    deferred.push_back(notice);
                     continue;
                 }
                 Progress::Done(Some(Message::Notice(notice))) => Some(Taken::Notice(notice)),
@@ -130,10 +129,6 @@ impl Inbox {
         Ok(())
     }
 
-    fn lock(&self) -> MutexGuard<'_, Deferred> {
-        self.deferred.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Closes the connection.
     pub(crate) fn close(&self) {
         self.events.close();
@@ -145,14 +140,7 @@ const NO_DATA: epoll::EventData = epoll::EventData::new_u64(0);
 /// Readable when new data has arrived or the daemon has ended.
 impl AsFd for Inbox {
     fn as_fd(&self) -> BorrowedFd<'_> {
-        let is_held = !self.lock().0.is_empty();
+        let is_held = !lock(&self.deferred).is_empty();
         self.arrivals.get().filter(|_| is_held).map_or_else(|| self.events.as_fd(), AsFd::as_fd)
-    }
-}
-
-impl Deferred {
-    fn take(&mut self, ignore: Ignore) -> Option<Notice> {
-        let wanted = self.0.iter().position(|notice| !ignore.covers(notice))?;
-        self.0.remove(wanted)
     }
 }

@@ -7,7 +7,7 @@ use cman_classic::{
 };
 use libc::timeval;
 use std::{
-    ffi::{c_char, c_int, c_uint},
+    ffi::{c_int, c_uint},
     mem::{align_of, offset_of, size_of},
 };
 
@@ -85,9 +85,6 @@ pub(crate) struct DeviceInfo {
     pub(crate) state: c_int,
     pub(crate) votes: c_int,
 }
-
-/// The field is a pointer to characters; only its size matters here.
-const _: () = assert!(size_of::<c_char>() == size_of::<u8>());
 
 const _: () = {
     assert!(size_of::<NodeAddress>() == 32 && align_of::<NodeAddress>() == 4);

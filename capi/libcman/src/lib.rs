@@ -16,21 +16,16 @@
 //! 6. A thread may end while it waits or runs a callback: its stack then owns nothing, and it holds
 //!    no lock.
 //!
-//! Unlike the rest of the workspace this crate is a C library, so its entry points are `unsafe`.
-//! They convert pointers into values and back; the code behind them is safe.
-//!
 //! | module | content |
 //! |---|---|
 //! | `entry` | the exported functions |
-//! | `ffi_call` | the boundary between C and Rust: handles, errors, panics, threads that end |
+//! | `ffi_call` | the boundary between C and Rust: handles, errors, threads that end |
 //! | `thread_step` | the steps that the calling thread executes: waiting and callbacks |
-//! | `pointer` | converts C pointers into values, and writes values through C pointers |
 //! | `layouts`, `constants` | the C structures and flags |
-//! | `registry`, `handle`, `callbacks` | the handles of the process |
+//! | `handle`, `callbacks` | one handle |
 //! | `inbox`, `dispatch` | waiting messages, and passing them to callbacks |
-//! | `errno` | converts errors into error numbers |
-//! | `nodes`, `cluster` | queries |
-//! | `data`, `notification` | messages to ports, and subscriptions |
+//! | `error` | converts errors into error numbers |
+//! | `pointer`, `guard`, `handle_table` | the sources in `capi` that `libcorosync` uses too |
 //!
 //! [`cman_classic`] defines the requests of each call and converts the replies.
 #![deny(
@@ -40,20 +35,22 @@
 )]
 
 mod callbacks;
-mod cluster;
 mod constants;
-mod data;
 mod dispatch;
 mod entry;
-mod errno;
+mod error;
 mod ffi_call;
+#[path = "../../guard.rs"]
+mod guard;
 mod handle;
+#[expect(dead_code, reason = "only libcorosync removes several handles at once")]
+#[path = "../../handle_table.rs"]
+mod handle_table;
 mod inbox;
 mod layouts;
-mod nodes;
-mod notification;
+#[expect(dead_code, reason = "only libcorosync has parameters of several types")]
+#[path = "../../pointer.rs"]
 mod pointer;
-mod registry;
 #[cfg(test)]
 mod tests;
 mod thread_step;

@@ -3,26 +3,22 @@
 //! The thread may end during a step, see [`ffi_call`](crate::ffi_call), so nothing here owns
 //! anything.
 
-use crate::callbacks::{ConfchgCallback, DataCallback, EventCallback};
+use crate::{
+    callbacks::{ConfchgCallback, DataCallback, EventCallback},
+    guard::wait_cancellably,
+};
 use cman_client::split_connection::{self, Wait};
-use libc::{nfds_t, pollfd};
 use std::{
     cell::Cell,
     ffi::{c_char, c_int, c_short, c_uint, c_void},
     future::poll_fn,
     os::fd::{AsFd, AsRawFd, RawFd},
-    ptr,
     task::Poll,
     time::Duration,
 };
 
-/// `PTHREAD_CANCEL_DISABLE`.
-const CANCEL_DISABLE: c_int = 1;
-
-// Declared with `C-unwind`, because these functions may end the thread.
+// Declared with `C-unwind`, because this function may end the thread.
 unsafe extern "C-unwind" {
-    fn poll(fds: *mut pollfd, count: nfds_t, timeout: c_int) -> c_int;
-    fn pthread_setcancelstate(state: c_int, before: *mut c_int) -> c_int;
     fn pthread_testcancel();
 }
 
@@ -73,11 +69,14 @@ pub(crate) struct CallbackContext {
 
 /// A list of node ids.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Ids(*mut c_uint, c_int);
+pub(crate) struct Ids {
+    first: *mut c_uint,
+    count: c_int,
+}
 
 impl Ids {
     pub(crate) fn of(ids: &mut [c_uint]) -> Self {
-        Self(ids.as_mut_ptr(), c_int::try_from(ids.len()).unwrap_or(c_int::MAX))
+        Self { first: ids.as_mut_ptr(), count: c_int::try_from(ids.len()).unwrap_or(c_int::MAX) }
     }
 }
 
@@ -85,60 +84,34 @@ impl ThreadStep {
     /// Executes the step. Returns the result of the called function, or 0.
     pub(crate) fn run(self) -> c_int {
         match self {
-            Self::Wait { fd, events, limit_ms } => {
-                let mut waits = pollfd { fd, events, revents: 0 };
-                // SAFETY: there is one structure. The thread may end here.
-                unsafe { poll(&raw mut waits, 1, limit_ms) }
-            }
-            Self::Event {
-                to: CallbackContext { known_as, private },
-                callback,
-                reason,
-                argument,
-            } => {
+            Self::Wait { fd, events, limit_ms } => return wait_cancellably(fd, events, limit_ms),
+            Self::Event { to, callback, reason, argument } => {
                 // SAFETY: a callback can only be called so. The program gave it with this
                 // signature, and it takes nothing but values that are the program's own.
-                unsafe { callback(known_as, private, reason, argument) }
-                0
+                unsafe { callback(to.known_as, to.private, reason, argument) }
             }
-            Self::Data {
-                to: CallbackContext { known_as, private },
-                callback,
-                buffer,
-                len,
-                port,
-                node,
-            } => {
+            Self::Data { to, callback, buffer, len, port, node } => {
                 // SAFETY: as above. The buffer has this size, and is valid until the call
                 // continues; it is a copy, so the program may write into it.
-                unsafe { callback(known_as, private, buffer, len, port, node) }
-                0
+                unsafe { callback(to.known_as, to.private, buffer, len, port, node) }
             }
-            Self::Confchg {
-                to: CallbackContext { known_as, private },
-                callback,
-                members,
-                left,
-                joined,
-            } => {
-                let (Ids(members, member_count), Ids(left, left_count)) = (members, left);
-                let Ids(joined, joined_count) = joined;
+            Self::Confchg { to, callback, members, left, joined } => {
                 // SAFETY: as above. Each list has so many ids.
                 unsafe {
                     callback(
-                        known_as,
-                        private,
-                        members,
-                        member_count,
-                        left,
-                        left_count,
-                        joined,
-                        joined_count,
+                        to.known_as,
+                        to.private,
+                        members.first,
+                        members.count,
+                        left.first,
+                        left.count,
+                        joined.first,
+                        joined.count,
                     );
                 }
-                0
             }
         }
+        0
     }
 
     /// Suspends the call until the thread has executed this step. Returns the result of the step.
@@ -186,19 +159,4 @@ pub(crate) fn set_result(outcome: c_int) {
 pub(crate) fn cancellation_point() {
     // SAFETY: nothing has to be dropped if the thread ends here.
     unsafe { pthread_testcancel() }
-}
-
-/// Disables cancellation of this thread. Returns the program's setting.
-pub(crate) fn forbid_cancellation() -> c_int {
-    let mut before = 0;
-    // SAFETY: there is room for the number.
-    unsafe { pthread_setcancelstate(CANCEL_DISABLE, &raw mut before) };
-    before
-}
-
-/// Restores the program's setting.
-pub(crate) fn allow_cancellation(program: c_int) {
-    // SAFETY: nothing has to be dropped if the thread ends here, which it does if it is one that
-    // ends at any time. NULL is allowed.
-    unsafe { pthread_setcancelstate(program, ptr::null_mut()) };
 }

@@ -3,7 +3,10 @@
 use crate::error::{Error, Result, is_closed_by_program};
 use cman_client::{
     Error as ClientError, EventConnection, RequestConnection, Socket, environment,
-    ipc::{Message, NetworkPathsReply, Reply, Request, StatusReply},
+    ipc::{
+        CorosyncRequest, Message, NetworkPathsReply, NodeStatus, Reply, Request, StatusReply,
+        corosync::Ring,
+    },
 };
 use cman_types::NodeId;
 use rustix::fs::fstat;
@@ -95,10 +98,34 @@ impl Connection {
         self.requests.request(request).map_err(|error| Error::of_request(&error))
     }
 
+    /// The same for something that may not exist.
+    pub(crate) fn find(&self, request: Request) -> Result<Option<Reply>> {
+        match self.request(request) {
+            Err(Error::NOT_EXIST) => Ok(None),
+            reply => reply.map(Some),
+        }
+    }
+
     /// The status of the local node and of the cluster.
     pub(crate) fn status(&self) -> Result<Box<StatusReply>> {
         match self.request(Request::Status)? {
             Reply::Status(status) => Ok(status),
+            _ => Err(self.protocol_error()),
+        }
+    }
+
+    /// All configured nodes.
+    pub(crate) fn nodes(&self) -> Result<Vec<NodeStatus>> {
+        match self.request(Request::Nodes)? {
+            Reply::Nodes(reply) => Ok(reply.nodes),
+            _ => Err(self.protocol_error()),
+        }
+    }
+
+    /// Sends a request whose reply is the current ring.
+    pub(crate) fn ring(&self, request: CorosyncRequest) -> Result<Ring> {
+        match self.request(Request::Corosync(request))? {
+            Reply::Ring(ring) => Ok(ring),
             _ => Err(self.protocol_error()),
         }
     }

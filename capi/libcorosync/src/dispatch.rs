@@ -3,7 +3,7 @@
 use crate::{
     connection::Received,
     error::{Error, OK, Result},
-    ffi,
+    guard::{guarded, wait_cancellably},
     handle::Library,
 };
 use std::{ffi::c_int, os::fd::RawFd};
@@ -11,11 +11,6 @@ use std::{ffi::c_int, os::fd::RawFd};
 /// How long a thread waits before it checks whether its handle still exists: another thread may
 /// finalize it at any time.
 const CHECK_INTERVAL_MS: c_int = 1000;
-
-// Declared with `C-unwind`, because the thread may end there.
-unsafe extern "C-unwind" {
-    fn poll(fds: *mut libc::pollfd, count: libc::nfds_t, timeout: c_int) -> c_int;
-}
 
 /// `cs_dispatch_flags_t`
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -43,19 +38,15 @@ pub(crate) fn dispatch<L: Library>(id: u64, flags: c_int) -> c_int {
     loop {
         match step::<L>(id, flags) {
             Step::Return(result) => return result,
-            Step::Wait(fd) => {
-                let mut waits = libc::pollfd { fd, events: libc::POLLIN, revents: 0 };
-                // SAFETY: there is one structure. The thread may end here.
-                unsafe { poll(&raw mut waits, 1, CHECK_INTERVAL_MS) };
-            }
-        }
+            Step::Wait(fd) => wait_cancellably(fd, libc::POLLIN, CHECK_INTERVAL_MS),
+        };
     }
 }
 
 /// Handles waiting events. Never inlined, because the thread may end in the frame of the caller.
 #[inline(never)]
 fn step<L: Library>(id: u64, flags: c_int) -> Step {
-    let handled = ffi::guarded(|| {
+    let handled = guarded(|| {
         let mode = match flags {
             1 => Mode::One,
             2 => Mode::All,
@@ -65,10 +56,7 @@ fn step<L: Library>(id: u64, flags: c_int) -> Step {
         };
         handle_waiting::<L>(id, mode)
     });
-    match handled {
-        Ok(step) => step,
-        Err(error) => Step::Return(error.0),
-    }
+    handled.unwrap_or_else(|error| Step::Return(error.0))
 }
 
 fn handle_waiting<L: Library>(id: u64, mode: Mode) -> Result<Step> {

@@ -1,5 +1,6 @@
 //! Error numbers of corosync's functions.
 
+use crate::guard::guarded;
 use cman_client::{Error as ClientError, ipc::ErrorCode};
 use rustix::io::Errno;
 use std::ffi::c_int;
@@ -12,6 +13,17 @@ pub(crate) type Result<T> = std::result::Result<T, Error>;
 
 /// `CS_OK`
 pub(crate) const OK: c_int = 1;
+
+// The errors of the modules that both C libraries use.
+pub(crate) const NULL_POINTER: Error = Error::INVALID_PARAM;
+pub(crate) const TEXT_TOO_LONG: Error = Error::NAME_TOO_LONG;
+pub(crate) const UNKNOWN_HANDLE: Error = Error::BAD_HANDLE;
+pub(crate) const PANIC: Error = Error::LIBRARY;
+
+/// Runs the work of an exported function, and returns its result for C.
+pub(crate) fn run(what: impl FnOnce() -> Result<()>) -> c_int {
+    guarded(what).map_or_else(|error| error.0, |()| OK)
+}
 
 impl Error {
     pub(crate) const LIBRARY: Self = Self(2);
@@ -59,6 +71,11 @@ impl Error {
             ClientError::MessageTooLong { .. } | ClientError::Unsendable { .. } => Self::TOO_BIG,
             _ => Self::LIBRARY,
         }
+    }
+
+    /// Replaces one error, for a function of which corosync documents another number.
+    pub(crate) fn replace(self, error: Self, by: Self) -> Self {
+        if self == error { by } else { self }
     }
 
     const fn of_code(code: ErrorCode) -> Self {

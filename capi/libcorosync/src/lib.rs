@@ -26,12 +26,13 @@
 //! | `sam` | `libsam`: the supervision of a program, which uses no handles |
 //! | `common` | `libcorosync_common`: error texts |
 //! | `error` | error numbers |
-//! | `handle` | what all handles have in common, and their tables |
+//! | `handle` | what all handles have in common, and their exported functions |
 //! | `connection` | the two connections of a handle |
 //! | `dispatch` | passes events to callbacks |
 //! | `ring_id` | the id of a ring, as three of the headers declare it |
 //! | `tracking` | tracking of quorum |
-//! | `ffi` | the boundary to C: pointers, panics, cancellation |
+//! | `key_requests` | reads and changes the key map of the daemon |
+//! | `pointer`, `guard`, `handle_table` | the sources in `capi` that `libcman` uses too |
 #![deny(
     unsafe_op_in_unsafe_fn,
     clippy::multiple_unsafe_ops_per_block,
@@ -45,8 +46,14 @@ mod connection;
 mod cpg;
 mod dispatch;
 mod error;
-mod ffi;
+#[path = "../../guard.rs"]
+mod guard;
 mod handle;
+#[path = "../../handle_table.rs"]
+mod handle_table;
+mod key_requests;
+#[path = "../../pointer.rs"]
+mod pointer;
 mod quorum;
 mod ring_id;
 mod sam;

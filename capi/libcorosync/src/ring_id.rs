@@ -23,4 +23,9 @@ impl RingId {
     }
 }
 
+/// Node ids for a callback, and how many they are.
+pub(crate) fn node_list(nodes: &[NodeId]) -> (u32, Vec<u32>) {
+    (u32::try_from(nodes.len()).unwrap_or(u32::MAX), nodes.iter().map(|node| node.get()).collect())
+}
+
 const _: () = assert!(size_of::<RingId>() == 16 && offset_of!(RingId, seq) == 8);

@@ -1,17 +1,20 @@
 //! Changing the cluster.
 
-use crate::{ffi_call, layouts::Version, pointer};
+use crate::{
+    ffi_call,
+    layouts::Version,
+    pointer::{In, Text},
+};
 use cman_classic::{calls, constants::AGENT_ROOM};
-use std::ffi::{c_char, c_int, c_void};
+use std::ffi::{c_int, c_void};
 
 #[unsafe(no_mangle)]
-pub(crate) unsafe extern "C-unwind" fn cman_set_version(
+pub(crate) extern "C-unwind" fn cman_set_version(
     handle: *mut c_void,
-    version: *const Version,
+    version: In<Version>,
 ) -> c_int {
     ffi_call::call(handle, async move |handle| {
-        // SAFETY: NULL, or a version of the program's.
-        let Version { major, minor, patch, config } = unsafe { pointer::read(version) }?;
+        let Version { major, minor, patch, config } = version.read()?;
         handle.execute_admin(calls::set_version([major, minor, patch, config])).await
     })
 }
@@ -50,16 +53,14 @@ pub(crate) extern "C-unwind" fn cman_kill_node(handle: *mut c_void, id: c_int) -
 }
 
 #[unsafe(no_mangle)]
-pub(crate) unsafe extern "C-unwind" fn cman_node_fenced(
+pub(crate) extern "C-unwind" fn cman_node_fenced(
     handle: *mut c_void,
     id: c_int,
     time: u64,
-    agent: *const c_char,
+    agent: Text,
 ) -> c_int {
     ffi_call::call(handle, async move |handle| {
-        // SAFETY: NULL, or a text of the program's.
-        let agent = unsafe { pointer::text(agent, AGENT_ROOM - 1) }?;
-        handle.execute_admin(calls::node_fenced(id, time, agent)).await
+        handle.execute_admin(calls::node_fenced(id, time, agent.read(AGENT_ROOM - 1)?)).await
     })
 }
 

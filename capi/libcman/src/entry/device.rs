@@ -1,33 +1,41 @@
 //! The quorum device.
 
-use crate::{ffi_call, layouts::DeviceInfo, nodes, pointer};
-use cman_classic::{calls, constants::NODENAME_MAX};
+use crate::{
+    error::{Result, of_classic},
+    ffi_call,
+    handle::Handle,
+    layouts::DeviceInfo,
+    pointer::{Out, Text, padded},
+};
+use cman_classic::{
+    ClassicCall, calls,
+    cluster::counted,
+    constants::{NODENAME_MAX, state},
+    nodes,
+};
+use cman_client::ipc::{Reply, classic::DeviceStatus};
 use rustix::io::Errno;
-use std::ffi::{c_char, c_int, c_void};
+use std::ffi::{c_int, c_void};
 
 #[unsafe(no_mangle)]
-pub(crate) unsafe extern "C-unwind" fn cman_register_quorum_device(
+pub(crate) extern "C-unwind" fn cman_register_quorum_device(
     handle: *mut c_void,
-    name: *const c_char,
+    name: Text,
     votes: c_int,
 ) -> c_int {
     ffi_call::call(handle, async move |handle| {
-        // SAFETY: NULL, or a text of the program's.
-        let name = unsafe { pointer::text(name, NODENAME_MAX) }?;
-        handle.execute_admin(calls::register_device(name, votes)).await
+        handle.execute_admin(calls::register_device(name.read(NODENAME_MAX)?, votes)).await
     })
 }
 
 #[unsafe(no_mangle)]
-pub(crate) unsafe extern "C-unwind" fn cman_update_quorum_device(
+pub(crate) extern "C-unwind" fn cman_update_quorum_device(
     handle: *mut c_void,
-    name: *const c_char,
+    name: Text,
     votes: c_int,
 ) -> c_int {
     ffi_call::call(handle, async move |handle| {
-        // SAFETY: NULL, or a text of the program's.
-        let name = unsafe { pointer::text(name, NODENAME_MAX) }?;
-        handle.execute_admin(calls::update_device(name, votes)).await
+        handle.execute_admin(calls::update_device(name.read(NODENAME_MAX)?, votes)).await
     })
 }
 
@@ -49,17 +57,23 @@ pub(crate) extern "C-unwind" fn cman_poll_quorum_device(
 }
 
 #[unsafe(no_mangle)]
-pub(crate) unsafe extern "C-unwind" fn cman_get_quorum_device(
+pub(crate) extern "C-unwind" fn cman_get_quorum_device(
     handle: *mut c_void,
-    info: *mut DeviceInfo,
+    info: Out<DeviceInfo>,
 ) -> c_int {
     ffi_call::call(handle, async move |handle| {
-        if info.is_null() {
-            return Err(Errno::INVAL);
-        }
-        let found = nodes::device_info(handle).await?;
-        // SAFETY: not NULL, so there is room for it.
-        unsafe { pointer::put(info, found) };
+        info.require()?;
+        let DeviceStatus { name, alive, votes } = device(handle).await?.ok_or(Errno::NOENT)?;
+        let state = if alive { state::MEMBER } else { state::DEAD };
+        info.put(DeviceInfo { name: padded(&name), state, votes: counted(votes) })?;
         Ok(0)
     })
+}
+
+/// Requests the quorum device of this node.
+pub(super) async fn device(handle: &Handle) -> Result<Option<DeviceStatus>> {
+    match handle.exchange(&ClassicCall::device()).await? {
+        reply @ (Reply::Device(_) | Reply::Error(_)) => nodes::device(reply).map_err(of_classic),
+        _ => Err(handle.protocol_error()),
+    }
 }

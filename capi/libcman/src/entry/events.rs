@@ -1,9 +1,14 @@
 //! Events.
 
 use crate::{
-    callbacks::{ConfchgCallback, EventCallback},
-    dispatch, ffi_call, notification,
+    callbacks::{Callbacks, ConfchgCallback, EventCallback},
+    dispatch,
+    error::Result,
+    ffi_call,
+    handle::Handle,
 };
+use cman_classic::{ClassicCall, calls};
+use rustix::io::Errno;
 use std::ffi::{c_int, c_void};
 
 #[unsafe(no_mangle)]
@@ -11,12 +16,16 @@ pub(crate) extern "C-unwind" fn cman_start_notification(
     handle: *mut c_void,
     callback: Option<EventCallback>,
 ) -> c_int {
-    ffi_call::call(handle, async move |handle| notification::start(handle, callback).await)
+    ffi_call::call(handle, async move |handle| {
+        subscribe(handle, |all| &mut all.event, callback, calls::notify(true)).await
+    })
 }
 
 #[unsafe(no_mangle)]
 pub(crate) extern "C-unwind" fn cman_stop_notification(handle: *mut c_void) -> c_int {
-    ffi_call::call(handle, async move |handle| notification::stop(handle).await)
+    ffi_call::call(handle, async move |handle| {
+        unsubscribe(handle, |all| &mut all.event, calls::notify(false)).await
+    })
 }
 
 #[unsafe(no_mangle)]
@@ -24,18 +33,49 @@ pub(crate) extern "C-unwind" fn cman_start_confchg(
     handle: *mut c_void,
     callback: Option<ConfchgCallback>,
 ) -> c_int {
-    ffi_call::call(handle, async move |handle| notification::start_confchg(handle, callback).await)
+    ffi_call::call(handle, async move |handle| {
+        subscribe(handle, |all| &mut all.confchg, callback, calls::notify_views(true)).await
+    })
 }
 
 #[unsafe(no_mangle)]
 pub(crate) extern "C-unwind" fn cman_stop_confchg(handle: *mut c_void) -> c_int {
-    ffi_call::call(handle, async move |handle| notification::stop_confchg(handle).await)
+    ffi_call::call(handle, async move |handle| {
+        unsubscribe(handle, |all| &mut all.confchg, calls::notify_views(false)).await
+    })
+}
+
+/// The place of one callback among those of a handle.
+type Place<C> = fn(&mut Callbacks) -> &mut Option<C>;
+
+async fn subscribe<C>(
+    handle: &Handle,
+    place: Place<C>,
+    callback: Option<C>,
+    call: ClassicCall,
+) -> Result<c_int> {
+    handle.require_public()?;
+    let callback = callback.ok_or(Errno::INVAL)?;
+    // It is set before the request, so that another thread that dispatches misses no event.
+    let before = place(&mut handle.callbacks()).replace(callback);
+    let done = handle.execute(Ok(call)).await;
+    if done.is_err() {
+        *place(&mut handle.callbacks()) = before;
+    }
+    done
+}
+
+async fn unsubscribe<C>(handle: &Handle, place: Place<C>, call: ClassicCall) -> Result<c_int> {
+    handle.require_public()?;
+    let had = place(&mut handle.callbacks()).take().is_some();
+    // Without a callback there is no subscription to remove.
+    if had { handle.execute(Ok(call)).await } else { Ok(0) }
 }
 
 #[unsafe(no_mangle)]
 pub(crate) extern "C-unwind" fn cman_replyto_shutdown(handle: *mut c_void, yesno: c_int) -> c_int {
     ffi_call::call(handle, async move |handle| {
-        notification::reply_to_shutdown(handle, yesno != 0).await
+        handle.send(calls::reply_to_shutdown(yesno != 0)).await.map(|()| 0)
     })
 }
 

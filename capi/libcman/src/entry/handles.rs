@@ -1,8 +1,7 @@
 //! Handles and their private data.
 
-use crate::{ffi_call, handle::Handle, pointer};
+use crate::{ffi_call, handle::Handle, pointer::Out};
 use cman_client::Socket;
-use rustix::io::Errno;
 use std::ffi::{c_int, c_void};
 
 #[unsafe(no_mangle)]
@@ -32,16 +31,9 @@ pub(crate) extern "C-unwind" fn cman_setprivdata(
 }
 
 #[unsafe(no_mangle)]
-pub(crate) unsafe extern "C-unwind" fn cman_getprivdata(
+pub(crate) extern "C-unwind" fn cman_getprivdata(
     handle: *mut c_void,
-    private: *mut *mut c_void,
+    private: Out<*mut c_void>,
 ) -> c_int {
-    ffi_call::call(handle, async move |handle| {
-        if private.is_null() {
-            return Err(Errno::INVAL);
-        }
-        // SAFETY: not NULL, so there is room for it.
-        unsafe { pointer::put(private, handle.private()) };
-        Ok(0)
-    })
+    ffi_call::call(handle, async move |handle| private.put(handle.private()).map(|()| 0))
 }

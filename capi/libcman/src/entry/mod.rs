@@ -1,20 +1,15 @@
-//! The exported functions. The header documents them; here they only convert pointers into values
-//! and back.
-//!
-//! Pointers from C can only be dereferenced in `unsafe` code. All of it relies on one condition: a
-//! pointer that is not NULL points to the type that the header requires, and no other thread uses
-//! that memory meanwhile. NULL is an error unless the header allows it. Handles are never
-//! dereferenced.
+//! The exported functions. The header documents them. NULL is an error unless the header allows it.
 
 mod administration;
 mod barriers;
+mod cluster;
 mod device;
 mod events;
 mod handles;
 mod messages;
-mod queries;
+mod nodes;
 
 #[cfg(test)]
-pub(crate) use {administration::*, barriers::*, device::*, events::*, handles::*};
+pub(crate) use {administration::*, cluster::*, device::*, events::*, handles::*};
 #[cfg(test)]
-pub(crate) use {messages::*, queries::*};
+pub(crate) use {messages::*, nodes::*};

@@ -1,7 +1,6 @@
 //! Invalid handles, and handles of the other socket.
 
 use super::*;
-use crate::layouts::{DeviceInfo, ExtraInfo, Node, NodeAddress, NodeExtra, Version};
 use cman_client::ipc::ClassicRequest;
 use std::{
     mem::MaybeUninit,

@@ -10,7 +10,12 @@ mod header;
 mod hostile;
 mod queries;
 
-use crate::{entry::*, ffi_call, handle::Handle};
+use crate::{
+    entry::*,
+    ffi_call,
+    handle::Handle,
+    layouts::{Cluster, DeviceInfo, ExtraInfo, Node, NodeAddress, NodeExtra, Version},
+};
 use cman_client::{
     Socket,
     fake_daemon::FakeDaemon,
@@ -24,6 +29,66 @@ use std::{
     ptr, slice,
     sync::Mutex,
 };
+
+// Only C can call the functions that take pointers, so they are declared as in the header.
+unsafe extern "C-unwind" {
+    fn cman_set_version(handle: *mut c_void, version: *const Version) -> c_int;
+    fn cman_node_fenced(handle: *mut c_void, id: c_int, time: u64, agent: *const c_char) -> c_int;
+    fn cman_barrier_register(
+        handle: *mut c_void,
+        name: *const c_char,
+        flags: c_int,
+        nodes: c_int,
+    ) -> c_int;
+    fn cman_barrier_change(
+        handle: *mut c_void,
+        name: *const c_char,
+        what: c_int,
+        argument: c_int,
+    ) -> c_int;
+    fn cman_barrier_wait(handle: *mut c_void, name: *const c_char) -> c_int;
+    fn cman_barrier_delete(handle: *mut c_void, name: *const c_char) -> c_int;
+    fn cman_register_quorum_device(handle: *mut c_void, name: *const c_char, votes: c_int)
+    -> c_int;
+    fn cman_update_quorum_device(handle: *mut c_void, name: *const c_char, votes: c_int) -> c_int;
+    fn cman_get_quorum_device(handle: *mut c_void, info: *mut DeviceInfo) -> c_int;
+    fn cman_getprivdata(handle: *mut c_void, private: *mut *mut c_void) -> c_int;
+    fn cman_send_data(
+        handle: *mut c_void,
+        message: *const c_void,
+        len: c_int,
+        flags: c_int,
+        port: u8,
+        id: c_int,
+    ) -> c_int;
+    fn cman_get_nodes(handle: *mut c_void, max: c_int, count: *mut c_int, room: *mut Node)
+    -> c_int;
+    fn cman_get_disallowed_nodes(
+        handle: *mut c_void,
+        max: c_int,
+        count: *mut c_int,
+        room: *mut Node,
+    ) -> c_int;
+    fn cman_get_node(handle: *mut c_void, id: c_int, node: *mut Node) -> c_int;
+    fn cman_get_node_extra(handle: *mut c_void, id: c_int, node: *mut NodeExtra) -> c_int;
+    fn cman_get_node_addrs(
+        handle: *mut c_void,
+        id: c_int,
+        max: c_int,
+        count: *mut c_int,
+        room: *mut NodeAddress,
+    ) -> c_int;
+    fn cman_get_version(handle: *mut c_void, version: *mut Version) -> c_int;
+    fn cman_get_cluster(handle: *mut c_void, cluster: *mut Cluster) -> c_int;
+    fn cman_get_fenceinfo(
+        handle: *mut c_void,
+        id: c_int,
+        time: *mut u64,
+        fenced: *mut c_int,
+        agent: *mut c_char,
+    ) -> c_int;
+    fn cman_get_extra_info(handle: *mut c_void, info: *mut ExtraInfo, len: c_int) -> c_int;
+}
 
 /// A fake daemon, and a handle that records the arguments of its callbacks.
 struct Stage {

@@ -1,7 +1,6 @@
 //! Replies of the daemon as C structures.
 
 use super::*;
-use crate::layouts::{Cluster, DeviceInfo, ExtraInfo, Node, NodeAddress, Version};
 use cman_client::{
     fake_daemon,
     ipc::{

@@ -7,15 +7,15 @@ use super::{
 };
 use crate::{
     connection::Connection,
-    dispatch,
-    error::Error,
-    ffi,
-    handle::{self, Handle},
+    error::{Error, run},
+    guard::set_errno,
+    handle::{self, Handle, export_common_functions},
+    pointer::{In, Out, Text},
 };
 use cman_client::ipc::{ClassicRequest, CorosyncRequest, Request};
 use cman_types::NodeId;
 use std::{
-    ffi::{c_char, c_int, c_uint, c_void},
+    ffi::{c_char, c_int, c_uint},
     ptr,
     sync::atomic::{AtomicBool, Ordering},
 };
@@ -34,80 +34,50 @@ const NODE_STATUS_V1: c_int = 1;
 const REPLY_YES: c_int = 1;
 
 #[unsafe(no_mangle)]
-pub(crate) unsafe extern "C" fn corosync_cfg_initialize(
-    id: *mut u64,
-    callbacks: *const Callbacks,
-) -> c_int {
-    let open = || {
-        let shutdown = if callbacks.is_null() {
-            None
-        } else {
-            // SAFETY: the program answers for the pointer.
-            unsafe { ffi::read(callbacks) }?.shutdown
-        };
+extern "C" fn corosync_cfg_initialize(id: Out<u64>, callbacks: In<Callbacks>) -> c_int {
+    handle::initialize(id, || {
+        let shutdown = callbacks.read().unwrap_or_default().shutdown;
         let cfg = Cfg { shutdown, is_voting: AtomicBool::new(false) };
         Ok(Handle::new(Connection::open("libcfg", false)?, cfg, ptr::null_mut()))
-    };
-    // SAFETY: as above.
-    unsafe { handle::initialize(id, open) }
-}
-
-#[unsafe(no_mangle)]
-pub(crate) extern "C" fn corosync_cfg_finalize(id: u64) -> c_int {
-    ffi::run(|| handle::finalize::<Cfg>(id))
-}
-
-#[unsafe(no_mangle)]
-pub(crate) unsafe extern "C" fn corosync_cfg_fd_get(id: u64, fd: *mut c_int) -> c_int {
-    // SAFETY: the program answers for the pointer.
-    unsafe { handle::fd_get::<Cfg>(id, fd) }
-}
-
-#[unsafe(no_mangle)]
-pub(crate) extern "C-unwind" fn corosync_cfg_dispatch(id: u64, flags: c_int) -> c_int {
-    dispatch::dispatch::<Cfg>(id, flags)
-}
-
-#[unsafe(no_mangle)]
-pub(crate) unsafe extern "C" fn corosync_cfg_local_get(id: u64, node: *mut c_uint) -> c_int {
-    handle::with::<Cfg>(id, |handle| {
-        // SAFETY: the program answers for the pointer.
-        unsafe { ffi::put(node, handle.connection.node()?.get()) }
     })
 }
 
+export_common_functions!(Cfg: corosync_cfg_fd_get, corosync_cfg_dispatch);
+
 #[unsafe(no_mangle)]
-pub(crate) unsafe extern "C" fn corosync_cfg_get_node_addrs(
+extern "C" fn corosync_cfg_finalize(id: u64) -> c_int {
+    run(|| handle::finalize::<Cfg>(id))
+}
+
+#[unsafe(no_mangle)]
+extern "C" fn corosync_cfg_local_get(id: u64, node: Out<c_uint>) -> c_int {
+    handle::with::<Cfg>(id, |handle| node.put(handle.connection.node()?.get()))
+}
+
+#[unsafe(no_mangle)]
+extern "C" fn corosync_cfg_get_node_addrs(
     id: u64,
     node: c_uint,
     room: usize,
-    count: *mut c_int,
-    addresses: *mut NodeAddress,
+    count: Out<c_int>,
+    addresses: Out<NodeAddress>,
 ) -> c_int {
     handle::with::<Cfg>(id, |handle| {
-        // SAFETY: the program answers for the pointer.
-        unsafe { ffi::put(count, 0) }?;
+        count.put(0)?;
         // Some programs print errno instead of the result.
-        let node = handle.node(node).inspect_err(|error| ffi::set_errno(error.0))?;
+        let node = handle.node(node).inspect_err(|error| set_errno(error.0))?;
         // One on each link.
         let found: Vec<_> = node.addresses.into_iter().map(NodeAddress::new).collect();
-        // SAFETY: as above; there is room for so many addresses.
-        unsafe { ffi::put_all(addresses, room, &found) }?;
-        // SAFETY: as above.
-        unsafe { ffi::put(count, c_int::try_from(found.len()).unwrap_or(c_int::MAX)) }
+        // SAFETY: the program has stated how much room it has.
+        unsafe { addresses.put_all(room, &found) }?;
+        count.put(c_int::try_from(found.len()).unwrap_or(c_int::MAX))
     })
 }
 
 #[unsafe(no_mangle)]
-pub(crate) unsafe extern "C" fn corosync_cfg_kill_node(
-    id: u64,
-    node: c_uint,
-    reason: *const c_char,
-) -> c_int {
+extern "C" fn corosync_cfg_kill_node(id: u64, node: c_uint, reason: Text) -> c_int {
     handle::with::<Cfg>(id, |handle| {
-        // SAFETY: the program answers for the pointer.
-        let reason = unsafe { ffi::text(reason, REASON_SIZE_MAX) }?;
-        let reason = String::from_utf8_lossy(reason).into_owned();
+        let reason = String::from_utf8_lossy(reason.read(REASON_SIZE_MAX)?).into_owned();
         let node = NodeId::new(node).ok_or(Error::NOT_EXIST)?;
         let request = CorosyncRequest::KillBecause { node, reason };
         handle.connection.execute(Request::Corosync(request))
@@ -115,7 +85,7 @@ pub(crate) unsafe extern "C" fn corosync_cfg_kill_node(
 }
 
 #[unsafe(no_mangle)]
-pub(crate) extern "C" fn corosync_cfg_try_shutdown(id: u64, flags: c_int) -> c_int {
+extern "C" fn corosync_cfg_try_shutdown(id: u64, flags: c_int) -> c_int {
     handle::with::<Cfg>(id, |handle| {
         let anyway = match flags {
             SHUTDOWN_REQUEST => false,
@@ -136,17 +106,17 @@ pub(crate) extern "C" fn corosync_cfg_try_shutdown(id: u64, flags: c_int) -> c_i
             handle.vote(true)?;
         }
         // The node stays because a program objects.
-        result.map_err(|error| if error == Error::TRY_AGAIN { Error::BUSY } else { error })
+        result.map_err(|error| error.replace(Error::TRY_AGAIN, Error::BUSY))
     })
 }
 
 #[unsafe(no_mangle)]
-pub(crate) extern "C" fn corosync_cfg_trackstart(id: u64, _flags: u8) -> c_int {
+extern "C" fn corosync_cfg_trackstart(id: u64, _flags: u8) -> c_int {
     vote(id, true)
 }
 
 #[unsafe(no_mangle)]
-pub(crate) extern "C" fn corosync_cfg_trackstop(id: u64) -> c_int {
+extern "C" fn corosync_cfg_trackstop(id: u64) -> c_int {
     vote(id, false)
 }
 
@@ -160,7 +130,7 @@ fn vote(id: u64, on: bool) -> c_int {
 }
 
 #[unsafe(no_mangle)]
-pub(crate) extern "C" fn corosync_cfg_replyto_shutdown(id: u64, reply: c_int) -> c_int {
+extern "C" fn corosync_cfg_replyto_shutdown(id: u64, reply: c_int) -> c_int {
     handle::with::<Cfg>(id, |handle| {
         let request = ClassicRequest::ShutdownReply { agree: reply == REPLY_YES };
         handle.connection.send(Request::Classic(request))
@@ -170,7 +140,7 @@ pub(crate) extern "C" fn corosync_cfg_replyto_shutdown(id: u64, reply: c_int) ->
 /// Proposes what was changed in the configuration files of this node. Returns when all members use
 /// it.
 #[unsafe(no_mangle)]
-pub(crate) extern "C" fn corosync_cfg_reload_config(id: u64) -> c_int {
+extern "C" fn corosync_cfg_reload_config(id: u64) -> c_int {
     handle::with::<Cfg>(id, |handle| {
         let request = ClassicRequest::SetConfigVersion { version: 0 };
         handle.connection.execute_or_explain(Request::Classic(request))
@@ -179,52 +149,43 @@ pub(crate) extern "C" fn corosync_cfg_reload_config(id: u64) -> c_int {
 
 /// The daemon keeps no log file open.
 #[unsafe(no_mangle)]
-pub(crate) extern "C" fn corosync_cfg_reopen_log_files(id: u64) -> c_int {
+extern "C" fn corosync_cfg_reopen_log_files(id: u64) -> c_int {
     handle::with::<Cfg>(id, |handle| handle.connection.node().map(drop))
 }
 
 /// The program frees both lists and their texts.
 #[unsafe(no_mangle)]
-pub(crate) unsafe extern "C" fn corosync_cfg_ring_status_get(
+extern "C" fn corosync_cfg_ring_status_get(
     id: u64,
-    names: *mut *mut *mut c_char,
-    status: *mut *mut *mut c_char,
-    count: *mut c_uint,
+    names: Out<*mut *mut c_char>,
+    status: Out<*mut *mut c_char>,
+    count: Out<c_uint>,
 ) -> c_int {
     handle::with::<Cfg>(id, |handle| {
-        if names.is_null() || status.is_null() || count.is_null() {
-            return Err(Error::INVALID_PARAM);
-        }
+        names.require().and(status.require()).and(count.require())?;
         let links = handle.links()?;
         let found = c_uint::try_from(links.len()).unwrap_or(c_uint::MAX);
         let (link_names, states): (Vec<_>, Vec<_>) = links.into_iter().unzip();
         let link_names = link_status::texts(&link_names)?;
         let states = link_status::texts(&states)?;
-        // SAFETY: the program answers for the pointers.
-        unsafe { ffi::put(names, link_names) }?;
-        // SAFETY: as above.
-        unsafe { ffi::put(status, states) }?;
-        // SAFETY: as above.
-        unsafe { ffi::put(count, found) }
+        names.put(link_names)?;
+        status.put(states)?;
+        count.put(found)
     })
 }
 
 #[unsafe(no_mangle)]
-pub(crate) unsafe extern "C" fn corosync_cfg_node_status_get(
+extern "C" fn corosync_cfg_node_status_get(
     id: u64,
     node: c_uint,
     version: c_int,
-    status: *mut c_void,
+    status: Out<NodeStatusV1>,
 ) -> c_int {
     handle::with::<Cfg>(id, |handle| {
         if version != NODE_STATUS_V1 || status.is_null() {
             return Err(Error::INVALID_PARAM);
         }
-        let found = handle.node_status(node).map_err(|error| match error {
-            Error::NOT_EXIST => Error::FAILED_OPERATION,
-            error => error,
-        })?;
-        // SAFETY: the program answers for the pointer.
-        unsafe { ffi::put(status.cast::<NodeStatusV1>(), found) }
+        let found = handle.node_status(node);
+        status.put(found.map_err(|error| error.replace(Error::NOT_EXIST, Error::FAILED_OPERATION))?)
     })
 }

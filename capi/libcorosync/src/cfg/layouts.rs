@@ -10,7 +10,7 @@ use std::{
 pub(crate) type Shutdown = unsafe extern "C-unwind" fn(u64, c_int);
 
 /// `corosync_cfg_callbacks_t`
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 #[repr(C)]
 pub(crate) struct Callbacks {
     pub(super) shutdown: Option<Shutdown>,

@@ -7,9 +7,10 @@ use super::{
 use crate::{
     error::{Error, Result},
     handle::Handle,
+    pointer::padded,
 };
 use cman_client::ipc::{CorosyncRequest, Request, nodes::NodeState, status::LinkStatus};
-use std::{ffi::c_char, net::IpAddr};
+use std::ffi::c_char;
 
 impl Handle<Cfg> {
     /// Starts or stops voting on shutdowns.
@@ -54,18 +55,12 @@ impl Handle<Cfg> {
             let address = if own.up || own.id == 0 { addresses.next() } else { None };
             let is_connected = is_reachable && own.up && address.is_some() && !is_cut(own.id);
             (link.enabled, link.connected) = (1, is_connected.into());
-            put_address(&mut link.src_ipaddr, own.address);
+            link.src_ipaddr = padded(own.address.to_string().as_bytes());
             if let Some(address) = address {
-                put_address(&mut link.dst_ipaddr, *address);
+                link.dst_ipaddr = padded(address.to_string().as_bytes());
             }
         }
         Ok(status)
-    }
-}
-
-fn put_address(to: &mut [u8], address: IpAddr) {
-    for (place, byte) in to.iter_mut().zip(address.to_string().bytes()) {
-        *place = byte;
     }
 }
 

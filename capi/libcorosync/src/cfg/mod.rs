@@ -3,7 +3,7 @@
 //! | module | content |
 //! |---|---|
 //! | `entry` | the exported functions |
-//! | `links` | the links between nodes |
+//! | `link_status` | the links between nodes |
 //! | `layouts` | the C structures |
 
 mod entry;
@@ -12,9 +12,10 @@ mod link_status;
 
 use crate::{
     error::{Error, Result},
-    handle::{Handle, Library, Table},
+    handle::{Handle, Library},
+    handle_table::Table,
 };
-use cman_client::ipc::{Message, NodeStatus, Notice, Reply, Request};
+use cman_client::ipc::{Message, NodeStatus, Notice};
 use cman_types::NodeId;
 use layouts::Shutdown;
 use std::sync::atomic::AtomicBool;
@@ -49,11 +50,6 @@ impl Handle<Cfg> {
     /// A configured node; this one if the number is 0.
     fn node(&self, number: u32) -> Result<NodeStatus> {
         let id = NodeId::new(number).map_or_else(|| self.connection.node(), Ok)?;
-        match self.connection.request(Request::Nodes)? {
-            Reply::Nodes(reply) => {
-                reply.nodes.into_iter().find(|node| node.id == id).ok_or(Error::NOT_EXIST)
-            }
-            _ => Err(self.connection.protocol_error()),
-        }
+        self.connection.nodes()?.into_iter().find(|node| node.id == id).ok_or(Error::NOT_EXIST)
     }
 }

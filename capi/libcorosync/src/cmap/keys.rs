@@ -1,93 +1,74 @@
-//! Requests to the daemon about keys.
+//! The names and values that programs pass, and the map to which they belong.
 
 use super::Cmap;
 use crate::{
-    error::{Error, Result},
-    ffi,
+    error::{Error, NULL_POINTER, Result},
     handle::Handle,
+    key_requests::{BINARY, TEXT},
+    pointer::{In, Text},
 };
-use cman_client::ipc::{CorosyncRequest, Reply, Request, corosync::KeyValue};
-use std::ffi::{c_char, c_int};
+use cman_client::ipc::corosync::KeyValue;
+use std::ffi::c_int;
 
 /// `CMAP_KEYNAME_MAXLEN`
 pub(super) const KEY_SIZE_MAX: usize = 255;
-/// `CMAP_VALUETYPE_STRING`
-pub(super) const TEXT: u8 = 11;
-/// `CMAP_VALUETYPE_BINARY`
-const BINARY: u8 = 12;
 /// The longest value in bytes.
 const VALUE_SIZE_MAX: usize = 16_384;
 
 /// Reads the name of a key.
-///
-/// # Safety
-/// The pointer is NULL or points to a text with a zero at its end.
-pub(super) unsafe fn name(key: *const c_char) -> Result<String> {
-    // SAFETY: the caller answers for the pointer.
-    let bytes = unsafe { ffi::text(key, KEY_SIZE_MAX) }?;
+pub(super) fn name(key: Text) -> Result<String> {
     // No key has other characters than ASCII, so it does not matter what becomes of them.
-    Ok(String::from_utf8_lossy(bytes).into_owned())
+    Ok(String::from_utf8_lossy(key.read(KEY_SIZE_MAX)?).into_owned())
 }
 
-/// Reads a value that the program wants to store. NULL, or a value that does not fit its type,
-/// becomes a value without a type, which the daemon refuses if it does not refuse the key.
+/// Reads a name that may be missing.
+pub(super) fn name_or_empty(key: Text) -> Result<String> {
+    match name(key) {
+        Err(NULL_POINTER) => Ok(String::new()),
+        name => name,
+    }
+}
+
+/// Reads a value that the program wants to store; `None` for NULL, and for a value that does not
+/// fit its type.
 ///
 /// # Safety
 /// The pointer is NULL or points to a value of this type, of at most `len` bytes.
-pub(super) unsafe fn value(from: *const u8, len: usize, kind: c_int) -> Result<KeyValue> {
-    if from.is_null() {
-        return Ok(KeyValue::default());
-    }
-    let kind = u8::try_from(kind).unwrap_or(0);
-    let fitting = match kind {
-        1 | 2 => Some(1),
-        3 | 4 => Some(2),
-        5 | 6 | 9 => Some(4),
-        7 | 8 | 10 => Some(8),
+pub(super) unsafe fn value<'a>(from: In<u8>, len: usize, kind: c_int) -> Option<(u8, &'a [u8])> {
+    let kind = u8::try_from(kind).ok().filter(|_| !from.is_null())?;
+    let fits = match kind {
+        1 | 2 => len == 1,
+        3 | 4 => len == 2,
+        5 | 6 | 9 => len == 4,
+        7 | 8 | 10 => len == 8,
         TEXT => {
-            // SAFETY: reads up to the end of the text, at most `len` bytes.
-            let text_len = unsafe { libc::strnlen(from.cast(), len) };
+            // SAFETY: the text ends within `len` bytes, or has as many.
+            let text = unsafe { from.until_zero(len) }.ok()?;
             // The zero at the end may count.
-            (len <= text_len.saturating_add(1)).then_some(text_len)
+            return (len <= text.len().saturating_add(1)).then_some((kind, text));
         }
-        BINARY => (len <= VALUE_SIZE_MAX).then_some(len),
-        _ => None,
+        BINARY => len <= VALUE_SIZE_MAX,
+        _ => false,
     };
-    let Some(size) = fitting.filter(|size| *size == len || kind == TEXT) else {
-        return Ok(KeyValue::default());
-    };
-    // SAFETY: the caller answers for the length.
-    Ok(KeyValue { kind, bytes: unsafe { ffi::bytes(from, size) }?.to_vec() })
+    if !fits {
+        return None;
+    }
+    // SAFETY: the length is that of the type.
+    Some((kind, unsafe { from.bytes(len) }.ok()?))
 }
 
 impl Handle<Cmap> {
     /// The value of a key.
-    pub(super) fn value_of(&self, key: String) -> Result<KeyValue> {
+    pub(super) fn value_of(&self, key: Text) -> Result<KeyValue> {
+        let key = name(key)?;
         if !self.library.map.contains(&key) {
             return Err(Error::NOT_EXIST);
         }
-        match self.request(CorosyncRequest::KeyGet { key })? {
-            Reply::Key(value) => Ok(value),
-            _ => Err(self.connection.protocol_error()),
-        }
+        self.connection.key(key)?.ok_or(Error::NOT_EXIST)
     }
 
-    /// Changes a key. Each map has its own ones.
-    pub(super) fn change(&self, request: CorosyncRequest) -> Result<()> {
-        let (CorosyncRequest::KeySet { key, .. }
-        | CorosyncRequest::KeyAdd { key, .. }
-        | CorosyncRequest::KeyDelete { key }) = &request
-        else {
-            return Err(Error::INVALID_PARAM);
-        };
-        if self.library.map.contains(key) { self.execute(request) } else { Err(Error::ACCESS) }
-    }
-
-    pub(super) fn request(&self, request: CorosyncRequest) -> Result<Reply> {
-        self.connection.request(Request::Corosync(request))
-    }
-
-    pub(super) fn execute(&self, request: CorosyncRequest) -> Result<()> {
-        self.connection.execute(Request::Corosync(request))
+    /// Checks the name of a key that the program changes. Each map has its own keys.
+    pub(super) fn own_key(&self, key: String) -> Result<String> {
+        if self.library.map.contains(&key) { Ok(key) } else { Err(Error::ACCESS) }
     }
 }

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `entry` | the exported functions for handles, keys and trackers |
 //! | `typed` | the exported functions for values of one type |
-//! | `keys` | requests to the daemon |
+//! | `keys` | the names and values that programs pass |
 //! | `layouts` | the C structures |
 
 mod entry;
@@ -14,7 +14,9 @@ mod typed;
 
 use crate::{
     error::{Error, Result},
-    handle::{Handle, Library, Table, lock},
+    guard::lock,
+    handle::{Handle, Library},
+    handle_table::Table,
 };
 use cman_client::ipc::{
     CorosyncEvent, Message,

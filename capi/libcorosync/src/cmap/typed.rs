@@ -1,52 +1,33 @@
 //! The exported functions for values of one type.
 
-use super::{
-    Cmap,
-    keys::{self, TEXT},
-};
+use super::{Cmap, keys::name};
 use crate::{
     error::{Error, Result},
-    ffi, handle,
+    handle,
+    key_requests::TEXT,
+    pointer::{Out, Text},
 };
-use cman_client::ipc::{CorosyncRequest, corosync::KeyValue};
+use cman_client::ipc::corosync::KeyValue;
 use std::ffi::{c_char, c_int};
 
 /// Stores a number.
-///
-/// # Safety
-/// The pointer is NULL or points to a text with a zero at its end.
-unsafe fn set<const SIZE: usize>(
-    id: u64,
-    key: *const c_char,
-    kind: u8,
-    memory: [u8; SIZE],
-) -> c_int {
+fn set(id: u64, key: Text, kind: u8, memory: &[u8]) -> c_int {
     handle::with::<Cmap>(id, |handle| {
-        // SAFETY: the caller answers for the pointer.
-        let key = unsafe { keys::name(key) }?;
-        let value = KeyValue { kind, bytes: memory.to_vec() };
-        handle.change(CorosyncRequest::KeySet { key, value })
+        handle.connection.set_key(handle.own_key(name(key)?)?, kind, memory)
     })
 }
 
 /// Writes the number of a key. It must have this type.
-///
-/// # Safety
-/// The first pointer is NULL or points to a text with a zero at its end. The second one is NULL or
-/// points to enough memory for the number.
-unsafe fn get<T, const SIZE: usize>(
+fn get<T: Copy, const SIZE: usize>(
     id: u64,
-    key: *const c_char,
+    key: Text,
     kind: u8,
-    to: *mut T,
+    to: Out<T>,
     from_memory: fn([u8; SIZE]) -> T,
 ) -> c_int {
     handle::with::<Cmap>(id, |handle| {
-        // SAFETY: the caller answers for the pointer.
-        let value = handle.value_of(unsafe { keys::name(key) }?)?;
-        let memory = of_kind(value, kind)?.try_into().map_err(|_| Error::INVALID_PARAM)?;
-        // SAFETY: as above.
-        unsafe { ffi::put(to, from_memory(memory)) }
+        let memory = of_kind(handle.value_of(key)?, kind)?;
+        to.put(from_memory(memory.try_into().map_err(|_| Error::INVALID_PARAM)?))
     })
 }
 
@@ -58,15 +39,13 @@ fn of_kind(value: KeyValue, kind: u8) -> Result<Vec<u8>> {
 macro_rules! functions_of {
     ($($type:ty: $kind:literal, $set:ident, $get:ident;)*) => {$(
         #[unsafe(no_mangle)]
-        pub(crate) unsafe extern "C" fn $set(id: u64, key: *const c_char, value: $type) -> c_int {
-            // SAFETY: the program answers for the pointer.
-            unsafe { set(id, key, $kind, value.to_ne_bytes()) }
+        extern "C" fn $set(id: u64, key: Text, value: $type) -> c_int {
+            set(id, key, $kind, &value.to_ne_bytes())
         }
 
         #[unsafe(no_mangle)]
-        pub(crate) unsafe extern "C" fn $get(id: u64, key: *const c_char, to: *mut $type) -> c_int {
-            // SAFETY: the program answers for the pointers.
-            unsafe { get(id, key, $kind, to, <$type>::from_ne_bytes) }
+        extern "C" fn $get(id: u64, key: Text, to: Out<$type>) -> c_int {
+            get(id, key, $kind, to, <$type>::from_ne_bytes)
         }
     )*};
 }
@@ -85,45 +64,24 @@ functions_of! {
 }
 
 #[unsafe(no_mangle)]
-pub(crate) unsafe extern "C" fn cmap_set_string(
-    id: u64,
-    key: *const c_char,
-    text: *const c_char,
-) -> c_int {
+extern "C" fn cmap_set_string(id: u64, key: Text, text: Text) -> c_int {
     handle::with::<Cmap>(id, |handle| {
-        // SAFETY: the program answers for the pointer.
-        let key = unsafe { keys::name(key) }?;
-        if text.is_null() {
-            return Err(Error::INVALID_PARAM);
-        }
-        // SAFETY: as above.
-        let len = unsafe { libc::strlen(text) };
-        // SAFETY: as above.
-        let value = unsafe { keys::value(text.cast(), len, TEXT.into()) }?;
-        handle.change(CorosyncRequest::KeySet { key, value })
+        let (key, text) = (name(key)?, text.read(usize::MAX)?);
+        handle.connection.set_key(handle.own_key(key)?, TEXT, text)
     })
 }
 
 /// The program frees the text.
 #[unsafe(no_mangle)]
-pub(crate) unsafe extern "C" fn cmap_get_string(
-    id: u64,
-    key: *const c_char,
-    text: *mut *mut c_char,
-) -> c_int {
+extern "C" fn cmap_get_string(id: u64, key: Text, text: Out<*mut c_char>) -> c_int {
     handle::with::<Cmap>(id, |handle| {
-        if text.is_null() {
-            return Err(Error::INVALID_PARAM);
-        }
-        // SAFETY: the program answers for the pointer.
-        let value = handle.value_of(unsafe { keys::name(key) }?)?;
-        let bytes = of_kind(value, TEXT)?;
+        text.require()?;
+        let bytes = of_kind(handle.value_of(key)?, TEXT)?;
         // SAFETY: the bytes end with a zero, or are cut before it.
         let copy = unsafe { libc::strndup(bytes.as_ptr().cast(), bytes.len()) };
         if copy.is_null() {
             return Err(Error::NO_MEMORY);
         }
-        // SAFETY: the program answers for the pointer.
-        unsafe { ffi::put(text, copy) }
+        text.put(copy)
     })
 }

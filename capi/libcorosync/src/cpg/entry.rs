@@ -4,17 +4,17 @@ use super::{
     Cpg,
     events::{Callbacks, RingEvents},
     iteration::{ITERATIONS, Iteration, Selection},
-    layouts::{self, Address, Description, ModelV1, Name},
+    layouts::{self, Address, Description, ModelV1, Name, Part},
 };
 use crate::{
     connection::Connection,
-    dispatch,
-    error::{Error, Result},
-    ffi,
-    handle::{self, Handle, Library as _, lock},
+    error::{Error, Result, run},
+    guard::lock,
+    handle::{self, Handle, Library as _, export_common_functions},
+    pointer::{In, Out},
 };
 use bytes::Bytes;
-use cman_client::ipc::{CorosyncRequest, Reply, Request, corosync::Ring};
+use cman_client::ipc::CorosyncRequest;
 use cman_types::group::GROUP_MESSAGE_MAX;
 use std::{
     ffi::{c_int, c_uint, c_void},
@@ -35,69 +35,48 @@ const ATOMIC_MESSAGE_SIZE: u32 = (1 << 20) - 1024;
 const PARTS_MAX: usize = 1024;
 
 #[unsafe(no_mangle)]
-pub(crate) unsafe extern "C" fn cpg_initialize(
-    id: *mut u64,
-    callbacks: *const layouts::Callbacks,
-) -> c_int {
-    let open = || {
-        let callbacks = if callbacks.is_null() {
-            Callbacks::default()
-        } else {
-            // SAFETY: the program answers for the pointer.
-            let layouts::Callbacks { deliver, confchg } = unsafe { ffi::read(callbacks) }?;
-            Callbacks { deliver, confchg, totem_confchg: None }
-        };
-        open(callbacks, false, ptr::null_mut())
-    };
-    // SAFETY: as above.
-    unsafe { handle::initialize(id, open) }
+extern "C" fn cpg_initialize(id: Out<u64>, callbacks: In<layouts::Callbacks>) -> c_int {
+    handle::initialize(id, || {
+        let layouts::Callbacks { deliver, confchg } = callbacks.read().unwrap_or_default();
+        open(Callbacks { deliver, confchg, totem_confchg: None }, false, ptr::null_mut())
+    })
 }
 
 #[unsafe(no_mangle)]
-pub(crate) unsafe extern "C" fn cpg_model_initialize(
-    id: *mut u64,
+extern "C" fn cpg_model_initialize(
+    id: Out<u64>,
     model: c_int,
-    data: *const ModelV1,
+    data: In<ModelV1>,
     context: *mut c_void,
 ) -> c_int {
-    let open = || {
-        if model != MODEL_V1 {
-            return Err(Error::INVALID_PARAM);
-        }
-        if data.is_null() {
-            return open(Callbacks::default(), false, context);
-        }
-        // SAFETY: the program answers for the pointer.
-        let ModelV1 { deliver, confchg, totem_confchg, flags, .. } = unsafe { ffi::read(data) }?;
-        if flags & !DELIVER_INITIAL_RING != 0 {
+    handle::initialize(id, || {
+        let ModelV1 { deliver, confchg, totem_confchg, flags, .. } =
+            data.read().unwrap_or_default();
+        if model != MODEL_V1 || flags & !DELIVER_INITIAL_RING != 0 {
             return Err(Error::INVALID_PARAM);
         }
         open(Callbacks { deliver, confchg, totem_confchg }, flags != 0, context)
-    };
-    // SAFETY: as above.
-    unsafe { handle::initialize(id, open) }
+    })
 }
 
 fn open(callbacks: Callbacks, repeat_ring: bool, context: *mut c_void) -> Result<Handle<Cpg>> {
     let connection = Connection::open("libcpg", true)?;
     // Without a callback there are no events, so that the program is not woken for nothing.
     let rings = if callbacks.totem_confchg.is_some() {
-        let request = Request::Corosync(CorosyncRequest::WatchRings);
-        match connection.request(request)? {
-            Reply::Ring(ring) => RingEvents::new(ring, repeat_ring),
-            _ => return Err(connection.protocol_error()),
-        }
+        RingEvents::new(connection.ring(CorosyncRequest::WatchRings)?, repeat_ring)
     } else {
-        RingEvents::new(Ring::default(), false)
+        RingEvents::default()
     };
     let (membership, buffers) = Default::default();
     let cpg = Cpg { callbacks, membership, rings: rings.into(), buffers };
     Ok(Handle::new(connection, cpg, context))
 }
 
+export_common_functions!(Cpg: cpg_fd_get, cpg_dispatch, cpg_context_get, cpg_context_set);
+
 #[unsafe(no_mangle)]
-pub(crate) extern "C" fn cpg_finalize(id: u64) -> c_int {
-    ffi::run(|| {
+extern "C" fn cpg_finalize(id: u64) -> c_int {
+    run(|| {
         let ended = Cpg::table().find(id)?.end_memberships();
         ITERATIONS.retain(|iteration| iteration.owner != id);
         handle::finalize::<Cpg>(id)?;
@@ -106,71 +85,37 @@ pub(crate) extern "C" fn cpg_finalize(id: u64) -> c_int {
 }
 
 #[unsafe(no_mangle)]
-pub(crate) unsafe extern "C" fn cpg_fd_get(id: u64, fd: *mut c_int) -> c_int {
-    // SAFETY: the program answers for the pointer.
-    unsafe { handle::fd_get::<Cpg>(id, fd) }
+extern "C" fn cpg_join(id: u64, group: In<Name>) -> c_int {
+    handle::with::<Cpg>(id, |handle| handle.join(Name::read(group)?))
 }
 
 #[unsafe(no_mangle)]
-pub(crate) unsafe extern "C" fn cpg_context_get(id: u64, context: *mut *mut c_void) -> c_int {
-    // SAFETY: the program answers for the pointer.
-    unsafe { handle::context_get::<Cpg>(id, context) }
+extern "C" fn cpg_leave(id: u64, group: In<Name>) -> c_int {
+    handle::with::<Cpg>(id, |handle| handle.leave(&Name::read(group)?))
 }
 
 #[unsafe(no_mangle)]
-pub(crate) extern "C" fn cpg_context_set(id: u64, context: *mut c_void) -> c_int {
-    handle::context_set::<Cpg>(id, context)
-}
-
-#[unsafe(no_mangle)]
-pub(crate) extern "C-unwind" fn cpg_dispatch(id: u64, flags: c_int) -> c_int {
-    dispatch::dispatch::<Cpg>(id, flags)
-}
-
-#[unsafe(no_mangle)]
-pub(crate) unsafe extern "C" fn cpg_join(id: u64, group: *const Name) -> c_int {
-    handle::with::<Cpg>(id, |handle| {
-        // SAFETY: the program answers for the pointer.
-        handle.join(unsafe { Name::read(group) }?)
-    })
-}
-
-#[unsafe(no_mangle)]
-pub(crate) unsafe extern "C" fn cpg_leave(id: u64, group: *const Name) -> c_int {
-    handle::with::<Cpg>(id, |handle| {
-        // SAFETY: the program answers for the pointer.
-        handle.leave(&unsafe { Name::read(group) }?)
-    })
-}
-
-#[unsafe(no_mangle)]
-pub(crate) unsafe extern "C" fn cpg_mcast_joined(
+extern "C" fn cpg_mcast_joined(
     id: u64,
     _guarantee: c_int,
-    parts: *const libc::iovec,
+    parts: In<Part>,
     count: c_uint,
 ) -> c_int {
-    handle::with::<Cpg>(id, |handle| {
-        // SAFETY: the program answers for the pointers.
-        handle.send(unsafe { joined_parts(parts, count) }?)
-    })
+    handle::with::<Cpg>(id, |handle| handle.send(joined_parts(parts, count)?))
 }
 
 /// Copies the parts of a message.
-///
-/// # Safety
-/// The pointer is NULL or points to `count` parts, each of which names readable memory.
-unsafe fn joined_parts(parts: *const libc::iovec, count: c_uint) -> Result<Bytes> {
+fn joined_parts(parts: In<Part>, count: c_uint) -> Result<Bytes> {
     let count = usize::try_from(count).unwrap_or(usize::MAX);
-    if count > PARTS_MAX || (parts.is_null() && count > 0) {
+    if count > PARTS_MAX {
         return Err(Error::INVALID_PARAM);
     }
     let mut slices = Vec::with_capacity(count);
     for at in 0..count {
-        // SAFETY: the caller answers for `count` parts.
-        let part = unsafe { ffi::read(parts.wrapping_add(at)) }?;
-        // SAFETY: the caller answers for the memory.
-        slices.push(unsafe { ffi::bytes(part.iov_base.cast_const().cast(), part.iov_len) }?);
+        // SAFETY: the header requires `count` parts.
+        let part = unsafe { parts.read_at(at) }?;
+        // SAFETY: each part has the length that it names.
+        slices.push(unsafe { part.base.bytes(part.len) }?);
     }
     let size = slices.iter().fold(0_usize, |size, slice| size.saturating_add(slice.len()));
     if size > GROUP_MESSAGE_MAX {
@@ -180,70 +125,52 @@ unsafe fn joined_parts(parts: *const libc::iovec, count: c_uint) -> Result<Bytes
 }
 
 #[unsafe(no_mangle)]
-pub(crate) unsafe extern "C" fn cpg_membership_get(
+extern "C" fn cpg_membership_get(
     id: u64,
-    group: *const Name,
-    list: *mut Address,
-    count: *mut c_int,
+    group: In<Name>,
+    list: Out<Address>,
+    count: Out<c_int>,
 ) -> c_int {
     handle::with::<Cpg>(id, |handle| {
-        if list.is_null() || count.is_null() {
-            return Err(Error::INVALID_PARAM);
-        }
-        // SAFETY: the program answers for the pointer.
-        let members = handle.members(unsafe { Name::read(group) }?)?;
+        list.require().and(count.require())?;
+        let members = handle.members(Name::read(group)?)?;
         let members: Vec<_> = members.iter().take(MEMBERS_MAX).map(Address::member).collect();
         // SAFETY: the list of the program has this many entries.
-        unsafe { ffi::put_all(list, MEMBERS_MAX, &members) }?;
-        let found = c_int::try_from(members.len()).unwrap_or(c_int::MAX);
-        // SAFETY: as above.
-        unsafe { ffi::put(count, found) }
+        unsafe { list.put_all(MEMBERS_MAX, &members) }?;
+        count.put(c_int::try_from(members.len()).unwrap_or(c_int::MAX))
     })
 }
 
 #[unsafe(no_mangle)]
-pub(crate) unsafe extern "C" fn cpg_local_get(id: u64, node: *mut c_uint) -> c_int {
+extern "C" fn cpg_local_get(id: u64, node: Out<c_uint>) -> c_int {
+    handle::with::<Cpg>(id, |handle| node.put(handle.connection.node()?.get()))
+}
+
+#[unsafe(no_mangle)]
+extern "C" fn cpg_max_atomic_msgsize_get(id: u64, size: Out<u32>) -> c_int {
+    handle::with::<Cpg>(id, |_| size.put(ATOMIC_MESSAGE_SIZE))
+}
+
+#[unsafe(no_mangle)]
+extern "C" fn cpg_flow_control_state_get(id: u64, state: Out<c_int>) -> c_int {
+    handle::with::<Cpg>(id, |_| state.put(FLOW_CONTROL_DISABLED))
+}
+
+#[unsafe(no_mangle)]
+extern "C" fn cpg_zcb_alloc(id: u64, size: usize, buffer: Out<*mut c_void>) -> c_int {
     handle::with::<Cpg>(id, |handle| {
-        // SAFETY: the program answers for the pointer.
-        unsafe { ffi::put(node, handle.connection.node()?.get()) }
+        buffer.require()?;
+        buffer.put(lock(&handle.library.buffers).allocate(size)?)
     })
 }
 
 #[unsafe(no_mangle)]
-pub(crate) unsafe extern "C" fn cpg_max_atomic_msgsize_get(id: u64, size: *mut u32) -> c_int {
-    // SAFETY: the program answers for the pointer.
-    handle::with::<Cpg>(id, |_| unsafe { ffi::put(size, ATOMIC_MESSAGE_SIZE) })
-}
-
-#[unsafe(no_mangle)]
-pub(crate) unsafe extern "C" fn cpg_flow_control_state_get(id: u64, state: *mut c_int) -> c_int {
-    // SAFETY: the program answers for the pointer.
-    handle::with::<Cpg>(id, |_| unsafe { ffi::put(state, FLOW_CONTROL_DISABLED) })
-}
-
-#[unsafe(no_mangle)]
-pub(crate) unsafe extern "C" fn cpg_zcb_alloc(
-    id: u64,
-    size: usize,
-    buffer: *mut *mut c_void,
-) -> c_int {
-    handle::with::<Cpg>(id, |handle| {
-        if buffer.is_null() {
-            return Err(Error::INVALID_PARAM);
-        }
-        let allocated = lock(&handle.library.buffers).allocate(size)?;
-        // SAFETY: the program answers for the pointer.
-        unsafe { ffi::put(buffer, allocated) }
-    })
-}
-
-#[unsafe(no_mangle)]
-pub(crate) extern "C" fn cpg_zcb_free(id: u64, buffer: *mut c_void) -> c_int {
+extern "C" fn cpg_zcb_free(id: u64, buffer: *mut c_void) -> c_int {
     handle::with::<Cpg>(id, |handle| lock(&handle.library.buffers).free(buffer))
 }
 
 #[unsafe(no_mangle)]
-pub(crate) extern "C" fn cpg_zcb_mcast_joined(
+extern "C" fn cpg_zcb_mcast_joined(
     id: u64,
     _guarantee: c_int,
     message: *mut c_void,
@@ -259,45 +186,34 @@ pub(crate) extern "C" fn cpg_zcb_mcast_joined(
 }
 
 #[unsafe(no_mangle)]
-pub(crate) unsafe extern "C" fn cpg_iteration_initialize(
+extern "C" fn cpg_iteration_initialize(
     id: u64,
     selection: c_int,
-    group: *const Name,
-    iteration: *mut u64,
+    group: In<Name>,
+    iteration: Out<u64>,
 ) -> c_int {
     handle::with::<Cpg>(id, |_| {
         let selection = match selection {
             1 if group.is_null() => Selection::Names,
-            // SAFETY: the program answers for the pointer.
-            2 => Selection::OneGroup(unsafe { Name::read(group) }?),
+            2 => Selection::OneGroup(Name::read(group)?),
             3 if group.is_null() => Selection::All,
             _ => return Err(Error::INVALID_PARAM),
         };
-        if iteration.is_null() {
-            return Err(Error::INVALID_PARAM);
-        }
-        let number = ITERATIONS.add(Iteration::new(id, &selection)?);
-        // SAFETY: as above.
-        unsafe { ffi::put(iteration, number) }
+        iteration.require()?;
+        iteration.put(ITERATIONS.add(Iteration::new(id, &selection)?))
     })
 }
 
 #[unsafe(no_mangle)]
-pub(crate) unsafe extern "C" fn cpg_iteration_next(
-    iteration: u64,
-    description: *mut Description,
-) -> c_int {
-    ffi::run(|| {
+extern "C" fn cpg_iteration_next(iteration: u64, description: Out<Description>) -> c_int {
+    run(|| {
         let iteration = ITERATIONS.find(iteration)?;
-        if description.is_null() {
-            return Err(Error::INVALID_PARAM);
-        }
-        // SAFETY: the program answers for the pointer.
-        unsafe { ffi::put(description, iteration.next()?) }
+        description.require()?;
+        description.put(iteration.next()?)
     })
 }
 
 #[unsafe(no_mangle)]
-pub(crate) extern "C" fn cpg_iteration_finalize(iteration: u64) -> c_int {
-    ffi::run(|| ITERATIONS.remove(iteration).map(drop))
+extern "C" fn cpg_iteration_finalize(iteration: u64) -> c_int {
+    run(|| ITERATIONS.remove(iteration).map(drop))
 }

@@ -7,8 +7,9 @@ use super::{
 use crate::{
     connection::{Connection, Received},
     error::Result,
-    handle::lock,
-    ring_id::RingId,
+    guard::lock,
+    pointer::aligned,
+    ring_id::{RingId, node_list},
 };
 use cman_client::ipc::{
     CorosyncEvent, GroupConfig, GroupEvent, GroupMessage, Message, corosync::Ring,
@@ -16,7 +17,7 @@ use cman_client::ipc::{
 use cman_types::Process;
 
 /// The functions of the program.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 pub(super) struct Callbacks {
     pub(super) deliver: Option<Deliver>,
     pub(super) confchg: Option<Confchg>,
@@ -134,24 +135,8 @@ impl Callbacks {
 
     fn ring(&self, id: u64, ring: &Ring) {
         let Some(totem_confchg) = self.totem_confchg else { return };
-        let ring_id = RingId::of(ring);
-        let members: Vec<u32> = ring.members.iter().map(|node| node.get()).collect();
-        let count = u32::try_from(members.len()).unwrap_or(u32::MAX);
+        let (count, members) = node_list(&ring.members);
         // SAFETY: as above.
-        unsafe { totem_confchg(id, ring_id, count, members.as_ptr()) }
+        unsafe { totem_confchg(id, RingId::of(ring), count, members.as_ptr()) }
     }
-}
-
-/// A copy with the alignment of any C structure: programs read messages as their structures.
-fn aligned(payload: &[u8]) -> Vec<u64> {
-    let (words, rest) = payload.as_chunks();
-    let mut copy = Vec::with_capacity(words.len() + 1);
-    copy.extend(words.iter().map(|word| u64::from_ne_bytes(*word)));
-    let mut last = [0; 8];
-    for (place, byte) in last.iter_mut().zip(rest) {
-        *place = *byte;
-    }
-    // Also for an empty message, so that its pointer is valid.
-    copy.push(u64::from_ne_bytes(last));
-    copy
 }

@@ -3,7 +3,8 @@
 use super::layouts::{Description, Name};
 use crate::{
     error::{Error, Result},
-    handle::{Table, lock},
+    guard::lock,
+    handle_table::Table,
 };
 use cman_client::{Connection, Socket, environment, ipc::ListedGroup};
 use cman_types::GroupName;

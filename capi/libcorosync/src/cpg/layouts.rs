@@ -2,7 +2,7 @@
 
 use crate::{
     error::{Error, Result},
-    ffi,
+    pointer::In,
     ring_id::RingId,
 };
 use cman_types::{GroupName, Process, group::Reason};
@@ -40,6 +40,14 @@ pub(crate) struct Description {
     pub(super) pid: u32,
 }
 
+/// `struct iovec`: a part of a message.
+#[derive(Clone, Copy, Debug)]
+#[repr(C)]
+pub(crate) struct Part {
+    pub(super) base: In<u8>,
+    pub(super) len: usize,
+}
+
 pub(crate) type Deliver =
     unsafe extern "C-unwind" fn(u64, *const Name, u32, u32, *mut c_void, usize);
 pub(crate) type Confchg = unsafe extern "C-unwind" fn(
@@ -55,7 +63,7 @@ pub(crate) type Confchg = unsafe extern "C-unwind" fn(
 pub(crate) type TotemConfchg = unsafe extern "C-unwind" fn(u64, RingId, u32, *const u32);
 
 /// `cpg_callbacks_t`
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 #[repr(C)]
 pub(crate) struct Callbacks {
     pub(super) deliver: Option<Deliver>,
@@ -63,7 +71,7 @@ pub(crate) struct Callbacks {
 }
 
 /// `cpg_model_v1_data_t`
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 #[repr(C)]
 pub(crate) struct ModelV1 {
     pub(super) model: c_int,
@@ -83,12 +91,8 @@ impl Name {
     }
 
     /// Reads the name of a group.
-    ///
-    /// # Safety
-    /// The pointer is NULL or points to a name.
-    pub(super) unsafe fn read(from: *const Self) -> Result<GroupName> {
-        // SAFETY: the caller answers for the pointer.
-        let Self { length, value } = unsafe { ffi::read(from) }?;
+    pub(super) fn read(from: In<Self>) -> Result<GroupName> {
+        let Self { length, value } = from.read()?;
         let length = usize::try_from(length).unwrap_or(usize::MAX);
         let bytes = value.get(..length).ok_or(Error::NAME_TOO_LONG)?;
         GroupName::new(bytes).map_err(|_| Error::NAME_TOO_LONG)
@@ -118,6 +122,7 @@ const _: () = {
     assert!(size_of::<Address>() == 12 && offset_of!(Address, reason) == 8);
     assert!(size_of::<Description>() == 140);
     assert!(offset_of!(Description, nodeid) == 132 && offset_of!(Description, pid) == 136);
+    assert!(size_of::<Part>() == size_of::<libc::iovec>() && offset_of!(Part, len) == 8);
     assert!(size_of::<Callbacks>() == 16 && offset_of!(Callbacks, confchg) == 8);
     assert!(size_of::<ModelV1>() == 40 && offset_of!(ModelV1, deliver) == 8);
     assert!(offset_of!(ModelV1, totem_confchg) == 24 && offset_of!(ModelV1, flags) == 32);

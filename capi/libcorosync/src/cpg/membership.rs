@@ -3,7 +3,8 @@
 use super::Cpg;
 use crate::{
     error::{Error, Result},
-    handle::{Handle, lock},
+    guard::lock,
+    handle::Handle,
 };
 use bytes::Bytes;
 use cman_client::ipc::{CorosyncRequest, Reply, Request};

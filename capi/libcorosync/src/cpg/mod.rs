@@ -19,7 +19,8 @@ mod membership;
 use crate::{
     connection::{Connection, Received},
     error::Result,
-    handle::{Library, Table},
+    handle::{Handle, Library},
+    handle_table::Table,
 };
 use buffers::Buffers;
 use cman_client::ipc::Message;
@@ -27,7 +28,7 @@ use events::{Callbacks, RingEvents};
 use membership::Membership;
 use std::sync::Mutex;
 
-static HANDLES: Table<crate::handle::Handle<Cpg>> = Table::new();
+static HANDLES: Table<Handle<Cpg>> = Table::new();
 
 /// The part of a handle that only this library has.
 #[derive(Debug)]
@@ -39,7 +40,7 @@ pub(crate) struct Cpg {
 }
 
 impl Library for Cpg {
-    fn table() -> &'static Table<crate::handle::Handle<Self>> {
+    fn table() -> &'static Table<Handle<Self>> {
         &HANDLES
     }
 

@@ -9,14 +9,14 @@ pub(crate) type NodelistNotify =
     unsafe extern "C-unwind" fn(u64, RingId, u32, *const u32, u32, *const u32, u32, *const u32);
 
 /// `quorum_callbacks_t`
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 #[repr(C)]
 pub(crate) struct CallbacksV0 {
     pub(super) notify: Option<QuorumNotifyV0>,
 }
 
 /// `quorum_model_v0_data_t`
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 #[repr(C)]
 pub(crate) struct ModelV0 {
     model: c_int,
@@ -24,7 +24,7 @@ pub(crate) struct ModelV0 {
 }
 
 /// `quorum_model_v1_data_t`
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 #[repr(C)]
 pub(crate) struct ModelV1 {
     model: c_int,

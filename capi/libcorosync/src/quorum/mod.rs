@@ -9,8 +9,9 @@ mod entry;
 mod layouts;
 
 use crate::{
-    handle::{Handle, Library, Table},
-    ring_id::RingId,
+    handle::{Handle, Library},
+    handle_table::Table,
+    ring_id::{RingId, node_list},
     tracking::Tracking,
 };
 use cman_client::ipc::{CorosyncEvent, Message, corosync::Ring};
@@ -53,8 +54,7 @@ impl Library for Quorum {
 
 impl Callbacks {
     fn quorum(self, id: u64, quorate: bool, ring: &Ring) {
-        let (mut members, quorate) = (numbers(&ring.members), quorate.into());
-        let count = count(&members);
+        let ((count, mut members), quorate) = (node_list(&ring.members), quorate.into());
         match self {
             Self::V0(Some(notify)) => {
                 // SAFETY: the program gave the function with this signature. The list has so many
@@ -71,27 +71,20 @@ impl Callbacks {
 
     fn nodes(self, id: u64, ring: &Ring, joined: &[NodeId], left: &[NodeId]) {
         let Self::V1 { nodes: Some(notify), .. } = self else { return };
-        let [members, joined, left] = [ring.members.as_slice(), joined, left].map(numbers);
+        let [(member_count, members), (joined_count, joined), (left_count, left)] =
+            [ring.members.as_slice(), joined, left].map(node_list);
         // SAFETY: as above.
         unsafe {
             notify(
                 id,
                 RingId::of(ring),
-                count(&members),
+                member_count,
                 members.as_ptr(),
-                count(&joined),
+                joined_count,
                 joined.as_ptr(),
-                count(&left),
+                left_count,
                 left.as_ptr(),
             );
         }
     }
-}
-
-fn numbers(nodes: &[NodeId]) -> Vec<u32> {
-    nodes.iter().map(|node| node.get()).collect()
-}
-
-fn count(nodes: &[u32]) -> u32 {
-    u32::try_from(nodes.len()).unwrap_or(u32::MAX)
 }

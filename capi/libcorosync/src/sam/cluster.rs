@@ -4,20 +4,14 @@ use super::Policy;
 use crate::{
     connection::{Connection, Received},
     error::{Error, Result},
+    key_requests::{TEXT, UINT64},
 };
-use cman_client::ipc::{
-    CorosyncEvent, CorosyncRequest, Message, Reply, Request, corosync::KeyValue,
-};
+use cman_client::ipc::{CorosyncEvent, CorosyncRequest, Message, Request};
 use rustix::time::{ClockId, clock_gettime};
 use std::{
     os::fd::{AsFd, BorrowedFd},
     time::Duration,
 };
-
-/// `CMAP_VALUETYPE_UINT64`
-const UINT64: u8 = 8;
-/// `CMAP_VALUETYPE_STRING`
-const TEXT: u8 = 11;
 
 /// Whether this node has quorum.
 #[derive(Debug)]
@@ -104,25 +98,13 @@ impl Keys {
 
     /// Deletes all keys of the program.
     pub(super) fn delete(&self) -> Result<()> {
-        loop {
-            let (prefix, after) = (self.prefix.clone(), String::new());
-            let next = Request::Corosync(CorosyncRequest::KeyNext { prefix, after });
-            match self.connection.request(next) {
-                Ok(Reply::KeyEntry(entry)) => {
-                    let key = entry.key;
-                    let delete = Request::Corosync(CorosyncRequest::KeyDelete { key });
-                    self.connection.execute(delete)?;
-                }
-                Ok(_) => return Err(self.connection.protocol_error()),
-                Err(Error::NOT_EXIST) => return Ok(()),
-                Err(error) => return Err(error),
-            }
+        while let Some(entry) = self.connection.next_key(self.prefix.clone(), String::new())? {
+            self.connection.delete_key(entry.key)?;
         }
+        Ok(())
     }
 
     fn write(&self, name: &str, kind: u8, bytes: &[u8]) -> Result<()> {
-        let key = format!("{}{name}", self.prefix);
-        let value = KeyValue { kind, bytes: bytes.to_vec() };
-        self.connection.execute(Request::Corosync(CorosyncRequest::KeySet { key, value }))
+        self.connection.set_key(format!("{}{name}", self.prefix), kind, bytes)
     }
 }

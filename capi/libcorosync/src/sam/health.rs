@@ -2,7 +2,7 @@
 
 use crate::{
     error::{Error, Result},
-    handle::lock,
+    guard::lock,
 };
 use std::{
     ffi::c_int,

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     error::{Error, Result},
-    handle::lock,
+    guard::lock,
 };
 use rustix::process::Pid;
 use std::{

@@ -6,7 +6,7 @@ use super::{
     cluster::{Keys, Quorum},
     settings::SETTINGS,
 };
-use crate::{error::Result, handle::lock};
+use crate::{error::Result, guard::lock};
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
     io::Errno,

@@ -3,32 +3,28 @@
 //! The daemon knows its name, its votes, and whether they count. Values that only programs of
 //! corosync read are in the key map. There the daemon also shows the devices of all members.
 
-use super::{Votequorum, configured_nodes, layouts::DEVICE_NAME_SIZE, registered_device};
+use super::{Votequorum, layouts::DEVICE_NAME_SIZE, registered_device};
 use crate::{
     connection::Connection,
     error::{Error, Result},
-    ffi,
     handle::Handle,
+    key_requests::{BINARY, UINT8, UINT64},
+    pointer::Text,
     ring_id::RingId,
 };
 use bytes::Bytes;
 use cman_client::ipc::{
-    ClassicRequest, CorosyncRequest, Reply, Request,
+    ClassicRequest, CorosyncRequest, Request,
     classic::DeviceStatus,
-    corosync::{KeyValue, device_flag, device_key},
+    corosync::{Ring, device_flag, device_key},
 };
 use cman_types::{Epoch, NodeId};
 use rustix::time::{ClockId, clock_gettime};
 use std::{
-    ffi::c_char,
     thread::sleep,
     time::{Duration, Instant},
 };
 
-/// Types of values: `CMAP_VALUETYPE_UINT8` and so on.
-const UINT8: u8 = 2;
-const UINT64: u8 = 8;
-const BINARY: u8 = 12;
 /// How long the registration of a device waits for the first ring.
 const FIRST_RING_TIMEOUT: Duration = Duration::from_secs(20);
 /// The most that a program can add to the state of its device, in bytes:
@@ -36,12 +32,8 @@ const FIRST_RING_TIMEOUT: Duration = Duration::from_secs(20);
 pub(super) const EXTRA_INFO_MAX: usize = 4096;
 
 /// Reads the name of a device.
-///
-/// # Safety
-/// The pointer is NULL or points to a text with a zero at its end.
-pub(super) unsafe fn name(from: *const c_char) -> Result<Bytes> {
-    // SAFETY: the caller answers for the pointer.
-    match unsafe { ffi::text(from, DEVICE_NAME_SIZE - 1) } {
+pub(super) fn name(from: Text) -> Result<Bytes> {
+    match from.read(DEVICE_NAME_SIZE - 1) {
         Ok([]) | Err(_) => Err(Error::INVALID_PARAM),
         Ok(name) => Ok(Bytes::copy_from_slice(name)),
     }
@@ -79,12 +71,7 @@ pub(super) fn extra_info(connection: &Connection, node: NodeId) -> Result<Vec<u8
 
 /// The memory of a value; `None` if there is no such key.
 fn bytes(connection: &Connection, key: String) -> Result<Option<Vec<u8>>> {
-    match connection.request(Request::Corosync(CorosyncRequest::KeyGet { key })) {
-        Ok(Reply::Key(KeyValue { bytes, .. })) => Ok(Some(bytes)),
-        Ok(_) => Err(connection.protocol_error()),
-        Err(Error::NOT_EXIST) => Ok(None),
-        Err(error) => Err(error),
-    }
+    Ok(connection.key(key)?.map(|value| value.bytes))
 }
 
 /// The number in a key; `None` if there is no such key.
@@ -109,7 +96,7 @@ impl Handle<Votequorum> {
     /// Registers the device. It has no votes until it is polled. All nodes of a cluster use one and
     /// the same device.
     pub(super) fn register(&self, name: Bytes) -> Result<()> {
-        for node in configured_nodes(&self.connection)? {
+        for node in self.connection.nodes()? {
             let other = of_node(&self.connection, node.id)?;
             if other.is_some_and(|other| other.name.strip_suffix(&[0]) != Some(&*name)) {
                 return Err(Error::EXIST);
@@ -124,20 +111,19 @@ impl Handle<Votequorum> {
     /// refuse a node with that, and their programs end then.
     fn wait_for_ring(&self) -> Result<()> {
         let end = Instant::now() + FIRST_RING_TIMEOUT;
-        loop {
-            match self.connection.request(Request::Corosync(CorosyncRequest::RingGet))? {
-                Reply::Ring(ring) if ring.epoch > Epoch(0) => return Ok(()),
-                Reply::Ring(_) if Instant::now() < end => sleep(FIRST_RING_TIMEOUT / 200),
-                Reply::Ring(_) => return Err(Error::TRY_AGAIN),
-                _ => return Err(self.connection.protocol_error()),
+        while self.ring()?.epoch == Epoch(0) {
+            if Instant::now() >= end {
+                return Err(Error::TRY_AGAIN);
             }
+            sleep(FIRST_RING_TIMEOUT / 200);
         }
+        Ok(())
     }
 
     /// The votes of the device: as configured, or enough for one node to go on with it. If it makes
     /// its node quorate in any case, as many as all nodes have.
     fn device_votes(&self) -> Result<u32> {
-        let nodes = configured_nodes(&self.connection)?;
+        let nodes = self.connection.nodes()?;
         let votes = match number(&self.connection, "quorum.device.votes")? {
             Some(votes) => u32::try_from(votes).map_err(|_| Error::INVALID_PARAM)?,
             None => u32::try_from(nodes.len()).unwrap_or(u32::MAX).saturating_sub(1).max(1),
@@ -155,23 +141,20 @@ impl Handle<Votequorum> {
             self.execute(ClassicRequest::DevicePoll { available: false })?;
         }
         self.execute(ClassicRequest::DeviceUnregister)?;
-        self.delete(device_key::POLLED.to_owned())?;
-        self.delete(device_key::MASTER_WINS.to_owned())
+        self.delete(device_key::POLLED)?;
+        self.delete(device_key::MASTER_WINS)
     }
 
     /// Changes what this node makes known about its device.
     pub(super) fn set_extra_info(&self, info: &[u8]) -> Result<()> {
-        if info.len() > EXTRA_INFO_MAX {
-            return Err(Error::INVALID_PARAM);
-        }
         registered_device(&self.connection)?.ok_or(Error::NOT_EXIST)?;
         let key = device_key::extra_info(self.connection.node()?);
-        self.write(&key, BINARY, info)
+        self.connection.set_key(key, BINARY, info)
     }
 
     /// Deletes a key that may be missing.
-    fn delete(&self, key: String) -> Result<()> {
-        match self.connection.execute(Request::Corosync(CorosyncRequest::KeyDelete { key })) {
+    fn delete(&self, key: &str) -> Result<()> {
+        match self.connection.delete_key(key) {
             Err(Error::NOT_EXIST) => Ok(()),
             result => result,
         }
@@ -186,36 +169,28 @@ impl Handle<Votequorum> {
     pub(super) fn poll(&self, name: &[u8], votes: bool, ring: RingId) -> Result<()> {
         match self.device(name) {
             // Of two errors, corosync reports the wrong ring.
-            Err(Error::INVALID_PARAM) if !self.is_current(ring)? => {
+            Err(Error::INVALID_PARAM) if RingId::of(&self.ring()?) != ring => {
                 return Err(Error::MESSAGE_ERROR);
             }
             device => device?,
         };
-        self.write(device_key::POLLED, UINT64, &now_ns().to_ne_bytes())?;
+        self.connection.set_key(device_key::POLLED, UINT64, &now_ns().to_ne_bytes())?;
         let poll = CorosyncRequest::PollDevice { ring: ring.to_ring(), votes };
         let polled = self.connection.execute(Request::Corosync(poll));
         // The program will learn the next ring.
-        polled.map_err(|error| if error == Error::TRY_AGAIN { Error::MESSAGE_ERROR } else { error })
+        polled.map_err(|error| error.replace(Error::TRY_AGAIN, Error::MESSAGE_ERROR))
     }
 
-    fn is_current(&self, ring: RingId) -> Result<bool> {
-        match self.connection.request(Request::Corosync(CorosyncRequest::RingGet))? {
-            Reply::Ring(current) => Ok(RingId::of(&current) == ring),
-            _ => Err(self.connection.protocol_error()),
-        }
+    fn ring(&self) -> Result<Ring> {
+        self.connection.ring(CorosyncRequest::RingGet)
     }
 
     /// Permits the device to make its node quorate in any case, or withdraws the permission.
     pub(super) fn let_master_win(&self, name: &[u8], allow: bool) -> Result<()> {
         self.device(name)?;
-        self.write(device_key::MASTER_WINS, UINT8, &[allow.into()])?;
+        self.connection.set_key(device_key::MASTER_WINS, UINT8, &[allow.into()])?;
         let (name, votes) = (Bytes::copy_from_slice(name), self.device_votes()?);
         self.execute(ClassicRequest::DeviceUpdate { name, votes })
-    }
-
-    fn write(&self, key: &str, kind: u8, bytes: &[u8]) -> Result<()> {
-        let (key, value) = (key.to_owned(), KeyValue { kind, bytes: bytes.to_vec() });
-        self.connection.execute(Request::Corosync(CorosyncRequest::KeySet { key, value }))
     }
 
     /// The registered device. It must have this name.

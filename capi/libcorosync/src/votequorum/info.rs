@@ -1,7 +1,7 @@
 //! The votes of a node, and the state of all nodes.
 
 use super::{
-    Votequorum, configured_nodes,
+    Votequorum,
     device::{self, ShownDevice},
     layouts::{DEVICE_NAME_SIZE, Info, Node},
     registered_device,
@@ -10,10 +10,9 @@ use crate::{
     connection::Connection,
     error::{Error, Result},
     handle::Handle,
+    pointer::padded,
 };
-use cman_client::ipc::{
-    CorosyncRequest, NodeStatus, Reply, Request, StatusReply, nodes::NodeState, status::Flag,
-};
+use cman_client::ipc::{NodeStatus, StatusReply, nodes::NodeState, status::Flag};
 use cman_types::NodeId;
 
 /// `VOTEQUORUM_NODESTATE_MEMBER`
@@ -48,7 +47,8 @@ fn state_of(node: &NodeStatus, own: NodeId) -> Option<u32> {
 /// All nodes that have been members, ascending, and the quorum device as node 0 at the end.
 pub(super) fn known_nodes(connection: &Connection) -> Result<Vec<Node>> {
     let own = connection.node()?;
-    let nodes = configured_nodes(connection)?
+    let nodes = connection
+        .nodes()?
         .into_iter()
         .filter_map(|node| Some(Node { nodeid: node.id.get(), state: state_of(&node, own)? }));
     let device = registered_device(connection)?;
@@ -63,7 +63,7 @@ impl Handle<Votequorum> {
         let connection = &self.connection;
         let own = connection.node()?;
         let number = if number == 0 { own.get() } else { number };
-        let nodes = configured_nodes(connection)?;
+        let nodes = connection.nodes()?;
         let node = nodes.iter().find(|node| node.id.get() == number).ok_or(Error::NOT_EXIST)?;
         let node_state = state_of(node, own).ok_or(Error::NOT_EXIST)?;
         let status = connection.status()?;
@@ -93,27 +93,17 @@ impl Handle<Votequorum> {
         info.flags |= device.as_ref().map_or(0, |device| device.flags);
         if let Some(device) = device.or(own_device) {
             info.qdevice_votes = device.votes;
-            let name = device.name.iter().take(DEVICE_NAME_SIZE - 1);
-            for (place, byte) in info.qdevice_name.iter_mut().zip(name) {
-                *place = *byte;
-            }
+            info.qdevice_name = padded(&device.name);
         }
         Ok(info)
     }
 
     fn cluster_flags(&self, status: &StatusReply) -> Result<u32> {
-        let key = "quorum.wait_for_all".to_owned();
-        let request = Request::Corosync(CorosyncRequest::KeyGet { key });
-        let waits_for_all = match self.connection.request(request) {
-            Ok(Reply::Key(value)) => value.bytes == [1],
-            Ok(_) => return Err(self.connection.protocol_error()),
-            Err(Error::NOT_EXIST) => false,
-            Err(error) => return Err(error),
-        };
+        let waits_for_all = self.connection.key("quorum.wait_for_all")?;
         let flags = [
             (flag::TWO_NODE, status.flags.contains(&Flag::TwoNode)),
             (flag::QUORATE, status.quorum.quorate),
-            (flag::WAIT_FOR_ALL, waits_for_all),
+            (flag::WAIT_FOR_ALL, waits_for_all.is_some_and(|value| value.bytes == [1])),
             (flag::LAST_MAN_STANDING, status.flags.contains(&Flag::LastManStanding)),
             (flag::AUTO_TIE_BREAKER, status.flags.contains(&Flag::AutoTieBreaker)),
         ];

@@ -15,12 +15,14 @@ mod layouts;
 use crate::{
     connection::{Connection, Received},
     error::{Error, Result},
-    handle::{Handle, Library, Table, lock},
-    ring_id::RingId,
+    guard::lock,
+    handle::{Handle, Library},
+    handle_table::Table,
+    ring_id::{RingId, node_list},
     tracking::{self, Tracking},
 };
 use cman_client::ipc::{
-    ClassicRequest, CorosyncEvent, CorosyncRequest, Message, NodeStatus, Reply, Request,
+    ClassicRequest, CorosyncEvent, CorosyncRequest, Message, Reply, Request,
     classic::DeviceStatus,
     corosync::{KeyChange, change, device_key},
 };
@@ -84,8 +86,7 @@ impl Library for Votequorum {
             }
             CorosyncEvent::Nodes { ring, .. } => {
                 let Some(notify) = self.callbacks.nodelist else { return };
-                let mut members: Vec<_> = ring.members.iter().map(|node| node.get()).collect();
-                let count = u32::try_from(members.len()).unwrap_or(u32::MAX);
+                let (count, mut members) = node_list(&ring.members);
                 // SAFETY: as above.
                 unsafe { notify(id, context, RingId::of(&ring), count, members.as_mut_ptr()) }
             }
@@ -139,20 +140,11 @@ impl Handle<Votequorum> {
     }
 }
 
-/// All configured nodes.
-fn configured_nodes(connection: &Connection) -> Result<Vec<NodeStatus>> {
-    match connection.request(Request::Nodes)? {
-        Reply::Nodes(reply) => Ok(reply.nodes),
-        _ => Err(connection.protocol_error()),
-    }
-}
-
 /// The quorum device of this node; `None` if there is none.
 fn registered_device(connection: &Connection) -> Result<Option<DeviceStatus>> {
-    match connection.request(Request::Classic(ClassicRequest::DeviceGet)) {
-        Ok(Reply::Device(device)) => Ok(Some(device)),
-        Ok(_) => Err(connection.protocol_error()),
-        Err(Error::NOT_EXIST) => Ok(None),
-        Err(error) => Err(error),
+    match connection.find(Request::Classic(ClassicRequest::DeviceGet))? {
+        Some(Reply::Device(device)) => Ok(Some(device)),
+        Some(_) => Err(connection.protocol_error()),
+        None => Ok(None),
     }
 }

@@ -3,10 +3,17 @@
 
 use cman_client::Error;
 use rustix::io::Errno;
-use std::io;
+
+pub(crate) type Result<T> = std::result::Result<T, Errno>;
+
+// The errors of the modules that both C libraries use.
+pub(crate) const NULL_POINTER: Errno = Errno::INVAL;
+pub(crate) const TEXT_TOO_LONG: Errno = Errno::INVAL;
+pub(crate) const UNKNOWN_HANDLE: Errno = Errno::INVAL;
+pub(crate) const PANIC: Errno = Errno::IO;
 
 /// The error number of a call without a reply.
-pub(crate) fn of(error: &Error) -> Errno {
+pub(crate) fn of_request(error: &Error) -> Errno {
     match error {
         // The daemon would refuse it as too long.
         Error::Unsendable { .. } => Errno::INVAL,
@@ -28,15 +35,10 @@ pub(crate) fn of_connecting(error: &Error) -> Errno {
         Error::NotADirectory { .. } => Errno::NOTDIR,
         Error::TooLong { .. } => Errno::NAMETOOLONG,
         Error::TimedOut { .. } => Errno::TIMEDOUT,
-        Error::Io { source, .. } => of_system(source),
+        Error::Io { source, .. } => Errno::from_io_error(source).unwrap_or(Errno::IO),
         // The daemon is not running or overloaded: a later attempt may succeed.
         _ => Errno::CONNREFUSED,
     }
-}
-
-/// The error number of the system.
-pub(crate) fn of_system(error: &io::Error) -> Errno {
-    Errno::from_io_error(error).unwrap_or(Errno::IO)
 }
 
 #[cfg(test)]
