@@ -2,8 +2,8 @@
 
 use crate::{
     KeyError, Value,
-    names::{STATISTICS, check, covers, is_read_only},
-    tracking::{Notification, Tracker, Trackers},
+    names::{STATISTICS, check, check_writable, covers},
+    tracking::{Filter, Notification, Tracker, changes},
 };
 use std::{
     collections::BTreeMap,
@@ -14,7 +14,7 @@ use std::{
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct KeyMap {
     values: BTreeMap<String, Value>,
-    trackers: Trackers,
+    trackers: BTreeMap<Tracker, Filter>,
 }
 
 impl KeyMap {
@@ -38,7 +38,7 @@ impl KeyMap {
     /// Whether a client is notified of changes of statistics.
     #[must_use]
     pub fn tracks_statistics(&self) -> bool {
-        self.trackers.any(|key| key.starts_with(STATISTICS))
+        self.trackers.values().any(|filter| filter.key.starts_with(STATISTICS))
     }
 
     /// Creates or changes a key for the daemon.
@@ -48,13 +48,13 @@ impl KeyMap {
         if new == old.as_ref() {
             return Vec::new();
         }
-        self.trackers.notifications(key, new, old.as_ref())
+        self.notifications(key, new, old.as_ref())
     }
 
     /// Deletes a key for the daemon.
     pub fn delete(&mut self, key: &str) -> Vec<Notification> {
         match self.values.remove(key) {
-            Some(old) => self.trackers.notifications(key, None, Some(&old)),
+            Some(old) => self.notifications(key, None, Some(&old)),
             None => Vec::new(),
         }
     }
@@ -68,9 +68,7 @@ impl KeyMap {
         key: &str,
         value: Value,
     ) -> Result<Vec<Notification>, KeyError> {
-        if is_read_only(key) {
-            return Err(KeyError::ReadOnly);
-        }
+        check_writable(key)?;
         if !self.values.contains_key(key) {
             check(key)?;
         }
@@ -82,12 +80,8 @@ impl KeyMap {
     /// # Errors
     /// The key is read-only, or does not exist.
     pub fn delete_as_client(&mut self, key: &str) -> Result<Vec<Notification>, KeyError> {
-        if is_read_only(key) {
-            return Err(KeyError::ReadOnly);
-        }
-        if !self.values.contains_key(key) {
-            return Err(KeyError::NotFound);
-        }
+        check_writable(key)?;
+        self.values.get(key).ok_or(KeyError::NotFound)?;
         Ok(self.delete(key))
     }
 
@@ -96,35 +90,31 @@ impl KeyMap {
     /// # Errors
     /// The key is read-only, does not exist, or is no integer.
     pub fn add_as_client(&mut self, key: &str, number: i8) -> Result<Vec<Notification>, KeyError> {
-        if is_read_only(key) {
-            return Err(KeyError::ReadOnly);
-        }
+        check_writable(key)?;
         let sum = self.values.get(key).ok_or(KeyError::NotFound)?.add(number)?;
         Ok(self.set(key, sum))
     }
 
     /// Notifies a client of these changes of a key from now on, see
-    /// [`changes`](crate::tracking::changes). The key need not exist; an empty name stands for all
+    /// [`changes`]. The key need not exist; an empty name stands for all
     /// keys.
     ///
     /// # Errors
     /// `bits` has an unknown bit.
     pub fn track(&mut self, tracker: Tracker, key: &str, bits: u8) -> Result<(), KeyError> {
-        self.trackers.add(tracker, key, bits)
+        if bits & !changes::ALL != 0 {
+            return Err(KeyError::BadValue);
+        }
+        self.trackers.insert(tracker, Filter { key: key.to_owned(), changes: bits });
+        Ok(())
     }
 
     /// Notifications of the keys that a tracker covers, as if they were created now.
     #[must_use]
     pub fn present(&self, tracker: Tracker) -> Vec<Notification> {
-        let covered = self.values.iter().filter(|(key, _)| self.trackers.covers(tracker, key));
-        let notification = |(key, value): (&String, &Value)| Notification {
-            tracker,
-            change: crate::changes::ADD,
-            key: key.clone(),
-            new: Some(value.clone()),
-            old: None,
-        };
-        covered.map(notification).collect()
+        let Some(filter) = self.trackers.get(&tracker) else { return Vec::new() };
+        let covered = self.values.iter().filter(|(key, _)| filter.covers(key));
+        covered.map(|(key, value)| Notification::new(tracker, key, Some(value), None)).collect()
     }
 
     /// Ends a tracker.
@@ -132,19 +122,33 @@ impl KeyMap {
     /// # Errors
     /// There is no such tracker.
     pub fn untrack(&mut self, tracker: Tracker) -> Result<(), KeyError> {
-        self.trackers.remove(tracker)
+        self.trackers.remove(&tracker).map(drop).ok_or(KeyError::NotFound)
     }
 
     /// Ends all trackers of a client.
     pub fn remove_client(&mut self, client: u64) {
-        self.trackers.remove_client(client);
+        self.trackers.retain(|tracker, _| tracker.client != client);
+    }
+
+    /// The notifications of one change.
+    fn notifications(
+        &self,
+        key: &str,
+        new: Option<&Value>,
+        old: Option<&Value>,
+    ) -> Vec<Notification> {
+        let covering = self.trackers.iter().filter(|(_, filter)| filter.covers(key));
+        let wanted = |(tracker, filter): (&Tracker, &Filter)| {
+            Some(Notification::new(*tracker, key, new, old))
+                .filter(|it| filter.changes & it.change != 0)
+        };
+        covering.filter_map(wanted).collect()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::changes;
 
     fn map(keys: &[&str]) -> KeyMap {
         let mut map = KeyMap::default();

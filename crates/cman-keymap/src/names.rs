@@ -50,10 +50,13 @@ const READ_ONLY: &[&str] = &[
     "quorum.auto_tie_breaker_node",
 ];
 
-/// Returns whether only the daemon changes this key.
-#[must_use]
-pub fn is_read_only(key: &str) -> bool {
-    READ_ONLY.contains(&key) || READ_ONLY_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
+/// Checks whether clients may change this key.
+///
+/// # Errors
+/// Only the daemon changes it.
+pub fn check_writable(key: &str) -> Result<(), KeyError> {
+    let is_below = READ_ONLY_PREFIXES.iter().any(|prefix| key.starts_with(prefix));
+    if is_below || READ_ONLY.contains(&key) { Err(KeyError::ReadOnly) } else { Ok(()) }
 }
 
 /// Returns whether a prefix stands for this key. It stands for statistics only if it names them.
@@ -92,10 +95,10 @@ mod tests {
     #[test]
     fn clients_change_only_some_keys() {
         for fixed in ["nodelist.node.0.nodeid", "totem.cluster_name", "quorum.wait_for_all"] {
-            assert!(is_read_only(fixed), "{fixed}");
+            assert_eq!(check_writable(fixed), Err(KeyError::ReadOnly), "{fixed}");
         }
         for free in ["uidgid.gid.107", "quorum.two_node", "totem.token", "runtime.members.1.ip"] {
-            assert!(!is_read_only(free), "{free}");
+            assert_eq!(check_writable(free), Ok(()), "{free}");
         }
     }
 }

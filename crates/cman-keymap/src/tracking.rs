@@ -1,7 +1,6 @@
 //! Which clients are notified of which changes.
 
-use crate::{KeyError, Value, names};
-use std::collections::BTreeMap;
+use crate::{Value, names};
 
 /// Kinds of changes, as bits.
 pub mod changes {
@@ -43,72 +42,33 @@ pub struct Notification {
 
 /// The keys and changes of a tracker.
 #[derive(Clone, PartialEq, Eq, Debug)]
-struct Filter {
+pub(crate) struct Filter {
     /// Empty for all keys.
-    key: String,
-    changes: u8,
+    pub(crate) key: String,
+    pub(crate) changes: u8,
 }
 
 impl Filter {
-    fn covers(&self, key: &str) -> bool {
+    pub(crate) fn covers(&self, key: &str) -> bool {
         let Self { key: wanted, changes } = self;
         let is_prefix = wanted.is_empty() || changes & changes::PREFIX != 0;
         if is_prefix { names::covers(wanted, key) } else { key == wanted }
     }
 }
 
-/// All trackers, by client.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Trackers(BTreeMap<Tracker, Filter>);
-
-impl Trackers {
-    pub(crate) fn add(&mut self, tracker: Tracker, key: &str, bits: u8) -> Result<(), KeyError> {
-        if bits & !changes::ALL != 0 {
-            return Err(KeyError::BadValue);
-        }
-        self.0.insert(tracker, Filter { key: key.to_owned(), changes: bits });
-        Ok(())
-    }
-
-    /// Whether a tracker covers a key.
-    pub(crate) fn covers(&self, tracker: Tracker, key: &str) -> bool {
-        self.0.get(&tracker).is_some_and(|filter| filter.covers(key))
-    }
-
-    pub(crate) fn remove(&mut self, tracker: Tracker) -> Result<(), KeyError> {
-        self.0.remove(&tracker).map(drop).ok_or(KeyError::NotFound)
-    }
-
-    pub(crate) fn remove_client(&mut self, client: u64) {
-        self.0.retain(|tracker, _| tracker.client != client);
-    }
-
-    /// Whether the key of a tracker has this property.
-    pub(crate) fn any(&self, has: impl Fn(&str) -> bool) -> bool {
-        self.0.values().any(|filter| has(&filter.key))
-    }
-
-    /// The notifications of one change. The values differ, and at most one is missing.
-    pub(crate) fn notifications(
-        &self,
+impl Notification {
+    /// The values differ, and at most one is missing.
+    pub(crate) fn new(
+        tracker: Tracker,
         key: &str,
         new: Option<&Value>,
         old: Option<&Value>,
-    ) -> Vec<Notification> {
+    ) -> Self {
         let change = match (new, old) {
             (None, _) => changes::DELETE,
             (Some(_), None) => changes::ADD,
             (Some(_), Some(_)) => changes::MODIFY,
         };
-        let covering =
-            self.0.iter().filter(|(_, filter)| filter.changes & change != 0 && filter.covers(key));
-        let notification = |(tracker, _): (&Tracker, &Filter)| Notification {
-            tracker: *tracker,
-            change,
-            key: key.to_owned(),
-            new: new.cloned(),
-            old: old.cloned(),
-        };
-        covering.map(notification).collect()
+        Self { tracker, change, key: key.to_owned(), new: new.cloned(), old: old.cloned() }
     }
 }

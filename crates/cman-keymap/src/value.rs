@@ -51,12 +51,6 @@ impl Kind {
         Self::Binary,
     ];
 
-    /// The type with this number.
-    #[must_use]
-    pub fn from_number(number: u8) -> Option<Self> {
-        Self::ALL.into_iter().find(|kind| kind.number() == number)
-    }
-
     /// Its number in the C interface.
     #[must_use]
     pub const fn number(self) -> u8 {
@@ -93,7 +87,8 @@ impl Value {
     /// # Errors
     /// [`KeyError::BadValue`] if there is no such type, or the bytes do not fit it.
     pub fn new(kind: u8, mut bytes: Vec<u8>) -> Result<Self, KeyError> {
-        let kind = Kind::from_number(kind).ok_or(KeyError::BadValue)?;
+        let kind = Kind::ALL.into_iter().find(|known| known.number() == kind);
+        let kind = kind.ok_or(KeyError::BadValue)?;
         if kind == Kind::Text {
             bytes.truncate(bytes.iter().position(|byte| *byte == 0).unwrap_or(bytes.len()));
             bytes.push(0);
@@ -118,15 +113,6 @@ impl Value {
     #[must_use]
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
-    }
-
-    /// The value of a `uint8_t`.
-    #[must_use]
-    pub fn as_u8(&self) -> Option<u8> {
-        match (self.kind, self.bytes.as_slice()) {
-            (Kind::Uint8, [value]) => Some(*value),
-            _ => None,
-        }
     }
 
     /// The value of an unsigned integer of any size.
@@ -173,12 +159,6 @@ impl Value {
 impl From<u8> for Value {
     fn from(value: u8) -> Self {
         Self { kind: Kind::Uint8, bytes: vec![value] }
-    }
-}
-
-impl From<u16> for Value {
-    fn from(value: u16) -> Self {
-        Self { kind: Kind::Uint16, bytes: value.to_ne_bytes().to_vec() }
     }
 }
 
@@ -242,7 +222,8 @@ mod tests {
     fn integers_wrap_around() {
         assert_eq!(Value::from(0_u8).add(-1), Ok(Value::from(255_u8)));
         assert_eq!(Value::from(u32::MAX).add(1), Ok(Value::from(0_u32)));
-        assert_eq!(Value::from(255_u16).add(1), Ok(Value::from(256_u16)));
+        let uint16 = |number: u16| Value::new(4, number.to_ne_bytes().to_vec());
+        assert_eq!(uint16(255).unwrap().add(1), uint16(256));
         assert_eq!(Value::from(u64::MAX).add(1), Ok(Value::from(0_u64)));
         assert_eq!(Value::from("7").add(1), Err(KeyError::BadValue));
     }

@@ -19,7 +19,7 @@ use cman_ipc::{
     CorosyncEvent, Message,
     corosync::{KEY_FILE, KeyChange, KeyEntry, KeyValue, change},
 };
-use cman_keymap::{KeyError, KeyMap, Notification, Tracker, Value, names::is_read_only};
+use cman_keymap::{KeyError, KeyMap, Notification, Tracker, Value, names::check_writable};
 use cman_types::{NodeId, View};
 use statistics::{Change, Statistics, Traffic};
 use std::{
@@ -77,19 +77,15 @@ impl SharedKeyMap {
     /// for its address on the first one.
     pub(crate) fn on_view(&self, view: &View, further: impl Fn(IpAddr) -> Vec<IpAddr>) {
         let mut inner = self.0.lock();
-        inner.set_members(view, further);
+        inner.view = Some(view.clone());
+        inner.set_members(further);
         let links = inner.statistics.on_view(view);
         inner.apply(links);
-        inner.view = Some(view.clone());
     }
 
     /// The addresses on further links have changed.
     pub(crate) fn on_links(&self, further: impl Fn(IpAddr) -> Vec<IpAddr>) {
-        let mut inner = self.0.lock();
-        if let Some(view) = inner.view.take() {
-            inner.set_members(&view, further);
-            inner.view = Some(view);
-        }
+        self.0.lock().set_members(further);
     }
 
     /// A client has connected. `client` is what it calls itself. Returns the beginning of the names
@@ -122,9 +118,7 @@ impl SharedKeyMap {
 
     /// The node has quorum, so it has seen all other nodes if it had to.
     pub(crate) fn on_quorum_gained(&self) {
-        let mut inner = self.0.lock();
-        let changed = inner.map.set(content::WAITS_FOR_ALL, 0_u8.into());
-        inner.notify(changed);
+        self.set_by_daemon(content::WAITS_FOR_ALL, 0_u8.into());
     }
 
     /// The unsigned integer in a key.
@@ -146,7 +140,7 @@ impl SharedKeyMap {
             format!("uidgid.gid.{gid}"),
             format!("uidgid.config.gid.{gid}"),
         ];
-        keys.iter().any(|key| inner.map.get(key).and_then(Value::as_u8) == Some(1))
+        keys.iter().any(|key| inner.map.get(key) == Some(&1_u8.into()))
     }
 
     /// The value of a key.
@@ -182,9 +176,8 @@ impl SharedKeyMap {
             inner.apply(cleared);
             return Ok(());
         }
-        if is_read_only(key) {
-            return Err(KeyError::ReadOnly);
-        }
+        // A key that is read-only is refused whatever the value is.
+        check_writable(key)?;
         self.change(|map| map.set_as_client(key, Value::new(value.kind, value.bytes)?))
     }
 
@@ -258,7 +251,8 @@ impl Inner {
         self.apply(keys.into_iter().map(|(key, value)| (key, Some(value))).collect());
     }
 
-    fn set_members(&mut self, view: &View, further: impl Fn(IpAddr) -> Vec<IpAddr>) {
+    fn set_members(&mut self, further: impl Fn(IpAddr) -> Vec<IpAddr>) {
+        let Some(view) = &self.view else { return };
         for (key, value) in content::members(&self.map, view, further) {
             let changed = self.map.set(&key, value);
             self.notify(changed);
