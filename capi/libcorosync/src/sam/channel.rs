@@ -2,7 +2,7 @@
 
 use crate::error::{Error, OK, Result};
 use rustix::{
-    io::Errno,
+    io::retry_on_intr,
     net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, recv, send, socketpair},
 };
 use std::{
@@ -90,28 +90,16 @@ impl Channel {
     }
 
     fn send_bytes(&self, bytes: &[u8]) -> Result<()> {
-        loop {
-            match send(&self.0, bytes, SendFlags::NOSIGNAL) {
-                Ok(_) => return Ok(()),
-                Err(Errno::INTR) => {}
-                Err(_) => return Err(Error::LIBRARY),
-            }
-        }
+        let sent = retry_on_intr(|| send(&self.0, bytes, SendFlags::NOSIGNAL));
+        sent.map(drop).map_err(|_| Error::LIBRARY)
     }
 
     fn receive(&self) -> Result<Vec<u8>> {
         let mut bytes = vec![0; PART_SIZE_MAX + 1];
-        loop {
-            match recv(&self.0, bytes.as_mut_slice(), RecvFlags::empty()) {
-                Ok((0, _)) => return Err(Error::LIBRARY),
-                Ok((len, _)) => {
-                    bytes.truncate(len);
-                    return Ok(bytes);
-                }
-                Err(Errno::INTR) => {}
-                Err(_) => return Err(Error::LIBRARY),
-            }
-        }
+        let received = retry_on_intr(|| recv(&self.0, bytes.as_mut_slice(), RecvFlags::empty()));
+        let Ok((len @ 1.., _)) = received else { return Err(Error::LIBRARY) };
+        bytes.truncate(len);
+        Ok(bytes)
     }
 }
 

@@ -1,6 +1,6 @@
 //! The exported functions.
 
-use super::{health::Check, program};
+use super::{heartbeats::Check, program};
 use crate::{
     error::{Error, run},
     pointer::{In, Out},

@@ -7,7 +7,7 @@
 //! |---|---|
 //! | `entry` | the exported functions |
 //! | `program` | the side of the program |
-//! | `health` | heartbeats that the library sends for the program |
+//! | `heartbeats` | heartbeats that the library sends for the program |
 //! | `supervisor` | the side of the supervisor |
 //! | `channel` | the messages between them |
 //! | `settings` | what both have a copy of |
@@ -16,7 +16,7 @@
 mod channel;
 mod cluster;
 mod entry;
-mod health;
+mod heartbeats;
 mod program;
 mod settings;
 mod supervisor;

@@ -4,7 +4,7 @@ use super::{
     Policy,
     channel::{Channel, Message, PART_SIZE_MAX},
     cluster::{Keys, Quorum},
-    health,
+    heartbeats,
     settings::SETTINGS,
     supervisor::{End, Supervisor},
 };
@@ -96,7 +96,7 @@ fn supervise(Prepared { policy, quorum }: &mut Prepared) -> Result<u32> {
         // SAFETY: the child goes on with this thread only, as its program expects.
         let child = unsafe { libc::fork() };
         if child == 0 {
-            health::prepare(policy.interval);
+            heartbeats::prepare(policy.interval);
             SUPERVISOR.set((theirs, *policy)).map_err(|_| Error::LIBRARY)?;
             STATE.store(state::REGISTERED, Ordering::Release);
             return Ok(instance);
@@ -133,7 +133,7 @@ pub(super) fn start() -> Result<()> {
     require(&[state::REGISTERED])?;
     request(&[Message::Start])?;
     change_state(state::REGISTERED, state::STARTED)?;
-    health::start(send_heartbeat)
+    heartbeats::start(send_heartbeat)
 }
 
 /// Pauses supervision.
@@ -161,9 +161,9 @@ pub(super) fn send_heartbeat() -> Result<()> {
 }
 
 /// Sets the function that the library calls regularly; `None` for heartbeats of the program.
-pub(super) fn set_health_check(check: Option<health::Check>) -> Result<()> {
+pub(super) fn set_health_check(check: Option<heartbeats::Check>) -> Result<()> {
     require(&[state::REGISTERED])?;
-    health::set_check(check)
+    heartbeats::set_check(check)
 }
 
 /// Sets the signal that warns the program before it is killed.

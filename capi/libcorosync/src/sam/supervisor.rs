@@ -9,7 +9,7 @@ use super::{
 use crate::{error::Result, guard::lock};
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
-    io::Errno,
+    io::retry_on_intr,
     process::{Pid, PidfdFlags, WaitOptions, pidfd_open, waitpid},
 };
 use std::{
@@ -229,13 +229,8 @@ impl<'a> Supervisor<'a> {
 
     /// Waits for the end of the program. Returns its exit status; 0 after a signal.
     fn exit_status(&self) -> c_int {
-        loop {
-            match waitpid(Some(self.program), WaitOptions::empty()) {
-                Ok(Some((_, status))) => return status.exit_status().unwrap_or(0),
-                Ok(None) | Err(Errno::INTR) => {}
-                // The program ignores SIGCHLD, so the system keeps no exit status.
-                Err(_) => return 0,
-            }
-        }
+        let ended = retry_on_intr(|| waitpid(Some(self.program), WaitOptions::empty()));
+        // If the program ignores SIGCHLD, the system keeps no exit status.
+        ended.ok().flatten().and_then(|(_, status)| status.exit_status()).unwrap_or(0)
     }
 }
