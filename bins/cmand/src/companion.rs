@@ -8,7 +8,7 @@
 
 use cman_io::{inherited_fds, lease_page::LeaseEnder, signals};
 use rustix::{
-    io::Errno,
+    io::retry_on_intr,
     net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, recv, send, socketpair},
 };
 use std::{
@@ -109,11 +109,9 @@ fn last_message() -> io::Result<Vec<u8>> {
     let mut last = Vec::new();
     let mut buffer = vec![0; MESSAGE_BYTES_MAX];
     loop {
-        match recv(rustix::stdio::stdin(), &mut *buffer, RecvFlags::empty()) {
-            Ok((0, _)) => return Ok(last),
-            Ok((size, _)) => last = buffer.get(..size).unwrap_or_default().to_vec(),
-            Err(Errno::INTR) => {}
-            Err(error) => return Err(error.into()),
+        match retry_on_intr(|| recv(rustix::stdio::stdin(), &mut *buffer, RecvFlags::empty()))? {
+            (0, _) => return Ok(last),
+            (size, _) => last = buffer.get(..size).unwrap_or_default().to_vec(),
         }
     }
 }

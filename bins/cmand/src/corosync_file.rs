@@ -5,8 +5,7 @@
 //! Until then the change stays in the file. A copy in the state directory shows whether the file
 //! was changed.
 
-use crate::start::args::Args;
-use crate::start_error::StartError;
+use crate::{configuration::storage::ConfigStorage, start_error::StartError};
 use cman_config::{Config, EditableFile, Parsed};
 use cman_edit::{
     Converted, Edited, NotConverted, apply_corosync, from_corosync, is_same_corosync,
@@ -40,6 +39,8 @@ pub(crate) struct CorosyncFile {
     written: PathBuf,
     /// What was there first. Some tools keep its settings without an equivalent.
     first: PathBuf,
+    /// What the nodes have agreed on: nothing yet in a new cluster.
+    agreed: PathBuf,
 }
 
 /// When changes are taken over.
@@ -62,15 +63,11 @@ pub(crate) struct TakenOver {
 }
 
 impl CorosyncFile {
-    /// The file that the command line names.
-    pub(crate) fn of(args: &Args) -> Option<Self> {
-        args.corosync_conf.as_ref().map(|path| Self::new(path, &args.state_dir))
-    }
-
-    fn new(path: &Path, state_dir: &Path) -> Self {
+    pub(crate) fn new(path: &Path, state_dir: &Path) -> Self {
         let in_state_dir = |name| state_dir.join(name);
         let (written, first) = (in_state_dir("corosync.conf"), in_state_dir("corosync.conf.first"));
-        Self { path: path.to_owned(), written, first }
+        let agreed = ConfigStorage::new(state_dir).agreed_path();
+        Self { path: path.to_owned(), written, first, agreed }
     }
 
     /// Takes changes over into the `cluster.conf` at `config`, or makes that file if there is none.
@@ -83,12 +80,12 @@ impl CorosyncFile {
         config: &Path,
         moment: Moment,
     ) -> Result<Option<TakenOver>, String> {
-        let Some(found) = read(&self.path)? else { return Ok(None) };
-        let written = read(&self.written)?;
+        let Some(found) = read(&self.path).map_err(text)? else { return Ok(None) };
+        let written = read(&self.written).map_err(text)?;
         if written.as_ref() == Some(&found) {
             return Ok(None);
         }
-        let (present, edited) = (read(config)?, self.file(&found)?);
+        let (present, edited) = (read(config).map_err(text)?, self.file(&found)?);
         let is_new_cluster = present.is_none()
             || written.is_some() && moment == Moment::Start && !has_version(&edited);
         let (new, lost) = match (&present, written) {
@@ -96,7 +93,7 @@ impl CorosyncFile {
                 let converted = self.convert(&edited)?;
                 if present.is_some() {
                     replace_file::keep(config).map_err(text)?;
-                    remove(&self.agreed()).map_err(text)?;
+                    remove(&self.agreed).map_err(text)?;
                 }
                 converted
             }
@@ -128,6 +125,10 @@ impl CorosyncFile {
     /// This file cannot be used, and there is no other.
     pub(crate) fn take_over_at_start(&self, config: &Path) -> Result<(), StartError> {
         let path = self.path.display();
+        let no_cluster = |problem| {
+            let (config, corosync_conf) = (config.to_owned(), self.path.clone());
+            StartError::CorosyncFile { config, corosync_conf, problem }
+        };
         if self.was_removed() {
             let removed = "a tool removed it, as `pcs cluster destroy` does";
             let problem = match self.leave_cluster(config) {
@@ -136,8 +137,7 @@ impl CorosyncFile {
                     format!("{removed}, and the old cluster is still configured: {error}")
                 }
             };
-            let (config, corosync_conf) = (config.to_owned(), self.path.clone());
-            return Err(StartError::CorosyncFile { config, corosync_conf, problem });
+            return Err(no_cluster(problem));
         }
         match self.take_over(config, Moment::Start) {
             Ok(None) => {}
@@ -148,10 +148,7 @@ impl CorosyncFile {
                 }
             }
             Err(problem) if config.exists() => self.refuse(&format!("is not used: {problem}")),
-            Err(problem) => {
-                let (config, corosync_conf) = (config.to_owned(), self.path.clone());
-                return Err(StartError::CorosyncFile { config, corosync_conf, problem });
-            }
+            Err(problem) => return Err(no_cluster(problem)),
         }
         Ok(())
     }
@@ -195,7 +192,7 @@ impl CorosyncFile {
             replace_file::keep(config)?;
             fs::remove_file(config)?;
         }
-        remove(&self.agreed())?;
+        remove(&self.agreed)?;
         fs::remove_file(&self.written)
     }
 
@@ -214,11 +211,6 @@ impl CorosyncFile {
         let Parsed { config, .. } = parsed.map_err(text)?;
         self.take_over_key(&config)?;
         Ok((new.into_bytes(), not_converted.iter().map(loss_text).collect()))
-    }
-
-    /// What the nodes have agreed on: nothing yet in a new cluster.
-    fn agreed(&self) -> PathBuf {
-        self.written.with_file_name("cluster.conf")
     }
 
     /// A tool that adds a node sends the key to the usual place, wherever the others have it.
@@ -247,8 +239,7 @@ impl CorosyncFile {
             // No tool that reads it is installed.
             return Ok(());
         }
-        let found = read(&self.path).map_err(io::Error::other)?;
-        let written = read(&self.written).map_err(io::Error::other)?;
+        let (found, written) = (read(&self.path)?, read(&self.written)?);
         let in_force = EditableFile::read("cluster.conf", content).map_err(io::Error::other)?;
         let text = corosync_text(&in_force, found.as_deref())?;
         let new = match (&found, &written) {
@@ -306,9 +297,7 @@ impl CorosyncFile {
     /// # Errors
     /// The system refuses, or a tool changes the file at this moment.
     pub(crate) fn restore(&self) -> io::Result<()> {
-        let (found, written) = (read(&self.path), read(&self.written));
-        let (found, written) =
-            (found.map_err(io::Error::other)?, written.map_err(io::Error::other)?);
+        let (found, written) = (read(&self.path)?, read(&self.written)?);
         let Some(written) = written.filter(|written| found.as_ref() != Some(written)) else {
             return Ok(());
         };
@@ -360,10 +349,7 @@ impl TakenOver {
 
 /// Removes a file if it exists.
 fn remove(path: &Path) -> io::Result<()> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
-        Ok(()) | Err(_) => Ok(()),
-    }
+    regular_file::if_exists(fs::remove_file(path)).map(drop)
 }
 
 fn has_content(path: &Path, content: &[u8]) -> bool {
@@ -405,13 +391,10 @@ fn text(error: impl Display) -> String {
 }
 
 /// Reads a file if it exists.
-fn read(path: &Path) -> Result<Option<Vec<u8>>, String> {
+fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
     let limit = u64::try_from(cman_config::FILE_SIZE_MAX).unwrap_or(u64::MAX);
-    match regular_file::read(path, limit) {
-        Ok(bytes) => Ok(Some(bytes)),
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(format!("cannot read {}: {error}", path.display())),
-    }
+    let found = regular_file::if_exists(regular_file::read(path, limit));
+    found.map_err(|error| io::Error::other(format!("cannot read {}: {error}", path.display())))
 }
 
 #[cfg(test)]

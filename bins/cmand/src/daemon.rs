@@ -2,47 +2,40 @@
 
 use crate::{
     companion::Companion,
-    configuration::{Configuration, selection::Selection},
+    configuration::Configuration,
     context::{Clients, Context, StartupInfo},
-    corosync_file::CorosyncFile,
     engine::{
         EngineCommand, EngineHandle, Outcome,
         driver::NodeDriver,
-        network::Network,
         peers, record_file,
         requests::{dispatcher::RequestDispatcher, inbox::Inbox, outbox::Outbox},
         thread::EngineThread,
         transmit::Transmitter,
     },
     events::{Events, history::History},
-    health::{Health, StateDirStatus},
+    health::Health,
     key_map::SharedKeyMap,
     log::Log,
     service::{ClientListeners, Service, Signals, systemd::Systemd},
     start::{
         args::Args,
         daemonize::{self, ParentProcess},
-        legacy_socket_links::LegacySocketLinks,
-        node_setup,
-        prepare::{Prepared, prepare},
-        run_dir::RunDir,
+        legacy_socket_links, node_setup,
+        prepare::{Prepared, log_and_keep, prepare},
         startup_pipe::StartupPipe,
-        state_dir::{StateDir, StateWriter},
     },
     start_error::StartError,
+    state_dir::StateDir,
 };
-use cman_config::{Config, NodeConfig};
 use cman_io::{
-    clock, disk_thread::DiskThread, interface::Interface, sched, state_file::StoredState,
+    clock, disk_thread::DiskThread, interface::interfaces, sched, state_file::StoredState,
     timer::Timer, waker::Waker,
 };
 use cman_ipc::event::{ConfigEvent, Event};
 use cman_node::Node;
 use cman_record::{Recorder, RecordingCipher, RecordingHeader};
-use cman_types::NodeId;
 use rustix::fs::Mode;
 use std::{
-    fmt::Display,
     io::{self, Write},
     sync::{Arc, Mutex, mpsc::sync_channel},
     thread::JoinHandle,
@@ -61,11 +54,12 @@ pub(crate) fn run(args: &Args, log: &Log, pipe: &mut StartupPipe) -> Result<Outc
     // Everyone may read the lease page and the process id. Other files set a stricter mode.
     rustix::process::umask(Mode::WGRP | Mode::WOTH);
     let parent = ParentProcess::bind_lifetime(args.detached)?;
-    if let Some(file) = CorosyncFile::of(args) {
+    if let Some(file) = args.corosync_file() {
         file.take_over_at_start(&args.config)?;
     }
-    let mut prepared = prepare(args, parent)?;
-    let memory_locked = log_and_keep(&mut prepared.warnings, sched::lock_memory());
+    // The directories are unlocked after everything else has ended.
+    let (mut run_dir, mut state_dir, mut prepared) = prepare(args, parent)?;
+    let memory_locked = log_and_keep(&mut prepared.startup.warnings, sched::lock_memory());
     let systemd = Systemd::new(args.foreground);
     let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
     let listeners = {
@@ -73,18 +67,17 @@ pub(crate) fn run(args: &Args, log: &Log, pipe: &mut StartupPipe) -> Result<Outc
         // Signals are handled before there are sockets, so that a signal during the start removes
         // them.
         let signals = Signals::catch()?;
-        let sockets = prepared.run_dir.listen()?;
-        prepared.run_dir.write_pid()?;
+        let sockets = run_dir.listen()?;
+        run_dir.write_pid()?;
         ClientListeners::open(signals, sockets)?
     };
     // Other clients find the daemon without these links.
-    let legacy_links = LegacySocketLinks::create(&args.run_dir);
-    log_and_keep(&mut prepared.warnings, legacy_links.as_ref().map(drop));
+    let legacy_links = legacy_socket_links::create(&args.run_dir);
+    log_and_keep(&mut prepared.startup.warnings, legacy_links.as_ref().map(drop));
     // The last check before other nodes notice this one.
     parent.check_waiting()?;
-    // The directories are unlocked after everything else has ended.
-    let Started { running, outbox, context, state_dir, mut run_dir, record_thread } =
-        start(args, log, prepared, memory_locked)?;
+    let Started { running, outbox, context, record_thread } =
+        start(args, log, prepared, &mut state_dir, memory_locked)?;
     let mut tool_stderr = None;
     let outcome = runtime.block_on(async {
         announce(&context);
@@ -119,13 +112,11 @@ pub(crate) fn run(args: &Args, log: &Log, pipe: &mut StartupPipe) -> Result<Outc
     outcome
 }
 
-/// The running parts, and what they need until the end.
+/// The running parts.
 struct Started {
     running: EngineThread,
     outbox: Outbox,
     context: Arc<Context>,
-    state_dir: StateDir,
-    run_dir: RunDir,
     record_thread: Option<JoinHandle<()>>,
 }
 
@@ -134,14 +125,13 @@ fn start(
     args: &Args,
     log: &Log,
     mut prepared: Prepared,
+    state_dir: &mut StateDir,
     memory_locked: bool,
 ) -> Result<Started, StartError> {
     let (commands, queue) = sync_channel(COMMANDS_MAX);
     let engine = EngineHandle { commands, waker: Waker::new()?, control: Arc::default() };
     let (inbox, outbox) = (Inbox::new(engine.waker.clone()), Outbox::default());
-    let state_dir_status = Arc::new(StateDirStatus::new(prepared.state_dir.problem()));
-    let disk =
-        start_disk(prepared.state_dir.writer(), engine.clone(), Arc::clone(&state_dir_status))?;
+    let disk = start_disk(state_dir, engine.clone())?;
     resolve_peers(&prepared, &engine)?;
     let (recorder, record_thread, node) = create_node(args, &prepared)?;
     let lease = Arc::new(prepared.lease);
@@ -150,7 +140,7 @@ fn start(
         .ok();
     let driver = NodeDriver {
         node,
-        network: Network::new(prepared.networks),
+        network: prepared.sockets.network,
         transmitter: Transmitter::default(),
         lease: lease.clone(),
         companion,
@@ -159,7 +149,7 @@ fn start(
         record_outputs: args.record.is_some(),
         incarnation: prepared.incarnation,
         boot_id: prepared.boot_id,
-        local_addresses: prepared.local_addresses,
+        local_addresses: interfaces()?.into_iter().map(|interface| interface.address).collect(),
         waker: engine.waker.clone(),
         timer: Timer::new()?,
         commands: queue,
@@ -167,77 +157,44 @@ fn start(
         control: engine.control.clone(),
         progress: Default::default(),
     };
-    let note = |realtime| log_and_keep(&mut prepared.warnings, realtime);
+    let note = |realtime| log_and_keep(&mut prepared.startup.warnings, realtime);
     let running = EngineThread::spawn(driver, !args.no_realtime, note)
         .inspect_err(|_| args.record.iter().for_each(|path| record_file::remove_recording(path)))?;
-    let Prepared {
-        selection,
-        keys,
-        config,
-        own_node,
-        configured_id,
-        mut state_dir,
-        run_dir,
-        dirty_flag,
-        interface,
-        warnings,
-        ..
-    } = prepared;
     // Other nodes know this incarnation now, so its state file must remain.
     state_dir.commit();
     state_dir.locked_path().into_iter().for_each(record_file::remove_old_crash_recordings);
-    let startup = startup_info(args, config, own_node, configured_id, interface, warnings);
+    let Prepared { startup, selection, keys, dirty_flag, .. } = prepared;
+    let own_node = startup.own_node.id;
     let context = Arc::new(Context {
         engine,
         clients: Clients::new(inbox.with_shortcut(running.driver.clone())),
-        events: Events::new(startup.own_node.id, History::new(state_dir.locked_path())),
-        health: Health::new(state_dir_status, memory_locked, running.realtime),
+        events: Events::new(own_node, History::new(state_dir.locked_path())),
+        health: Health::new(state_dir.status(), memory_locked, running.realtime),
         announcements: Default::default(),
-        key_map: SharedKeyMap::new(&startup.config, startup.own_node.id),
-        configuration: configuration(args, &startup, selection),
-        keys,
+        key_map: SharedKeyMap::new(&startup.config, own_node),
+        configuration: Configuration::new(
+            &args.config,
+            &args.state_dir,
+            own_node,
+            &startup.config,
+            selection,
+        ),
+        keys: Arc::new(keys),
         startup,
         dirty_flag,
         lease,
         log: log.clone(),
     });
     context.events.rings.on_configuration(&context.startup.config);
-    Ok(Started { running, outbox, context, state_dir, run_dir, record_thread })
-}
-
-fn configuration(args: &Args, startup: &StartupInfo, selection: Selection) -> Configuration {
-    let own_node = startup.own_node.id;
-    Configuration::new(&args.config, &args.state_dir, own_node, &startup.config, selection)
+    Ok(Started { running, outbox, context, record_thread })
 }
 
 /// The others may have the addresses of the newest file, or still the earlier ones.
 fn resolve_peers(prepared: &Prepared, engine: &EngineHandle) -> io::Result<()> {
-    let others = prepared.selection.earlier.iter().chain(&prepared.others);
-    [&prepared.config].into_iter().chain(others).try_for_each(|config| {
-        peers::resolve(config, prepared.own_node.id, prepared.interface.address, engine.clone())
-    })
-}
-
-fn startup_info(
-    args: &Args,
-    config: Config,
-    own_node: NodeConfig,
-    configured_id: NodeId,
-    interface: Interface,
-    warnings: Vec<String>,
-) -> StartupInfo {
-    StartupInfo {
-        config,
-        config_file: args.config.display().to_string(),
-        state_dir: args.state_dir.display().to_string(),
-        corosync_file: CorosyncFile::of(args),
-        requested_votes: args.requested_votes.vote_changes(own_node.id),
-        overrides: args.overrides.clone().into(),
-        configured_id,
-        own_node,
-        interface,
-        warnings,
-    }
+    let StartupInfo { config, own_node, interface, .. } = &prepared.startup;
+    let others = prepared.selection.earlier.iter().chain(&prepared.sockets.other_configs);
+    let resolve = |config| peers::resolve(config, own_node.id, interface.address, engine.clone());
+    [config].into_iter().chain(others).try_for_each(resolve)
 }
 
 type NodeParts = (Arc<Mutex<Recorder>>, Option<JoinHandle<()>>, Node);
@@ -267,38 +224,22 @@ fn create_node(args: &Args, prepared: &Prepared) -> Result<NodeParts, StartError
 }
 
 /// Starts the thread that writes the state file. It reports each write to the node.
-fn start_disk(
-    mut writer: StateWriter,
-    engine: EngineHandle,
-    state_dir_status: Arc<StateDirStatus>,
-) -> Result<DiskThread, StartError> {
+fn start_disk(state_dir: &StateDir, engine: EngineHandle) -> io::Result<DiskThread> {
+    let (mut writer, status) = (state_dir.writer(), state_dir.status());
     let store = move |state: &StoredState| writer.store(state);
-    let disk = DiskThread::spawn(store, move |result| match result {
+    DiskThread::spawn(store, move |result| match result {
         Ok(state) => {
-            if state_dir_status.set(None) {
+            if status.set(None) {
                 tracing::info!("the state directory can be written again");
             }
             engine.send_blocking(EngineCommand::StateStored(state.vote_state.version));
         }
-        Err((error, _)) => {
-            if state_dir_status.set(Some(error.to_string())) {
+        Err(error) => {
+            if status.set(Some(error.to_string())) {
                 tracing::warn!("{error}; continuing without stored state, and trying again");
             }
         }
-    })?;
-    Ok(disk)
-}
-
-/// Logs an error and keeps it for `status`. Returns whether there was none.
-fn log_and_keep(warnings: &mut Vec<String>, result: Result<(), impl Display>) -> bool {
-    match result {
-        Ok(()) => true,
-        Err(error) => {
-            tracing::warn!("{error}");
-            warnings.push(error.to_string());
-            false
-        }
-    }
+    })
 }
 
 /// Logs the identity of this node, and publishes the first event: the configuration in force.

@@ -6,7 +6,7 @@
 //! - the *engine* thread runs the node, its sockets and its timer, and waits for nothing else
 //!   ([`engine`]);
 //! - the *service* thread serves clients, signals and systemd ([`service`]);
-//! - the *disk* thread writes the state file (`cman_io::disk_thread`, [`start::state_dir`]).
+//! - the *disk* thread writes the state file (`cman_io::disk_thread`, [`state_dir`]).
 //!
 //! Temporary threads resolve names and write the log and recordings. A panic in any thread ends the
 //! process ([`log::panics`]).
@@ -19,16 +19,20 @@
 //! | [`service`] | the service thread: clients, signals, and events of the engine |
 //! | [`clients`] | client connections and their protocols |
 //! | [`handlers`] | handles client requests |
+//! | [`start`] | command line, run directory, sockets: everything that only a start needs |
 //! | [`context`] | the state that all of these share |
 //! | [`announcements`] | what the daemons of the cluster make known to each other |
 //! | [`events`] | events for clients, and the vote of clients on a shutdown |
 //! | [`key_map`] | the key map of this node |
 //! | [`health`] | problems of the network and the state directory, and alarms |
 //! | [`corosync_file`] | the `corosync.conf` that other tools show and change |
-//! | [`start`] | command line, directories, sockets: everything that a start needs |
-//! | [`configuration`] | the configuration in force, and its successors |
 //! | [`dirty_flag`] | whether clients of this node carry state that must not be merged |
 //! | [`start_error`] | why a daemon does not start |
+//! | [`configuration`] | the configuration in force, its successors, and the cluster's keys |
+//! | [`state_dir`] | the directory whose files survive a restart |
+//! | [`locked_directory`] | a directory that only this daemon uses |
+//! | [`client_access`] | where clients connect, what they may do, and how many there may be |
+//! | [`blocking`] | runs work that may block beside the service thread |
 //! | [`engine`] | the engine thread, and the queues to and from it |
 //! | [`companion`] | the process that reports the end of this one |
 //! | [`client_queue`] | the bounded send queue of one client, and its socket |
@@ -36,6 +40,8 @@
 #![forbid(unsafe_code)]
 
 mod announcements;
+mod blocking;
+mod client_access;
 mod client_queue;
 mod clients;
 mod companion;
@@ -49,10 +55,12 @@ mod events;
 mod handlers;
 mod health;
 mod key_map;
+mod locked_directory;
 mod log;
 mod service;
 mod start;
 mod start_error;
+mod state_dir;
 
 use engine::Outcome;
 use log::{Log, panics, print_error, subscriber};

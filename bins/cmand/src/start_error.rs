@@ -1,6 +1,7 @@
 //! Errors that keep the daemon from starting, each with advice.
 
-use cman_config::{Diagnostics, OverrideError};
+use crate::configuration::{ConfigFileError, key_file::KeyFileError};
+use cman_config::OverrideError;
 use cman_io::{lease_page::LeaseError, lock_file::LockError, resolve::ResolveError, udp::UdpError};
 use cman_ipc::paths::SOCKET_PATH_MAX;
 use std::{io, path::PathBuf};
@@ -8,8 +9,8 @@ use std::{io, path::PathBuf};
 /// Everything that the start created before the error is removed again.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum StartError {
-    #[error("cannot read the configuration {}: {source}; {}", .path.display(), advice(.source))]
-    ConfigRead { path: PathBuf, source: io::Error },
+    #[error(transparent)]
+    ConfigFile(#[from] ConfigFileError),
     #[error(
         "cannot read the configuration {}: {source}; if this node shall join its cluster again, \
          copy {} there",
@@ -22,8 +23,6 @@ pub(crate) enum StartError {
         .config.display(), .corosync_conf.display()
     )]
     CorosyncFile { config: PathBuf, corosync_conf: PathBuf, problem: String },
-    #[error("the configuration cannot be used:\n{0}")]
-    Config(Diagnostics),
     #[error(
         "the configuration {} has no node {name}, only {nodes}: start with --name and one of \
          these, or add this node",
@@ -44,16 +43,8 @@ pub(crate) enum StartError {
          cluster.conf(5)), and remove CMAN_NOCONFIG from the environment"
     )]
     NoConfiguration,
-    #[error("cannot read the cluster's key {}: {source}; {}", .path.display(), key_advice(.source))]
-    KeyRead { path: PathBuf, source: io::Error },
-    #[error(
-        "other users may read the cluster's key {} (mode {mode:04o}); run `chmod 600 {}`, and \
-         create a new key if anyone has read it",
-        .path.display(), .path.display()
-    )]
-    KeyExposed { path: PathBuf, mode: u32 },
-    #[error("{}: {source}", .path.display())]
-    Key { path: PathBuf, source: cman_crypto::KeyError },
+    #[error(transparent)]
+    KeyFile(#[from] KeyFileError),
     #[error(
         "cannot create the run directory {}: {}choose another with --run-dir",
         .path.display(), make_advice(.source)
@@ -168,44 +159,9 @@ fn stop_advice(pid: Option<u32>) -> String {
     )
 }
 
-fn key_advice(error: &io::Error) -> &'static str {
-    match error.kind() {
-        io::ErrorKind::NotFound => {
-            "create one with `cman_tool keygen` on one node and copy it to all, choose another \
-             with --keyfile, or set `encryption=\"off\"` in the configuration"
-        }
-        io::ErrorKind::PermissionDenied => {
-            "start as root, or make the user of this process its owner with `chown`"
-        }
-        _ => "choose another with --keyfile",
-    }
-}
-
-fn advice(error: &io::Error) -> &'static str {
-    match error.kind() {
-        io::ErrorKind::NotFound => {
-            "write one (see cluster.conf(5)), or choose another with --config"
-        }
-        io::ErrorKind::PermissionDenied => "start as root, or choose another with --config",
-        _ => "choose another with --config",
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn key(kind: io::ErrorKind) -> String {
-        StartError::KeyRead { path: "/k".into(), source: kind.into() }.to_string()
-    }
-
-    #[test]
-    fn unreadable_key_needs_no_new_key() {
-        let denied = key(io::ErrorKind::PermissionDenied);
-        assert!(denied.contains("start as root") && denied.contains("chown"), "{denied}");
-        assert!(!denied.contains("keygen") && !denied.contains("encryption"), "{denied}");
-        assert!(key(io::ErrorKind::NotFound).contains("cman_tool keygen"));
-    }
 
     #[test]
     fn a_daemon_in_a_container_has_no_number_here() {

@@ -1,10 +1,13 @@
 //! A thread that writes the state file, so that view changes never wait for the disk.
 
-use crate::state_file::StoredState;
+use crate::{lock::Lock, state_file::StoredState};
 use std::{
     io,
-    sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
-    thread::{Builder, JoinHandle},
+    sync::{
+        Arc,
+        mpsc::{Receiver, sync_channel},
+    },
+    thread::{self, Builder, Thread},
     time::{Duration, Instant},
 };
 
@@ -17,120 +20,77 @@ const STACK_BYTES: usize = 128 << 10;
 /// its turn is never written.
 #[derive(Debug)]
 pub struct DiskThread {
-    shared: Arc<Shared>,
-    thread: JoinHandle<()>,
-}
-
-#[derive(Debug, Default)]
-struct Shared {
-    slot: Mutex<Slot>,
-    changed: Condvar,
+    slot: Arc<Lock<Slot>>,
+    thread: Thread,
+    /// The thread sends here when nothing is left to write.
+    ended: Receiver<()>,
 }
 
 #[derive(Debug, Default)]
 struct Slot {
     /// The next state to write.
     next: Option<StoredState>,
-    /// Whether a write is in progress.
-    busy: bool,
     stop: bool,
 }
 
 impl DiskThread {
-    /// Starts the thread. It calls `store` to write a state (see [`crate::state_file::store`]).
-    /// After each attempt it calls `report` with the written state, or with the error and the
-    /// state. It repeats a failed attempt every five seconds.
+    /// Starts the thread. It calls `store` to write a state (see [`crate::state_file::store`]), and
+    /// then `report` with the written state or with the error. It repeats a failed attempt every
+    /// five seconds, unless there is a newer state or the thread must end.
     ///
     /// # Errors
     /// Fails when no thread can be started.
     pub fn spawn<E>(
         mut store: impl FnMut(&StoredState) -> Result<(), E> + Send + 'static,
-        mut report: impl FnMut(Result<StoredState, (E, StoredState)>) + Send + 'static,
+        mut report: impl FnMut(Result<StoredState, E>) + Send + 'static,
     ) -> io::Result<Self> {
-        let shared = Arc::new(Shared::default());
-        let for_thread = Arc::clone(&shared);
-        let thread =
-            Builder::new().name("cman-disk".into()).stack_size(STACK_BYTES).spawn(move || {
-                while let Some(state) = for_thread.take() {
-                    let result = store(&state);
-                    for_thread.done(result.is_err().then(|| state.clone()));
-                    report(match result {
-                        Ok(()) => Ok(state),
-                        Err(error) => Err((error, state)),
-                    });
-                }
-            })?;
-        Ok(Self { shared, thread })
+        let slot = Arc::<Lock<Slot>>::default();
+        let (shared, (end, ended)) = (Arc::clone(&slot), sync_channel(1));
+        let run = move || {
+            let mut failed = None;
+            while let Some(state) = next_state(&shared, failed.take()) {
+                let result = store(&state);
+                failed = result.is_err().then(|| state.clone());
+                report(result.map(|()| state));
+            }
+            let _gave_up = end.send(());
+        };
+        let thread = Builder::new().name("cman-disk".into()).stack_size(STACK_BYTES).spawn(run)?;
+        Ok(Self { slot, thread: thread.thread().clone(), ended })
     }
 
     /// Queues `state` for writing. Never waits for the disk.
     pub fn submit(&self, state: StoredState) {
-        self.shared.lock().next = Some(state);
-        self.shared.changed.notify_all();
+        self.slot.lock().next = Some(state);
+        self.thread.unpark();
     }
 
-    /// Waits until the submitted state is written, at most `limit`, and ends the thread. Returns
-    /// false if the disk did not answer in time or refused; the thread then continues alone.
+    /// Waits for the attempt to write the submitted state, at most `limit`, and ends the thread.
+    /// Returns false if the disk did not answer in time; the thread then continues alone.
     #[must_use]
     pub fn finish(self, limit: Duration) -> bool {
-        let deadline = Instant::now() + limit;
-        let mut slot = self.shared.lock();
-        slot.stop = true;
-        self.shared.changed.notify_all();
-        while slot.busy || slot.next.is_some() {
-            let left = deadline.saturating_duration_since(Instant::now());
-            if left.is_zero() || self.thread.is_finished() {
-                return false;
-            }
-            slot = wait(&self.shared.changed, slot, left);
+        self.slot.lock().stop = true;
+        self.thread.unpark();
+        self.ended.recv_timeout(limit).is_ok()
+    }
+}
+
+/// Waits for a state to write. `failed` is returned after a pause if no other one arrives. Returns
+/// `None` when nothing is left and the thread must end.
+fn next_state(slot: &Lock<Slot>, failed: Option<StoredState>) -> Option<StoredState> {
+    let failed_at = Instant::now();
+    loop {
+        let mut slot = slot.lock();
+        if slot.next.is_some() || slot.stop {
+            return slot.next.take();
         }
         drop(slot);
-        self.thread.join().is_ok()
-    }
-}
-
-impl Shared {
-    fn lock(&self) -> MutexGuard<'_, Slot> {
-        self.slot.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Waits for a state to write. Returns `None` when nothing is left and the thread must end.
-    fn take(&self) -> Option<StoredState> {
-        let mut slot = self.lock();
-        loop {
-            if let Some(state) = slot.next.take() {
-                slot.busy = true;
-                return Some(state);
-            }
-            if slot.stop {
-                return None;
-            }
-            slot = self.changed.wait(slot).unwrap_or_else(PoisonError::into_inner);
+        match RETRY_AFTER.checked_sub(failed_at.elapsed()) {
+            _ if failed.is_none() => thread::park(),
+            Some(left) => thread::park_timeout(left),
+            None => return failed,
         }
     }
-
-    /// Ends an attempt. A failed state is repeated after a pause unless there is a newer one or the
-    /// thread must end.
-    fn done(&self, failed: Option<StoredState>) {
-        let mut slot = self.lock();
-        slot.busy = false;
-        self.changed.notify_all();
-        let Some(state) = failed else { return };
-        if slot.next.is_none() && !slot.stop {
-            slot = wait(&self.changed, slot, RETRY_AFTER);
-        }
-        if slot.next.is_none() && !slot.stop {
-            slot.next = Some(state);
-        }
-    }
-}
-
-fn wait<'a>(
-    changed: &Condvar,
-    slot: MutexGuard<'a, Slot>,
-    limit: Duration,
-) -> MutexGuard<'a, Slot> {
-    changed.wait_timeout(slot, limit).unwrap_or_else(PoisonError::into_inner).0
 }
 
 #[cfg(test)]
@@ -150,7 +110,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (sender, reports) = channel();
         let place = dir.path().to_owned();
-        let report = move |result: Result<_, (StateError, _)>| drop(sender.send(result));
+        let report = move |result: Result<_, StateError>| drop(sender.send(result));
         let disk = DiskThread::spawn(move |state| store(&place, state), report).unwrap();
         (1..=50).for_each(|epoch| disk.submit(state(epoch)));
         assert!(disk.finish(Duration::from_secs(20)));
@@ -162,11 +122,11 @@ mod tests {
     #[test]
     fn failure_is_reported_and_does_not_block() {
         let (sender, reports) = channel();
-        let report = move |result: Result<_, (String, _)>| drop(sender.send(result));
+        let report = move |result: Result<_, String>| drop(sender.send(result));
         let disk = DiskThread::spawn(|_| Err("no".to_owned()), report).unwrap();
         disk.submit(state(1));
         // A newer state ends the pause after the failure of the older one.
-        std::thread::sleep(Duration::from_millis(20));
+        thread::sleep(Duration::from_millis(20));
         disk.submit(state(2));
         assert!(reports.recv_timeout(Duration::from_secs(20)).unwrap().is_err());
         assert!(disk.finish(Duration::from_secs(20)), "nothing is left over");

@@ -20,16 +20,15 @@
 //! The next daemon uses the same file and it is never removed, so a client's mapping stays valid
 //! after a restart. While no daemon runs, the page shows an expired lease.
 
-use crate::{clock, regular_file};
+use crate::{clock, mapping::Mapping, regular_file};
 use cman_types::{Instant, NodeId};
-use rustix::mm::{MapFlags, ProtFlags, mmap, munmap};
+use rustix::mm::ProtFlags;
 use std::{
     fs::{File, OpenOptions},
     io,
     os::unix::fs::{FileExt, OpenOptionsExt},
     path::{Path, PathBuf},
-    ptr::{self, NonNull},
-    sync::atomic::{AtomicU64, Ordering},
+    sync::atomic::Ordering,
 };
 
 /// The name of the page in the run directory.
@@ -109,7 +108,7 @@ impl LeaseWriter {
         }
         file.write_all_at(&header(node)?, 0)?;
         file.set_len(offset(PAGE_BYTES))?;
-        let page = Page::map(&file, ProtFlags::READ | ProtFlags::WRITE)?;
+        let page = Page::new(&file, ProtFlags::READ | ProtFlags::WRITE)?;
         Ok(Self { page, promised_before })
     }
 
@@ -129,7 +128,7 @@ impl LeaseWriter {
     /// The published value.
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
-        self.page.read()
+        deadline_in(&self.page)
     }
 
     /// Publishes the time until which this node has quorum; `None` if it has none.
@@ -166,7 +165,7 @@ impl LeaseEnder {
         let file = OpenOptions::new().read(true).write(true).open(run_dir.join(LEASE_FILE))?;
         let mut head = [0; HEADER_BYTES];
         file.read_exact_at(&mut head, 0)?;
-        let page = Page::map(&file, ProtFlags::READ | ProtFlags::WRITE)?;
+        let page = Page::new(&file, ProtFlags::READ | ProtFlags::WRITE)?;
         Ok(Self { page, file, head })
     }
 
@@ -210,13 +209,13 @@ impl LeaseReader {
         if head.get(BOOT_ID_AT..) != Some(boot_id().map_err(io)?.as_slice()) {
             return Err(LeaseError::OtherBoot { path });
         }
-        Page::map(&file, ProtFlags::READ).map(Self).map_err(io)
+        Page::new(&file, ProtFlags::READ).map(Self).map_err(io)
     }
 
     /// The time until which the node has quorum, on the boot-time clock; `None` if it has none.
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
-        self.0.read()
+        deadline_in(&self.0)
     }
 
     /// A moment within the last lease, however short that was; [`Instant::ZERO`] without one.
@@ -273,47 +272,13 @@ fn offset(at: usize) -> u64 {
     u64::try_from(at).unwrap_or(u64::MAX)
 }
 
-/// One mapped page. Dropping it removes the mapping.
-#[derive(Debug)]
-struct Page(NonNull<u8>);
+/// Processes that may shorten the file are trusted: the run directory belongs to the daemon's user.
+type Page = Mapping<PAGE_BYTES>;
 
-// SAFETY: the mapping belongs to the process and not to a thread, and everything that is read or
-// written through it after it was made is one atomic word.
-unsafe impl Send for Page {}
-// SAFETY: as above.
-unsafe impl Sync for Page {}
-
-impl Page {
-    fn map(file: &File, access: ProtFlags) -> io::Result<Self> {
-        // SAFETY: needed to share memory with other processes. The kernel chooses the address, so
-        // no other mapping is replaced; the file has the length of a page. Processes that may
-        // shorten it are trusted: the run directory belongs to the daemon's user.
-        let place =
-            unsafe { mmap(ptr::null_mut(), PAGE_BYTES, access, MapFlags::SHARED, file, 0) }?;
-        NonNull::new(place.cast()).map(Self).ok_or_else(|| io::Error::from(io::ErrorKind::Other))
-    }
-
-    fn read(&self) -> Option<Instant> {
-        match self.word(DEADLINE_AT).load(Ordering::Acquire) {
-            0 => None,
-            nanos => Some(Instant::from_nanos(nanos)),
-        }
-    }
-
-    /// A word of the page. `at`: [`DEADLINE_AT`] or [`PROMISED_AT`].
-    fn word(&self, at: usize) -> &AtomicU64 {
-        // SAFETY: inside the page.
-        let place = unsafe { self.0.as_ptr().add(at) };
-        // SAFETY: the page is mapped until `self` is dropped, and all places are aligned. Every
-        // process uses atomic loads and stores for these words.
-        unsafe { AtomicU64::from_ptr(place.cast()) }
-    }
-}
-
-impl Drop for Page {
-    fn drop(&mut self) {
-        // SAFETY: mapped by `map` with this length, and no reference outlives `self`.
-        let _cannot_fail = unsafe { munmap(self.0.as_ptr().cast(), PAGE_BYTES) };
+fn deadline_in(page: &Page) -> Option<Instant> {
+    match page.word(DEADLINE_AT).load(Ordering::Acquire) {
+        0 => None,
+        nanos => Some(Instant::from_nanos(nanos)),
     }
 }
 

@@ -7,7 +7,6 @@
 //! |---|---|
 //! | [`udp`] | the UDP sockets of a node: two lanes, unicast and multicast |
 //! | [`interface`] | network interfaces and their addresses |
-//! | [`other_family`] | datagrams of nodes that use the other version of the Internet Protocol |
 //! | [`resolve`] | resolves node names to addresses |
 //! | [`clock`] | the boot-time clock as [`cman_types::Instant`], and the wall clock |
 //! | [`waker`] | wakes a thread that waits in poll(2) |
@@ -19,6 +18,7 @@
 //! | [`disk_thread`] | writes the state file in the background |
 //! | [`lock_file`] | lock files: one daemon for each directory |
 //! | [`regular_file`] | reads files whose paths come from users |
+//! | [`replace_file`] | replaces a file atomically |
 //! | [`shared_queue`] | a queue of bytes in memory that two processes share |
 //! | [`passed_fds`] | passes a file descriptor to another process |
 //! | [`peer_process`] | the process at the other end of a Unix socket |
@@ -39,7 +39,7 @@ pub mod interface;
 pub mod lease_page;
 pub mod lock;
 pub mod lock_file;
-pub mod other_family;
+mod mapping;
 pub mod passed_fds;
 pub mod peer_process;
 pub mod privileges;
@@ -49,12 +49,8 @@ pub mod resolve;
 pub mod sched;
 pub mod shared_queue;
 pub mod signals;
-mod socket;
 pub mod state_file;
 pub mod timer;
 pub mod udp;
-mod udp_config;
-mod udp_error;
-mod udp_offload;
 pub mod waker;
 pub mod watchdog;

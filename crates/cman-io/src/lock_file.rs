@@ -1,6 +1,6 @@
 //! Lock files: one daemon for each directory.
 
-use crate::regular_file;
+use crate::regular_file::{self, if_exists};
 use rustix::{
     fs::{FlockOperation, flock},
     io::Errno,
@@ -112,22 +112,16 @@ fn open(path: &Path) -> io::Result<Option<(File, bool)>> {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
         Err(error) => return Err(error),
     }
-    match options(false).open(path) {
-        Ok(file) => regular_file::check(&file).map(|()| Some((file, false))),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(error),
-    }
+    let Some(file) = if_exists(options(false).open(path))? else { return Ok(None) };
+    regular_file::check(&file).map(|()| Some((file, false)))
 }
 
 /// Returns whether `path` still names this file: a lock on a removed file excludes no other
 /// process.
 fn is_at(file: &File, path: &Path) -> io::Result<bool> {
     let held = file.metadata()?;
-    match path.symlink_metadata() {
-        Ok(named) => Ok((held.dev(), held.ino()) == (named.dev(), named.ino())),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
-        Err(error) => Err(error),
-    }
+    let named = if_exists(path.symlink_metadata())?;
+    Ok(named.is_some_and(|named| (held.dev(), held.ino()) == (named.dev(), named.ino())))
 }
 
 fn read_pid(file: &mut File) -> Option<u32> {

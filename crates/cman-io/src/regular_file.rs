@@ -4,7 +4,6 @@
 //! never end. Such a path is an error at once.
 
 use std::{
-    fmt,
     fs::{File, FileType, OpenOptions},
     io::{self, Read},
     os::unix::fs::{FileTypeExt, OpenOptionsExt},
@@ -27,7 +26,7 @@ pub fn open(path: &Path) -> io::Result<File> {
 /// Refuses an open file that is not a regular file.
 pub(crate) fn check(file: &File) -> io::Result<()> {
     let found = file.metadata()?.file_type();
-    if found.is_file() { Ok(()) } else { Err(NotAFile::error(found)) }
+    if found.is_file() { Ok(()) } else { Err(not_a_file(found)) }
 }
 
 /// Reads at most the first `limit` bytes of a regular file.
@@ -40,6 +39,17 @@ pub fn read(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
+/// Turns the error for a file that does not exist into `None`.
+///
+/// # Errors
+/// Returns any other error.
+pub fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}
+
 /// Creates or replaces a small regular file.
 ///
 /// # Errors
@@ -47,7 +57,7 @@ pub fn read(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
 /// exists and is not a regular file.
 pub fn write(path: &Path, content: &[u8]) -> io::Result<()> {
     match path.symlink_metadata() {
-        Ok(found) if !found.is_file() => return Err(NotAFile::error(found.file_type())),
+        Ok(found) if !found.is_file() => return Err(not_a_file(found.file_type())),
         Ok(_) | Err(_) => {}
     }
     let flags = libc::O_NONBLOCK | libc::O_NOCTTY | libc::O_NOFOLLOW;
@@ -61,33 +71,20 @@ pub fn write(path: &Path, content: &[u8]) -> io::Result<()> {
 }
 
 /// Names the kind of a file that is not regular.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct NotAFile(&'static str);
-
-impl NotAFile {
-    fn error(found: FileType) -> io::Error {
-        let what = if found.is_dir() {
-            "a directory"
-        } else if found.is_fifo() {
-            "a pipe"
-        } else if found.is_socket() {
-            "a socket"
-        } else if found.is_symlink() {
-            "a link"
-        } else {
-            "a device"
-        };
-        io::Error::new(io::ErrorKind::InvalidInput, Self(what))
-    }
+fn not_a_file(found: FileType) -> io::Error {
+    let what = if found.is_dir() {
+        "a directory"
+    } else if found.is_fifo() {
+        "a pipe"
+    } else if found.is_socket() {
+        "a socket"
+    } else if found.is_symlink() {
+        "a link"
+    } else {
+        "a device"
+    };
+    io::Error::new(io::ErrorKind::InvalidInput, format!("it is {what}, not a file"))
 }
-
-impl fmt::Display for NotAFile {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "it is {}, not a file", self.0)
-    }
-}
-
-impl std::error::Error for NotAFile {}
 
 #[cfg(test)]
 mod tests {

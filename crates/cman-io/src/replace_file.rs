@@ -26,14 +26,12 @@ pub fn replace(path: &Path, old: Option<&[u8]>, new: &[u8]) -> io::Result<()> {
         found => found?,
     };
     let found = regular_file::open(path)?.metadata()?;
-    let temporary = Temporary::create(path)?;
-    temporary.write(new)?;
+    let temporary = Temporary::create(path, new)?;
     let ours = temporary.file.metadata()?;
     if (ours.uid(), ours.gid()) != (found.uid(), found.gid()) {
         fchown(&temporary.file, Some(found.uid()), Some(found.gid()))?;
     }
-    temporary.file.set_permissions(Permissions::from_mode(found.mode() & 0o7777))?;
-    temporary.file.sync_all()?;
+    temporary.complete(found.mode() & 0o7777)?;
     if let Some(old) = old
         && fs::read(path)? != old
     {
@@ -47,10 +45,8 @@ pub fn replace(path: &Path, old: Option<&[u8]>, new: &[u8]) -> io::Result<()> {
 /// # Errors
 /// The file exists, or the system refuses.
 pub fn create(path: &Path, content: &[u8]) -> io::Result<()> {
-    let temporary = Temporary::create(path)?;
-    temporary.write(content)?;
-    temporary.file.set_permissions(Permissions::from_mode(NEW_FILE_MODE))?;
-    temporary.file.sync_all()?;
+    let temporary = Temporary::create(path, content)?;
+    temporary.complete(NEW_FILE_MODE)?;
     // Unlike a rename, this never replaces a file.
     fs::hard_link(&temporary.path, path)?;
     drop(temporary);
@@ -65,10 +61,7 @@ pub fn create(path: &Path, content: &[u8]) -> io::Result<()> {
 pub fn keep(path: &Path) -> io::Result<PathBuf> {
     let mut kept = OsString::from(path);
     kept.push(".old");
-    match fs::remove_file(&kept) {
-        Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
-        Ok(()) | Err(_) => {}
-    }
+    regular_file::if_exists(fs::remove_file(&kept))?;
     // The path may be a symbolic link.
     let found = path.canonicalize()?;
     match fs::hard_link(&found, &kept) {
@@ -86,10 +79,8 @@ pub fn keep(path: &Path) -> io::Result<PathBuf> {
 /// # Errors
 /// The system refuses. The old content remains, or in rare cases the new one.
 pub fn write(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
-    let temporary = Temporary::create(path)?;
-    temporary.write(content)?;
-    temporary.file.set_permissions(Permissions::from_mode(mode))?;
-    temporary.file.sync_all()?;
+    let temporary = Temporary::create(path, content)?;
+    temporary.complete(mode)?;
     temporary.replace(path, content)
 }
 
@@ -100,15 +91,24 @@ struct Temporary {
 }
 
 impl Temporary {
-    fn create(beside: &Path) -> io::Result<Self> {
-        let path = beside_with(beside, &format!(".{}.new", std::process::id()))?;
+    /// Writes a hidden file in the same directory: `.NAME.PID.new`.
+    fn create(beside: &Path, content: &[u8]) -> io::Result<Self> {
+        let no_name = || io::Error::other("it is not the name of a file");
+        let mut name = OsString::from(".");
+        name.push(beside.file_name().ok_or_else(no_name)?);
+        name.push(format!(".{}.new", std::process::id()));
+        let path = beside.with_file_name(name);
         remove_abandoned(beside);
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
-        Ok(Self { path, file })
+        let mut temporary = Self { path, file };
+        temporary.file.write_all(content)?;
+        Ok(temporary)
     }
 
-    fn write(&self, content: &[u8]) -> io::Result<()> {
-        (&self.file).write_all(content)
+    /// Sets the permissions, and waits until the file is on disk.
+    fn complete(&self, mode: u32) -> io::Result<()> {
+        self.file.set_permissions(Permissions::from_mode(mode))?;
+        self.file.sync_all()
     }
 
     /// Moves it to this path. A file there that is a mount, as containers have them, cannot be
@@ -133,9 +133,7 @@ impl Drop for Temporary {
 
 /// Removes temporary files beside this one whose processes were interrupted: they may hold a key.
 fn remove_abandoned(beside: &Path) {
-    let directory = beside.parent().filter(|parent| !parent.as_os_str().is_empty());
-    let entries = fs::read_dir(directory.unwrap_or(Path::new(".")));
-    for entry in entries.into_iter().flatten().flatten() {
+    for entry in fs::read_dir(directory_of(beside)).into_iter().flatten().flatten() {
         let name = entry.file_name();
         let process = name.to_str().and_then(|name| {
             let start = format!(".{}.", beside.file_name()?.to_str()?);
@@ -153,22 +151,13 @@ fn remove_abandoned(beside: &Path) {
     }
 }
 
-/// The path of a hidden file in the same directory: `.NAME` and the ending.
-///
-/// # Errors
-/// The path does not end with the name of a file.
-pub fn beside_with(path: &Path, ending: &str) -> io::Result<PathBuf> {
-    let name = path.file_name().ok_or_else(|| io::Error::other("it is not the name of a file"))?;
-    let mut hidden = OsString::from(".");
-    hidden.push(name);
-    hidden.push(ending);
-    Ok(path.with_file_name(hidden))
-}
-
 /// A rename is durable only after this.
 fn sync_directory(path: &Path) -> io::Result<()> {
-    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-    File::open(directory.unwrap_or(Path::new(".")))?.sync_all()
+    File::open(directory_of(path))?.sync_all()
+}
+
+fn directory_of(path: &Path) -> &Path {
+    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 #[cfg(test)]

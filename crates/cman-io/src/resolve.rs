@@ -1,10 +1,17 @@
 //! Resolves node names to addresses.
 
-use crate::interface::{Interface, interfaces};
+use crate::{
+    interface::{Interface, interfaces},
+    lock::Lock,
+};
 use std::{
+    collections::BTreeMap,
     io,
     net::{IpAddr, Ipv6Addr, ToSocketAddrs},
-    sync::mpsc::{RecvTimeoutError, sync_channel},
+    sync::{
+        atomic::{AtomicUsize, Ordering},
+        mpsc::sync_channel,
+    },
     thread,
     time::{Duration, Instant},
 };
@@ -13,6 +20,10 @@ use std::{
 /// yet.
 pub const OWN_NAME_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_AFTER: Duration = Duration::from_secs(1);
+/// Names that are resolved at the same time.
+const RESOLVERS_MAX: usize = 32;
+/// The time limit for the names of all nodes together.
+pub const NAMES_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The reason why a name has no usable address.
 #[derive(Debug, thiserror::Error)]
@@ -148,13 +159,9 @@ pub fn addresses_of(name: &str, timeout: Duration) -> Result<Vec<IpAddr>, Resolv
             let _late = sender.send(found.map(Iterator::collect::<Vec<_>>));
         })
         .map_err(|error| unknown(error.to_string()))?;
-    let found = match answer.recv_timeout(timeout) {
-        Ok(found) => found.map_err(|error| unknown(reason(&error)))?,
-        Err(RecvTimeoutError::Timeout) => {
-            return Err(unknown(format!("no answer within {} s", timeout.as_secs())));
-        }
-        Err(RecvTimeoutError::Disconnected) => return Err(unknown("no answer".to_owned())),
-    };
+    let late = |_| unknown(format!("no answer within {} s", timeout.as_secs()));
+    let found = answer.recv_timeout(timeout).map_err(late)?;
+    let found = found.map_err(|error| unknown(reason(&error)))?;
     let mut addresses: Vec<IpAddr> = Vec::new();
     for address in found {
         if !addresses.contains(&address.ip()) {
@@ -165,6 +172,28 @@ pub fn addresses_of(name: &str, timeout: Duration) -> Result<Vec<IpAddr>, Resolv
         return Err(unknown("it has no address".to_owned()));
     }
     Ok(addresses)
+}
+
+/// Resolves many names. Names that do not resolve within [`NAMES_TIMEOUT`] are left out.
+#[must_use]
+pub fn addresses_of_all(names: &[&str]) -> BTreeMap<String, Vec<IpAddr>> {
+    let deadline = Instant::now() + NAMES_TIMEOUT;
+    let (next, resolved) = (AtomicUsize::new(0), Lock::from(BTreeMap::new()));
+    let resolve = || {
+        while let Some(name) = names.get(next.fetch_add(1, Ordering::Relaxed))
+            && let Some(left) = deadline.checked_duration_since(Instant::now())
+        {
+            if let Ok(addresses) = addresses_of(name, left) {
+                resolved.lock().insert((*name).to_owned(), addresses);
+            }
+        }
+    };
+    thread::scope(|scope| {
+        for _ in 0..names.len().min(RESOLVERS_MAX) {
+            scope.spawn(resolve);
+        }
+    });
+    std::mem::take(&mut resolved.lock())
 }
 
 /// The text of the name service without the name of the library call.

@@ -7,15 +7,16 @@
 //! The reader does not trust the writer: it checks the two positions, and copies the bytes before
 //! it looks at them. The memory is sealed, so nobody can take it away from the other.
 
+use crate::mapping::Mapping;
 use rustix::{
     fs::{MemfdFlags, SealFlags, fcntl_add_seals, fstat, ftruncate, memfd_create},
-    mm::{MapFlags, ProtFlags, mmap, munmap},
+    mm::ProtFlags,
 };
 use std::{
     io,
-    os::fd::{AsFd, OwnedFd},
-    ptr::{self, NonNull},
-    sync::atomic::{AtomicU64, Ordering, fence},
+    os::fd::OwnedFd,
+    ptr,
+    sync::atomic::{Ordering, fence},
 };
 
 /// How many bytes can wait.
@@ -27,6 +28,8 @@ const READ_AT: usize = 128;
 const WAITS_AT: usize = 256;
 const BYTES_AT: usize = 4096;
 const SIZE: usize = BYTES_AT + QUEUE_BYTES;
+/// Both sides write positions.
+const ACCESS: ProtFlags = ProtFlags::READ.union(ProtFlags::WRITE);
 
 /// The writer has changed the positions in a way that is not possible.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -36,7 +39,7 @@ pub struct Corrupt;
 /// The side that removes bytes.
 #[derive(Debug)]
 pub struct QueueReader {
-    memory: Memory,
+    memory: Mapping<SIZE>,
     /// How many bytes were removed since the beginning.
     read: u64,
 }
@@ -44,7 +47,7 @@ pub struct QueueReader {
 /// The side that appends bytes.
 #[derive(Debug)]
 pub struct QueueWriter {
-    memory: Memory,
+    memory: Mapping<SIZE>,
     /// How many bytes were appended since the beginning.
     written: u64,
 }
@@ -58,7 +61,7 @@ impl QueueReader {
         let file = memfd_create("cman-requests", MemfdFlags::CLOEXEC | MemfdFlags::ALLOW_SEALING)?;
         ftruncate(&file, u64::try_from(SIZE).unwrap_or(u64::MAX))?;
         fcntl_add_seals(&file, SealFlags::SHRINK | SealFlags::GROW | SealFlags::SEAL)?;
-        Ok((Self { memory: Memory::map(&file)?, read: 0 }, file))
+        Ok((Self { memory: Mapping::new(&file, ACCESS)?, read: 0 }, file))
     }
 
     /// How many bytes wait.
@@ -78,14 +81,14 @@ impl QueueReader {
     /// There is more room than the queue has bytes.
     pub fn read(&mut self, into: &mut [u8]) {
         assert!(into.len() <= QUEUE_BYTES, "more than the queue can have");
-        let (place, until_end) = self.memory.place(self.read);
+        let (place, until_end) = place_of(&self.memory, self.read);
         let (first, second) = into.split_at_mut(until_end.min(into.len()));
         // SAFETY: `first` ends where the memory ends. It is copied as bytes, which have no invalid
         // values, so it does not matter if the writer changes them meanwhile.
         unsafe { ptr::copy_nonoverlapping(place, first.as_mut_ptr(), first.len()) };
         // SAFETY: as above; the rest continues at the beginning, and is no longer than the queue.
         unsafe {
-            ptr::copy_nonoverlapping(self.memory.place(0).0, second.as_mut_ptr(), second.len());
+            ptr::copy_nonoverlapping(self.memory.byte(BYTES_AT), second.as_mut_ptr(), second.len());
         }
         self.read = self.read.wrapping_add(u64::try_from(into.len()).unwrap_or(u64::MAX));
         self.memory.word(READ_AT).store(self.read, Ordering::Release);
@@ -114,7 +117,7 @@ impl QueueWriter {
         if u64::try_from(fstat(file)?.st_size).ok() != u64::try_from(SIZE).ok() {
             return Err(io::ErrorKind::InvalidData.into());
         }
-        Ok(Self { memory: Memory::map(file)?, written: 0 })
+        Ok(Self { memory: Mapping::new(file, ACCESS)?, written: 0 })
     }
 
     /// Appends bytes. If there is not enough room, appends none of them, or the first ones if all
@@ -126,13 +129,13 @@ impl QueueWriter {
         let fits = bytes.len() <= room;
         let taken = if fits || bytes.len() > QUEUE_BYTES / 2 { bytes.len().min(room) } else { 0 };
         let (bytes, _) = bytes.split_at(taken);
-        let (place, until_end) = self.memory.place(self.written);
+        let (place, until_end) = place_of(&self.memory, self.written);
         let (first, second) = bytes.split_at(until_end.min(taken));
         // SAFETY: `first` ends where the memory ends, and the reader does not read it yet.
         unsafe { ptr::copy_nonoverlapping(first.as_ptr(), place, first.len()) };
         // SAFETY: as above; the rest continues at the beginning, and there is room for it.
         unsafe {
-            ptr::copy_nonoverlapping(second.as_ptr(), self.memory.place(0).0, second.len());
+            ptr::copy_nonoverlapping(second.as_ptr(), self.memory.byte(BYTES_AT), second.len());
         }
         self.written = self.written.wrapping_add(u64::try_from(taken).unwrap_or(u64::MAX));
         self.memory.word(WRITTEN_AT).store(self.written, Ordering::Release);
@@ -148,49 +151,11 @@ impl QueueWriter {
     }
 }
 
-/// The shared memory.
-#[derive(Debug)]
-struct Memory(NonNull<u8>);
-
-// SAFETY: the mapping belongs to the process and not to a thread. Only the methods of the reader
-// and of the writer use it, and those that change it need `&mut`, except for atomic words.
-unsafe impl Send for Memory {}
-// SAFETY: as above.
-unsafe impl Sync for Memory {}
-
-impl Memory {
-    fn map(file: impl AsFd) -> io::Result<Self> {
-        let access = ProtFlags::READ | ProtFlags::WRITE;
-        // SAFETY: needed to share memory with another process. The kernel chooses the address, so
-        // no other mapping is replaced. The file has this length, and is sealed.
-        let place = unsafe { mmap(ptr::null_mut(), SIZE, access, MapFlags::SHARED, file, 0) }?;
-        NonNull::new(place.cast()).map(Self).ok_or_else(|| io::ErrorKind::Other.into())
-    }
-
-    fn word(&self, at: usize) -> &AtomicU64 {
-        debug_assert!(at < BYTES_AT, "a word of the header");
-        // SAFETY: inside the mapping.
-        let place = unsafe { self.0.as_ptr().add(at) };
-        // SAFETY: mapped until `self` is dropped, and aligned. Both processes use atomic
-        // operations for this word.
-        unsafe { AtomicU64::from_ptr(place.cast()) }
-    }
-
-    /// Where the byte with this number is, and how many bytes follow up to the end of the memory.
-    fn place(&self, number: u64) -> (*mut u8, usize) {
-        let size = u64::try_from(QUEUE_BYTES).unwrap_or(u64::MAX);
-        let at = usize::try_from(number % size).unwrap_or(0);
-        // SAFETY: inside the mapping.
-        let place = unsafe { self.0.as_ptr().add(BYTES_AT + at) };
-        (place, QUEUE_BYTES - at)
-    }
-}
-
-impl Drop for Memory {
-    fn drop(&mut self) {
-        // SAFETY: mapped by `map` with this length, and no reference outlives `self`.
-        let _cannot_fail = unsafe { munmap(self.0.as_ptr().cast(), SIZE) };
-    }
+/// Where the byte with this number is, and how many bytes follow up to the end of the memory.
+fn place_of(memory: &Mapping<SIZE>, number: u64) -> (*mut u8, usize) {
+    let size = u64::try_from(QUEUE_BYTES).unwrap_or(u64::MAX);
+    let at = usize::try_from(number % size).unwrap_or(0);
+    (memory.byte(BYTES_AT + at), QUEUE_BYTES - at)
 }
 
 #[cfg(test)]

@@ -6,29 +6,54 @@
 //! group address. So the socket shows whether a datagram was multicast, and the source address
 //! identifies the node.
 
-use crate::{
-    interface::Interface,
-    socket::{
-        open_group, open_unicast, set_multicast_interface, set_multicast_loop,
-        set_multicast_options,
-    },
-    udp_offload::{self, PACKET_MAX, Packets},
-};
+mod error;
+mod offload;
+mod socket_options;
+
+pub use error::UdpError;
+pub use socket_options::listen_by_other_family;
+
+use crate::interface::Interface;
+use offload::{PACKET_MAX, Packets};
 use rustix::event::PollFd;
+use socket_options::{
+    open_group, open_unicast, set_multicast_interface, set_multicast_loop, set_multicast_options,
+};
 use std::{
     io::{self, IoSlice},
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     os::fd::{AsFd, AsRawFd, OwnedFd, RawFd},
     sync::Arc,
 };
 
-pub use crate::{
-    udp_config::{NETWORK_CONTROL, UdpConfig},
-    udp_error::UdpError,
-};
-
 /// Longer than any valid datagram, so that a longer one is recognised by its length.
 const DATAGRAM_BYTES: usize = 2048;
+
+/// The settings of the sockets.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct UdpConfig {
+    /// The interface that has the own address.
+    pub interface: Interface,
+    /// The control port, 2..=65535. Data uses the port below it.
+    pub port: u16,
+    /// The multicast group of this cluster; `None` with unicast only.
+    pub group: Option<IpAddr>,
+    /// The multicast TTL; 1 stays on the link.
+    pub ttl: u8,
+    /// The class of service of all datagrams (DSCP), 0 to 63.
+    pub dscp: u8,
+}
+
+/// The class "network control" (CS6): routers forward it before ordinary traffic.
+pub const NETWORK_CONTROL: u8 = 48;
+
+impl UdpConfig {
+    /// Whether nodes with these two settings find each other.
+    #[must_use]
+    pub fn is_same_network(&self, other: &Self) -> bool {
+        (self.port, self.group) == (other.port, other.group)
+    }
+}
 
 /// One of the two pairs of sockets.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -207,7 +232,7 @@ impl UdpSockets {
             }
             let mut left = budget;
             while left > 0 {
-                let received = match udp_offload::receive(fd, &mut self.buffer) {
+                let received = match offload::receive(fd, &mut self.buffer) {
                     Ok(Some(received)) => received,
                     Ok(None) => {
                         empty.0.push(fd.as_raw_fd());
@@ -435,6 +460,19 @@ mod tests {
         let mut count = 0;
         second.receive(Lane::Control, 3, &mut EmptySockets::default(), |_| count += 1).unwrap();
         assert_eq!(count, 1);
+    }
+
+    #[test]
+    fn a_daemon_takes_the_port_and_no_second_one_does() {
+        let own = std::net::Ipv6Addr::LOCALHOST.into();
+        let listener = listen_by_other_family(own, 0).unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let (daemon, _) = UdpSockets::open(&UdpConfig { port, ..loopback(1) }).unwrap();
+        let second = UdpSockets::open(&UdpConfig { port, ..loopback(1) }).unwrap_err();
+        assert!(matches!(second, UdpError::PortInUse { .. }), "{second:?}");
+        assert!(listen_by_other_family(own, port).is_err(), "the daemon does not share its port");
+        drop(daemon);
+        listen_by_other_family(own, port).unwrap();
     }
 
     #[test]

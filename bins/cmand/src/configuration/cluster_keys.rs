@@ -1,29 +1,19 @@
-//! The cluster's keys on this node: their file, the cipher of the node, and their distribution.
+//! The cluster's keys on this node: the cipher of the node, and their distribution.
 //!
 //! Each configuration travels together with its key, and is sealed: configurations may hold
 //! passwords of fence devices, and recordings contain all messages in readable form.
 
-use crate::start_error::StartError;
+use super::key_file::{self, KeyFileError, find_key, path_of};
 use cman_config::{Config, Parsed};
 use cman_crypto::{Cipher, ClusterCipher, ClusterKey, KeyFile};
-use cman_io::{
-    lock::{Guard, Lock},
-    regular_file, replace_file,
-};
+use cman_io::lock::Lock;
 use cman_node::ConfigFile;
 use cman_types::{ConfigId, Incarnation, MemberId, NodeId, Salt, hash::fnv_1a};
 use std::{
-    fs,
-    io::{self, ErrorKind, Read},
-    os::unix::fs::PermissionsExt,
+    fs, io,
     path::{Path, PathBuf},
 };
 
-/// The default key file.
-const KEY_FILE: &str = "/etc/cluster/cman.key";
-const KEY_FILE_MODE: u32 = 0o600;
-/// Far longer than any key file.
-const KEY_FILE_BYTES_MAX: u64 = 64 << 10;
 /// For configurations. Datagrams have the lanes 0 and 1.
 const LANE: u8 = 2;
 /// The first word of a line that identifies a key without containing it.
@@ -89,14 +79,14 @@ impl ClusterKeys {
         config: &Config,
         newer: Option<&Config>,
         earlier: &[Config],
-    ) -> Result<Self, StartError> {
+    ) -> Result<Self, KeyFileError> {
         let mut path = path_of(overridden.as_deref(), config);
-        let file = match (config.encryption.then(|| read_file(&path)), newer) {
+        let file = match (config.encryption.then(|| key_file::read(&path)), newer) {
             // Without the earlier key, the node can only use the newer file.
-            (Some(Err(error)), Some(newer)) if is_missing(&error) && !newer.encryption => None,
-            (Some(Err(error)), Some(newer)) if is_missing(&error) => {
+            (Some(Err(error)), Some(newer)) if error.is_missing() && !newer.encryption => None,
+            (Some(Err(error)), Some(newer)) if error.is_missing() => {
                 path = path_of(overridden.as_deref(), newer);
-                Some(read_file(&path)?)
+                Some(key_file::read(&path)?)
             }
             (file, _) => file.transpose()?,
         };
@@ -108,7 +98,7 @@ impl ClusterKeys {
                 Some(newer) => keys_of_newer(&path_of(newer)),
                 None => {
                     let encrypted = earlier.iter().find(|earlier| earlier.encryption);
-                    let file = encrypted.and_then(|earlier| read_file(&path_of(earlier)).ok());
+                    let file = encrypted.and_then(|earlier| key_file::read(&path_of(earlier)).ok());
                     file.as_ref().map(KeyFile::keys).unwrap_or_default()
                 }
             };
@@ -127,7 +117,7 @@ impl ClusterKeys {
 
     /// The ids of the keys that the node accepts; it seals with the first one.
     pub(crate) fn ids(&self) -> Vec<Option<u8>> {
-        let state = self.state();
+        let state = self.state.lock();
         let keys = state.file.as_ref().map(KeyFile::keys);
         let mut ids =
             keys.map_or_else(|| vec![None], |keys| keys.iter().map(|key| Some(key.id())).collect());
@@ -140,13 +130,13 @@ impl ClusterKeys {
     /// # Errors
     /// The system has no random numbers.
     pub(crate) fn seal(&self, content: &[u8]) -> Result<Vec<u8>, getrandom::Error> {
-        let key = self.state().file.as_ref().map(|file| file.current().clone());
+        let key = self.state.lock().file.as_ref().map(|file| file.current().clone());
         self.seal_with(key.as_ref(), content)
     }
 
     /// The identity of a configuration with the present key.
     pub(crate) fn identify(&self, parsed: &Parsed) -> ConfigId {
-        let state = self.state();
+        let state = self.state.lock();
         let key = state.file.as_ref().map(|file| file.current().check_text());
         identity(parsed, key.as_deref())
     }
@@ -180,7 +170,7 @@ impl ClusterKeys {
         let path = path_of(self.overridden.as_deref(), config);
         let waiting = KeyFile::next_path(&path, content);
         let next = find_key(&waiting)?;
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.waiting = next.is_some().then_some(waiting);
         let present = state.file.as_ref().map(KeyFile::current);
         let key = match (next, present) {
@@ -202,7 +192,7 @@ impl ClusterKeys {
         key: Option<&ClusterKey>,
         content: &[u8],
     ) -> Result<Vec<u8>, getrandom::Error> {
-        let oldest = self.state().file.as_ref().map(|file| file.oldest().clone());
+        let oldest = self.state.lock().file.as_ref().map(|file| file.oldest().clone());
         let mut plain = zeroize::Zeroizing::new(Vec::with_capacity(content.len() + 128));
         match (key, &oldest) {
             (Some(key), Some(_)) => plain.extend_from_slice(key.to_file_text().as_bytes()),
@@ -257,7 +247,7 @@ impl ClusterKeys {
         key: CarriedKey,
     ) -> Result<Option<u8>, String> {
         let path = path_of(self.overridden.as_deref(), config);
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let key = match key {
             _ if !config.encryption => {
                 state.next = Some((configuration, path, None));
@@ -265,7 +255,7 @@ impl ClusterKeys {
             }
             CarriedKey::Key(key) => key,
             CarriedKey::Check(check) => {
-                let file = read_file(&path).map_err(|error| error.to_string())?;
+                let file = key_file::read(&path).map_err(|error| error.to_string())?;
                 let key = file.current().clone();
                 if key.check_text() != check {
                     return Err(format!("{} has another key", path.display()));
@@ -288,12 +278,12 @@ impl ClusterKeys {
         switched.switch_to(id);
         let is_same_file = path == state.path && state.file.is_some();
         let wanted = if is_same_file { &file } else { &switched };
-        match read_file(&path) {
+        match key_file::read(&path) {
             Ok(found) if !is_same_file && *found.current() != key => {
                 return Err(format!("{} has another key", path.display()));
             }
             Ok(found) if found == *wanted => {}
-            _ => write_file(&path, wanted).map_err(|error| {
+            _ => key_file::write(&path, wanted).map_err(|error| {
                 format!("its key cannot be written to {}: {error}", path.display())
             })?,
         }
@@ -310,7 +300,7 @@ impl ClusterKeys {
     /// # Errors
     /// The key file cannot be written.
     pub(crate) fn switch(&self, id: ConfigId) -> io::Result<bool> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let Some((_, path, file)) = state.next.take_if(|(next, ..)| *next == id) else {
             return Ok(false);
         };
@@ -320,7 +310,7 @@ impl ClusterKeys {
         (state.path, state.file) = (path, file);
         let Some(file) = &state.file else { return Ok(false) };
         if is_new {
-            let written = write_file(&state.path, file);
+            let written = key_file::write(&state.path, file);
             // Its absence tells the tool that the key is in use.
             let _none = state.waiting.take().map(fs::remove_file);
             written?;
@@ -330,13 +320,13 @@ impl ClusterKeys {
 
     /// The key file, if the node encrypts.
     pub(crate) fn path(&self) -> Option<PathBuf> {
-        let state = self.state();
+        let state = self.state.lock();
         state.file.is_some().then(|| state.path.clone())
     }
 
     /// Whether earlier keys are still accepted.
     pub(crate) fn accepts_others(&self) -> bool {
-        self.state().accepts_others
+        self.state.lock().accepts_others
     }
 
     /// Wipes all keys but the present one.
@@ -344,7 +334,7 @@ impl ClusterKeys {
     /// # Errors
     /// The key file cannot be written.
     pub(crate) fn retire_others(&self) -> io::Result<()> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.accepts_others = false;
         state.others.clear();
         let Some(file) = &mut state.file else {
@@ -354,11 +344,7 @@ impl ClusterKeys {
         file.retire_others();
         self.cipher.set_keys(&file.keys());
         let file = file.clone();
-        write_file(&state.path, &file)
-    }
-
-    fn state(&self) -> Guard<'_, State> {
-        self.state.lock()
+        key_file::write(&state.path, &file)
     }
 }
 
@@ -373,48 +359,15 @@ fn sender(salt: [u8; 16]) -> MemberId {
     MemberId { node: NodeId::MIN, incarnation: Incarnation(0), salt: Salt(salt) }
 }
 
-fn path_of(overridden: Option<&Path>, config: &Config) -> PathBuf {
-    overridden.or(config.keyfile.as_deref()).unwrap_or(KEY_FILE.as_ref()).to_owned()
-}
-
 /// The keys that a newer file needs. Without them the node reaches only members without encryption.
 fn keys_of_newer(path: &Path) -> Vec<ClusterKey> {
-    let keys = read_file(path).map(|file| file.keys());
+    let keys = key_file::read(path).map(|file| file.keys());
     keys.unwrap_or_else(|error| {
         tracing::warn!(
             "the cluster may encrypt by now, as the newer configuration file does, but {error}"
         );
         Vec::new()
     })
-}
-
-fn write_file(path: &Path, file: &KeyFile) -> io::Result<()> {
-    replace_file::write(path, file.to_text().as_bytes(), KEY_FILE_MODE)
-}
-
-fn is_missing(error: &StartError) -> bool {
-    matches!(error, StartError::KeyRead { source, .. } if source.kind() == ErrorKind::NotFound)
-}
-
-/// The key in a file, if the file exists.
-fn find_key(path: &Path) -> Result<Option<ClusterKey>, String> {
-    match read_file(path) {
-        Ok(file) => Ok(Some(file.current().clone())),
-        Err(error) if is_missing(&error) => Ok(None),
-        Err(error) => Err(error.to_string()),
-    }
-}
-
-fn read_file(path: &Path) -> Result<KeyFile, StartError> {
-    let unreadable = |source| StartError::KeyRead { path: path.to_owned(), source };
-    let file = regular_file::open(path).map_err(unreadable)?;
-    let mode = file.metadata().map_err(unreadable)?.permissions().mode() & 0o777;
-    if mode & 0o077 != 0 {
-        return Err(StartError::KeyExposed { path: path.to_owned(), mode });
-    }
-    let mut text = zeroize::Zeroizing::new(Vec::with_capacity(1 << 10));
-    file.take(KEY_FILE_BYTES_MAX).read_to_end(&mut text).map_err(unreadable)?;
-    KeyFile::parse(&text).map_err(|source| StartError::Key { path: path.to_owned(), source })
 }
 
 #[cfg(test)]

@@ -1,52 +1,44 @@
 //! Reads the configuration file.
 
-use crate::{
-    client_queue::error_replies::error_reply, configuration::selection::ReadFile,
-    start_error::StartError,
-};
-use cman_config::{Diagnostic, Parsed, Severity};
+use crate::configuration::selection::ReadFile;
+use cman_config::{Diagnostics, Severity};
 use cman_io::regular_file;
-use cman_ipc::{ErrorCode, Reply};
-use std::{path::Path, thread};
-use tokio::sync::oneshot;
-
-/// Enough to parse the largest file.
-const STACK_BYTES: usize = 2 << 20;
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
 
 /// Why the file cannot be used.
-#[derive(Debug)]
-pub(crate) struct ConfigFileError {
-    /// Position and problem, in one sentence.
-    pub(crate) text: String,
-    advice: String,
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ConfigFileError {
+    #[error("cannot read the configuration {}: {source}; {}", .path.display(), advice(.source))]
+    Read { path: PathBuf, source: io::Error },
+    #[error("the configuration cannot be used:\n{0}")]
+    Invalid(Diagnostics),
 }
 
-impl ConfigFileError {
-    /// The reply to a client that requested another version than `in_force`.
-    pub(crate) fn reply(self, in_force: u64) -> Reply {
-        let text = format!("version {in_force} stays in force: {}", self.text);
-        error_reply(ErrorCode::Invalid, text, &self.advice)
+fn advice(error: &io::Error) -> &'static str {
+    match error.kind() {
+        io::ErrorKind::NotFound => {
+            "write one (see cluster.conf(5)), or choose another with --config"
+        }
+        io::ErrorKind::PermissionDenied => "start as root, or choose another with --config",
+        _ => "choose another with --config",
     }
 }
 
-impl From<StartError> for ConfigFileError {
-    fn from(error: StartError) -> Self {
-        match error {
-            StartError::Config(problems) => {
-                let is_error = |problem: &&Diagnostic| problem.severity == Severity::Error;
-                let first = problems.iter().find(is_error);
-                let Some(first) = first else {
-                    return Self { text: problems.to_string(), advice: String::new() };
-                };
-                let (file, message) = (problems.file_name(), &first.message);
-                let text = match (first.line, first.column) {
-                    (0, _) => format!("{file}: {message}"),
-                    (line, column) => format!("{file}:{line}:{column}: {message}"),
-                };
-                Self { text, advice: first.help.clone() }
-            }
-            error => Self { text: error.to_string(), advice: String::new() },
-        }
+impl ConfigFileError {
+    /// The first problem with its position in one sentence, and the advice for it.
+    pub(crate) fn first_problem(&self) -> (String, &str) {
+        let Self::Invalid(problems) = self else { return (self.to_string(), "") };
+        let first = problems.iter().find(|problem| problem.severity == Severity::Error);
+        let Some(first) = first else { return (problems.to_string(), "") };
+        let (file, message) = (problems.file_name(), &first.message);
+        let text = match (first.line, first.column) {
+            (0, _) => format!("{file}: {message}"),
+            (line, column) => format!("{file}:{line}:{column}: {message}"),
+        };
+        (text, &first.help)
     }
 }
 
@@ -54,42 +46,33 @@ impl From<StartError> for ConfigFileError {
 ///
 /// # Errors
 /// The file cannot be read or used.
-pub(crate) fn read_config_file(path: &Path) -> Result<ReadFile, StartError> {
+pub(crate) fn read_config_file(path: &Path) -> Result<ReadFile, ConfigFileError> {
     let limit = u64::try_from(cman_config::FILE_SIZE_MAX).unwrap_or(u64::MAX).saturating_add(1);
     let bytes = regular_file::read(path, limit)
-        .map_err(|source| StartError::ConfigRead { path: path.to_owned(), source })?;
-    let parsed = cman_config::parse(&path.to_string_lossy(), &bytes).map_err(StartError::Config)?;
-    Ok((parsed, bytes))
+        .map_err(|source| ConfigFileError::Read { path: path.to_owned(), source })?;
+    parse_content(path, bytes)
 }
 
-/// Reads it in a separate thread, because the disk may block.
-pub(super) async fn read(path: &Path) -> Result<ReadFile, ConfigFileError> {
-    let file = path.to_owned();
-    in_thread(move || read_config_file(&file)).await
+/// Reads the content of such a file.
+///
+/// # Errors
+/// It cannot be used.
+pub(crate) fn parse_content(path: &Path, content: Vec<u8>) -> Result<ReadFile, ConfigFileError> {
+    let parsed = cman_config::parse(&path.to_string_lossy(), &content);
+    Ok((parsed.map_err(ConfigFileError::Invalid)?, content))
 }
 
-/// Reads a proposed configuration.
-pub(crate) async fn parse_content(
-    path: &Path,
-    content: Vec<u8>,
-) -> Result<Parsed, ConfigFileError> {
-    let name = path.display().to_string();
-    in_thread(move || cman_config::parse(&name, &content).map_err(StartError::Config)).await
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rustix::fs::{CWD, Mode, mkfifoat};
 
-async fn in_thread<T: Send + 'static>(
-    read: impl FnOnce() -> Result<T, StartError> + Send + 'static,
-) -> Result<T, ConfigFileError> {
-    let (sender, found) = oneshot::channel();
-    let reader = move || drop(sender.send(read()));
-    let started =
-        thread::Builder::new().name("cman-config".into()).stack_size(STACK_BYTES).spawn(reader);
-    match (started, found.await) {
-        (_, Ok(found)) => found.map_err(ConfigFileError::from),
-        (Err(error), _) => Err(ConfigFileError::from(StartError::from(error))),
-        // A panic in the thread would have ended the process.
-        (Ok(_), Err(_)) => {
-            Err(ConfigFileError::from(StartError::from(std::io::Error::other("no answer"))))
-        }
+    #[test]
+    fn special_file_is_refused_without_blocking() {
+        let dir = tempfile::tempdir().unwrap();
+        let pipe = dir.path().join("pipe");
+        mkfifoat(CWD, &pipe, Mode::RUSR | Mode::WUSR).unwrap();
+        let text = read_config_file(&pipe).unwrap_err().to_string();
+        assert!(text.contains("it is a pipe, not a file; choose another with --config"), "{text}");
     }
 }

@@ -6,29 +6,31 @@
 //! | [`for_node`] | what the node and its sockets need of a configuration |
 //! | [`restart_reasons`] | changes that need a restart |
 //! | [`difference_text`] | what is different in two configurations, for the log |
-//! | [`cluster_keys`] | the cluster's keys on this node |
+//! | [`cluster_keys`], [`key_file`] | the cluster's keys on this node, and their file |
 //! | [`selection`] | the configuration with which a node starts |
 //! | [`storage`] | configurations in the state directory |
-//! | [`state`] | the configuration in force, and the one that may follow |
+//! | [`in_force`] | the configuration in force, and the one that may follow |
 
 pub(crate) mod cluster_keys;
 pub(crate) mod config_file;
 pub(crate) mod difference_text;
 pub(crate) mod for_node;
+mod in_force;
+pub(crate) mod key_file;
 mod restart_reasons;
 pub(crate) mod selection;
-mod state;
 pub(crate) mod storage;
 
 pub(crate) use config_file::{ConfigFileError, parse_content};
-pub(crate) use state::{ActiveConfig, StoredConfig};
+pub(crate) use in_force::{ActiveConfig, StoredConfig};
 
+use crate::blocking::in_thread;
 use cman_config::Config;
 use cman_io::lock::{Guard, Lock};
 use cman_node::ConfigFile;
 use cman_types::{ConfigId, NodeId};
+use in_force::ConfigState;
 use selection::{ReadFile, Selection};
-use state::ConfigState;
 use std::{
     path::{Path, PathBuf},
     sync::Arc,
@@ -133,7 +135,8 @@ impl Configuration {
     /// # Errors
     /// The file cannot be read or used.
     pub(crate) async fn read_file(&self) -> Result<ReadFile, ConfigFileError> {
-        config_file::read(&self.path).await
+        let path = self.path.clone();
+        in_thread(move || config_file::read_config_file(&path)).await
     }
 
     /// The operator's file with which the daemon started, if it is newer than what is in force.

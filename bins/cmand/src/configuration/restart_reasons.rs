@@ -1,25 +1,18 @@
 //! Lists differences between two configurations that need a restart.
 
-use cman_config::{Config, NodeConfig};
+use cman_config::Config;
 use cman_types::NodeId;
-use core::fmt::Display;
 
-/// Returns one clause for each difference that concerns this node.
+/// Returns one clause for each difference that concerns this node. A node uses the name and the
+/// address that it had when it started. The others find a new one.
 pub(super) fn differences(own_node: NodeId, old: &Config, new: &Config) -> Vec<String> {
-    let own = old.node(own_node).zip(new.node(own_node));
-    own.into_iter().flat_map(|(old, new)| own_differences(old, new)).collect()
-}
-
-/// A node uses the name and the address that it had when it started. The others find a new one.
-fn own_differences(old: &NodeConfig, new: &NodeConfig) -> Vec<String> {
-    let renamed = value("the name of this node", &old.name, &new.name);
+    let Some((old, new)) = old.node(own_node).zip(new.node(own_node)) else { return Vec::new() };
+    let clause = |what, old: &str, new: &str| {
+        (old != new).then(|| format!("the {what} of this node is {new}, was {old}"))
+    };
     let is_named = old.address.is_none() && new.address.is_none();
-    let moved = value("the address of this node", &old.host(), &new.host());
-    [renamed, moved.filter(|_| !is_named)].into_iter().flatten().collect()
-}
-
-fn value<T: Display + PartialEq>(what: &str, old: &T, new: &T) -> Option<String> {
-    (old != new).then(|| format!("{what} is {new}, was {old}"))
+    let moved = clause("address", old.host(), new.host()).filter(|_| !is_named);
+    clause("name", &old.name, &new.name).into_iter().chain(moved).collect()
 }
 
 #[cfg(test)]

@@ -29,6 +29,10 @@ impl ConfigStorage {
         Self(state_dir.to_owned())
     }
 
+    pub(crate) fn agreed_path(&self) -> PathBuf {
+        self.0.join(AGREED)
+    }
+
     /// The configuration with which this node last had quorum, if it is readable.
     pub(crate) fn agreed(&self) -> Option<Vec<u8>> {
         self.read(AGREED)
@@ -36,14 +40,10 @@ impl ConfigStorage {
 
     fn read(&self, name: &str) -> Option<Vec<u8>> {
         let path = self.0.join(name);
-        match regular_file::read(&path, SIZE_MAX) {
-            Ok(bytes) => Some(bytes),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-            Err(error) => {
-                tracing::warn!("cannot read {}: {error}; continuing without it", path.display());
-                None
-            }
-        }
+        regular_file::if_exists(regular_file::read(&path, SIZE_MAX)).unwrap_or_else(|error| {
+            tracing::warn!("cannot read {}: {error}; continuing without it", path.display());
+            None
+        })
     }
 
     /// Stores a configuration before this node may switch to it.
@@ -51,13 +51,9 @@ impl ConfigStorage {
         replace_file::write(&self.0.join(NEXT), content, MODE)
     }
 
-    fn forget_next(&self) {
-        let _gone = fs::remove_file(self.0.join(NEXT));
-    }
-
     /// This configuration is in force. `earlier`: the version before it.
     pub(crate) fn store_agreed(&self, content: &[u8], earlier: Option<u64>) -> io::Result<()> {
-        let path = self.0.join(AGREED);
+        let path = self.agreed_path();
         if let Some(version) = earlier {
             let kept = self.0.join(format!("{AGREED}.{version}"));
             // The first configuration of a node may not be stored yet.
@@ -65,7 +61,7 @@ impl ConfigStorage {
             self.remove_oldest();
         }
         replace_file::write(&path, content, MODE)?;
-        self.forget_next();
+        let _gone = fs::remove_file(self.0.join(NEXT));
         Ok(())
     }
 

@@ -3,16 +3,8 @@
 //! The node decides which datagram travels on which links. It stores one address of each other
 //! node: that on the first link. This module translates.
 
-use cman_io::udp::{
-    Datagram, Destination, EmptySockets, Lane, Pending, UdpConfig, UdpError, UdpSockets,
-};
-use cman_node::LinkSet;
-use std::{
-    io::{self, IoSlice},
-    net::{IpAddr, SocketAddr},
-    os::fd::OwnedFd,
-    sync::Arc,
-};
+use cman_io::udp::{Destination, UdpConfig, UdpError, UdpSockets};
+use std::net::{IpAddr, SocketAddr};
 
 /// A further link, and who can be reached on it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -30,27 +22,26 @@ pub(crate) struct PeerAddresses {
     pub(crate) here: IpAddr,
 }
 
-/// All open links but the first.
-#[derive(Debug, Default)]
-pub(crate) struct FurtherLinks {
-    open: Vec<OpenLink>,
-}
-
+/// A further link that is open.
 #[derive(Debug)]
-struct OpenLink {
-    setup: LinkSetup,
-    sockets: UdpSockets,
+pub(super) struct FurtherLink {
+    pub(super) setup: LinkSetup,
+    pub(super) sockets: UdpSockets,
 }
 
 impl LinkSetup {
     /// The source of a datagram, as the node knows it; `None` if nobody has this address here.
-    fn source_on_first_link(&self, source: SocketAddr, first_port: u16) -> Option<SocketAddr> {
+    pub(super) fn source_on_first_link(
+        &self,
+        source: SocketAddr,
+        first_port: u16,
+    ) -> Option<SocketAddr> {
         let peer = self.peers.iter().find(|peer| peer.here == source.ip())?;
         let port = same_lane(source.port(), self.config.port, first_port)?;
         Some(SocketAddr::new(peer.on_first_link, port))
     }
 
-    fn destination_here(&self, to: Destination, first_port: u16) -> Option<Destination> {
+    pub(super) fn destination_here(&self, to: Destination, first_port: u16) -> Option<Destination> {
         let Destination::Node(address) = to else { return Some(to) };
         let peer = self.peers.iter().find(|peer| peer.on_first_link == address.ip())?;
         let port = same_lane(address.port(), first_port, self.config.port)?;
@@ -70,95 +61,40 @@ const fn same_lane(port: u16, control: u16, other_control: u16) -> Option<u16> {
     }
 }
 
-impl FurtherLinks {
-    /// Opens and closes sockets so that exactly these links are open. Returns the problems, with
-    /// the numbers of the links.
-    pub(crate) fn set(&mut self, links: Vec<LinkSetup>) -> Vec<(u8, UdpError)> {
-        let mut before = std::mem::take(&mut self.open);
-        // First, because a link with other settings may need the same port again.
-        before.retain(|open| links.iter().any(|setup| setup.config == open.setup.config));
-        let mut problems = Vec::new();
-        for setup in links {
-            let same = |open: &OpenLink| open.setup.config == setup.config;
-            if let Some(at) = before.iter().position(same) {
-                let OpenLink { sockets, .. } = before.swap_remove(at);
-                self.open.push(OpenLink { setup, sockets });
-                continue;
-            }
-            match UdpSockets::open(&setup.config) {
-                Ok((sockets, warnings)) => {
-                    problems.extend(warnings.into_iter().map(|warning| (setup.number, warning)));
-                    self.open.push(OpenLink { setup, sockets });
-                }
-                Err(error) => problems.push((setup.number, error)),
-            }
-        }
-        problems
+impl FurtherLink {
+    /// Whether it has this number, and a node has an address on it. `address`: that on the first
+    /// link.
+    pub(super) fn reaches(&self, number: u8, address: IpAddr) -> bool {
+        let LinkSetup { peers, .. } = &self.setup;
+        self.setup.number == number && peers.iter().any(|peer| peer.on_first_link == address)
     }
+}
 
-    /// The numbers of the open links, with the first one.
-    pub(crate) fn numbers(&self) -> Vec<u8> {
-        let mut numbers: Vec<u8> = self.open.iter().map(|link| link.setup.number).collect();
-        numbers.push(0);
-        numbers.sort_unstable();
-        numbers
-    }
-
-    /// Whether a node has an address on this link. `address`: that on the first one.
-    pub(crate) fn reaches(&self, link: u8, address: IpAddr) -> bool {
-        let reaches = |open: &OpenLink| {
-            let mut peers = open.setup.peers.iter();
-            open.setup.number == link && peers.any(|peer| peer.on_first_link == address)
+/// Opens and closes sockets so that exactly these links are open, in ascending order. Returns the
+/// problems, with the numbers of the links.
+pub(super) fn open_exactly(
+    open: &mut Vec<FurtherLink>,
+    links: Vec<LinkSetup>,
+) -> Vec<(u8, UdpError)> {
+    let mut before = std::mem::take(open);
+    // First, because a link with other settings may need the same port again.
+    before.retain(|open| links.iter().any(|setup| setup.config == open.setup.config));
+    let mut problems = Vec::new();
+    for setup in links {
+        let opened = match before.iter().position(|open| open.setup.config == setup.config) {
+            Some(at) => Ok((before.swap_remove(at).sockets, Vec::new())),
+            None => UdpSockets::open(&setup.config),
         };
-        link == 0 || self.open.iter().any(reaches)
-    }
-
-    pub(crate) fn descriptors(&self, lane: Lane) -> impl Iterator<Item = &Arc<OwnedFd>> {
-        self.open.iter().flat_map(move |link| link.sockets.descriptors(lane))
-    }
-
-    /// Receives from all further links. Datagrams have the sources that the node knows.
-    pub(crate) fn receive(
-        &mut self,
-        lane: Lane,
-        budget: usize,
-        first_port: u16,
-        empty: &mut EmptySockets,
-        mut each: impl FnMut(u8, Datagram<'_>),
-    ) -> Pending {
-        let mut result = Pending::Nothing;
-        for OpenLink { setup, sockets } in &mut self.open {
-            let received = sockets.receive(lane, budget, empty, |mut datagram| {
-                let source = setup.source_on_first_link(datagram.source, first_port);
-                if let Some(source) = source {
-                    datagram.source = source;
-                    each(setup.number, datagram);
-                }
-            });
-            // A link that fails is reported when its interface or its paths are checked.
-            if let Ok(Pending::Perhaps) = received {
-                result = Pending::Perhaps;
+        match opened {
+            Ok((sockets, warnings)) => {
+                problems.extend(warnings.into_iter().map(|warning| (setup.number, warning)));
+                open.push(FurtherLink { setup, sockets });
             }
-        }
-        result
-    }
-
-    /// Sends on those of the links that are open. What cannot be sent on one is lost there.
-    pub(crate) fn send(
-        &self,
-        links: LinkSet,
-        lane: Lane,
-        to: Destination,
-        first_port: u16,
-        datagrams: &[IoSlice<'_>],
-    ) {
-        let open = self.open.iter().filter(|link| links.contains(link.setup.number));
-        for OpenLink { setup, sockets } in open {
-            if let Some(to) = setup.destination_here(to, first_port) {
-                let _lost: io::Result<()> = sockets.send(lane, to, datagrams);
-            }
+            Err(error) => problems.push((setup.number, error)),
         }
     }
+    open.sort_by_key(|link| link.setup.number);
+    problems
 }
 
 #[cfg(test)]
@@ -193,15 +129,15 @@ mod tests {
             let config = UdpConfig { interface, port: 5433, group: None, ttl: 1, dscp };
             vec![LinkSetup { config, ..link() }]
         };
-        let mut links = FurtherLinks::default();
+        let mut links = Vec::new();
         for dscp in [0, 46] {
-            let problems = links.set(lo(dscp));
+            let problems = open_exactly(&mut links, lo(dscp));
             assert!(problems.is_empty(), "{problems:?}");
-            assert_eq!(links.numbers(), [0, 1]);
+            assert_eq!(links.len(), 1);
         }
         let [here, elsewhere] = ["10.0.0.2", "10.0.0.3"].map(|text| text.parse().unwrap());
-        assert!(links.reaches(1, here) && links.reaches(0, elsewhere));
-        assert!(!links.reaches(1, elsewhere) && !links.reaches(2, here));
+        assert!(links[0].reaches(1, here));
+        assert!(!links[0].reaches(1, elsewhere) && !links[0].reaches(2, here));
     }
 
     ///

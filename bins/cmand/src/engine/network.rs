@@ -1,7 +1,7 @@
 //! The sockets of the node, also while its port or multicast group changes (CF-09), and on all
 //! links.
 
-use super::further_links::{FurtherLinks, LinkSetup};
+use super::further_links::{self, FurtherLink, LinkSetup};
 use cman_io::{
     clock,
     interface::Interface,
@@ -22,16 +22,7 @@ use std::{
 const OTHERS_MIN: Duration = Duration::from_secs(60);
 
 /// A node that was absent for more changes of the network needs the new file to find the others.
-pub(crate) const NETWORK_CHANGES_MAX: usize = 4;
-
-/// The sockets with which a node starts.
-#[derive(Debug)]
-pub(crate) struct Networks {
-    /// These send datagrams to all.
-    pub(crate) current: UdpSockets,
-    /// Nodes with another configuration may use these.
-    pub(crate) others: Vec<UdpSockets>,
-}
+const NETWORK_CHANGES_MAX: usize = 4;
 
 #[derive(Debug)]
 pub(crate) struct Network {
@@ -45,37 +36,53 @@ pub(crate) struct Network {
     changed_at: Instant,
     /// Whether other nodes on this machine receive the multicasts.
     multicast_loop: bool,
-    further_links: FurtherLinks,
+    further_links: Vec<FurtherLink>,
 }
 
 impl Network {
-    pub(crate) fn new(Networks { current, others }: Networks) -> Self {
+    pub(crate) fn new(current: UdpSockets) -> Self {
         Self {
             current,
             next: None,
-            others: others.into(),
+            others: VecDeque::new(),
             changed_at: clock::now(),
             multicast_loop: false,
-            further_links: FurtherLinks::default(),
+            further_links: Vec::new(),
         }
+    }
+
+    /// Opens the sockets of nodes with another configuration, unless they or too many are open.
+    ///
+    /// # Errors
+    /// A port is in use, for example.
+    pub(crate) fn open_other(&mut self, config: &UdpConfig) -> Result<(), UdpError> {
+        let open: Vec<_> = self.first_link().collect();
+        let is_open = open.iter().any(|sockets| sockets.config().is_same_network(config));
+        if !is_open && self.others.len() < NETWORK_CHANGES_MAX {
+            let (sockets, _warnings) = UdpSockets::open_beside(config, &open)?;
+            self.others.push_back(sockets);
+        }
+        Ok(())
     }
 
     /// Opens exactly these links beside the first one. Returns the problems.
     pub(crate) fn set_links(&mut self, links: Vec<LinkSetup>) -> Vec<(u8, UdpError)> {
-        self.further_links.set(links)
+        further_links::open_exactly(&mut self.further_links, links)
     }
 
     /// Leaves out the paths to nodes without an address on their link.
     pub(crate) fn retain_paths(&self, status: &mut Status) {
         for node in &mut status.nodes {
             let Some(address) = node.address else { continue };
-            node.paths.retain(|path| self.further_links.reaches(path.link, address.ip()));
+            let reaches =
+                |number| self.further_links.iter().any(|link| link.reaches(number, address.ip()));
+            node.paths.retain(|path| path.link == 0 || reaches(path.link));
         }
     }
 
-    /// The numbers of all open links.
+    /// The numbers of all open links, ascending.
     pub(crate) fn links(&self) -> Vec<u8> {
-        self.further_links.numbers()
+        [0].into_iter().chain(self.further_links.iter().map(|link| link.setup.number)).collect()
     }
 
     /// Opens the sockets that a configuration needs, if they are others.
@@ -88,8 +95,7 @@ impl Network {
         config: &UdpConfig,
     ) -> Result<Vec<UdpError>, UdpError> {
         self.next = None;
-        let values = |config: &UdpConfig| (config.port, config.group, config.ttl, config.dscp);
-        if values(config) == values(self.current.config()) {
+        if config == self.current.config() {
             return Ok(Vec::new());
         }
         let open: Vec<_> = self.others.iter().chain([&self.current]).collect();
@@ -118,8 +124,8 @@ impl Network {
 
     /// The descriptors to poll for a lane.
     pub(crate) fn descriptors(&self, lane: Lane) -> impl Iterator<Item = &Arc<OwnedFd>> {
-        let first = self.all().flat_map(move |sockets| sockets.descriptors(lane));
-        first.chain(self.further_links.descriptors(lane))
+        let further = self.further_links.iter().map(|link| &link.sockets);
+        self.first_link().chain(further).flat_map(move |sockets| sockets.descriptors(lane))
     }
 
     /// Receives from all sockets of a lane; see [`UdpSockets::receive`]. Each datagram comes with
@@ -131,19 +137,24 @@ impl Network {
         empty: &mut EmptySockets,
         mut each: impl FnMut(u8, Datagram<'_>),
     ) -> io::Result<Pending> {
-        let Self { current, next, others, further_links, .. } = self;
-        let others = next.as_mut().map(|(_, sockets)| sockets).into_iter().chain(others);
-        let mut on_first = |datagram: Datagram<'_>| each(0, datagram);
-        let mut result = current.receive(lane, budget, empty, &mut on_first);
-        for sockets in others {
-            let other = sockets.receive(lane, budget, empty, &mut on_first);
+        let mut result = Ok(Pending::Nothing);
+        for sockets in self.first_link_mut() {
+            let received = sockets.receive(lane, budget, empty, |datagram| each(0, datagram));
             if matches!(result, Ok(Pending::Nothing)) {
-                result = other;
+                result = received;
             }
         }
-        let port = current.config().port;
-        if further_links.receive(lane, budget, port, empty, each) == Pending::Perhaps {
-            return Ok(Pending::Perhaps);
+        let first_port = self.current.config().port;
+        for FurtherLink { setup, sockets } in &mut self.further_links {
+            let received = sockets.receive(lane, budget, empty, |datagram| {
+                if let Some(source) = setup.source_on_first_link(datagram.source, first_port) {
+                    each(setup.number, Datagram { source, ..datagram });
+                }
+            });
+            // A link that fails is reported when its interface or its paths are checked.
+            if let Ok(Pending::Perhaps) = received {
+                result = received;
+            }
         }
         result
     }
@@ -157,7 +168,14 @@ impl Network {
         to: Destination,
         datagrams: &[IoSlice<'_>],
     ) -> io::Result<()> {
-        self.further_links.send(links, lane, to, self.current.config().port, datagrams);
+        for FurtherLink { setup, sockets } in &self.further_links {
+            if links.contains(setup.number)
+                && let Some(to) = setup.destination_here(to, self.current.config().port)
+            {
+                // What cannot be sent on one link is lost there.
+                let _lost = sockets.send(lane, to, datagrams);
+            }
+        }
         if !links.contains(0) {
             return Ok(());
         }
@@ -168,7 +186,7 @@ impl Network {
             }
             Destination::Group => true,
         };
-        self.all().find(has_port).unwrap_or(&self.current).send(lane, to, datagrams)
+        self.first_link().find(has_port).unwrap_or(&self.current).send(lane, to, datagrams)
     }
 
     /// The address of another node on the first link, as any socket of this machine needs it.
@@ -179,18 +197,22 @@ impl Network {
     /// See [`UdpSockets::set_multicast_loop`].
     pub(crate) fn set_multicast_loop(&mut self, value: bool) -> io::Result<()> {
         self.multicast_loop = value;
-        self.all().try_for_each(|sockets| sockets.set_multicast_loop(value))
+        self.first_link().try_for_each(|sockets| sockets.set_multicast_loop(value))
     }
 
     /// See [`UdpSockets::rebind_interface`].
     pub(crate) fn rebind_interface(&mut self, interface: &Interface) -> io::Result<()> {
-        let Self { current, next, others, .. } = self;
-        let others = next.as_mut().map(|(_, sockets)| sockets).into_iter().chain(others);
-        [current].into_iter().chain(others).try_for_each(|each| each.rebind_interface(interface))
+        self.first_link_mut().try_for_each(|sockets| sockets.rebind_interface(interface))
     }
 
-    fn all(&self) -> impl Iterator<Item = &UdpSockets> {
+    /// All sockets of the first link, the current ones first.
+    fn first_link(&self) -> impl Iterator<Item = &UdpSockets> {
         let next = self.next.iter().map(|(_, sockets)| sockets);
         [&self.current].into_iter().chain(next).chain(&self.others)
+    }
+
+    fn first_link_mut(&mut self) -> impl Iterator<Item = &mut UdpSockets> {
+        let next = self.next.iter_mut().map(|(_, sockets)| sockets);
+        [&mut self.current].into_iter().chain(next).chain(&mut self.others)
     }
 }

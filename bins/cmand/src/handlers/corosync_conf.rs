@@ -1,14 +1,13 @@
 //! Proposes what was changed in `corosync.conf`.
 
 use crate::{
+    blocking::in_thread,
     client_queue::error_replies::error_reply,
     context::Context,
     corosync_file::{CorosyncFile, Moment},
     handlers::config_changes,
 };
 use cman_ipc::{ErrorCode, Reply};
-use std::io;
-use tokio::task::spawn_blocking;
 
 /// Where [`CorosyncFile::restore`] keeps what it replaces.
 const KEPT: &str =
@@ -21,11 +20,11 @@ pub(crate) async fn set_version(context: &Context, version: u64) -> Reply {
         return config_changes::set_version(context, version).await;
     };
     let path = context.configuration.path().to_owned();
-    let taken_over = spawn_blocking({
+    let taken_over = in_thread({
         let (file, path) = (file.clone(), path.clone());
         move || file.take_over(&path, Moment::Running)
     });
-    let taken_over = match taken_over.await.unwrap_or_else(|error| Err(error.to_string())) {
+    let taken_over = match taken_over.await {
         Ok(Some(taken_over)) => taken_over,
         Ok(None) => return config_changes::set_version(context, version).await,
         Err(problem) => {
@@ -40,8 +39,7 @@ pub(crate) async fn set_version(context: &Context, version: u64) -> Reply {
         error_reply(ErrorCode::Failed, format!("corosync.conf cannot be used: {lost}"), "")
     };
     if let Reply::Error(error) = &mut reply {
-        let reverted = spawn_blocking(move || taken_over.revert(&path)).await;
-        if let Err(error) = reverted.unwrap_or_else(|error| Err(io::Error::other(error))) {
+        if let Err(error) = in_thread(move || taken_over.revert(&path)).await {
             tracing::warn!("cluster.conf cannot be restored: {error}");
         }
         restore(file).await;
@@ -51,8 +49,7 @@ pub(crate) async fn set_version(context: &Context, version: u64) -> Reply {
 }
 
 async fn restore(file: CorosyncFile) {
-    let restored = spawn_blocking(move || file.restore()).await;
-    if let Err(error) = restored.unwrap_or_else(|error| Err(io::Error::other(error))) {
+    if let Err(error) = in_thread(move || file.restore()).await {
         tracing::warn!("corosync.conf cannot be restored: {error}");
     }
 }

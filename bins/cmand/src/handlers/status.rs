@@ -1,14 +1,12 @@
 //! Replies that show the state of the node.
 
 use crate::{
+    blocking::in_thread,
     configuration::cluster_keys::ENCRYPTION_IS_OFF,
     context::Context,
     engine::Snapshot,
     handlers::fencing,
-    health::{
-        FurtherLinks, MULTICAST_BLOCKED, Network, RELAYED, alarms, datagrams_lost, link_down,
-        link_unresolved, multicast_by_link,
-    },
+    health::{FirstLink, FurtherLinkReport, MULTICAST_BLOCKED, RELAYED, multicast_by_link},
 };
 use cman_io::clock;
 use cman_ipc::{
@@ -26,27 +24,13 @@ use std::{
     fs,
     time::{Duration, UNIX_EPOCH},
 };
-use tokio::task::spawn_blocking;
 
 pub(crate) fn status(context: &Context, snapshot: &Snapshot) -> StatusReply {
     let Snapshot { at, status, ports, .. } = snapshot;
     let config = context.configuration.config();
-    let network = Network::observe(
-        context.startup.interface.address,
-        &context.health.interface_monitor,
-        *at,
-        status,
-    );
-    let rights = context.health.privileges;
-    let FurtherLinks { links: further_links, failed_paths, .. } =
-        context.health.further_links.get();
-    let down = further_links.iter().filter(|link| !link.up);
-    let down: Vec<_> = down
-        .map(|link| match link.address {
-            address if address.is_unspecified() => link_unresolved(link.id),
-            address => link_down(link.id, address),
-        })
-        .collect();
+    let (health, own) = (&context.health, context.startup.interface.address);
+    let first_link = health.first_link(own, context.multicast_group(), snapshot);
+    let FurtherLinkReport { links: further_links, failed_paths, .. } = health.further_links.get();
     StatusReply {
         cluster: config.cluster_name.clone(),
         cluster_id: config.cluster_id,
@@ -61,7 +45,7 @@ pub(crate) fn status(context: &Context, snapshot: &Snapshot) -> StatusReply {
         quorum: quorum(*at, status),
         flags: flags(context, status),
         encrypted: config.encryption,
-        links: links(link(context, &network), further_links, status),
+        links: links(link(context, &first_link), further_links, status),
         rejected_datagrams: rejected(status.rejected),
         daemon: daemon(context, status),
         hold_downs: hold_downs(*at, status),
@@ -70,13 +54,13 @@ pub(crate) fn status(context: &Context, snapshot: &Snapshot) -> StatusReply {
             .chain(failed_paths)
             .chain(context.announcements.separated(status, &config))
             .collect(),
-        alarms: alarms(&network, context.multicast_group(), &context.health.state_dir, rights)
+        alarms: health
+            .alarms(&first_link)
             .into_iter()
-            .chain(down)
             .chain((!config.encryption).then(|| ENCRYPTION_IS_OFF.to_owned()))
             .chain(context.configuration.alarm())
-            .chain(context.health.other_family.get(*at))
-            .chain(context.health.wrong_key.get(*at))
+            .chain(health.other_family.get(*at))
+            .chain(health.wrong_key.get(*at))
             .chain(fencing::alarms(context, status, &config))
             .collect(),
         disallowed: disallowed(context, status),
@@ -141,8 +125,7 @@ pub(crate) fn network_paths(snapshot: &Snapshot) -> NetworkPathsReply {
 /// The messages of the present view; none without a view.
 pub(crate) async fn daemon_metrics(context: &Context, snapshot: &Snapshot) -> DaemonMetrics {
     let key = context.keys.path();
-    let stored_at =
-        spawn_blocking(|| fs::metadata(key?).ok()?.modified().ok()).await.ok().flatten();
+    let stored_at = in_thread(|| fs::metadata(key?).ok()?.modified().ok()).await;
     let stored_at = stored_at.and_then(|at| at.duration_since(UNIX_EPOCH).ok());
     let stats = snapshot.stream.unwrap_or_default();
     let bytes = |size| u64::try_from(size).unwrap_or(u64::MAX);
@@ -271,15 +254,14 @@ fn flags(context: &Context, status: &node::Status) -> Vec<Flag> {
     .collect()
 }
 
-fn link(context: &Context, network: &Network) -> LinkStatus {
-    let multicast = context.multicast_group();
+fn link(context: &Context, link: &FirstLink) -> LinkStatus {
     LinkStatus {
         id: 0,
         address: context.startup.interface.address,
         port: context.configuration.config().port,
-        multicast,
-        up: network.link_problem.is_none(),
-        multicast_heard: multicast.is_some() && network.multicast == Some(true),
+        multicast: link.group,
+        up: link.problem.is_none(),
+        multicast_heard: link.is_multicast_heard(),
     }
 }
 
@@ -297,8 +279,8 @@ fn daemon(context: &Context, status: &node::Status) -> DaemonStatus {
         release: env!("CARGO_PKG_VERSION").to_owned(),
         rss_bytes: resident_bytes(),
         stalls: status.stalls,
-        memory_locked: context.health.privileges.memory_locked,
-        realtime: context.health.privileges.realtime,
+        memory_locked: context.health.memory_locked,
+        realtime: context.health.realtime,
         notes: context.startup.warnings.iter().cloned().chain(fencing).chain(guard).collect(),
         config_file: context.startup.config_file.clone(),
         state_dir: context.startup.state_dir.clone(),
@@ -323,8 +305,9 @@ fn path_troubles(status: &node::Status) -> Vec<PathTrouble> {
         let mut add = |text: &str| {
             problems.push(PathTrouble { node: node.id, text: text.to_owned() });
         };
-        if let Some(limit) = node.size_limit {
-            add(&datagrams_lost(limit));
+        if let Some(node::SizeLimit { outbound, bytes, .. }) = node.size_limit {
+            let fate = if outbound { "do not reach it" } else { "from it do not arrive here" };
+            add(&format!("datagrams above {bytes} bytes {fate}; is the MTU of the path smaller?"));
         }
         if node.member.is_some() && node.relayed {
             add(RELAYED);

@@ -4,23 +4,24 @@
 //! daemon runs. So this task compares what is there with what is configured, again and again.
 
 use crate::{
+    blocking::in_thread,
     context::Context,
     engine::{
         EngineCommand, Snapshot,
         further_links::{LinkSetup, PeerAddresses},
         peers,
     },
-    health::{FurtherLinks, link_down, multicast_by_link},
-    service::monitor::log_link,
-    start::own_node::resolve_names,
+    health::{FurtherLinkReport, link_down, multicast_by_link},
+    service::monitor::publish_link_event,
 };
 use cman_config::{Config, LinkMode};
 use cman_io::{
     interface::{Interface, interfaces},
+    resolve::addresses_of_all,
     udp::{NETWORK_CONTROL, UdpConfig},
 };
 use cman_ipc::{
-    event::{Event, LinkEvent},
+    event::LinkEvent,
     status::{LinkStatus, PathTrouble},
 };
 use cman_node::{NodeStatus, PathStatus, Status};
@@ -31,7 +32,7 @@ use std::{
     sync::Arc,
     time::Duration,
 };
-use tokio::{task::spawn_blocking, time::sleep};
+use tokio::time::sleep;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Names are resolved again after so many checks.
@@ -78,38 +79,32 @@ pub(super) async fn run(context: Arc<Context>) {
         let cached = std::mem::take(&mut addresses);
         let present = members.clone();
         let observe = move || observe(&config, own, first, cached, &present);
-        let Ok((mut links, resolved)) = spawn_blocking(observe).await else { continue };
-        addresses = resolved;
+        let mut links;
+        (links, addresses) = in_thread(observe).await;
         let wanted: Vec<LinkSetup> = links.iter().filter_map(|link| link.setup.clone()).collect();
         let found = addresses_on(&wanted, first);
         if open.as_ref() != Some(&(passive, wanted.clone())) {
             let command =
                 |answer| EngineCommand::SetLinks { links: wanted.clone(), passive, answer };
-            let opened = context.engine.request(command).await;
-            match opened {
-                Ok((numbers, problems)) => {
-                    let new = problems.iter().filter(|problem| !known_problems.contains(*problem));
-                    new.for_each(|problem| tracing::warn!("network: {problem}"));
-                    known_problems = problems;
-                    // The system checks a new IPv6 address for a second or two, for example. Then
-                    // the link is down, and opened with a later check.
-                    let is_open = |link: &LinkSetup| numbers.contains(&link.number);
-                    let are_open = wanted.iter().all(is_open);
-                    for link in &mut links {
-                        link.setup = link.setup.take().filter(is_open);
-                    }
-                    open = are_open.then_some((passive, wanted));
-                }
-                // The engine is busy or ends.
-                Err(_) => continue,
+            // The engine is busy or ends.
+            let Ok((numbers, problems)) = context.engine.request(command).await else { continue };
+            let new = problems.iter().filter(|problem| !known_problems.contains(*problem));
+            new.for_each(|problem| tracing::warn!("network: {problem}"));
+            known_problems = problems;
+            // The system checks a new IPv6 address for a second or two, for example. Then the link
+            // is down, and opened with a later check.
+            let is_open = |link: &LinkSetup| numbers.contains(&link.number);
+            for link in &mut links {
+                link.setup = link.setup.take().filter(is_open);
             }
+            open = wanted.iter().all(is_open).then_some((passive, wanted));
         }
         let links = report_links(&context, &links, &mut known);
         let Ok(Snapshot { status, .. }) = context.engine.status().await else { continue };
         let address = |node: &NodeStatus| Some((node.id, node.member.and(node.address)?.ip()));
         members.extend(status.nodes.iter().filter_map(address));
         report_multicast(&context, &status, &mut multicast);
-        context.health.further_links.set(FurtherLinks {
+        context.health.further_links.set(FurtherLinkReport {
             links,
             failed_paths: report_paths(&context, &status, &mut failed_paths),
             addresses: found,
@@ -132,7 +127,7 @@ fn observe(
     });
     let unknown: Vec<&str> =
         names.flatten().filter(|name| !addresses.contains_key(*name)).collect();
-    addresses.extend(resolve_names(&unknown));
+    addresses.extend(addresses_of_all(&unknown));
     let of = |name: &str, own: IpAddr| peers::reachable(addresses.get(name)?, own);
     let interfaces = interfaces().unwrap_or_default();
     let usable = |interface: &&Interface| interface.up && interface.running;
@@ -202,7 +197,10 @@ fn report_links(
                 None => link_down(*number, format_args!("of {name}")),
             };
             let (link, up) = (*number, address.is_some());
-            publish(context, LinkEvent { link, node: None, up, multicast_heard: false, text });
+            publish_link_event(
+                context,
+                LinkEvent { link, node: None, up, multicast_heard: false, text },
+            );
         }
         let multicast = setup.as_ref().and_then(|setup| setup.config.group);
         let address = address.or(*configured).unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
@@ -229,7 +227,10 @@ fn report_multicast(context: &Context, status: &Status, known: &mut BTreeMap<u8,
                  check whether the switch does IGMP snooping without a querier"
             )
         };
-        publish(context, LinkEvent { link, node: None, up: true, multicast_heard: carries, text });
+        publish_link_event(
+            context,
+            LinkEvent { link, node: None, up: true, multicast_heard: carries, text },
+        );
     }
 }
 
@@ -266,7 +267,10 @@ fn report_paths(
             format!("link {link} carries no datagrams of {name} any more; another link does")
         };
         tracing::info!("network: {text}");
-        publish(context, LinkEvent { link, node: Some(node), up, multicast_heard: false, text });
+        publish_link_event(
+            context,
+            LinkEvent { link, node: Some(node), up, multicast_heard: false, text },
+        );
     }
     let trouble = |&(node, link): &(NodeId, u8)| {
         let text = format!("link {link} carries no datagrams of it");
@@ -295,9 +299,4 @@ fn poor_path(path: &PathStatus) -> Option<String> {
              interface, switch or tunnel wrong?"
         )
     })
-}
-
-fn publish(context: &Context, event: LinkEvent) {
-    log_link(&event);
-    context.events.publish_now(Event::Link(event));
 }

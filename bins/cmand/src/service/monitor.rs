@@ -6,7 +6,7 @@ use crate::{
     context::Context,
     engine::EngineCommand,
     events::notifications::notify_state,
-    health::{MULTICAST_BLOCKED, Network, RELAYED, WRONG_KEY, multicast_failed},
+    health::{FirstLink, MULTICAST_BLOCKED, RELAYED, WRONG_KEY},
     log::debug,
 };
 use cman_ipc::{
@@ -24,12 +24,12 @@ use std::{
 use tokio::time::{MissedTickBehavior, interval};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// The number of the first link. The module `links` checks the others.
+/// The number of the first link. The module `link_upkeep` checks the others.
 const FIRST_LINK: u8 = 0;
 
 /// Runs until it is aborted.
 pub(crate) async fn run(context: Arc<Context>) {
-    let mut monitor = StatusMonitor::new(context.multicast_group());
+    let mut monitor = StatusMonitor::default();
     let mut ticks = interval(CHECK_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut index = context.startup.interface.index;
@@ -38,7 +38,6 @@ pub(crate) async fn run(context: Arc<Context>) {
         context.key_map.refresh_statistics();
         // The watchdog detects an engine that does not reply.
         let Ok(snapshot) = context.engine.status().await else { continue };
-        monitor.multicast_group = context.multicast_group();
         monitor.check_stream(snapshot.stream);
         if monitor.check_authentication(&snapshot.status.rejected) {
             context.health.wrong_key.set(snapshot.at, WRONG_KEY.to_owned());
@@ -51,14 +50,11 @@ pub(crate) async fn run(context: Arc<Context>) {
             tracing::info!("{why}");
         }
         let own = context.startup.interface.address;
-        let network =
-            Network::observe(own, &context.health.interface_monitor, snapshot.at, &snapshot.status);
-        for event in monitor.check_network(snapshot.at, &network, &snapshot.status) {
-            log_link(&event);
-            context.events.publish_now(Event::Link(event));
+        let link = context.health.first_link(own, context.multicast_group(), &snapshot);
+        for event in monitor.check_network(snapshot.at, &link, &snapshot.status) {
+            publish_link_event(&context, event);
         }
-        let interface = context.health.interface_monitor.interface(own, snapshot.at);
-        if let Some(interface) = interface.filter(|found| found.up && found.index != index) {
+        if let Some(interface) = link.interface.filter(|found| found.up && found.index != index) {
             let new = interface.index;
             if context.engine.enqueue(EngineCommand::InterfaceRecreated(interface)).await.is_ok() {
                 index = new;
@@ -81,30 +77,21 @@ pub(crate) async fn run(context: Arc<Context>) {
 }
 
 /// The state that was reported last.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct StatusMonitor {
-    multicast_group: Option<IpAddr>,
     down_since: Option<Instant>,
     /// Whether multicast reaches no member.
     multicast_blocked: bool,
-    paths: BTreeMap<NodeId, Path>,
+    paths: BTreeMap<NodeId, Confirmed<PathState>>,
     /// Nodes whose state must not be merged with the state of this node.
     disallowed: BTreeSet<NodeId>,
-    first_quorum: FirstQuorum,
+    /// The node itself reports changes of quorum only after it has gained it once.
+    had_quorum: bool,
+    /// Why it has not had quorum yet.
+    missing_quorum: Confirmed<String>,
     stream: Option<node::StreamStats>,
     /// Datagrams that could not be authenticated.
     unauthenticated: u64,
-}
-
-/// Whether the node has had quorum since the start. The node reports quorum only after it has
-/// gained it once.
-#[derive(Debug)]
-enum FirstQuorum {
-    /// The last observed reason, and whether it was logged. A reason is logged when it is observed
-    /// twice, because most starts are faster.
-    Missing { why: String, reported: bool },
-    /// From now on the node reports each change of quorum.
-    Reached,
 }
 
 /// How datagrams of a member arrive.
@@ -114,29 +101,25 @@ struct PathState {
     multicast_blocked: bool,
 }
 
-/// The path to a member. A change is reported when it is observed twice.
-#[derive(Clone, Copy, Debug, Default)]
-struct Path {
-    observed: PathState,
-    reported: PathState,
+/// A value whose changes are reported when they are observed twice, because many are over at once.
+#[derive(Debug, Default)]
+struct Confirmed<T> {
+    observed: T,
+    reported: T,
+}
+
+impl<T: Clone + PartialEq> Confirmed<T> {
+    /// Returns the value if it has to be reported now.
+    fn observe(&mut self, value: T) -> Option<T> {
+        let is_repeated = std::mem::replace(&mut self.observed, value) == self.observed;
+        (is_repeated && self.reported != self.observed).then(|| {
+            self.reported.clone_from(&self.observed);
+            self.observed.clone()
+        })
+    }
 }
 
 impl StatusMonitor {
-    const fn new(multicast_group: Option<IpAddr>) -> Self {
-        let first_quorum = FirstQuorum::Missing { why: String::new(), reported: true };
-        let paths = BTreeMap::new();
-        Self {
-            multicast_group,
-            down_since: None,
-            multicast_blocked: false,
-            paths,
-            disallowed: BTreeSet::new(),
-            first_quorum,
-            stream: None,
-            unauthenticated: 0,
-        }
-    }
-
     /// Returns whether more datagrams arrived that could not be authenticated.
     fn check_authentication(&mut self, rejected: &node::Rejected) -> bool {
         let before = std::mem::replace(&mut self.unauthenticated, rejected.unauthenticated);
@@ -154,35 +137,27 @@ impl StatusMonitor {
 
     /// Returns why the node has no quorum, if the reason is new.
     fn check_quorum(&mut self, status: &node::Status) -> Option<String> {
-        if status.quorate {
-            self.first_quorum = FirstQuorum::Reached;
-        }
-        let FirstQuorum::Missing { why: observed, reported } = &mut self.first_quorum else {
-            return None;
-        };
-        let why = describe_missing_quorum(status);
-        if *observed != why {
-            (*observed, *reported) = (why, false);
+        self.had_quorum |= status.quorate;
+        if self.had_quorum {
             return None;
         }
-        let is_new = !std::mem::replace(reported, true);
-        is_new.then(|| format!("no quorum yet: {why}; services on this node must not act"))
+        let why = self.missing_quorum.observe(describe_missing_quorum(status))?;
+        Some(format!("no quorum yet: {why}; services on this node must not act"))
     }
 
     /// Returns what has changed since the last check.
     fn check_network(
         &mut self,
         now: Instant,
-        network: &Network,
+        link: &FirstLink,
         status: &node::Status,
     ) -> Vec<LinkEvent> {
-        let link = self.check_link(now, network);
-        link.into_iter().chain(self.check_paths(now, status)).collect()
+        self.check_link(now, link).into_iter().chain(self.check_paths(now, link, status)).collect()
     }
 
-    fn check_link(&mut self, now: Instant, network: &Network) -> Option<LinkEvent> {
-        let multicast_changed = network.multicast_changed(self.multicast_blocked);
-        let text = match (&network.link_problem, self.down_since) {
+    fn check_link(&mut self, now: Instant, link: &FirstLink) -> Option<LinkEvent> {
+        let multicast_changed = link.multicast == Some(self.multicast_blocked);
+        let text = match (&link.problem, self.down_since) {
             (Some(why), None) => {
                 self.down_since = Some(now);
                 why.clone()
@@ -191,25 +166,15 @@ impl StatusMonitor {
                 self.down_since = None;
                 format!("the first link is up again, after {}", Span(now.since(since)))
             }
+            (None, None) if multicast_changed => {
+                link.multicast_problem().unwrap_or_else(|| "multicast works again".to_owned())
+            }
             // While the link is down, multicast does not matter.
-            (Some(_), Some(_)) => return None,
-            (None, None) if !multicast_changed => return None,
-            (None, None) => match self.multicast_group.filter(|_| network.multicast == Some(false))
-            {
-                Some(multicast_group) => multicast_failed(multicast_group, network),
-                None => "multicast works again".to_owned(),
-            },
+            (Some(_), Some(_)) | (None, None) => return None,
         };
-        if multicast_changed {
-            self.multicast_blocked = network.multicast == Some(false);
-        }
-        Some(LinkEvent {
-            link: FIRST_LINK,
-            node: None,
-            up: network.link_problem.is_none(),
-            multicast_heard: self.multicast_group.is_some() && network.multicast == Some(true),
-            text,
-        })
+        self.multicast_blocked ^= multicast_changed;
+        let (up, multicast_heard) = (link.problem.is_none(), link.is_multicast_heard());
+        Some(LinkEvent { link: FIRST_LINK, node: None, up, multicast_heard, text })
     }
 
     /// Returns nodes that became disallowed, or no longer are. Nodes that became members are
@@ -225,58 +190,52 @@ impl StatusMonitor {
             .collect()
     }
 
-    fn check_paths(&mut self, now: Instant, status: &node::Status) -> Vec<LinkEvent> {
+    fn check_paths(
+        &mut self,
+        now: Instant,
+        link: &FirstLink,
+        status: &node::Status,
+    ) -> Vec<LinkEvent> {
         if !status.working {
             return Vec::new();
         }
+        let (mut before, mut events) = (std::mem::take(&mut self.paths), Vec::new());
         let others = status.nodes.iter().filter(|node| node.id != status.me.node);
-        let members = others.filter(|node| node.member.is_some());
-        let silence = status.timing.token / 2;
-        let observed: BTreeMap<NodeId, (PathState, bool)> = members
-            .map(|node| {
-                let before = self.paths.get(&node.id).map(|path| path.observed).unwrap_or_default();
-                // With several links it is not known which one drops them.
-                let dead = node.paths.len() <= 1
-                    && node.multicast.map_or(before.multicast_blocked, |passes| !passes);
-                let is_probed = !node.paths.is_empty();
-                let state = match node.last_evidence {
-                    // Probes show whether the path between two ordinary members is broken.
-                    None if is_probed => PathState {
-                        relayed: node.paths.iter().all(node::PathStatus::is_down),
-                        multicast_blocked: false,
-                    },
-                    // Another node monitors it now.
-                    None => PathState::default(),
-                    // A silent node does not show that its path has improved.
-                    Some(at) if now.since(at) >= silence => before,
-                    Some(_) => PathState { relayed: node.relayed, multicast_blocked: dead },
-                };
-                (node.id, (state, node.last_evidence.is_some() || is_probed))
-            })
-            .collect();
-        self.paths.retain(|node, _| observed.contains_key(node));
-        let mut events = Vec::new();
-        for (node, (state, watched)) in observed {
-            let path = self.paths.entry(node).or_default();
-            let again = path.observed == state;
-            path.observed = state;
-            if again && path.reported != state {
-                path.reported = state;
-                events.push(path_event(self.multicast_group, node, state, watched));
-            }
+        for node in others.filter(|node| node.member.is_some()) {
+            let mut path = before.remove(&node.id).unwrap_or_default();
+            // With several links it is not known which one drops them.
+            let multicast_blocked = node.paths.len() <= 1
+                && node.multicast.map_or(path.observed.multicast_blocked, |passes| !passes);
+            let is_probed = !node.paths.is_empty();
+            let state = match node.last_evidence {
+                // Another node monitors it. Probes show whether the path between two ordinary
+                // members is broken.
+                None => PathState {
+                    relayed: is_probed && node.paths.iter().all(node::PathStatus::is_down),
+                    multicast_blocked: false,
+                },
+                // A silent node does not show that its path has improved.
+                Some(at) if now.since(at) >= status.timing.token / 2 => path.observed,
+                Some(_) => PathState { relayed: node.relayed, multicast_blocked },
+            };
+            let watched = node.last_evidence.is_some() || is_probed;
+            events.extend(
+                path.observe(state).map(|state| path_event(link.group, node.id, state, watched)),
+            );
+            self.paths.insert(node.id, path);
         }
         events
     }
 }
 
 /// Only changes of the whole link are logged. They explain later messages.
-pub(super) fn log_link(event: &LinkEvent) {
-    let LinkEvent { node, up, text, .. } = event;
-    match (node, up) {
-        (Some(_), _) => {}
-        (None, true) => tracing::info!("network: {text}"),
-        (None, false) => tracing::warn!("network: {text}"),
+pub(super) fn publish_link_event(context: &Context, event: LinkEvent) {
+    match &event {
+        LinkEvent { node: Some(_), .. } => {}
+        LinkEvent { up: true, text, .. } => tracing::info!("network: {text}"),
+        LinkEvent { up: false, text, .. } => tracing::warn!("network: {text}"),
     }
+    context.events.publish_now(Event::Link(event));
 }
 
 fn disallowed_event(node: NodeId, disallowed: bool, state: NodeState) -> NodeEvent {
@@ -330,12 +289,12 @@ mod tests {
     const NOW: Instant = Instant::from_nanos(60_000_000_000);
 
     fn monitor() -> StatusMonitor {
-        StatusMonitor::new("239.192.12.97".parse().ok())
+        StatusMonitor::default()
     }
 
-    fn network(down: Option<&str>, multicast_blocked: bool) -> Network {
-        let link_problem = down.map(str::to_owned);
-        Network { link_problem, multicast: Some(!multicast_blocked), has_further_links: false }
+    fn network(down: Option<&str>, multicast_blocked: bool) -> FirstLink {
+        let (problem, group) = (down.map(str::to_owned), "239.192.12.97".parse().ok());
+        FirstLink { problem, group, multicast: Some(!multicast_blocked), ..FirstLink::default() }
     }
 
     /// Node, state, multicast and text of each event.
@@ -457,7 +416,7 @@ mod tests {
         let mut check_network = |last_evidence, multicast: Option<bool>| {
             let mut status = status(5, 2);
             status.nodes.push(node::NodeStatus { last_evidence, multicast, ..peer(&status, 2) });
-            let network = Network { link_problem: None, multicast, has_further_links: false };
+            let network = FirstLink { multicast, ..network(None, false) };
             reported(monitor.check_network(NOW, &network, &status)).len()
         };
         assert_eq!(

@@ -6,7 +6,7 @@
 
 use crate::context::Context;
 use cman_config::{Family, NodeConfig};
-use cman_io::{clock, other_family::listen};
+use cman_io::{clock, udp::listen_by_other_family};
 use cman_types::{Instant, NodeId};
 use cman_wire::{HEADER_SIZE, Header, name_hash};
 use std::{
@@ -36,7 +36,7 @@ pub(super) async fn run(context: Arc<Context>) {
     loop {
         let listener = if is_node_missing(&context).await {
             // It fails if another program has the port there, or if the system has one family only.
-            listen(own, startup.config.port).and_then(UdpSocket::from_std).ok()
+            listen_by_other_family(own, startup.config.port).and_then(UdpSocket::from_std).ok()
         } else {
             None
         };

@@ -1,6 +1,9 @@
 //! The command line.
 
-use crate::start::overrides::{ConfigOverrides, RequestedVotes};
+use crate::{
+    corosync_file::CorosyncFile,
+    start::overrides::{ConfigOverrides, RequestedVotes},
+};
 use clap::{CommandFactory, FromArgMatches, Parser, ValueEnum, builder::Resettable};
 use cman_ipc::paths::{RUN_DIR, RUN_DIR_ENV};
 use std::{io, path::PathBuf};
@@ -130,6 +133,11 @@ impl Args {
             }
         });
         Self::from_arg_matches(&command.try_get_matches()?)
+    }
+
+    /// The `corosync.conf` that the command line names.
+    pub(crate) fn corosync_file(&self) -> Option<CorosyncFile> {
+        self.corosync_conf.as_ref().map(|path| CorosyncFile::new(path, &self.state_dir))
     }
 
     /// Makes all paths absolute, because a daemon leaves the directory in which it was started.

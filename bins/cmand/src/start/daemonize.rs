@@ -11,6 +11,7 @@ use crate::{
 };
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
+    io::retry_on_intr,
     process::{Signal, set_parent_process_death_signal},
 };
 use std::{
@@ -30,13 +31,10 @@ const REPORT_BYTES_MAX: u64 = 64;
 /// ready. Its errors appear on our stderr, and its exit code becomes ours. With `tied`, the caller
 /// can cancel the start by closing our stdin without writing to it.
 pub(crate) fn run_in_background(tied: bool, pipe: &mut StartupPipe) -> ExitCode {
-    match spawn_daemon(tied, pipe) {
-        Ok(code) => code,
-        Err(error) => {
-            print_error(&format!("cannot start in the background: {error}; use --foreground"));
-            ExitCode::FAILURE
-        }
-    }
+    spawn_daemon(tied, pipe).unwrap_or_else(|error| {
+        print_error(&format!("cannot start in the background: {error}; use --foreground"));
+        ExitCode::FAILURE
+    })
 }
 
 fn spawn_daemon(tied: bool, pipe: &mut StartupPipe) -> io::Result<ExitCode> {
@@ -69,22 +67,11 @@ fn spawn_daemon(tied: bool, pipe: &mut StartupPipe) -> io::Result<ExitCode> {
 /// Waits for the report of the daemon or for the end of stdin. Data on stdin means that the start
 /// continues without the caller.
 fn is_cancelled(report: &ChildStdout) -> io::Result<bool> {
-    loop {
-        let stdin = io::stdin();
-        let mut fds = [PollFd::new(report, PollFlags::IN), PollFd::new(&stdin, PollFlags::IN)];
-        match poll(&mut fds, None) {
-            Ok(_) => {}
-            Err(rustix::io::Errno::INTR) => continue,
-            Err(error) => return Err(error.into()),
-        }
-        let [report, stdin] = fds.map(|fd| !fd.revents().is_empty());
-        if report {
-            return Ok(false);
-        }
-        if stdin {
-            return Ok(rustix::io::read(io::stdin(), &mut [0; 1])? == 0);
-        }
-    }
+    let stdin = io::stdin();
+    let mut fds = [PollFd::new(report, PollFlags::IN), PollFd::new(&stdin, PollFlags::IN)];
+    retry_on_intr(|| poll(&mut fds, None))?;
+    let [has_report, _] = fds.map(|fd| !fd.revents().is_empty());
+    Ok(!has_report && rustix::io::read(&stdin, &mut [0; 1])? == 0)
 }
 
 /// The process that started this one and waits for it. There is none in the foreground.

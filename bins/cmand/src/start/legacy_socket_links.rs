@@ -1,6 +1,7 @@
 //! CL-12: the old C library looks for the daemon's sockets in a directory of its own. Links there
 //! lead to the sockets in the default run directory.
 
+use crate::locked_directory::TemporaryFiles;
 use cman_ipc::paths::{OLD_ADMIN_SOCKET, OLD_CLIENT_SOCKET, OLD_DIR, RUN_DIR};
 use std::{
     fs, io,
@@ -11,11 +12,6 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The links that this daemon created. They are removed on drop. Older links to the same sockets
-/// remain.
-#[derive(Debug, Default)]
-pub(crate) struct LegacySocketLinks(Vec<PathBuf>);
-
 #[derive(Debug, thiserror::Error)]
 #[error("programs with an old libcman do not find this daemon: {} {source}", link.display())]
 pub(crate) struct LinkError {
@@ -23,42 +19,34 @@ pub(crate) struct LinkError {
     source: io::Error,
 }
 
-impl LegacySocketLinks {
-    /// Creates the links if `run_dir` is the default run directory.
-    ///
-    /// # Errors
-    /// A link cannot be created.
-    pub(crate) fn create(run_dir: &Path) -> Result<Self, LinkError> {
-        let real = |path| fs::canonicalize(path).ok();
-        if real(run_dir).is_none() || real(run_dir) != real(Path::new(RUN_DIR)) {
-            return Ok(Self::default());
-        }
-        Self::create_in(Path::new(OLD_DIR), run_dir)
-    }
-
-    fn create_in(links_dir: &Path, run_dir: &Path) -> Result<Self, LinkError> {
-        let mut created = Self::default();
-        for name in [OLD_CLIENT_SOCKET, OLD_ADMIN_SOCKET] {
-            let (link, socket) = (links_dir.join(name), run_dir.join(name));
-            let leads_here = fs::canonicalize(&link)
-                .is_ok_and(|end| fs::canonicalize(&socket).is_ok_and(|socket| end == socket));
-            if !leads_here {
-                create_link(&socket, &link)
-                    .map_err(|source| LinkError { link: link.clone(), source })?;
-                created.0.push(link);
-            }
-        }
-        Ok(created)
+/// Creates the links if `run_dir` is the default run directory. Returns those that are new: older
+/// links to the same sockets remain after the daemon.
+///
+/// # Errors
+/// A link cannot be created.
+pub(crate) fn create(run_dir: &Path) -> Result<TemporaryFiles, LinkError> {
+    if is_same_file(run_dir, Path::new(RUN_DIR)) {
+        create_in(Path::new(OLD_DIR), run_dir)
+    } else {
+        Ok(TemporaryFiles::default())
     }
 }
 
-impl Drop for LegacySocketLinks {
-    fn drop(&mut self) {
-        for link in &self.0 {
-            // Another process may have removed it.
-            let _absent = fs::remove_file(link);
+fn create_in(links_dir: &Path, run_dir: &Path) -> Result<TemporaryFiles, LinkError> {
+    let mut created = TemporaryFiles::default();
+    for name in [OLD_CLIENT_SOCKET, OLD_ADMIN_SOCKET] {
+        let (link, socket) = (links_dir.join(name), run_dir.join(name));
+        if !is_same_file(&link, &socket) {
+            create_link(&socket, &link)
+                .map_err(|source| LinkError { link: link.clone(), source })?;
+            created.0.push(link);
         }
     }
+    Ok(created)
+}
+
+fn is_same_file(one: &Path, other: &Path) -> bool {
+    one.canonicalize().is_ok_and(|one| other.canonicalize().is_ok_and(|other| one == other))
 }
 
 /// Creates a link. Replaces an unused socket and a broken link, but not a socket that accepts
@@ -104,9 +92,9 @@ mod tests {
         // An unused socket and a broken link.
         drop(UnixListener::bind(links_dir.path().join(OLD_CLIENT_SOCKET)).unwrap());
         symlink("/nowhere/at/all", links_dir.path().join(OLD_ADMIN_SOCKET)).unwrap();
-        let links = LegacySocketLinks::create_in(links_dir.path(), run_dir.path()).unwrap();
+        let links = create_in(links_dir.path(), run_dir.path()).unwrap();
         assert!(answers(links_dir.path()));
-        drop(LegacySocketLinks::create_in(links_dir.path(), run_dir.path()).unwrap());
+        drop(create_in(links_dir.path(), run_dir.path()).unwrap());
         assert!(answers(links_dir.path()), "those that were there before stay");
         drop(links);
         assert_eq!(fs::read_dir(links_dir.path()).unwrap().count(), 0);
@@ -117,14 +105,12 @@ mod tests {
         let (run_dir, links_dir, _sockets) = directories();
         let other = links_dir.path().join(OLD_ADMIN_SOCKET);
         let _other = UnixListener::bind(&other).unwrap();
-        let text =
-            LegacySocketLinks::create_in(links_dir.path(), run_dir.path()).unwrap_err().to_string();
+        let text = create_in(links_dir.path(), run_dir.path()).unwrap_err().to_string();
         assert!(text.contains("cman_admin is the socket of another daemon"), "{text}");
         assert_eq!(fs::read_dir(links_dir.path()).unwrap().count(), 1, "no half of it");
         fs::remove_file(&other).unwrap();
         fs::write(&other, "precious").unwrap();
-        let text =
-            LegacySocketLinks::create_in(links_dir.path(), run_dir.path()).unwrap_err().to_string();
+        let text = create_in(links_dir.path(), run_dir.path()).unwrap_err().to_string();
         assert!(text.contains("is not a socket"), "{text}");
         assert_eq!(fs::read(&other).unwrap(), b"precious");
     }
@@ -132,6 +118,6 @@ mod tests {
     #[test]
     fn links_are_created_only_for_the_default_run_directory() {
         let (run_dir, _place, _sockets) = directories();
-        assert!(LegacySocketLinks::create(run_dir.path()).unwrap().0.is_empty());
+        assert!(create(run_dir.path()).unwrap().0.is_empty());
     }
 }

@@ -5,28 +5,27 @@
 //! | [`args`], [`overrides`] | the command line and the environment |
 //! | [`daemonize`], [`startup_pipe`] | the background process, and its report to the caller |
 //! | [`prepare`] | all steps of a start, in order |
+//! | [`initial_config`] | reads the configurations and the keys, and chooses among them |
 //! | [`own_node`] | which configured node this machine is, and its address |
 //! | [`startup_lock`] | prevents a second start while the first one resolves names |
-//! | [`run_dir`], [`state_dir`], [`directory`] | locked directories, cleanup of a failed start |
+//! | [`run_dir`] | the locked directory with the sockets for clients |
 //! | [`earlier_promises`] | until when promises of former incarnations hold |
 //! | [`legacy_socket_links`] | how the old C library finds the sockets |
-//! | [`client_sockets`], [`client_limits`] | where clients connect, what they may do, how many |
-//! | [`networks`] | the sockets with which a node starts |
+//! | [`first_sockets`] | the UDP sockets with which a node starts |
 //! | [`node_setup`] | the input for the node |
 
 pub(crate) mod args;
-pub(crate) mod client_limits;
-pub(crate) mod client_sockets;
 pub(crate) mod daemonize;
-mod directory;
 mod earlier_promises;
+mod first_sockets;
+mod initial_config;
 pub(crate) mod legacy_socket_links;
-pub(crate) mod networks;
 pub(crate) mod node_setup;
 mod overrides;
-pub(crate) mod own_node;
+mod own_node;
 pub(crate) mod prepare;
-pub(crate) mod run_dir;
+mod run_dir;
 mod startup_lock;
 pub(crate) mod startup_pipe;
-pub(crate) mod state_dir;
+
+pub(crate) use crate::client_access::{client_limits, client_sockets};

@@ -2,6 +2,7 @@
 
 use crate::{
     configuration::for_node::node_config,
+    context::StartupInfo,
     start::{earlier_promises::FormerIncarnations, prepare::Prepared},
     start_error::StartError,
 };
@@ -19,8 +20,8 @@ use std::net::SocketAddr;
 /// # Errors
 /// The system has no random numbers.
 pub(crate) fn setup(prepared: &Prepared) -> Result<Setup, StartError> {
-    let Prepared { config, own_node, interface, found_state, incarnation, selection, .. } =
-        prepared;
+    let Prepared { startup, found_state, incarnation, selection, .. } = prepared;
+    let StartupInfo { config, own_node, interface, .. } = startup;
     let mut salt = [0; 16];
     getrandom::fill(&mut salt).map_err(StartError::Random)?;
     let own = SocketAddr::new(interface.address, config.port);

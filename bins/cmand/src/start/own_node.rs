@@ -1,27 +1,21 @@
 //! Finds out which configured node this machine is, and the interface with its address.
 
-use crate::start::args::Args;
-use crate::start_error::StartError;
+use crate::{start::args::Args, start_error::StartError};
 use cman_config::{Config, Family, NodeConfig, OwnNode};
 use cman_io::{
     interface::{Interface, interfaces},
-    resolve::{OWN_NAME_TIMEOUT, ResolveError, addresses_of, own_interface},
+    resolve::{
+        NAMES_TIMEOUT, OWN_NAME_TIMEOUT, ResolveError, addresses_of, addresses_of_all,
+        own_interface,
+    },
 };
 use cman_types::NodeId;
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
-    sync::{
-        Mutex, PoisonError,
-        atomic::{AtomicUsize, Ordering},
-    },
     thread,
     time::{Duration, Instant},
 };
 
-/// Names that are resolved at the same time.
-const RESOLVERS_MAX: usize = 32;
-/// Timeout for the names of all nodes together.
-const NAMES_TIMEOUT: Duration = Duration::from_secs(10);
 /// With several links, the first one may be dead for this time before the node starts without it.
 const FIRST_LINK_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause between two checks whether the machine has an address.
@@ -90,33 +84,9 @@ fn own_addresses() -> Vec<IpAddr> {
 
 fn resolve_nodes(config: &Config) -> Vec<(NodeId, Vec<IpAddr>)> {
     let names: Vec<&str> = config.nodes.iter().map(|node| node.host()).collect();
-    let id_of =
-        |host: &str| config.nodes.iter().find(|node| node.host() == host).map(|node| node.id);
-    let resolved = resolve_names(&names).into_iter();
-    resolved.filter_map(|(name, addresses)| Some((id_of(&name)?, addresses))).collect()
-}
-
-/// Resolves names. Names that do not resolve in time are left out.
-pub(crate) fn resolve_names(names: &[&str]) -> Vec<(String, Vec<IpAddr>)> {
-    let deadline = Instant::now() + NAMES_TIMEOUT;
-    let (next, resolved) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
-    thread::scope(|scope| {
-        for _ in 0..names.len().min(RESOLVERS_MAX) {
-            scope.spawn(|| {
-                while let Some(name) = names.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    let left = deadline.saturating_duration_since(Instant::now());
-                    if left.is_zero() {
-                        return;
-                    }
-                    if let Ok(addresses) = addresses_of(name, left) {
-                        let mut resolved = resolved.lock().unwrap_or_else(PoisonError::into_inner);
-                        resolved.push(((*name).to_owned(), addresses));
-                    }
-                }
-            });
-        }
-    });
-    resolved.into_inner().unwrap_or_else(PoisonError::into_inner)
+    let resolved = addresses_of_all(&names);
+    let of_node = |node: &NodeConfig| Some((node.id, resolved.get(node.host())?.clone()));
+    config.nodes.iter().filter_map(of_node).collect()
 }
 
 /// Finds the interface with the address of the own node. If its name has addresses of both

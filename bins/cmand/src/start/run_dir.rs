@@ -1,10 +1,8 @@
 //! The run directory: files that exist while the daemon runs.
 
 use crate::{
-    start::{
-        client_sockets::{CLIENT_SOCKETS, ClientSocket},
-        directory::{Directory, DirectoryError},
-    },
+    client_access::client_sockets::{CLIENT_SOCKETS, ClientSocket},
+    locked_directory::{Directory, DirectoryError, TemporaryFiles},
     start_error::StartError,
 };
 use cman_io::{lock_file::LockError, regular_file};
@@ -24,7 +22,7 @@ use std::{
 #[derive(Debug)]
 pub(crate) struct RunDir {
     /// Files that are removed when the daemon ends.
-    created: Vec<PathBuf>,
+    created: TemporaryFiles,
     /// Unlocked after the files are removed.
     directory: Directory,
 }
@@ -59,7 +57,7 @@ impl RunDir {
                 }
                 DirectoryError::Lock(error) => error.into(),
             })?;
-        Ok(Self { created: Vec::new(), directory })
+        Ok(Self { created: TemporaryFiles::default(), directory })
     }
 
     /// The directory for the lease page. The page remains when the daemon ends, but not if the
@@ -79,7 +77,7 @@ impl RunDir {
         let path = self.directory.path().join(PID_FILE);
         regular_file::write(&path, format!("{}\n", std::process::id()).as_bytes())
             .map_err(|source| StartError::PidFile { path: path.clone(), source })?;
-        self.created.push(path);
+        self.created.0.push(path);
         Ok(())
     }
 
@@ -92,32 +90,17 @@ impl RunDir {
 
     fn listen_at(&mut self, name: &str, mode: u32) -> Result<UnixListener, StartError> {
         let path = self.directory.path().join(name);
-        match fs::symlink_metadata(&path) {
-            Ok(found) if !found.file_type().is_socket() => {
-                return Err(StartError::NotASocket { path });
-            }
-            Ok(_) | Err(_) => {}
+        if path.symlink_metadata().is_ok_and(|found| !found.file_type().is_socket()) {
+            return Err(StartError::NotASocket { path });
         }
-        let listener = listen(&path, mode, &mut self.created);
+        let listener = listen(&path, mode, &mut self.created.0);
         listener.map_err(|source| StartError::ClientSocket { path, source })
-    }
-}
-
-impl Drop for RunDir {
-    fn drop(&mut self) {
-        for path in &self.created {
-            // Another process may have removed it.
-            let _absent = fs::remove_file(path);
-        }
     }
 }
 
 /// Listens at `path`, and adds it to `created` as soon as the socket exists.
 fn listen(path: &Path, mode: u32, created: &mut Vec<PathBuf>) -> io::Result<UnixListener> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        Ok(()) | Err(_) => {}
-    }
+    regular_file::if_exists(fs::remove_file(path))?;
     // Other users must not connect before the permissions are set.
     let before = rustix::process::umask(rustix::fs::Mode::RWXG | rustix::fs::Mode::RWXO);
     let listener = UnixListener::bind(path);

@@ -24,32 +24,20 @@ use std::{
     path::Path,
 };
 
-/// Held until it is dropped.
-#[derive(Debug)]
-pub(crate) struct StartupLock {
-    _socket: Option<UnixListener>,
-}
-
-impl StartupLock {
-    /// Takes the lock for a run directory.
-    ///
-    /// # Errors
-    /// Another process holds it.
-    pub(crate) fn acquire(run_dir: &Path) -> Result<Self, StartError> {
-        let name = [b"cman-start ", run_dir.as_os_str().as_bytes()].concat();
-        let bound = SocketAddr::from_abstract_name(&name)
-            .and_then(|address| UnixListener::bind_addr(&address));
-        match bound {
-            Ok(socket) => Ok(Self { _socket: Some(socket) }),
-            Err(error) if error.kind() == io::ErrorKind::AddrInUse => match owner(&name) {
-                Some(PeerProcess { pid, .. }) => {
-                    Err(StartError::Starting { path: run_dir.to_owned(), pid })
-                }
-                None => Ok(Self { _socket: None }),
-            },
-            Err(_) => Ok(Self { _socket: None }),
-        }
+/// Takes the lock for a run directory. It is held until the socket is dropped.
+///
+/// # Errors
+/// Another process holds it.
+pub(super) fn acquire(run_dir: &Path) -> Result<Option<UnixListener>, StartError> {
+    let name = [b"cman-start ", run_dir.as_os_str().as_bytes()].concat();
+    let bound =
+        SocketAddr::from_abstract_name(&name).and_then(|address| UnixListener::bind_addr(&address));
+    if bound.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
+        && let Some(PeerProcess { pid, .. }) = owner(&name)
+    {
+        return Err(StartError::Starting { path: run_dir.to_owned(), pid });
     }
+    Ok(bound.ok())
 }
 
 /// The process that listens on this socket, if it belongs to root or to our user.
@@ -68,15 +56,15 @@ mod tests {
     #[test]
     fn second_start_fails_until_the_first_has_ended() {
         let dir = tempfile::tempdir().unwrap();
-        let first = StartupLock::acquire(dir.path()).unwrap();
-        match StartupLock::acquire(dir.path()) {
+        let first = acquire(dir.path()).unwrap();
+        match acquire(dir.path()) {
             Err(StartError::Starting { pid, .. }) => {
                 assert_eq!(pid, Some(std::process::id()));
             }
             other => panic!("{other:?}"),
         }
-        StartupLock::acquire(&dir.path().join("other")).unwrap();
+        acquire(&dir.path().join("other")).unwrap();
         drop(first);
-        StartupLock::acquire(dir.path()).unwrap();
+        acquire(dir.path()).unwrap();
     }
 }

@@ -1,5 +1,6 @@
 use super::*;
 use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt;
 
 fn config(version: u64, cman: &str) -> Parsed {
     let text = format!(
@@ -18,7 +19,7 @@ struct Machine {
 impl Machine {
     fn new(dir: &Path, name: &str) -> Self {
         let path = dir.join(format!("{name}.key"));
-        write_file(&path, &KeyFile::new(ClusterKey::from_random([7; 32]))).unwrap();
+        key_file::write(&path, &KeyFile::new(ClusterKey::from_random([7; 32]))).unwrap();
         let keys = ClusterKeys::read(Some(path.clone()), &config(1, "").config, None, &[]).unwrap();
         Self { keys, path }
     }
@@ -39,7 +40,7 @@ fn a_key_is_distributed_activated_and_retired() {
     let dir = tempfile::tempdir().unwrap();
     let [a, b, absent] = ["a", "b", "absent"].map(|name| Machine::new(dir.path(), name));
     let next = KeyFile::next_path(&a.path, CONTENT);
-    write_file(&next, &KeyFile::new(ClusterKey::from_random([8; 32]))).unwrap();
+    key_file::write(&next, &KeyFile::new(ClusterKey::from_random([8; 32]))).unwrap();
     let config = config(2, "");
     let proposal = a.keys.seal_proposal(&config, CONTENT).unwrap();
     for node in [&a, &b] {
@@ -57,7 +58,7 @@ fn a_key_is_distributed_activated_and_retired() {
     let sealed = b.keys.seal(CONTENT).unwrap();
     assert_eq!(absent.store(&config, &sealed), Ok(Some(1)));
     b.keys.retire_others().unwrap();
-    assert_eq!(read_file(&b.path).unwrap().keys().len(), 1);
+    assert_eq!(key_file::read(&b.path).unwrap().keys().len(), 1);
     assert_eq!(b.keys.open(&proposal.content), None, "the old key is refused");
     assert!(!b.keys.accepts_others());
 }
@@ -80,7 +81,7 @@ fn encryption_starts_only_with_the_same_key_everywhere() {
         "the network is open"
     );
     assert_eq!(b.store(&on, &proposal.content), Ok(Some(0)));
-    write_file(&b.path, &KeyFile::new(ClusterKey::from_random([9; 32]))).unwrap();
+    key_file::write(&b.path, &KeyFile::new(ClusterKey::from_random([9; 32]))).unwrap();
     assert!(b.store(&on, &proposal.content).unwrap_err().contains("has another key"));
     fs::remove_file(&b.path).unwrap();
     assert!(b.store(&on, &proposal.content).unwrap_err().contains("cannot read the cluster's key"));
@@ -102,7 +103,7 @@ fn encryption_ends_and_nodes_that_were_absent_follow() {
 fn the_key_moves_to_another_file() {
     let dir = tempfile::tempdir().unwrap();
     let (old, new) = (dir.path().join("old"), dir.path().join("new"));
-    write_file(&old, &KeyFile::new(ClusterKey::from_random([7; 32]))).unwrap();
+    key_file::write(&old, &KeyFile::new(ClusterKey::from_random([7; 32]))).unwrap();
     let config = |version, path: &Path| config(version, &format!("keyfile=\"{}\"", path.display()));
     let keys = ClusterKeys::read(None, &config(1, &old).config, None, &[]).unwrap();
     let moved = config(2, &new);
@@ -110,8 +111,8 @@ fn the_key_moves_to_another_file() {
     let (key, _) = keys.open(&proposal.content).unwrap();
     assert_eq!(keys.prepare(&moved.config, proposal.id, key.clone()), Ok(Some(0)));
     keys.switch(proposal.id).unwrap();
-    assert_eq!(read_file(&new).unwrap(), read_file(&old).unwrap());
-    write_file(&old, &KeyFile::new(ClusterKey::from_random([9; 32]))).unwrap();
+    assert_eq!(key_file::read(&new).unwrap(), key_file::read(&old).unwrap());
+    key_file::write(&old, &KeyFile::new(ClusterKey::from_random([9; 32]))).unwrap();
     assert!(
         keys.prepare(&config(3, &old).config, proposal.id, key)
             .unwrap_err()
@@ -123,10 +124,10 @@ fn the_key_moves_to_another_file() {
 fn key_readable_by_others_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("cman.key");
-    write_file(&path, &KeyFile::new(ClusterKey::from_random([7; 32]))).unwrap();
+    key_file::write(&path, &KeyFile::new(ClusterKey::from_random([7; 32]))).unwrap();
     fs::set_permissions(&path, Permissions::from_mode(0o640)).unwrap();
-    assert!(matches!(read_file(&path), Err(StartError::KeyExposed { mode: 0o640, .. })));
-    let text = read_file(dir.path()).unwrap_err().to_string();
+    assert!(matches!(key_file::read(&path), Err(KeyFileError::Exposed { mode: 0o640, .. })));
+    let text = key_file::read(dir.path()).unwrap_err().to_string();
     assert!(text.contains("it is a directory, not a file"), "{text}");
 }
 
@@ -136,7 +137,7 @@ fn a_refused_key_does_not_hinder_the_next_one() {
     let [a, b] = ["a", "b"].map(|name| Machine::new(dir.path(), name));
     let next = KeyFile::next_path(&a.path, CONTENT);
     for (version, key) in [(2, 8), (3, 9)] {
-        write_file(&next, &KeyFile::new(ClusterKey::from_random([key; 32]))).unwrap();
+        key_file::write(&next, &KeyFile::new(ClusterKey::from_random([key; 32]))).unwrap();
         let config = config(version, "");
         let proposal = a.keys.seal_proposal(&config, CONTENT).unwrap();
         assert_eq!(a.store(&config, &proposal.content), Ok(Some(1)));
@@ -152,7 +153,7 @@ fn a_key_waits_for_its_own_configuration() {
     let dir = tempfile::tempdir().unwrap();
     let a = Machine::new(dir.path(), "a");
     let next = KeyFile::next_path(&a.path, b"a rotation that was interrupted");
-    write_file(&next, &KeyFile::new(ClusterKey::from_random([8; 32]))).unwrap();
+    key_file::write(&next, &KeyFile::new(ClusterKey::from_random([8; 32]))).unwrap();
     let config = config(2, "");
     let proposal = a.keys.seal_proposal(&config, CONTENT).unwrap();
     assert_eq!(a.store(&config, &proposal.content), Ok(Some(0)));

@@ -3,7 +3,7 @@
 
 use crate::{
     configuration::{for_node::udp_config, selection::use_network_of},
-    engine::network::{NETWORK_CHANGES_MAX, Networks},
+    engine::network::Network,
 };
 use cman_config::Config;
 use cman_io::{
@@ -19,21 +19,27 @@ use std::{
 const ADDRESS_CHECKED_AFTER: Duration = Duration::from_secs(5);
 const ADDRESS_AGAIN_AFTER: Duration = Duration::from_millis(200);
 
+/// The sockets, and for which nodes they are.
+#[derive(Debug)]
+pub(crate) struct FirstSockets {
+    pub(crate) network: Network,
+    /// The configurations with another network, by which members may look for this node.
+    pub(crate) other_configs: Vec<Config>,
+}
+
 /// Opens the sockets. `newer`: the operator's file, if the cluster may have agreed on it meanwhile.
 /// `earlier`: versions that absent nodes may still have. If another program has the port by now,
 /// the node uses that of the newer file. Returns problems that do not prevent the start.
 ///
 /// # Errors
 /// The node could reach nobody.
-pub(crate) fn open(
+pub(super) fn open(
     config: &mut Config,
-    newer: Option<&Config>,
-    earlier: &[Config],
+    newer: Option<Config>,
+    earlier: Vec<Config>,
     interface: &Interface,
-) -> Result<(Networks, Vec<UdpError>), UdpError> {
-    let needed = udp_config(config, interface);
-    let newer = newer.filter(|newer| udp_config(newer, interface) != needed);
-    let (current, problems) = match (open_patiently(&needed), newer) {
+) -> Result<(FirstSockets, Vec<UdpError>), UdpError> {
+    let (current, problems) = match (open_patiently(&udp_config(config, interface)), &newer) {
         (Err(error @ UdpError::PortInUse { .. }), Some(newer)) => {
             use_network_of(newer, config);
             let (sockets, mut problems) = open_patiently(&udp_config(newer, interface))?;
@@ -42,26 +48,15 @@ pub(crate) fn open(
         }
         (result, _) => result?,
     };
-    let mut open = vec![current];
-    for other in newer.into_iter().chain(earlier) {
-        let other = udp_config(other, interface);
-        let is_same = |sockets: &UdpSockets| {
-            let config = sockets.config();
-            (config.port, config.group) == (other.port, other.group)
-        };
-        if open.iter().any(is_same) || open.len() > NETWORK_CHANGES_MAX {
-            continue;
-        }
-        match UdpSockets::open_beside(&other, &open.iter().collect::<Vec<_>>()) {
-            Ok((sockets, _)) => open.push(sockets),
-            Err(error) => {
-                tracing::info!("nodes with another configuration do not find this one: {error}");
-            }
+    let is_other = |other: &Config| !udp_config(other, interface).is_same_network(current.config());
+    let other_configs: Vec<_> = newer.into_iter().chain(earlier).filter(is_other).collect();
+    let mut network = Network::new(current);
+    for other in &other_configs {
+        if let Err(error) = network.open_other(&udp_config(other, interface)) {
+            tracing::info!("nodes with another configuration do not find this one: {error}");
         }
     }
-    let others = open.split_off(1);
-    let current = open.remove(0);
-    Ok((Networks { current, others }, problems))
+    Ok((FirstSockets { network, other_configs }, problems))
 }
 
 /// The system checks a new IPv6 address for a second or two before it can be used.

@@ -23,15 +23,23 @@ pub(crate) enum DirectoryError {
 pub(crate) struct Directory {
     path: PathBuf,
     lock: Option<LockFile>,
-    created: CreatedPaths,
+    /// The directories that the start has created, the innermost first.
+    new_directories: Vec<PathBuf>,
+    new_files: TemporaryFiles,
     committed: bool,
 }
 
-/// The files and directories that the start has created, in this order.
+/// Files that are removed when this value is dropped.
 #[derive(Debug, Default)]
-struct CreatedPaths {
-    directories: Vec<PathBuf>,
-    files: Vec<PathBuf>,
+pub(crate) struct TemporaryFiles(pub(crate) Vec<PathBuf>);
+
+impl Drop for TemporaryFiles {
+    fn drop(&mut self) {
+        for path in &self.0 {
+            // It was never created, or another process has removed it.
+            let _absent = fs::remove_file(path);
+        }
+    }
 }
 
 impl Directory {
@@ -40,10 +48,12 @@ impl Directory {
     /// # Errors
     /// The directory cannot be created, or another daemon has locked it. Nothing is created then.
     pub(crate) fn acquire(path: &Path, mode: u32, lock: &str) -> Result<Self, DirectoryError> {
+        let missing = path.ancestors().take_while(|path| is_missing(path));
         let mut directory = Self {
             path: path.to_owned(),
             lock: None,
-            created: CreatedPaths { directories: missing(path), files: Vec::new() },
+            new_directories: missing.map(Path::to_owned).collect(),
+            new_files: TemporaryFiles::default(),
             committed: false,
         };
         let make = DirBuilder::new().recursive(true).mode(mode).create(path);
@@ -60,13 +70,14 @@ impl Directory {
     pub(crate) fn track_new_file(&mut self, name: &str) {
         let path = self.path.join(name);
         if is_missing(&path) {
-            self.created.files.push(path);
+            self.new_files.0.push(path);
         }
     }
 
     /// The start has succeeded: all files remain.
     pub(crate) fn commit(&mut self) {
         self.committed = true;
+        self.new_files.0.clear();
     }
 }
 
@@ -75,25 +86,14 @@ impl Drop for Directory {
         if self.committed {
             return;
         }
-        // A file that cannot be removed was never created, or belongs to another process now.
-        for file in self.created.files.iter().rev() {
-            let _gone = fs::remove_file(file);
-        }
+        drop(std::mem::take(&mut self.new_files));
         if let Some(lock) = self.lock.take() {
             lock.discard();
         }
-        for directory in self.created.directories.iter().rev() {
+        for directory in &self.new_directories {
             let _not_empty = fs::remove_dir(directory);
         }
     }
-}
-
-/// Returns the missing directories of a path, from the top down.
-fn missing(path: &Path) -> Vec<PathBuf> {
-    let mut missing: Vec<_> =
-        path.ancestors().take_while(|path| is_missing(path)).map(Path::to_owned).collect();
-    missing.reverse();
-    missing
 }
 
 fn is_missing(path: &Path) -> bool {

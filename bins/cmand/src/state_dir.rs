@@ -4,14 +4,18 @@
 //! The one error is a lock of another daemon. Nothing is written without the lock. If the start
 //! could not take it, each later write tries again.
 
-use crate::start::directory::{Directory, DirectoryError};
+use crate::locked_directory::{Directory, DirectoryError};
 use cman_io::{
     clock,
+    lock::Lock,
     lock_file::LockError,
     state_file::{self, STATE_FILE, StateError, StoredState},
 };
 use cman_types::Incarnation;
-use std::path::{Path, PathBuf};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 /// Held while the daemon runs.
 const LOCK_FILE: &str = "state.lock";
@@ -31,7 +35,23 @@ pub(crate) enum StateDirError {
 pub(crate) struct StateDir {
     path: PathBuf,
     directory: Option<Directory>,
-    problem: Option<String>,
+    status: Arc<StateDirStatus>,
+}
+
+/// The error of the last attempt to write the state.
+#[derive(Debug, Default)]
+pub(crate) struct StateDirStatus(Lock<Option<String>>);
+
+impl StateDirStatus {
+    /// Replaces the error. Returns true if a problem begins or ends.
+    pub(crate) fn set(&self, problem: Option<String>) -> bool {
+        let is_failing = problem.is_some();
+        std::mem::replace(&mut *self.0.lock(), problem).is_some() != is_failing
+    }
+
+    pub(crate) fn get(&self) -> Option<String> {
+        self.0.lock().clone()
+    }
 }
 
 impl StateDir {
@@ -40,14 +60,11 @@ impl StateDir {
     /// # Errors
     /// Another daemon has locked it.
     pub(crate) fn acquire(path: &Path) -> Result<Self, LockError> {
-        let mut found = Self { path: path.to_owned(), directory: None, problem: None };
+        let mut found = Self { path: path.to_owned(), directory: None, status: Arc::default() };
         match lock(path) {
             Ok(directory) => found.directory = Some(directory),
             Err(DirectoryError::Lock(held @ LockError::Held { .. })) => return Err(held),
-            Err(source) => {
-                let path = path.to_owned();
-                found.warn(&StateDirError::Directory { path, source });
-            }
+            Err(source) => found.warn(&StateDirError::Directory { path: path.to_owned(), source }),
         }
         Ok(found)
     }
@@ -80,17 +97,16 @@ impl StateDir {
         (found, incarnation)
     }
 
-    fn warn(&mut self, problem: &StateDirError) {
+    fn warn(&self, problem: &StateDirError) {
         tracing::warn!(
             "{problem}; continuing without stored state, and trying again: free some space, or \
              choose another directory with --state-dir"
         );
-        self.problem = Some(problem.to_string());
+        self.status.set(Some(problem.to_string()));
     }
 
-    /// The problem that occurred at the start.
-    pub(crate) fn problem(&self) -> Option<String> {
-        self.problem.clone()
+    pub(crate) fn status(&self) -> Arc<StateDirStatus> {
+        Arc::clone(&self.status)
     }
 
     /// The path, if the directory is locked.
@@ -153,7 +169,7 @@ mod tests {
         let mut notes = Vec::new();
         let mut state_dir = StateDir::acquire(dir).unwrap();
         let (found, incarnation) = state_dir.start_incarnation("b", &mut notes);
-        assert_eq!(state_dir.problem(), None);
+        assert_eq!(state_dir.status().get(), None);
         state_dir.commit();
         (found, incarnation, notes)
     }
@@ -186,11 +202,11 @@ mod tests {
     #[test]
     fn write_error_is_a_warning_but_a_foreign_lock_is_an_error() {
         let refused = StateDir::acquire(Path::new("/proc/nonexistent")).unwrap();
-        let problem = refused.problem().unwrap();
+        let problem = refused.status().get().unwrap();
         assert!(problem.contains("cannot use the state directory /proc/nonexistent"), "{problem}");
         let dir = tempfile::tempdir().unwrap();
         let held = StateDir::acquire(dir.path()).unwrap();
-        assert_eq!(held.problem(), None);
+        assert_eq!(held.status().get(), None);
         let second = StateDir::acquire(dir.path());
         assert!(matches!(second, Err(LockError::Held { .. })), "{second:?}");
     }
@@ -203,7 +219,7 @@ mod tests {
         fs::write(&path, "").unwrap();
         let mut state_dir = StateDir::acquire(&path).unwrap();
         state_dir.start_incarnation("b", &mut Vec::new());
-        assert!(state_dir.problem().is_some());
+        assert!(state_dir.status().get().is_some());
         let mut writer = state_dir.writer();
         let state = StoredState { incarnation: Incarnation(7), ..StoredState::default() };
         assert!(writer.store(&state).is_err());

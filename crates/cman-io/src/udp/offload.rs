@@ -6,6 +6,7 @@
 //! datagrams of one sender together. Linux supports sending since 4.18 and receiving since 5.0.
 //! Where the kernel or the path to a destination does not, datagrams are sent one by one.
 
+use super::socket_options::set_option;
 use rustix::{
     io::Errno,
     net::{SendAncillaryBuffer, SendFlags, SocketAddrAny, addr::SocketAddrStorage, sendmsg_addr},
@@ -16,7 +17,7 @@ use std::{
     io::{self, IoSlice},
     mem::{MaybeUninit, offset_of, size_of},
     net::SocketAddr,
-    os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd},
+    os::fd::{AsRawFd, OwnedFd},
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -112,7 +113,7 @@ impl Packets {
 
     fn cut_into(&self, fd: &OwnedFd, size: usize) -> rustix::io::Result<()> {
         if self.segment() != size {
-            set_option(fd.as_fd(), libc::UDP_SEGMENT, size)?;
+            set_option(fd, libc::SOL_UDP, libc::UDP_SEGMENT, size)?;
             self.segment.store(size, Ordering::Relaxed);
         }
         Ok(())
@@ -134,30 +135,6 @@ fn packet_length(datagrams: &[IoSlice<'_>]) -> usize {
     let same = datagrams.iter().take(most).take_while(|datagram| datagram.len() == size).count();
     let shorter = datagrams.get(same).is_some_and(|next| next.len() < size && !next.is_empty());
     if shorter && same < most { same + 1 } else { same }
-}
-
-/// Lets a socket receive packets. If the kernel refuses, it receives single datagrams.
-pub(crate) fn receive_packets(fd: &OwnedFd) {
-    let _too_old = set_option(fd.as_fd(), libc::UDP_GRO, 1);
-}
-
-fn set_option(fd: BorrowedFd<'_>, name: libc::c_int, value: usize) -> rustix::io::Result<()> {
-    set_option_of(fd, (libc::SOL_UDP, name), value)
-}
-
-/// Sets an option, given by its level and name.
-fn set_option_of(
-    fd: BorrowedFd<'_>,
-    (level, name): (libc::c_int, libc::c_int),
-    value: usize,
-) -> rustix::io::Result<()> {
-    let value = libc::c_int::try_from(value).map_err(|_| Errno::INVAL)?;
-    let size = u32::try_from(size_of_val(&value)).map_err(|_| Errno::INVAL)?;
-    let (raw, value) = (fd.as_raw_fd(), (&raw const value).cast());
-    // SAFETY: needed because no safe wrapper knows these options. The descriptor is open, and the
-    // kernel reads `size` bytes of a live integer.
-    let result = unsafe { libc::setsockopt(raw, level, name, value, size) };
-    if result == 0 { Ok(()) } else { Err(last_error()) }
 }
 
 /// The result of one system call: at least one datagram, which may be empty.
@@ -249,7 +226,7 @@ fn segment_size(control: &[u8]) -> Option<usize> {
     usize::try_from(int_at(size_of::<libc::cmsghdr>())?).ok().filter(|size| *size > 0)
 }
 
-fn last_error() -> Errno {
+pub(super) fn last_error() -> Errno {
     Errno::from_io_error(&io::Error::last_os_error()).unwrap_or(Errno::IO)
 }
 
@@ -322,11 +299,10 @@ mod tests {
         assert_eq!(arriving(|to| send(to, &datagrams)), [b"one", b"two"]);
         assert_eq!(packets.segment(), 3, "the kernel segments");
         // The kernel refuses segmentation without checksums, as it does with IPsec.
-        let option = (libc::SOL_SOCKET, libc::SO_NO_CHECK);
-        set_option_of(sender.as_fd(), option, 1).unwrap();
+        set_option(&sender, libc::SOL_SOCKET, libc::SO_NO_CHECK, 1).unwrap();
         assert_eq!(arriving(|to| send(to, &datagrams[..1])), [b"one"], "a single datagram");
         assert_eq!(arriving(|to| send(to, &datagrams)), [b"one", b"two"]);
-        set_option_of(sender.as_fd(), option, 0).unwrap();
+        set_option(&sender, libc::SOL_SOCKET, libc::SO_NO_CHECK, 0).unwrap();
         assert_eq!(arriving(|to| send(to, &datagrams)), [b"one", b"two"]);
         assert_eq!(packets.segment(), 3, "the other paths still segment");
         assert_eq!(packets.refusing.borrow().len(), 2);

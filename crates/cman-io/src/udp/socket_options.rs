@@ -1,8 +1,7 @@
 //! Opens UDP sockets with the options that the daemon needs.
 
-use crate::{
-    interface::Interface, udp_config::UdpConfig, udp_error::UdpError, udp_offload::receive_packets,
-};
+use super::{UdpConfig, UdpError, offload::last_error};
+use crate::interface::Interface;
 use rustix::{
     io::Errno,
     net::{
@@ -11,16 +10,17 @@ use rustix::{
     },
 };
 use std::{
+    ffi::c_int,
     io,
-    net::{IpAddr, SocketAddr},
-    os::fd::{AsFd, AsRawFd, OwnedFd},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
+    os::fd::{AsRawFd, OwnedFd},
 };
 
 /// The buffer size in bytes. The kernel doubles it for its own bookkeeping.
 const BUFFER_BYTES: usize = 4 << 20;
 
 /// The socket that sends all datagrams of a lane and receives unicast. It notices a port in use,
-/// but takes one from [`open_shared`].
+/// but takes one from [`listen_by_other_family`].
 pub(crate) fn open_unicast(own: SocketAddr, config: &UdpConfig) -> Result<OwnedFd, UdpError> {
     let fd = open(own, &config.interface).map_err(|error| classify(own, error))?;
     set_multicast_options(&fd, own, config).map_err(|error| classify(own, error.into()))?;
@@ -36,7 +36,7 @@ pub(crate) fn open_group(group: SocketAddr, interface: &Interface) -> io::Result
     grow_buffers(&fd);
     match group.ip() {
         IpAddr::V4(v4) => {
-            let any = std::net::Ipv4Addr::UNSPECIFIED;
+            let any = Ipv4Addr::UNSPECIFIED;
             sockopt::set_ip_add_membership_with_ifindex(&fd, &v4, &any, interface.index)?;
         }
         IpAddr::V6(v6) => sockopt::set_ipv6_add_membership(&fd, &v6, interface.index)?,
@@ -76,12 +76,19 @@ fn open(own: SocketAddr, interface: &Interface) -> io::Result<OwnedFd> {
     Ok(fd)
 }
 
-/// Opens a socket for all addresses of a family. Any other program can still bind its port.
-pub(crate) fn open_shared(address: SocketAddr) -> io::Result<OwnedFd> {
+/// Opens a socket for `port` at all addresses that are not of the family of `own`. It does not keep
+/// another cman daemon from using the port.
+///
+/// # Errors
+/// Another program uses the port, or the system does not have the other family.
+pub fn listen_by_other_family(own: IpAddr, port: u16) -> io::Result<UdpSocket> {
+    let any: IpAddr =
+        if own.is_ipv4() { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() };
+    let address = SocketAddr::new(any, port);
     let fd = new_socket(address)?;
     sockopt::set_socket_reuseaddr(&fd, true)?;
     bind(&fd, &address)?;
-    Ok(fd)
+    Ok(fd.into())
 }
 
 fn new_socket(address: SocketAddr) -> io::Result<OwnedFd> {
@@ -91,7 +98,8 @@ fn new_socket(address: SocketAddr) -> io::Result<OwnedFd> {
     if address.is_ipv6() {
         sockopt::set_ipv6_v6only(&fd, true)?;
     }
-    receive_packets(&fd);
+    // If the kernel refuses packets, the socket receives single datagrams.
+    let _too_old = set_option(&fd, libc::SOL_UDP, libc::UDP_GRO, 1);
     Ok(fd)
 }
 
@@ -112,7 +120,7 @@ pub(crate) fn set_multicast_interface(
     own: IpAddr,
     interface: &Interface,
 ) -> rustix::io::Result<()> {
-    let any = std::net::Ipv4Addr::UNSPECIFIED;
+    let any = Ipv4Addr::UNSPECIFIED;
     match own {
         IpAddr::V4(_) => sockopt::set_ip_multicast_if_with_ifindex(fd, &any, &any, interface.index),
         IpAddr::V6(_) => sockopt::set_ipv6_multicast_if(fd, interface.index),
@@ -150,18 +158,29 @@ pub(crate) fn set_multicast_options(
 /// Without this option a multicast socket also receives from interfaces on which *another* process
 /// joined the group.
 fn only_own_memberships(fd: &OwnedFd, group: IpAddr) {
-    const IPV6_MULTICAST_ALL: libc::c_int = 29;
+    const IPV6_MULTICAST_ALL: c_int = 29;
     let (level, name) = match group {
         IpAddr::V4(_) => (libc::IPPROTO_IP, libc::IP_MULTICAST_ALL),
         IpAddr::V6(_) => (libc::IPPROTO_IPV6, IPV6_MULTICAST_ALL),
     };
-    let off: libc::c_int = 0;
-    let size = u32::try_from(size_of_val(&off)).unwrap_or(0);
-    let raw = fd.as_fd().as_raw_fd();
-    // SAFETY: needed because no safe wrapper knows this option. The descriptor is open, and the
-    // kernel reads `size` bytes of a live integer. An old kernel refuses the option; the socket
-    // then receives more, and the excess is dropped.
-    let _unknown = unsafe { libc::setsockopt(raw, level, name, (&raw const off).cast(), size) };
+    // An old kernel refuses the option; the socket then receives more, and the excess is dropped.
+    let _unknown = set_option(fd, level, name, 0);
+}
+
+/// Sets an option that rustix does not know.
+pub(super) fn set_option(
+    fd: &OwnedFd,
+    level: c_int,
+    name: c_int,
+    value: usize,
+) -> rustix::io::Result<()> {
+    let value = c_int::try_from(value).map_err(|_| Errno::INVAL)?;
+    let size = u32::try_from(size_of_val(&value)).map_err(|_| Errno::INVAL)?;
+    let (raw, value) = (fd.as_raw_fd(), (&raw const value).cast());
+    // SAFETY: needed because no safe wrapper knows these options. The descriptor is open, and the
+    // kernel reads `size` bytes of a live integer.
+    let result = unsafe { libc::setsockopt(raw, level, name, value, size) };
+    if result == 0 { Ok(()) } else { Err(last_error()) }
 }
 
 fn classify(address: SocketAddr, error: io::Error) -> UdpError {

@@ -1,0 +1,4 @@
+//! Where clients connect, what they may do there, and how many there may be.
+
+pub(crate) mod client_limits;
+pub(crate) mod client_sockets;

@@ -1,0 +1,106 @@
+//! Checks and stores a configuration that this node may switch to.
+
+use super::{key_rotation::accept_key, overridden, run_command};
+use crate::{
+    blocking::in_thread,
+    configuration::{
+        StoredConfig,
+        for_node::{node_config, udp_config},
+        parse_content,
+    },
+    context::Context,
+    engine::EngineCommand,
+    handlers::shutdown,
+};
+use cman_config::Config;
+use cman_node::{Command, ConfigFile, NodeConfig};
+use cman_types::ConfigId;
+
+/// CF-03: checks and stores a configuration.
+pub(super) async fn store(context: &Context, file: ConfigFile, adopts: bool, is_voter: bool) {
+    let id = file.id;
+    let command = match try_store(context, file, adopts, is_voter).await {
+        Ok(config) => Command::AcceptConfig(Box::new(config)),
+        Err(reason) => {
+            let version = id.version;
+            tracing::warn!("version {version} of the configuration is refused here: {reason}");
+            Command::RefuseConfig { id, reason }
+        }
+    };
+    if let Err(reply) = run_command(context, command).await {
+        tracing::warn!("a new configuration was not answered: {reply:?}");
+    }
+}
+
+async fn try_store(
+    context: &Context,
+    file: ConfigFile,
+    adopts: bool,
+    is_voter: bool,
+) -> Result<NodeConfig, String> {
+    let ConfigFile { id, content } = file;
+    let (key, content) = context.keys.open(&content).ok_or("it is sealed with another key")?;
+    let path = context.configuration.path().to_owned();
+    let parsed = in_thread(move || parse_content(&path, content)).await;
+    let (mut parsed, content) = parsed.map_err(|error| error.first_problem().0)?;
+    parsed.config = overridden(context, parsed.config)?;
+    let cluster = &context.startup.config.cluster_name;
+    let found = &parsed.config.cluster_name;
+    if found != cluster {
+        return Err(format!(
+            "it names the cluster {found}, expected {cluster}: the name of a running cluster \
+             cannot change"
+        ));
+    }
+    if key.identify(&parsed) != id {
+        let advice = "give `cmand` the same options on all nodes";
+        return Err(format!("its sender counts votes in another way: {advice}"));
+    }
+    let own_id = context.startup.own_node.id;
+    let is_removed = parsed.config.node(own_id).is_none();
+    if is_removed && !(adopts && is_voter) {
+        check_removal(context, adopts).await?;
+    }
+    prepare_network(context, id, &parsed.config).await?;
+    let key = accept_key(context, &parsed.config, id, key).await?;
+    let own = context.startup.interface.address;
+    let config = node_config(&parsed.config, id, key, own_id, own);
+    let storage = context.configuration.storage().clone();
+    let next = content.clone();
+    let stored = in_thread(move || storage.store_next(&next)).await;
+    // The node continues with what the cluster agreed on; `write_files` reports a full disk.
+    if !adopts {
+        stored.map_err(|error| format!("it cannot be stored: {error}"))?;
+    }
+    context.configuration.state().store(StoredConfig { id, parsed, content });
+    Ok(config)
+}
+
+/// A configuration does not name this node.
+async fn check_removal(context: &Context, adopts: bool) -> Result<(), String> {
+    let name = &context.startup.own_node.name;
+    if adopts {
+        return Err(format!(
+            "it does not name this node; to add the node again, run `cman_tool invite {name}` on a \
+             member and the line that it prints here"
+        ));
+    }
+    shutdown::ask_before_removal(context).await.map_err(|why| {
+        format!(
+            "{why}; stop what needs the cluster there, or remove the node anyway with \
+             `ccs_tool delnode {name} --force`"
+        )
+    })
+}
+
+/// CF-09: opens new sockets if a configuration changes the port or the way of multicasts.
+async fn prepare_network(context: &Context, id: ConfigId, config: &Config) -> Result<(), String> {
+    let config = udp_config(config, &context.startup.interface);
+    let command = |answer| EngineCommand::PrepareNetwork { id, config, answer };
+    let prepared = context.engine.request(command).await;
+    let prepared = prepared.map_err(|error| error.to_string())?;
+    for warning in prepared.map_err(|error| error.to_string())? {
+        tracing::warn!("{warning}");
+    }
+    Ok(())
+}

@@ -1,0 +1,80 @@
+//! What happens in the daemon when the key rotates.
+//!
+//! A new key travels with a configuration. Each member [accepts](accept_key) it before it stores
+//! that configuration, and [seals with it](switch_to_key) when the members switch. It
+//! [refuses the earlier keys](retire_earlier_keys) when no node needs them any more.
+
+use super::run_command;
+use crate::{
+    blocking::in_thread, configuration::cluster_keys::CarriedKey, context::Context,
+    engine::Snapshot,
+};
+use cman_config::Config;
+use cman_node::Command;
+use cman_types::ConfigId;
+use std::{sync::Arc, time::Instant};
+
+/// Earlier keys are accepted for so many tokens after all nodes are members: the last datagrams
+/// that were sealed with them may be on their way.
+const KEY_TOKENS: u32 = 3;
+
+/// Stores the key of a configuration, and accepts datagrams with it. Returns its id.
+pub(super) async fn accept_key(
+    context: &Context,
+    config: &Config,
+    id: ConfigId,
+    key: CarriedKey,
+) -> Result<Option<u8>, String> {
+    let (keys, config) = (Arc::clone(&context.keys), config.clone());
+    in_thread(move || keys.prepare(&config, id, key)).await
+}
+
+/// The members have switched to this configuration. Returns whether another key replaces the last
+/// one.
+pub(super) async fn switch_to_key(context: &Context, id: ConfigId) -> bool {
+    let (keys, before) = (Arc::clone(&context.keys), context.keys.path());
+    let switched = in_thread(move || keys.switch(id)).await;
+    match (&before, context.keys.path()) {
+        (Some(_), None) => tracing::warn!("datagrams are NOT encrypted from now on"),
+        (None, Some(_)) => tracing::info!("datagrams are encrypted from now on"),
+        _ => {}
+    }
+    let is_replaced = matches!(switched, Ok(true)) && before.is_some();
+    if let Err(error) = switched {
+        let version = id.version;
+        tracing::warn!("the key of version {version} cannot be written to the key file: {error}");
+    } else if is_replaced {
+        tracing::info!("the cluster uses a new key from now on");
+    }
+    context.key_map.set_key_file(context.keys.path().as_deref());
+    is_replaced
+}
+
+/// Refuses earlier keys when all configured nodes were members for a while. `since`: when
+/// this was the case first.
+pub(super) async fn retire_earlier_keys(context: &Context, since: &mut Option<Instant>) {
+    if !context.keys.accepts_others() {
+        return;
+    }
+    let Ok(Snapshot { status, .. }) = context.engine.status().await else { return };
+    let config = context.configuration.config();
+    let is_member = |node: &cman_config::NodeConfig| {
+        status.view.as_ref().is_some_and(|view| view.member_of_node(node.id).is_some())
+    };
+    if !status.working || !config.nodes.iter().all(is_member) {
+        *since = None;
+        return;
+    }
+    if since.get_or_insert_with(Instant::now).elapsed() < config.token * KEY_TOKENS {
+        return;
+    }
+    let keys = Arc::clone(&context.keys);
+    if let Err(error) = in_thread(move || keys.retire_others()).await {
+        tracing::warn!("earlier keys stay in the key file, which cannot be written: {error}");
+    }
+    let content = context.configuration.state().content().to_vec();
+    let Ok(config_content) = context.keys.seal(&content).map(Into::into) else { return };
+    if run_command(context, Command::RetireKeys { config_content }).await.is_ok() {
+        tracing::info!("all nodes have the present key; earlier ones are refused from now on");
+    }
+}

@@ -1,0 +1,137 @@
+//! Proposes the operator's file to the cluster (CF-02).
+
+use super::{overridden, run_command};
+use crate::{
+    client_queue::error_replies::error_reply,
+    configuration::{difference_text::difference_text, selection::ReadFile},
+    context::Context,
+};
+use cman_config::Parsed;
+use cman_ipc::{ErrorCode, Reply};
+use cman_node::Command;
+use std::{sync::Arc, time::Duration};
+use tokio::time::sleep;
+
+/// How long a refused file of the operator waits for the next attempt.
+const PROPOSE_AGAIN_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The largest configuration that the cluster distributes, in bytes.
+const CONTENT_MAX: usize = 1_000_000;
+
+/// With its first quorum, the node proposes the operator's file if that is newer (CF-07), and again
+/// while the members refuse it: one may still be starting.
+pub(super) async fn propose_started_file(context: Arc<Context>) {
+    let Some((parsed, content)) = context.configuration.take_started_file() else { return };
+    let version = parsed.config.config_version;
+    let path = context.configuration.path().display();
+    let changes = difference_text(context.configuration.state().content(), &content);
+    tracing::warn!("this node proposes version {version} of {path} to the cluster: {changes}");
+    let mut reported = None;
+    while version > context.configuration.version() {
+        let Err(reply) = propose(&context, parsed.clone(), content.clone()).await else { return };
+        let why = match reply {
+            Reply::Error(error) => error.text,
+            other => format!("{other:?}"),
+        };
+        if reported.as_ref() != Some(&why) {
+            tracing::warn!("version {version} of {path} is proposed again later: {why}");
+            reported = Some(why);
+        }
+        sleep(PROPOSE_AGAIN_INTERVAL).await;
+        let is_same = |(_, found): ReadFile| found == content;
+        if !context.configuration.read_file().await.is_ok_and(is_same) {
+            return; // The operator has another plan by now.
+        }
+    }
+}
+
+/// Handles the request that all members use a version. 0 means the version of the file on this
+/// node.
+pub(crate) async fn set_version(context: &Context, requested_version: u64) -> Reply {
+    request_version(context, requested_version).await.err().unwrap_or(Reply::Done)
+}
+
+async fn request_version(context: &Context, requested_version: u64) -> Result<(), Reply> {
+    let in_force = context.configuration.version();
+    let found = context.configuration.read_file().await;
+    if requested_version == in_force {
+        // The version in force may be requested again without a readable file.
+        return found.map_or(Ok(()), |found| check_for_new_version(context, &found));
+    }
+    let found = found.map_err(|error| {
+        let (problem, advice) = error.first_problem();
+        let text = format!("version {in_force} stays in force: {problem}");
+        error_reply(ErrorCode::Invalid, text, advice)
+    })?;
+    check_for_new_version(context, &found)?;
+    let (parsed, content) = found;
+    let file_version = parsed.config.config_version;
+    let requested = if requested_version == 0 { file_version } else { requested_version };
+    let oldest = requested.min(file_version);
+    if oldest < in_force {
+        let text = format!("version {oldest} is older than version {in_force}, which is in force");
+        return Err(stale_file(context, text));
+    }
+    if requested > file_version {
+        return Err(missing_version(context, requested, file_version));
+    }
+    if file_version == in_force {
+        return Ok(());
+    }
+    tracing::info!("a client requested version {file_version} of the configuration");
+    propose(context, parsed, content).await
+}
+
+async fn propose(context: &Context, mut parsed: Parsed, content: Vec<u8>) -> Result<(), Reply> {
+    if content.len() > CONTENT_MAX {
+        let text = format!("the file has more than {CONTENT_MAX} bytes");
+        return Err(error_reply(ErrorCode::Invalid, text, "remove what the cluster does not need"));
+    }
+    let failed = |why| error_reply(ErrorCode::Failed, why, "");
+    parsed.config = overridden(context, parsed.config).map_err(failed)?;
+    let _others_wait = context.configuration.begin_proposal().await;
+    let file = context.keys.seal_proposal(&parsed, &content).map_err(failed)?;
+    let id = file.id;
+    // An earlier proposal may have been refused.
+    context.configuration.forget_refusal(id);
+    run_command(context, Command::ProposeConfig(file)).await?;
+    let Err(why) = context.configuration.wait_for(id).await else { return Ok(()) };
+    let in_force = context.configuration.version();
+    Err(match why {
+        Some(why) => {
+            let text = format!("version {in_force} stays in force on all nodes: {why}");
+            error_reply(ErrorCode::Refused, text, "")
+        }
+        None => failed("the members did not decide in time".to_owned()),
+    })
+}
+
+/// Refuses a file that was changed but has the version in force: no node would use the change.
+fn check_for_new_version(context: &Context, (found, _): &ReadFile) -> Result<(), Reply> {
+    if !context.configuration.state().lacks_new_version(found) {
+        return Ok(());
+    }
+    let (file, version) = (context.configuration.path().display(), found.config.config_version);
+    let text = format!("{file} was changed, but it still has version {version}, which is in force");
+    Err(stale_file(context, text))
+}
+
+/// The advice is careful: an old file with a higher version would revert what the cluster changed
+/// since.
+fn stale_file(context: &Context, text: String) -> Reply {
+    let file = context.configuration.path().display();
+    let advice = format!(
+        "change the present configuration with `ccs_tool edit`; or see `ccs_tool diff {file}`, and \
+         raise config_version in {file}"
+    );
+    error_reply(ErrorCode::Invalid, text, &advice)
+}
+
+fn missing_version(context: &Context, requested: u64, found: u64) -> Reply {
+    let file = context.configuration.path().display();
+    error_reply(
+        ErrorCode::Invalid,
+        format!("version {requested} was requested, but {file} on this node has version {found}"),
+        "copy the new file to this node first, or omit the number to use the version of this file",
+    )
+}

@@ -1,0 +1,105 @@
+//! Writes the configuration in force to the state directory, and to the files that other programs
+//! read.
+
+use crate::{
+    blocking::in_thread,
+    configuration::{ActiveConfig, difference_text::difference_text},
+    context::Context,
+};
+use cman_io::{regular_file, replace_file};
+use std::{io, path::Path};
+
+/// The configuration in force survives a restart from now on, and other programs read it. `switch`:
+/// what changed, if this is the first attempt. A removed node keeps the files that name it: a
+/// quorum may need its votes after a restart.
+pub(super) async fn write_files(context: &Context, switch: Option<&ActiveConfig>) {
+    if context.configuration.config().node(context.startup.own_node.id).is_none() {
+        return;
+    }
+    // Without agreement it is a file that was copied, and stays one.
+    if context.configuration.state().is_agreed() {
+        store_agreed(context, switch.map(|active| active.earlier)).await;
+    }
+    // What the cluster never agreed on may contain a change that an operator wants to repeat.
+    let known = switch.filter(|active| active.earlier_agreed);
+    write_operators_file(context, known.map(|active| active.earlier_content.clone())).await;
+    context.write_corosync_file().await;
+}
+
+/// `earlier`: the version before it.
+async fn store_agreed(context: &Context, earlier: Option<u64>) {
+    let storage = context.configuration.storage().clone();
+    let content = context.configuration.state().content().to_vec();
+    let stored = in_thread(move || match earlier {
+        None if storage.agreed().as_ref() == Some(&content) => Ok(()),
+        _ => storage.store_agreed(&content, earlier),
+    });
+    let problem = stored.await.err().map(|error| {
+        let version = context.configuration.version();
+        format!(
+            "version {version} of the configuration is in force, but cannot be stored on this \
+             node: {error}; free some space in {}",
+            context.startup.state_dir
+        )
+    });
+    let problem = problem.inspect(|problem| tracing::warn!("{problem}"));
+    context.configuration.state().set_disk_problem(problem);
+}
+
+/// A newer file stays: it waits to be proposed. `earlier`: what the cluster agreed on before.
+async fn write_operators_file(context: &Context, earlier: Option<Vec<u8>>) {
+    let path = context.configuration.path().to_owned();
+    let version = context.configuration.version();
+    let content = context.configuration.state().content().to_vec();
+    let written = in_thread({
+        let path = path.clone();
+        move || write_unless_newer(&path, version, &content, earlier.as_deref())
+    });
+    let problem = written.await.err().map(|error| {
+        format!(
+            "version {version} of the configuration is in force, but cannot be written to {}, \
+             which other programs read: {error}",
+            path.display()
+        )
+    });
+    let problem = problem.inspect(|problem| tracing::warn!("{problem}"));
+    context.configuration.state().set_file_problem(problem);
+}
+
+fn write_unless_newer(
+    path: &Path,
+    version: u64,
+    content: &[u8],
+    earlier: Option<&[u8]>,
+) -> io::Result<()> {
+    let Some(found) = regular_file::if_exists(regular_file::read(path, u64::MAX))? else {
+        return replace_file::replace(path, None, content);
+    };
+    if found == content {
+        return Ok(());
+    }
+    let found_version = cman_config::parse("", &found).map(|found| found.config.config_version);
+    if found_version.as_ref().is_ok_and(|found| *found > version) {
+        return Ok(());
+    }
+    if earlier != Some(&found) {
+        keep_replaced(path, version, &found, content)?;
+    }
+    replace_file::replace(path, Some(&found), content)
+}
+
+/// This node never ran with the file: it may contain a change that an operator wants to repeat.
+fn keep_replaced(path: &Path, version: u64, found: &[u8], content: &[u8]) -> io::Result<()> {
+    let differences = difference_text(found, content);
+    if differences.is_empty() {
+        return Ok(());
+    }
+    let kept = replace_file::keep(path)?;
+    tracing::warn!(
+        "{} is replaced by version {version}, which is in force; the former text is kept in {}; \
+         changes: {differences}",
+        path.display(),
+        kept.display()
+    );
+    Ok(())
+}

@@ -1,0 +1,118 @@
+//! Reads the configurations and the keys that a node has, and chooses those with which it starts
+//! (CF-07).
+
+use crate::{
+    configuration::{
+        ConfigFileError,
+        cluster_keys::{ClusterKeys, ENCRYPTION_IS_OFF},
+        config_file::read_config_file,
+        selection::{ReadFile, Selection, select},
+        storage::ConfigStorage,
+    },
+    start::{args::Args, overrides::requests_no_configuration, own_node},
+    start_error::StartError,
+};
+use cman_config::{Config, NodeConfig, Overrides};
+use cman_types::NodeId;
+use std::io;
+
+/// What the files and the command line determine.
+pub(super) struct InitialConfig {
+    /// The file with which the node starts, and where it comes from.
+    pub(super) selection: Selection,
+    /// What the node runs with: that file with the overrides of the command line.
+    pub(super) config: Config,
+    /// The operator's file, if the cluster may have agreed on it while this node was off.
+    pub(super) newer: Option<Config>,
+    /// Earlier versions, which absent nodes may still have, the newest first.
+    pub(super) earlier: Vec<Config>,
+    pub(super) own_node: NodeConfig,
+    /// The id of this node in the configuration, which the command line may override.
+    pub(super) configured_id: NodeId,
+    pub(super) keys: ClusterKeys,
+}
+
+/// Reads the files. It changes none.
+///
+/// # Errors
+/// The first problem. For the configuration, all problems at once.
+pub(super) fn read(args: &Args) -> Result<InitialConfig, StartError> {
+    if requests_no_configuration() {
+        return Err(StartError::NoConfiguration);
+    }
+    let storage = ConfigStorage::new(&args.state_dir);
+    let agreed = storage.agreed().and_then(|content| {
+        let parsed = cman_config::parse(&storage.agreed_path().to_string_lossy(), &content);
+        Some((parsed.inspect_err(|problems| tracing::warn!("{problems}")).ok()?, content))
+    });
+    let file = read_config(args, &storage, agreed.as_ref())?;
+    let own_node = find_own_node(args, &file, agreed.as_ref())?;
+    let selection = select(file, agreed, |config| config.node(own_node.id).is_some());
+    // Its votes may differ.
+    let own_node = selection.config.config.node(own_node.id).cloned().unwrap_or(own_node);
+    let configured_id = own_node.id;
+    let overrides: Overrides = args.overrides.clone().into();
+    if overrides != Overrides::default() {
+        tracing::warn!(
+            "options or the environment override {} on this node; the other nodes must use the \
+             same values",
+            args.config.display()
+        );
+    }
+    let overridden = |config: &Config| config.clone().overridden(own_node.clone(), &overrides);
+    let newer = selection.newer().and_then(|newer| Some(overridden(newer).ok()?.0));
+    let (config, own_node) = overridden(&selection.config.config)?;
+    let earlier = storage.earlier().into_iter();
+    let earlier = earlier.filter_map(|content| Some(cman_config::parse("", &content).ok()?.config));
+    let earlier: Vec<_> = earlier.filter(|old| old.cluster_name == config.cluster_name).collect();
+    if !config.encryption {
+        tracing::warn!("{ENCRYPTION_IS_OFF}");
+    }
+    let keys = ClusterKeys::read(args.keyfile.clone(), &config, newer.as_ref(), &earlier)?;
+    Ok(InitialConfig { selection, config, newer, earlier, own_node, configured_id, keys })
+}
+
+/// Reads the operator's file. If it cannot be used, the node begins with what its cluster agreed
+/// on, which also replaces the file later. It does not join if the operator removed the file.
+fn read_config(
+    args: &Args,
+    storage: &ConfigStorage,
+    agreed: Option<&ReadFile>,
+) -> Result<ReadFile, StartError> {
+    let (parsed, content) = match (read_config_file(&args.config), agreed) {
+        (Err(ConfigFileError::Invalid(problems)), Some(agreed)) => {
+            tracing::warn!(
+                "this node uses what its cluster agreed on, because the configuration cannot be \
+                 used:\n{}",
+                problems.to_string().trim_end()
+            );
+            return Ok(agreed.clone());
+        }
+        (Err(ConfigFileError::Read { path, source }), Some(_))
+            if source.kind() == io::ErrorKind::NotFound =>
+        {
+            return Err(StartError::ConfigRemoved { path, source, agreed: storage.agreed_path() });
+        }
+        (file, _) => file?,
+    };
+    if !parsed.warnings.is_empty() {
+        tracing::warn!("{}", parsed.warnings.to_string().trim_end());
+    }
+    Ok((parsed, content))
+}
+
+/// Who this node is: by what the cluster agreed on, unless the file is newer. Another file may give
+/// it another id, or not name it.
+fn find_own_node(
+    args: &Args,
+    (file, _): &ReadFile,
+    agreed: Option<&ReadFile>,
+) -> Result<NodeConfig, StartError> {
+    let is_older = |(agreed, _): &&ReadFile| {
+        agreed.config.cluster_name == file.config.cluster_name
+            && agreed.config.config_version >= file.config.config_version
+    };
+    let agreed = agreed.filter(is_older);
+    let found = agreed.and_then(|(agreed, _)| own_node::find(args, &agreed.config).ok());
+    found.map_or_else(|| own_node::find(args, &file.config), Ok)
+}
