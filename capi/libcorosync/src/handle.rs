@@ -24,6 +24,11 @@ pub(crate) trait Library: Sized + 'static {
 
     /// Passes an event to its callback. `id` is the handle as the program knows it.
     fn deliver(&self, id: u64, message: Message);
+
+    /// Ends what belongs to a handle, before its connections close.
+    fn end(_handle: &Handle<Self>, _id: u64) -> Result<()> {
+        Ok(())
+    }
 }
 
 /// A handle.
@@ -72,16 +77,27 @@ pub(crate) fn initialize<L: Library>(
 }
 
 /// Finalizes a handle. Calls that are in progress, in this thread or another, end soon.
-pub(crate) fn finalize<L: Library>(id: u64) -> Result<()> {
-    let handle = L::table().remove(id)?;
-    handle.is_finalized.store(true, Ordering::Release);
-    handle.connection.close();
-    Ok(())
+pub(crate) fn finalize<L: Library>(id: u64) -> c_int {
+    with::<L>(id, |handle| {
+        let ended = L::end(handle, id);
+        L::table().remove(id)?;
+        handle.is_finalized.store(true, Ordering::Release);
+        handle.connection.close();
+        ended
+    })
 }
 
 /// Exports the functions that are the same in each library, under the names of one library.
 macro_rules! export_common_functions {
-    ($library:ty: $fd_get:ident, $dispatch:ident $(, $context_get:ident, $context_set:ident)?) => {
+    (
+        $library:ty: $finalize:ident, $fd_get:ident, $dispatch:ident
+        $(, $context_get:ident, $context_set:ident)?
+    ) => {
+        #[unsafe(no_mangle)]
+        extern "C" fn $finalize(id: u64) -> c_int {
+            handle::finalize::<$library>(id)
+        }
+
         #[unsafe(no_mangle)]
         extern "C" fn $fd_get(id: u64, fd: Out<c_int>) -> c_int {
             handle::with::<$library>(id, |handle| fd.put(handle.connection.fd()))

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     connection::Connection,
-    error::{Error, run},
+    error::Error,
     guard::set_errno,
     handle::{self, Handle, export_common_functions},
     pointer::{In, Out, Text},
@@ -42,12 +42,7 @@ extern "C" fn corosync_cfg_initialize(id: Out<u64>, callbacks: In<Callbacks>) ->
     })
 }
 
-export_common_functions!(Cfg: corosync_cfg_fd_get, corosync_cfg_dispatch);
-
-#[unsafe(no_mangle)]
-extern "C" fn corosync_cfg_finalize(id: u64) -> c_int {
-    run(|| handle::finalize::<Cfg>(id))
-}
+export_common_functions!(Cfg: corosync_cfg_finalize, corosync_cfg_fd_get, corosync_cfg_dispatch);
 
 #[unsafe(no_mangle)]
 extern "C" fn corosync_cfg_local_get(id: u64, node: Out<c_uint>) -> c_int {

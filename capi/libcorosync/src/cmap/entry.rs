@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     connection::Connection,
-    error::{Error, run},
+    error::Error,
     guard::lock,
     handle::{self, Handle, export_common_functions},
     pointer::{In, Out, Text},
@@ -44,12 +44,9 @@ fn initialize(id: Out<u64>, map: Map) -> c_int {
     })
 }
 
-export_common_functions!(Cmap: cmap_fd_get, cmap_dispatch, cmap_context_get, cmap_context_set);
-
-#[unsafe(no_mangle)]
-extern "C" fn cmap_finalize(id: u64) -> c_int {
-    run(|| handle::finalize::<Cmap>(id))
-}
+export_common_functions!(
+    Cmap: cmap_finalize, cmap_fd_get, cmap_dispatch, cmap_context_get, cmap_context_set
+);
 
 #[unsafe(no_mangle)]
 extern "C" fn cmap_set(id: u64, key: Text, value: In<u8>, len: usize, kind: c_int) -> c_int {

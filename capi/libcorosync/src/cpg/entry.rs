@@ -2,15 +2,15 @@
 
 use super::{
     Cpg,
-    events::{Callbacks, RingEvents},
+    events::RingEvents,
     iteration::{ITERATIONS, Iteration, Selection},
-    layouts::{self, Address, Description, ModelV1, Name, Part},
+    layouts::{Address, Callbacks, Description, ModelV1, Name, Part},
 };
 use crate::{
     connection::Connection,
     error::{Error, Result, run},
     guard::lock,
-    handle::{self, Handle, Library as _, export_common_functions},
+    handle::{self, Handle, export_common_functions},
     pointer::{In, Out},
 };
 use bytes::Bytes;
@@ -35,10 +35,10 @@ const ATOMIC_MESSAGE_SIZE: u32 = (1 << 20) - 1024;
 const PARTS_MAX: usize = 1024;
 
 #[unsafe(no_mangle)]
-extern "C" fn cpg_initialize(id: Out<u64>, callbacks: In<layouts::Callbacks>) -> c_int {
+extern "C" fn cpg_initialize(id: Out<u64>, callbacks: In<Callbacks>) -> c_int {
     handle::initialize(id, || {
-        let layouts::Callbacks { deliver, confchg } = callbacks.read().unwrap_or_default();
-        open(Callbacks { deliver, confchg, totem_confchg: None }, false, ptr::null_mut())
+        let Callbacks { deliver, confchg } = callbacks.read().unwrap_or_default();
+        open(ModelV1 { deliver, confchg, ..ModelV1::default() }, ptr::null_mut())
     })
 }
 
@@ -50,20 +50,19 @@ extern "C" fn cpg_model_initialize(
     context: *mut c_void,
 ) -> c_int {
     handle::initialize(id, || {
-        let ModelV1 { deliver, confchg, totem_confchg, flags, .. } =
-            data.read().unwrap_or_default();
-        if model != MODEL_V1 || flags & !DELIVER_INITIAL_RING != 0 {
+        let data = data.read().unwrap_or_default();
+        if model != MODEL_V1 || data.flags & !DELIVER_INITIAL_RING != 0 {
             return Err(Error::INVALID_PARAM);
         }
-        open(Callbacks { deliver, confchg, totem_confchg }, flags != 0, context)
+        open(data, context)
     })
 }
 
-fn open(callbacks: Callbacks, repeat_ring: bool, context: *mut c_void) -> Result<Handle<Cpg>> {
+fn open(callbacks: ModelV1, context: *mut c_void) -> Result<Handle<Cpg>> {
     let connection = Connection::open("libcpg", true)?;
     // Without a callback there are no events, so that the program is not woken for nothing.
     let rings = if callbacks.totem_confchg.is_some() {
-        RingEvents::new(connection.ring(CorosyncRequest::WatchRings)?, repeat_ring)
+        RingEvents::new(connection.ring(CorosyncRequest::WatchRings)?, callbacks.flags != 0)
     } else {
         RingEvents::default()
     };
@@ -72,17 +71,9 @@ fn open(callbacks: Callbacks, repeat_ring: bool, context: *mut c_void) -> Result
     Ok(Handle::new(connection, cpg, context))
 }
 
-export_common_functions!(Cpg: cpg_fd_get, cpg_dispatch, cpg_context_get, cpg_context_set);
-
-#[unsafe(no_mangle)]
-extern "C" fn cpg_finalize(id: u64) -> c_int {
-    run(|| {
-        let ended = Cpg::table().find(id)?.end_memberships();
-        ITERATIONS.retain(|iteration| iteration.owner != id);
-        handle::finalize::<Cpg>(id)?;
-        ended
-    })
-}
+export_common_functions!(
+    Cpg: cpg_finalize, cpg_fd_get, cpg_dispatch, cpg_context_get, cpg_context_set
+);
 
 #[unsafe(no_mangle)]
 extern "C" fn cpg_join(id: u64, group: In<Name>) -> c_int {

@@ -2,7 +2,7 @@
 
 use super::{
     Cpg,
-    layouts::{Address, Confchg, Deliver, Name, TotemConfchg},
+    layouts::{Address, ModelV1, Name},
 };
 use crate::{
     connection::{Connection, Received},
@@ -15,14 +15,6 @@ use cman_client::ipc::{
     CorosyncEvent, GroupConfig, GroupEvent, GroupMessage, Message, corosync::Ring,
 };
 use cman_types::Process;
-
-/// The functions of the program.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Callbacks {
-    pub(super) deliver: Option<Deliver>,
-    pub(super) confchg: Option<Confchg>,
-    pub(super) totem_confchg: Option<TotemConfchg>,
-}
 
 /// The rings that the program has seen. On request it receives the current one a second time, after
 /// the change with which it joins a group.
@@ -87,7 +79,7 @@ fn is_own_join(cpg: &Cpg, connection: &Connection, received: &Received) -> bool 
     config.joined.iter().any(|(process, _)| own(process))
 }
 
-impl Callbacks {
+impl ModelV1 {
     /// Passes an event to its callback. An event without a callback is dropped.
     pub(super) fn deliver(&self, id: u64, message: Message) {
         match message {

@@ -24,7 +24,8 @@ use crate::{
 };
 use buffers::Buffers;
 use cman_client::ipc::Message;
-use events::{Callbacks, RingEvents};
+use events::RingEvents;
+use layouts::ModelV1;
 use membership::Membership;
 use std::sync::Mutex;
 
@@ -33,7 +34,8 @@ static HANDLES: Table<Handle<Cpg>> = Table::new();
 /// The part of a handle that only this library has.
 #[derive(Debug)]
 pub(crate) struct Cpg {
-    callbacks: Callbacks,
+    /// The functions of the program.
+    callbacks: ModelV1,
     membership: Mutex<Membership>,
     rings: Mutex<RingEvents>,
     buffers: Mutex<Buffers>,
@@ -50,5 +52,10 @@ impl Library for Cpg {
 
     fn deliver(&self, id: u64, message: Message) {
         self.callbacks.deliver(id, message);
+    }
+
+    fn end(handle: &Handle<Self>, id: u64) -> Result<()> {
+        iteration::ITERATIONS.retain(|iteration| iteration.owner != id);
+        handle.end_memberships()
     }
 }

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     connection::Connection,
-    error::{Error, Result, run},
+    error::{Error, Result},
     handle::{self, Handle, export_common_functions},
     pointer::{In, Out},
     tracking::Tracking,
@@ -68,12 +68,9 @@ fn open(
     Ok(Handle::new(connection, quorum, context))
 }
 
-export_common_functions!(Quorum: quorum_fd_get, quorum_dispatch, quorum_context_get, quorum_context_set);
-
-#[unsafe(no_mangle)]
-extern "C" fn quorum_finalize(id: u64) -> c_int {
-    run(|| handle::finalize::<Quorum>(id))
-}
+export_common_functions!(
+    Quorum: quorum_finalize, quorum_fd_get, quorum_dispatch, quorum_context_get, quorum_context_set
+);
 
 #[unsafe(no_mangle)]
 extern "C" fn quorum_getquorate(id: u64, quorate: Out<c_int>) -> c_int {

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     connection::Connection,
-    error::{Error, Result, run},
+    error::{Error, Result},
     handle::{self, Handle, export_common_functions},
     pointer::{In, Out, Text},
     ring_id::RingId,
@@ -44,12 +44,10 @@ fn open(callbacks: Callbacks, extra_info: Option<ExtraInfoNotify>) -> Result<Han
     Ok(Handle::new(Connection::open("libvotequorum", false)?, votequorum, ptr::null_mut()))
 }
 
-export_common_functions!(Votequorum: votequorum_fd_get, votequorum_dispatch, votequorum_context_get, votequorum_context_set);
-
-#[unsafe(no_mangle)]
-extern "C" fn votequorum_finalize(id: u64) -> c_int {
-    run(|| handle::finalize::<Votequorum>(id))
-}
+export_common_functions!(
+    Votequorum: votequorum_finalize, votequorum_fd_get, votequorum_dispatch,
+    votequorum_context_get, votequorum_context_set
+);
 
 #[unsafe(no_mangle)]
 extern "C" fn votequorum_getinfo(id: u64, node: c_uint, info: Out<Info>) -> c_int {
