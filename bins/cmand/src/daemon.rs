@@ -133,6 +133,7 @@ fn start(
     let (inbox, outbox) = (Inbox::new(engine.waker.clone()), Outbox::default());
     let disk = start_disk(state_dir, engine.clone())?;
     resolve_peers(&prepared, &engine)?;
+    let local_addresses = interfaces()?.into_iter().map(|interface| interface.address).collect();
     let (recorder, record_thread, node) = create_node(args, &prepared)?;
     let lease = Arc::new(prepared.lease);
     let companion = Companion::start(&args.run_dir)
@@ -149,7 +150,7 @@ fn start(
         record_outputs: args.record.is_some(),
         incarnation: prepared.incarnation,
         boot_id: prepared.boot_id,
-        local_addresses: interfaces()?.into_iter().map(|interface| interface.address).collect(),
+        local_addresses,
         waker: engine.waker.clone(),
         timer: Timer::new()?,
         commands: queue,

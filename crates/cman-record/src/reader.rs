@@ -6,7 +6,7 @@ use crate::{
 };
 use cman_types::Instant;
 use cman_wire::{Field, WireError, field::read_all};
-use std::io::{self, ErrorKind, Read};
+use std::io::{self, Read};
 
 /// The most bytes that a record may have after its head: one message and its fields.
 const CONTENT_MAX: usize = (16 << 20) + 1024;
@@ -169,12 +169,7 @@ impl<R: Read> Reader<R> {
 
     /// Reads `count` more bytes, or all that are left. Returns their number.
     fn more(&mut self, count: usize) -> Result<usize, ReadError> {
-        loop {
-            match self.source.by_ref().take(as_u64(count)).read_to_end(&mut self.chunk) {
-                Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                read => return Ok(read?),
-            }
-        }
+        Ok(self.source.by_ref().take(as_u64(count)).read_to_end(&mut self.chunk)?)
     }
 
     /// Removes the check, which begins at `size`, from the chunk. Returns `None` if it does not

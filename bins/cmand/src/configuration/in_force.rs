@@ -3,7 +3,7 @@
 use super::restart_reasons::differences;
 use cman_config::{Config, Fencing, Parsed};
 use cman_types::{ConfigId, NodeId};
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
 
 #[derive(Debug)]
 pub(crate) struct ConfigState {
@@ -19,12 +19,8 @@ pub(crate) struct ConfigState {
     content: Vec<u8>,
     /// Whether the cluster agreed on it.
     agreed: bool,
-    /// What was in force since the start.
-    history: BTreeSet<ConfigId>,
     /// Stored, and not in force.
     next: Option<StoredConfig>,
-    /// What was refused last, and why.
-    refused: Option<(ConfigId, String)>,
     /// Changes that need a restart.
     restart_reasons: Vec<String>,
     /// Why the configuration in force could not be written to disk.
@@ -72,9 +68,7 @@ impl ConfigState {
             fencing: in_force.fencing.clone(),
             content,
             agreed: false,
-            history: BTreeSet::new(),
             next: None,
-            refused: None,
             restart_reasons: Vec::new(),
             disk_problem: None,
             file_problem: None,
@@ -122,11 +116,6 @@ impl ConfigState {
             && found.content_hash != self.content_hash
     }
 
-    /// Whether the members switched to this configuration, since this node started.
-    pub(super) fn was_in_force(&self, id: ConfigId) -> bool {
-        self.history.contains(&id)
-    }
-
     /// A problem that needs an operator.
     pub(super) fn alarm(&self) -> Option<String> {
         self.disk_problem
@@ -152,14 +141,6 @@ impl ConfigState {
         self.next = Some(next);
     }
 
-    pub(crate) fn refuse(&mut self, id: ConfigId, why: String) {
-        self.refused = Some((id, why));
-    }
-
-    pub(super) fn take_refusal(&mut self, id: ConfigId) -> Option<String> {
-        self.refused.take_if(|(refused, _)| *refused == id).map(|(_, why)| why)
-    }
-
     /// The node switched to this configuration, which it has stored.
     pub(crate) fn switch(&mut self, id: ConfigId, agreed: bool) -> Option<ActiveConfig> {
         let StoredConfig { parsed, content, .. } = self.next.take_if(|next| next.id == id)?;
@@ -169,7 +150,6 @@ impl ConfigState {
         self.config = Arc::new(parsed.config);
         self.content_hash = parsed.content_hash;
         self.fencing = parsed.fencing;
-        self.history.insert(id);
         let earlier_content = std::mem::replace(&mut self.content, content);
         let earlier_agreed = std::mem::replace(&mut self.agreed, agreed);
         let restart_free = self.restart_reasons.is_empty();
@@ -235,7 +215,6 @@ mod tests {
         assert_eq!(active.text, "version 6 of cluster.conf is in force");
         assert_eq!(state.config().token.as_millis(), 700);
         assert_eq!((state.alarm(), state.switch(id(6), true)), (None, None));
-        assert!(state.was_in_force(id(6)) && !state.was_in_force(ConfigId { hash: 2, ..id(6) }));
     }
 
     #[test]
@@ -250,16 +229,6 @@ mod tests {
         state.store(stored(7, ""));
         state.switch(id(7), true);
         assert_eq!(state.alarm(), None, "relative to the start");
-    }
-
-    #[test]
-    fn a_refusal_is_returned_once() {
-        let mut state = state();
-        state.store(stored(6, ""));
-        state.refuse(id(6), "no".into());
-        assert_eq!(state.take_refusal(id(7)), None);
-        assert_eq!(state.take_refusal(id(6)), Some("no".into()));
-        assert_eq!(state.take_refusal(id(6)), None);
     }
 
     #[test]

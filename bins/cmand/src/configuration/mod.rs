@@ -8,6 +8,7 @@
 //! | [`difference_text`] | what is different in two configurations, for the log |
 //! | [`cluster_keys`], [`key_file`] | the cluster's keys on this node, and their file |
 //! | [`selection`] | the configuration with which a node starts |
+//! | [`own_proposal`] | the configuration that this node proposes |
 //! | [`storage`] | configurations in the state directory |
 //! | [`in_force`] | the configuration in force, and the one that may follow |
 
@@ -17,6 +18,7 @@ pub(crate) mod difference_text;
 pub(crate) mod for_node;
 mod in_force;
 pub(crate) mod key_file;
+mod own_proposal;
 mod restart_reasons;
 pub(crate) mod selection;
 pub(crate) mod storage;
@@ -30,17 +32,14 @@ use cman_io::lock::{Guard, Lock};
 use cman_node::ConfigFile;
 use cman_types::{ConfigId, NodeId};
 use in_force::ConfigState;
+use own_proposal::OwnProposal;
 use selection::{ReadFile, Selection};
 use std::{
     path::{Path, PathBuf},
     sync::Arc,
-    time::Duration,
 };
 use storage::ConfigStorage;
-use tokio::sync::{Notify, mpsc};
-
-/// The node reports the end of a proposal earlier. Then the disk may be slow.
-const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(60);
+use tokio::sync::mpsc;
 
 /// The configuration, shared by all tasks of the service thread.
 #[derive(Debug)]
@@ -52,10 +51,7 @@ pub(crate) struct Configuration {
     next_tasks: tokio::sync::Mutex<mpsc::UnboundedReceiver<ConfigTask>>,
     /// The operator's file at the start, until the node proposes it.
     started_file: Lock<Option<ReadFile>>,
-    /// This node makes one proposal at a time.
-    proposing: tokio::sync::Mutex<()>,
-    /// Notified when a proposal has ended.
-    ended: Notify,
+    pub(crate) own_proposal: OwnProposal,
 }
 
 /// What the node reports about configurations.
@@ -92,8 +88,7 @@ impl Configuration {
             tasks,
             next_tasks: next_tasks.into(),
             started_file: Some(file).into(),
-            proposing: tokio::sync::Mutex::new(()),
-            ended: Notify::new(),
+            own_proposal: OwnProposal::default(),
         }
     }
 
@@ -144,41 +139,6 @@ impl Configuration {
     pub(crate) fn take_started_file(&self) -> Option<ReadFile> {
         let file = self.started_file.lock().take();
         file.filter(|(parsed, _)| parsed.config.config_version > self.version())
-    }
-
-    /// Waits until no other proposal of this node is open.
-    pub(crate) async fn begin_proposal(&self) -> tokio::sync::MutexGuard<'_, ()> {
-        self.proposing.lock().await
-    }
-
-    /// Waits until the members switched to this configuration, or refused it.
-    ///
-    /// # Errors
-    /// Why they do not switch, or nothing if there was no answer in time.
-    pub(crate) async fn wait_for(&self, id: ConfigId) -> Result<(), Option<String>> {
-        let ended = async {
-            loop {
-                let mut notified = std::pin::pin!(self.ended.notified());
-                notified.as_mut().enable();
-                if self.state().was_in_force(id) {
-                    return Ok(());
-                }
-                if let Some(why) = self.state().take_refusal(id) {
-                    return Err(Some(why));
-                }
-                notified.await;
-            }
-        };
-        tokio::time::timeout(PROPOSAL_TIMEOUT, ended).await.unwrap_or(Err(None))
-    }
-
-    pub(crate) fn forget_refusal(&self, id: ConfigId) {
-        self.state().take_refusal(id);
-    }
-
-    /// Wakes those that wait for the end of a proposal.
-    pub(crate) fn notify_ended(&self) {
-        self.ended.notify_waiters();
     }
 
     /// The guard must not be held across an `await`.

@@ -100,7 +100,7 @@ async fn on_switched(context: &Arc<Context>, id: ConfigId, agreed: bool) {
     {
         tracing::warn!("cannot resolve the names of new nodes: {error}");
     }
-    context.configuration.notify_ended();
+    context.configuration.own_proposal.on_decision(id, Ok(()));
     context.events.subscribers.publish(Topic::State, &Message::Notice(Notice::Config { version }));
     let config_event =
         ConfigEvent { config_version: version, other: None, text: active.text + key };
@@ -113,8 +113,7 @@ fn on_refused(context: &Context, id: ConfigId, by: NodeId, reason: &str) {
     let why = format!("{name}: {reason}");
     let version = id.version;
     tracing::warn!("version {version} of the configuration does not come into force: {why}");
-    context.configuration.state().refuse(id, why);
-    context.configuration.notify_ended();
+    context.configuration.own_proposal.on_decision(id, Err(why));
 }
 
 /// What the command line overrides stays so until the daemon ends.

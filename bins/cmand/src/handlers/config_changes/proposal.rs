@@ -10,10 +10,13 @@ use cman_config::Parsed;
 use cman_ipc::{ErrorCode, Reply};
 use cman_node::Command;
 use std::{sync::Arc, time::Duration};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 /// How long a refused file of the operator waits for the next attempt.
 const PROPOSE_AGAIN_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The node reports the end of a proposal earlier. Then the disk may be slow.
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The largest configuration that the cluster distributes, in bytes.
 const CONTENT_MAX: usize = 1_000_000;
@@ -89,20 +92,17 @@ async fn propose(context: &Context, mut parsed: Parsed, content: Vec<u8>) -> Res
     }
     let failed = |why| error_reply(ErrorCode::Failed, why, "");
     parsed.config = overridden(context, parsed.config).map_err(failed)?;
-    let _others_wait = context.configuration.begin_proposal().await;
+    let _others_wait = context.configuration.own_proposal.wait_for_turn().await;
     let file = context.keys.seal_proposal(&parsed, &content).map_err(failed)?;
-    let id = file.id;
-    // An earlier proposal may have been refused.
-    context.configuration.forget_refusal(id);
+    let decision = context.configuration.own_proposal.next_decision(file.id);
     run_command(context, Command::ProposeConfig(file)).await?;
-    let Err(why) = context.configuration.wait_for(id).await else { return Ok(()) };
-    let in_force = context.configuration.version();
-    Err(match why {
-        Some(why) => {
-            let text = format!("version {in_force} stays in force on all nodes: {why}");
-            error_reply(ErrorCode::Refused, text, "")
-        }
-        None => failed("the members did not decide in time".to_owned()),
+    let Ok(Ok(decision)) = timeout(PROPOSAL_TIMEOUT, decision).await else {
+        return Err(failed("the members did not decide in time".to_owned()));
+    };
+    decision.map_err(|why| {
+        let in_force = context.configuration.version();
+        let text = format!("version {in_force} stays in force on all nodes: {why}");
+        error_reply(ErrorCode::Refused, text, "")
     })
 }
 
