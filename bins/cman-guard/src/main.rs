@@ -14,7 +14,7 @@ mod programs;
 
 use clap::Parser;
 use cman_client::{environment, ipc::paths};
-use cman_config::{FILE_SIZE_MAX, GuardConfig};
+use cman_config::{CONFIG_ENV, CONFIG_FILE, FILE_SIZE_MAX, GuardConfig};
 use cman_io::{clock, lease_page::LeaseReader, regular_file, sched, watchdog::Watchdog};
 use cman_quorum::guard::{Decision, Guard, INTERVAL};
 use cman_types::Instant;
@@ -42,8 +42,8 @@ use std::{
 )]
 struct Cli {
     /// The configuration
-    #[arg(long, value_name = "FILE", default_value = "/etc/cluster/cluster.conf")]
-    #[arg(env = "CMAN_CONFIG", hide_env_values = true)]
+    #[arg(long, value_name = "FILE", default_value = CONFIG_FILE)]
+    #[arg(env = CONFIG_ENV, hide_env_values = true)]
     config: PathBuf,
     /// The directory with the daemon's sockets and lease page
     #[arg(long, value_name = "DIR", default_value = paths::RUN_DIR)]

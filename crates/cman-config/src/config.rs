@@ -12,8 +12,17 @@ use crate::{
     quorum_options::TieBreaker,
 };
 
+/// The configuration of a node, unless another file is named.
+pub const CONFIG_FILE: &str = "/etc/cluster/cluster.conf";
+/// The variable of the environment that names another file.
+pub const CONFIG_ENV: &str = "CMAN_CONFIG";
+/// The key of the cluster, unless another file is named.
+pub const KEY_FILE: &str = "/etc/cluster/cman.key";
+
 /// Longest name of a cluster, in bytes: what the C libraries have room for.
 pub(crate) const CLUSTER_NAME_MAX: usize = 16;
+/// The largest node id: programs written against the C libraries see a signed number of 32 bits.
+pub const NODE_ID_MAX: u32 = 2_147_483_647;
 /// How many links a multicast may pass where nothing is given: it stays on the first.
 pub const MULTICAST_TTL_DEFAULT: u8 = 1;
 /// The control port where none is given. The data port is one below.
@@ -156,10 +165,7 @@ impl Config {
     /// same family, else the default of the cluster id, 239.192.x.y or ff15::id.
     #[must_use]
     pub fn multicast_for(&self, ip: IpAddr) -> IpAddr {
-        match self.multicast {
-            Some(given) if given.is_ipv4() == ip.is_ipv4() => given,
-            _ => default_multicast(self.cluster_id, ip),
-        }
+        given_or_default(self.multicast, self.cluster_id, ip)
     }
 
     /// The multicast group that a node with this address uses; `None` with unicast only.
@@ -174,10 +180,8 @@ impl Config {
     pub fn further_group(&self, at: usize, ip: IpAddr) -> Option<IpAddr> {
         let given = self.further_links.get(at)?.multicast;
         let number = u16::try_from(at + 1).unwrap_or_default();
-        (self.transport == Transport::Multicast).then(|| match given {
-            Some(given) if given.is_ipv4() == ip.is_ipv4() => given,
-            _ => default_multicast(self.cluster_id.wrapping_add(number), ip),
-        })
+        let group = given_or_default(given, self.cluster_id.wrapping_add(number), ip);
+        (self.transport == Transport::Multicast).then_some(group)
     }
 
     /// The votes that quorum is counted against, and whether one of two nodes suffices.
@@ -202,14 +206,16 @@ pub(crate) fn comparable(name: &str) -> String {
     }
 }
 
-/// The multicast address of a cluster that is given none: that of the cluster suite, whose last
-/// byte is the cluster id modulo 255, so that filters that were set up for it pass ours.
-fn default_multicast(cluster_id: u16, ip: IpAddr) -> IpAddr {
+/// The given multicast address if it is of the family of `ip`. The default is that of the cluster
+/// suite, whose last byte is the cluster id modulo 255, so that filters that were set up for it
+/// pass ours.
+fn given_or_default(given: Option<IpAddr>, cluster_id: u16, ip: IpAddr) -> IpAddr {
     let [high, _] = cluster_id.to_be_bytes();
     let low = u8::try_from(cluster_id % 255).unwrap_or_default();
-    match ip {
-        IpAddr::V4(_) => Ipv4Addr::new(239, 192, high, low).into(),
-        IpAddr::V6(_) => Ipv6Addr::new(0xff15, 0, 0, 0, 0, 0, 0, cluster_id).into(),
+    match (given, ip) {
+        (Some(given), _) if given.is_ipv4() == ip.is_ipv4() => given,
+        (_, IpAddr::V4(_)) => Ipv4Addr::new(239, 192, high, low).into(),
+        (_, IpAddr::V6(_)) => Ipv6Addr::new(0xff15, 0, 0, 0, 0, 0, 0, cluster_id).into(),
     }
 }
 

@@ -2,12 +2,13 @@
 
 use crate::{
     code::Code,
-    config::{DEVICE_POLL_MAX, NodeConfig, SHUTDOWN_TIMEOUT_MAX, Transport},
+    config::{DEVICE_POLL_MAX, NODE_ID_MAX, NodeConfig, SHUTDOWN_TIMEOUT_MAX, Transport},
     diagnostic::Findings,
     further_links::AltName,
     lookalikes::describe,
     text::shown,
-    value::{self, Number, Outside, child, choice, duration, reaches_other_machines, switch},
+    value::{self, Number, child, choice, duration, reaches_other_machines, switch},
+    votes::EXPECTED_MAX,
 };
 use cman_types::NodeId;
 use core::{net::IpAddr, time::Duration};
@@ -42,8 +43,7 @@ impl<'a, 'input> NodeRead<'a, 'input> {
             .and_then(|attribute| node_id(&attribute, findings));
         let altnames = AltName::read_all(element, findings);
         let votes = votes(element, findings);
-        let votes_only = value::optional(element, "votes_only", findings)
-            .is_some_and(|attribute| switch(&attribute, findings));
+        let votes_only = switch(element, "votes_only", findings);
         Self { element, id, name, address, votes, votes_only, altnames }
     }
 
@@ -65,16 +65,12 @@ fn votes(element: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<u32> {
     let Some(attribute) = value::optional(element, "votes", findings) else { return Some(1) };
     let help = "write votes=\"1\", or leave it out; votes=\"0\" for a node that does not count for \
                 quorum";
-    Number { range: 0..=65535, outside: Outside::Refused, unit: "", help }
-        .read(&attribute, findings)
+    Number::new(0..=65535, help).read(&attribute, findings)
 }
 
 fn node_id(attribute: &Attribute<'_, '_>, findings: &mut Findings<'_>) -> Option<NodeId> {
-    // Programs written against the C libraries see it as a signed number of 32 bits.
     let help = "give each node a small number of its own, such as nodeid=\"1\"";
-    Number { range: 1..=2_147_483_647, outside: Outside::Refused, unit: "", help }
-        .read(attribute, findings)
-        .and_then(NodeId::new)
+    Number::new(1..=NODE_ID_MAX, help).read(attribute, findings).and_then(NodeId::new)
 }
 
 pub(crate) fn node_name<'a>(
@@ -150,57 +146,44 @@ const DSCP_HELP: &str = "write the class of service that your network gives to c
                          such as ip_dscp=\"46\", or leave it out for 48 (CS6, network control)";
 const PORT_HELP: &str = "write port=\"5405\", or leave it out; the port below it is used as well";
 const VOTES_HELP: &str = "leave it out: it is then the sum of the votes of the nodes";
+const TTL_HELP: &str = "write the number of routers between the nodes plus one, such as ttl=\"2\", \
+                        or leave it out for 1";
 
 impl<'a, 'input> Cman<'a, 'input> {
-    pub(crate) fn read(element: Node<'a, 'input>, findings: &mut Findings<'_>) -> Self {
-        let transport = transport(element, findings);
-        let multicast = Multicast::read(element, transport, findings);
-        let mut given = |name: &str| value::optional(element, name, findings);
-        let (cluster_id, device_poll) = (given("cluster_id"), given("quorum_dev_poll"));
-        let (encryption, expected_votes) = (given("encryption"), given("expected_votes"));
-        let (keyfile, port) = (given("keyfile"), given("port"));
-        let (shutdown_timeout, two_node) = (given("shutdown_timeout"), given("two_node"));
-        let (wait_for_all, dscp) = (given("wait_for_all"), given("ip_dscp"));
-        let short = Duration::from_millis(1);
+    pub(crate) fn read(cman: Node<'a, 'input>, findings: &mut Findings<'_>) -> Self {
+        let transport = transport(cman, findings);
+        let multicast = child(cman, "multicast");
+        let ttl = Number::or_zero(1..=u8::MAX, TTL_HELP);
+        let expected_votes = Number::or_zero(1..=EXPECTED_MAX, VOTES_HELP);
+        let mut time = |name, longest, help| {
+            duration(cman, name, Duration::from_millis(1)..=longest, 1, help, findings)
+        };
         Self {
-            element: Some(element),
-            cluster_id: cluster_id.and_then(|attribute| self::cluster_id(&attribute, findings)),
-            device_poll: device_poll.and_then(|attribute| {
-                duration(&attribute, short..=DEVICE_POLL_MAX, 1, POLL_HELP, findings)
-            }),
-            dscp: dscp.and_then(|attribute| {
-                let (range, outside) = (0..=63, Outside::Refused);
-                Number { range, outside, unit: "", help: DSCP_HELP }.read(&attribute, findings)
-            }),
-            encryption: encryption.and_then(|attribute| {
-                choice(&attribute, &[("on", true), ("off", false)], findings)
-            }),
-            expected_votes: expected_votes.and_then(|attribute| {
-                let (range, outside) = (1..=2_147_483_647, Outside::ZeroIsDefault);
-                Number { range, outside, unit: "", help: VOTES_HELP }.read(&attribute, findings)
-            }),
-            keyfile: keyfile.and_then(|attribute| self::keyfile(&attribute, findings)),
-            multicast: multicast.address,
-            multicast_ttl: multicast.ttl,
-            port: port.map_or(multicast.port, |attribute| self::port(&attribute, findings)),
-            shutdown_timeout: shutdown_timeout.and_then(|attribute| {
-                duration(&attribute, short..=SHUTDOWN_TIMEOUT_MAX, 1, SHUTDOWN_HELP, findings)
-            }),
+            element: Some(cman),
+            device_poll: time("quorum_dev_poll", DEVICE_POLL_MAX, POLL_HELP),
+            shutdown_timeout: time("shutdown_timeout", SHUTDOWN_TIMEOUT_MAX, SHUTDOWN_HELP),
+            cluster_id: cluster_id(cman, findings),
+            dscp: Number::new(0..=63, DSCP_HELP).of(cman, "ip_dscp", findings),
+            encryption: choice(cman, "encryption", &[("on", true), ("off", false)], findings),
+            expected_votes: expected_votes.of(cman, "expected_votes", findings),
+            keyfile: keyfile(cman, findings),
+            multicast: multicast.and_then(|it| multicast_address(it, transport, findings)),
+            multicast_ttl: multicast.and_then(|it| ttl.of(it, "ttl", findings)),
+            port: port(cman, findings).or(multicast.and_then(|it| port(it, findings))),
             transport,
-            two_node: two_node.is_some_and(|attribute| switch(&attribute, findings)),
-            wait_for_all: wait_for_all
-                .and_then(|attribute| choice(&attribute, &[("1", true), ("0", false)], findings)),
+            two_node: switch(cman, "two_node", findings),
+            wait_for_all: choice(cman, "wait_for_all", &[("1", true), ("0", false)], findings),
         }
     }
 }
 
 /// The cluster suite kept the lower 16 bits of larger numbers.
-fn cluster_id(attribute: &Attribute<'_, '_>, findings: &mut Findings<'_>) -> Option<u16> {
+fn cluster_id(cman: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<u16> {
+    let attribute = value::optional(cman, "cluster_id", findings)?;
     let help = "leave it out: it then follows from the name of the cluster";
     let large = attribute.value().trim().parse::<u32>().ok().filter(|&id| id > u16::MAX.into());
     let Some(large) = large else {
-        return Number { range: 1..=u16::MAX, outside: Outside::ZeroIsDefault, unit: "", help }
-            .read(attribute, findings);
+        return Number::or_zero(1..=u16::MAX, help).read(&attribute, findings);
     };
     let [.., high, low] = large.to_be_bytes();
     let id = Some(u16::from_be_bytes([high, low])).filter(|&id| id > 0);
@@ -211,9 +194,8 @@ fn cluster_id(attribute: &Attribute<'_, '_>, findings: &mut Findings<'_>) -> Opt
     id
 }
 
-pub(crate) fn port(attribute: &Attribute<'_, '_>, findings: &mut Findings<'_>) -> Option<u16> {
-    Number { range: 2..=u16::MAX, outside: Outside::Refused, unit: "", help: PORT_HELP }
-        .read(attribute, findings)
+pub(crate) fn port(element: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<u16> {
+    Number::new(2..=u16::MAX, PORT_HELP).of(element, "port", findings)
 }
 
 /// How datagrams for all nodes travel. Two ways of the cluster suite are replaced: broadcasts, and
@@ -236,9 +218,9 @@ fn transport(cman: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<Transpor
         }
         // A node always finds out whom its multicasts do not reach.
         (Some(transport), _) if is(transport, &["auto"]) => Some(Transport::Multicast),
-        (Some(transport), _) => {
+        (Some(_), _) => {
             let transports = [("udp", Transport::Multicast), ("udpu", Transport::Unicast)];
-            let chosen = choice(transport, &transports, findings);
+            let chosen = choice(cman, "transport", &transports, findings);
             if let (Some(Transport::Multicast), Some(broadcast)) = (chosen, &broadcast) {
                 replaced(broadcast, TRANSPORT_DECIDES, findings);
             }
@@ -280,7 +262,8 @@ fn replaced(
     findings.report(Code::WayReplaced, attribute.range_value(), message, help);
 }
 
-fn keyfile(attribute: &Attribute<'_, '_>, findings: &mut Findings<'_>) -> Option<PathBuf> {
+fn keyfile(cman: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<PathBuf> {
+    let attribute = value::optional(cman, "keyfile", findings)?;
     let path = attribute.value();
     if path.starts_with('/') && !path.ends_with('/') && !path.chars().any(char::is_control) {
         return Some(PathBuf::from(path));
@@ -291,37 +274,17 @@ fn keyfile(attribute: &Attribute<'_, '_>, findings: &mut Findings<'_>) -> Option
     None
 }
 
-/// The content of `multicast`. Of several elements the first counts.
-#[derive(Default, Debug)]
-struct Multicast {
-    address: Option<IpAddr>,
-    port: Option<u16>,
-    ttl: Option<u8>,
-}
-
-impl Multicast {
-    fn read(cman: Node<'_, '_>, transport: Option<Transport>, findings: &mut Findings<'_>) -> Self {
-        let Some(element) = child(cman, "multicast") else { return Self::default() };
-        let address = value::optional(element, "addr", findings);
-        let port = value::optional(element, "port", findings);
-        let ttl = value::optional(element, "ttl", findings);
-        let help = "write an address such as addr=\"239.192.1.1\" or addr=\"ff15::1\", or leave it \
-                    out for the default";
-        let ttl_help = "write the number of routers between the nodes plus one, such as ttl=\"2\", \
-                        or leave it out for 1";
-        Self {
-            address: address.and_then(|attribute| match transport {
-                // It is not used in any case.
-                Some(Transport::Unicast) => {
-                    attribute.value().trim().parse().ok().filter(|&ip| reaches_other_machines(ip))
-                }
-                _ => value::multicast_address(&attribute, help, findings),
-            }),
-            port: port.and_then(|attribute| self::port(&attribute, findings)),
-            ttl: ttl.and_then(|attribute| {
-                let (range, outside) = (1..=u8::MAX, Outside::ZeroIsDefault);
-                Number { range, outside, unit: "", help: ttl_help }.read(&attribute, findings)
-            }),
-        }
+fn multicast_address(
+    multicast: Node<'_, '_>,
+    transport: Option<Transport>,
+    findings: &mut Findings<'_>,
+) -> Option<IpAddr> {
+    if transport == Some(Transport::Unicast) {
+        // It is not used in any case.
+        let given = value::optional(multicast, "addr", findings)?;
+        return given.value().trim().parse().ok().filter(|&ip| reaches_other_machines(ip));
     }
+    let help = "write an address such as addr=\"239.192.1.1\" or addr=\"ff15::1\", or leave it out \
+                for the default";
+    value::multicast_address(multicast, "addr", help, findings)
 }

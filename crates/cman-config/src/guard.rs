@@ -31,10 +31,8 @@ const STOP_HELP: &str = "write the seconds that programs have to stop when quoru
 pub(crate) fn read(root: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<GuardConfig> {
     let element = child(root, "guard")?;
     let mut seconds = |name, range, default, help| {
-        let found = value::optional(element, name, findings);
         let number = Number { range, outside: Outside::Refused, unit: " s", help };
-        let seconds = found.and_then(|found| number.read(&found, findings));
-        Duration::from_secs(seconds.unwrap_or(default))
+        Duration::from_secs(number.of(element, name, findings).unwrap_or(default))
     };
     let timeout = seconds("timeout", 2..=30, 5, TIMEOUT_HELP);
     let stop_time = seconds("stop_time", 1..=20, 2, STOP_HELP);

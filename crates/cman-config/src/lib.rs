@@ -21,10 +21,11 @@
 //! | `unused` | reports elements and attributes without effect |
 //! | `value` | one attribute: numbers, switches, addresses, with ranges |
 //! | `elements` | reads one `clusternode`, and `cman` |
-//! | `links` | further networks between the nodes: [`LinkConfig`] |
+//! | `further_links` | further networks between the nodes: [`LinkConfig`] |
 //! | `read`, `read_fencing` | convert the tree of elements into a [`Config`] and a [`Fencing`] |
 //! | `rules` | checks the relations between several values |
 //! | `votes` | computes the expected votes |
+//! | `guard` | what resets a machine without quorum: [`GuardConfig`] |
 //! | `quorum_device` | the quorum device on another machine: [`QuorumDevice`] |
 //! | `quorum_options` | options for quorum: [`TieBreaker`] |
 //! | `suggest` | finds the nearest known name for a misspelt one |
@@ -77,9 +78,9 @@ mod votes;
 
 pub use code::{Code, Severity};
 pub use config::{
-    Config, DEVICE_POLL_DEFAULT, DEVICE_POLL_MAX, LinkMode, MULTICAST_TTL_DEFAULT, NodeConfig,
-    PORT_DEFAULT, SHUTDOWN_TIMEOUT_DEFAULT, SHUTDOWN_TIMEOUT_MAX, TOKEN_DEFAULT, TOKEN_MAX,
-    TOKEN_MIN, Transport,
+    CONFIG_ENV, CONFIG_FILE, Config, DEVICE_POLL_DEFAULT, DEVICE_POLL_MAX, KEY_FILE, LinkMode,
+    MULTICAST_TTL_DEFAULT, NODE_ID_MAX, NodeConfig, PORT_DEFAULT, SHUTDOWN_TIMEOUT_DEFAULT,
+    SHUTDOWN_TIMEOUT_MAX, TOKEN_DEFAULT, TOKEN_MAX, TOKEN_MIN, Transport,
 };
 pub use diagnostic::{Diagnostic, Diagnostics};
 pub use document::FILE_SIZE_MAX;
@@ -96,6 +97,7 @@ pub use quorum_device::QuorumDevice;
 pub use quorum_options::TieBreaker;
 pub use template::{escape, template};
 pub use text::shown;
+pub use value::{attribute, written_name};
 
 use diagnostic::Findings;
 use encoding::Decoded;

@@ -3,7 +3,7 @@
 
 use crate::{
     diagnostic::Findings,
-    value::{self, Number, Outside},
+    value::{self, Number},
 };
 use roxmltree::Node;
 
@@ -38,9 +38,7 @@ pub(crate) fn read(
     votes: u32,
     findings: &mut Findings<'_>,
 ) -> Option<QuorumDevice> {
-    if let Some(model) = value::optional(quorumd, "model", findings) {
-        value::choice(&model, &[("net", ())], findings)?;
-    }
+    value::choice(quorumd, "model", &[("net", ())], findings)?;
     if !is_on_network(quorumd) {
         return None;
     }
@@ -53,22 +51,23 @@ pub(crate) fn read(
         ("force_ip_version", IP_VERSIONS),
     ];
     for (name, choices) in choices {
-        let given = value::optional(quorumd, name, findings);
-        let chosen = given.and_then(|given| value::choice(&given, choices, findings));
+        let chosen = value::choice(quorumd, name, choices, findings);
         net.extend(chosen.map(|chosen| (name, chosen.to_owned())));
     }
     let help = "leave it out for the default";
-    for (name, most) in [("port", 65_535), ("connect_timeout", 120_000)] {
-        let number = Number { range: 1..=most, outside: Outside::Refused, unit: "", help };
-        let given = value::optional(quorumd, name, findings);
-        let number: Option<u32> = given.and_then(|given| number.read(&given, findings));
+    for (name, most) in [("port", 65_535_u32), ("connect_timeout", 120_000)] {
+        let number = Number::new(1..=most, help).of(quorumd, name, findings);
         net.extend(number.map(|number| (name, number.to_string())));
     }
     if let Some(given) = value::optional(quorumd, "tie_breaker", findings) {
         let text = given.value().trim();
         let is_node = text.parse::<u32>().is_ok_and(|id| id > 0);
         let word = [("lowest", "lowest"), ("highest", "highest")];
-        let used = if is_node { Some(text) } else { value::choice(&given, &word, findings) };
+        let used = if is_node {
+            Some(text)
+        } else {
+            value::choice(quorumd, "tie_breaker", &word, findings)
+        };
         net.extend(used.map(|used| ("tie_breaker", used.to_owned())));
     }
     Some(QuorumDevice { votes, net })

@@ -85,20 +85,20 @@ impl QuorumOptions {
         Self {
             auto_tie_breaker: tie_breaker(cman, nodes, others, findings),
             last_man_standing: last_man_standing(cman, others, findings),
-            expected_votes_tracking: is_on(cman, "expected_votes_tracking", findings),
+            expected_votes_tracking: switch(cman, "expected_votes_tracking", findings),
         }
     }
 }
 
-fn is_on(cman: Node<'_, '_>, name: &str, findings: &mut Findings<'_>) -> bool {
-    value::optional(cman, name, findings).is_some_and(|attribute| switch(&attribute, findings))
-}
-
-/// An attribute that only has an effect together with `switch`, which is off.
-fn unused(attribute: &Attribute<'_, '_>, switch: &str, findings: &mut Findings<'_>) {
-    let message = format!("`{}` has no effect without `{switch}`", attribute.name());
-    let help = format!("add {switch}=\"1\", or remove it");
-    findings.report(Code::OptionUnused, attribute.range_value(), message, help);
+/// Whether an option is on. If it is off, its attribute `detail` has no effect, and is reported.
+fn is_on(cman: Node<'_, '_>, option: &str, detail: &str, findings: &mut Findings<'_>) -> bool {
+    let is_on = switch(cman, option, findings);
+    if !is_on && let Some(unused) = value::optional(cman, detail, findings) {
+        let message = format!("`{detail}` has no effect without `{option}`");
+        let help = format!("add {option}=\"1\", or remove it");
+        findings.report(Code::OptionUnused, unused.range_value(), message, help);
+    }
+    is_on
 }
 
 /// A quorum disk gives quorum to a part that must not have it with this option.
@@ -120,11 +120,8 @@ fn tie_breaker(
     findings: &mut Findings<'_>,
 ) -> Option<TieBreaker> {
     const NAME: &str = "auto_tie_breaker";
-    let chosen = value::optional(cman, "auto_tie_breaker_node", findings);
-    if !is_on(cman, NAME, findings) {
-        if let Some(chosen) = chosen {
-            unused(&chosen, NAME, findings);
-        }
+    const NODE: &str = "auto_tie_breaker_node";
+    if !is_on(cman, NAME, NODE, findings) {
         return None;
     }
     if others.two_node {
@@ -134,6 +131,7 @@ fn tie_breaker(
         findings.report(Code::OptionsExclude, span_of(cman, NAME), message, help);
     }
     exclude_disk(cman, NAME, others, findings);
+    let chosen = value::optional(cman, NODE, findings);
     chosen.map_or(Some(TieBreaker::Lowest), |chosen| chosen_nodes(&chosen, nodes, findings))
 }
 
@@ -144,11 +142,8 @@ fn last_man_standing(
     findings: &mut Findings<'_>,
 ) -> Option<Duration> {
     const NAME: &str = "last_man_standing";
-    let window = value::optional(cman, "last_man_standing_window", findings);
-    if !is_on(cman, NAME, findings) {
-        if let Some(window) = window {
-            unused(&window, NAME, findings);
-        }
+    const WINDOW: &str = "last_man_standing_window";
+    if !is_on(cman, NAME, WINDOW, findings) {
         return None;
     }
     if others.two_node {
@@ -160,8 +155,7 @@ fn last_man_standing(
     let help = "write the milliseconds for which the members must have been the same, such as \
                 last_man_standing_window=\"10000\", or leave it out for that default";
     let range = Duration::from_millis(1)..=WINDOW_MAX;
-    let window = window.and_then(|window| duration(&window, range, 1, help, findings));
-    Some(window.unwrap_or(WINDOW_DEFAULT))
+    Some(duration(cman, WINDOW, range, 1, help, findings).unwrap_or(WINDOW_DEFAULT))
 }
 
 fn chosen_nodes(

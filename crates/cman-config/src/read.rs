@@ -20,7 +20,7 @@ use crate::{
     read_fencing, rules,
     text::shown,
     unused,
-    value::{self, Number, Outside, child, duration},
+    value::{self, Number, child, children, duration},
     votes,
 };
 use cman_types::hash::fnv_1a;
@@ -48,8 +48,8 @@ pub(crate) fn config(
     rules::check(&cman, &nodes, findings);
     let port = cman.port.unwrap_or(PORT_DEFAULT);
     let links = further_links::links(cman.element, port, &mut nodes, findings);
-    let quorum = votes::quorum(&cman, &nodes, child(root, "quorumd"), findings);
     let quorumd = child(root, "quorumd");
+    let quorum = votes::quorum(&cman, &nodes, quorumd, findings);
     let quorum_device =
         quorumd.and_then(|element| quorum_device::read(element, quorum.disk_votes, findings));
     let has_disk = quorumd.is_some();
@@ -167,18 +167,16 @@ fn config_version(root: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<u64
         findings.report(Code::ValueReplaced, attribute.range_value(), message, help);
         return Some(1);
     }
-    Number { range: 1..=u64::MAX, outside: Outside::Refused, unit: "", help }
-        .read(&attribute, findings)
+    Number::new(1..=u64::MAX, help).read(&attribute, findings)
 }
 
 /// The shortest token time that the cluster suite accepted. Lower values are probably seconds.
 const TOKEN_MIN_OF_SUITE_MS: u64 = 30;
 
 fn token(totem: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<Duration> {
-    let attribute = value::optional(totem, "token", findings)?;
     let help = "write the milliseconds after which an unresponsive node is removed, such as \
                 token=\"1800\", or leave it out for that default";
-    duration(&attribute, TOKEN_MIN..=TOKEN_MAX, TOKEN_MIN_OF_SUITE_MS, help, findings)
+    duration(totem, "token", TOKEN_MIN..=TOKEN_MAX, TOKEN_MIN_OF_SUITE_MS, help, findings)
 }
 
 fn nodes<'a, 'input>(
@@ -186,11 +184,8 @@ fn nodes<'a, 'input>(
     findings: &mut Findings<'_>,
 ) -> Vec<NodeRead<'a, 'input>> {
     let list = child(root, "clusternodes");
-    let elements = list.into_iter().flat_map(|list| list.children());
-    let nodes: Vec<_> = elements
-        .filter(|node| value::is_named(*node, "clusternode"))
-        .map(|element| NodeRead::read(element, findings))
-        .collect();
+    let elements = list.into_iter().flat_map(|list| children(list, "clusternode"));
+    let nodes: Vec<_> = elements.map(|element| NodeRead::read(element, findings)).collect();
     if nodes.is_empty() {
         let span = value::tag_span(list.unwrap_or(root));
         let message = "the cluster has no nodes, expected at least one `<clusternode>`";

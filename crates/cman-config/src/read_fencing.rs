@@ -13,7 +13,7 @@ use crate::{
     },
     suggest::nearest,
     text::shown,
-    value::{self, attribute, child, is_named, span_of, switch, tag_span},
+    value::{attribute, child, children, span_of, switch, tag_span},
 };
 use core::time::Duration;
 use roxmltree::Node;
@@ -49,10 +49,7 @@ pub(crate) fn fencing(
 
 /// What `fence_daemon` says about times, if it switches automatic fencing on.
 fn automatic(element: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<AutomaticFencing> {
-    let is_on = |name, findings: &mut Findings<'_>| {
-        value::optional(element, name, findings).is_some_and(|found| switch(&found, findings))
-    };
-    if !is_on("automatic", findings) {
+    if !switch(element, "automatic", findings) {
         let message = "this version does nothing with `<fence_daemon>`";
         let help = "write automatic=\"1\" in it if the cluster shall fence lost nodes by itself; \
                     without that, programs such as dlm_controld do";
@@ -66,7 +63,7 @@ fn automatic(element: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<Autom
     Some(AutomaticFencing {
         after_loss: seconds("post_fail_delay", 0, findings),
         after_start: seconds("post_join_delay", 6, findings),
-        fences_unknown: !is_on("clean_start", findings),
+        fences_unknown: !switch(element, "clean_start", findings),
     })
 }
 
@@ -122,8 +119,7 @@ fn methods(
     findings: &mut Findings<'_>,
 ) -> Vec<FenceMethod> {
     let mut owners = BTreeMap::new();
-    let elements = fence.children().filter(|node| is_named(*node, "method"));
-    let methods = elements.zip(1_u32..).map(|(element, number)| {
+    let methods = children(fence, "method").zip(1_u32..).map(|(element, number)| {
         let name = given(element, "name").map_or_else(|| number.to_string(), str::to_owned);
         if let Some(line) = owners.insert(name.clone(), findings.line_of(element.range().start)) {
             let message = format!(
@@ -165,8 +161,7 @@ impl<'a> Devices<'a> {
     fn read(root: Node<'a, '_>, findings: &mut Findings<'_>) -> Self {
         let mut found = BTreeMap::new();
         let list = child(root, "fencedevices");
-        let elements = list.into_iter().flat_map(|list| list.children());
-        for element in elements.filter(|node| is_named(*node, "fencedevice")) {
+        for element in list.into_iter().flat_map(|list| children(list, "fencedevice")) {
             let example = "name=\"...\", by which `<device>` refers to it";
             let Some(name) = required(element, "name", example, findings) else { continue };
             if let Some((line, _)) = found.get(name) {
@@ -188,9 +183,8 @@ impl<'a> Devices<'a> {
 
     /// The devices that a `method` or `unfence` element uses, or the first reason why it cannot.
     fn uses(&self, parent: Node<'_, '_>, findings: &mut Findings<'_>) -> Uses {
-        let elements = parent.children().filter(|node| is_named(*node, "device"));
         // All of them are read, so that all problems are reported.
-        let uses: Vec<_> = elements.map(|element| self.device(element, findings)).collect();
+        let uses: Vec<_> = children(parent, "device").map(|it| self.device(it, findings)).collect();
         uses.into_iter().collect()
     }
 

@@ -5,6 +5,7 @@ use crate::{
     config::{Transport, comparable},
     diagnostic::Findings,
     elements::{Cman, NodeRead},
+    own_node::Family,
     text::shown,
     value::{attribute, child, span_of, tag_span},
 };
@@ -114,11 +115,10 @@ fn address_families(
     // A multicast address that is not used does no harm.
     let multicast = cman.multicast.filter(|_| cman.transport != Some(Transport::Unicast));
     let Some(multicast) = multicast else { return };
-    let family = |address: IpAddr| if address.is_ipv4() { "IPv4" } else { "IPv6" };
     let addresses = nodes.iter().filter_map(|node| node.host()?.parse::<IpAddr>().ok());
     let other = addresses.into_iter().find(|node| node.is_ipv4() != multicast.is_ipv4());
     if let (Some(other), Some(at)) = (other, child(element, "multicast")) {
-        let (family, other_family) = (family(multicast), family(other));
+        let (family, other_family) = (Family::of(multicast), Family::of(other));
         let message = format!(
             "the multicast address is an {family} address, but the node \"{other}\" has an \
              {other_family} address"

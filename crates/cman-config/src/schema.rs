@@ -85,6 +85,13 @@ use Fate::{NoEffect, NotUsedYet, Read, Unless};
 const PLAIN: Element =
     Element { name: "", attributes: &[], takes_options: false, children: &[], once: true };
 
+const NO_LOCKS: Fate = NotUsedYet("locks are not managed by this version; it may stay in the file");
+const NO_DAEMON: Fate = NoEffect("remove it; cman has no other daemon beneath it");
+const NO_SERVICE: Fate = NoEffect("remove it; there is no such service");
+const NEGOTIATED: Fate = NoEffect("remove it; nodes negotiate the version of their protocol");
+const INTERFACE: Fate =
+    NoEffect("remove it; the interface is the one with the address of the node's name");
+
 /// The root.
 pub(crate) static CLUSTER: Element = Element {
     name: "cluster",
@@ -98,14 +105,14 @@ pub(crate) static CLUSTER: Element = Element {
         Known(&TOTEM),
         Known(&CLUSTERNODES),
         Known(&FENCEDEVICES),
-        Closed("aisexec", NoEffect("remove it; cman has no other daemon beneath it")),
-        Closed("amf", NoEffect("remove it; there is no such service")),
+        Closed("aisexec", NO_DAEMON),
+        Closed("amf", NO_SERVICE),
         Closed(
             "clvmd",
             NotUsedYet("it concerns the program clvmd, not this version; it may stay in the file"),
         ),
-        Closed("dlm", NotUsedYet("locks are not managed by this version; it may stay in the file")),
-        Closed("event", NoEffect("remove it; there is no such service")),
+        Closed("dlm", NO_LOCKS),
+        Closed("event", NO_SERVICE),
         Known(&FENCE_DAEMON),
         Known(&GUARD),
         Closed(
@@ -197,10 +204,7 @@ pub(crate) static CMAN: Element = Element {
             "debug_mask",
             Unless(&["0"], &NoEffect("remove it; what is logged is chosen when cmand is started")),
         ),
-        (
-            "disable_openais",
-            Unless(&["1"], &NoEffect("remove it; cman has no other daemon beneath it")),
-        ),
+        ("disable_openais", Unless(&["1"], &NO_DAEMON)),
         (
             "disallowed",
             Unless(
@@ -214,13 +218,7 @@ pub(crate) static CMAN: Element = Element {
         ),
         ("max_queued", NoEffect("remove it; queues are bounded by the windows of the protocol")),
         ("nodename", NoEffect("start `cmand --name NODENAME`: the file is the same on every node")),
-        (
-            "upgrading",
-            Unless(
-                &["no", "off"],
-                &NoEffect("remove it; nodes negotiate the version of their protocol"),
-            ),
-        ),
+        ("upgrading", Unless(&["no", "off"], &NEGOTIATED)),
     ],
     children: &[
         Known(&MULTICAST),
@@ -236,15 +234,7 @@ pub(crate) static CMAN: Element = Element {
 /// The multicast address.
 pub(crate) static MULTICAST: Element = Element {
     name: "multicast",
-    attributes: &[
-        ("addr", Read),
-        (
-            "interface",
-            NoEffect("remove it; the interface is the one with the address of the node's name"),
-        ),
-        ("port", Read),
-        ("ttl", Read),
-    ],
+    attributes: &[("addr", Read), ("interface", INTERFACE), ("port", Read), ("ttl", Read)],
     ..PLAIN
 };
 
@@ -298,10 +288,7 @@ pub(crate) static TOTEM: Element = Element {
         ("token_retransmit", SELF_TUNED),
         ("token_retransmits_before_loss_const", SELF_TUNED),
         ("transport", NoEffect("write `<cman transport=\"...\"/>`")),
-        (
-            "version",
-            Unless(&["2"], &NoEffect("remove it; nodes negotiate the version of their protocol")),
-        ),
+        ("version", Unless(&["2"], &NEGOTIATED)),
         (
             "vsftype",
             Unless(&["none"], &NoEffect("remove it; `<cman expected_votes=\"...\"/>` decides")),
@@ -340,11 +327,8 @@ pub(crate) static CLUSTERNODE: Element = Element {
         ("address", Read),
         ("votes", Read),
         ("votes_only", Read),
-        (
-            "ifname",
-            NoEffect("remove it; the interface is the one with the address of the node's name"),
-        ),
-        ("weight", NotUsedYet("locks are not managed by this version; it may stay in the file")),
+        ("ifname", INTERFACE),
+        ("weight", NO_LOCKS),
     ],
     children: &[
         Known(&FENCE),

@@ -1,4 +1,5 @@
-//! One attribute: numbers, switches, addresses, with ranges.
+//! One attribute: numbers, switches, addresses, with ranges. Each reader returns `None` for an
+//! attribute that is left out, and for one whose problem it has reported.
 
 use crate::{code::Code, diagnostic::Findings, text::shown};
 use core::{
@@ -21,7 +22,8 @@ pub(crate) fn span_of(element: Node<'_, '_>, name: &str) -> Range<usize> {
 }
 
 /// The name of an element as the file has it, with its prefix.
-pub(crate) fn written_name<'a>(node: Node<'a, '_>) -> &'a str {
+#[must_use]
+pub fn written_name<'a>(node: Node<'a, '_>) -> &'a str {
     let text = node.document().input_text().get(node.range()).unwrap_or("");
     let tag = text.strip_prefix('<').unwrap_or(text);
     tag.split(|c: char| c.is_ascii_whitespace() || matches!(c, '/' | '>')).next().unwrap_or("")
@@ -40,17 +42,23 @@ pub(crate) fn is_named(node: Node<'_, '_>, name: &str) -> bool {
     node.is_element() && node.tag_name().name() == name && is_ours(node)
 }
 
+/// The child elements of this name.
+pub(crate) fn children<'a, 'input>(
+    parent: Node<'a, 'input>,
+    name: &str,
+) -> impl Iterator<Item = Node<'a, 'input>> {
+    parent.children().filter(move |node| is_named(*node, name))
+}
+
 /// The first child element of this name.
 pub(crate) fn child<'a, 'input>(parent: Node<'a, 'input>, name: &str) -> Option<Node<'a, 'input>> {
-    parent.children().find(|node| is_named(*node, name))
+    children(parent, name).next()
 }
 
 /// The attribute of this name without an XML namespace. The search of the XML reader ignores
 /// namespaces.
-pub(crate) fn attribute<'a, 'input>(
-    node: Node<'a, 'input>,
-    name: &str,
-) -> Option<Attribute<'a, 'input>> {
+#[must_use]
+pub fn attribute<'a, 'input>(node: Node<'a, 'input>, name: &str) -> Option<Attribute<'a, 'input>> {
     node.attributes().find(|given| given.namespace().is_none() && given.name() == name)
 }
 
@@ -109,6 +117,26 @@ pub(crate) struct Number<T> {
 }
 
 impl<T: Copy + Display + PartialOrd + TryFrom<u64>> Number<T> {
+    /// A number without a unit, which is refused outside its range.
+    pub(crate) const fn new(range: RangeInclusive<T>, help: &'static str) -> Self {
+        Self { range, outside: Outside::Refused, unit: "", help }
+    }
+
+    /// The same, but 0 stands for the default.
+    pub(crate) const fn or_zero(range: RangeInclusive<T>, help: &'static str) -> Self {
+        Self { range, outside: Outside::ZeroIsDefault, unit: "", help }
+    }
+
+    /// The number in an attribute that may be left out.
+    pub(crate) fn of(
+        &self,
+        node: Node<'_, '_>,
+        name: &str,
+        findings: &mut Findings<'_>,
+    ) -> Option<T> {
+        self.read(&optional(node, name, findings)?, findings)
+    }
+
     /// The number in this attribute; `None`, and reported, if it is none or cannot be used.
     pub(crate) fn read(
         &self,
@@ -168,7 +196,8 @@ impl<T: Copy + Display + PartialOrd + TryFrom<u64>> Number<T> {
 
 /// A time in whole milliseconds. The cluster suite accepted every one from `accepted_from_ms` on.
 pub(crate) fn duration(
-    attribute: &Attribute<'_, '_>,
+    node: Node<'_, '_>,
+    name: &str,
     range: RangeInclusive<Duration>,
     accepted_from_ms: u64,
     help: &'static str,
@@ -177,17 +206,18 @@ pub(crate) fn duration(
     let milliseconds = |time: &Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     let range = milliseconds(range.start())..=milliseconds(range.end());
     Number { range, outside: Outside::NearestFrom(accepted_from_ms), unit: " ms", help }
-        .read(attribute, findings)
+        .of(node, name, findings)
         .map(Duration::from_millis)
 }
 
 /// A switch that the cluster suite read as a number: 0 is off, and so was everything that is no
 /// number.
-pub(crate) fn switch(attribute: &Attribute<'_, '_>, findings: &mut Findings<'_>) -> bool {
+pub(crate) fn switch(node: Node<'_, '_>, name: &str, findings: &mut Findings<'_>) -> bool {
+    let Some(attribute) = optional(node, name, findings) else { return false };
     let text = attribute.value().trim();
     let is_on = text.parse::<u64>().is_ok_and(|number| number != 0);
     if !matches!(text, "0" | "1") {
-        let (name, number) = (attribute.name(), u8::from(is_on));
+        let number = u8::from(is_on);
         let message = format!(
             "`{name}` is \"{}\", expected \"1\" or \"0\"; \"{number}\" is used",
             shown(attribute.value())
@@ -200,10 +230,12 @@ pub(crate) fn switch(attribute: &Attribute<'_, '_>, findings: &mut Findings<'_>)
 
 /// One of a few words, each with what it stands for; `None`, and reported, if it is none of them.
 pub(crate) fn choice<T: Copy>(
-    attribute: &Attribute<'_, '_>,
+    node: Node<'_, '_>,
+    name: &str,
     choices: &[(&str, T)],
     findings: &mut Findings<'_>,
 ) -> Option<T> {
+    let attribute = optional(node, name, findings)?;
     let text = attribute.value().trim();
     let found = choices.iter().find(|(word, _)| text.eq_ignore_ascii_case(word));
     if let Some(&(_, meaning)) = found {
@@ -211,26 +243,10 @@ pub(crate) fn choice<T: Copy>(
     }
     let words: Vec<String> = choices.iter().map(|(word, _)| format!("\"{word}\"")).collect();
     let expected = words.join(" or ");
-    let name = attribute.name();
     let message = format!("`{name}` is \"{}\", expected {expected}", shown(attribute.value()));
     let help = format!("write {name}={}", words.join(&format!(" or {name}=")));
     findings.report(Code::UnknownChoice, attribute.range_value(), message, help);
     None
-}
-
-/// An IP address; `None`, and reported, if it is none.
-pub(crate) fn address(
-    attribute: &Attribute<'_, '_>,
-    help: &str,
-    findings: &mut Findings<'_>,
-) -> Option<IpAddr> {
-    let parsed = attribute.value().trim().parse().ok();
-    if parsed.is_none() {
-        let (name, value) = (attribute.name(), shown(attribute.value()));
-        let message = format!("`{name}` is \"{value}\", expected an IPv4 or IPv6 address");
-        findings.report(Code::BadAddress, attribute.range_value(), message, help);
-    }
-    parsed
 }
 
 /// Whether a multicast to this address reaches other machines.
@@ -245,12 +261,19 @@ pub(crate) fn reaches_other_machines(address: IpAddr) -> bool {
 /// An address for multicast; `None`, and reported, if it cannot be used for that. One that should
 /// not is reported as well.
 pub(crate) fn multicast_address(
-    attribute: &Attribute<'_, '_>,
+    node: Node<'_, '_>,
+    name: &str,
     help: &str,
     findings: &mut Findings<'_>,
 ) -> Option<IpAddr> {
-    let address = address(attribute, help, findings)?;
+    let attribute = optional(node, name, findings)?;
     let span = attribute.range_value();
+    let Ok(address) = attribute.value().trim().parse() else {
+        let value = shown(attribute.value());
+        let message = format!("`{name}` is \"{value}\", expected an IPv4 or IPv6 address");
+        findings.report(Code::BadAddress, span, message, help);
+        return None;
+    };
     if !reaches_other_machines(address) {
         let confined = address.is_multicast();
         let what = if confined { "never leaves the machine" } else { "is no multicast address" };

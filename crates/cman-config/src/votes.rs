@@ -9,7 +9,7 @@ use crate::{
     diagnostic::Findings,
     elements::{Cman, NodeRead},
     quorum_device,
-    value::{self, Number, Outside, attribute, span_of, tag_span},
+    value::{self, Number, attribute, span_of, tag_span},
 };
 use roxmltree::Node;
 
@@ -76,9 +76,7 @@ fn disk_votes(disk: Node<'_, '_>, nodes: &[NodeRead<'_, '_>], findings: &mut Fin
     };
     let help =
         "write the votes that the disk has, such as votes=\"1\" with an even number of nodes";
-    Number { range: 0..=u64::from(EXPECTED_MAX), outside: Outside::Refused, unit: "", help }
-        .read(&given, findings)
-        .unwrap_or(0)
+    Number::new(0..=u64::from(EXPECTED_MAX), help).read(&given, findings).unwrap_or(0)
 }
 
 /// The expected votes: as given, but at least all that there are.

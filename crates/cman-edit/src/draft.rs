@@ -1,7 +1,7 @@
 //! Collects the pieces of a file to replace, and raises its version.
 
-use crate::{element::NewElement, error::EditError, find, layout};
-use cman_config::{Code, Diagnostics, EditableFile, escape};
+use crate::{element::Element, error::EditError, find, layout};
+use cman_config::{Code, Diagnostics, EditableFile, escape, written_name};
 use core::ops::Range;
 use roxmltree::Node;
 
@@ -46,12 +46,12 @@ impl<'f> Draft<'f> {
     }
 
     /// Adds an element after everything that `parent` contains.
-    pub(crate) fn insert(&mut self, parent: Node<'_, '_>, element: &NewElement) {
+    pub(crate) fn insert(&mut self, parent: Node<'_, '_>, element: &Element) {
         self.insert_all(parent, std::slice::from_ref(element));
     }
 
     /// Adds elements after everything that `parent` contains.
-    pub(crate) fn insert_all(&mut self, parent: Node<'_, '_>, elements: &[NewElement]) {
+    pub(crate) fn insert_all(&mut self, parent: Node<'_, '_>, elements: &[Element]) {
         if elements.is_empty() {
             return;
         }
@@ -65,7 +65,7 @@ impl<'f> Draft<'f> {
         let is_line = closing.contains(['\r', '\n']);
         let closing = if is_line { closing.as_str() } else { "" };
         if whole.ends_with("/>") {
-            let name = layout::written_name(text, parent);
+            let name = written_name(parent);
             return self.replace(range.end - 2..range.end, format!(">{new}{closing}</{name}>"));
         }
         let end = range.start + whole.rfind("</").unwrap_or(whole.len());
@@ -79,11 +79,11 @@ impl<'f> Draft<'f> {
         &mut self,
         root: Node<'_, '_>,
         list: &'static str,
-        element: NewElement,
+        element: Element,
     ) {
         match find::child(root, list) {
             Some(list) => self.insert(list, &element),
-            None => self.insert(root, &NewElement::new(list).containing(element)),
+            None => self.insert(root, &Element::new(list).containing(element)),
         }
     }
 

@@ -1,20 +1,21 @@
-//! New elements.
+//! Elements that belong to no file.
 
 use crate::error::EditError;
 use cman_config::{escape, shown};
 use std::fmt::Write;
 
-/// An element that is to be written.
+/// An element that is to be written. A section of `corosync.conf` has the same form: its settings
+/// are the attributes.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-pub(crate) struct NewElement {
-    name: &'static str,
-    attributes: Vec<(String, String)>,
-    children: Vec<Self>,
+pub(crate) struct Element {
+    pub(crate) name: String,
+    pub(crate) attributes: Vec<(String, String)>,
+    pub(crate) children: Vec<Self>,
 }
 
-impl NewElement {
-    pub(crate) fn new(name: &'static str) -> Self {
-        Self { name, ..Self::default() }
+impl Element {
+    pub(crate) fn new(name: &str) -> Self {
+        Self { name: name.to_owned(), ..Self::default() }
     }
 
     /// Adds an attribute.
@@ -63,31 +64,19 @@ impl NewElement {
         self
     }
 
-    pub(crate) const fn name(&self) -> &'static str {
-        self.name
-    }
-
-    pub(crate) fn attributes(&self) -> &[(String, String)] {
-        &self.attributes
-    }
-
-    pub(crate) fn children(&self) -> &[Self] {
-        &self.children
-    }
-
     /// What this element has and the other one has not; `None` if that is nothing.
     pub(crate) fn without(&self, other: &Self) -> Option<Self> {
         let is_new = |attribute: &&(String, String)| !other.attributes.contains(attribute);
         let attributes: Vec<_> = self.attributes.iter().filter(is_new).cloned().collect();
         let is_new = |child: &&Self| !other.children.contains(child);
         let children: Vec<_> = self.children.iter().filter(is_new).cloned().collect();
-        let new = Self { name: self.name, attributes, children };
+        let new = Self { name: self.name.clone(), attributes, children };
         (!new.is_empty()).then_some(new)
     }
 
-    /// The value of an attribute.
-    pub(crate) fn attribute(&self, name: &str) -> Option<&str> {
-        self.attributes.iter().find(|(found, _)| found == name).map(|(_, value)| value.as_str())
+    /// The value of an attribute. Of several, the last counts, as for corosync.
+    pub(crate) fn value(&self, name: &str) -> Option<&str> {
+        self.attributes.iter().rfind(|(found, _)| found == name).map(|(_, value)| value.as_str())
     }
 
     /// Whether there is nothing in it.

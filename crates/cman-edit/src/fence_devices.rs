@@ -2,7 +2,7 @@
 
 use crate::{
     draft::{Draft, Edited},
-    element::NewElement,
+    element::Element,
     error::EditError,
     find, nodes,
 };
@@ -28,13 +28,13 @@ pub fn add_fence_device(
         let (name, file) = (shown(name), file.name().to_owned());
         return Err(EditError::Exists { what: "fence device", name, file });
     }
-    let element = NewElement::new("fencedevice")
+    let element = Element::new("fencedevice")
         .with("name", name)
         .with("agent", agent)
         .with_options(options)?;
     let mut draft = Draft::new(file);
     if devices.is_empty() && find::child(root, "fence_daemon").is_none() {
-        draft.insert(root, &NewElement::new("fence_daemon").with("automatic", "1"));
+        draft.insert(root, &Element::new("fence_daemon").with("automatic", "1"));
     }
     draft.insert_into_list(root, LIST, element);
     draft.finish(root)

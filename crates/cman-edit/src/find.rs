@@ -1,9 +1,10 @@
 //! Elements and attributes by name.
 
-use roxmltree::{Attribute, Node};
+pub(crate) use cman_config::attribute;
+use roxmltree::Node;
 
 /// The child elements of this name.
-pub(crate) fn children<'a, 'input>(
+pub fn children<'a, 'input>(
     parent: Node<'a, 'input>,
     name: &str,
 ) -> impl Iterator<Item = Node<'a, 'input>> {
@@ -11,12 +12,12 @@ pub(crate) fn children<'a, 'input>(
 }
 
 /// The first child element of this name. The others do not count.
-pub(crate) fn child<'a, 'input>(parent: Node<'a, 'input>, name: &str) -> Option<Node<'a, 'input>> {
+pub fn child<'a, 'input>(parent: Node<'a, 'input>, name: &str) -> Option<Node<'a, 'input>> {
     children(parent, name).next()
 }
 
 /// The elements of a list within the root, such as those named `clusternode` in `clusternodes`.
-pub(crate) fn listed<'a, 'input>(
+pub fn listed<'a, 'input>(
     root: Node<'a, 'input>,
     list: &str,
     name: &'static str,
@@ -24,16 +25,8 @@ pub(crate) fn listed<'a, 'input>(
     child(root, list).into_iter().flat_map(|list| children(list, name)).collect()
 }
 
-/// The attribute of this name without an XML namespace.
-pub(crate) fn attribute<'a, 'input>(
-    element: Node<'a, 'input>,
-    name: &str,
-) -> Option<Attribute<'a, 'input>> {
-    element.attributes().find(|found| found.namespace().is_none() && found.name() == name)
-}
-
 /// The value of this attribute.
-pub(crate) fn value<'a>(element: Node<'a, '_>, name: &str) -> Option<&'a str> {
+pub fn value<'a>(element: Node<'a, '_>, name: &str) -> Option<&'a str> {
     attribute(element, name).map(|found| found.value())
 }
 

@@ -1,5 +1,6 @@
 //! The line breaks and the indentation of a file.
 
+use cman_config::written_name;
 use roxmltree::Node;
 
 /// Blanks of XML.
@@ -72,17 +73,11 @@ pub(crate) fn ends_line(rest: &str) -> bool {
     rest.is_empty() || rest.starts_with(LINE_ENDS) || rest.starts_with("</")
 }
 
-/// The name in the tag of an element, with its prefix.
-pub(crate) fn written_name<'a>(text: &'a str, element: Node<'_, '_>) -> &'a str {
-    let tag = text.get(element.range().start + 1..).unwrap_or("");
-    tag.split(|c: char| BLANKS.contains(&c) || matches!(c, '/' | '>')).next().unwrap_or("")
-}
-
 /// The last attribute of an element with the blanks before it, and where it ends; else those of a
 /// new one after the name of the element.
 pub(crate) fn end_of_attributes(text: &str, element: Node<'_, '_>) -> (usize, String) {
     let Some(last) = element.attributes().next_back().map(|last| last.range()) else {
-        let name = written_name(text, element);
+        let name = written_name(element);
         return (element.range().start + 1 + name.len(), " ".to_owned());
     };
     let before = text.get(..last.start).unwrap_or("");

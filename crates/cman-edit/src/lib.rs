@@ -10,8 +10,9 @@
 //! | `fence_devices` | adds and removes fence devices |
 //! | `votes` | keeps the expected votes in line with the nodes |
 //! | `draft` | collects the pieces to replace, and raises the version |
-//! | `layout`, `element` | the line breaks and the indentation of a file, for new elements |
-//! | `find` | elements and attributes by name |
+//! | `element` | new elements, and the sections of `corosync.conf` |
+//! | `layout` | the line breaks and the indentation of a file, for new elements |
+//! | [`find`] | elements and attributes by name |
 //! | `path` | names each element and attribute in the notation of XPath |
 //! | `compare` | lists the differences between two files |
 //! | `corosync` | converts from and to `corosync.conf` |
@@ -38,7 +39,7 @@ mod draft;
 mod element;
 mod error;
 mod fence_devices;
-mod find;
+pub mod find;
 mod layout;
 mod nodes;
 mod path;

@@ -2,17 +2,13 @@
 
 use crate::{
     draft::{Draft, Edited, NumberedNode},
-    element::NewElement,
+    element::Element,
     error::EditError,
-    find,
-    votes::{self, Electorate},
+    find, votes,
 };
-use cman_config::{EditableFile, shown};
+use cman_config::{EditableFile, NODE_ID_MAX, shown};
 use core::net::IpAddr;
 use roxmltree::Node;
-
-/// The largest node id: programs written against the C libraries see a signed number.
-pub(crate) const NODE_ID_MAX: u32 = 2_147_483_647;
 
 /// A node to add.
 #[derive(Clone, Copy, Default, Debug)]
@@ -64,20 +60,20 @@ pub fn add_node(file: &EditableFile, node: &NewNode<'_>) -> Result<Edited, EditE
         },
         None => free_id(&ids, highest_id(root).saturating_add(1)).or_else(|_| free_id(&ids, 1))?,
     };
-    let mut element = NewElement::new("clusternode")
+    let mut element = Element::new("clusternode")
         .with("name", node.name)
         .with("nodeid", id)
         .with_some("votes", node.votes)
         .with_some("votes_only", node.votes_only.then_some(1));
     if let Some(altname) = node.altname {
-        element = element.containing(NewElement::new("altname").with("name", altname));
+        element = element.containing(Element::new("altname").with("name", altname));
     }
     if let Some(fence) = node.fence {
         element = element.containing(fence_element(file, root, fence)?);
     }
     let mut draft = Draft::new(file);
     draft.insert_into_list(root, "clusternodes", element);
-    votes::follow_added(&mut draft, root, Electorate::of(&nodes), node.votes.unwrap_or(1));
+    votes::follow_added(&mut draft, root, &nodes, node.votes.unwrap_or(1));
     draft.nodes.push(NumberedNode { id, name: node.name.to_owned() });
     draft.finish(root)
 }
@@ -86,15 +82,14 @@ fn fence_element(
     file: &EditableFile,
     root: Node<'_, '_>,
     fence: FenceUse<'_>,
-) -> Result<NewElement, EditError> {
+) -> Result<Element, EditError> {
     let devices = find::listed(root, "fencedevices", "fencedevice");
     if !devices.iter().any(|&device| find::value(device, "name") == Some(fence.device)) {
         return Err(unknown("fence device", fence.device, file, &devices));
     }
-    let device =
-        NewElement::new("device").with("name", fence.device).with_options(fence.options)?;
-    let method = NewElement::new("method").with("name", "single").containing(device);
-    Ok(NewElement::new("fence").containing(method))
+    let device = Element::new("device").with("name", fence.device).with_options(fence.options)?;
+    let method = Element::new("method").with("name", "single").containing(device);
+    Ok(Element::new("fence").containing(method))
 }
 
 /// Removes a node.
@@ -108,7 +103,7 @@ pub fn remove_node(file: &EditableFile, name: &str) -> Result<Edited, EditError>
     let node = named(&nodes, name).ok_or_else(|| unknown("node", name, file, &nodes))?;
     let mut draft = Draft::new(file);
     remove(&mut draft, node);
-    votes::follow_removed(&mut draft, root, Electorate::of(&nodes), votes::votes_of(node));
+    votes::follow_removed(&mut draft, root, &nodes, votes::votes_of(node));
     draft.finish(root)
 }
 
@@ -169,11 +164,11 @@ pub fn add_node_ids(
         ids.push(next);
     }
     if let Some(address) = multicast {
-        let element = || NewElement::new("multicast").with("addr", address);
+        let element = || Element::new("multicast").with("addr", address);
         match find::child(root, "cman").map(|cman| (cman, find::child(cman, "multicast"))) {
             Some((_, Some(found))) => draft.set(found, "addr", address),
             Some((cman, None)) => draft.insert(cman, &element()),
-            None => draft.insert(root, &NewElement::new("cman").containing(element())),
+            None => draft.insert(root, &Element::new("cman").containing(element())),
         }
     }
     draft.finish(root)

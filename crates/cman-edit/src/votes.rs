@@ -3,20 +3,6 @@
 use crate::{draft::Draft, find};
 use roxmltree::Node;
 
-/// The nodes of a file before a change.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Electorate {
-    pub(crate) nodes: usize,
-    pub(crate) votes: u32,
-}
-
-impl Electorate {
-    pub(crate) fn of(nodes: &[Node<'_, '_>]) -> Self {
-        let votes = nodes.iter().map(|&node| votes_of(node));
-        Self { nodes: nodes.len(), votes: votes.fold(0, u32::saturating_add) }
-    }
-}
-
 /// The votes of a node.
 pub(crate) fn votes_of(node: Node<'_, '_>) -> u32 {
     find::number(node, "votes").unwrap_or(1)
@@ -30,14 +16,14 @@ pub(crate) fn votes_of(node: Node<'_, '_>) -> u32 {
 pub(crate) fn follow_added(
     draft: &mut Draft<'_>,
     root: Node<'_, '_>,
-    before: Electorate,
+    before: &[Node<'_, '_>],
     votes: u32,
 ) {
     let Some(cman) = find::child(root, "cman") else { return };
     if !is_two_node(cman) {
         return follow(draft, cman, before, |expected| expected.saturating_add(votes));
     }
-    if before.nodes == 2 {
+    if before.len() == 2 {
         draft.unset(cman, "two_node");
         draft.unset(cman, "expected_votes");
         draft.notes.push(
@@ -52,7 +38,7 @@ pub(crate) fn follow_added(
 pub(crate) fn follow_removed(
     draft: &mut Draft<'_>,
     root: Node<'_, '_>,
-    before: Electorate,
+    before: &[Node<'_, '_>],
     votes: u32,
 ) {
     let Some(cman) = find::child(root, "cman") else { return };
@@ -68,10 +54,11 @@ fn is_two_node(cman: Node<'_, '_>) -> bool {
 fn follow(
     draft: &mut Draft<'_>,
     cman: Node<'_, '_>,
-    before: Electorate,
+    before: &[Node<'_, '_>],
     change: impl FnOnce(u32) -> u32,
 ) {
-    let expected = find::number(cman, "expected_votes").filter(|&given| given >= before.votes);
+    let sum = before.iter().map(|&node| votes_of(node)).fold(0, u32::saturating_add);
+    let expected = find::number(cman, "expected_votes").filter(|&given| given >= sum);
     let Some(expected) = expected else { return };
     let changed = change(expected);
     if changed != expected {

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     draft::{Draft, Edited},
-    element::NewElement,
+    element::Element,
     error::EditError,
     find, nodes,
 };
@@ -98,20 +98,20 @@ fn new_losses(before: &[NotConverted], now: &[NotConverted]) -> Vec<String> {
 
 /// What an element is among those beside it: a node by its id, a further name by its position, and
 /// everything else by its name.
-type Key = (&'static str, Option<u32>);
+type Key<'e> = (&'e str, Option<u32>);
 
-fn children(element: &NewElement) -> BTreeMap<Key, &NewElement> {
-    let key = |(at, child): (u32, &NewElement)| match child.name() {
-        "clusternode" => child.attribute("nodeid").and_then(|id| id.parse().ok()),
+fn children(element: &Element) -> BTreeMap<Key<'_>, &Element> {
+    let key = |(at, child): (u32, &Element)| match child.name.as_str() {
+        "clusternode" => child.value("nodeid").and_then(|id| id.parse().ok()),
         "altname" => Some(at),
         _ => None,
     };
-    let children = (0..).zip(element.children());
-    children.map(|(at, child)| ((child.name(), key((at, child))), child)).collect()
+    let children = (0..).zip(&element.children);
+    children.map(|(at, child)| ((child.name.as_str(), key((at, child))), child)).collect()
 }
 
 /// The element of a file with this key.
-fn find<'a, 'input>(parent: Node<'a, 'input>, (name, key): Key) -> Option<Node<'a, 'input>> {
+fn find<'a, 'input>(parent: Node<'a, 'input>, (name, key): Key<'_>) -> Option<Node<'a, 'input>> {
     let mut children = find::children(parent, name);
     match name {
         "clusternode" => children.find(|child| find::number(*child, "nodeid") == key),
@@ -121,19 +121,19 @@ fn find<'a, 'input>(parent: Node<'a, 'input>, (name, key): Key) -> Option<Node<'
 }
 
 /// Changes an element where `new` differs from `old`.
-fn merge(draft: &mut Draft<'_>, element: Node<'_, '_>, old: &NewElement, new: &NewElement) {
-    for (name, value) in new.attributes().iter().filter(|(name, _)| name != "config_version") {
-        if old.attribute(name) != Some(value) {
+fn merge(draft: &mut Draft<'_>, element: Node<'_, '_>, old: &Element, new: &Element) {
+    for (name, value) in new.attributes.iter().filter(|(name, _)| name != "config_version") {
+        if old.value(name) != Some(value) {
             draft.set(element, name, value);
         }
     }
-    for (name, _) in old.attributes().iter().filter(|(name, _)| new.attribute(name).is_none()) {
+    for (name, _) in old.attributes.iter().filter(|(name, _)| new.value(name).is_none()) {
         draft.unset(element, name);
     }
     let (old, new) = (children(old), children(new));
     let mut added = Vec::new();
     for (key, new) in new.iter().filter(|(key, new)| old.get(key) != Some(new)) {
-        let nothing = NewElement::new(new.name());
+        let nothing = Element::new(&new.name);
         let old = old.get(key).copied().unwrap_or(&nothing);
         match find(element, *key) {
             Some(found) => merge(draft, found, old, new),

@@ -1,7 +1,7 @@
 //! The quorum device: `quorum.device` of corosync, and `quorumd` with `model="net"` here.
 
-use super::{NotConverted, sections::Section};
-use crate::{element::NewElement, find};
+use super::NotConverted;
+use crate::{element::Element, find};
 use cman_config::shown;
 use roxmltree::Node;
 
@@ -23,9 +23,9 @@ pub(super) const NET: &[&str] = ATTRIBUTES.split_at(2).1;
 
 /// The element for the quorum device, if there is one that votes here too.
 pub(super) fn from_corosync(
-    quorum: &Section,
+    quorum: &Element,
     not_converted: &mut Vec<NotConverted>,
-) -> Option<NewElement> {
+) -> Option<Element> {
     let device = quorum.merged("device");
     let model = device.value("model")?;
     if model != "net" {
@@ -37,7 +37,7 @@ pub(super) fn from_corosync(
     // With `lms` the votes follow from the number of nodes, and else there has to be one.
     let default = Some("1").filter(|_| net.value("algorithm") != Some("lms"));
     let votes = device.value("votes").or(default);
-    let element = NewElement::new("quorumd").with("model", model).with_some("votes", votes);
+    let element = Element::new("quorumd").with("model", model).with_some("votes", votes);
     Some(NET.iter().fold(element, |element, &key| element.with_some(key, net.value(key))))
 }
 
@@ -47,11 +47,9 @@ pub(super) fn is_network_device(quorumd: Node<'_, '_>) -> bool {
 }
 
 /// The section for the quorum device.
-pub(super) fn to_corosync(quorumd: Node<'_, '_>) -> Option<Section> {
+pub(super) fn to_corosync(quorumd: Node<'_, '_>) -> Option<Element> {
     let value = |key: &&str| find::value(quorumd, key);
-    let net = NET.iter().fold(Section::new("net"), |net, key| net.with_some(key, value(key)));
-    let mut device =
-        Section::new("device").with("model", "net").with_some("votes", value(&"votes"));
-    device.sections.push(net);
-    is_network_device(quorumd).then_some(device)
+    let net = NET.iter().fold(Element::new("net"), |net, key| net.with_some(key, value(key)));
+    let device = Element::new("device").with("model", "net").with_some("votes", value(&"votes"));
+    is_network_device(quorumd).then(|| device.containing(net))
 }

@@ -2,10 +2,9 @@
 
 use super::{
     Converted, NotConverted, TOKEN_COEFFICIENT_MS, TOKEN_MS, device, from_nodes,
-    sections::Section,
     settings::{QUORUM_OPTIONS, list_unknown, path_of},
 };
-use crate::{element::NewElement, error::EditError};
+use crate::{element::Element, error::EditError};
 use cman_config::{EditableFile, TOKEN_DEFAULT, shown};
 use std::collections::BTreeSet;
 
@@ -31,13 +30,13 @@ pub fn from_corosync(file: &EditableFile) -> Result<Converted, EditError> {
 }
 
 /// The text of a file with this root.
-pub(super) fn text_of(cluster: &NewElement) -> String {
+pub(super) fn text_of(cluster: &Element) -> String {
     format!("<?xml version=\"1.0\"?>{}\n", cluster.text("\n", "  "))
 }
 
 /// The root of the `cluster.conf`, and what it lacks.
-pub(super) fn cluster(file: &EditableFile) -> Result<(NewElement, Vec<NotConverted>), EditError> {
-    let root = Section::parse(file)?;
+pub(super) fn cluster(file: &EditableFile) -> Result<(Element, Vec<NotConverted>), EditError> {
+    let root = Element::parse(file)?;
     let mut not_converted = Vec::new();
     list_unknown(&root, "", &mut not_converted);
     let source = Source {
@@ -50,10 +49,10 @@ pub(super) fn cluster(file: &EditableFile) -> Result<(NewElement, Vec<NotConvert
     let cman = cman(&source, device.as_ref(), &mut not_converted);
     let token = token(&source, &mut not_converted);
     let version = source.totem.value("config_version").filter(|&version| version != "0");
-    let mut cluster = NewElement::new("cluster")
+    let mut cluster = Element::new("cluster")
         .with("name", cluster_name(&source.totem, &mut not_converted))
         .with("config_version", version.unwrap_or("1"));
-    let totem = NewElement::new("totem").with_some("token", token);
+    let totem = Element::new("totem").with_some("token", token);
     for element in [Some(cman), device, Some(totem)].into_iter().flatten() {
         if !element.is_empty() {
             cluster = cluster.containing(element);
@@ -67,14 +66,14 @@ pub(super) fn cluster(file: &EditableFile) -> Result<(NewElement, Vec<NotConvert
 
 /// What a file contains.
 struct Source {
-    totem: Section,
-    quorum: Section,
-    nodes: Vec<Section>,
+    totem: Element,
+    quorum: Element,
+    nodes: Vec<Element>,
     is_before_3: bool,
 }
 
 /// Whether a setting or section with this path is given.
-fn has(section: &Section, path: &str) -> bool {
+fn has(section: &Element, path: &str) -> bool {
     match path.split_once('.') {
         Some((outer, rest)) => section.all(outer).any(|section| has(section, rest)),
         None => section.value(path).is_some() || section.all(path).next().is_some(),
@@ -85,7 +84,7 @@ fn is_on(value: &str) -> bool {
     !["0", "no", "off", "none"].iter().any(|off| value.eq_ignore_ascii_case(off))
 }
 
-fn cluster_name<'a>(totem: &'a Section, not_converted: &mut Vec<NotConverted>) -> &'a str {
+fn cluster_name<'a>(totem: &'a Element, not_converted: &mut Vec<NotConverted>) -> &'a str {
     totem.value("cluster_name").filter(|name| !name.is_empty()).unwrap_or_else(|| {
         let reason = format!(
             "is missing: the cluster is called {UNNAMED}; choose another name if there are several"
@@ -98,16 +97,16 @@ fn cluster_name<'a>(totem: &'a Section, not_converted: &mut Vec<NotConverted>) -
 /// Transport, ports, encryption and votes.
 fn cman(
     source: &Source,
-    device: Option<&NewElement>,
+    device: Option<&Element>,
     not_converted: &mut Vec<NotConverted>,
-) -> NewElement {
+) -> Element {
     let Source { totem, quorum, .. } = source;
     let is_multicast = is_multicast(source, not_converted);
     let is_two_node = is_two_node(source, device.is_some(), not_converted);
     let interface = from_nodes::interface(totem, 0);
     let interface = |key| interface.and_then(|interface| interface.value(key));
     let expected = if is_two_node { Some("1".to_owned()) } else { expected_votes(source, device) };
-    let mut cman = NewElement::new("cman")
+    let mut cman = Element::new("cman")
         .with_some("two_node", is_two_node.then_some(1))
         .with_some("expected_votes", expected);
     for key in QUORUM_OPTIONS {
@@ -122,7 +121,7 @@ fn cman(
     } else {
         cman.with("encryption", "off")
     };
-    let multicast = NewElement::new("multicast")
+    let multicast = Element::new("multicast")
         .with_some("addr", interface("mcastaddr"))
         .with_some("ttl", interface("ttl"));
     if is_multicast && !multicast.is_empty() { cman.containing(multicast) } else { cman }
@@ -168,7 +167,7 @@ fn is_authenticated(source: &Source, not_converted: &mut Vec<NotConverted>) -> b
 }
 
 /// How messages travel if there are several networks.
-fn link_mode<'a>(totem: &'a Section, not_converted: &mut Vec<NotConverted>) -> Option<&'a str> {
+fn link_mode<'a>(totem: &'a Element, not_converted: &mut Vec<NotConverted>) -> Option<&'a str> {
     let key = if totem.value("link_mode").is_some() { "link_mode" } else { "rrp_mode" };
     let mode = totem.value(key).filter(|&mode| is_on(mode))?;
     if matches!(mode, "active" | "passive") {
@@ -197,13 +196,13 @@ fn is_two_node(source: &Source, has_device: bool, not_converted: &mut Vec<NotCon
 }
 
 /// The expected votes. Here they include those of the quorum device.
-fn expected_votes(source: &Source, device: Option<&NewElement>) -> Option<String> {
+fn expected_votes(source: &Source, device: Option<&Element>) -> Option<String> {
     let given = source.quorum.value("expected_votes")?;
     let (Some(device), Ok(expected)) = (device, given.parse::<u64>()) else {
         return Some(given.to_owned());
     };
     let nodes = u64::try_from(source.nodes.len()).unwrap_or(0);
-    let votes = device.attribute("votes").and_then(|votes| votes.parse().ok());
+    let votes = device.value("votes").and_then(|votes| votes.parse().ok());
     let votes = votes.unwrap_or_else(|| nodes.saturating_sub(1));
     Some(expected.saturating_add(votes).to_string())
 }

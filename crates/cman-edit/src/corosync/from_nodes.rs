@@ -1,28 +1,28 @@
 //! The nodes of a `corosync.conf`.
 
-use super::{NotConverted, RING_ADDRESSES, sections::Section};
-use crate::{element::NewElement, nodes::NODE_ID_MAX};
-use cman_config::shown;
+use super::{NotConverted, RING_ADDRESSES};
+use crate::element::Element;
+use cman_config::{NODE_ID_MAX, shown};
 use core::net::IpAddr;
 
 /// The nodes of a file: those of `nodelist`, or of version 1.4, which lists the members of each
 /// network in the same order.
-pub(super) fn nodes(root: &Section) -> Vec<Section> {
-    let listed: Vec<Section> = root.merged("nodelist").all("node").cloned().collect();
+pub(super) fn nodes(root: &Element) -> Vec<Element> {
+    let listed: Vec<Element> = root.merged("nodelist").all("node").cloned().collect();
     if !listed.is_empty() {
         return listed;
     }
     let totem = root.merged("totem");
-    let mut nodes: Vec<Section> = Vec::new();
+    let mut nodes: Vec<Element> = Vec::new();
     for (number, key) in (0..).zip(RING_ADDRESSES) {
         let Some(interface) = interface(&totem, number) else { continue };
         let members = interface.all("member").filter_map(|member| member.value("memberaddr"));
         for (at, address) in members.enumerate() {
             if nodes.len() == at {
-                nodes.push(Section::new("node"));
+                nodes.push(Element::new("node"));
             }
             if let Some(node) = nodes.get_mut(at) {
-                node.settings.push((key.to_owned(), address.to_owned()));
+                node.attributes.push((key.to_owned(), address.to_owned()));
             }
         }
     }
@@ -30,8 +30,8 @@ pub(super) fn nodes(root: &Section) -> Vec<Section> {
 }
 
 /// The settings of a network.
-pub(super) fn interface(totem: &Section, number: usize) -> Option<&Section> {
-    let number_of = |interface: &Section| {
+pub(super) fn interface(totem: &Element, number: usize) -> Option<&Element> {
+    let number_of = |interface: &Element| {
         let number = interface.value("linknumber").or_else(|| interface.value("ringnumber"));
         number.map_or(Some(0), |number| number.parse().ok())
     };
@@ -39,15 +39,15 @@ pub(super) fn interface(totem: &Section, number: usize) -> Option<&Section> {
 }
 
 pub(super) fn cluster_nodes(
-    totem: &Section,
-    nodes: &[Section],
+    totem: &Element,
+    nodes: &[Element],
     not_converted: &mut Vec<NotConverted>,
-) -> NewElement {
+) -> Element {
     if nodes.is_empty() {
         let reason = "is missing: add each node with `ccs_tool addnode`";
         not_converted.push(NotConverted::new("nodelist", reason));
     }
-    let id_of = |node: &Section| node.value("nodeid").and_then(|id| id.parse::<u32>().ok());
+    let id_of = |node: &Element| node.value("nodeid").and_then(|id| id.parse::<u32>().ok());
     let mut ids: Vec<u32> = nodes.iter().filter_map(id_of).collect();
     ids.sort_unstable();
     let mut free = (1..).filter(|id| ids.binary_search(id).is_err());
@@ -55,7 +55,7 @@ pub(super) fn cluster_nodes(
     let is_used = |key: &str| nodes.iter().any(|node| node.value(key).is_some());
     let used = (0..).zip(RING_ADDRESSES).skip(1).filter(|(_, key)| is_used(key));
     let networks: Vec<(usize, &str)> = used.collect();
-    let mut list = NewElement::new("clusternodes");
+    let mut list = Element::new("clusternodes");
     for node in nodes {
         let (name, address) = name_and_address(node);
         let given = node.value("nodeid").filter(|id| !is_unusable(id));
@@ -67,13 +67,13 @@ pub(super) fn cluster_nodes(
             },
             str::to_owned,
         );
-        let element = NewElement::new("clusternode")
+        let element = Element::new("clusternode")
             .with("name", name)
             .with("nodeid", id)
             .with_some("address", address)
             .with_some("votes", node.value("quorum_votes").filter(|&votes| votes != "1"));
         let names = altnames(totem, &networks, node, not_converted).into_iter();
-        list = list.containing(names.fold(element, NewElement::containing));
+        list = list.containing(names.fold(element, Element::containing));
     }
     if !numbered.is_empty() {
         let reason = format!("is missing or too large: {}", numbered.join(", "));
@@ -89,7 +89,7 @@ fn is_unusable(id: &str) -> bool {
 
 /// The name of a node, and its address if that has to be given. A node whose only name is its
 /// address has both, so that Pacemaker continues to use its host name.
-fn name_and_address(node: &Section) -> (&str, Option<&str>) {
+fn name_and_address(node: &Element) -> (&str, Option<&str>) {
     match (node.value("name"), node.value("ring0_addr")) {
         (Some(name), address) => (name, address.filter(|it| !it.eq_ignore_ascii_case(name))),
         (None, Some(address)) if address.parse::<IpAddr>().is_ok() => (address, Some(address)),
@@ -99,11 +99,11 @@ fn name_and_address(node: &Section) -> (&str, Option<&str>) {
 
 /// The names of a node in further networks, in the order of their numbers.
 fn altnames(
-    totem: &Section,
+    totem: &Element,
     networks: &[(usize, &str)],
-    node: &Section,
+    node: &Element,
     not_converted: &mut Vec<NotConverted>,
-) -> Vec<NewElement> {
+) -> Vec<Element> {
     let mut names = Vec::new();
     let mut is_complete = true;
     for &(number, key) in networks {
@@ -112,7 +112,7 @@ fn altnames(
                 let interface = interface(totem, number);
                 let setting = |key| interface.and_then(|interface| interface.value(key));
                 names.push(
-                    NewElement::new("altname")
+                    Element::new("altname")
                         .with("name", name)
                         .with_some("port", setting("mcastport"))
                         .with_some("mcast", setting("mcastaddr")),

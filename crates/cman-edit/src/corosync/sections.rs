@@ -1,56 +1,26 @@
 //! The notation of `corosync.conf`: sections in braces, and lines such as `key: value`.
 
-use crate::error::EditError;
+use crate::{element::Element, error::EditError};
 use cman_config::{EditableFile, shown};
 use std::fmt::Write;
 
 /// The deepest section.
 const DEPTH_MAX: usize = 16;
 
-/// A section with what is in it.
-#[derive(Clone, PartialEq, Eq, Default, Debug)]
-pub(super) struct Section {
-    pub(super) name: String,
-    pub(super) settings: Vec<(String, String)>,
-    pub(super) sections: Vec<Self>,
-}
-
-impl Section {
-    pub(super) fn new(name: &str) -> Self {
-        Self { name: name.to_owned(), ..Self::default() }
-    }
-
-    /// Adds a setting.
-    pub(super) fn with(mut self, key: &str, value: impl ToString) -> Self {
-        self.settings.push((key.to_owned(), value.to_string()));
-        self
-    }
-
-    /// Adds a setting if there is a value.
-    pub(super) fn with_some(self, key: &str, value: Option<impl ToString>) -> Self {
-        match value {
-            Some(value) => self.with(key, value),
-            None => self,
-        }
-    }
-
-    /// The value of a setting. Of several, the last counts.
-    pub(super) fn value(&self, key: &str) -> Option<&str> {
-        self.settings.iter().rev().find(|(found, _)| found == key).map(|(_, value)| value.as_str())
-    }
-
+/// An element as a section.
+impl Element {
     /// All sections with this name as one: corosync reads them so.
     pub(super) fn merged(&self, name: &str) -> Self {
         self.all(name).fold(Self::new(name), |mut merged, section| {
-            merged.settings.extend(section.settings.iter().cloned());
-            merged.sections.extend(section.sections.iter().cloned());
+            merged.attributes.extend(section.attributes.iter().cloned());
+            merged.children.extend(section.children.iter().cloned());
             merged
         })
     }
 
     /// The sections with this name.
     pub(super) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Self> {
-        self.sections.iter().filter(move |section| section.name == name)
+        self.children.iter().filter(move |section| section.name == name)
     }
 
     /// Reads a file.
@@ -80,13 +50,13 @@ impl Section {
                 let outer = open.last_mut().ok_or_else(|| {
                     wrong("`}` without a section that it could end; remove it".to_owned())
                 })?;
-                outer.sections.push(section);
+                outer.children.push(section);
             } else if line.split([':', '#']).next().is_some_and(|key| key.contains('{')) {
                 return Err(wrong(format!("`{}`, expected a new line after `{{`", shown(line))));
             } else if let (Some((key, value)), Some(section)) =
                 (line.split_once(':'), open.last_mut())
             {
-                section.settings.push((key.trim().to_owned(), value.trim().to_owned()));
+                section.attributes.push((key.trim().to_owned(), value.trim().to_owned()));
             } else {
                 let found = shown(line);
                 return Err(wrong(format!(
@@ -105,7 +75,7 @@ impl Section {
     }
 
     /// The text of all that is in this section.
-    pub(super) fn text(&self) -> String {
+    pub(super) fn section_text(&self) -> String {
         let mut text = String::new();
         self.write(&mut text, 0);
         text
@@ -113,12 +83,12 @@ impl Section {
 
     fn write(&self, text: &mut String, depth: usize) {
         let indentation = "    ".repeat(depth);
-        for (key, value) in &self.settings {
+        for (key, value) in &self.attributes {
             // Writing to a string cannot fail.
             let _ = writeln!(text, "{indentation}{key}: {value}");
         }
-        for (number, section) in self.sections.iter().enumerate() {
-            if number > 0 || !self.settings.is_empty() {
+        for (number, section) in self.children.iter().enumerate() {
+            if number > 0 || !self.attributes.is_empty() {
                 text.push('\n');
             }
             let _ = writeln!(text, "{indentation}{} {{", section.name);

@@ -1,6 +1,7 @@
 //! The settings of `corosync.conf`, and what becomes of those that are not converted.
 
-use super::{NO_EQUIVALENT, NotConverted, RING_ADDRESSES, sections::Section};
+use super::{NO_EQUIVALENT, NotConverted, RING_ADDRESSES};
+use crate::element::Element;
 use cman_config::shown;
 
 const FOLLOWS_FROM_TOKEN: &str = "is not needed: it follows from the token";
@@ -99,14 +100,14 @@ const KNOWN: [Known; 8] = [
 ];
 
 /// Lists all settings and sections that are not converted.
-pub(super) fn list_unknown(section: &Section, path: &str, not_converted: &mut Vec<NotConverted>) {
+pub(super) fn list_unknown(section: &Element, path: &str, not_converted: &mut Vec<NotConverted>) {
     let known = KNOWN.iter().find(|known| known.path == path);
     let alike: &[&str] = match path {
         "nodelist.node" => &RING_ADDRESSES,
         "quorum" => &QUORUM_OPTIONS,
         _ => &[],
     };
-    for (key, _) in &section.settings {
+    for (key, _) in &section.attributes {
         let is_key = |name: &&str| name == key;
         if alike.iter().any(is_key) || known.is_some_and(|known| known.converted.iter().any(is_key))
         {
@@ -117,7 +118,7 @@ pub(super) fn list_unknown(section: &Section, path: &str, not_converted: &mut Ve
         let reason = reason.map_or(NO_EQUIVALENT, |(_, reason)| *reason);
         not_converted.push(NotConverted::new(path_of(path, key), reason));
     }
-    for inner in &section.sections {
+    for inner in &section.children {
         let path = path_of(path, &inner.name);
         if KNOWN.iter().any(|known| known.path == path) {
             list_unknown(inner, &path, not_converted);

@@ -1,68 +1,38 @@
 //! From `cluster.conf` to `corosync.conf`.
 
-use super::{Converted, NO_EQUIVALENT, NotConverted, RING_ADDRESSES, device, sections::Section};
-use crate::{find, path::steps};
+use super::{
+    Converted, NO_EQUIVALENT, NotConverted, RING_ADDRESSES, device, settings::QUORUM_OPTIONS,
+};
+use crate::{element::Element, find, path::steps};
 use cman_config::{
-    Config, Diagnostics, EditableFile, LinkMode, MULTICAST_TTL_DEFAULT, NodeConfig, Parsed,
-    Transport,
+    Config, Diagnostics, EditableFile, KEY_FILE, LinkMode, MULTICAST_TTL_DEFAULT, NodeConfig,
+    Parsed, Transport,
 };
 use roxmltree::Node;
 
-/// The key of cman, where the file names no other.
-const KEY_FILE: &str = "/etc/cluster/cman.key";
+/// The elements that are converted: the name of the parent, the name, and the attributes.
+const CONVERTED: [(&str, &str, &[&str]); 8] = [
+    ("cluster", "cman", CMAN),
+    ("cman", "multicast", &["addr", "port", "ttl"]),
+    ("cman", "altmulticast", &["addr", "port", "ttl"]),
+    ("cluster", "quorumd", device::ATTRIBUTES),
+    ("cluster", "totem", &["token", "rrp_mode"]),
+    ("cluster", "clusternodes", &[]),
+    ("clusternodes", "clusternode", &["name", "nodeid", "address", "votes"]),
+    ("clusternode", "altname", &["name", "port", "mcast"]),
+];
 
-/// An element that is converted.
-struct ConvertedElement {
-    name: &'static str,
-    attributes: &'static [&'static str],
-    children: &'static [Self],
-}
-
-const CLUSTER: ConvertedElement = ConvertedElement {
-    name: "cluster",
-    attributes: &["name", "config_version"],
-    children: &[
-        ConvertedElement {
-            name: "cman",
-            attributes: &[
-                "auto_tie_breaker",
-                "auto_tie_breaker_node",
-                "broadcast",
-                "encryption",
-                "expected_votes",
-                "expected_votes_tracking",
-                "keyfile",
-                "last_man_standing",
-                "last_man_standing_window",
-                "link_mode",
-                "port",
-                "transport",
-                "two_node",
-                "wait_for_all",
-            ],
-            children: &[multicast("multicast"), multicast("altmulticast")],
-        },
-        ConvertedElement { name: "quorumd", attributes: device::ATTRIBUTES, children: &[] },
-        ConvertedElement { name: "totem", attributes: &["token", "rrp_mode"], children: &[] },
-        ConvertedElement {
-            name: "clusternodes",
-            attributes: &[],
-            children: &[ConvertedElement {
-                name: "clusternode",
-                attributes: &["name", "nodeid", "address", "votes"],
-                children: &[ConvertedElement {
-                    name: "altname",
-                    attributes: &["name", "port", "mcast"],
-                    children: &[],
-                }],
-            }],
-        },
-    ],
-};
-
-const fn multicast(name: &'static str) -> ConvertedElement {
-    ConvertedElement { name, attributes: &["addr", "port", "ttl"], children: &[] }
-}
+/// The attributes of `cman` that are converted, beside [`QUORUM_OPTIONS`].
+const CMAN: &[&str] = &[
+    "broadcast",
+    "encryption",
+    "expected_votes",
+    "keyfile",
+    "link_mode",
+    "port",
+    "transport",
+    "two_node",
+];
 
 /// Converts a `cluster.conf` into a `corosync.conf`.
 ///
@@ -73,7 +43,7 @@ pub fn to_corosync(file: &EditableFile) -> Result<Converted, Diagnostics> {
     let document = file.document()?;
     let mut not_converted = Vec::new();
     let root = document.root_element();
-    list_unknown(root, &format!("/{}", CLUSTER.name), &CLUSTER, &mut not_converted);
+    list_unknown(root, "/cluster", &["name", "config_version"], &mut not_converted);
     let (networks, partial): (Vec<usize>, Vec<usize>) = (0..config.further_links.len())
         .partition(|&at| config.nodes.iter().all(|node| further_name(node, at).is_some()));
     for at in partial {
@@ -88,43 +58,40 @@ pub fn to_corosync(file: &EditableFile) -> Result<Converted, Diagnostics> {
         not_converted.push(NotConverted::new("transport=\"udp\"", reason));
     }
     let device = find::child(root, "quorumd").and_then(device::to_corosync);
-    let root = Section {
-        sections: vec![
-            totem(&config, &networks, is_multicast),
-            node_list(&config, &networks),
-            quorum(&config, disk_votes, device),
-        ],
-        ..Section::default()
-    };
-    Ok(Converted { text: root.text(), not_converted })
+    let root = Element::default()
+        .containing(totem(&config, &networks, is_multicast))
+        .containing(node_list(&config, &networks))
+        .containing(quorum(&config, disk_votes, device));
+    Ok(Converted { text: root.section_text(), not_converted })
 }
 
 /// Lists all attributes and elements that are not converted.
 fn list_unknown(
     element: Node<'_, '_>,
     path: &str,
-    known: &ConvertedElement,
+    converted: &[&str],
     not_converted: &mut Vec<NotConverted>,
 ) {
-    for attribute in element.attributes().filter(|it| !known.attributes.contains(&it.name())) {
+    let outer = element.tag_name().name();
+    let is_converted =
+        |name: &str| converted.contains(&name) || outer == "cman" && QUORUM_OPTIONS.contains(&name);
+    for attribute in element.attributes().filter(|it| !is_converted(it.name())) {
         let setting = format!("{path}/@{}", attribute.name());
         not_converted.push(NotConverted::new(setting, NO_EQUIVALENT));
     }
     for (child, step) in steps(element) {
         let path = format!("{path}/{step}");
         let name = child.tag_name().name();
-        match known.children.iter().find(|known| known.name == name) {
-            // A quorum disk belongs to the cluster suite.
-            Some(_) if name == "quorumd" && !device::is_network_device(child) => {
-                not_converted.push(NotConverted::new(path, NO_EQUIVALENT));
-            }
-            Some(known) => list_unknown(child, &path, known, not_converted),
+        // A quorum disk belongs to the cluster suite.
+        let is_disk = name == "quorumd" && !device::is_network_device(child);
+        match CONVERTED.iter().find(|known| (known.0, known.1) == (outer, name) && !is_disk) {
+            Some((.., converted)) => list_unknown(child, &path, converted, not_converted),
             None => not_converted.push(NotConverted::new(path, NO_EQUIVALENT)),
         }
     }
 }
 
-fn totem(config: &Config, networks: &[usize], is_multicast: bool) -> Section {
+fn totem(config: &Config, networks: &[usize], is_multicast: bool) -> Element {
     let (cipher, hash) = if config.encryption { ("aes256", "sha256") } else { ("none", "none") };
     let keyfile = config
         .keyfile
@@ -136,12 +103,12 @@ fn totem(config: &Config, networks: &[usize], is_multicast: bool) -> Section {
         LinkMode::Passive => Some("passive"),
     };
     let mut interface =
-        Section::new("interface").with("linknumber", 0).with("mcastport", config.port);
+        Element::new("interface").with("linknumber", 0).with("mcastport", config.port);
     if is_multicast {
         let ttl = Some(config.multicast_ttl).filter(|&ttl| ttl != MULTICAST_TTL_DEFAULT);
         interface = interface.with_some("mcastaddr", config.multicast).with_some("ttl", ttl);
     }
-    let mut totem = Section::new("totem")
+    let mut totem = Element::new("totem")
         .with("version", 2)
         .with("cluster_name", &config.cluster_name)
         .with("config_version", config.config_version)
@@ -152,10 +119,10 @@ fn totem(config: &Config, networks: &[usize], is_multicast: bool) -> Section {
         .with("crypto_cipher", cipher)
         .with("crypto_hash", hash)
         .with_some("keyfile", config.encryption.then_some(keyfile));
-    totem.sections.push(interface);
+    totem.children.push(interface);
     let further = networks.iter().filter_map(|&at| config.further_links.get(at));
-    totem.sections.extend(further.zip(1..).map(|(link, number)| {
-        Section::new("interface").with("linknumber", number).with("mcastport", link.port)
+    totem.children.extend(further.zip(1..).map(|(link, number)| {
+        Element::new("interface").with("linknumber", number).with("mcastport", link.port)
     }));
     totem
 }
@@ -165,14 +132,14 @@ fn further_name(node: &NodeConfig, at: usize) -> Option<&str> {
     node.further_names.get(at)?.as_deref()
 }
 
-fn node_list(config: &Config, networks: &[usize]) -> Section {
-    let mut list = Section::new("nodelist");
-    list.sections.extend(config.nodes.iter().map(|node| {
+fn node_list(config: &Config, networks: &[usize]) -> Element {
+    let mut list = Element::new("nodelist");
+    list.children.extend(config.nodes.iter().map(|node| {
         let further = networks.iter().filter_map(|&at| further_name(node, at));
         let name = Some(&node.name).filter(|&name| node.address.as_ref() != Some(name));
         let addresses = [node.host()].into_iter().chain(further).zip(RING_ADDRESSES);
         addresses
-            .fold(Section::new("node"), |section, (address, key)| section.with(key, address))
+            .fold(Element::new("node"), |section, (address, key)| section.with(key, address))
             .with_some("name", name)
             .with("nodeid", node.id)
             .with_some("quorum_votes", Some(node.votes).filter(|&votes| votes != 1))
@@ -180,12 +147,12 @@ fn node_list(config: &Config, networks: &[usize]) -> Section {
     list
 }
 
-fn quorum(config: &Config, disk_votes: u32, device: Option<Section>) -> Section {
+fn quorum(config: &Config, disk_votes: u32, device: Option<Element>) -> Element {
     let sum = config.nodes.iter().map(|node| node.votes).fold(0, u32::saturating_add);
     let expected = config.expected_votes.saturating_sub(disk_votes);
     let expected = Some(expected).filter(|&expected| expected != sum && !config.two_node);
     let waits = Some(config.wait_for_all).filter(|&waits| waits != config.two_node);
-    let mut quorum = Section::new("quorum")
+    let mut quorum = Element::new("quorum")
         .with("provider", "corosync_votequorum")
         .with_some("expected_votes", expected)
         .with_some("two_node", config.two_node.then_some(1))
@@ -195,6 +162,6 @@ fn quorum(config: &Config, disk_votes: u32, device: Option<Section>) -> Section 
         .with_some("last_man_standing", config.last_man_standing.map(|_| 1))
         .with_some("last_man_standing_window", config.last_man_standing.map(|it| it.as_millis()))
         .with_some("expected_votes_tracking", config.expected_votes_tracking.then_some(1));
-    quorum.sections.extend(device);
+    quorum.children.extend(device);
     quorum
 }
