@@ -7,14 +7,12 @@ use cman_types::NodeId;
 /// The line of an event, with its line end. Programs may choose a part of the text.
 #[must_use]
 pub fn line(message: &EventMessage) -> String {
-    let what = escape_control(&what(&message.event)).replace('\n', " ");
-    format!("{} {what}\n", time::local_ms(message.at))
+    format!("{} {}\n", time::local_ms(message.at), one_line(&what(&message.event)))
 }
 
 /// The same with the names of those that recorded it, and of the nodes.
 pub(crate) fn line_by(message: &EventMessage, by: &str, nodes: &[NodeStatus]) -> String {
-    let what = format!("{by}: {}", named(&message.event, nodes));
-    let what = escape_control(&what).replace('\n', " ");
+    let what = one_line(&format!("{by}: {}", named(&message.event, nodes)));
     format!("{} {what}\n", time::local_ms(message.at))
 }
 
@@ -25,17 +23,25 @@ pub(crate) fn short(message: &EventMessage, nodes: &[NodeStatus]) -> String {
         Event::Shutdown(event) => format!("the daemon ended: {}", event.text),
         event => named(event, nodes),
     };
-    let what = escape_control(&what).replace('\n', " ");
-    format!("{} {what}", time::local(message.at))
+    format!("{} {}", time::local(message.at), one_line(&what))
+}
+
+/// The text without line breaks and other control characters.
+#[must_use]
+pub fn one_line(text: &str) -> String {
+    escape_control(text).replace('\n', " ")
 }
 
 fn named(event: &Event, nodes: &[NodeStatus]) -> String {
     let Event::View(event) = event else { return with_names(&what(event), nodes) };
-    let name = |id: NodeId| {
-        let node = nodes.iter().find(|node| node.id == id);
-        node.map_or_else(|| id.to_string(), |node| node.name.clone())
-    };
-    with_names(&with_text(view(event, name), &reasons(event)), nodes)
+    with_names(&with_text(view(event, |id| name_or_id(id, nodes)), &reasons(event)), nodes)
+}
+
+/// The configured name of a node, or its number.
+#[must_use]
+pub fn name_or_id(id: NodeId, nodes: &[NodeStatus]) -> String {
+    let node = nodes.iter().find(|node| node.id == id);
+    node.map_or_else(|| id.to_string(), |node| node.name.clone())
 }
 
 /// Replaces `node 3` by the name of that node. The daemon's texts have the ids.

@@ -62,6 +62,12 @@ impl SubmitError {
     }
 }
 
+impl From<Error> for SubmitError {
+    fn from(error: Error) -> Self {
+        Self::new(with_advice(&error))
+    }
+}
+
 /// Makes a change, and makes it again on top of each other change that came first. `change` begins
 /// with the present configuration each time.
 ///
@@ -126,8 +132,7 @@ impl Cluster {
     /// It cannot be read.
     pub fn configuration(&self) -> Result<Present, SubmitError> {
         let name = self.file.to_string_lossy();
-        let daemon = Connection::open(&self.run_dir, Socket::Admin, self.program);
-        let (bytes, notice) = match daemon.and_then(|mut daemon| daemon.configuration()) {
+        let (bytes, notice) = match self.in_force() {
             Ok(bytes) => {
                 let (bytes, is_file) = self.compared_with_file(bytes);
                 let notice = format!(
@@ -143,10 +148,22 @@ impl Cluster {
                 );
                 (read(&self.file)?, Some(notice))
             }
-            Err(error) => return Err(SubmitError::new(with_advice(&error))),
+            Err(error) => return Err(error.into()),
         };
         let config = EditableFile::read(&name, &bytes).map_err(SubmitError::new)?;
         Ok(Present { config, notice })
+    }
+
+    /// A connection for changes; `None` if no daemon runs here.
+    fn daemon(&self) -> Result<Option<Connection>, Error> {
+        match Connection::open(&self.run_dir, Socket::Admin, self.program) {
+            Err(error) if error.is_not_running() => Ok(None),
+            opened => opened.map(Some),
+        }
+    }
+
+    fn in_force(&self) -> Result<Vec<u8>, Error> {
+        Connection::open(&self.run_dir, Socket::Admin, self.program)?.configuration()
     }
 
     /// The configuration in force, and whether the file has it. While a change is made, only one of
@@ -160,10 +177,7 @@ impl Cluster {
             thread::sleep(FILE_RETRY_INTERVAL);
             // Another program on this node may be submitting a change.
             let _lock = self.lock();
-            let daemon = Connection::open(&self.run_dir, Socket::Admin, self.program);
-            if let Ok(present) = daemon.and_then(|mut daemon| daemon.configuration()) {
-                in_force = present;
-            }
+            in_force = self.in_force().unwrap_or(in_force);
         }
         (in_force, true)
     }
@@ -183,9 +197,7 @@ impl Cluster {
     pub fn submit(&self, old: Option<&[u8]>, new: &[u8]) -> Result<Submitted, SubmitError> {
         let _lock = self.lock()?;
         self.submit_locked(old, new).map_err(|error| {
-            let present = Connection::open(&self.run_dir, Socket::Admin, self.program)
-                .and_then(|mut daemon| daemon.configuration());
-            let is_overtaken = present.is_ok_and(|present| Some(&*present) != old);
+            let is_overtaken = self.in_force().is_ok_and(|present| Some(&*present) != old);
             SubmitError { is_overtaken: is_overtaken || error.is_overtaken, ..error }
         })
     }
@@ -210,11 +222,7 @@ impl Cluster {
     fn submit_locked(&self, old: Option<&[u8]>, new: &[u8]) -> Result<Submitted, SubmitError> {
         let file = self.file.display();
         // Before anything changes, because this may fail.
-        let mut daemon = match Connection::open(&self.run_dir, Socket::Admin, self.program) {
-            Ok(daemon) => Some(daemon),
-            Err(error) if error.is_not_running() => None,
-            Err(error) => return Err(SubmitError::new(with_advice(&error))),
-        };
+        let mut daemon = self.daemon()?;
         let parsed = cman_config::parse(&file.to_string(), new);
         let version = match (&daemon, parsed) {
             (Some(_), Err(problems)) => return Err(SubmitError::new(problems)),
@@ -223,9 +231,7 @@ impl Cluster {
         let found = if self.file.exists() { Some(read(&self.file)?) } else { None };
         let present = match daemon.as_mut().map(Connection::configuration) {
             Some(Ok(in_force)) => Some(in_force),
-            Some(Err(error)) if !is_unsupported(&error) => {
-                return Err(SubmitError::new(with_advice(&error)));
-            }
+            Some(Err(error)) if !is_unsupported(&error) => return Err(error.into()),
             _ => found.clone(),
         };
         if present.as_deref() != old {
@@ -276,12 +282,8 @@ impl Cluster {
     /// # Errors
     /// The rest would have no quorum, or the daemon refuses.
     pub fn end_node(&self, name: &str) -> Result<(), SubmitError> {
-        let failed = |error: Error| SubmitError::new(with_advice(&error));
-        let mut daemon = match Connection::open(&self.run_dir, Socket::Admin, self.program) {
-            Err(error) if error.is_not_running() => return Ok(()),
-            daemon => daemon.map_err(failed)?,
-        };
-        let (status, nodes) = (daemon.status().map_err(failed)?, daemon.nodes().map_err(failed)?);
+        let Some(mut daemon) = self.daemon()? else { return Ok(()) };
+        let (status, nodes) = (daemon.status()?, daemon.nodes()?);
         let mut members = nodes.nodes.iter().filter(|node| node.state == NodeState::Member);
         let Some(node) = members.find(|node| node.name == name) else { return Ok(()) };
         if node.id == status.node {
@@ -294,7 +296,7 @@ impl Cluster {
                  they could not remove it; start more nodes first"
             )));
         }
-        daemon.kill(node.id).map_err(failed)
+        Ok(daemon.kill(node.id)?)
     }
 
     /// Who is a member now; `None` if no daemon answers here.
