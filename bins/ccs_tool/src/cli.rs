@@ -1,14 +1,10 @@
 //! The command line.
 
-use clap::{Arg, Args, CommandFactory, FromArgMatches, Parser, Subcommand, builder::Resettable};
+use clap::{Args, Parser, Subcommand};
 use clap_complete::Shell;
 use cman_client::ipc::paths;
-use std::{ffi::OsString, net::IpAddr, path::PathBuf};
-
-/// The configuration, unless another file is named.
-pub(crate) const CONFIG_FILE: &str = "/etc/cluster/cluster.conf";
-/// The variable of the environment that names another file.
-pub(crate) const CONFIG_ENV: &str = "CMAN_CONFIG";
+use cman_config::{CONFIG_ENV, CONFIG_FILE, NODE_ID_MAX};
+use std::{net::IpAddr, path::PathBuf};
 
 /// Works on the configuration of a cluster.
 #[derive(Parser, Debug)]
@@ -32,13 +28,24 @@ pub(crate) struct Cli {
 #[derive(Subcommand, Debug)]
 pub(crate) enum Command {
     /// Validate a configuration without a daemon: prints all problems, exits 0 if it can be used
-    Check(Check),
+    Check {
+        /// The configuration; `-` is standard input
+        #[arg(value_name = "FILE", env = CONFIG_ENV, hide_env_values = true)]
+        #[arg(default_value = CONFIG_FILE)]
+        file: PathBuf,
+    },
     /// Make a new configuration, and refuse to overwrite one
     Create(Create),
     /// Add a node
     Addnode(AddNode),
     /// Remove a node
-    Delnode(DelNode),
+    Delnode {
+        /// End its daemon first, without asking the programs there
+        #[arg(long)]
+        force: bool,
+        #[command(flatten)]
+        node: Named,
+    },
     /// Give an id to each node that has none, as in old files
     Addnodeids(AddNodeIds),
     /// List the nodes
@@ -50,9 +57,16 @@ pub(crate) enum Command {
     /// List the fence devices
     Lsfence(List),
     /// Change the configuration in an editor
-    Edit(Edit),
+    Edit {
+        #[command(flatten)]
+        files: Files,
+    },
     /// Make a file the configuration of the cluster
-    Update(Update),
+    Update {
+        /// The new configuration
+        #[arg(value_name = "FILE")]
+        file: PathBuf,
+    },
     /// List what is different in two configurations; exits 0 if they mean the same
     Diff(Diff),
     /// Print what an XPath expression selects
@@ -68,14 +82,6 @@ pub(crate) enum Command {
         #[arg(value_enum)]
         shell: Shell,
     },
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct Check {
-    /// The configuration; `-` is standard input
-    #[arg(value_name = "FILE", env = CONFIG_ENV, hide_env_values = true)]
-    #[arg(default_value = CONFIG_FILE)]
-    pub(crate) file: PathBuf,
 }
 
 /// The configuration that a command reads.
@@ -129,7 +135,7 @@ pub(crate) struct AddNode {
     pub(crate) options: Vec<String>,
     /// Its id; by default the next free one
     #[arg(short, long, value_name = "ID")]
-    #[arg(value_parser = clap::value_parser!(u32).range(1..=2_147_483_647))]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=i64::from(NODE_ID_MAX)))]
     pub(crate) nodeid: Option<u32>,
     /// Its votes; by default one
     #[arg(short, long, value_name = "VOTES")]
@@ -145,15 +151,6 @@ pub(crate) struct AddNode {
     pub(crate) fence: Option<String>,
     #[command(flatten)]
     pub(crate) files: Files,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct DelNode {
-    /// End its daemon first, without asking the programs there
-    #[arg(long)]
-    pub(crate) force: bool,
-    #[command(flatten)]
-    pub(crate) node: Named,
 }
 
 #[derive(Args, Debug)]
@@ -208,19 +205,6 @@ pub(crate) struct List {
 }
 
 #[derive(Args, Debug)]
-pub(crate) struct Edit {
-    #[command(flatten)]
-    pub(crate) files: Files,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct Update {
-    /// The new configuration
-    #[arg(value_name = "FILE")]
-    pub(crate) file: PathBuf,
-}
-
-#[derive(Args, Debug)]
 pub(crate) struct Diff {
     /// The old configuration; with one file, that of the cluster is the old one
     #[arg(value_name = "OLD")]
@@ -268,27 +252,10 @@ pub(crate) fn configuration() -> PathBuf {
     named.map_or_else(|| CONFIG_FILE.into(), PathBuf::from)
 }
 
-/// Reads a command line and the environment.
-///
-/// # Errors
-/// The options are invalid, or the user requests help.
-pub(crate) fn read<T: CommandFactory + FromArgMatches>(
-    args: &[OsString],
-) -> Result<T, clap::Error> {
-    let command = T::command().mut_args(unless_empty);
-    let command = command.mut_subcommands(|command| command.mut_args(unless_empty));
-    T::from_arg_matches(&command.try_get_matches_from(args)?)
-}
-
-/// An empty variable of the environment counts as none: scripts set all of them.
-fn unless_empty(arg: Arg) -> Arg {
-    let value = arg.get_env().and_then(std::env::var_os);
-    if value.is_some_and(|value| value.is_empty()) { arg.env(Resettable::Reset) } else { arg }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use clap::CommandFactory;
 
     #[test]
     fn the_declaration_is_consistent() {

@@ -1,36 +1,31 @@
 //! `ccs_tool diff`: what is different in two configurations.
 
-use crate::{
-    FAILED, check,
-    cli::Diff,
-    output::{self, Failure},
-};
+use crate::{answer::Answer, cli::Diff, files};
+use cman_cli::Failure;
 use cman_edit::Difference;
 use cman_submit::Cluster;
-use serde::Serialize;
+use serde_json::{Value, json};
 
-/// Prints all differences. The exit status is 0 if there is none.
+/// Lists all differences. The exit status is 0 if there is none.
 ///
 /// # Errors
 /// A configuration cannot be read.
-pub(crate) fn run(cluster: &Cluster, args: &Diff, json: bool) -> Result<u8, Failure> {
+pub(crate) fn run(cluster: &Cluster, args: &Diff) -> Result<Answer, Failure> {
     let (old, new) = match &args.second {
-        Some(second) => (check::editable(&args.first)?, check::editable(second)?),
-        None => (cluster.configuration()?.config, check::editable(&args.first)?),
+        Some(second) => (files::editable(&args.first)?, files::editable(second)?),
+        None => (cluster.configuration()?.config, files::editable(&args.first)?),
     };
-    let differences = cman_edit::differences(&old, &new).map_err(Failure::new)?;
-    if json {
-        output::json_line(&Report {
-            schema: 1,
-            old: old.name(),
-            new: new.name(),
-            same: differences.is_empty(),
-            differences: differences.iter().map(DifferenceJson::new).collect(),
-        })?;
-    } else {
-        output::text(&differences.iter().map(line).collect::<String>())?;
-    }
-    Ok(if differences.is_empty() { 0 } else { FAILED })
+    let differences = cman_edit::differences(&old, &new)?;
+    let difference = |it: &Difference| json!({ "path": it.path, "old": it.old, "new": it.new });
+    let json = json!({
+        "schema": 1,
+        "old": old.name(),
+        "new": new.name(),
+        "same": differences.is_empty(),
+        "differences": differences.iter().map(difference).collect::<Value>(),
+    });
+    let text: String = differences.iter().map(line).collect();
+    Ok(Answer::new(text, json).with_verdict(differences.is_empty()))
 }
 
 /// One line: `+` is new, `-` is gone, `~` has another value.
@@ -42,29 +37,5 @@ fn line(difference: &Difference) -> String {
         (Some(old), Some(new)) => format!("~ {path} \"{old}\" -> \"{new}\"\n"),
         (Some(old), None) => format!("- {path}{}\n", value(old)),
         (None, new) => format!("+ {path}{}\n", value(new.as_deref().unwrap_or(""))),
-    }
-}
-
-/// The result as JSON.
-#[derive(Serialize)]
-struct Report<'a> {
-    schema: u32,
-    old: &'a str,
-    new: &'a str,
-    same: bool,
-    differences: Vec<DifferenceJson<'a>>,
-}
-
-#[derive(Serialize)]
-struct DifferenceJson<'a> {
-    path: &'a str,
-    old: Option<&'a str>,
-    new: Option<&'a str>,
-}
-
-impl<'a> DifferenceJson<'a> {
-    fn new(difference: &'a Difference) -> Self {
-        let Difference { path, old, new } = difference;
-        Self { path, old: old.as_deref(), new: new.as_deref() }
     }
 }

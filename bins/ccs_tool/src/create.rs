@@ -1,18 +1,14 @@
 //! `ccs_tool create`: a new configuration.
 
-use crate::{
-    change,
-    check::{self, Problem},
-    cli::Create,
-    output::{self, Failure},
-};
+use crate::{answer::Answer, check, cli::Create, files};
+use cman_cli::Failure;
 use cman_config::{Severity, escape};
 use cman_io::{
     replace_file,
     resolve::{ResolveError, own_interface},
 };
-use serde::Serialize;
-use std::{fmt::Write, fs, io::ErrorKind, path::Path, time::Duration};
+use serde_json::{Value, json};
+use std::{fmt::Write, fs, io::ErrorKind, time::Duration};
 
 /// Two nodes cannot know which of them is alive.
 const TWO_NODES: &str = "Best add a third small machine that only votes (`ccs_tool addnode \
@@ -23,50 +19,40 @@ const TWO_NODES: &str = "Best add a third small machine that only votes (`ccs_to
 ///
 /// # Errors
 /// The file exists or cannot be written, or the configuration could not be used.
-pub(crate) fn run(args: &Create, json: bool) -> Result<u8, Failure> {
+pub(crate) fn run(args: &Create) -> Result<Answer, Failure> {
     let text = text(args);
     let file = args.file.display().to_string();
     // Without nodes it cannot be used yet, and says so.
     let parsed = cman_config::parse(&file, text.as_bytes());
     if let (false, Err(problems)) = (args.nodes.is_empty(), &parsed) {
-        return Err(Failure::new(problems));
+        return Err(Failure::of(problems));
     }
-    if args.file == Path::new("-") {
-        output::text(&text)?;
-        return Ok(0);
+    if files::is_standard(&args.file) {
+        return Ok(Answer::text(text));
     }
-    replace_file::create(&args.file, text.as_bytes()).map_err(|error| {
-        Failure::new(if error.kind() == ErrorKind::AlreadyExists {
-            format!("{file} already exists; change it with `ccs_tool edit`, or move it away first")
-        } else {
-            format!("cannot write {file}: {error}")
-        })
+    replace_file::create(&args.file, text.as_bytes()).map_err(|error| match error.kind() {
+        ErrorKind::AlreadyExists => Failure::of(format!(
+            "{file} already exists; change it with `ccs_tool edit`, or move it away first"
+        )),
+        _ => files::cannot_write(&args.file, &error),
     })?;
     let warnings = check::problems(&parsed).iter();
     let warnings = warnings.filter(|problem| problem.severity == Severity::Warning);
-    if json {
-        output::json_line(&Report {
-            schema: 1,
-            file: &file,
-            config_version: 1,
-            nodes: args.nodes.len(),
-            diagnostics: warnings.map(Problem::new).collect(),
-        })?;
-        return Ok(0);
-    }
-    warnings.for_each(change::print_problem);
-    if args.nodes.is_empty() {
-        output::message(&format!("{file} has no nodes yet; add them with `ccs_tool addnode`."));
-        return Ok(0);
-    }
-    if let Some(problem) = own_address_problem(&args.nodes) {
-        output::message(&format!("warning: {problem}"));
-    }
-    if args.nodes.len() == 2 {
-        output::message(TWO_NODES);
-    }
-    output::message(&format!("Wrote {file}. Next: cman_tool keygen"));
-    Ok(0)
+    let json = json!({
+        "schema": 1,
+        "file": file,
+        "config_version": 1,
+        "nodes": args.nodes.len(),
+        "diagnostics": warnings.clone().map(check::problem_json).collect::<Value>(),
+    });
+    let mut messages: Vec<String> = warnings.map(check::problem_text).collect();
+    messages.extend(own_address_problem(&args.nodes).map(|problem| format!("warning: {problem}")));
+    messages.extend((args.nodes.len() == 2).then(|| TWO_NODES.to_owned()));
+    messages.push(match args.nodes.len() {
+        0 => format!("{file} has no nodes yet; add them with `ccs_tool addnode`."),
+        _ => format!("Wrote {file}. Next: cman_tool keygen"),
+    });
+    Ok(Answer { messages, ..Answer::new("", json) })
 }
 
 /// Why the daemon could not start on this machine, if one of the nodes has its name. Debian's
@@ -97,14 +83,4 @@ fn text(args: &Create) -> String {
         text.push_str("  </clusternodes>\n");
     }
     text + "  <fence_daemon automatic=\"1\"/>\n  <fencedevices/>\n</cluster>\n"
-}
-
-/// The result as JSON.
-#[derive(Serialize)]
-struct Report<'a> {
-    schema: u32,
-    file: &'a str,
-    config_version: u64,
-    nodes: usize,
-    diagnostics: Vec<Problem<'a>>,
 }

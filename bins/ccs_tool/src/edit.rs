@@ -1,13 +1,11 @@
 //! `ccs_tool edit` and `ccs_tool update`: a configuration that an operator wrote.
 
-use crate::{
-    change, check,
-    cli::{Edit, Files, Update},
-    output::{self, Failure},
-};
+use crate::{answer::Answer, change, cli::Files, files};
+use cman_cli::Failure;
 use cman_edit::{EditableFile, Edited};
 use cman_io::replace_file;
 use cman_submit::Cluster;
+use serde_json::json;
 use std::{env, fs, path::Path, process::Command};
 
 /// The editor, unless the environment names another one.
@@ -18,16 +16,15 @@ const EDITOR: &str = "vi";
 /// # Errors
 /// The editor fails, or the result cannot be used. Then the configuration is as before, and the
 /// text of the operator is kept.
-pub(crate) fn edit(cluster: &Cluster, args: &Edit, json: bool) -> Result<u8, Failure> {
-    let old = change::read(cluster, &args.files)?;
+pub(crate) fn edit(cluster: &Cluster, files: &Files) -> Result<Answer, Failure> {
+    let old = change::read(cluster, files)?;
     // The operator may want to correct a file that is no XML.
     let raised = cman_edit::raise_version(&old).map(|edited| edited.bytes);
     let text = raised.unwrap_or_else(|_| old.bytes().to_vec());
     let draft = env::temp_dir().join(format!("cluster.conf.{}.draft", std::process::id()));
-    replace_file::create(&draft, &text)
-        .map_err(|error| Failure::new(format!("cannot write {}: {error}", draft.display())))?;
+    replace_file::create(&draft, &text).map_err(|error| files::cannot_write(&draft, &error))?;
     let result = run_editor(&draft).and_then(|()| {
-        let new = check::editable(&draft)?;
+        let new = files::editable(&draft)?;
         let bytes = if new.bytes() == text {
             old.bytes().to_vec()
         } else {
@@ -41,7 +38,7 @@ pub(crate) fn edit(cluster: &Cluster, args: &Edit, json: bool) -> Result<u8, Fai
             check_version(&new, config_version, version_of(old.bytes()))?;
         }
         let edited = Edited { bytes, config_version, nodes: Vec::new(), notes: Vec::new() };
-        change::finish(cluster, &args.files, json, &old, &edited)
+        change::finish(cluster, files, &old, &edited)
     });
     // Only a text that would be lost otherwise is kept.
     if result.is_ok() || fs::read(&draft).is_ok_and(|new| new == text) {
@@ -49,12 +46,12 @@ pub(crate) fn edit(cluster: &Cluster, args: &Edit, json: bool) -> Result<u8, Fai
         return result;
     }
     result.map_err(|failure| {
-        let (sentence, draft) = (failure.sentence, draft.display());
-        let Files { input, output, quietly, .. } = &args.files;
+        let draft = draft.display();
+        let Files { input, output, quietly, .. } = files;
         let is_for_cluster = input.file.is_none() && output.is_none() && !quietly;
         let advice = format!(": correct it, and run `ccs_tool update {draft}`");
         let advice = if is_for_cluster { advice } else { String::new() };
-        Failure::new(format!("{sentence}\nYour text is in {draft}{advice}."))
+        Failure::of(format!("{failure}\nYour text is in {draft}{advice}."))
     })
 }
 
@@ -73,10 +70,10 @@ fn run_editor(draft: &Path) -> Result<(), Failure> {
     let editor = editor.display();
     match status {
         Ok(status) if status.success() => Ok(()),
-        Ok(status) => Err(Failure::new(format!(
+        Ok(status) => Err(Failure::of(format!(
             "the editor `{editor}` failed ({status}); name another one in EDITOR"
         ))),
-        Err(error) => Err(Failure::new(format!("cannot run the editor `{editor}`: {error}"))),
+        Err(error) => Err(Failure::of(format!("cannot run the editor `{editor}`: {error}"))),
     }
 }
 
@@ -86,7 +83,7 @@ fn check_version(new: &EditableFile, version: u64, present: u64) -> Result<(), F
         return Ok(());
     }
     let (name, next) = (new.name(), present.saturating_add(1));
-    Err(Failure::new(format!(
+    Err(Failure::of(format!(
         "{name} has version {version}, and the present configuration has version {present}.\nIt \
          may lack newer changes: see `ccs_tool diff {name}`. Then write config_version=\"{next}\"."
     )))
@@ -96,9 +93,9 @@ fn check_version(new: &EditableFile, version: u64, present: u64) -> Result<(), F
 ///
 /// # Errors
 /// It cannot be used or is not newer, or the cluster refuses it. Nothing has changed then.
-pub(crate) fn update(cluster: &Cluster, args: &Update, json: bool) -> Result<u8, Failure> {
-    let new = check::editable(&args.file)?;
-    let parsed = cman_config::parse(new.name(), new.bytes()).map_err(Failure::new)?;
+pub(crate) fn update(cluster: &Cluster, file: &Path) -> Result<Answer, Failure> {
+    let new = files::editable(file)?;
+    let parsed = cman_config::parse(new.name(), new.bytes())?;
     let version = parsed.config.config_version;
     let old = match cluster.configuration() {
         Err(_) if !cluster.file().exists() => None,
@@ -110,16 +107,12 @@ pub(crate) fn update(cluster: &Cluster, args: &Update, json: bool) -> Result<u8,
         check_version(&new, version, present)?;
     }
     let submitted = cluster.submit(old, new.bytes())?;
-    if json {
-        output::json_line(&serde_json::json!({
-            "schema": 1,
-            "file": cluster.file().display().to_string(),
-            "config_version": version,
-            "in_force": submitted.in_force,
-            "messages": submitted.messages,
-        }))?;
-    } else {
-        submitted.messages.iter().for_each(|message| output::message(message));
-    }
-    Ok(0)
+    let json = json!({
+        "config_version": version,
+        "file": cluster.file().display().to_string(),
+        "in_force": submitted.in_force,
+        "messages": submitted.messages,
+        "schema": 1,
+    });
+    Ok(Answer { messages: submitted.messages, ..Answer::new("", json) })
 }

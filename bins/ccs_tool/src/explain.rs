@@ -2,41 +2,38 @@
 //! takes.
 
 use crate::{
-    FAILED,
-    check::{self, counted},
+    answer::Answer,
+    check::counted,
     cli::Explain,
-    output::{self, Failure},
+    files,
     survival::{Electorate, Fate},
 };
-use cman_config::{Config, GuardConfig, Parsed, shown};
+use cman_cli::Failure;
+use cman_config::{Config, GuardConfig, shown};
 use cman_quorum::{Timing, guard::Guard};
 use cman_submit::Cluster;
 use cman_types::{NodeId, NodeSet};
 use core::time::Duration;
-use serde::Serialize;
+use serde_json::{Value, json};
 
 /// Explains the cluster, or answers whether it survives what the options name. The exit status is 0
 /// if it does.
 ///
 /// # Errors
 /// The configuration cannot be used, or an option names an unknown node.
-pub(crate) fn run(cluster: &Cluster, args: &Explain, json: bool) -> Result<u8, Failure> {
-    let file = check::named_or_present(cluster, args.file.as_deref())?;
-    let parsed = cman_config::parse(file.name(), file.bytes()).map_err(Failure::new)?;
+pub(crate) fn run(cluster: &Cluster, args: &Explain) -> Result<Answer, Failure> {
+    let file = files::named_or_present(cluster, args.file.as_deref())?;
+    let parsed = cman_config::parse(file.name(), file.bytes())?;
     let running = if args.file.is_none() { cluster.membership() } else { None };
     let electorate = Electorate::new(&parsed, running.as_ref());
     let config = &parsed.config;
     let question = Question::new(config, args, &electorate)?;
-    if json {
-        output::json_line(&Report::new(file.name(), &parsed, &electorate, question.as_ref()))?;
-    } else {
-        let text = match &question {
-            Some(question) => question.text(config, &electorate),
-            None => summary(config, &electorate, running.is_some()),
-        };
-        output::text(&text)?;
-    }
-    Ok(if question.is_none_or(|question| question.survives()) { 0 } else { FAILED })
+    let text = match &question {
+        Some(question) => question.text(config, &electorate),
+        None => summary(config, &electorate, running.is_some()),
+    };
+    let json = as_json(file.name(), config, &electorate, question.as_ref());
+    Ok(Answer::new(text, json).with_verdict(question.is_none_or(|question| question.survives())))
 }
 
 /// What the cluster survives in general.
@@ -257,64 +254,39 @@ fn node(config: &Config, name: &str) -> Result<NodeId, Failure> {
     let found = by_name.or_else(|| config.node(id?)).map(|node| node.id);
     found.ok_or_else(|| {
         let all = names(config, &config.nodes.iter().map(|node| node.id).collect());
-        Failure::new(format!("there is no node {}; there are {all}", shown(name)))
+        Failure::of(format!("there is no node {}; there are {all}", shown(name)))
     })
 }
 
-/// The result as JSON. The keys are documented in ccs_tool(8) and stay.
-#[derive(Serialize)]
-struct Report<'a> {
-    schema: u32,
-    file: &'a str,
-    cluster: &'a str,
-    config_version: u64,
-    members: Vec<u32>,
-    votes: u32,
-    needed: u32,
-    losses_survived: Option<usize>,
-    losses_survived_with_disk: Option<usize>,
-    token_ms: u128,
-    survives: Option<bool>,
-    parts: Vec<Part>,
-}
-
-#[derive(Serialize)]
-struct Part {
-    members: Vec<u32>,
-    votes: u32,
-    quorate: bool,
-    quorate_with_disk: bool,
-}
-
-impl<'a> Report<'a> {
-    fn new(
-        file: &'a str,
-        parsed: &'a Parsed,
-        electorate: &Electorate,
-        question: Option<&Question>,
-    ) -> Self {
-        let ids = |nodes: &NodeSet| nodes.iter().map(NodeId::get).collect();
-        let all = electorate.votes(&electorate.present, 0);
-        let parts = question.into_iter().flat_map(|question| &question.parts);
-        let parts = parts.map(|(part, fate)| Part {
-            members: ids(part),
-            votes: electorate.votes(part, 0).present,
-            quorate: *fate == Fate::Continues,
-            quorate_with_disk: *fate >= Fate::NeedsDisk,
-        });
-        Self {
-            schema: 1,
-            file,
-            cluster: &parsed.config.cluster_name,
-            config_version: parsed.config.config_version,
-            members: ids(&electorate.present),
-            votes: all.present,
-            needed: all.needed,
-            losses_survived: electorate.losses_survived(Fate::Continues),
-            losses_survived_with_disk: electorate.losses_survived(Fate::NeedsDisk),
-            token_ms: parsed.config.token.as_millis(),
-            survives: question.map(Question::survives),
-            parts: parts.collect(),
-        }
-    }
+fn as_json(
+    file: &str,
+    config: &Config,
+    electorate: &Electorate,
+    question: Option<&Question>,
+) -> Value {
+    let ids = |nodes: &NodeSet| nodes.iter().map(NodeId::get).collect::<Value>();
+    let all = electorate.votes(&electorate.present, 0);
+    let parts = question.into_iter().flat_map(|question| &question.parts);
+    let parts = parts.map(|(part, fate)| {
+        json!({
+            "members": ids(part),
+            "votes": electorate.votes(part, 0).present,
+            "quorate": *fate == Fate::Continues,
+            "quorate_with_disk": *fate >= Fate::NeedsDisk,
+        })
+    });
+    json!({
+        "schema": 1,
+        "file": file,
+        "cluster": config.cluster_name,
+        "config_version": config.config_version,
+        "members": ids(&electorate.present),
+        "votes": all.present,
+        "needed": all.needed,
+        "losses_survived": electorate.losses_survived(Fate::Continues),
+        "losses_survived_with_disk": electorate.losses_survived(Fate::NeedsDisk),
+        "token_ms": config.token.as_millis(),
+        "survives": question.map(Question::survives),
+        "parts": parts.collect::<Value>(),
+    })
 }

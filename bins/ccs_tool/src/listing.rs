@@ -1,41 +1,38 @@
 //! `ccs_tool lsnode` and `ccs_tool lsfence`, with the output that scripts know. Files that cannot
 //! be used are listed as well.
 
-use crate::{
-    check,
-    cli::List,
-    output::{self, Failure},
-};
-use cman_edit::EditableFile;
+use crate::{answer::Answer, cli::List, files};
+use cman_cli::Failure;
+use cman_edit::find::{child, children, listed, value};
 use cman_submit::Cluster;
 use cman_types::secret::{HIDDEN, is_secret};
 use roxmltree::Node;
-use serde::Serialize;
+use serde_json::{Value, json};
 use std::{collections::BTreeMap, fmt::Write};
 
 /// `ccs_tool lsnode`.
 ///
 /// # Errors
 /// The configuration cannot be read, or has no list of nodes.
-pub(crate) fn nodes(cluster: &Cluster, args: &List, json: bool) -> Result<u8, Failure> {
-    let file = check::named_or_present(cluster, args.input.file.as_deref())?;
-    let document = file.document().map_err(Failure::new)?;
+pub(crate) fn nodes(cluster: &Cluster, args: &List) -> Result<Answer, Failure> {
+    let file = files::named_or_present(cluster, args.input.file.as_deref())?;
+    let document = file.document()?;
     let root = document.root_element();
     let list = child(root, "clusternodes").ok_or_else(|| {
         let file = file.name();
-        Failure::new(format!("Can't find \"clusternodes\" in {file}; is it a cluster.conf?"))
+        Failure::of(format!("Can't find \"clusternodes\" in {file}; is it a cluster.conf?"))
     })?;
     let nodes: Vec<_> = children(list, "clusternode").collect();
     let multicast = child(root, "cman").and_then(|cman| child(cman, "multicast"));
     let multicast = multicast.and_then(|multicast| value(multicast, "addr"));
-    if json {
-        output::json_line(&NodesJson {
-            head: Head::new(&file, root),
-            multicast,
-            nodes: nodes.into_iter().map(NodeJson::new).collect(),
-        })?;
-        return Ok(0);
-    }
+    let json = json!({
+        "schema": 1,
+        "file": file.name(),
+        "cluster": value(root, "name"),
+        "config_version": number(root, "config_version"),
+        "multicast": multicast,
+        "nodes": nodes.iter().copied().map(node_json).collect::<Value>(),
+    });
     let (name, version) = (printable(root, "name"), printable(root, "config_version"));
     let mut text = format!("\nCluster name: {name}, config_version: {version}\n\n");
     if let Some(multicast) = multicast {
@@ -60,28 +57,25 @@ pub(crate) fn nodes(cluster: &Cluster, args: &List, json: bool) -> Result<u8, Fa
             }
         }
     }
-    output::text(&text)?;
-    Ok(0)
+    Ok(Answer::new(text, json))
 }
 
 /// `ccs_tool lsfence`.
 ///
 /// # Errors
 /// The configuration cannot be read.
-pub(crate) fn fence_devices(cluster: &Cluster, args: &List, json: bool) -> Result<u8, Failure> {
-    let file = check::named_or_present(cluster, args.input.file.as_deref())?;
-    let document = file.document().map_err(Failure::new)?;
+pub(crate) fn fence_devices(cluster: &Cluster, args: &List) -> Result<Answer, Failure> {
+    let file = files::named_or_present(cluster, args.input.file.as_deref())?;
+    let document = file.document()?;
     let root = document.root_element();
-    let list = child(root, "fencedevices").into_iter();
-    let devices = list.flat_map(|list| children(list, "fencedevice"));
-    if json {
-        let head = Head::new(&file, root);
-        output::json_line(&FenceDevicesJson {
-            head,
-            fence_devices: devices.map(DeviceJson::new).collect(),
-        })?;
-        return Ok(0);
-    }
+    let devices = listed(root, "fencedevices", "fencedevice");
+    let json = json!({
+        "schema": 1,
+        "file": file.name(),
+        "cluster": value(root, "name"),
+        "config_version": number(root, "config_version"),
+        "fence_devices": devices.iter().copied().map(device_json).collect::<Value>(),
+    });
     let mut text = "Name             Agent\n".to_owned();
     for device in devices {
         let (name, agent) = (printable(device, "name"), printable(device, "agent"));
@@ -90,29 +84,13 @@ pub(crate) fn fence_devices(cluster: &Cluster, args: &List, json: bool) -> Resul
             push_properties(&mut text, "  Properties: ", device, &["agent"]);
         }
     }
-    output::text(&text)?;
-    Ok(0)
-}
-
-fn children<'a, 'input>(
-    parent: Node<'a, 'input>,
-    name: &str,
-) -> impl Iterator<Item = Node<'a, 'input>> {
-    parent.children().filter(move |node| node.is_element() && node.tag_name().name() == name)
-}
-
-fn child<'a, 'input>(parent: Node<'a, 'input>, name: &str) -> Option<Node<'a, 'input>> {
-    children(parent, name).next()
+    Ok(Answer::new(text, json))
 }
 
 /// The fence devices that a node uses.
 fn devices<'a, 'input>(node: Node<'a, 'input>) -> impl Iterator<Item = Node<'a, 'input>> {
     let methods = child(node, "fence").into_iter().flat_map(|fence| children(fence, "method"));
     methods.flat_map(|method| children(method, "device"))
-}
-
-fn value<'a>(element: Node<'a, '_>, name: &str) -> Option<&'a str> {
-    element.attributes().find(|found| found.name() == name).map(|found| found.value())
 }
 
 /// A number as the cluster suite read it: what stands behind its digits does not count.
@@ -152,74 +130,22 @@ fn shown_value<'a>(name: &str, value: &'a str) -> &'a str {
     if is_secret(name, value) { HIDDEN } else { value }
 }
 
-/// What both lists begin with.
-#[derive(Serialize)]
-struct Head<'a> {
-    schema: u32,
-    file: &'a str,
-    cluster: Option<&'a str>,
-    config_version: Option<u64>,
+fn node_json(node: Node<'_, '_>) -> Value {
+    json!({
+        "id": number(node, "nodeid").filter(|&id| id > 0),
+        "name": value(node, "name"),
+        "votes": number(node, "votes").unwrap_or(1),
+        "altname": child(node, "altname").and_then(|altname| value(altname, "name")),
+        "fence_devices": devices(node).filter_map(|it| value(it, "name")).collect::<Value>(),
+    })
 }
 
-impl<'a> Head<'a> {
-    fn new(file: &'a EditableFile, root: Node<'a, '_>) -> Self {
-        let (cluster, config_version) = (value(root, "name"), number(root, "config_version"));
-        Self { schema: 1, file: file.name(), cluster, config_version }
-    }
-}
-
-/// The nodes as JSON. The keys are documented in ccs_tool(8) and stay.
-#[derive(Serialize)]
-struct NodesJson<'a> {
-    #[serde(flatten)]
-    head: Head<'a>,
-    multicast: Option<&'a str>,
-    nodes: Vec<NodeJson<'a>>,
-}
-
-#[derive(Serialize)]
-struct NodeJson<'a> {
-    id: Option<u64>,
-    name: Option<&'a str>,
-    votes: u64,
-    altname: Option<&'a str>,
-    fence_devices: Vec<&'a str>,
-}
-
-impl<'a> NodeJson<'a> {
-    fn new(node: Node<'a, '_>) -> Self {
-        Self {
-            id: number(node, "nodeid").filter(|&id| id > 0),
-            name: value(node, "name"),
-            votes: number(node, "votes").unwrap_or(1),
-            altname: child(node, "altname").and_then(|altname| value(altname, "name")),
-            fence_devices: devices(node).filter_map(|device| value(device, "name")).collect(),
-        }
-    }
-}
-
-/// The fence devices as JSON.
-#[derive(Serialize)]
-struct FenceDevicesJson<'a> {
-    #[serde(flatten)]
-    head: Head<'a>,
-    fence_devices: Vec<DeviceJson<'a>>,
-}
-
-#[derive(Serialize)]
-struct DeviceJson<'a> {
-    name: Option<&'a str>,
-    agent: Option<&'a str>,
-    options: BTreeMap<&'a str, &'a str>,
-}
-
-impl<'a> DeviceJson<'a> {
-    fn new(device: Node<'a, '_>) -> Self {
-        let options = device.attributes().filter(|it| !["name", "agent"].contains(&it.name()));
-        Self {
-            name: value(device, "name"),
-            agent: value(device, "agent"),
-            options: options.map(|it| (it.name(), shown_value(it.name(), it.value()))).collect(),
-        }
-    }
+fn device_json(device: Node<'_, '_>) -> Value {
+    let options = device.attributes().filter(|it| !["name", "agent"].contains(&it.name()));
+    let options = options.map(|it| (it.name(), shown_value(it.name(), it.value())));
+    json!({
+        "name": value(device, "name"),
+        "agent": value(device, "agent"),
+        "options": options.collect::<BTreeMap<_, _>>(),
+    })
 }

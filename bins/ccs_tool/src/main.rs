@@ -11,9 +11,10 @@
 //! | [`listing`], [`query`], [`compare`] | show a configuration, a part of it, and differences |
 //! | [`convert`] | from and to `corosync.conf` |
 //! | [`explain`], [`survival`] | which losses and partitions the cluster survives |
-//! | [`output`] | standard output for results, standard error for failures |
+//! | [`files`], [`answer`] | the files that commands name, and their results |
 #![forbid(unsafe_code)]
 
+mod answer;
 mod change;
 mod check;
 mod cli;
@@ -22,93 +23,89 @@ mod convert;
 mod create;
 mod edit;
 mod explain;
+mod files;
 mod listing;
-mod output;
 mod query;
 mod survival;
 mod validate;
 
-use clap::{CommandFactory, error::ErrorKind};
+use answer::Answer;
 use cli::{Cli, Command};
+use cman_cli::{FAILED, Failure, arguments};
 use cman_submit::Cluster;
-use output::Failure;
-use std::{
-    ffi::{OsStr, OsString},
-    path::Path,
-    process::ExitCode,
-};
+use serde_json::json;
+use std::{ffi::OsString, path::Path, process::ExitCode};
 
 /// The name of this tool in the daemon's log.
 const PROGRAM: &str = "ccs_tool";
-/// The exit status when the work cannot be done, and for wrong usage.
-const FAILED: u8 = 1;
 
 fn main() -> ExitCode {
     let args: Vec<OsString> = std::env::args_os().collect();
-    let json = args.iter().any(|arg| arg == "--json");
-    match run(&args) {
-        Ok(status) => ExitCode::from(status),
-        Err(failure) => {
-            output::failure(&failure, json);
-            ExitCode::from(failure.status)
+    ExitCode::from(run(&args).unwrap_or_else(|failure| {
+        if !failure.is_silent() {
+            report(&failure, arguments::requests_json(&args));
         }
-    }
+        failure.status
+    }))
 }
 
 /// Does what the command line asks for, and returns the exit status.
 fn run(args: &[OsString]) -> Result<u8, Failure> {
-    if program_name(args) == Some(OsStr::new(validate::NAME)) {
-        return match cli::read::<validate::Options>(args) {
-            Ok(options) => validate::run(&options),
+    // This program is installed under two names.
+    if args.first().is_some_and(|program| Path::new(program).ends_with(validate::NAME)) {
+        return match arguments::read(args) {
+            Ok(options) => validate::run(&options)?.print(false),
             Err(error) => usage(&error, validate::WRONG_USAGE),
         };
     }
-    match cli::read::<Cli>(args) {
+    match arguments::read(args) {
         Ok(Cli { command, run_dir, json }) => {
             let cluster = Cluster::new(run_dir, cli::configuration(), PROGRAM);
-            execute(&command, &cluster, json)
+            execute(&command, &cluster)?.print(json)
         }
         Err(error) => usage(&error, FAILED),
     }
 }
 
-fn execute(command: &Command, cluster: &Cluster, json: bool) -> Result<u8, Failure> {
+fn execute(command: &Command, cluster: &Cluster) -> Result<Answer, Failure> {
     match command {
-        Command::Check(args) => check::run(args, json),
-        Command::Create(args) => create::run(args, json),
-        Command::Addnode(args) => change::add_node(cluster, args, json),
-        Command::Delnode(args) => change::remove_node(cluster, args, json),
-        Command::Addnodeids(args) => change::add_node_ids(cluster, args, json),
-        Command::Lsnode(args) => listing::nodes(cluster, args, json),
-        Command::Addfence(args) => change::add_fence(cluster, args, json),
-        Command::Delfence(args) => change::remove_fence(cluster, args, json),
-        Command::Lsfence(args) => listing::fence_devices(cluster, args, json),
-        Command::Edit(args) => edit::edit(cluster, args, json),
-        Command::Update(args) => edit::update(cluster, args, json),
-        Command::Diff(args) => compare::run(cluster, args, json),
-        Command::Query(args) => query::run(cluster, args, json),
-        Command::Convert(args) => convert::run(cluster, args, json),
-        Command::Explain(args) => explain::run(cluster, args, json),
-        Command::Completions { shell } => {
-            let mut script = Vec::new();
-            clap_complete::generate(*shell, &mut Cli::command(), "ccs_tool", &mut script);
-            output::bytes(&script).map(|()| 0)
-        }
+        Command::Check { file } => check::run(file),
+        Command::Create(args) => create::run(args),
+        Command::Addnode(args) => change::add_node(cluster, args),
+        Command::Delnode { force, node } => change::remove_node(cluster, node, *force),
+        Command::Addnodeids(args) => change::run(cluster, &args.files, |file| {
+            cman_edit::add_node_ids(file, args.nodeid, args.multicast)
+        }),
+        Command::Lsnode(args) => listing::nodes(cluster, args),
+        Command::Addfence(args) => change::run(cluster, &args.files, |file| {
+            cman_edit::add_fence_device(file, &args.name, &args.agent, &args.options)
+        }),
+        Command::Delfence(args) => change::run(cluster, &args.files, |file| {
+            cman_edit::remove_fence_device(file, &args.name)
+        }),
+        Command::Lsfence(args) => listing::fence_devices(cluster, args),
+        Command::Edit { files } => edit::edit(cluster, files),
+        Command::Update { file } => edit::update(cluster, file),
+        Command::Diff(args) => compare::run(cluster, args),
+        Command::Query(args) => query::run(cluster, args),
+        Command::Convert(args) => convert::run(cluster, args),
+        Command::Explain(args) => explain::run(cluster, args),
+        Command::Completions { shell } => Ok(Answer::text(arguments::completions::<Cli>(*shell))),
     }
-}
-
-/// The name by which this program was started: it is installed under two.
-fn program_name(args: &[OsString]) -> Option<&OsStr> {
-    Path::new(args.first()?).file_name()
 }
 
 /// Help and version are results; everything else is wrong usage.
 fn usage(error: &clap::Error, status: u8) -> Result<u8, Failure> {
-    let text = error.render().to_string();
-    if matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion) {
-        output::text(&text)?;
-        return Ok(0);
+    let help = arguments::usage(error).map_err(|wrong| Failure { status, ..Failure::of(wrong) })?;
+    Answer::text(help).print(false)
+}
+
+/// Reports a failure: as JSON on standard output, else on standard error.
+fn report(failure: &Failure, json: bool) {
+    if json {
+        // If even this cannot be written, the exit status has to do.
+        let _lost = cman_cli::print(format!("{}\n", json!({ "error": failure.to_string() })));
+    } else {
+        cman_cli::message(&format!("ccs_tool: {failure}"));
     }
-    let text = text.strip_prefix("error: ").unwrap_or(&text).trim_end();
-    Err(Failure { status, ..Failure::new(text) })
 }

@@ -1,15 +1,12 @@
 //! `ccs_tool query`: what an XPath expression selects.
 
-use crate::{
-    check,
-    cli::Query,
-    output::{self, Failure},
-};
+use crate::{answer::Answer, cli::Query, files};
+use cman_cli::Failure;
 use cman_edit::EditableFile;
 use cman_submit::Cluster;
 use core::{fmt::Display, ops::Range};
 use roxmltree::Document;
-use serde::Serialize;
+use serde_json::json;
 use std::{collections::HashMap, thread};
 use sxd_document::{
     Package,
@@ -22,15 +19,15 @@ const EXPRESSION_BYTES_MAX: usize = 1000;
 const DEPTH_MAX: usize = 1000;
 const STACK_BYTES: usize = 256 << 20;
 
-/// Prints what each expression selects, one line for each.
+/// Lists what each expression selects, one line for each.
 ///
 /// # Errors
 /// The configuration cannot be read, or an expression is wrong or selects nothing.
-pub(crate) fn run(cluster: &Cluster, args: &Query, json: bool) -> Result<u8, Failure> {
-    let file = check::named_or_present(cluster, args.input.file.as_deref())?;
+pub(crate) fn run(cluster: &Cluster, args: &Query) -> Result<Answer, Failure> {
+    let file = files::named_or_present(cluster, args.input.file.as_deref())?;
     let too_long = args.expressions.iter().find(|it| it.len() > EXPRESSION_BYTES_MAX);
     if too_long.is_some() {
-        return Err(Failure::new(format!(
+        return Err(Failure::of(format!(
             "an expression has more than {EXPRESSION_BYTES_MAX} bytes; ask for less at once"
         )));
     }
@@ -38,27 +35,15 @@ pub(crate) fn run(cluster: &Cluster, args: &Query, json: bool) -> Result<u8, Fai
         let evaluate = || evaluate(&file, &args.expressions);
         let thread = thread::Builder::new().stack_size(STACK_BYTES).spawn_scoped(scope, evaluate);
         let thread =
-            thread.map_err(|error| Failure::new(format!("cannot start a thread: {error}")))?;
-        thread.join().unwrap_or_else(|_| Err(Failure::new("the expression cannot be evaluated")))
+            thread.map_err(|error| Failure::of(format!("cannot start a thread: {error}")))?;
+        thread.join().unwrap_or_else(|_| Err(Failure::of("the expression cannot be evaluated")))
     })?;
-    if json {
-        output::json_line(&Report { schema: 1, file: file.name(), values })?;
-    } else {
-        output::text(&values.iter().map(|value| format!("{value}\n")).collect::<String>())?;
-    }
-    Ok(0)
-}
-
-/// The result as JSON.
-#[derive(Serialize)]
-struct Report<'a> {
-    schema: u32,
-    file: &'a str,
-    values: Vec<String>,
+    let text: String = values.iter().map(|value| format!("{value}\n")).collect();
+    Ok(Answer::new(text, json!({ "schema": 1, "file": file.name(), "values": values })))
 }
 
 fn evaluate(file: &EditableFile, expressions: &[String]) -> Result<Vec<String>, Failure> {
-    let document = file.document().map_err(Failure::new)?;
+    let document = file.document()?;
     let package = Package::new();
     let places = copy(&document, package.as_document())?;
     let mut values = Vec::new();
@@ -75,7 +60,7 @@ fn evaluate(file: &EditableFile, expressions: &[String]) -> Result<Vec<String>, 
         };
         if nodes.size() == 0 {
             let file = file.name();
-            return Err(Failure::new(format!(
+            return Err(Failure::of(format!(
                 "XPath expression {expression}: it selects nothing in {file}"
             )));
         }
@@ -90,7 +75,7 @@ fn evaluate(file: &EditableFile, expressions: &[String]) -> Result<Vec<String>, 
 
 /// The library names the problem only.
 fn wrong(expression: &str, problem: &dyn Display) -> Failure {
-    Failure::new(format!(
+    Failure::of(format!(
         "XPath expression {expression}: {problem}; expected one such as \
          //clusternode[@name=\"n1\"]/@nodeid"
     ))
@@ -136,7 +121,7 @@ fn copy<'d>(from: &Document<'_>, to: dom::Document<'d>) -> Result<ElementPositio
     let mut open = vec![(from.root_element(), None::<Element<'d>>, 0)];
     while let Some((element, parent, depth)) = open.pop() {
         if depth > DEPTH_MAX {
-            return Err(Failure::new(format!(
+            return Err(Failure::of(format!(
                 "more than {DEPTH_MAX} elements stand within each other; is it the right file?"
             )));
         }

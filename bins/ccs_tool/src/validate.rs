@@ -1,12 +1,10 @@
 //! `ccs_config_validate`: the same check with the options and the exit statuses that scripts of the
 //! cluster suite know.
 
-use crate::{
-    check,
-    cli::{CONFIG_ENV, CONFIG_FILE},
-    output::{self, Failure},
-};
+use crate::{answer::Answer, check};
 use clap::Parser;
+use cman_cli::{FAILED, Failure};
+use cman_config::{CONFIG_ENV, CONFIG_FILE};
 use std::path::PathBuf;
 
 /// The name under which the program is installed for this.
@@ -62,33 +60,25 @@ pub(crate) struct Options {
 /// Validates a file, and ends with the sentence and the exit status that scripts look for.
 ///
 /// # Errors
-/// When the file cannot be read, or the result not written.
-pub(crate) fn run(options: &Options) -> Result<u8, Failure> {
+/// When the file cannot be read.
+pub(crate) fn run(options: &Options) -> Result<Answer, Failure> {
     if options.version {
-        output::text(&format!("{NAME} version {}\n", env!("CARGO_PKG_VERSION")))?;
-        return Ok(0);
+        return Ok(Answer::text(format!("{NAME} version {}\n", env!("CARGO_PKG_VERSION"))));
     }
     let file = options.other_file.as_ref().or(options.load_file.as_ref()).unwrap_or(&options.file);
     let outcome = check::read(file)?;
-    let problems = check::problems(&outcome);
-    let Ok(parsed) = &outcome else {
-        output::text(&format!("{problems}Configuration fails to validate\n"))?;
-        return Ok(crate::FAILED);
-    };
-    let version = parsed.config.config_version;
-    if let Some(than) = options.newer_than.filter(|&than| than > 0 && version <= than) {
-        if !options.quiet {
-            output::text(&format!(
-                "{problems}The configuration has version {version}, expected more than {than}: \
-                 increase config_version\n"
-            ))?;
+    let version = outcome.as_ref().ok().map(|parsed| parsed.config.config_version);
+    let (status, verdict) = match (version, options.newer_than) {
+        (None, _) => (FAILED, "Configuration fails to validate".to_owned()),
+        (Some(version), Some(than)) if version <= than => {
+            let found = format!("The configuration has version {version}");
+            (NOT_NEWER, format!("{found}, expected more than {than}: increase config_version"))
         }
-        return Ok(NOT_NEWER);
-    }
-    if !options.quiet {
-        output::text(&format!("{problems}Configuration validates\n"))?;
-    }
-    Ok(0)
+        (Some(_), _) => (0, "Configuration validates".to_owned()),
+    };
+    let text = format!("{}{verdict}\n", check::problems(&outcome));
+    let is_shown = !options.quiet || outcome.is_err();
+    Ok(Answer { status, ..Answer::text(if is_shown { text } else { String::new() }) })
 }
 
 #[cfg(test)]

@@ -1,11 +1,11 @@
 //! What the daemon knows. However many pages are open, it is read once in [`AGE_MAX`], and not at
 //! all without a page.
 
-use crate::timeline::{self, Change};
+use crate::timeline;
 use cman_client::{Connection, Error, ipc::NetworkPath};
 use cman_overview::{Overview, output::Json};
 use jiff::Zoned;
-use serde::Serialize;
+use serde_json::{Value, json};
 use std::{
     path::{Path, PathBuf},
     sync::Arc,
@@ -73,7 +73,7 @@ impl Cache {
                 snapshot
             }
             Err(error) => {
-                let now = json(&Failure { error: error.to_string() });
+                let now = json!({ "error": error.to_string() }).to_string();
                 Snapshot { now, past: "[]".to_owned() }
             }
         }
@@ -83,52 +83,24 @@ impl Cache {
 fn read(mut daemon: Connection) -> Result<(Connection, Snapshot), Error> {
     let overview = Overview::read(&mut daemon)?;
     let past = timeline::changes(&overview.events);
-    let now = Now {
-        overview: Json::new(&overview),
-        node: overview.status.node.get(),
-        utc_offset_s: Zoned::now().offset().seconds(),
-        changed_at_ms: past.last().map(Change::at_ms),
-        paths: overview.paths.iter().map(PathJson::new).collect(),
-    };
-    let snapshot = Snapshot { now: json(&now), past: json(&past) };
-    Ok((daemon, snapshot))
+    let now = json!({
+        // As `cman_tool overview --json`.
+        "overview": Json::new(&overview),
+        "node": overview.status.node.get(),
+        // The page shows the times of this machine, as the texts of the overview do.
+        "utc_offset_s": Zoned::now().offset().seconds(),
+        "changed_at_ms": past.last().map(|change| change.at_ms),
+        "paths": overview.paths.iter().map(path).collect::<Value>(),
+    });
+    Ok((daemon, Snapshot { now: now.to_string(), past: json!(past).to_string() }))
 }
 
-/// Numbers, texts and lists always have a form in JSON.
-fn json(value: &impl Serialize) -> String {
-    serde_json::to_string(value).unwrap_or_default()
-}
-
-#[derive(Serialize)]
-struct Failure {
-    error: String,
-}
-
-#[derive(Serialize)]
-struct Now<'a> {
-    /// As `cman_tool overview --json`.
-    overview: Json<'a>,
-    /// This node.
-    node: u32,
-    /// The page shows the times of this machine, as the texts of the overview do.
-    utc_offset_s: i32,
-    /// The last change in [`Snapshot::past`].
-    changed_at_ms: Option<u64>,
-    paths: Vec<PathJson>,
-}
-
-#[derive(Serialize)]
-struct PathJson {
-    node: u32,
-    link: u8,
-    up: bool,
-    loss: u8,
-    latency_us: Option<u64>,
-}
-
-impl PathJson {
-    const fn new(path: &NetworkPath) -> Self {
-        let NetworkPath { link, up, loss, latency_us, .. } = *path;
-        Self { node: path.node.get(), link, up, loss, latency_us }
-    }
+fn path(path: &NetworkPath) -> Value {
+    json!({
+        "node": path.node.get(),
+        "link": path.link,
+        "up": path.up,
+        "loss": path.loss,
+        "latency_us": path.latency_us,
+    })
 }

@@ -7,17 +7,11 @@ use std::collections::BTreeSet;
 /// A moment at which members or quorum changed.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Change {
-    at_ms: u64,
+    pub(crate) at_ms: u64,
     /// `None` while the daemon of this node did not run.
     quorate: Option<bool>,
     joined: Vec<u32>,
     left: Vec<u32>,
-}
-
-impl Change {
-    pub(crate) const fn at_ms(&self) -> u64 {
-        self.at_ms
-    }
 }
 
 /// The changes, oldest first.

@@ -31,7 +31,7 @@ pub(crate) enum Verb {
     /// back
     Send(Send),
     /// Join a group and receive messages
-    Receive(Receive),
+    Receive(Common),
 }
 
 #[derive(Args, Debug)]
@@ -50,12 +50,6 @@ pub(crate) struct Send {
     /// Deliver each message only when all nodes of the view have received it
     #[arg(long)]
     pub(crate) safe: bool,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct Receive {
-    #[command(flatten)]
-    pub(crate) common: Common,
 }
 
 /// Options of both verbs.

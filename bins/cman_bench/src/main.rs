@@ -25,11 +25,9 @@ mod tests;
 
 use clap::Parser;
 use cli::{Cli, Verb};
+use cman_cli::Failure;
 use report::Report;
-use std::{
-    io::{self, Write},
-    process::ExitCode,
-};
+use std::{io, process::ExitCode};
 
 fn main() -> ExitCode {
     let cli = match Cli::try_parse() {
@@ -43,8 +41,7 @@ fn main() -> ExitCode {
     match result.and_then(|report| print(&report)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            // If standard error is closed, the exit code must be enough.
-            let _lost = writeln!(io::stderr(), "cman_bench: {error}");
+            cman_cli::message(&format!("cman_bench: {error}"));
             ExitCode::FAILURE
         }
     }
@@ -57,43 +54,7 @@ fn usage(error: &clap::Error) -> ExitCode {
 }
 
 fn print(report: &Report) -> Result<(), Failure> {
-    let text = serde_json::to_string(report).map_err(io::Error::from)?;
-    writeln!(io::stdout(), "{text}")?;
-    Ok(())
-}
-
-/// The reason why there is no result.
-#[derive(Debug)]
-enum Failure {
-    /// An error of the daemon or its connection.
-    Client(cman_client::Error),
-    /// An error of standard output.
-    Output(io::Error),
-    /// Another error, as a sentence.
-    Other(String),
-}
-
-impl std::fmt::Display for Failure {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Client(error) => match error.advice() {
-                advice if advice.is_empty() => write!(f, "{error}"),
-                advice => write!(f, "{error}\n{advice}"),
-            },
-            Self::Output(error) => write!(f, "cannot print the result: {error}"),
-            Self::Other(text) => f.write_str(text),
-        }
-    }
-}
-
-impl From<cman_client::Error> for Failure {
-    fn from(error: cman_client::Error) -> Self {
-        Self::Client(error)
-    }
-}
-
-impl From<io::Error> for Failure {
-    fn from(error: io::Error) -> Self {
-        Self::Output(error)
-    }
+    let text = serde_json::to_string(report).map_err(io::Error::from);
+    let printed = text.and_then(|text| cman_cli::print(text + "\n"));
+    printed.map_err(|error| Failure::of(format!("cannot print the result: {error}")))
 }

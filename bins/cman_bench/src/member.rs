@@ -54,7 +54,7 @@ impl Member {
             if left.is_zero() {
                 let wanted = common.members;
                 let time = Span(common.patience);
-                return Err(Failure::Other(format!(
+                return Err(Failure::of(format!(
                     "fewer than {wanted} members were in the group for {time}"
                 )));
             }
@@ -108,12 +108,12 @@ impl Member {
             }
             Some(Incoming::Group(GroupEvent::Refused(refused))) => {
                 let text = format!("a message was refused: {}", refused.error.text);
-                return Err(Failure::Other(text));
+                return Err(Failure::of(text));
             }
             Some(Incoming::Cluster(event)) => {
                 if let Event::Shutdown(shutdown) = event.event {
                     let text = format!("the daemon ends: {}", shutdown.text);
-                    return Err(Failure::Other(text));
+                    return Err(Failure::of(text));
                 }
             }
             None => {}

@@ -1,8 +1,8 @@
 //! The result.
 
-use crate::latency::Latencies;
+use crate::{latency::Latencies, member::Member, stamp::Clock};
 use serde::Serialize;
-use std::time::Duration;
+use std::time::Instant;
 
 /// The result as one JSON object. Fields that do not apply are null.
 #[derive(Serialize, Debug)]
@@ -25,47 +25,51 @@ pub(crate) struct Report {
     pub(crate) p999_us: Option<f64>,
 }
 
-/// The number of messages, and their time.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Throughput {
+/// The messages that count for the result.
+#[derive(Debug)]
+pub(crate) struct Measurement {
     pub(crate) messages: u64,
-    pub(crate) bytes: u64,
-    pub(crate) time: Duration,
+    bytes: u64,
+    clock: Clock,
+    latencies: Latencies,
+    /// The start of the measured time. Without one, the first message starts it.
+    first: Option<Instant>,
+    /// The time when the last message was received.
+    pub(crate) last: Instant,
 }
 
-impl Throughput {
-    /// Adds a message.
+impl Measurement {
+    pub(crate) fn new(first: Option<Instant>) -> Self {
+        let (clock, last) = (Clock::here(), first.unwrap_or_else(Instant::now));
+        Self { messages: 0, bytes: 0, clock, latencies: Latencies::default(), first, last }
+    }
+
+    /// Adds a message that was received just now.
     pub(crate) fn add(&mut self, payload: &[u8]) {
+        self.last = Instant::now();
+        self.first.get_or_insert(self.last);
         self.messages += 1;
         self.bytes += u64::try_from(payload.len()).unwrap_or(0);
+        if let Some(age) = self.clock.age(payload) {
+            self.latencies.add(age);
+        }
     }
 
-    /// A rate per second; zero if no time has passed.
-    #[expect(clippy::cast_precision_loss, reason = "a figure for people")]
-    fn rate(self, amount: u64) -> f64 {
-        let seconds = self.time.as_secs_f64();
-        if seconds > 0.0 { amount as f64 / seconds } else { 0.0 }
-    }
-}
-
-impl Report {
-    pub(crate) fn new(
-        sent: Option<u64>,
-        member: &crate::member::Member,
-        throughput: Throughput,
-        latencies: &Latencies,
-    ) -> Self {
-        Self {
+    #[expect(clippy::cast_precision_loss, reason = "figures for people")]
+    pub(crate) fn report(&self, sent: Option<u64>, member: &Member) -> Report {
+        let seconds = self.first.map_or(0.0, |first| (self.last - first).as_secs_f64());
+        let rate = |amount: u64| if seconds > 0.0 { amount as f64 / seconds } else { 0.0 };
+        Report {
             sent,
             delivered: member.delivered(),
-            seconds: throughput.time.as_secs_f64(),
-            per_second: throughput.rate(throughput.messages),
-            megabytes_per_second: throughput.rate(throughput.bytes) / 1e6,
+            seconds,
+            per_second: rate(self.messages),
+            megabytes_per_second: rate(self.bytes) / 1e6,
             order_hash: member.order_hash(),
             changes: member.changes(),
-            p50_us: latencies.permille_us(500),
-            p99_us: latencies.permille_us(990),
-            p999_us: latencies.permille_us(999),
+            p50_us: self.latencies.permille_us(500),
+            p99_us: self.latencies.permille_us(990),
+            p999_us: self.latencies.permille_us(999),
         }
     }
 }

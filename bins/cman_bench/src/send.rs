@@ -3,9 +3,8 @@
 use crate::{
     Failure,
     cli::{Send, Until},
-    latency::Latencies,
     member::Member,
-    report::{Report, Throughput},
+    report::{Measurement, Report},
     stamp::Clock,
 };
 use cman_client::ipc::GroupMessage;
@@ -36,9 +35,7 @@ pub(crate) fn run(run_dir: &Path, options: &Send) -> Result<Report, Failure> {
     if let Some(stay) = options.stay {
         sender.receive_until(Instant::now() + stay)?;
     }
-    let Sender { member, sent, latencies, mut throughput, first, last, .. } = sender;
-    throughput.time = last - first;
-    Ok(Report::new(Some(sent), &member, throughput, &latencies))
+    Ok(sender.measured.report(Some(sender.sent), &sender.member))
 }
 
 struct Sender<'a> {
@@ -47,14 +44,9 @@ struct Sender<'a> {
     clock: Clock,
     payload: Vec<u8>,
     sent: u64,
-    /// The counted messages: own messages, or all with `--stay`.
-    throughput: Throughput,
-    latencies: Latencies,
+    /// Own messages from the start on; with `--stay` all messages, from the first one on.
+    measured: Measurement,
     began: Instant,
-    /// The time when the first counted message was sent, or received with `--stay`.
-    first: Instant,
-    /// The time when the last counted message was received.
-    last: Instant,
     /// The start of the wait for the next own message.
     awaited: Instant,
 }
@@ -68,11 +60,8 @@ impl<'a> Sender<'a> {
             clock: Clock::here(),
             payload: vec![b'x'; options.size],
             sent: 0,
-            throughput: Throughput::default(),
-            latencies: Latencies::default(),
+            measured: Measurement::new(options.stay.is_none().then_some(now)),
             began: now,
-            first: now,
-            last: now,
             awaited: now,
         }
     }
@@ -141,7 +130,7 @@ impl<'a> Sender<'a> {
             self.take(&message);
         // Messages may follow a membership change.
         } else if left.is_zero() && changes == self.member.changes() {
-            return Err(Failure::Other(format!(
+            return Err(Failure::of(format!(
                 "{missing} of {} messages have not come back, and nothing came for {}",
                 self.sent,
                 Span(patience)
@@ -178,14 +167,7 @@ impl<'a> Sender<'a> {
         if self.options.stay.is_none() && !self.member.is_own(message) {
             return;
         }
-        self.last = Instant::now();
-        self.awaited = self.last;
-        if self.options.stay.is_some() && self.throughput.messages == 0 {
-            self.first = self.last;
-        }
-        self.throughput.add(&message.payload);
-        if let Some(age) = self.clock.age(&message.payload) {
-            self.latencies.add(age);
-        }
+        self.measured.add(&message.payload);
+        self.awaited = self.measured.last;
     }
 }

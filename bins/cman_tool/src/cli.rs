@@ -2,18 +2,12 @@
 //! that are now part of the configuration are known and explained.
 
 use crate::legacy_options::LegacyOptions;
-use clap::{
-    Arg, Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum, builder::Resettable,
-};
+use clap::{Args, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 use cman_client::ipc::paths;
+use cman_config::{CONFIG_ENV, CONFIG_FILE, KEY_FILE};
 use jiff::SignedDuration;
-use std::{ffi::OsString, net::IpAddr, path::PathBuf, time::Duration};
-
-/// The default path of the configuration.
-pub(crate) const CONFIG_FILE: &str = "/etc/cluster/cluster.conf";
-/// The default path of the cluster key.
-pub(crate) const KEY_FILE: &str = "/etc/cluster/cman.key";
+use std::{net::IpAddr, path::PathBuf, time::Duration};
 
 /// Administers the cluster of this node.
 #[derive(Parser, Debug)]
@@ -26,24 +20,6 @@ pub(crate) struct Cli {
     pub(crate) common: Common,
     #[command(subcommand)]
     pub(crate) verb: Verb,
-}
-
-impl Cli {
-    /// Parses a command line and the environment.
-    ///
-    /// # Errors
-    /// Fails when the command line is invalid, or when the user requests help.
-    pub(crate) fn read(args: &[OsString]) -> Result<Self, clap::Error> {
-        let command = Self::command().mut_args(unless_empty);
-        let command = command.mut_subcommands(|verb| verb.mut_args(unless_empty));
-        Self::from_arg_matches(&command.try_get_matches_from(args)?)
-    }
-}
-
-/// Ignores empty environment variables: scripts often set all of them.
-fn unless_empty(arg: Arg) -> Arg {
-    let value = arg.get_env().and_then(std::env::var_os);
-    if value.is_some_and(|value| value.is_empty()) { arg.env(Resettable::Reset) } else { arg }
 }
 
 /// Options of all verbs.
@@ -77,7 +53,11 @@ pub(crate) enum Verb {
     /// Print one line for monitoring. Exit: 0 good, 1 warning, 2 no quorum, 3 no daemon
     Check,
     /// Print the state in the format of Prometheus
-    Metrics(Metrics),
+    Metrics {
+        /// Answer one HTTP request on standard input
+        #[arg(long)]
+        http: bool,
+    },
     /// Show all configured nodes
     Nodes(Nodes),
     /// Show the links of this node, and paths that do not work
@@ -85,19 +65,43 @@ pub(crate) enum Verb {
     /// Wait until this node is a member
     Wait(Wait),
     /// Remove nodes from the cluster
-    Kill(Kill),
+    Kill {
+        /// Name or id of the node; can be repeated
+        #[arg(short, long, value_name = "NODE", required = true, num_args = 1..)]
+        name: Vec<String>,
+    },
     /// Declare absent nodes as off. If they run, data is damaged
-    Expected(Expected),
+    Expected {
+        /// The number of votes
+        #[arg(short, long, value_name = "VOTES")]
+        expected: u32,
+    },
     /// Change the votes of a node
     Votes(Votes),
     /// Show all process groups and their members
     Services,
     /// Show the versions of the protocol and the configuration, or reload the configuration
-    Version(Version),
+    Version {
+        /// Make all members read the configuration until they have this version; by default the version
+        /// in the file of this node
+        #[arg(short, long, value_name = "VERSION", num_args = 0..=1, default_missing_value = "0")]
+        reload: Option<u64>,
+    },
     /// Enable debug messages in the daemon's log
-    Debug(Debug),
+    Debug {
+        /// The sum of: 2 barriers, 4 membership, 8 clients, 16 order of messages, 32 start and
+        /// configuration; all of them without a number
+        #[arg(short, long, value_name = "MASK", default_value_t = 0)]
+        #[arg(num_args = 0..=1, default_missing_value = "255")]
+        debug: u32,
+    },
     /// Create a cluster key
-    Keygen(Keygen),
+    Keygen {
+        /// The file to create
+        #[arg(short, long, value_name = "FILE", default_value = KEY_FILE)]
+        #[arg(env = "CMAN_KEYFILE", hide_env_values = true)]
+        keyfile: PathBuf,
+    },
     /// Replace the key of the running cluster
     #[command(subcommand)]
     Key(KeyCommand),
@@ -106,13 +110,21 @@ pub(crate) enum Verb {
     /// Show past events, also those before the last restart
     History(History),
     /// Explain why a node was lost the last time
-    Why(Why),
+    Why {
+        /// Name or id of the node
+        #[arg(value_name = "NODE")]
+        node: String,
+    },
     /// Run the programs of a directory at each event
     Notify(Notify),
     /// Collect the data for a support request in one archive, without keys
     Report(Report),
     /// Print the completion script of a shell
-    Completions(Completions),
+    Completions {
+        /// The shell
+        #[arg(value_enum)]
+        shell: Shell,
+    },
 }
 
 #[derive(Args, Debug)]
@@ -143,7 +155,7 @@ pub(crate) struct JoinOptions {
     #[arg(short, long, value_name = "SECONDS")]
     pub(crate) timeout: Option<u64>,
     /// The configuration file
-    #[arg(long, value_name = "FILE", env = "CMAN_CONFIG", hide_env_values = true)]
+    #[arg(long, value_name = "FILE", env = CONFIG_ENV, hide_env_values = true)]
     pub(crate) config: Option<PathBuf>,
     /// The directory for the state that survives a restart
     #[arg(long, value_name = "DIR", env = "CMAN_STATE_DIR", hide_env_values = true)]
@@ -243,20 +255,6 @@ pub(crate) struct History {
 }
 
 #[derive(Args, Debug)]
-pub(crate) struct Why {
-    /// Name or id of the node
-    #[arg(value_name = "NODE")]
-    pub(crate) node: String,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct Metrics {
-    /// Answer one HTTP request on standard input
-    #[arg(long)]
-    pub(crate) http: bool,
-}
-
-#[derive(Args, Debug)]
 pub(crate) struct Notify {
     /// The directories with the programs
     #[arg(value_name = "DIR")]
@@ -311,20 +309,6 @@ pub(crate) struct Wait {
 }
 
 #[derive(Args, Debug)]
-pub(crate) struct Kill {
-    /// Name or id of the node; can be repeated
-    #[arg(short, long, value_name = "NODE", required = true, num_args = 1..)]
-    pub(crate) name: Vec<String>,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct Expected {
-    /// The number of votes
-    #[arg(short, long, value_name = "VOTES")]
-    pub(crate) expected: u32,
-}
-
-#[derive(Args, Debug)]
 pub(crate) struct Votes {
     /// The number of votes
     #[arg(short, long, value_name = "VOTES")]
@@ -332,31 +316,6 @@ pub(crate) struct Votes {
     /// Name or id of the node; this node by default
     #[arg(short, long, value_name = "NODE")]
     pub(crate) name: Vec<String>,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct Version {
-    /// Make all members read the configuration until they have this version; by default the version
-    /// in the file of this node
-    #[arg(short, long, value_name = "VERSION", num_args = 0..=1, default_missing_value = "0")]
-    pub(crate) reload: Option<u64>,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct Debug {
-    /// The sum of: 2 barriers, 4 membership, 8 clients, 16 order of messages, 32 start and
-    /// configuration; all of them without a number
-    #[arg(short, long, value_name = "MASK", default_value_t = 0)]
-    #[arg(num_args = 0..=1, default_missing_value = "255")]
-    pub(crate) debug: u32,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct Keygen {
-    /// The file to create
-    #[arg(short, long, value_name = "FILE", default_value = KEY_FILE)]
-    #[arg(env = "CMAN_KEYFILE", hide_env_values = true)]
-    pub(crate) keyfile: PathBuf,
 }
 
 #[derive(Subcommand, Debug)]
@@ -376,20 +335,13 @@ pub(crate) struct RotateKey {
 }
 
 #[derive(Args, Debug)]
-pub(crate) struct Completions {
-    /// The shell
-    #[arg(value_enum)]
-    pub(crate) shell: Shell,
-}
-
-#[derive(Args, Debug)]
 pub(crate) struct Report {
     /// The archive to create; by default in the current directory, named after the node and the
     /// time
     #[arg(short, long, value_name = "FILE")]
     pub(crate) output: Option<PathBuf>,
     /// The configuration file, if no running daemon knows its path
-    #[arg(long, value_name = "FILE", env = "CMAN_CONFIG", hide_env_values = true)]
+    #[arg(long, value_name = "FILE", env = CONFIG_ENV, hide_env_values = true)]
     #[arg(default_value = CONFIG_FILE)]
     pub(crate) config: PathBuf,
 }
@@ -397,6 +349,7 @@ pub(crate) struct Report {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use clap::CommandFactory;
 
     const MANUAL: &str = include_str!("../../../docs/manual/cman_tool.8.md");
 
@@ -412,6 +365,17 @@ mod tests {
         for verb in command.get_subcommands() {
             let name = verb.get_name();
             assert_options(name, verb, chapter(&format!("### {name}")));
+        }
+    }
+
+    #[test]
+    fn every_shell_learns_every_verb() {
+        for shell in Shell::value_variants() {
+            let script =
+                String::from_utf8(cman_cli::arguments::completions::<Cli>(*shell)).unwrap();
+            for verb in Cli::command().get_subcommands() {
+                assert!(script.contains(verb.get_name()), "{shell}: {}", verb.get_name());
+            }
         }
     }
 

@@ -1,10 +1,19 @@
 //! Time limits.
 
+use cman_cli::Failure;
 use cman_client::connection::REPLY_TIMEOUT;
 use std::time::{Duration, Instant};
 
 /// The minimum time for the last reply, after the time limit has passed.
 const LAST_REPLY_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The exit status after a time limit, and for nothing else.
+const TIMED_OUT: u8 = 2;
+
+/// The failure when the time limit has passed.
+pub(crate) fn timed_out(sentence: impl Into<String>, advice: impl Into<String>) -> Failure {
+    Failure { status: TIMED_OUT, ..Failure::new(sentence, advice) }
+}
 
 /// The time limit of `-t`, if any.
 #[derive(Clone, Copy, Debug)]
@@ -35,6 +44,17 @@ impl Deadline {
     /// Returns whether the limit has passed.
     pub(crate) fn has_passed(self) -> bool {
         self.left() == Some(Duration::ZERO)
+    }
+
+    /// Checks a condition at intervals. Returns whether it became true within the limit.
+    pub(crate) fn wait_until(self, interval: Duration, condition: impl Fn() -> bool) -> bool {
+        while !condition() {
+            if self.has_passed() {
+                return false;
+            }
+            self.sleep(interval);
+        }
+        true
     }
 
     /// Sleeps for `span`, but not beyond the limit.

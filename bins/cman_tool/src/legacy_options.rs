@@ -1,8 +1,9 @@
 //! The original command line: options that override the configuration, obsolete options, and verbs
 //! after their options.
 
-use crate::{cli::Cli, failure::Failure};
+use crate::cli::Cli;
 use clap::{Args, CommandFactory};
+use cman_cli::Failure;
 use std::ffi::{OsStr, OsString};
 
 /// Options of `join` that override the configuration of this node. They have the original letters;
@@ -53,14 +54,14 @@ impl LegacyOptions {
     /// Refuses obsolete options and names their replacement.
     pub(crate) fn check(&self) -> Result<(), Failure> {
         if self.no_config {
-            return Err(Failure::failed(
+            return Err(Failure::new(
                 "`cman_tool join` has no option -X any more.",
                 "Write at least the names of the cluster and of its nodes into cluster.conf, which \
                  --config FILE can name.",
             ));
         }
         if let Some(modules) = self.config_modules.as_ref().filter(|name| *name != XML_MODULE) {
-            return Err(Failure::failed(
+            return Err(Failure::new(
                 format!("There is no configuration module {}.", modules.escape_debug()),
                 "The configuration is cluster.conf, which --config FILE can name; leave -C out.",
             ));
@@ -101,32 +102,8 @@ const SWITCHES: &str = "2APSXafqwz";
 const WITH_VALUE: &str = "CFNceikmnoptv";
 /// The letters of options whose value can only follow directly.
 const WITH_ATTACHED_VALUE: &str = "D";
-/// The same options as words.
-const LONG_WITH_VALUE: [&str; 18] = [
-    "--address",
-    "--cluster",
-    "--config",
-    "--expected",
-    "--expected-votes",
-    "--format",
-    "--keyfile",
-    "--multicast",
-    "--name",
-    "--node-id",
-    "--output",
-    "--override-name",
-    "--port",
-    "--run-dir",
-    "--state-dir",
-    "--timeout",
-    "--valid-for",
-    "--votes",
-];
-
 /// Options with an optional number.
 const WITH_NUMBER: &str = "dr";
-/// The same options as words.
-const LONG_WITH_NUMBER: [&str; 2] = ["--debug", "--reload"];
 
 /// The role of the argument after an option.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -265,12 +242,8 @@ fn roles(args: &[OsString]) -> Vec<Role> {
 /// Several letters may share a dash, and a value may follow its letter directly: `-wt60`.
 fn option(arg: &OsStr) -> NextArgument {
     let text = arg.to_string_lossy();
-    if text.starts_with("--") {
-        return match &*text {
-            option if LONG_WITH_VALUE.contains(&option) => NextArgument::Value,
-            option if LONG_WITH_NUMBER.contains(&option) => NextArgument::MaybeNumber,
-            _ => NextArgument::Nothing,
-        };
+    if let Some(name) = text.strip_prefix("--") {
+        return long_option(&Cli::command(), name).unwrap_or(NextArgument::Nothing);
     }
     let Some(letters) = text.strip_prefix('-') else { return NextArgument::Nothing };
     // The first letter with a value, and the text after it.
@@ -281,6 +254,16 @@ fn option(arg: &OsStr) -> NextArgument {
         1 => NextArgument::Value,
         _ => NextArgument::Nothing,
     }
+}
+
+/// What follows the option with this name, by its declaration in any verb.
+fn long_option(command: &clap::Command, name: &str) -> Option<NextArgument> {
+    let Some(option) = command.get_arguments().find(|it| it.get_long() == Some(name)) else {
+        return command.get_subcommands().find_map(|verb| long_option(verb, name));
+    };
+    let is_optional = option.get_num_args().is_some_and(|values| values.min_values() == 0);
+    let next = if is_optional { NextArgument::MaybeNumber } else { NextArgument::Value };
+    option.get_action().takes_values().then_some(next)
 }
 
 #[cfg(test)]
@@ -358,6 +341,9 @@ mod tests {
         assert_eq!(reordered("cman_tool --run-dir=/x status"), "cman_tool status --run-dir=/x");
         assert_eq!(reordered("cman_tool -r 7 version"), "cman_tool version -r 7");
         assert_eq!(reordered("cman_tool -r version"), "cman_tool version -r");
+        assert_eq!(reordered("cman_tool --reload 7 version"), "cman_tool version --reload 7");
+        assert_eq!(reordered("cman_tool --debug join"), "cman_tool join --debug");
+        assert_eq!(reordered("cman_tool --wait join"), "cman_tool join --wait");
         let invite = "cman_tool invite --valid-for 2h n4";
         assert_eq!(reordered("cman_tool --valid-for 2h invite n4"), invite);
     }

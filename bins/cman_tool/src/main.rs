@@ -7,15 +7,13 @@
 //! | [`render`] | the daemon's replies as text and as JSON |
 //! | [`invitation`] | how a new machine receives the configuration and the key from a member |
 //! | [`report`] | the parts of the support archive |
-//! | [`exit_code`], [`failure`] | exit codes and errors |
+//! | [`deadline`] | time limits |
 //! | [`output`], [`progress`] | data on standard output, messages on standard error |
 #![forbid(unsafe_code)]
 
 mod cli;
 mod commands;
 mod deadline;
-mod exit_code;
-mod failure;
 mod invitation;
 mod legacy_options;
 mod output;
@@ -25,42 +23,41 @@ mod report;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use cli::Cli;
-use failure::Failure;
-use std::{ffi::OsString, process::ExitCode};
+use cman_cli::{Failure, arguments};
+use std::process::ExitCode;
 
 /// Advice for an unknown verb.
 const ALL_VERBS: &str = "`cman_tool help` shows all verbs.";
 
 fn main() -> ExitCode {
     let args = legacy_options::translate(std::env::args_os());
-    let (json, result) = match Cli::read(&args) {
+    let (json, result) = match arguments::read::<Cli>(&args) {
         Ok(cli) => (cli.common.json, commands::run(cli)),
-        Err(error) => (requests_json(&args), usage(&error)),
+        Err(error) => (arguments::requests_json(&args), usage(&error)),
     };
     match result {
-        Ok(()) => exit_code::Exit::Done.into(),
+        Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
             output::failure(&failure, json);
-            failure.exit().into()
+            failure.status.into()
         }
     }
 }
 
 /// Help and version go to standard output; everything else is wrong usage.
 fn usage(error: &clap::Error) -> Result<(), Failure> {
-    let text = error.render().to_string();
-    if matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion) {
-        return output::text(&text);
-    }
+    let text = match arguments::usage(error) {
+        Ok(help) => return output::text(&help),
+        Err(text) => text,
+    };
     if error.kind() == ErrorKind::MissingSubcommand {
-        return Err(Failure::failed("There is no verb.", ALL_VERBS));
+        return Err(Failure::new("There is no verb.", ALL_VERBS));
     }
     if let Some(ContextValue::String(word)) = error.get(ContextKind::InvalidSubcommand) {
         return Err(unknown_verb(word, error));
     }
-    let text = text.strip_prefix("error: ").unwrap_or(&text).trim_end();
-    let (sentence, advice) = text.split_once("\n\n").unwrap_or((text, ""));
-    Err(Failure::failed(sentence, advice))
+    let (sentence, advice) = text.split_once("\n\n").unwrap_or((&text, ""));
+    Err(Failure::new(sentence, advice))
 }
 
 fn unknown_verb(word: &str, error: &clap::Error) -> Failure {
@@ -73,10 +70,5 @@ fn unknown_verb(word: &str, error: &clap::Error) -> Failure {
         Some(verb) => format!("Did you mean `{verb}`? {ALL_VERBS}"),
         None => ALL_VERBS.to_owned(),
     };
-    Failure::failed(format!("There is no verb `{word}`."), advice)
-}
-
-/// Returns whether an invalid command line requests JSON.
-fn requests_json(args: &[OsString]) -> bool {
-    args.iter().any(|arg| arg == "--json")
+    Failure::new(format!("There is no verb `{word}`."), advice)
 }

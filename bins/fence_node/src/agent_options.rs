@@ -4,11 +4,13 @@
 //! with options that are not for us, such as `fail_time`. Pacemaker also asks what this
 //! agent can do.
 
-use crate::{cli::Cli, failure::Failure, target};
+use crate::{cli::Cli, target};
+use cman_cli::Failure;
 use cman_config::Parsed;
+use std::io::{self, Read};
 
 /// The most that is read, in bytes.
-pub(crate) const INPUT_BYTES_MAX: u64 = 64 << 10;
+const INPUT_BYTES_MAX: u64 = 64 << 10;
 
 /// Names that callers use for the node, the most specific first.
 const NODE: [&str; 4] = ["node", "nodename", "plug", "port"];
@@ -49,11 +51,20 @@ pub(crate) enum Request {
     Answered(String),
 }
 
+/// The request on standard input.
+pub(crate) fn of_caller(defaults: Cli) -> Result<Request, Failure> {
+    let mut input = Vec::new();
+    io::stdin().lock().take(INPUT_BYTES_MAX).read_to_end(&mut input).map_err(|error| {
+        Failure::new(format!("Cannot read options from standard input: {error}."), "")
+    })?;
+    read(&String::from_utf8_lossy(&input), defaults)
+}
+
 /// The request in these options. `defaults` contains the values of missing options.
 ///
 /// # Errors
 /// When they name no node, or an action that a node cannot be fenced with.
-pub(crate) fn read(input: &str, defaults: Cli) -> Result<Request, Failure> {
+fn read(input: &str, defaults: Cli) -> Result<Request, Failure> {
     let mut cli = defaults;
     let lines = input.lines().map(str::trim).filter(|line| !line.starts_with('#'));
     let options: Vec<(&str, &str)> = lines.filter_map(|line| line.split_once('=')).collect();
@@ -117,9 +128,10 @@ fn fenceable(cli: &Cli) -> Result<String, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use cman_cli::arguments;
 
     fn request(input: &str) -> Result<Cli, Failure> {
-        match read(input, Cli::read(&["fence_node".into()]).unwrap())? {
+        match read(input, arguments::read(&["fence_node".into()]).unwrap())? {
             Request::Node(cli) => Ok(cli),
             Request::Answered(text) => panic!("{text}"),
         }
@@ -135,7 +147,7 @@ mod tests {
         std::fs::write(&file, text).unwrap();
         for (action, expected) in [("list", "n2,\n"), ("monitor", ""), ("metadata", METADATA)] {
             let input = format!("action={action}\nconfig={}\n", file.path().display());
-            let answer = read(&input, Cli::read(&["fence_node".into()]).unwrap()).unwrap();
+            let answer = read(&input, arguments::read(&["fence_node".into()]).unwrap()).unwrap();
             assert!(matches!(&answer, Request::Answered(text) if text == expected), "{answer:?}");
         }
     }

@@ -1,9 +1,10 @@
 //! The command line, and the environment.
 
-use clap::{Arg, CommandFactory, FromArgMatches, Parser, builder::Resettable};
+use clap::Parser;
 use clap_complete::Shell;
 use cman_client::ipc::paths;
-use std::{ffi::OsString, path::PathBuf};
+use cman_config::CONFIG_ENV;
+use std::path::PathBuf;
 
 /// Fences a node: stops it, or cuts it off from its storage, by the methods of cluster.conf.
 #[derive(Parser, Clone, Debug)]
@@ -42,7 +43,7 @@ pub(crate) struct Cli {
     #[arg(long)]
     pub(crate) json: bool,
     /// The configuration, instead of the one in force
-    #[arg(long, value_name = "FILE", env = "CMAN_CONFIG", hide_env_values = true)]
+    #[arg(long, value_name = "FILE", env = CONFIG_ENV, hide_env_values = true)]
     pub(crate) config: Option<PathBuf>,
     /// The directory with the daemon's sockets
     #[arg(long, value_name = "DIR", env = paths::RUN_DIR_ENV, hide_env_values = true)]
@@ -53,26 +54,10 @@ pub(crate) struct Cli {
     pub(crate) completions: Option<Shell>,
 }
 
-impl Cli {
-    /// Reads a command line and the environment.
-    ///
-    /// # Errors
-    /// If they are invalid, or request help.
-    pub(crate) fn read(args: &[OsString]) -> Result<Self, clap::Error> {
-        let command = Self::command().mut_args(unless_empty);
-        Self::from_arg_matches(&command.try_get_matches_from(args)?)
-    }
-}
-
-/// An empty variable of the environment counts as none: scripts set all of them.
-fn unless_empty(arg: Arg) -> Arg {
-    let value = arg.get_env().and_then(std::env::var_os);
-    if value.is_some_and(|value| value.is_empty()) { arg.env(Resettable::Reset) } else { arg }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use clap::{Arg, CommandFactory};
 
     #[test]
     fn the_command_line_is_consistent_and_in_the_manual() {

@@ -1,21 +1,23 @@
-//! Fences a node, as [`Sequence`] decides.
+//! Fences a node by its methods, or shows how.
 
 use crate::{
     agent::Outcome,
     claim::Claim,
-    failure::Failure,
-    plan::Step,
+    plan::{self, Step},
     record::Fencing,
     report::StepReport,
-    sequence::{Next, Sequence},
     work::Work,
 };
+use cman_cli::Failure;
 use cman_client::{Connection, connection::REPLY_TIMEOUT};
-use cman_config::FenceMethod;
+use cman_config::{FenceDevice, FenceMethod};
 use cman_types::NodeId;
-use std::{fs, path::Path};
+use std::{collections::BTreeMap, fs, path::Path};
 
-impl Work<'_> {
+/// The default actions of the agents that have described themselves, by their names.
+type UsualActions = BTreeMap<String, Option<String>>;
+
+impl<'a> Work<'a> {
     /// Fences the node, unless another program is doing that on behalf of the cluster. An
     /// administrator's request is never refused.
     pub(crate) fn fence_alone(&mut self) -> Result<(), Failure> {
@@ -57,29 +59,10 @@ impl Work<'_> {
     fn fence(&mut self) -> Result<(), Failure> {
         let target = self.target;
         let name = &target.node.name;
-        let mut sequence = Sequence::new(target.methods()?);
-        let method = loop {
-            match sequence.next() {
-                Next::Skip(method, reason) => {
-                    let method = &method.name;
-                    self.warn(format!("Method {method} of {name} cannot be used: {reason}."));
-                }
-                Next::Describe(device) => {
-                    let agent = device.agent().to_owned();
-                    let usual = self.usual_action(device);
-                    sequence.described(&agent, usual);
-                }
-                Next::Run(method, step) => {
-                    let succeeded = self.step(method, &step)?;
-                    sequence.ended(succeeded);
-                }
-                Next::Fenced(method) => break method.clone(),
-                Next::Failed => return Err(self.not_fenced()),
-            }
-        };
-        let agents = agents_of(&method);
+        let method = self.first_success()?;
+        let agents = agents_of(method);
         self.report.text = format!("{name} was fenced by {agents} (method {}).\n", method.name);
-        self.report.method = Some(method.name);
+        self.report.method = Some(method.name.clone());
         let fencing = Fencing::now(target.node.id, agents, self.cli.run_dir.clone());
         if self.is_agent {
             self.report.unrecorded = Some(fencing);
@@ -89,6 +72,62 @@ impl Work<'_> {
         Ok(())
     }
 
+    /// Tries the methods in their order, and returns the first one that succeeds.
+    fn first_success(&mut self) -> Result<&'a FenceMethod, Failure> {
+        let (target, mut usual) = (self.target, UsualActions::new());
+        'methods: for method in target.methods()? {
+            let devices = match &method.devices {
+                Ok(devices) => devices,
+                Err(reason) => {
+                    let (method, name) = (&method.name, &target.node.name);
+                    self.warn(format!("Method {method} of {name} cannot be used: {reason}."));
+                    continue;
+                }
+            };
+            for step in self.steps(devices, &mut usual) {
+                if !self.step(method, &step)? && step.must_succeed {
+                    continue 'methods;
+                }
+            }
+            return Ok(method);
+        }
+        Err(self.not_fenced())
+    }
+
+    /// Shows how the node would be fenced. Only descriptions are requested from agents.
+    pub(crate) fn plan_fence(&mut self) -> Result<(), Failure> {
+        let (target, mut usual) = (self.target, UsualActions::new());
+        for method in target.methods()? {
+            self.report.text.push_str(&format!("method {}:\n", method.name));
+            let Some(devices) = self.devices(method) else { continue };
+            for step in self.steps(devices, &mut usual) {
+                self.plan(planned(method, &step));
+            }
+        }
+        Ok(())
+    }
+
+    /// The steps of a method. Each agent describes itself once at most.
+    fn steps(&mut self, devices: &'a [FenceDevice], usual: &mut UsualActions) -> Vec<Step<'a>> {
+        plan::steps(devices, |device| {
+            let known = usual.entry(device.agent().to_owned());
+            known.or_insert_with(|| self.usual_action(device)).clone()
+        })
+    }
+
+    /// The default action of the agent of this device.
+    fn usual_action(&mut self, device: &FenceDevice) -> Option<String> {
+        let usual = self.describe(device).and_then(|description| description.usual);
+        if usual.is_none() {
+            let agent = device.agent();
+            self.warn(format!(
+                "`{agent} -o metadata` contains no default action: the agent switches off, \
+                 and not on again."
+            ));
+        }
+        usual
+    }
+
     /// Runs one step of a method. Returns whether it succeeded.
     fn step(&mut self, method: &FenceMethod, step: &Step<'_>) -> Result<bool, Failure> {
         let name = &self.target.node.name;
@@ -96,8 +135,7 @@ impl Work<'_> {
             let sentence = format!("Interrupted before {name} was fenced.");
             return Err(Failure::new(sentence, ""));
         }
-        let planned = StepReport::planned(Some(&method.name), step.device, step.action, step.delay);
-        let outcome = self.run(planned, step.device);
+        let outcome = self.run(planned(method, step), step.device);
         if matches!(outcome, Outcome::Interrupted) && step.must_succeed {
             let sentence = format!("Interrupted: it is not known whether {name} is fenced.");
             return Err(Failure::new(sentence, "Fence it again."));
@@ -132,6 +170,10 @@ impl Work<'_> {
             Err(problem) => self.warn(problem),
         }
     }
+}
+
+fn planned(method: &FenceMethod, step: &Step<'_>) -> StepReport {
+    StepReport::planned(Some(&method.name), step.device, step.action.as_deref(), step.delay)
 }
 
 fn is_member(run_dir: &Path, node: NodeId) -> bool {

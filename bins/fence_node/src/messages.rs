@@ -1,11 +1,7 @@
 //! Messages for people: on standard error, and in the log of the system if a program started this
 //! one as its fence agent, because such programs discard the output.
 
-use std::{
-    io::{self, Write},
-    os::unix::net::UnixDatagram,
-    path::Path,
-};
+use std::{io, os::unix::net::UnixDatagram, path::Path};
 
 /// The socket of the system's log.
 const LOG_SOCKET: &str = "/dev/log";
@@ -26,7 +22,7 @@ impl Messages {
     /// continues, and the exit status counts.
     pub(crate) fn write(&self, text: &str) {
         if self.print {
-            let _lost = writeln!(io::stderr().lock(), "fence_node: {text}");
+            cman_cli::message(&format!("fence_node: {text}"));
         }
         if self.log {
             let _lost = log(Path::new(LOG_SOCKET), text);

@@ -1,10 +1,7 @@
 //! Decides in which order a method uses its devices.
 
 use cman_config::FenceDevice;
-use std::{collections::BTreeMap, time::Duration};
-
-/// The default actions of agents, by their names. `None` if the metadata does not contain it.
-pub(crate) type UsualActions = BTreeMap<String, Option<String>>;
+use std::time::Duration;
 
 /// One run of an agent.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -12,7 +9,7 @@ pub(crate) struct Step<'c> {
     /// The device that the agent controls.
     pub(crate) device: &'c FenceDevice,
     /// The action of the agent; `None` for the default of the device.
-    pub(crate) action: Option<&'c str>,
+    pub(crate) action: Option<String>,
     /// How long to wait before.
     pub(crate) delay: Duration,
     /// Whether the node is not fenced if this fails. It stays fenced if it cannot be switched on
@@ -20,25 +17,19 @@ pub(crate) struct Step<'c> {
     pub(crate) must_succeed: bool,
 }
 
-/// Returns a device for which the default action of the agent must be found first.
-pub(crate) fn undescribed<'c>(
-    devices: &'c [FenceDevice],
-    usual: &UsualActions,
-) -> Option<&'c FenceDevice> {
-    let is_unknown =
-        |device: &&FenceDevice| device.action().is_none() && !usual.contains_key(device.agent());
-    devices.iter().filter(|_| devices.len() > 1).find(is_unknown)
-}
-
 /// The steps of a method. A single device performs the configured action, or its default.
 ///
 /// Several devices are switched off one after another before any is switched on: a node with two
 /// power supplies that restart in turn would never lose power. A device that usually switches off
 /// and does not restart the node, like a switch of a storage network, is not switched on again.
-pub(crate) fn steps<'c>(devices: &'c [FenceDevice], usual: &'c UsualActions) -> Vec<Step<'c>> {
-    let step = |device: &'c FenceDevice, action| Step {
+/// `usual` returns the default action of the agent of a device; `None` if it cannot be found.
+pub(crate) fn steps(
+    devices: &[FenceDevice],
+    mut usual: impl FnMut(&FenceDevice) -> Option<String>,
+) -> Vec<Step<'_>> {
+    let step = |device, action: Option<&str>| Step {
         device,
-        action,
+        action: action.map(str::to_owned),
         delay: device.delay(),
         must_succeed: true,
     };
@@ -47,8 +38,8 @@ pub(crate) fn steps<'c>(devices: &'c [FenceDevice], usual: &'c UsualActions) -> 
     }
     let (mut off, mut on) = (Vec::new(), Vec::new());
     for device in devices {
-        let usual = usual.get(device.agent()).and_then(Option::as_deref);
-        let action = device.action().or(usual);
+        let action = device.action().map(str::to_owned).or_else(|| usual(device));
+        let action = action.as_deref();
         if !matches!(action, Some("on" | "enable")) {
             let action = action.filter(|action| *action != "reboot").unwrap_or("off");
             off.push(step(device, Some(action)));
@@ -69,15 +60,16 @@ mod tests {
 
     fn actions(method: &str, usual: &[(&str, Option<&str>)]) -> Vec<String> {
         let devices = devices(method);
-        let usual = usual.iter().map(|(agent, action)| ((*agent).into(), action.map(Into::into)));
-        let usual = usual.collect();
-        assert_eq!(undescribed(&devices, &usual), None);
+        let usual = |device: &FenceDevice| {
+            let (_, action) = usual.iter().find(|(agent, _)| *agent == device.agent()).unwrap();
+            action.map(str::to_owned)
+        };
         let text = |step: &Step<'_>| {
-            let action = step.action.unwrap_or("-");
+            let action = step.action.as_deref().unwrap_or("-");
             let optional = if step.must_succeed { "" } else { "?" };
             format!("{}:{action}{optional}", step.device.name())
         };
-        steps(&devices, &usual).iter().map(text).collect()
+        steps(&devices, usual).iter().map(text).collect()
     }
 
     #[test]
@@ -102,10 +94,16 @@ mod tests {
 
     #[test]
     fn only_several_devices_need_descriptions() {
-        let usual = UsualActions::from([("agent_a".to_owned(), None)]);
-        let one_of = |method| undescribed(&devices(method), &usual).map(|it| it.name().to_owned());
-        assert_eq!(one_of("b"), None);
-        assert_eq!(one_of("a b=off"), None);
-        assert_eq!(one_of("a b"), Some("b".to_owned()));
+        let described = |method| {
+            let mut names = Vec::new();
+            steps(&devices(method), |device| {
+                names.push(device.name().to_owned());
+                None
+            });
+            names
+        };
+        assert_eq!(described("b"), [""; 0]);
+        assert_eq!(described("a b=off"), ["a"]);
+        assert_eq!(described("a b"), ["a", "b"]);
     }
 }

@@ -1,11 +1,12 @@
 //! Reports a fencing to the daemon, which stores it on all members (FR-02).
 
 use cman_client::{Connection, Socket};
+use cman_io::clock;
 use cman_types::NodeId;
 use std::{
     path::PathBuf,
     thread::sleep,
-    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+    time::{Duration, Instant},
 };
 
 /// The longest delay, also of a caller that waits for the end of the fencing.
@@ -28,8 +29,7 @@ pub(crate) struct Fencing {
 impl Fencing {
     /// A fencing that has succeeded just now.
     pub(crate) fn now(node: NodeId, agents: String, run_dir: PathBuf) -> Self {
-        let at = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-        Self { node, at, agents, run_dir }
+        Self { node, at: clock::wall().as_secs(), agents, run_dir }
     }
 
     /// Reports it. An error says that it is not recorded, and why.

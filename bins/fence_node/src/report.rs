@@ -1,22 +1,21 @@
 //! The result of a request, as text and as JSON. The keys are documented in fence_node(8) and stay.
 
-use crate::{agent::Outcome, failure::Failure, record::Fencing};
+use crate::{agent::Outcome, record::Fencing};
+use cman_cli::Failure;
 use cman_client::Connection;
-use cman_config::FenceDevice;
-use cman_types::NodeId;
-use serde::{Serialize, Serializer};
+use cman_config::{FenceDevice, NodeConfig};
+use serde::Serialize;
 use std::{fmt::Write, time::Duration};
 
 /// The whole result.
-#[derive(Debug, Serialize)]
+#[derive(Default, Debug, Serialize)]
 pub(crate) struct Report {
     schema: u32,
     node: String,
-    #[serde(serialize_with = "id")]
-    node_id: NodeId,
+    node_id: u32,
     /// `fence`, `unfence` or `status`.
-    request: &'static str,
-    pub(crate) dry_run: bool,
+    pub(crate) request: &'static str,
+    dry_run: bool,
     pub(crate) done: bool,
     /// The method that succeeded.
     pub(crate) method: Option<String>,
@@ -40,29 +39,10 @@ pub(crate) struct Report {
     pub(crate) text: String,
 }
 
-fn id<S: Serializer>(id: &NodeId, to: S) -> Result<S::Ok, S::Error> {
-    to.serialize_u32(id.get())
-}
-
 impl Report {
-    pub(crate) fn new(node: &str, node_id: NodeId, request: &'static str) -> Self {
-        Self {
-            schema: 1,
-            node: node.to_owned(),
-            node_id,
-            request,
-            dry_run: false,
-            done: false,
-            method: None,
-            recorded: false,
-            unrecorded: None,
-            claim: None,
-            steps: Vec::new(),
-            warnings: Vec::new(),
-            error: None,
-            advice: None,
-            text: String::new(),
-        }
+    pub(crate) fn new(node: &NodeConfig, dry_run: bool) -> Self {
+        let (node, node_id) = (node.name.clone(), node.id.get());
+        Self { schema: 1, node, node_id, dry_run, ..Self::default() }
     }
 
     /// Adds the reason why it is not done.
@@ -73,7 +53,7 @@ impl Report {
 }
 
 /// One run of an agent, or one that is planned.
-#[derive(Debug, Serialize)]
+#[derive(Default, Debug, Serialize)]
 pub(crate) struct StepReport {
     /// Absent when a node is unfenced.
     pub(crate) method: Option<String>,
@@ -113,11 +93,7 @@ impl StepReport {
             action: action.map(str::to_owned),
             delay: delay.as_secs(),
             options: options.collect(),
-            done: None,
-            state: None,
-            problem: None,
-            output: String::new(),
-            milliseconds: 0,
+            ..Self::default()
         }
     }
 

@@ -1,5 +1,6 @@
 //! Signals that end this program, as a descriptor that can be waited for together with others.
 
+use cman_cli::Failure;
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
     io::Errno,
@@ -37,6 +38,11 @@ impl Signals {
         let [arrived] = wait_for([self.0.as_fd()], Instant::now() + delay)?;
         Ok(arrived)
     }
+}
+
+/// The failure of [`Signals::catch`] or [`Signals::interrupt`].
+pub(crate) fn unhandled(error: io::Error) -> Failure {
+    Failure::new(format!("Cannot handle signals: {error}."), "")
 }
 
 impl AsFd for Signals {

@@ -2,10 +2,10 @@
 
 use crate::{
     agent::{Outcome, is_installed, missing},
-    failure::Failure,
     report::StepReport,
     work::Work,
 };
+use cman_cli::Failure;
 use cman_config::{FenceDevice, FenceMethod};
 use std::{fmt::Write, time::Duration};
 
@@ -16,13 +16,9 @@ impl Work<'_> {
         let mut queried: Vec<&FenceDevice> = Vec::new();
         let mut has_failed = false;
         for method in target.methods()? {
-            let devices = match &method.devices {
-                Ok(devices) => devices,
-                Err(reason) => {
-                    self.warn(format!("Method {} cannot be used: {reason}.", method.name));
-                    has_failed = true;
-                    continue;
-                }
+            let Some(devices) = self.devices(method) else {
+                has_failed = true;
+                continue;
             };
             for device in devices {
                 if !queried.iter().any(|other| is_same(other, device)) {

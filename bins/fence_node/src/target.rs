@@ -1,15 +1,14 @@
 //! The configuration, and the node that is meant.
 
-use crate::{cli::Cli, failure::Failure};
+use crate::cli::Cli;
+use cman_cli::Failure;
 use cman_client::{Connection, Socket};
 use cman_config::{
-    Config, FILE_SIZE_MAX, FenceDevice, FenceMethod, NodeConfig, OwnNode, Parsed, Uses,
+    CONFIG_FILE, Config, FILE_SIZE_MAX, FenceDevice, FenceMethod, NodeConfig, OwnNode, Parsed, Uses,
 };
 use cman_io::regular_file;
 use std::{path::Path, time::Duration};
 
-/// The file that is used if the daemon does not answer.
-const CONFIG_FILE: &str = "/etc/cluster/cluster.conf";
 /// Programs wait for their locks meanwhile.
 const DAEMON_TIMEOUT: Duration = Duration::from_secs(1);
 

@@ -7,7 +7,7 @@ use cman_types::NodeId;
 const DEVICES: [&str; 3] = ["a", "b", "c"];
 
 /// Methods with the names `1`, `2` and so on.
-pub(crate) fn methods(methods: &[&str]) -> Vec<FenceMethod> {
+fn methods(methods: &[&str]) -> Vec<FenceMethod> {
     let device = |text: &str| match text.split_once('=') {
         Some((name, action)) => format!("<device name=\"{name}\" action=\"{action}\"/>"),
         None => format!("<device name=\"{text}\"/>"),

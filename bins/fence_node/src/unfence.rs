@@ -1,6 +1,7 @@
 //! Gives a node access again after it was fenced.
 
-use crate::{failure::Failure, report::StepReport, work::Work};
+use crate::{report::StepReport, work::Work};
+use cman_cli::Failure;
 use std::time::Duration;
 
 impl Work<'_> {
@@ -13,9 +14,14 @@ impl Work<'_> {
         for device in devices {
             let action = device.action().unwrap_or("on");
             let planned = StepReport::planned(None, device, Some(action), Duration::ZERO);
-            if !self.run(planned, device).is_success() {
+            if self.cli.dry_run {
+                self.plan(planned);
+            } else if !self.run(planned, device).is_success() {
                 failed.push(device.name());
             }
+        }
+        if self.cli.dry_run {
+            return Ok(());
         }
         if !failed.is_empty() {
             let sentence = format!("{name} is not unfenced at {}.", failed.join(", "));

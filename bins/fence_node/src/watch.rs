@@ -2,10 +2,10 @@
 
 use crate::{
     cli::Cli,
-    failure::Failure,
     messages::Messages,
-    signals::{Signals, wait_for},
+    signals::{Signals, unhandled, wait_for},
 };
+use cman_cli::Failure;
 use cman_client::{
     Connection, Error, Events, Socket,
     ipc::{
@@ -41,8 +41,7 @@ const CONNECT_PAUSE: Duration = Duration::from_secs(1);
 /// # Errors
 /// If signals cannot be handled.
 pub(crate) fn run(cli: &Cli, messages: &Messages) -> Result<(), Failure> {
-    let failed = |error| Failure::new(format!("Cannot handle signals: {error}."), "");
-    let signals = Signals::catch().map_err(failed)?;
+    let signals = Signals::catch().map_err(unhandled)?;
     let (mut said, mut daemon) = (None, None);
     loop {
         let result =
@@ -58,7 +57,7 @@ pub(crate) fn run(cli: &Cli, messages: &Messages) -> Result<(), Failure> {
                 }
             }
         }
-        if signals.interrupt(CONNECT_PAUSE).map_err(failed)? {
+        if signals.interrupt(CONNECT_PAUSE).map_err(unhandled)? {
             return Ok(());
         }
     }

@@ -1,7 +1,7 @@
 //! Runs an agent for a device, and reports it. All requests use this.
 
 use crate::{
-    agent::{Outcome, Run, missing},
+    agent::{Outcome, Run, is_installed, missing},
     cli::Cli,
     description::Description,
     messages::Messages,
@@ -11,7 +11,7 @@ use crate::{
     target::Target,
     time_limit::{LIMIT_MIN, limit_of},
 };
-use cman_config::FenceDevice;
+use cman_config::{FenceDevice, FenceMethod};
 use std::{
     fmt::Write,
     io::ErrorKind,
@@ -34,6 +34,22 @@ pub(crate) struct Work<'a> {
 }
 
 impl Work<'_> {
+    /// Adds a step to the report, and does not run it.
+    pub(crate) fn plan(&mut self, step: StepReport) {
+        if !is_installed(&step.agent) {
+            self.warn(missing(&step.agent));
+        }
+        self.report.text.push_str(&step.plan_line());
+        self.report.steps.push(step);
+    }
+
+    /// The devices of a method; `None`, and reported, if it cannot be used.
+    pub(crate) fn devices<'m>(&mut self, method: &'m FenceMethod) -> Option<&'m [FenceDevice]> {
+        let name = &method.name;
+        let warn = |reason| self.warn(format!("Method {name} cannot be used: {reason}."));
+        method.devices.as_deref().map_err(warn).ok()
+    }
+
     /// Runs an agent, and adds the step to the report.
     pub(crate) fn run(&mut self, mut step: StepReport, device: &FenceDevice) -> Outcome {
         let input = input(device, &self.target.node.name, step.action.as_deref());
@@ -62,19 +78,6 @@ impl Work<'_> {
         }
         self.report.steps.push(step);
         outcome
-    }
-
-    /// The default action of the agent of this device.
-    pub(crate) fn usual_action(&mut self, device: &FenceDevice) -> Option<String> {
-        let usual = self.describe(device).and_then(|description| description.usual);
-        if usual.is_none() {
-            let agent = device.agent();
-            self.warn(format!(
-                "`{agent} -o metadata` contains no default action: the agent switches off, \
-                 and not on again."
-            ));
-        }
-        usual
     }
 
     /// Makes an agent describe itself. Without options it can do nothing else.

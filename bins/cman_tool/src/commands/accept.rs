@@ -2,14 +2,13 @@
 
 use super::{join, keygen::directory_of};
 use crate::{
-    cli::{Accept, CONFIG_FILE, Common, Join, KEY_FILE},
-    failure::Failure,
+    cli::{Accept, Common, Join},
     invitation::{ClusterFiles, client},
     legacy_options::LegacyOptions,
-    output,
     progress::Progress,
 };
-use cman_config::first_label;
+use cman_cli::Failure;
+use cman_config::{CONFIG_FILE, KEY_FILE, first_label};
 use cman_invitation::line::{Invitation, LINE_BYTES_MAX};
 use cman_io::{
     regular_file, replace_file,
@@ -33,7 +32,7 @@ const KEY_MODE: u32 = 0o600;
 
 /// Fetches the files of the cluster from the member that sent the invitation, and joins.
 pub(super) fn run(common: &Common, args: &Accept) -> Result<(), Failure> {
-    let invitation = Invitation::parse(&read_line(&args.line)?)?;
+    let invitation = Invitation::parse(&read_line(&args.line)?).map_err(Failure::of)?;
     // Everything that can fail here comes first, because the invitation works only once.
     join::refuse_second(common)?;
     let config = args.join.config.as_deref().unwrap_or(CONFIG_FILE.as_ref());
@@ -48,9 +47,7 @@ pub(super) fn run(common: &Common, args: &Accept) -> Result<(), Failure> {
     if args.no_join {
         return common.done(&stored);
     }
-    if !common.json {
-        output::message(&stored);
-    }
+    common.tell(&stored);
     let join = Join {
         options: args.join.clone(),
         name: vec![invitation.node],
@@ -68,7 +65,7 @@ fn read_line(line: &str) -> Result<String, Failure> {
     let mut text = String::new();
     let limit = u64::try_from(LINE_BYTES_MAX).unwrap_or(u64::MAX);
     io::stdin().lock().take(limit).read_to_string(&mut text).map_err(|error| {
-        Failure::failed(format!("Cannot read the line from standard input: {error}."), "")
+        Failure::new(format!("Cannot read the line from standard input: {error}."), "")
     })?;
     Ok(text)
 }
@@ -79,7 +76,7 @@ fn check_place(path: &Path, invitation: &Invitation, force: bool) -> Result<(), 
     let writable = fs::create_dir_all(directory)
         .and_then(|()| access(directory, Access::WRITE_OK).map_err(Into::into));
     writable.map_err(|error| {
-        Failure::failed(
+        Failure::new(
             format!("Cannot write into {}: {error}.", directory.display()),
             "Run this as root, or name another file with --config.",
         )
@@ -99,7 +96,7 @@ fn check_place(path: &Path, invitation: &Invitation, force: bool) -> Result<(), 
         }
         None => "exists and cannot be used".to_owned(),
     };
-    Err(Failure::failed(
+    Err(Failure::new(
         format!("{path} {present}."),
         format!("With --force it is replaced, and kept as {path}.old."),
     ))
@@ -132,13 +129,12 @@ fn check_machine(node: &str) -> Result<(), Failure> {
             "The invitation can still be used.".to_owned(),
         ),
     };
-    Err(Failure::failed(sentence, advice))
+    Err(Failure::new(sentence, advice))
 }
 
 /// Writes the files where the daemon reads them, the configuration last.
 fn store(args: &Accept, path: &Path, files: &ClusterFiles) -> Result<String, Failure> {
-    let parsed = cman_config::parse(&path.to_string_lossy(), &files.config)
-        .map_err(|problems| Failure::lines(&problems))?;
+    let parsed = cman_config::parse(&path.to_string_lossy(), &files.config)?;
     let mut stored = format!("Stored {}", path.display());
     if !files.key.is_empty() {
         let key = args.join.keyfile.clone().or(parsed.config.keyfile);
@@ -157,7 +153,7 @@ fn replace(path: &Path, content: &[u8], mode: u32) -> Result<(), Failure> {
         Ok(_) | Err(_) => Ok(()),
     };
     keep().and_then(|()| replace_file::write(path, content, mode)).map_err(|error| {
-        Failure::failed(
+        Failure::new(
             format!("Cannot write {}: {error}.", path.display()),
             "Remove the reason, and make a new invitation on a member: this one is used up.",
         )

@@ -1,14 +1,12 @@
 //! `cman_tool debug`.
 
-use crate::{
-    cli::{Common, Debug},
-    failure::Failure,
-};
+use crate::cli::Common;
+use cman_cli::Failure;
 
 /// Enables or disables debug messages in the daemon's log.
-pub(super) fn run(common: &Common, args: &Debug) -> Result<(), Failure> {
-    common.connect_admin()?.set_debug(args.debug)?;
-    common.done(match args.debug {
+pub(super) fn run(common: &Common, mask: u32) -> Result<(), Failure> {
+    common.connect_admin()?.set_debug(mask)?;
+    common.done(match mask {
         0 => "The daemon logs what it was started to log.",
         _ => "The daemon logs details of these parts.",
     })

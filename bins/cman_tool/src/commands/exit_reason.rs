@@ -1,6 +1,7 @@
 //! The reason why a daemon ends while the tool waits for it.
 
-use crate::{cli::Common, failure::Failure};
+use crate::cli::Common;
+use cman_cli::Failure;
 use cman_client::ipc::{Event, EventMessage};
 use std::{
     sync::{
@@ -42,14 +43,14 @@ impl ExitReason {
     pub(super) fn failure(&self, sentence: &str) -> Failure {
         match self.reason.recv_timeout(LAST_EVENT_LIMIT) {
             Ok(reason) => failure(sentence, &reason),
-            Err(_) => Failure::failed(sentence, "The daemon's log says why."),
+            Err(_) => Failure::new(sentence, "The daemon's log says why."),
         }
     }
 }
 
 /// The error for a daemon that has ended for this reason.
 pub(super) fn failure(sentence: &str, reason: &str) -> Failure {
-    Failure::failed(sentence, format!("The reason: {}.", reason.trim_end_matches('.')))
+    Failure::new(sentence, format!("The reason: {}.", reason.trim_end_matches('.')))
 }
 
 /// Waits for the end of the daemon. Returns false if it accepts no clients.

@@ -2,15 +2,15 @@
 
 use super::kill;
 use crate::{
-    cli::{Common, History, Why},
-    failure::Failure,
+    cli::{Common, History},
     output,
     render::{self, why::Story},
 };
+use cman_cli::Failure;
 use cman_client::Connection;
-use cman_overview::history::{self, Recorded};
+use cman_overview::history;
 use jiff::{Span, Timestamp, Zoned, civil::DateTime};
-use serde::Serialize;
+use serde_json::json;
 
 /// Prints the events that the members have stored.
 pub(super) fn run(common: &Common, args: &History) -> Result<(), Failure> {
@@ -26,7 +26,7 @@ pub(super) fn run(common: &Common, args: &History) -> Result<(), Failure> {
             && node.is_none_or(|node| recorded.concerns(node))
     });
     if common.json {
-        past.iter().try_for_each(|it| output::json_line(&RecordedJson::new(it)))?;
+        past.iter().try_for_each(|it| output::json_line(&render::json::recorded(it)))?;
     } else {
         output::text(&past.iter().map(|it| it.line(&nodes.nodes)).collect::<String>())?;
     }
@@ -36,41 +36,19 @@ pub(super) fn run(common: &Common, args: &History) -> Result<(), Failure> {
 
 /// The members have the records of a node whose daemon has ended.
 fn connect(common: &Common) -> Result<Connection, Failure> {
-    common.connect().map_err(Failure::from).map_err(|failure| match failure {
-        Failure::NotRunning { sentence, .. } => {
-            Failure::NotRunning { sentence, advice: "Ask on a member of the cluster.".to_owned() }
+    common.connect().map_err(Failure::from).map_err(|mut failure| {
+        if failure.is_not_running {
+            failure.advice = "Ask on a member of the cluster.".to_owned();
         }
-        other => other,
+        failure
     })
 }
 
-/// An event as in `events --json`, and who recorded it.
-#[derive(Serialize)]
-struct RecordedJson<E> {
-    #[serde(flatten)]
-    event: E,
-    recorded_by: Vec<u32>,
-}
-
-impl RecordedJson<()> {
-    fn new(recorded: &Recorded) -> RecordedJson<impl Serialize> {
-        let recorded_by = recorded.by.iter().map(|node| node.get()).collect();
-        RecordedJson { event: render::json::event(&recorded.message), recorded_by }
-    }
-}
-
-/// The sentences for programs.
-#[derive(Serialize)]
-struct WhyJson<'a> {
-    node: &'a str,
-    sentences: Vec<String>,
-}
-
 /// Explains the last departure of a node.
-pub(super) fn why(common: &Common, args: &Why) -> Result<(), Failure> {
+pub(super) fn why(common: &Common, name: &str) -> Result<(), Failure> {
     let mut daemon = connect(common)?;
     let (status, nodes) = (daemon.status()?, daemon.nodes()?);
-    let id = kill::find(&nodes, &args.node)?;
+    let id = kill::find(&nodes, name)?;
     let Some(node) = nodes.nodes.iter().find(|node| node.id == id) else { return Ok(()) };
     let mut members = daemon.member_events()?;
     history::align(&mut members);
@@ -78,7 +56,7 @@ pub(super) fn why(common: &Common, args: &Why) -> Result<(), Failure> {
     let sentences =
         Story { node, nodes: &nodes.nodes, members: &members, links, has_quorum }.sentences();
     if common.json {
-        return output::json_line(&WhyJson { node: &node.name, sentences });
+        return output::json_line(&json!({ "node": node.name, "sentences": sentences }));
     }
     output::text(&(sentences.join("\n") + "\n"))
 }
@@ -96,7 +74,7 @@ fn start(text: &str, now: &Zoned) -> Result<Timestamp, Failure> {
     };
     // Times in JSON have a zone.
     text.parse().ok().or(local.map(|time| time.timestamp())).ok_or_else(|| {
-        Failure::failed(
+        Failure::new(
             format!("{text} is no time."),
             "Use yesterday, 2h, 3d, 2026-11-22 or \"2026-11-22 15:04\", for example.",
         )

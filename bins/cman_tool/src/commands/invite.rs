@@ -4,25 +4,22 @@
 //! it adds the node, and prints the line that it received from there. So nothing is added if the
 //! machine could not join. Only the process in the background has the secret.
 
-use super::PROGRAM;
 use crate::{
-    cli::{Common, Invite, KEY_FILE},
-    failure::Failure,
-    invitation::{ClusterFiles, KEY_BYTES_MAX, server, unix_seconds},
+    cli::{Common, Invite},
+    invitation::{ClusterFiles, KEY_BYTES_MAX, server},
     output,
 };
+use cman_cli::Failure;
 use cman_client::ipc::nodes::NodeState;
-use cman_config::Parsed;
+use cman_config::{KEY_FILE, Parsed};
 use cman_crypto::KeyFile;
 use cman_edit::{EditableFile, Edited, NewNode, NumberedNode};
 use cman_invitation::{Invitation, Secret};
-use cman_io::{inherited_fds, regular_file, resolve::addresses_of};
+use cman_io::{clock, inherited_fds, regular_file, resolve::addresses_of};
 use cman_overview::time;
-use cman_submit::{Cluster, Present};
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use cman_submit::Cluster;
+use serde_json::{Value, json};
 use std::{
-    cell::Cell,
     env,
     io::{self, BufRead, BufReader, ErrorKind, Read},
     path::{Path, absolute},
@@ -36,17 +33,7 @@ const OFFER_BYTES_MAX: u64 = 64 << 10;
 /// The time limit for the name service.
 const NAME_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The result. Its JSON is documented in cman_tool(8), and stays.
-#[derive(Serialize)]
-struct Invited<'a> {
-    line: &'a str,
-    node_id: u32,
-    node_name: &'a str,
-    expires_at: &'a str,
-}
-
 /// What the process in the background prints.
-#[derive(Serialize, Deserialize)]
 struct Offer {
     line: String,
     expires_at: String,
@@ -68,9 +55,14 @@ pub(super) fn run(common: &Common, args: &Invite) -> Result<(), Failure> {
     let NumberedNode { id, name } = &node;
     let Offer { line, expires_at } = &offer;
     if common.json {
-        return output::json_line(&Invited { line, node_id: *id, node_name: name, expires_at });
+        return output::json_line(&json!({
+            "line": line,
+            "node_id": id,
+            "node_name": name,
+            "expires_at": expires_at,
+        }));
     }
-    let end = unix_seconds().saturating_add(args.valid_for.as_secs());
+    let end = clock::wall().as_secs().saturating_add(args.valid_for.as_secs());
     output::message(&format!(
         "{name} has node id {id}. Until {}, run `cman_tool accept` there with this line, which \
          works once:",
@@ -84,16 +76,12 @@ fn present_configuration(common: &Common, name: &str) -> Result<(Cluster, Editab
     let mut daemon = common.connect_admin()?;
     let mut nodes = daemon.nodes()?.nodes.into_iter();
     if nodes.any(|node| node.name.eq_ignore_ascii_case(name) && node.state == NodeState::Member) {
-        return Err(Failure::failed(
+        return Err(Failure::new(
             format!("{name} is a member already."),
             "To replace that machine, stop it first.",
         ));
     }
-    let file = daemon.status()?.daemon.config_file;
-    let cluster = Cluster::new(common.run_dir.clone(), file.into(), PROGRAM);
-    let Present { config, notice } = cluster.configuration()?;
-    notice.iter().for_each(|notice| output::message(notice));
-    Ok((cluster, config))
+    common.configuration(&mut daemon)
 }
 
 /// The other nodes find the new one by this name.
@@ -105,8 +93,7 @@ fn warn_if_unresolved(host: &str) {
 
 /// The node, and the configuration that has it if the present one does not.
 fn find_or_add(old: &EditableFile, name: &str) -> Result<(NumberedNode, Option<Edited>), Failure> {
-    let Parsed { config, .. } = cman_config::parse(old.name(), old.bytes())
-        .map_err(|problems| Failure::lines(&problems))?;
+    let Parsed { config, .. } = cman_config::parse(old.name(), old.bytes())?;
     // It was added by an earlier invitation, or by `ccs_tool addnode` with more options.
     if let Some(node) = config.nodes.iter().find(|node| node.name.eq_ignore_ascii_case(name)) {
         warn_if_unresolved(node.host());
@@ -114,36 +101,29 @@ fn find_or_add(old: &EditableFile, name: &str) -> Result<(NumberedNode, Option<E
     }
     warn_if_unresolved(name);
     let edited = cman_edit::add_node(old, &NewNode { name, ..NewNode::default() })
-        .map_err(|error| Failure::failed(error.to_string(), ""))?;
-    cman_config::parse(old.name(), &edited.bytes).map_err(|problems| Failure::lines(&problems))?;
+        .map_err(|error| Failure::new(error.to_string(), ""))?;
+    cman_config::parse(old.name(), &edited.bytes)?;
     let added = edited.nodes.first().cloned();
-    let added = added.ok_or_else(|| Failure::failed(format!("{name} was not added."), ""))?;
+    let added = added.ok_or_else(|| Failure::new(format!("{name} was not added."), ""))?;
     Ok((added, Some(edited)))
 }
 
 /// Adds the node on top of all changes that come first.
 fn add(common: &Common, args: &Invite) -> Result<NumberedNode, Failure> {
-    let is_overtaken = Cell::new(false);
     let add = || {
         let (cluster, old) = present_configuration(common, &args.node)?;
         let (node, edited) = find_or_add(&old, &args.node)?;
         if let Some(edited) = edited {
-            submit(&cluster, &old, &edited, &is_overtaken)?;
+            submit(&cluster, &old, &edited)?;
         }
         Ok(node)
     };
-    cman_submit::repeat_overtaken(add, |_: &Failure| is_overtaken.take())
+    cman_submit::repeat_overtaken(add, |failure: &Failure| failure.is_overtaken)
 }
 
 /// Adds the node to the configuration of the cluster, as `ccs_tool addnode` does.
-fn submit(
-    cluster: &Cluster,
-    old: &EditableFile,
-    edited: &Edited,
-    is_overtaken: &Cell<bool>,
-) -> Result<(), Failure> {
-    let submitted = cluster.submit(Some(old.bytes()), &edited.bytes);
-    let submitted = submitted.inspect_err(|error| is_overtaken.set(error.is_overtaken))?;
+fn submit(cluster: &Cluster, old: &EditableFile, edited: &Edited) -> Result<(), Failure> {
+    let submitted = cluster.submit(Some(old.bytes()), &edited.bytes)?;
     edited.notes.iter().chain(&submitted.messages).for_each(|text| output::message(text));
     let parse = |bytes| cman_config::parse(old.name(), bytes);
     if let (Ok(before), Ok(after)) = (parse(old.bytes()), parse(&edited.bytes)) {
@@ -158,7 +138,7 @@ fn submit(
 /// Starts the process that waits for the new machine, and returns what it offers.
 fn start_server(common: &Common, args: &Invite, name: &str) -> Result<(Offer, Child), Failure> {
     let failed = |error: io::Error| {
-        Failure::failed(format!("Cannot start a process that waits for the node: {error}."), "")
+        Failure::new(format!("Cannot start a process that waits for the node: {error}."), "")
     };
     // Otherwise a script that reads from a descriptor of this process would wait for the other one.
     // On an old kernel only the standard ones are closed.
@@ -183,15 +163,16 @@ fn start_server(common: &Common, args: &Invite, name: &str) -> Result<(Offer, Ch
         let mut stdout = BufReader::new(stdout.take(OFFER_BYTES_MAX));
         stdout.read_line(&mut printed).map_err(failed)?;
     }
-    if let Ok(offer) = serde_json::from_str(&printed) {
+    let printed: Value = serde_json::from_str(&printed).unwrap_or_default();
+    let text = |key| printed.get(key).and_then(Value::as_str).unwrap_or_default();
+    if !text("line").is_empty() {
+        let offer = Offer { line: text("line").into(), expires_at: text("expires_at").into() };
         return Ok((offer, server));
     }
     server.wait().map_err(failed)?;
-    let error: Value = serde_json::from_str(&printed).unwrap_or_default();
-    let text = |key| error.get(key).and_then(Value::as_str).unwrap_or_default();
     Err(match text("error") {
         "" => failed(ErrorKind::UnexpectedEof.into()),
-        sentence => Failure::failed(sentence, text("advice")),
+        sentence => Failure::new(sentence, text("advice")),
     })
 }
 
@@ -202,16 +183,15 @@ fn wait_for_machine(common: &Common, args: &Invite) -> Result<(), Failure> {
     let _leader = rustix::process::setsid();
     let status = common.connect()?.status()?;
     let link = status.links.first().ok_or_else(|| {
-        Failure::failed("The daemon has no link to other nodes.", "See `cman_tool status`.")
+        Failure::new("The daemon has no link to other nodes.", "See `cman_tool status`.")
     })?;
-    let file = status.daemon.config_file.clone().into();
-    let cluster = Cluster::new(common.run_dir.clone(), file, PROGRAM);
+    let cluster = common.cluster(&status);
     let read = || read_files(&cluster, args.keyfile.as_deref());
     // What prevents this is reported before the node is added.
     read()?;
     let address = args.address.unwrap_or(link.address);
     let cannot_listen = |error| {
-        Failure::failed(
+        Failure::new(
             format!("Cannot wait for the new node on {address}, TCP port {}: {error}.", link.port),
             "Name an address of this machine with --address, or wait until other invitations have \
              expired.",
@@ -222,13 +202,11 @@ fn wait_for_machine(common: &Common, args: &Invite) -> Result<(), Failure> {
         address: listener.local_addr().map_err(cannot_listen)?,
         cluster: status.cluster.clone(),
         node: args.node.clone(),
-        expires: unix_seconds().saturating_add(args.valid_for.as_secs()),
-        secret: Secret::random()?,
+        expires: clock::wall().as_secs().saturating_add(args.valid_for.as_secs()),
+        secret: Secret::random().map_err(Failure::of)?,
     };
-    output::json_line(&Offer {
-        line: invitation.to_line(),
-        expires_at: time::rfc3339_ms(invitation.expires.saturating_mul(1_000_000_000)),
-    })?;
+    let expires_at = time::rfc3339_ms(invitation.expires.saturating_mul(1_000_000_000));
+    output::json_line(&json!({ "line": invitation.to_line(), "expires_at": expires_at }))?;
     server::serve(&listener, &invitation, &|| read().ok(), args.valid_for);
     Ok(())
 }
@@ -237,14 +215,13 @@ fn wait_for_machine(common: &Common, args: &Invite) -> Result<(), Failure> {
 fn read_files(cluster: &Cluster, keyfile: Option<&Path>) -> Result<ClusterFiles, Failure> {
     let present = cluster.configuration()?.config;
     let bytes = Zeroizing::new(present.bytes().to_vec());
-    let Parsed { config, .. } =
-        cman_config::parse(present.name(), &bytes).map_err(|problems| Failure::lines(&problems))?;
+    let Parsed { config, .. } = cman_config::parse(present.name(), &bytes)?;
     let mut files = ClusterFiles { config: bytes, key: Zeroizing::default() };
     if config.encryption {
         let path = keyfile.or(config.keyfile.as_deref()).unwrap_or(KEY_FILE.as_ref());
         let unusable = |error: &dyn ToString| {
             let (path, error) = (path.display(), error.to_string());
-            Failure::failed(
+            Failure::new(
                 format!("Cannot use the cluster key {path}: {error}."),
                 "Run this as root. If the daemon uses another file, name that with --keyfile.",
             )

@@ -8,10 +8,10 @@ use super::{
 };
 use crate::{
     cli::{Common, Join},
-    deadline::Deadline,
-    failure::Failure,
+    deadline::{Deadline, timed_out},
     progress::Progress,
 };
+use cman_cli::Failure;
 use cman_client::Error;
 use std::{
     ffi::OsStr,
@@ -56,7 +56,7 @@ fn refuse_second_name(names: &[String]) -> Result<(), Failure> {
     if names.len() <= 1 {
         return Ok(());
     }
-    Err(Failure::failed(
+    Err(Failure::new(
         "A node has one name, and uses one network.",
         "Give -n once, with the name that cluster.conf has for this node.",
     ))
@@ -65,7 +65,7 @@ fn refuse_second_name(names: &[String]) -> Result<(), Failure> {
 /// Only one daemon can use a run directory.
 pub(super) fn refuse_second(common: &Common) -> Result<(), Failure> {
     match common.connect() {
-        Ok(daemon) => Err(Failure::failed(
+        Ok(daemon) => Err(Failure::new(
             format!(
                 "The cluster daemon is already running in {}, as process {}.",
                 common.run_dir.display(),
@@ -90,7 +90,7 @@ fn start(
     if let Some(mut systemctl) = unit::start_command(common, args) {
         let mut child = systemctl
             .spawn()
-            .map_err(|error| Failure::failed(format!("Cannot run systemctl: {error}."), ""))?;
+            .map_err(|error| Failure::new(format!("Cannot run systemctl: {error}."), ""))?;
         let status = wait_for_exit(&mut child, deadline, thread::sleep)?;
         return if status.success() { Ok(()) } else { Err(unit::failure()) };
     }
@@ -161,12 +161,12 @@ fn program() -> PathBuf {
 fn cannot_run(error: &io::Error) -> Failure {
     let program = program();
     if error.kind() == ErrorKind::NotFound {
-        return Failure::failed(
+        return Failure::new(
             "There is no program cmand, neither beside cman_tool nor in PATH.",
             "Install the daemon, or put its directory into PATH.",
         );
     }
-    Failure::failed(format!("Cannot start {}: {error}.", program.display()), "")
+    Failure::new(format!("Cannot start {}: {error}.", program.display()), "")
 }
 
 /// Waits for the first process of the daemon. After the time limit the daemon continues alone.
@@ -187,7 +187,7 @@ fn wait_for_exit(
                     // A daemon that has ended needs no message.
                     let _gone = stdin.write_all(DETACH);
                 }
-                return Err(Failure::timed_out(
+                return Err(timed_out(
                     "The cluster daemon is still starting.",
                     "It continues in the background: `cman_tool status` answers when it has \
                      started.",
@@ -195,7 +195,7 @@ fn wait_for_exit(
             }
             Ok(None) => show_output(INTERVAL),
             Err(error) => {
-                return Err(Failure::failed(format!("Lost track of {DAEMON}: {error}."), ""));
+                return Err(Failure::new(format!("Lost track of {DAEMON}: {error}."), ""));
             }
         }
     }
@@ -216,5 +216,5 @@ fn not_started(common: &Common, status: ExitStatus, last_line: String) -> Failur
         (false, true) => last_line,
         (false, false) => "Its messages are shown above.".to_owned(),
     };
-    Failure::failed(sentence, advice)
+    Failure::new(sentence, advice)
 }

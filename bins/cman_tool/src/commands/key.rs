@@ -2,10 +2,11 @@
 
 use super::{PROGRAM, keygen};
 use crate::{
-    cli::{Common, KEY_FILE, KeyCommand, RotateKey},
-    failure::Failure,
+    cli::{Common, RotateKey},
+    deadline::Deadline,
     output,
 };
+use cman_cli::Failure;
 use cman_client::{
     RequestConnection, Socket,
     ipc::{
@@ -14,27 +15,19 @@ use cman_client::{
         nodes::{NodeState, NodeStatus},
     },
 };
-use cman_config::{Config, Parsed};
+use cman_config::{Config, KEY_FILE, Parsed};
 use cman_crypto::KeyFile;
-use cman_submit::{Cluster, Present};
 use std::{
-    cell::Cell,
     fs::{self, Metadata},
     path::{Path, PathBuf},
-    thread::sleep,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 const DAY_S: u64 = 24 * 60 * 60;
 /// How long the daemon may take to store the new key after all members have switched.
-const TAKEN_MAX: Duration = Duration::from_secs(5);
+const TAKEN_MAX_S: u64 = 5;
 const OTHER_FILE: &str =
     "If the daemon has another key file, name it with -k, or with CMAN_KEYFILE.";
-
-pub(super) fn run(common: &Common, command: &KeyCommand) -> Result<(), Failure> {
-    let KeyCommand::Rotate(args) = command;
-    rotate(common, args)
-}
 
 /// The time since the key was stored. If a clock was set back, it is 0.
 fn age_in_days(key: &Metadata) -> u64 {
@@ -59,7 +52,7 @@ fn is_same(one: &Path, other: &Path) -> bool {
 /// The key file, if the one that the command line names is that of the daemon.
 fn key_file(common: &Common, named: Option<&Path>, config: &Config) -> Result<PathBuf, Failure> {
     match (used_file(common), named) {
-        (Some(used), Some(named)) if !is_same(&used, named) => Err(Failure::failed(
+        (Some(used), Some(named)) if !is_same(&used, named) => Err(Failure::new(
             format!("The key file of the daemon is {}, not {}.", used.display(), named.display()),
             "Leave out -k, and CMAN_KEYFILE.",
         )),
@@ -83,54 +76,35 @@ fn remove_leftovers(present: &Path) {
 
 /// The daemon takes the next key away when it switches. Returns whether it did.
 fn is_taken(next: &Path) -> bool {
-    let end = Instant::now() + TAKEN_MAX;
-    while next.exists() {
-        if Instant::now() > end {
-            return false;
-        }
-        sleep(Duration::from_millis(20));
-    }
-    true
+    Deadline::after(Some(TAKEN_MAX_S)).wait_until(Duration::from_millis(20), || !next.exists())
 }
 
 /// Writes a new key beside the present one, and raises the version of the configuration. The daemon
 /// proposes both together, and all members switch at once.
-fn rotate(common: &Common, args: &RotateKey) -> Result<(), Failure> {
-    let is_overtaken = Cell::new(false);
-    cman_submit::repeat_overtaken(
-        || rotate_once(common, args, &is_overtaken),
-        |_| is_overtaken.take(),
-    )
+pub(super) fn rotate(common: &Common, args: &RotateKey) -> Result<(), Failure> {
+    cman_submit::repeat_overtaken(|| rotate_once(common, args), |failure| failure.is_overtaken)
 }
 
-fn rotate_once(
-    common: &Common,
-    args: &RotateKey,
-    is_overtaken: &Cell<bool>,
-) -> Result<(), Failure> {
+fn rotate_once(common: &Common, args: &RotateKey) -> Result<(), Failure> {
     let mut daemon = common.connect_admin()?;
-    let file = daemon.status()?.daemon.config_file;
-    let cluster = Cluster::new(common.run_dir.clone(), file.into(), PROGRAM);
-    let Present { config: old, notice } = cluster.configuration()?;
-    notice.iter().for_each(|notice| output::message(notice));
-    let Parsed { config, .. } = cman_config::parse(old.name(), old.bytes())
-        .map_err(|problems| Failure::lines(&problems))?;
+    let (cluster, old) = common.configuration(&mut daemon)?;
+    let Parsed { config, .. } = cman_config::parse(old.name(), old.bytes())?;
     if !config.encryption {
-        return Err(Failure::failed(
+        return Err(Failure::new(
             "The cluster does not encrypt, so it has no key.",
             "Remove encryption=\"off\" from cluster.conf first.",
         ));
     }
     let is_absent = |node: &NodeStatus| node.state != NodeState::Member;
     if config.two_node && daemon.nodes()?.nodes.iter().any(is_absent) {
-        return Err(Failure::failed(
+        return Err(Failure::new(
             "With two_node, the key changes only while both nodes are members.",
             "Otherwise the other node could change it as well, and they would not find each other.",
         ));
     }
     let present = key_file(common, args.keyfile.as_deref(), &config)?;
     let stored = fs::metadata(&present).map_err(|error| {
-        Failure::failed(format!("There is no key in {}: {error}.", present.display()), OTHER_FILE)
+        Failure::new(format!("There is no key in {}: {error}.", present.display()), OTHER_FILE)
     })?;
     if let Some(days) = args.older_than.filter(|days| age_in_days(&stored) < u64::from(*days)) {
         let text = format!("The key is not {days} days old, and stays.");
@@ -139,12 +113,11 @@ fn rotate_once(
     }
     remove_leftovers(&present);
     let edited =
-        cman_edit::raise_version(&old).map_err(|error| Failure::failed(error.to_string(), ""))?;
+        cman_edit::raise_version(&old).map_err(|error| Failure::new(error.to_string(), ""))?;
     let next = KeyFile::next_path(&present, &edited.bytes);
     keygen::create(&next)?;
     let submitted = cluster.submit(Some(old.bytes()), &edited.bytes);
-    if let Err(error) = &submitted {
-        is_overtaken.set(error.is_overtaken);
+    if submitted.is_err() {
         let _none = fs::remove_file(&next);
     }
     for message in submitted?.messages {
@@ -154,12 +127,10 @@ fn rotate_once(
         let _none = fs::remove_file(&next);
         let text =
             format!("The key has not changed: the daemon does not use {}.", present.display());
-        return Err(Failure::failed(text, OTHER_FILE));
+        return Err(Failure::new(text, OTHER_FILE));
     }
     let text =
         "All members use a new key. The one before is accepted until all nodes have the new one.";
-    if !common.json {
-        output::message(text);
-    }
+    common.tell(text);
     common.done(text)
 }

@@ -1,10 +1,7 @@
 //! `cman_tool keygen`.
 
-use crate::{
-    cli::{Common, Keygen},
-    failure::Failure,
-    output,
-};
+use crate::cli::Common;
+use cman_cli::Failure;
 use cman_crypto::{ClusterKey, key::KEY_SIZE};
 use std::{
     fs::{self, File, OpenOptions},
@@ -15,15 +12,11 @@ use std::{
 use zeroize::Zeroizing;
 
 /// Creates a cluster key. Never overwrites a file.
-pub(super) fn run(common: &Common, args: &Keygen) -> Result<(), Failure> {
-    create(&args.keyfile)?;
-    let shown = args.keyfile.display();
-    if !common.json {
-        output::message(&format!(
-            "Wrote a new cluster key to {shown}. `cman_tool invite NODE` brings it to the others."
-        ));
-    }
-    common.done(&format!("Wrote a new cluster key to {shown}."))
+pub(super) fn run(common: &Common, keyfile: &Path) -> Result<(), Failure> {
+    create(keyfile)?;
+    let text = format!("Wrote a new cluster key to {}.", keyfile.display());
+    common.tell(&format!("{text} `cman_tool invite NODE` brings it to the others."));
+    common.done(&text)
 }
 
 /// Creates a file with a new key.
@@ -36,7 +29,7 @@ pub(super) fn create(path: &Path) -> Result<(), Failure> {
 fn random_key() -> Result<Zeroizing<String>, Failure> {
     let mut bytes = Zeroizing::new([0; KEY_SIZE]);
     getrandom::fill(bytes.as_mut_slice()).map_err(|error| {
-        Failure::failed(format!("The system provides no random numbers: {error}."), "")
+        Failure::new(format!("The system provides no random numbers: {error}."), "")
     })?;
     Ok(ClusterKey::from_random(*bytes).to_file_text())
 }
@@ -68,23 +61,23 @@ fn refused(path: &Path, error: &io::Error) -> Failure {
     let shown = path.display();
     let directory = directory_of(path).display();
     match error.kind() {
-        ErrorKind::AlreadyExists if !is_file(path) => Failure::failed(
+        ErrorKind::AlreadyExists if !is_file(path) => Failure::new(
             format!("{shown} exists and is not a file."),
             "Name another one with --keyfile.",
         ),
-        ErrorKind::AlreadyExists => Failure::failed(
+        ErrorKind::AlreadyExists => Failure::new(
             format!("{shown} exists; a cluster key is never overwritten."),
             format!("To replace it, move it away first: mv {shown} {shown}.old"),
         ),
-        ErrorKind::NotFound if !directory_of(path).exists() => Failure::failed(
+        ErrorKind::NotFound if !directory_of(path).exists() => Failure::new(
             format!("There is no directory {directory} to write the cluster key into."),
             format!("Create it first: mkdir -p {directory}"),
         ),
-        ErrorKind::PermissionDenied => Failure::failed(
+        ErrorKind::PermissionDenied => Failure::new(
             format!("You are not permitted to write {shown}."),
             "Run it as root, or name another file with --keyfile.",
         ),
-        _ => Failure::failed(
+        _ => Failure::new(
             format!("Cannot write the cluster key to {shown}: {error}."),
             "Name another file with --keyfile.",
         ),

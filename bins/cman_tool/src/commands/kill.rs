@@ -1,19 +1,15 @@
 //! `cman_tool kill`.
 
-use crate::{
-    cli::{Common, Kill},
-    failure::Failure,
-    output,
-};
+use crate::{cli::Common, output};
+use cman_cli::Failure;
 use cman_client::ipc::{NodesReply, StatusReply, nodes::NodeState};
 use cman_types::NodeId;
 
 /// Removes nodes from the cluster. If one name is unknown, it removes none.
-pub(super) fn run(common: &Common, args: &Kill) -> Result<(), Failure> {
+pub(super) fn run(common: &Common, names: &[String]) -> Result<(), Failure> {
     let mut daemon = common.connect_admin()?;
     let nodes = daemon.nodes()?;
-    let ids: Vec<NodeId> =
-        args.name.iter().map(|name| find(&nodes, name)).collect::<Result<_, _>>()?;
+    let ids: Vec<NodeId> = names.iter().map(|name| find(&nodes, name)).collect::<Result<_, _>>()?;
     let status = daemon.status()?;
     for &id in &ids {
         daemon.kill(id)?;
@@ -21,7 +17,7 @@ pub(super) fn run(common: &Common, args: &Kill) -> Result<(), Failure> {
     if let Some(warning) = lost_quorum(&status, &nodes, &ids) {
         output::message(&warning);
     }
-    common.done(&format!("The cluster is removing {}.", args.name.join(", ")))
+    common.done(&format!("The cluster is removing {}.", names.join(", ")))
 }
 
 /// The text for an operator who removes so many members that the others lose quorum.
@@ -45,7 +41,7 @@ pub(super) fn find(nodes: &NodesReply, name: &str) -> Result<NodeId, Failure> {
     let by_id = || nodes.iter().find(|node| node.id.to_string() == name);
     by_name.or_else(by_id).map(|node| node.id).ok_or_else(|| {
         let known: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
-        Failure::failed(
+        Failure::new(
             format!("There is no node {name} in the configuration of this cluster."),
             format!("It has {}.", known.join(", ")),
         )

@@ -2,22 +2,19 @@
 
 use crate::{
     cli::{Common, Leave, LeaveHow},
-    deadline::Deadline,
-    failure::Failure,
+    deadline::{Deadline, timed_out},
     progress::Progress,
 };
+use cman_cli::Failure;
 use cman_client::{Connection, Error, Socket, ipc::ErrorCode, process};
-use std::{
-    thread,
-    time::{Duration, Instant},
-};
+use std::time::Duration;
 
 /// The interval at which a request is repeated while another shutdown is in progress, and at which
 /// an ending daemon is checked.
 const INTERVAL: Duration = Duration::from_millis(100);
 
 /// The time that a daemon needs to end after it has stopped listening.
-const ENDING_LIMIT: Duration = Duration::from_secs(2);
+const ENDING_LIMIT_S: u64 = 2;
 
 /// Makes the daemon leave the cluster and end, unless a program on this node objects.
 pub(super) fn run(common: &Common, args: &Leave) -> Result<(), Failure> {
@@ -36,11 +33,8 @@ pub(super) fn run(common: &Common, args: &Leave) -> Result<(), Failure> {
         error => error.into(),
     })?;
     // Another daemon can start only after the process has ended.
-    while common.connect().is_ok() || process::is_daemon(pid) {
-        if deadline.has_passed() {
-            return Err(not_ended());
-        }
-        deadline.sleep(INTERVAL);
+    if !deadline.wait_until(INTERVAL, || common.connect().is_err() && !process::is_daemon(pid)) {
+        return Err(not_ended());
     }
     common.done("The daemon has left the cluster and ended.")
 }
@@ -68,7 +62,7 @@ fn request_shutdown(
             Ok(()) => return Ok(Some(daemon)),
             Err(error) if args.wait && error.code() == Some(ErrorCode::Already) => {
                 if deadline.has_passed() {
-                    return Err(Failure::timed_out(error.to_string(), error.advice()));
+                    return Err(timed_out(error.to_string(), error.advice()));
                 }
                 progress.set_message(error.to_string());
                 deadline.sleep(INTERVAL);
@@ -81,20 +75,13 @@ fn request_shutdown(
 
 /// Returns whether a daemon that does not listen ends soon: then it was already leaving.
 fn has_ended(pid: u32) -> bool {
-    let deadline = Instant::now() + ENDING_LIMIT;
-    while process::is_daemon(pid) {
-        if Instant::now() >= deadline {
-            return false;
-        }
-        thread::sleep(INTERVAL);
-    }
-    true
+    Deadline::after(Some(ENDING_LIMIT_S)).wait_until(INTERVAL, || !process::is_daemon(pid))
 }
 
 /// Converts the error of a daemon that does not answer.
 fn reply_failure(error: Error, deadline: Deadline) -> Failure {
     match error {
-        Error::TimedOut { .. } if deadline.has_passed() => Failure::timed_out(
+        Error::TimedOut { .. } if deadline.has_passed() => timed_out(
             "The daemon has not answered in the time given.",
             "It may be stopped or stuck; see its log.",
         ),
@@ -104,7 +91,7 @@ fn reply_failure(error: Error, deadline: Deadline) -> Failure {
 
 /// Closing the connection cancels the request.
 fn not_left() -> Failure {
-    Failure::timed_out(
+    timed_out(
         "This node has not left the cluster in the time given.",
         "Programs that it asked may not have answered yet, and may until shutdown_timeout, see \
          cluster.conf(5); `cman_tool status` shows whether it is leaving.",
@@ -112,7 +99,7 @@ fn not_left() -> Failure {
 }
 
 fn not_ended() -> Failure {
-    Failure::timed_out(
+    timed_out(
         "The daemon has not ended in the time given; it is still leaving.",
         "`cman_tool status` shows what it is doing.",
     )

@@ -1,6 +1,7 @@
 //! `cman_tool links`.
 
-use crate::{cli::Common, failure::Failure, output, render};
+use crate::{cli::Common, output, render};
+use cman_cli::Failure;
 
 /// Shows the links of this node, and the paths to the other members over each link.
 pub(super) fn run(common: &Common) -> Result<(), Failure> {

@@ -1,11 +1,11 @@
 //! `cman_tool metrics`.
 
 use crate::{
-    cli::{Common, Metrics},
-    failure::Failure,
+    cli::Common,
     output,
     render::metrics::{self, Observed},
 };
+use cman_cli::Failure;
 use cman_client::Error;
 use cman_overview::Overview;
 use std::io::{BufRead, BufReader, Read, stdin};
@@ -14,8 +14,8 @@ use std::io::{BufRead, BufReader, Read, stdin};
 const REQUEST_MAX: u64 = 16 << 10;
 
 /// Prints the metrics. Without a daemon, only that there is none.
-pub(super) fn run(common: &Common, args: &Metrics) -> Result<(), Failure> {
-    if args.http {
+pub(super) fn run(common: &Common, http: bool) -> Result<(), Failure> {
+    if http {
         read_request();
     }
     let observed = read(common);
@@ -24,7 +24,7 @@ pub(super) fn run(common: &Common, args: &Metrics) -> Result<(), Failure> {
         output::message(&error.to_string());
     }
     let text = metrics::text(observed.ok().as_ref());
-    output::text(&if args.http { response(&text) } else { text })
+    output::text(&if http { response(&text) } else { text })
 }
 
 fn read(common: &Common) -> Result<Observed, Error> {

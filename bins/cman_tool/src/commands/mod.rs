@@ -1,11 +1,10 @@
 //! One module for each verb.
 
 mod accept;
-mod completions;
 mod daemon_output;
 mod debug;
-mod events;
 mod exit_reason;
+mod follow;
 mod history;
 mod invite;
 mod join;
@@ -21,20 +20,20 @@ mod overview;
 mod report;
 mod services;
 mod status;
-mod stream;
 mod unit;
 mod version;
 mod voting;
 mod wait;
-mod watch;
 
 use crate::{
-    cli::{Cli, Common, Verb},
-    failure::Failure,
+    cli::{Cli, Common, KeyCommand, Verb},
     output,
 };
-use cman_client::{Connection, Error, Socket, connection::REPLY_TIMEOUT};
-use serde::Serialize;
+use cman_cli::{Failure, arguments};
+use cman_client::{Connection, Error, Socket, connection::REPLY_TIMEOUT, ipc::StatusReply};
+use cman_edit::EditableFile;
+use cman_submit::Cluster;
+use serde_json::json;
 use std::time::Duration;
 
 /// The name of this tool in the daemon's log.
@@ -48,19 +47,21 @@ pub(crate) fn run(cli: Cli) -> Result<(), Failure> {
     let Cli { common, verb } = cli;
     match verb {
         Verb::Accept(args) => accept::run(&common, &args),
-        Verb::Completions(args) => completions::run(&args),
-        Verb::Debug(args) => debug::run(&common, &args),
-        Verb::Events => events::run(&common),
-        Verb::Expected(args) => voting::expected(&common, &args),
+        Verb::Completions { shell } => {
+            output::text(&String::from_utf8_lossy(&arguments::completions::<Cli>(shell)))
+        }
+        Verb::Debug { debug } => debug::run(&common, debug),
+        Verb::Events => follow::events(&common),
+        Verb::Expected { expected } => voting::expected(&common, expected),
         Verb::History(args) => history::run(&common, &args),
         Verb::Invite(args) => invite::run(&common, &args),
         Verb::Join(args) => join::run(&common, &args),
-        Verb::Key(command) => key::run(&common, &command),
-        Verb::Keygen(args) => keygen::run(&common, &args),
-        Verb::Kill(args) => kill::run(&common, &args),
+        Verb::Key(KeyCommand::Rotate(args)) => key::rotate(&common, &args),
+        Verb::Keygen { keyfile } => keygen::run(&common, &keyfile),
+        Verb::Kill { name } => kill::run(&common, &name),
         Verb::Links => links::run(&common),
         Verb::Leave(args) => leave::run(&common, &args),
-        Verb::Metrics(args) => metrics::run(&common, &args),
+        Verb::Metrics { http } => metrics::run(&common, http),
         Verb::Nodes(args) => nodes::run(&common, &args),
         Verb::Notify(args) => notify::run(&common, &args),
         Verb::Overview(_) => overview::run(&common),
@@ -69,10 +70,10 @@ pub(crate) fn run(cli: Cli) -> Result<(), Failure> {
         Verb::Report(args) => report::run(&common, &args),
         Verb::Services => services::run(&common),
         Verb::Status(args) => status::run(&common, &args),
-        Verb::Version(args) => version::run(&common, &args),
+        Verb::Version { reload } => version::run(&common, reload),
         Verb::Votes(args) => voting::votes(&common, &args),
         Verb::Wait(args) => wait::run(&common, &args),
-        Verb::Why(args) => history::why(&common, &args),
+        Verb::Why { node } => history::why(&common, &node),
     }
 }
 
@@ -100,15 +101,28 @@ impl Common {
         Connection::open_within(&self.run_dir, socket, PROGRAM, patience)
     }
 
+    /// The cluster of the daemon with this status.
+    fn cluster(&self, status: &StatusReply) -> Cluster {
+        Cluster::new(self.run_dir.clone(), status.daemon.config_file.clone().into(), PROGRAM)
+    }
+
+    /// The cluster of this daemon, and the configuration that a change begins with.
+    fn configuration(&self, daemon: &mut Connection) -> Result<(Cluster, EditableFile), Failure> {
+        let cluster = self.cluster(&daemon.status()?);
+        let present = cluster.configuration()?;
+        present.notice.iter().for_each(|notice| output::message(notice));
+        Ok((cluster, present.config))
+    }
+
     /// Reports success: as an object with `--json`, otherwise by silence, like the original.
     fn done(&self, text: &str) -> Result<(), Failure> {
-        if self.json { output::json_line(&DoneJson { done: true, text }) } else { Ok(()) }
+        if self.json { output::json_line(&json!({ "done": true, "text": text })) } else { Ok(()) }
     }
-}
 
-/// The result of verbs that change something.
-#[derive(Serialize)]
-struct DoneJson<'a> {
-    done: bool,
-    text: &'a str,
+    /// Prints a message for people, unless `--json` puts it into the result.
+    fn tell(&self, text: &str) {
+        if !self.json {
+            output::message(text);
+        }
+    }
 }

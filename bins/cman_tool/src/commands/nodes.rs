@@ -1,12 +1,12 @@
 //! `cman_tool nodes`.
 
-use super::{kill::find, watch};
+use super::{follow, kill::find};
 use crate::{
     cli::{Common, NodeField, Nodes},
-    failure::Failure,
     output,
     render::{self, classic::Widths},
 };
+use cman_cli::Failure;
 use cman_client::{
     Connection, Error,
     ipc::{NodesReply, classic::FenceStatus, nodes::NodeState},
@@ -19,10 +19,7 @@ use std::{
 
 /// Shows all or some of the configured nodes.
 pub(super) fn run(common: &Common, args: &Nodes) -> Result<(), Failure> {
-    if args.watch {
-        return watch::run(common, || show(common, args));
-    }
-    show(common, args)
+    follow::watch(common, args.watch, || show(common, args))
 }
 
 fn show(common: &Common, args: &Nodes) -> Result<(), Failure> {

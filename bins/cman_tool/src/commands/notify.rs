@@ -2,9 +2,9 @@
 
 use crate::{
     cli::{Common, Notify},
-    failure::Failure,
     output, render,
 };
+use cman_cli::Failure;
 use cman_client::{
     Connection, Error,
     ipc::{Event, EventMessage, event::ShutdownEvent},
@@ -84,7 +84,7 @@ fn lost_daemon() -> EventMessage {
 }
 
 fn notify(args: &Notify, (event, reason, is_quorate): &Notification) {
-    let input = serde_json::to_string(&render::json::event(event)).unwrap_or_default() + "\n";
+    let input = format!("{}\n", render::json::event(event));
     for program in args.directory.iter().flat_map(|it| programs(it)) {
         let mut command = Command::new(&program);
         command.env("CMAN_NOTIFICATION", reason);

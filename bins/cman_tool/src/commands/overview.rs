@@ -1,23 +1,26 @@
 //! `cman_tool overview`, `top` and `check`.
 
-use super::watch;
+use super::follow;
 use crate::{
     cli::{Common, Top},
-    exit_code::Exit,
-    failure::Failure,
     output,
 };
+use cman_cli::Failure;
 use cman_overview::{
     Health, Overview,
     output::{Json, Terminal, text},
 };
+use serde_json::json;
 use std::thread::sleep;
+
+/// The exit status of `check` if no daemon answers.
+const UNKNOWN: u8 = 3;
 
 /// Shows the whole cluster.
 pub(super) fn run(common: &Common) -> Result<(), Failure> {
     let overview = Overview::read(&mut common.connect()?)?;
     if common.json {
-        return output::json_line(&Json::new(&overview));
+        return output::json_line(&json!(Json::new(&overview)));
     }
     output::text(&text(&overview, Terminal::of_stdout()))
 }
@@ -29,50 +32,31 @@ pub(super) fn top(common: &Common, args: &Top) -> Result<(), Failure> {
     }
     common.connect()?;
     loop {
-        let ended = watch::run(common, || run(common));
-        let Err(failure @ (Failure::Message { .. } | Failure::NotRunning { .. })) = ended else {
-            return ended;
+        let failure = match follow::watch(common, true, || run(common)) {
+            Err(it) if !it.is_silent() && !common.json && Terminal::of_stdout().is_some() => it,
+            ended => return ended,
         };
-        if common.json || Terminal::of_stdout().is_none() {
-            return Err(failure);
-        }
-        output::text(&format!("{}{failure}\n", watch::CLEAR_SCREEN))?;
-        sleep(watch::REFRESH);
+        output::text(&format!("{}{failure}\n", follow::CLEAR_SCREEN))?;
+        sleep(follow::REFRESH);
     }
 }
 
 /// One line for monitoring, and the exit status that monitoring programs expect.
 pub(super) fn check(common: &Common) -> Result<(), Failure> {
-    let (exit, line) = match common
-        .connect_monitor()
-        .and_then(|mut daemon| Overview::read(&mut daemon))
-        .map_err(Failure::from)
-    {
-        Ok(overview) => {
-            let health = overview.health();
-            if common.json {
-                output::json_line(&Json::new(&overview))?;
-                return Err(Failure::Printed(exit_of(health)));
-            }
-            (exit_of(health), overview.line() + "\n")
+    let overview = common.connect_monitor().and_then(|mut daemon| Overview::read(&mut daemon));
+    let overview = overview.map_err(Failure::from);
+    match (&overview, common.json) {
+        (Ok(overview), true) => output::json_line(&json!(Json::new(overview)))?,
+        (Ok(overview), false) => output::text(&(overview.line() + "\n"))?,
+        (Err(failure), true) => output::failure(failure, true),
+        (Err(failure), false) => {
+            let why = failure.sentence.lines().next().unwrap_or_default();
+            output::text(&format!("UNKNOWN: {why}\n"))?;
         }
-        Err(failure) if common.json => {
-            output::failure(&failure, true);
-            return Err(Failure::Printed(Exit::Unknown));
-        }
-        Err(failure) => {
-            let why = failure.to_string();
-            (Exit::Unknown, format!("UNKNOWN: {}\n", why.lines().next().unwrap_or_default()))
-        }
-    };
-    output::text(&line)?;
-    Err(Failure::Printed(exit))
-}
-
-const fn exit_of(health: Health) -> Exit {
-    match health {
-        Health::Good => Exit::Done,
-        Health::Warning => Exit::Failed,
-        Health::NoQuorum => Exit::TimedOut,
     }
+    Err(Failure::silent(overview.map_or(UNKNOWN, |overview| match overview.health() {
+        Health::Good => 0,
+        Health::Warning => 1,
+        Health::NoQuorum => 2,
+    })))
 }

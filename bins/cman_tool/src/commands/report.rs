@@ -2,12 +2,11 @@
 
 use crate::{
     cli::{Common, Report},
-    exit_code::Exit,
-    failure::Failure,
     output,
     render::{self, classic::Widths},
-    report::{archive::Archive, redact::redact, system},
+    report::{archive, redact::redact, system},
 };
+use cman_cli::{FAILED, Failure};
 use cman_client::{
     Error,
     ipc::{EventMessage, StatusReply},
@@ -15,9 +14,8 @@ use cman_client::{
 use cman_io::regular_file;
 use cman_overview::events;
 use jiff::Timestamp;
-use serde::Serialize;
+use serde_json::{Value, json};
 use std::{
-    fs,
     io::{self, ErrorKind},
     path::{Path, PathBuf},
     time::Duration,
@@ -42,9 +40,10 @@ pub(super) fn run(common: &Common, args: &Report) -> Result<(), Failure> {
     let directory = directory(node, now);
     let path = args.output.clone().unwrap_or_else(|| format!("{directory}.tar.gz").into());
     let seconds = u64::try_from(now.as_second()).unwrap_or_default();
-    write(&path, &directory, seconds, &parts).map_err(|error| refused(&path, &error))?;
+    archive::write(&path, &directory, seconds, &parts.files)
+        .map_err(|error| refused(&path, &error))?;
     print_result(common, &path, &parts.problems)?;
-    if status.is_some() { Ok(()) } else { Err(Failure::Printed(Exit::Failed)) }
+    if status.is_some() { Ok(()) } else { Err(Failure::silent(FAILED)) }
 }
 
 /// The path of the configuration: the running daemon knows it best.
@@ -71,26 +70,12 @@ impl Parts {
         self.files.push((name, content.into()));
     }
 
-    fn add_json(&mut self, name: &'static str, object: &impl Serialize) {
-        match serde_json::to_vec_pretty(object) {
-            Ok(content) => self.add(name, content),
-            Err(error) => self.problem(name, &error),
-        }
+    fn add_json(&mut self, name: &'static str, object: &Value) {
+        self.add(name, format!("{object:#}"));
     }
 
     fn add_lines(&mut self, name: &'static str, events: &[EventMessage]) {
         let lines: String = events.iter().map(events::line).collect();
-        self.add(name, lines);
-    }
-
-    fn add_json_lines(&mut self, name: &'static str, events: &[EventMessage]) {
-        let mut lines = Vec::new();
-        for event in events {
-            if let Err(error) = serde_json::to_writer(&mut lines, &render::json::event(event)) {
-                return self.problem(name, &error);
-            }
-            lines.push(b'\n');
-        }
         self.add(name, lines);
     }
 
@@ -130,7 +115,8 @@ impl Parts {
         }
         if let Some(events) = self.keep_or_note("events", daemon.past_events()) {
             self.add_lines("events.txt", &events);
-            self.add_json_lines("events.jsonl", &events);
+            let lines = events.iter().map(|event| format!("{}\n", render::json::event(event)));
+            self.add("events.jsonl", lines.collect::<String>());
         }
         if let Some(events) = self.keep_or_note("present", present(common)) {
             self.add_lines("present.txt", &events);
@@ -176,35 +162,18 @@ fn read_text(path: &Path) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// Writes a complete archive, or none.
-fn write(path: &Path, directory: &str, seconds: u64, parts: &Parts) -> io::Result<()> {
-    let mut archive = Archive::create(path, directory, seconds)?;
-    let added = parts.files.iter().try_for_each(|(name, content)| archive.add(name, content));
-    let written = added.and_then(|()| archive.finish());
-    if written.is_err() {
-        let _remains = fs::remove_file(path);
-    }
-    written
-}
-
 fn refused(path: &Path, error: &io::Error) -> Failure {
     let shown = path.display();
     let sentence = match error.kind() {
         ErrorKind::AlreadyExists => format!("{shown} exists; reports do not overwrite files."),
         _ => format!("Cannot write the report to {shown}: {error}."),
     };
-    Failure::failed(sentence, "Name another file with --output.")
-}
-
-#[derive(Serialize)]
-struct ReportJson<'a> {
-    file: &'a Path,
-    problems: &'a [String],
+    Failure::new(sentence, "Name another file with --output.")
 }
 
 fn print_result(common: &Common, path: &Path, problems: &[String]) -> Result<(), Failure> {
     if common.json {
-        return output::json_line(&ReportJson { file: path, problems });
+        return output::json_line(&json!({ "file": path.to_string_lossy(), "problems": problems }));
     }
     for problem in problems {
         output::message(&format!("cman_tool: left out: {problem}"));

@@ -1,6 +1,7 @@
 //! `cman_tool services`.
 
-use crate::{cli::Common, failure::Failure, output, render};
+use crate::{cli::Common, output, render};
+use cman_cli::Failure;
 
 /// Shows all groups of the cluster with their members.
 pub(super) fn run(common: &Common) -> Result<(), Failure> {

@@ -1,14 +1,14 @@
 //! `cman_tool status`.
 
 use super::{
+    follow,
     wait::{missing, why_inquorate},
-    watch,
 };
 use crate::{
     cli::{Common, Status},
-    failure::Failure,
     output, render,
 };
+use cman_cli::Failure;
 use cman_client::{
     Connection, Error,
     ipc::{StatusReply, status::State},
@@ -17,10 +17,7 @@ use cman_overview::troubles::troubles;
 
 /// Shows the state of this node and its cluster.
 pub(super) fn run(common: &Common, args: &Status) -> Result<(), Failure> {
-    if args.watch {
-        return watch::run(common, || show(common, args));
-    }
-    show(common, args)
+    follow::watch(common, args.watch, || show(common, args))
 }
 
 fn show(common: &Common, args: &Status) -> Result<(), Failure> {
@@ -46,10 +43,7 @@ fn show(common: &Common, args: &Status) -> Result<(), Failure> {
 
 /// The text shows the votes of a quorum device only while it is alive: init scripts wait for the
 /// line, and then rely on the device.
-pub(super) fn hide_dead_device(
-    daemon: &mut Connection,
-    status: &mut StatusReply,
-) -> Result<(), Error> {
+fn hide_dead_device(daemon: &mut Connection, status: &mut StatusReply) -> Result<(), Error> {
     if status.quorum_device_votes.is_some() {
         let device = daemon.quorum_device()?.filter(|device| device.alive);
         status.quorum_device_votes = device.map(|device| device.votes);

@@ -1,10 +1,8 @@
 //! The systemd unit of the daemon. A daemon that was started beside it would not restart after a
 //! crash, and `systemctl stop` would not end it.
 
-use crate::{
-    cli::{Common, Join},
-    failure::Failure,
-};
+use crate::cli::{Common, Join};
+use cman_cli::Failure;
 use cman_client::ipc::paths::RUN_DIR;
 use rustix::system::uname;
 use std::{
@@ -40,10 +38,8 @@ pub(super) fn failure() -> Failure {
     let reason = show("StatusText").filter(|text| !text.is_empty());
     let advice = "`systemctl status cman` shows more. systemd tries again every few seconds.";
     match reason {
-        Some(reason) => {
-            Failure::failed(format!("The cluster daemon did not start: {reason}"), advice)
-        }
-        None => Failure::failed("The cluster daemon did not start.", advice),
+        Some(reason) => Failure::new(format!("The cluster daemon did not start: {reason}"), advice),
+        None => Failure::new("The cluster daemon did not start.", advice),
     }
 }
 

@@ -1,15 +1,12 @@
 //! `cman_tool version`.
 
-use crate::{
-    cli::{Common, Version},
-    failure::Failure,
-    output, render,
-};
+use crate::{cli::Common, output, render};
+use cman_cli::Failure;
 use cman_submit::restart_needed;
 
 /// Shows the versions, or reloads the configuration.
-pub(super) fn run(common: &Common, args: &Version) -> Result<(), Failure> {
-    if let Some(version) = args.reload {
+pub(super) fn run(common: &Common, reload: Option<u64>) -> Result<(), Failure> {
+    if let Some(version) = reload {
         let mut daemon = common.connect_admin()?;
         daemon.set_config_version(version)?;
         if let Some(text) = restart_needed(&mut daemon) {

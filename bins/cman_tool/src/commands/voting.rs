@@ -2,11 +2,11 @@
 
 use super::kill::find;
 use crate::{
-    cli::{Common, Expected, Votes},
+    cli::{Common, Votes},
     deadline::Deadline,
-    failure::Failure,
     output,
 };
+use cman_cli::Failure;
 use cman_client::Connection;
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ pub(super) fn votes(common: &Common, args: &Votes) -> Result<(), Failure> {
         [] => None,
         [name] => Some(name),
         _ => {
-            return Err(Failure::failed(
+            return Err(Failure::new(
                 "Votes are given to one node at a time.",
                 "Run `cman_tool votes` once for each node.",
             ));
@@ -39,13 +39,13 @@ pub(super) fn votes(common: &Common, args: &Votes) -> Result<(), Failure> {
 
 /// Changes the expected votes. Returns when they count. Operators use it to regain quorum, so it
 /// also reports why there is none.
-pub(super) fn expected(common: &Common, args: &Expected) -> Result<(), Failure> {
+pub(super) fn expected(common: &Common, votes: u32) -> Result<(), Failure> {
     let mut daemon = common.connect_admin()?;
-    daemon.set_expected_votes(args.expected)?;
+    daemon.set_expected_votes(votes)?;
     if let Some(why) = why_inquorate(&mut daemon) {
         output::message(&format!("cman_tool: This node still has no quorum: {why}."));
     }
-    common.done(&format!("The cluster expects {} votes.", args.expected))
+    common.done(&format!("The cluster expects {votes} votes."))
 }
 
 /// The reason why this node has no quorum; `None` if it has, or gets it soon.

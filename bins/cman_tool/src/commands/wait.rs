@@ -3,10 +3,10 @@
 use super::exit_reason::ExitReason;
 use crate::{
     cli::{Common, Wait},
-    deadline::Deadline,
-    failure::Failure,
+    deadline::{Deadline, timed_out},
     progress::Progress,
 };
+use cman_cli::Failure;
 use cman_client::{
     Connection, Error,
     ipc::{StatusReply, nodes::NodeState, status::State},
@@ -55,7 +55,7 @@ pub(super) fn until(
         if deadline.has_passed() {
             let advice = "`cman_tool status` and `cman_tool nodes` show more; the daemon's log \
                           says why nodes are missing.";
-            return Err(Failure::timed_out(format!("Timed out. {waiting}."), advice));
+            return Err(timed_out(format!("Timed out. {waiting}."), advice));
         }
         progress.set_message(waiting);
         deadline.sleep(INTERVAL);
@@ -84,11 +84,11 @@ impl Goal {
     /// Returns whether the goal is reached. Fails if it cannot be reached any more.
     fn is_reached(self, status: &StatusReply) -> Result<bool, Failure> {
         match status.state {
-            State::Leaving | State::Left => Err(Failure::failed(
+            State::Leaving | State::Left => Err(Failure::new(
                 "The daemon is leaving the cluster.",
                 "Start it again with `cman_tool join` when it has ended.",
             )),
-            State::Disallowed => Err(Failure::failed(
+            State::Disallowed => Err(Failure::new(
                 "The other nodes do not admit this one, because it carries state of its own.",
                 "Restart this machine, or end everything that uses the cluster on it, and join \
                  again.",
@@ -131,7 +131,7 @@ fn connection_lost(error: Error, deadline: Deadline, exit_reason: &ExitReason) -
     match error {
         Error::Closed => exit_reason.failure("The cluster daemon ended."),
         Error::TimedOut { .. } if deadline.has_passed() => {
-            Failure::timed_out(error.to_string(), error.advice())
+            timed_out(error.to_string(), error.advice())
         }
         error => error.into(),
     }

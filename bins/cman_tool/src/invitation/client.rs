@@ -1,9 +1,9 @@
 //! The side of the new machine: fetches the files from the member.
 
-use super::{ClusterFiles, KEY_BYTES_MAX, stream::TimedStream, unix_seconds};
-use crate::failure::Failure;
+use super::{ClusterFiles, KEY_BYTES_MAX, stream::TimedStream};
+use cman_cli::Failure;
 use cman_invitation::{Channel, Invitation, channel::HANDSHAKE_TIMEOUT};
-use cman_io::interface::{Interface, interfaces};
+use cman_io::{clock, interface::interfaces};
 use cman_overview::time;
 use std::{
     collections::BTreeSet,
@@ -34,7 +34,7 @@ fn connect(address: SocketAddr) -> io::Result<TcpStream> {
     let interfaces = interfaces()?;
     let up = interfaces.iter().filter(|interface| interface.up);
     // For other addresses this is one.
-    let targets: BTreeSet<_> = up.map(|interface: &Interface| interface.scope(address)).collect();
+    let targets: BTreeSet<_> = up.map(|interface| interface.scope(address)).collect();
     let (sender, results) = sync_channel(targets.len());
     for target in targets {
         let sender = sender.clone();
@@ -69,10 +69,9 @@ fn join_or_another(invitation: &Invitation) -> String {
 fn expired(invitation: &Invitation) -> Option<Failure> {
     let Invitation { node, expires, .. } = invitation;
     let end = time::local(expires.saturating_mul(1_000_000_000));
-    let failure = || {
-        Failure::failed(format!("The invitation of {node} expired at {end}."), another(invitation))
-    };
-    (*expires <= unix_seconds()).then(failure)
+    let failure =
+        || Failure::new(format!("The invitation of {node} expired at {end}."), another(invitation));
+    (*expires <= clock::wall().as_secs()).then(failure)
 }
 
 fn not_connected(invitation: &Invitation, error: &io::Error) -> Failure {
@@ -82,7 +81,7 @@ fn not_connected(invitation: &Invitation, error: &io::Error) -> Failure {
     }
     let (ip, port) = (address.ip(), address.port());
     if error.kind() == ErrorKind::ConnectionRefused {
-        return Failure::failed(
+        return Failure::new(
             format!("The invitation of {node} was used already, or {ip} has restarted since."),
             format!(
                 "{}\nIf that does not help, open the TCP port {port} in the firewall of {ip}.",
@@ -90,7 +89,7 @@ fn not_connected(invitation: &Invitation, error: &io::Error) -> Failure {
             ),
         );
     }
-    Failure::failed(
+    Failure::new(
         format!("Cannot connect to {ip}, port {port} (TCP): {error}."),
         format!(
             "Check the network, and open this port in the firewall of {ip}. The invitation can \
@@ -104,7 +103,7 @@ fn refused(invitation: &Invitation) -> Failure {
     if let Some(expired) = expired(invitation) {
         return expired;
     }
-    Failure::failed(
+    Failure::new(
         format!(
             "{} does not accept this invitation: it was used already, or changed.",
             invitation.address.ip()
@@ -118,7 +117,7 @@ fn interrupted(invitation: &Invitation, error: &io::Error) -> Failure {
     if error.kind() == ErrorKind::UnexpectedEof {
         return refused(invitation);
     }
-    Failure::failed(
+    Failure::new(
         format!("The connection to {} was interrupted: {error}.", invitation.address.ip()),
         another(invitation),
     )

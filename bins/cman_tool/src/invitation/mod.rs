@@ -15,7 +15,6 @@ mod stream;
 #[cfg(test)]
 mod tests;
 
-use std::time::{SystemTime, UNIX_EPOCH};
 use zeroize::Zeroizing;
 
 /// What a new machine needs to join.
@@ -29,8 +28,3 @@ pub(crate) struct ClusterFiles {
 
 /// The largest key file, in bytes.
 pub(crate) const KEY_BYTES_MAX: usize = 64 << 10;
-
-/// The time in seconds since 1970.
-pub(crate) fn unix_seconds() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
-}

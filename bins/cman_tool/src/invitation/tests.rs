@@ -4,9 +4,9 @@ use super::{
     ClusterFiles,
     client::fetch,
     server::{listen, serve},
-    unix_seconds,
 };
 use cman_invitation::{Invitation, Secret};
+use cman_io::clock;
 use std::{
     io::{Read, Write},
     net::{IpAddr, Ipv4Addr, TcpListener, TcpStream},
@@ -30,7 +30,7 @@ fn invite(valid_for: Duration) -> (TcpListener, Invitation) {
         address: listener.local_addr().unwrap(),
         cluster: "alpha".into(),
         node: "n4".into(),
-        expires: unix_seconds() + valid_for.as_secs(),
+        expires: clock::wall().as_secs() + valid_for.as_secs(),
         secret: Secret::random().unwrap(),
     };
     (listener, invitation)

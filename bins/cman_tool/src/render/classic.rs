@@ -14,6 +14,7 @@ use cman_types::NodeId;
 use std::{
     collections::BTreeMap,
     fmt::{Display, Write as _},
+    net::IpAddr,
 };
 
 /// The protocol version between cman and its clients in the text.
@@ -126,7 +127,7 @@ pub(crate) fn nodes(
     let Widths { id, epoch } = widths;
     let mut text = format!("{:>id$}  Sts {:>epoch$}   Joined               Name\n", "Node", "Inc");
     if let Some(device) = device {
-        let (letter, name) = (device_letter(device), device_name(device));
+        let (letter, name) = (device_state(device).letter(), device_name(device));
         text.push_str(&format!("{:>id$}   {letter}  {:>epoch$}   {NO_TIME}  {name}\n", 0, 0));
     }
     for node in &reply.nodes {
@@ -175,8 +176,8 @@ fn fence_lines(node: &NodeStatus, record: Option<&FenceStatus>) -> String {
     text
 }
 
-const fn device_letter(device: &DeviceStatus) -> char {
-    if device.alive { NodeState::Member.letter() } else { NodeState::Dead.letter() }
+const fn device_state(device: &DeviceStatus) -> NodeState {
+    if device.alive { NodeState::Member } else { NodeState::Dead }
 }
 
 /// The name on one line. Special characters are escaped.
@@ -191,42 +192,22 @@ pub(crate) fn node_fields(
     expected_votes: u32,
     fields: &[NodeField],
 ) -> String {
-    let line = |field: &dyn Fn(NodeField) -> String| {
-        each_with_blank(fields.iter().map(|name| match name {
+    let line = |id: u32, name: &str, state: NodeState, votes: u32, addresses: &[IpAddr]| {
+        let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();
+        each_with_blank(fields.iter().map(|field| match field {
+            NodeField::Id => id.to_string(),
+            NodeField::Name => name.to_owned(),
+            NodeField::Type => state.letter().to_string(),
+            NodeField::Addr => addresses.join(","),
+            NodeField::Votes => votes.to_string(),
             NodeField::Exp => expected_votes.to_string(),
-            other => field(*other),
+            NodeField::State => state_name(state).to_owned(),
         })) + "\n"
     };
-    let device = device.map(|device| line(&|field| device_field(device, field)));
-    let nodes = reply.nodes.iter().map(|node| line(&|field| node_field(node, field)));
+    let device = device.map(|it| line(0, &device_name(it), device_state(it), it.votes, &[]));
+    let nodes = reply.nodes.iter();
+    let nodes = nodes.map(|it| line(it.id.get(), &it.name, it.state, it.votes, &it.addresses));
     device.into_iter().chain(nodes).collect()
-}
-
-fn device_field(device: &DeviceStatus, field: NodeField) -> String {
-    let state = if device.alive { NodeState::Member } else { NodeState::Dead };
-    match field {
-        NodeField::Id => "0".to_owned(),
-        NodeField::Name => device_name(device),
-        NodeField::Type => state.letter().to_string(),
-        NodeField::Votes => device.votes.to_string(),
-        NodeField::State => state_name(state).to_owned(),
-        NodeField::Addr | NodeField::Exp => String::new(),
-    }
-}
-
-fn node_field(node: &NodeStatus, field: NodeField) -> String {
-    match field {
-        NodeField::Id => node.id.to_string(),
-        NodeField::Name => node.name.clone(),
-        NodeField::Type => node.state.letter().to_string(),
-        NodeField::Votes => node.votes.to_string(),
-        NodeField::State => state_name(node.state).to_owned(),
-        NodeField::Addr => {
-            let addresses: Vec<String> = node.addresses.iter().map(ToString::to_string).collect();
-            addresses.join(",")
-        }
-        NodeField::Exp => String::new(),
-    }
 }
 
 const fn state_name(state: NodeState) -> &'static str {

@@ -1,7 +1,8 @@
 //! The text of `cman_tool services`.
 
 use cman_client::ipc::{ListedGroup, NodesReply};
-use cman_types::{NodeId, Process};
+use cman_overview::events::name_or_id;
+use cman_types::Process;
 
 /// The title of the first column.
 const GROUP: &str = "Group";
@@ -19,11 +20,5 @@ pub(crate) fn table(groups: &[ListedGroup], nodes: &NodesReply) -> String {
 }
 
 fn member(process: Process, nodes: &NodesReply) -> String {
-    format!("{}:{}", name(process.node, nodes), process.pid)
-}
-
-/// The configured name of a node, or its number.
-fn name(id: NodeId, nodes: &NodesReply) -> String {
-    let node = nodes.nodes.iter().find(|node| node.id == id);
-    node.map_or_else(|| id.to_string(), |node| node.name.clone())
+    format!("{}:{}", name_or_id(process.node, &nodes.nodes), process.pid)
 }

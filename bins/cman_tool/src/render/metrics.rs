@@ -9,8 +9,7 @@ use cman_client::ipc::{
     nodes::NodeState,
     reply::DaemonMetrics,
 };
-use cman_overview::Overview;
-use cman_types::NodeId;
+use cman_overview::{Overview, events::name_or_id};
 use prometheus_client::{
     collector::Collector,
     encoding::{DescriptorEncoder, NoLabelSet, text::encode},
@@ -150,7 +149,8 @@ impl Page {
     fn add_nodes(&mut self, observed: &Observed) {
         let nodes = &observed.overview.nodes;
         let each = |value: fn(&NodeStatus) -> Option<f64>| {
-            let sample = move |node| Some((vec![("node", node_name(node))], value(node)?));
+            let sample =
+                move |node: &NodeStatus| Some((vec![("node", node.name.clone())], value(node)?));
             nodes.iter().filter_map(sample)
         };
         let is_member = |node: &NodeStatus| Some(f64::from(node.state == NodeState::Member));
@@ -167,7 +167,7 @@ impl Page {
         );
         let fencings = observed.fencings.iter().map(|open| {
             let failed = open.state == FencingState::Failed || !open.problem.is_empty();
-            (vec![("node", observed.name(open.node))], f64::from(failed))
+            (vec![("node", name_or_id(open.node, nodes))], f64::from(failed))
         });
         let help = "Nodes that have to be fenced: 1 if that failed, otherwise 0";
         self.gauge("fencing_failed", help, fencings);
@@ -179,9 +179,8 @@ impl Page {
         self.gauge("link_up", "Whether a link of this node is up", links);
         let each = |value: fn(&NetworkPath) -> Option<f64>| {
             observed.overview.paths.iter().filter_map(move |path| {
-                let labels =
-                    vec![("link", path.link.to_string()), ("node", observed.name(path.node))];
-                Some((labels, value(path)?))
+                let node = name_or_id(path.node, &observed.overview.nodes);
+                Some((vec![("link", path.link.to_string()), ("node", node)], value(path)?))
             })
         };
         self.gauge("path_up", "Whether a member answers on a link", each(|it| Some(it.up.into())));
@@ -226,15 +225,4 @@ impl Page {
         let stored = messages.key_stored_at_s.map(|at| (Vec::new(), float(at)));
         self.gauge("key_timestamp_seconds", "When the cluster key was stored", stored);
     }
-}
-
-impl Observed {
-    fn name(&self, id: NodeId) -> String {
-        let node = self.overview.nodes.iter().find(|node| node.id == id);
-        node.map_or_else(|| id.to_string(), node_name)
-    }
-}
-
-fn node_name(node: &NodeStatus) -> String {
-    node.name.clone()
 }

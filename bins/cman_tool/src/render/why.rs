@@ -8,7 +8,7 @@ use cman_client::{
         nodes::NodeState,
     },
 };
-use cman_overview::{events, history, time, troubles::escape_control};
+use cman_overview::{events, history, time};
 use std::collections::BTreeMap;
 
 /// Problems of the network before a departure count as its cause within this time.
@@ -62,7 +62,7 @@ impl Story<'_> {
         }
         sentences.extend(history::missing(self.members, self.nodes));
         let sentences = sentences.iter().map(|it| events::with_names(it, self.nodes));
-        sentences.map(|it| escape_control(&it).replace('\n', " ")).collect()
+        sentences.map(|it| events::one_line(&it)).collect()
     }
 
     /// The last departure, as the node that is asked recorded it, or else another member.

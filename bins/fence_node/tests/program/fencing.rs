@@ -174,6 +174,25 @@ fn one_supply_that_stays_on_fails_the_method() {
 }
 
 #[test]
+fn methods_are_tried_in_order_until_all_devices_of_one_stop_the_node() {
+    let node = "<fence><method><device name=\"a\"/><device name=\"b\"/></method><method><device \
+                name=\"c\"/></method><method><device name=\"d\"/></method></fence>";
+    for (a, b, c, method, actions) in [
+        ("no", "no", "no", "1", &["power off", "fabric off", "power on"][..]),
+        ("on", "no", "no", "1", &["power off", "fabric off", "power on"]),
+        ("off", "no", "no", "2", &["power off", "mute usual"]),
+        ("no", "off", "no", "2", &["power off", "fabric off", "mute usual"]),
+        ("off", "no", "usual", "3", &["power off", "mute usual", "power usual"]),
+    ] {
+        let devices =
+            format!("a power fail=\"{a}\"\nb fabric fail=\"{b}\"\nc mute fail=\"{c}\"\nd power");
+        let machine = Machine::new(node, &devices);
+        assert_eq!(machine.run("--json n2").json()["method"], method);
+        assert_eq!(machine.actions(), actions);
+    }
+}
+
+#[test]
 fn an_agent_that_hangs_is_ended() {
     let node = "<fence><method name=\"1\"><device name=\"a\"/></method><method name=\"2\"><device \
                 name=\"b\" delay=\"1\"/></method></fence>";

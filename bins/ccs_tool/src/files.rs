@@ -1,0 +1,55 @@
+//! Reads and writes the files that commands name. `-` is standard input or output.
+
+use cman_cli::Failure;
+use cman_edit::EditableFile;
+use cman_io::replace_file;
+use cman_submit::Cluster;
+use std::{
+    io::{self, Read},
+    path::Path,
+};
+
+/// Whether the path stands for standard input or output.
+pub(crate) fn is_standard(path: &Path) -> bool {
+    path == Path::new("-")
+}
+
+/// The name of a file for messages, and its content.
+pub(crate) fn read(path: &Path) -> Result<(String, Vec<u8>), Failure> {
+    if !is_standard(path) {
+        return Ok((path.to_string_lossy().into_owned(), cman_submit::read(path)?));
+    }
+    let limit = u64::try_from(cman_config::FILE_SIZE_MAX).unwrap_or(u64::MAX).saturating_add(1);
+    let mut bytes = Vec::new();
+    let read = io::stdin().lock().take(limit).read_to_end(&mut bytes);
+    read.map_err(|error| Failure::of(format!("cannot read standard input: {error}")))?;
+    Ok(("standard input".to_owned(), bytes))
+}
+
+/// Reads a file that must be text, but need not be valid.
+pub(crate) fn editable(path: &Path) -> Result<EditableFile, Failure> {
+    let (name, bytes) = read(path)?;
+    Ok(EditableFile::read(&name, &bytes)?)
+}
+
+/// The file that the operator named, or the configuration of the cluster.
+pub(crate) fn named_or_present(
+    cluster: &Cluster,
+    file: Option<&Path>,
+) -> Result<EditableFile, Failure> {
+    let Some(file) = file else {
+        let present = cluster.configuration()?;
+        present.notice.iter().for_each(|notice| cman_cli::message(notice));
+        return Ok(present.config);
+    };
+    editable(file)
+}
+
+/// Replaces a file, unless it has changed since it had the content `old`.
+pub(crate) fn write(path: &Path, old: Option<&[u8]>, new: &[u8]) -> Result<(), Failure> {
+    replace_file::replace(path, old, new).map_err(|error| cannot_write(path, &error))
+}
+
+pub(crate) fn cannot_write(path: &Path, error: &io::Error) -> Failure {
+    Failure::of(format!("cannot write {}: {error}", path.display()))
+}

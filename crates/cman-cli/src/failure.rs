@@ -1,0 +1,95 @@
+//! Why a tool ends before its work is done.
+
+use cman_client::{Error, ipc::paths};
+use cman_config::Diagnostics;
+use cman_edit::EditError;
+use cman_submit::SubmitError;
+use serde_json::{Value, json};
+use std::fmt;
+
+/// The exit status of a tool that was refused, failed, or was used wrongly.
+pub const FAILED: u8 = 1;
+
+/// Why a tool ends before its work is done.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub struct Failure {
+    /// The error; empty if the tool has nothing more to print.
+    pub sentence: String,
+    /// Advice for the operator. May be empty.
+    pub advice: String,
+    /// The exit status.
+    pub status: u8,
+    /// Whether no daemon runs in the default run directory.
+    pub is_not_running: bool,
+    /// Whether another change of the configuration came first.
+    pub is_overtaken: bool,
+}
+
+impl Failure {
+    /// An error with the status [`FAILED`].
+    pub fn new(sentence: impl Into<String>, advice: impl Into<String>) -> Self {
+        Self { sentence: sentence.into(), advice: advice.into(), ..Self::silent(FAILED) }
+    }
+
+    /// The same for a text that has its advice from the second line on.
+    pub fn of(error: impl ToString) -> Self {
+        let text = error.to_string();
+        let (sentence, advice) = text.trim_end().split_once('\n').unwrap_or((text.trim_end(), ""));
+        Self::new(sentence, advice)
+    }
+
+    /// An end without a message: the result is printed already, or its reader has gone.
+    #[must_use]
+    pub fn silent(status: u8) -> Self {
+        Self { status, ..Self::default() }
+    }
+
+    /// Whether the tool prints nothing about it.
+    #[must_use]
+    pub const fn is_silent(&self) -> bool {
+        self.sentence.is_empty()
+    }
+
+    /// The object that `--json` prints.
+    #[must_use]
+    pub fn json(&self) -> Value {
+        match self.advice.as_str() {
+            "" => json!({ "error": self.sentence }),
+            advice => json!({ "error": self.sentence, "advice": advice }),
+        }
+    }
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.sentence)?;
+        if self.advice.is_empty() { Ok(()) } else { write!(f, "\n{}", self.advice) }
+    }
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        // In another run directory the text must name it.
+        let is_not_running = matches!(&error, Error::NotRunning { socket } | Error::Stale { socket }
+            if socket.starts_with(paths::RUN_DIR));
+        Self { is_not_running, ..Self::new(error.to_string(), error.advice()) }
+    }
+}
+
+impl From<SubmitError> for Failure {
+    fn from(error: SubmitError) -> Self {
+        Self { is_overtaken: error.is_overtaken, ..Self::of(error) }
+    }
+}
+
+impl From<Diagnostics> for Failure {
+    fn from(problems: Diagnostics) -> Self {
+        Self::of(problems)
+    }
+}
+
+impl From<EditError> for Failure {
+    fn from(error: EditError) -> Self {
+        Self::of(error)
+    }
+}

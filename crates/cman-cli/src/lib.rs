@@ -1,0 +1,24 @@
+//! What the command-line tools have in common: arguments, failures and output.
+#![forbid(unsafe_code)]
+
+pub mod arguments;
+mod failure;
+
+pub use failure::{FAILED, Failure};
+
+use std::io::{self, Write};
+
+/// Prints data on standard output, and flushes.
+///
+/// # Errors
+/// Standard output is closed or full.
+pub fn print(data: impl AsRef<[u8]>) -> io::Result<()> {
+    let mut out = io::stdout().lock();
+    out.write_all(data.as_ref())?;
+    out.flush()
+}
+
+/// Prints a line for people on standard error. If that is closed, the exit status must be enough.
+pub fn message(line: &str) {
+    let _lost = writeln!(io::stderr().lock(), "{line}");
+}
