@@ -47,17 +47,12 @@ fn text(outcome: &Outcome) -> String {
         ),
         Err(_) => "cannot be used".to_owned(),
     };
-    let mut counts = String::new();
-    for severity in [Severity::Error, Severity::Warning, Severity::Note] {
+    let counts = [Severity::Error, Severity::Warning, Severity::Note].map(|severity| {
         let count = problems.iter().filter(|problem| problem.severity == severity).count();
-        if count > 0 {
-            counts.push_str(if counts.is_empty() { " (" } else { ", " });
-            counts.push_str(&counted(count, &severity.to_string()));
-        }
-    }
-    if !counts.is_empty() {
-        counts.push(')');
-    }
+        (count > 0).then(|| counted(count, &severity.to_string()))
+    });
+    let counts = counts.into_iter().flatten().collect::<Vec<_>>().join(", ");
+    let counts = if counts.is_empty() { counts } else { format!(" ({counts})") };
     format!("{problems}{}: {verdict}{counts}\n", problems.file_name())
 }
 

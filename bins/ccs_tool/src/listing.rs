@@ -3,7 +3,7 @@
 
 use crate::{answer::Answer, cli::List, files};
 use cman_cli::Failure;
-use cman_edit::find::{child, children, listed, value};
+use cman_edit::find::{child, children, listed};
 use cman_submit::Cluster;
 use cman_types::secret::{HIDDEN, is_secret};
 use roxmltree::Node;
@@ -91,6 +91,11 @@ pub(crate) fn fence_devices(cluster: &Cluster, args: &List) -> Result<Answer, Fa
 fn devices<'a, 'input>(node: Node<'a, 'input>) -> impl Iterator<Item = Node<'a, 'input>> {
     let methods = child(node, "fence").into_iter().flat_map(|fence| children(fence, "method"));
     methods.flat_map(|method| children(method, "device"))
+}
+
+/// The value of an attribute as the cluster suite read it: in any XML namespace.
+fn value<'a>(element: Node<'a, '_>, name: &str) -> Option<&'a str> {
+    element.attributes().find(|found| found.name() == name).map(|found| found.value())
 }
 
 /// A number as the cluster suite read it: what stands behind its digits does not count.

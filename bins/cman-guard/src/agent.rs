@@ -2,7 +2,7 @@
 //! of a lost node has certainly reset its machine.
 
 use cman_client::{
-    Connection, Error, Socket,
+    Connection, Socket,
     ipc::{
         nodes::{NodeState, NodeStatus},
         status::Flag,
@@ -11,6 +11,7 @@ use cman_client::{
 use cman_io::clock;
 use cman_quorum::{Reset, ResetWait};
 use std::{
+    error::Error,
     io::{self, Read},
     path::PathBuf,
     process::ExitCode,
@@ -97,84 +98,74 @@ pub(crate) fn main(arguments: &[String], run_dir: PathBuf) -> ExitCode {
     if arguments.is_empty() && io::stdin().read_to_string(&mut input).is_err() {
         input.clear();
     }
-    let options = Options::read(arguments, &input);
-    let run_dir = options.run_dir.clone().unwrap_or(run_dir);
+    act(Options::read(arguments, &input), run_dir).unwrap_or_else(|problem| {
+        eprintln!("{NAME}: {problem}");
+        ExitCode::FAILURE
+    })
+}
+
+fn act(options: Options, run_dir: PathBuf) -> Result<ExitCode, Box<dyn Error>> {
+    let run_dir = options.run_dir.unwrap_or(run_dir);
     let daemon = || Connection::open(&run_dir, Socket::Admin, NAME);
-    let result = match options.action.as_deref().unwrap_or("off") {
-        "metadata" => {
-            print!("{METADATA}");
-            return ExitCode::SUCCESS;
-        }
-        "monitor" | "validate-all" => daemon().map(|_| ()).map_err(|error| error.to_string()),
-        "list" => daemon().and_then(|mut it| it.nodes()).map_err(|it| it.to_string()).map(|it| {
-            it.nodes.iter().for_each(|node| println!("{},", node.name));
-        }),
+    let node = options.node.as_deref();
+    match options.action.as_deref().unwrap_or("off") {
+        "metadata" => print!("{METADATA}"),
+        "monitor" | "validate-all" => drop(daemon()?),
+        "list" => daemon()?.nodes()?.nodes.iter().for_each(|node| println!("{},", node.name)),
+        "status" if is_fenced(&find(&mut daemon()?, node)?) => return Ok(IS_OFF.into()),
         // A node that is no member may still run.
-        "status" => match daemon()
-            .map_err(|it| it.to_string())
-            .and_then(|mut daemon| find(&mut daemon, options.node.as_deref()))
-        {
-            Ok(node) if is_fenced(&node) => return ExitCode::from(IS_OFF),
-            found => found.map(drop),
-        },
-        "off" | "reboot" => daemon()
-            .map_err(|error| error.to_string())
-            .and_then(|mut daemon| wait_for_reset(&mut daemon, options.node.as_deref())),
-        other => Err(format!("the action \"{}\" is unknown", other.escape_debug())),
-    };
-    match result {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(problem) => {
-            eprintln!("{NAME}: {problem}");
-            ExitCode::FAILURE
-        }
+        "status" => {}
+        "off" | "reboot" => wait_for_reset(&mut daemon()?, node)?,
+        other => return Err(format!("the action \"{}\" is unknown", other.escape_debug()).into()),
     }
+    Ok(ExitCode::SUCCESS)
 }
 
 fn is_fenced(node: &NodeStatus) -> bool {
     node.last_fenced.is_some() && node.state != NodeState::Member
 }
 
-fn find(daemon: &mut Connection, name: Option<&str>) -> Result<NodeStatus, String> {
+fn find(daemon: &mut Connection, name: Option<&str>) -> Result<NodeStatus, Box<dyn Error>> {
     let name = name.ok_or("no node is named: give `port`")?;
-    let nodes = daemon.nodes().map_err(|error| error.to_string())?.nodes;
+    let nodes = daemon.nodes()?.nodes;
     let is_meant = |node: &NodeStatus| node.name == name || node.id.get().to_string() == name;
     let found = nodes.into_iter().find(is_meant);
-    found.ok_or_else(|| format!("there is no node {}", name.escape_debug()))
+    found.ok_or_else(|| format!("there is no node {}", name.escape_debug()).into())
 }
 
 /// Waits until the guard of a node has reset its machine. A living member is removed from the
 /// cluster first, so that its lease ends.
-fn wait_for_reset(daemon: &mut Connection, name: Option<&str>) -> Result<(), String> {
-    let of_daemon = |error: Error| error.to_string();
+fn wait_for_reset(daemon: &mut Connection, name: Option<&str>) -> Result<(), Box<dyn Error>> {
     let node = find(daemon, name)?;
-    if daemon.status().map_err(of_daemon)?.flags.contains(&Flag::TwoNode) {
+    if daemon.status()?.flags.contains(&Flag::TwoNode) {
         let why = "two nodes alone cannot rely on a guard: each would take the other one for dead";
-        return Err(why.to_owned());
+        return Err(why.into());
     }
     if is_fenced(&node) {
         return Ok(());
     }
     // This lists the node with its guard. Another program may have done the same.
     let _listed = daemon.start_fencing(node.id, false);
-    let open = daemon.open_fencings().map_err(of_daemon)?;
+    let open = daemon.open_fencings()?;
     let guard = open.iter().find(|open| open.node == node.id).and_then(|open| open.guard_ms);
     let within = guard.map(|ms| Duration::from_millis(ms.into())).ok_or_else(|| {
         let why = "had no cman-guard, or has not been a member since the cluster started";
         format!("{} {why}, so it is unknown when it stops", node.name)
     })?;
-    let was_member = daemon.status().map_err(of_daemon)?.has_member(node.id);
+    let was_member = daemon.status()?.has_member(node.id);
     if was_member {
-        daemon.kill(node.id).map_err(of_daemon)?;
+        daemon.kill(node.id)?;
     }
     let mut wait = ResetWait::new(clock::now(), within, was_member);
     loop {
-        let status = daemon.status().map_err(of_daemon)?;
+        let status = daemon.status()?;
         let view = status.view.as_ref().map(|view| view.epoch).unwrap_or_default();
         match wait.observe(clock::now(), view, status.has_member(node.id), status.quorum.quorate) {
             // It may have been a member for less than the interval.
             Reset::Done if find(daemon, name)?.joined_epoch == node.joined_epoch => return Ok(()),
-            Reset::Done | Reset::Returned => return Err(format!("{} has returned", node.name)),
+            Reset::Done | Reset::Returned => {
+                return Err(format!("{} has returned", node.name).into());
+            }
             Reset::Pending => sleep(INTERVAL),
         }
     }

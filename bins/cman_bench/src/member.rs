@@ -25,8 +25,10 @@ pub(crate) struct Member {
     wanted: usize,
     /// The history, once the group has enough members.
     history: Option<OrderHash>,
-    delivered: u64,
-    changes: u64,
+    /// The number of messages so far.
+    pub(crate) delivered: u64,
+    /// The number of membership changes.
+    pub(crate) changes: u64,
 }
 
 impl Member {
@@ -119,16 +121,6 @@ impl Member {
             None => {}
         }
         Ok(None)
-    }
-
-    /// The number of messages so far.
-    pub(crate) const fn delivered(&self) -> u64 {
-        self.delivered
-    }
-
-    /// The number of membership changes.
-    pub(crate) const fn changes(&self) -> u64 {
-        self.changes
     }
 
     /// The hash of the history.

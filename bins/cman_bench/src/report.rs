@@ -61,12 +61,12 @@ impl Measurement {
         let rate = |amount: u64| if seconds > 0.0 { amount as f64 / seconds } else { 0.0 };
         Report {
             sent,
-            delivered: member.delivered(),
+            delivered: member.delivered,
             seconds,
             per_second: rate(self.messages),
             megabytes_per_second: rate(self.bytes) / 1e6,
             order_hash: member.order_hash(),
-            changes: member.changes(),
+            changes: member.changes,
             p50_us: self.latencies.permille_us(500),
             p99_us: self.latencies.permille_us(990),
             p999_us: self.latencies.permille_us(999),

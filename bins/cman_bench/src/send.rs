@@ -123,13 +123,13 @@ impl<'a> Sender<'a> {
     /// longer than the timeout.
     fn wait(&mut self, time: Duration) -> Result<(), Failure> {
         let patience = self.options.common.patience;
-        let (missing, changes) = (self.member.unconfirmed(), self.member.changes());
+        let (missing, changes) = (self.member.unconfirmed(), self.member.changes);
         let silence = if missing == 0 { Duration::ZERO } else { self.awaited.elapsed() };
         let left = patience.saturating_sub(silence);
         if let Some(message) = self.member.next(Some(left.min(time)))? {
             self.take(&message);
         // Messages may follow a membership change.
-        } else if left.is_zero() && changes == self.member.changes() {
+        } else if left.is_zero() && changes == self.member.changes {
             return Err(Failure::of(format!(
                 "{missing} of {} messages have not come back, and nothing came for {}",
                 self.sent,

@@ -82,8 +82,8 @@ pub(crate) enum Verb {
     Services,
     /// Show the versions of the protocol and the configuration, or reload the configuration
     Version {
-        /// Make all members read the configuration until they have this version; by default the version
-        /// in the file of this node
+        /// Make all members read the configuration until they have this version; by default the
+        /// version in the file of this node
         #[arg(short, long, value_name = "VERSION", num_args = 0..=1, default_missing_value = "0")]
         reload: Option<u64>,
     },

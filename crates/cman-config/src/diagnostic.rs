@@ -81,14 +81,12 @@ impl Diagnostic {
 pub struct Diagnostics {
     file_name: String,
     items: Vec<Diagnostic>,
-    errors: usize,
     omitted: usize,
 }
 
 impl Diagnostics {
     pub(crate) fn of_one(file_name: &str, problem: Diagnostic) -> Self {
-        let errors = usize::from(problem.severity == Severity::Error);
-        Self { file_name: file_name.to_owned(), items: vec![problem], errors, omitted: 0 }
+        Self { file_name: file_name.to_owned(), items: vec![problem], omitted: 0 }
     }
 
     /// The name of the file, as given to [`crate::parse`].
@@ -122,8 +120,8 @@ impl Diagnostics {
 
     /// Whether any problem is an error, so that the file cannot be used.
     #[must_use]
-    pub const fn has_errors(&self) -> bool {
-        self.errors > 0
+    pub fn has_errors(&self) -> bool {
+        self.iter().any(|problem| problem.severity == Severity::Error)
     }
 }
 
@@ -145,13 +143,13 @@ pub(crate) struct Findings<'s> {
     /// a flood of warnings cannot crowd out an error.
     errors: Vec<(usize, Diagnostic)>,
     others: Vec<(usize, Diagnostic)>,
-    errors_count: usize,
-    others_count: usize,
+    /// How many there are, listed or not.
+    count: usize,
 }
 
 impl<'s> Findings<'s> {
     pub(crate) const fn new(source: &'s Source<'s>) -> Self {
-        Self { source, errors: Vec::new(), others: Vec::new(), errors_count: 0, others_count: 0 }
+        Self { source, errors: Vec::new(), others: Vec::new(), count: 0 }
     }
 
     /// Adds a problem at a range of offsets.
@@ -172,11 +170,9 @@ impl<'s> Findings<'s> {
         range: Range<usize>,
         texts: impl FnOnce() -> (String, String),
     ) {
-        let (list, count) = match code.severity() {
-            Severity::Error => (&mut self.errors, &mut self.errors_count),
-            Severity::Note | Severity::Warning => (&mut self.others, &mut self.others_count),
-        };
-        *count += 1;
+        let list =
+            if code.severity() == Severity::Error { &mut self.errors } else { &mut self.others };
+        self.count += 1;
         if list.len() < PROBLEMS_MAX {
             let start = range.start;
             let (message, help) = texts();
@@ -196,13 +192,12 @@ impl<'s> Findings<'s> {
 
     /// The finished list.
     pub(crate) fn into_diagnostics(self, file_name: &str) -> Diagnostics {
-        let found = self.errors_count + self.others_count;
         let mut items = self.errors;
         items.extend(self.others);
         items.truncate(PROBLEMS_MAX);
         items.sort_by_key(|(offset, _)| *offset);
         let items: Vec<Diagnostic> = items.into_iter().map(|(_, problem)| problem).collect();
-        let omitted = found - items.len();
-        Diagnostics { file_name: file_name.to_owned(), items, errors: self.errors_count, omitted }
+        let omitted = self.count - items.len();
+        Diagnostics { file_name: file_name.to_owned(), items, omitted }
     }
 }

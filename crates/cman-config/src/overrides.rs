@@ -144,9 +144,7 @@ impl Config {
             id: overrides.node_id.unwrap_or(me.id),
             name: overrides.node_name.clone().unwrap_or(me.name),
             address: me.address.filter(|_| overrides.node_name.is_none()),
-            votes: me.votes,
-            votes_only: me.votes_only,
-            further_names: me.further_names,
+            ..me
         };
         for other in self.nodes.iter().filter(|node| node.id != me.id) {
             if other.id == called.id {

@@ -16,10 +16,13 @@ pub struct QuorumDevice {
     pub net: Vec<(&'static str, String)>,
 }
 
-const TLS: &[(&str, &str)] = &[("on", "on"), ("off", "off"), ("required", "required")];
-const ALGORITHMS: &[(&str, &str)] = &[("ffsplit", "ffsplit"), ("lms", "lms")];
-const ON_OR_OFF: &[(&str, &str)] = &[("on", "on"), ("off", "off")];
-const IP_VERSIONS: &[(&str, &str)] = &[("0", "0"), ("4", "4"), ("6", "6")];
+/// The settings that are one of a few words.
+const CHOICES: [(&str, &[&str]); 4] = [
+    ("tls", &["on", "off", "required"]),
+    ("algorithm", &["ffsplit", "lms"]),
+    ("keep_active_partition_tie_breaker", &["on", "off"]),
+    ("force_ip_version", &["0", "4", "6"]),
+];
 
 /// Whether the element describes a device on another machine, and no quorum disk.
 pub(crate) fn is_on_network(quorumd: Node<'_, '_>) -> bool {
@@ -44,14 +47,9 @@ pub(crate) fn read(
     }
     let host = value::required(quorumd, "host", "host=\"qnetd.example.org\"", findings)?;
     let mut net = vec![("host", host.value().trim().to_owned())];
-    let choices = [
-        ("tls", TLS),
-        ("algorithm", ALGORITHMS),
-        ("keep_active_partition_tie_breaker", ON_OR_OFF),
-        ("force_ip_version", IP_VERSIONS),
-    ];
-    for (name, choices) in choices {
-        let chosen = value::choice(quorumd, name, choices, findings);
+    for (name, words) in CHOICES {
+        let choices: Vec<_> = words.iter().map(|&word| (word, word)).collect();
+        let chosen = value::choice(quorumd, name, &choices, findings);
         net.extend(chosen.map(|chosen| (name, chosen.to_owned())));
     }
     let help = "leave it out for the default";

@@ -67,21 +67,19 @@ pub(crate) struct QuorumOptions {
 
 /// What else decides about quorum.
 #[derive(Clone, Copy, Debug)]
-struct Others {
+pub(crate) struct Others {
     /// One of two nodes may continue alone.
-    two_node: bool,
-    disk: bool,
+    pub(crate) two_node: bool,
+    pub(crate) disk: bool,
 }
 
 impl QuorumOptions {
     pub(crate) fn read(
         cman: Node<'_, '_>,
         nodes: &[NodeRead<'_, '_>],
-        two_node: bool,
-        disk: bool,
+        others: Others,
         findings: &mut Findings<'_>,
     ) -> Self {
-        let others = Others { two_node, disk };
         Self {
             auto_tie_breaker: tie_breaker(cman, nodes, others, findings),
             last_man_standing: last_man_standing(cman, others, findings),

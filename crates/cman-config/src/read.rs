@@ -16,7 +16,7 @@ use crate::{
     further_links, guard,
     lookalikes::describe,
     quorum_device,
-    quorum_options::QuorumOptions,
+    quorum_options::{Others, QuorumOptions},
     read_fencing, rules,
     text::shown,
     unused,
@@ -52,10 +52,8 @@ pub(crate) fn config(
     let quorum = votes::quorum(&cman, &nodes, quorumd, findings);
     let quorum_device =
         quorumd.and_then(|element| quorum_device::read(element, quorum.disk_votes, findings));
-    let has_disk = quorumd.is_some();
-    let options = cman
-        .element
-        .map(|element| QuorumOptions::read(element, &nodes, quorum.two_node, has_disk, findings));
+    let others = Others { two_node: quorum.two_node, disk: quorumd.is_some() };
+    let options = cman.element.map(|it| QuorumOptions::read(it, &nodes, others, findings));
     let options = options.unwrap_or_default();
     let fencing = read_fencing::fencing(root, &nodes, findings);
 

@@ -29,15 +29,7 @@ pub(crate) fn hidden(line: &str) -> Cow<'_, str> {
 
 /// The last word, which may be followed by blanks.
 fn name_at_end(text: &str) -> &str {
-    let text = text.trim_end();
-    let start = text.rfind(|c: char| c.is_whitespace() || "<>\"'".contains(c));
-    let start = start.map_or(0, |at| at + text.get(at..).map_or(0, first_len));
-    text.get(start..).unwrap_or_default()
-}
-
-/// The length of the first character.
-fn first_len(text: &str) -> usize {
-    text.chars().next().map_or(0, char::len_utf8)
+    text.trim_end().rsplit(|c: char| c.is_whitespace() || "<>\"'".contains(c)).next().unwrap_or("")
 }
 
 /// Where the value begins and ends that stands after this offset.

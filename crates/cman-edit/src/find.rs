@@ -26,7 +26,7 @@ pub fn listed<'a, 'input>(
 }
 
 /// The value of this attribute.
-pub fn value<'a>(element: Node<'a, '_>, name: &str) -> Option<&'a str> {
+pub(crate) fn value<'a>(element: Node<'a, '_>, name: &str) -> Option<&'a str> {
     attribute(element, name).map(|found| found.value())
 }
 

@@ -4,10 +4,7 @@ use crate::cli::Common;
 use cman_cli::Failure;
 use cman_client::ipc::{Event, EventMessage};
 use std::{
-    sync::{
-        Arc,
-        mpsc::{Receiver, Sender, channel},
-    },
+    sync::mpsc::{Receiver, Sender, channel},
     thread,
     time::Duration,
 };
@@ -20,28 +17,24 @@ const LAST_EVENT_LIMIT: Duration = Duration::from_millis(500);
 /// Subscribes to the events of the daemon as soon as it accepts clients. Its last event contains
 /// the reason for its end.
 #[derive(Debug)]
-pub(super) struct ExitReason {
-    reason: Receiver<String>,
-    /// The thread stops when this is dropped.
-    _needed: Arc<()>,
-}
+pub(super) struct ExitReason(Receiver<String>);
 
 impl ExitReason {
+    /// Starts a thread, which ends with the daemon or with this tool.
     pub(super) fn watch(common: &Common) -> Self {
-        let needed = Arc::new(());
         let (sender, reason) = channel();
-        let (common, still_needed) = (common.clone(), Arc::downgrade(&needed));
+        let common = common.clone();
         thread::spawn(move || {
-            while still_needed.strong_count() > 0 && !follow(&common, &sender) {
+            while !follow(&common, &sender) {
                 thread::sleep(INTERVAL);
             }
         });
-        Self { reason, _needed: needed }
+        Self(reason)
     }
 
     /// The error for a daemon that has ended.
     pub(super) fn failure(&self, sentence: &str) -> Failure {
-        match self.reason.recv_timeout(LAST_EVENT_LIMIT) {
+        match self.0.recv_timeout(LAST_EVENT_LIMIT) {
             Ok(reason) => failure(sentence, &reason),
             Err(_) => Failure::new(sentence, "The daemon's log says why."),
         }

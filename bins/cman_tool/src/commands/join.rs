@@ -7,14 +7,13 @@ use super::{
     wait::{self, Goal},
 };
 use crate::{
-    cli::{Common, Join},
+    cli::{Common, Join, JoinOptions},
     deadline::{Deadline, timed_out},
     progress::Progress,
 };
 use cman_cli::Failure;
 use cman_client::Error;
 use std::{
-    ffi::OsStr,
     io::{self, ErrorKind, Write},
     os::unix::process::ExitStatusExt,
     path::PathBuf,
@@ -133,16 +132,15 @@ fn start(
 fn command(common: &Common, args: &Join) -> Command {
     let mut command = Command::new(program());
     command.arg("--tied").arg("--run-dir").arg(&common.run_dir);
-    let options: [(&str, Option<&OsStr>); 4] = [
-        ("--config", args.options.config.as_ref().map(|path| path.as_os_str())),
-        ("--state-dir", args.options.state_dir.as_ref().map(|path| path.as_os_str())),
-        ("--keyfile", args.options.keyfile.as_ref().map(|path| path.as_os_str())),
-        ("--name", args.name.first().map(|name| name.as_ref())),
-    ];
-    for (option, value) in options {
-        if let Some(value) = value {
-            command.arg(option).arg(value);
+    let JoinOptions { config, state_dir, keyfile, .. } = &args.options;
+    for (option, path) in [("--config", config), ("--state-dir", state_dir), ("--keyfile", keyfile)]
+    {
+        if let Some(path) = path {
+            command.arg(option).arg(path);
         }
+    }
+    if let Some(name) = args.name.first() {
+        command.arg("--name").arg(name);
     }
     if args.force_clean {
         command.arg("--force-clean");

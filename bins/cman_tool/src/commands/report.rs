@@ -130,8 +130,8 @@ impl Parts {
 
     /// The configuration without its secrets. The key file is never read.
     fn configuration(&mut self, path: &Path) {
-        match read_text(path) {
-            Ok(text) => self.add("cluster.conf", redact(&text)),
+        match regular_file::read(path, CONFIG_MAX) {
+            Ok(bytes) => self.add("cluster.conf", redact(&String::from_utf8_lossy(&bytes))),
             Err(error) => self.problem(&path.display().to_string(), &error),
         }
     }
@@ -155,11 +155,6 @@ fn present(common: &Common) -> Result<Vec<EventMessage>, Error> {
             Err(error) => return Err(error),
         }
     }
-}
-
-fn read_text(path: &Path) -> io::Result<String> {
-    let bytes = regular_file::read(path, CONFIG_MAX)?;
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
 fn refused(path: &Path, error: &io::Error) -> Failure {

@@ -4,6 +4,7 @@
 use crate::cli::{Common, Join};
 use cman_cli::Failure;
 use cman_client::ipc::paths::RUN_DIR;
+use cman_config::first_label;
 use rustix::system::uname;
 use std::{
     path::Path,
@@ -46,8 +47,7 @@ pub(super) fn failure() -> Failure {
 /// The daemon takes the node of this name by default, with or without the domain.
 fn is_host_name(name: &str) -> bool {
     let host = uname().nodename().to_string_lossy().into_owned();
-    let short = |name: &str| name.split('.').next().unwrap_or_default().to_owned();
-    name == host || short(name) == short(&host)
+    first_label(name) == first_label(&host)
 }
 
 /// A property of the unit.

@@ -76,7 +76,8 @@ struct Page(Vec<Metric>);
 
 impl Collector for Page {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        for Metric { name, help, kind, samples } in &self.0 {
+        let measured = self.0.iter().filter(|metric| !metric.samples.is_empty());
+        for Metric { name, help, kind, samples } in measured {
             let mut family = encoder.encode_descriptor(name, help, None, *kind)?;
             for (labels, value) in samples {
                 let mut sample = family.encode_family(labels)?;
@@ -93,26 +94,14 @@ impl Collector for Page {
 }
 
 impl Page {
-    fn add(
-        &mut self,
-        kind: MetricType,
-        name: &'static str,
-        help: &'static str,
-        samples: impl IntoIterator<Item = Sample>,
-    ) {
-        let samples: Vec<Sample> = samples.into_iter().collect();
-        if !samples.is_empty() {
-            self.0.push(Metric { name, help, kind, samples });
-        }
-    }
-
     fn gauge(
         &mut self,
         name: &'static str,
         help: &'static str,
         samples: impl IntoIterator<Item = Sample>,
     ) {
-        self.add(MetricType::Gauge, name, help, samples);
+        let samples = samples.into_iter().collect();
+        self.0.push(Metric { name, help, kind: MetricType::Gauge, samples });
     }
 
     fn counter(
@@ -121,7 +110,8 @@ impl Page {
         help: &'static str,
         samples: impl IntoIterator<Item = Sample>,
     ) {
-        self.add(MetricType::Counter, name, help, samples);
+        let samples = samples.into_iter().collect();
+        self.0.push(Metric { name, help, kind: MetricType::Counter, samples });
     }
 
     fn add_cluster(&mut self, overview: &Overview) {
