@@ -72,7 +72,7 @@ fn main() -> ExitCode {
     let (json, messages) = (cli.json, Messages { print: !cli.json, log: is_agent });
     if cli.automatic {
         let ended = watch::run(&cli, &messages);
-        return status(&ended.inspect_err(|failure| messages.write(&failure.to_string())));
+        return exit_code(&ended.inspect_err(|failure| messages.write(&failure.to_string())));
     }
     let request = if is_agent { agent_options::of_caller(cli) } else { Ok(Request::Node(cli)) };
     let (report, result) = match request {
@@ -97,16 +97,16 @@ fn main() -> ExitCode {
         let Report { unrecorded, claim, .. } = report.unwrap_or_default();
         finish(unrecorded.as_ref(), claim, &messages);
     }
-    status(&result)
+    exit_code(&result)
 }
 
-const fn status<E>(result: &Result<(), E>) -> ExitCode {
+const fn exit_code<E>(result: &Result<(), E>) -> ExitCode {
     if result.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 /// Prints a text that is all that was requested.
 fn answer(text: impl AsRef<[u8]>) -> ExitCode {
-    status(&print(text))
+    exit_code(&print(text))
 }
 
 /// Leaves the rest to another process, because programs wait for the end of this one.
@@ -157,5 +157,5 @@ fn usage(error: &clap::Error, json: bool) -> ExitCode {
         Err(wrong) if json => drop(print(format!("{}\n", Failure::new(wrong, "").json()))),
         Err(wrong) => Messages { print: true, log: false }.write(wrong),
     }
-    status(&usage.map(drop))
+    exit_code(&usage.map(drop))
 }
