@@ -2,6 +2,7 @@
 
 use crate::{
     announcements::Announcements,
+    blocking::in_thread,
     client_queue::large_messages::LargeMessageSlots,
     configuration::{Configuration, cluster_keys::ClusterKeys},
     corosync_file::CorosyncFile,
@@ -18,8 +19,7 @@ use crate::{
 use cman_config::{Config, NodeConfig, Overrides};
 use cman_io::{clock, interface::Interface, lease_page::LeaseWriter};
 use cman_types::{NodeId, VoteChange};
-use std::{io, net::IpAddr, sync::Arc};
-use tokio::task::spawn_blocking;
+use std::{net::IpAddr, sync::Arc};
 
 /// Everything that a request handler may need.
 #[derive(Debug)]
@@ -86,8 +86,7 @@ impl Context {
         let Some(file) = self.startup.corosync_file.clone() else { return };
         let content = self.configuration.state().content().to_vec();
         let key = self.keys.path();
-        let written = spawn_blocking(move || file.write(&content, key.as_deref())).await;
-        if let Err(error) = written.unwrap_or_else(|error| Err(io::Error::other(error))) {
+        if let Err(error) = in_thread(move || file.write(&content, key.as_deref())).await {
             tracing::warn!("corosync.conf, which other tools read, cannot be written: {error}");
         }
     }

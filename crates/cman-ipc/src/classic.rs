@@ -340,7 +340,7 @@ impl ClassicRequest {
             Self::FenceSet { agent: text, .. } | Self::FenceFailed { problem: text, .. } => {
                 text.len() <= AGENT_NAME_MAX
             }
-            // PT-11: port 0 belongs to the daemon.
+            // PT-07: port 0 belongs to the daemon.
             Self::PortSend { port, payload, .. } => *port != 0 && payload.len() <= PORT_MESSAGE_MAX,
             _ => true,
         }

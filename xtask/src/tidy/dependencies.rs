@@ -69,6 +69,18 @@ const MAY_USE: &[(&str, &[&str])] = &[
         "cman-submit",
         &["cman-types", "cman-config", "cman-edit", "cman-io", "cman-client", "thiserror"],
     ),
+    (
+        "cman-cli",
+        &[
+            "clap",
+            "clap_complete",
+            "cman-client",
+            "cman-config",
+            "cman-edit",
+            "cman-submit",
+            "serde_json",
+        ],
+    ),
     ("libcman", &["cman-types", "cman-classic", "cman-client", "libc", "rustix"]),
     ("libcorosync", &["cman-types", "cman-client", "bytes", "libc", "rustix"]),
 ];

@@ -5,6 +5,7 @@ use super::{
     request_reader::{CloseReason, CloseSignals, READ_BYTES_GROUPS, RequestReader},
 };
 use crate::{
+    client_access::client_sockets::Access,
     client_queue::{
         ClientQueue, encode_frame,
         error_replies::{error_reply, unsupported_request},
@@ -19,7 +20,6 @@ use crate::{
     handlers::{self, classic, corosync, member_events, quorum_device},
     key_map::statistics::Traffic,
     log::debug,
-    start::client_sockets::Access,
 };
 use bytes::Bytes;
 use cman_io::{passed_fds, shared_queue::QueueReader};
@@ -370,7 +370,7 @@ impl ClientConnection {
     /// PT-16: waits until the client sends another request, because the other nodes may never
     /// arrive at the barrier.
     async fn wait_at_barrier(&mut self, kind: NodeRequestKind) -> Result<Reply, CloseReason> {
-        // BR-15: closing a separate session ends only this wait.
+        // G-18: closing a separate session ends only this wait.
         let mut session =
             NodeSession::open(&self.context.clients.sessions, &self.events, self.streaming);
         let reply = self.wait_until_next_request(pin!(session.request(kind))).await?;

@@ -6,7 +6,7 @@
 //! does not read.
 
 use super::connection;
-use crate::{context::Context, start::client_sockets::Access};
+use crate::{client_access::client_sockets::Access, context::Context};
 use bytes::BytesMut;
 use cman_classic::{LegacyTranslator, Output, ProtocolError, SocketKind};
 use cman_ipc::{Channel, DecodeError, Decoder, EncodeError, Hello, Message, Request, encode};

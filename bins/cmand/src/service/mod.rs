@@ -9,6 +9,10 @@ pub(crate) mod systemd;
 
 use crate::{
     announcements::Announcement,
+    client_access::{
+        client_limits::{ClientLimits, Place, Places},
+        client_sockets::{Access, ClientProtocol, ClientSocket},
+    },
     client_queue::error_replies::error_reply,
     clients::{connection, handshake, legacy_connection},
     configuration::ConfigTask,
@@ -20,10 +24,6 @@ use crate::{
     events::notifications,
     handlers::{config_changes, device_state, fencing, member_events, shutdown, voting},
     log::{debug, rate_limit::RateLimitedLog},
-    start::{
-        client_limits::{ClientLimits, Place, Places},
-        client_sockets::{Access, ClientProtocol, ClientSocket},
-    },
 };
 use cman_io::clock;
 use cman_ipc::{

@@ -27,5 +27,3 @@ pub(crate) mod prepare;
 mod run_dir;
 mod startup_lock;
 pub(crate) mod startup_pipe;
-
-pub(crate) use crate::client_access::{client_limits, client_sockets};

@@ -117,7 +117,7 @@ async fn binder(harness: &GroupHarness, port: u8) -> (Client, Client) {
     (calls, notices)
 }
 
-/// PT-04, PT-07: a binder receives its own messages to all nodes. Each message names the port of
+/// PT-03, PT-07: a binder receives its own messages to all nodes. Each message names the port of
 /// its sender.
 #[tokio::test(flavor = "current_thread")]
 async fn binder_receives_messages_to_its_port() {
@@ -133,7 +133,7 @@ async fn binder_receives_messages_to_its_port() {
     assert_eq!(other.request(is_bound(11)).await, Reply::Is(true));
 }
 
-/// PT-03, PT-05: a port has one binder at a time, and a binder one port.
+/// PT-03, G-18: a port has one binder at a time, and a binder one port.
 #[tokio::test(flavor = "current_thread")]
 async fn port_is_free_after_its_binder_disconnected() {
     let harness = GroupHarness::with(Alone::new);
@@ -155,7 +155,7 @@ async fn port_is_free_after_its_binder_disconnected() {
     assert_eq!(second_notices.receive().await, received(11, "mine"));
 }
 
-/// PT-11
+/// PT-07
 #[tokio::test(flavor = "current_thread")]
 async fn invalid_port_message_closes_the_connection() {
     let harness = GroupHarness::with(Alone::new);

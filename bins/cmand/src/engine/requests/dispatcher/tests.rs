@@ -209,7 +209,7 @@ fn refusals_are_returned_with_and_without_a_reply() {
     assert!(harness.flushed().is_empty(), "only messages are sent without waiting");
 }
 
-/// BR-05, BR-15: an event of the node completes the request. It has no effect after the client has
+/// BR-05, G-18: an event of the node completes the request. It has no effect after the client has
 /// disconnected.
 #[test]
 fn deferred_reply_is_sent_when_the_node_reports_it() {
@@ -220,7 +220,7 @@ fn deferred_reply_is_sent_when_the_node_reports_it() {
     let mut second = harness.request(2, false, wait());
     harness.serve(9);
     assert!(first.try_recv().is_err() && second.try_recv().is_err(), "no message has arrived");
-    let done = || BarrierEvent { name: name.clone(), result: Ok(()) }.into();
+    let done = || cman_node::ClientEvent::Barrier(BarrierEvent { name: name.clone(), result: Ok(()) });
     harness.dispatcher.deliver(Session(2), done());
     assert_eq!(second.try_recv().unwrap(), Reply::Done);
     assert!(first.try_recv().is_err(), "it still waits");
