@@ -87,6 +87,8 @@ impl Engine {
     #[must_use]
     pub fn new(now: Instant, cfg: Config) -> Self {
         let timing = cfg.timing;
+        // Without multicast, a side that this node does not name is known only from its next hello.
+        let listen = if cfg.multicast { Duration::ZERO } else { timing.share(35) };
         let mut engine = Self {
             prng: Prng::new(cfg.seed),
             phase: Phase::Candidate(Candidate::new(now, timing.share(50))),
@@ -100,7 +102,7 @@ impl Engine {
             ballots: BallotState::default(),
             votes: VotesState::new(cfg.promised_until, cfg.rules.clone()),
             durable: DurableState::new(cfg.epoch_floor, cfg.vote_state.clone()),
-            admission: AdmissionState::new(),
+            admission: AdmissionState::new(now + listen),
             config_updates: ConfigUpdates::default(),
             detection: DetectionState::default(),
             addresses: BTreeMap::new(),
@@ -111,10 +113,6 @@ impl Engine {
             clock: Clock { last_input: now, last_timeout: now, next_timeout: Instant::FAR },
             cfg,
         };
-        if !engine.cfg.multicast {
-            // a side that this node does not name is known only from its next hello.
-            engine.votes.lease.listen_until(now + timing.share(35));
-        }
         engine.reserve_epochs();
         engine.end_input(now);
         engine

@@ -50,7 +50,8 @@ impl Engine {
     fn consider_proposing(&mut self, now: Instant) {
         // No quorum could form here. A view would only hide nodes from those that have it (CF-06).
         let rejected = now < self.admission.rejected_until || self.is_overruled(now);
-        if self.is_leaving() || rejected || self.detection.stall.suspicion_paused(now) {
+        let listens = now < self.admission.listens_until;
+        if self.is_leaving() || rejected || listens || self.detection.stall.suspicion_paused(now) {
             return;
         }
         let Phase::Candidate(candidate) = &self.phase else { return };

@@ -25,6 +25,9 @@ pub(crate) struct AdmissionState {
     pub rejoin_backoff: RejoinBackoff,
     pub data_path_failures: DataPathFailures,
     pub merge_protection: MergeProtection,
+    /// Until then nodes with another configuration may have a quorum that this one does not know
+    /// yet, so it helps to form none.
+    pub listens_until: Instant,
     /// Another node rejected this one: it proposes nothing until then.
     pub rejected_until: Instant,
     /// Since when others reject this node because of its configuration. The older side is about to
@@ -56,8 +59,9 @@ pub(crate) struct ReceivedHello {
 }
 
 impl AdmissionState {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(listens_until: Instant) -> Self {
         Self {
+            listens_until,
             config_conflicts: ConfigConflicts::default(),
             hellos: BTreeMap::new(),
             own_hello: None,

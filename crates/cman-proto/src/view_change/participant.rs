@@ -54,6 +54,8 @@ impl Engine {
             debug!("does not answer node {}: it may just not receive the others", from.node);
         } else if !propose.quorate && self.leaves_quorum_to_others(now) {
             self.send_nack(from, ballot, NackReason::QuorumElsewhere);
+        } else if !propose.quorate && now < self.admission.listens_until {
+            debug!("answers node {} later: other nodes may have quorum", from.node);
         } else {
             self.freeze(now, from, propose);
         }

@@ -12,8 +12,6 @@ pub struct MemberLease {
     end: Instant,
     /// Until when promises of a former incarnation may hold.
     wait_until: Instant,
-    /// Until when nodes with another configuration may have a quorum that this one does not know.
-    listens_until: Instant,
     /// All configured nodes are in this view, so no other node can have a lease.
     all_here: bool,
     /// For each hub, until when leases may run that it gave with a grant of this node, or to this
@@ -30,16 +28,10 @@ impl MemberLease {
         Self {
             end: Instant::ZERO,
             wait_until: promised_until,
-            listens_until: Instant::ZERO,
             all_here: false,
             promises: BTreeMap::new(),
             promised_until,
         }
-    }
-
-    /// The node grants nothing before this time, whatever its view is.
-    pub const fn listen_until(&mut self, until: Instant) {
-        self.listens_until = until;
     }
 
     /// Until when leases may run that this node has helped to give. The next incarnation must not
@@ -57,8 +49,8 @@ impl MemberLease {
 
     /// When this node may grant.
     #[must_use]
-    pub fn wait_until(&self) -> Instant {
-        if self.all_here { self.listens_until } else { self.wait_until.max(self.listens_until) }
+    pub const fn wait_until(&self) -> Instant {
+        if self.all_here { Instant::ZERO } else { self.wait_until }
     }
 
     /// Whether this node may grant now.

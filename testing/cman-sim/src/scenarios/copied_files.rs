@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{cluster::Cluster, disk::DiskMode, violation::Check, world::World};
 
-const CASES: [(&str, &str, usize, PlainPlay); 8] = [
+const CASES: [(&str, &str, usize, PlainPlay); 9] = [
     //
     (
         "copied-configuration",
@@ -65,10 +65,17 @@ const CASES: [(&str, &str, usize, PlainPlay); 8] = [
         4,
         without_a_common_node,
     ),
+    //
+    (
+        "copied-files-and-a-late-start",
+        "a node that a quorum names starts, and completes a pair whose other vote would suffice",
+        4,
+        late_start,
+    ),
 ];
 
 pub(super) fn all() -> Vec<Scenario> {
-    // R-86 without multicast, R-193 with it.
+    //
     let complete = [("unicast", false), ("multicast", true)].map(|(name, multicast)| {
         Scenario::new(
             format!("complete-beside-a-quorum-{name}"),
@@ -257,4 +264,18 @@ fn without_a_common_node(world: &mut World) -> Check {
     start_with(world, old, &[0, 1]);
     world.run_for(token(world) * 3)?;
     expect(world, all_claim(world, &[2, 3]), "the new nodes keep quorum")
+}
+
+/// n1 and n2 have quorum by a file that also names n4. The newer file names n3 and n4, of which one
+/// vote suffices when both have met. n3 has long been running, and receives nothing of n1 and n2.
+fn late_start(world: &mut World) -> Check {
+    let old = unicast_file(world, 1, &[0, 1, 3]);
+    let pair = Cluster { two_node: true, wait_for_all: true, ..unicast_file(world, 2, &[2, 3]) };
+    start_with(world, old, &[0, 1]);
+    start_with(world, pair.clone(), &[2]);
+    until(world, token(world) * 4, "the old nodes have quorum", |world| all_claim(world, &[0, 1]))?;
+    let phase = u32::try_from(world.prng.below(30)).unwrap_or(0);
+    world.run_for(token(world) * 3 + token(world) * phase / 100)?;
+    start_with(world, pair, &[3]);
+    world.run_for(token(world) * 3)
 }
