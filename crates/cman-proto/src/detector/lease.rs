@@ -40,7 +40,7 @@ impl Engine {
     }
 
     /// Whether this node may grant: no promise of a former incarnation holds any more, no
-    /// other side has quorum by another configuration, and it is not about to take one over.
+    /// other side has quorum by another configuration, and it takes over none (CF-06).
     #[must_use]
     pub fn may_grant(&self, now: Instant) -> bool {
         let gives_way =

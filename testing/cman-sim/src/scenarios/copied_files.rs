@@ -194,7 +194,7 @@ fn removed_node_knows_a_member(world: &mut World) -> Check {
 }
 
 /// n1 and n2 have quorum. n3 has a newer configuration that names n2 and itself. n2 restarts on
-/// the side of n3 while the lease of n1 runs, and again as soon as it has stored that configuration.
+/// the side of n3 while the lease of n1 runs, and again as soon as it has stored the newer one.
 fn file_and_a_promise(world: &mut World) -> Check {
     split(world, &[2]);
     let (old, newer) = (multicast_file(world, 1, &[0, 1]), multicast_file(world, 2, &[1, 2]));
