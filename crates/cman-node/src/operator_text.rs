@@ -42,17 +42,6 @@ pub(crate) fn evidence(change: &Change) -> String {
     }
 }
 
-/// Whether the node was lost without having ended.
-const fn is_loss(reason: MembershipReason) -> bool {
-    matches!(
-        reason,
-        MembershipReason::Silent
-            | MembershipReason::Unresponsive
-            | MembershipReason::Parted
-            | MembershipReason::Lagging
-    )
-}
-
 /// The change of one node, as a clause. A lost node may be a member: for example, this node was
 /// stopped itself and was in no view with it meanwhile.
 fn clause(change: &Change, is_member: bool, is_configured: bool) -> String {
@@ -60,7 +49,7 @@ fn clause(change: &Change, is_member: bool, is_configured: bool) -> String {
     if change.reason == MembershipReason::Left && !is_configured {
         return format!("node {node} was removed from the configuration");
     }
-    if is_member && is_loss(change.reason) {
+    if is_member && change.reason.is_loss() {
         return format!(
             "node {node} is in one view with this node again (they were apart, detected by node \
              {})",

@@ -10,7 +10,7 @@ use core::{net::SocketAddr, time::Duration};
 use crate::{
     engine::Engine,
     event::{Notice, Via},
-    state::{ballots::Role, detection::Heartbeats, phase::Phase},
+    state::{ballots::Role, phase::Phase},
 };
 
 /// The largest plausible difference between an epoch and all that were seen before, in seconds:
@@ -88,23 +88,9 @@ impl Engine {
     /// Shifts the times on which suspicions rest by the length of the stall.
     fn after_stall(&mut self, now: Instant, late: Duration) {
         self.notice(now, self.me().node, Notice::Stalled(late));
-        self.admission.rejoin_backoff.forgive_all(now);
-        self.admission.data_path_failures.clear();
-        self.detection.silent_hubs.clear();
+        self.admission.forgive_all(now);
         let shift = |at: &mut Instant| *at = (*at + late).min(now);
-        if let Some(Heartbeats { hub, monitor }) = &mut self.detection.heartbeats {
-            shift(&mut monitor.last_received);
-            shift(&mut monitor.contact);
-            shift(&mut monitor.last_direct);
-            if let Some(hub) = hub {
-                for member in hub.members.values_mut() {
-                    shift(&mut member.last_received);
-                    shift(&mut member.last_direct);
-                    member.unordered_since = None;
-                }
-                hub.check_at = now;
-            }
-        }
+        self.detection.after_stall(now, shift);
         match &mut self.phase {
             Phase::Frozen(frozen) => {
                 shift(&mut frozen.since);

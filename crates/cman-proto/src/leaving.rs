@@ -68,14 +68,10 @@ impl Engine {
         remove: bool,
         kill: Option<Kill>,
     ) {
-        for request in &mut self.requests {
-            if let Wanted::Departure(departure) = &mut request.wanted
-                && departure.member == member
-            {
-                // A node that is killed while it leaves must not be restarted.
-                departure.kill = departure.kill.take().or(kill);
-                return;
-            }
+        // A node that is killed while it leaves must not be restarted.
+        if let Some(before) = self.departure_mut(member) {
+            before.kill = before.kill.take().or(kill);
+            return;
         }
         let until =
             if member == self.me() { now + self.cfg.timing.token * 2 } else { Instant::FAR };
@@ -203,12 +199,6 @@ impl Engine {
                 self.request_departure(now, self.me(), false, Some(kill));
             }
         }
-    }
-
-    /// This node gives up its lease until the next view: others may form a quorum without it.
-    pub(crate) fn give_up_lease(&mut self) {
-        self.votes.lease.drop_lease();
-        self.votes.count.eligible = false;
     }
 
     /// The node has left. Messages that are still queued are lost; the event informs the clients

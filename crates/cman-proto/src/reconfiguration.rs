@@ -20,7 +20,7 @@ use crate::{
         ballots::ProposalDraft,
         config_conflicts::rank_of,
         config_update::{ConfigProposal, ReceivedConfig, StoredConfig},
-        requests::{Request, Wanted},
+        requests::Wanted,
     },
 };
 
@@ -70,7 +70,7 @@ impl Engine {
         let attempt = self.config_updates.requests;
         let vote_state = VoteState::default();
         let configuration = Configuration { file, agreed: false, attempt, vote_state };
-        self.requests.retain(|request| !matches!(request.wanted, Wanted::Configuration(_)));
+        self.withdraw(|wanted| matches!(wanted, Wanted::Configuration(_)));
         let until = now + self.config_change_timeout() + self.cfg.timing.token * 2;
         self.request(now, Wanted::Configuration(configuration), until);
         self.handle_timeout(now);
@@ -214,8 +214,7 @@ impl Engine {
         self.install_config(id);
         self.cfg.agreed = agreed;
         self.config_updates.adopting_until = now;
-        // Rejections of the earlier configuration do not count any more.
-        (self.admission.rejected_until, self.admission.config_rejected) = (now, None);
+        self.admission.forget_rejections();
         self.leave_if_removed(now);
         if !self.is_candidate() {
             let why = "it took over the configuration of other nodes";
@@ -273,14 +272,13 @@ impl Engine {
             }
             return;
         }
-        let is_it = |request: &Request| {
-            matches!(&request.wanted, Wanted::Configuration(wanted)
+        let is_it = |wanted: &Wanted| {
+            matches!(wanted, Wanted::Configuration(wanted)
                 if (wanted.file.id, wanted.attempt) == (id, attempt))
         };
         if let Some(reason) = refusal
-            && let Some(at) = self.requests.iter().position(is_it)
+            && self.withdraw(is_it)
         {
-            self.requests.remove(at);
             let reason = String::from_utf8_lossy(&reason).into_owned();
             self.emit(Event::ConfigRefused { id, by, reason });
         }

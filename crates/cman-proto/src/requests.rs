@@ -4,17 +4,30 @@
 //! The coordinator keeps no queue: it drops a request that it cannot follow at once. So the node
 //! repeats each one until it is settled, also over view changes.
 
-use cman_types::Instant;
+use cman_types::{Instant, MemberId};
 
 use crate::{
     engine::Engine,
-    state::requests::{Request, Wanted},
+    state::requests::{Departure, Request, Wanted},
 };
 
 impl Engine {
     /// Adds a request, which the next timeout sends.
     pub(crate) fn request(&mut self, now: Instant, wanted: Wanted, until: Instant) {
         self.requests.push(Request { wanted, resend_at: now, until });
+    }
+
+    /// The departure of a member, if this node requests it.
+    pub(crate) fn departure_mut(&mut self, member: MemberId) -> Option<&mut Departure> {
+        self.requests.iter_mut().find_map(|request| match &mut request.wanted {
+            Wanted::Departure(departure) if departure.member == member => Some(departure),
+            _ => None,
+        })
+    }
+
+    /// Ends requests without an outcome. Returns whether there were any.
+    pub(crate) fn withdraw(&mut self, is_it: impl Fn(&Wanted) -> bool) -> bool {
+        self.requests.extract_if(.., |request| is_it(&request.wanted)).count() > 0
     }
 
     /// Ends the requests that are settled, and sends those of the others that are due.
@@ -25,7 +38,7 @@ impl Engine {
                 return;
             }
             if self.settle(now, &wanted, now >= until) {
-                self.requests.retain(|request| request.wanted != wanted);
+                self.withdraw(|other| *other == wanted);
             } else if now >= resend_at {
                 self.send_request(now, wanted);
             }

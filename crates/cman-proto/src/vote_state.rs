@@ -1,6 +1,8 @@
 //! The vote state that this node stores, and when a change of it is complete.
 
-use cman_types::{Instant, NodeId, VoteState};
+use cman_quorum::VoteAgreement;
+use cman_types::{Instant, NodeId, NodeSet, View, VoteState};
+use cman_wire::frame::Plan;
 
 use crate::{engine::Engine, state::phase::Phase};
 
@@ -21,6 +23,27 @@ impl Engine {
         if !self.takes_part(self.me().node) {
             self.request_departure(now, self.me(), false, None);
         }
+    }
+
+    /// Takes over the votes that the members agreed on. The lease runs on if they can have quorum.
+    pub(crate) fn install_votes(
+        &mut self,
+        now: Instant,
+        plan: &Plan,
+        view: &View,
+        departed: &NodeSet,
+    ) {
+        let members: NodeSet = view.nodes().collect();
+        let vote_state = self.cfg.rules.after_departure(&plan.vote_state, departed);
+        self.learn_vote_state(&vote_state);
+        self.votes.rules = self.cfg.rules.with_overrides(&vote_state.overrides);
+        self.votes.agreement = VoteAgreement { members, vote_state, had_quorum: plan.had_quorum };
+        self.count_votes(now);
+        let eligible = self.votes.count.eligible;
+        self.votes.agreement.had_quorum |= eligible;
+        let all_here = self.cfg.rules.covers_all_nodes(&self.votes.agreement.members);
+        self.votes.lease.enter_view(now, eligible, all_here);
+        self.votes.grants.enter_view(now);
     }
 
     /// Stores a vote state if it is newer than the present one.

@@ -461,6 +461,14 @@ pub enum MembershipReason {
     Ended,
 }
 
+impl MembershipReason {
+    /// Whether the node was lost without having ended.
+    #[must_use]
+    pub const fn is_loss(self) -> bool {
+        matches!(self, Self::Silent | Self::Unresponsive | Self::Parted | Self::Lagging)
+    }
+}
+
 /// A difference between a ballot and the proposer's last view.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Change {

@@ -48,6 +48,12 @@ impl Engine {
         self.votes.lease.may_grant(now) && (self.is_quorate(now) || !gives_way())
     }
 
+    /// This node gives up its lease until the next view: others may form a quorum without it.
+    pub(crate) fn give_up_lease(&mut self) {
+        self.votes.lease.drop_lease();
+        self.votes.count.eligible = false;
+    }
+
     /// Until when leases may run that this node has helped to give. The next incarnation must know
     /// it.
     #[must_use]

@@ -1,7 +1,7 @@
 //! The member: monitors the coordinator, replies to heartbeats, grants, and asks for relays. If the
 //! coordinator falls silent, the member acts as its deputy or becomes a candidate.
 
-use cman_types::{Instant, MemberId, NodeSet};
+use cman_types::{Instant, MemberId, NodeSet, View};
 use cman_wire::{
     Frame,
     frame::{Heartbeat, HeartbeatReply, Stopped, ViewSuperseded},
@@ -16,6 +16,7 @@ use crate::{
     event::{Notice, Via},
     state::{
         detection::Heartbeats,
+        hub::Hub,
         monitor::{CoordinatorMonitor, HubState, seniority},
     },
 };
@@ -34,6 +35,31 @@ const RELAY_AFTER: u32 = 30;
 const DEPUTY_TIMEOUT: u32 = 40;
 
 impl Engine {
+    /// Begins the heartbeats of a new view. A coordinator that was lost may not propose.
+    pub(crate) fn start_heartbeats(
+        &mut self,
+        now: Instant,
+        view: &View,
+        lost_coordinator: Option<MemberId>,
+    ) {
+        let silent = &mut self.detection.silent_hubs;
+        silent.extend(lost_coordinator.map(|id| (id.node, now + self.cfg.timing.token * 4)));
+        silent.retain(|&node, _| view.member_of_node(node).is_none());
+        let hub = (view.id.coordinator == self.me()).then(|| Hub::new(now, self.me(), view, false));
+        let mut monitor = CoordinatorMonitor::new(now, self.me(), view);
+        monitor.reply_delay = self.random_reply_delay();
+        monitor.next_reply = now + monitor.reply_delay;
+        self.detection.heartbeats = Some(Heartbeats { hub, monitor });
+    }
+
+    /// Between 4/8 and 7/8 of a heartbeat interval: replies do not arrive all at once, and they
+    /// arrive before the next heartbeat.
+    fn random_reply_delay(&mut self) -> Duration {
+        let interval = self.cfg.timing.heartbeat_interval;
+        let spread = u64::try_from((interval * 3 / 8).as_nanos()).unwrap_or(0);
+        interval / 2 + Duration::from_nanos(self.prng.below(spread))
+    }
+
     /// When this node must act again as hub or member.
     pub(crate) fn heartbeats_due(&self, now: Instant) -> Instant {
         let Some(heartbeats) = self.heartbeats() else { return Instant::FAR };

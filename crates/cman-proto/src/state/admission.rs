@@ -1,9 +1,11 @@
 //! The state of admission: nodes outside the view, and how they treat this one.
 
 use cman_types::{ConfigId, Instant, MemberId, NodeId};
-use cman_wire::frame::Hello;
-use core::cmp::Reverse;
+use cman_wire::frame::{Hello, MembershipReason};
+use core::{cmp::Reverse, time::Duration};
 use std::collections::BTreeMap;
+
+use crate::event::ViewChange;
 
 use super::{
     config_conflicts::ConfigConflicts, data_path::DataPathFailures, join_requests::JoinRequests,
@@ -76,6 +78,45 @@ impl AdmissionState {
             config_refusal: None,
             rejoin_delayed_until: Instant::ZERO,
         }
+    }
+
+    /// A view is installed. How its members came and went decides who is delayed later (R-81h).
+    pub(crate) fn enter_view(
+        &mut self,
+        now: Instant,
+        event: &ViewChange,
+        is_first: bool,
+        lost: &[MemberId],
+        token: Duration,
+    ) {
+        self.merge_protection.enter_view(&event.view.nodes().collect());
+        self.join_requests.clear();
+        self.config_rejected = None;
+        if event.view.members.len() > 1 {
+            self.rejoin_delayed_until = Instant::ZERO;
+        }
+        let backoff = &mut self.rejoin_backoff;
+        lost.iter().for_each(|&id| backoff.lost(now, id, token));
+        for change in &event.changes {
+            use MembershipReason::{Killed, Left, Removed};
+            if matches!(change.reason, Left | Removed | Killed) {
+                backoff.left(change.node);
+            }
+        }
+        for id in event.view.ids().filter(|id| is_first || event.joined.contains(&id.node)) {
+            backoff.admitted(now, id);
+        }
+    }
+
+    /// This node did not run, so what it holds against others may be its own fault.
+    pub(crate) fn forgive_all(&mut self, now: Instant) {
+        self.rejoin_backoff.forgive_all(now);
+        self.data_path_failures.clear();
+    }
+
+    /// This node has another configuration, so rejections of the earlier one do not count.
+    pub(crate) const fn forget_rejections(&mut self) {
+        (self.rejected_until, self.config_rejected) = (Instant::ZERO, None);
     }
 }
 

@@ -20,6 +20,24 @@ pub(crate) struct DetectionState {
     pub ended: BTreeSet<MemberId>,
 }
 
+impl DetectionState {
+    /// This node did not run. `shift` moves a time from which it measures silence.
+    pub(crate) fn after_stall(&mut self, now: Instant, shift: impl Fn(&mut Instant)) {
+        self.silent_hubs.clear();
+        let Some(Heartbeats { hub, monitor }) = &mut self.heartbeats else { return };
+        shift(&mut monitor.last_received);
+        shift(&mut monitor.contact);
+        shift(&mut monitor.last_direct);
+        let Some(hub) = hub else { return };
+        for member in hub.members.values_mut() {
+            shift(&mut member.last_received);
+            shift(&mut member.last_direct);
+            member.unordered_since = None;
+        }
+        hub.check_at = now;
+    }
+}
+
 /// The heartbeats of one view. Each node monitors the coordinator. The coordinator is a hub, and so
 /// is a deputy that acts for it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]

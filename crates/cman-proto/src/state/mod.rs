@@ -1,6 +1,7 @@
 //! The state of the engine, with the logic that needs no other part of it.
 //!
-//! Nothing in here uses the engine. Each type has one owner among the message handlers:
+//! Nothing in here uses the engine. Each type has its owner among the message handlers; others
+//! change it only through its methods:
 //!
 //! | module | state | changed by |
 //! |---|---|---|
@@ -9,7 +10,7 @@
 //! | `hub` | the state of the members, recorded by a hub | `detector` |
 //! | `monitor` | the state of the coordinator and its deputies, recorded by a member | `detector` |
 //! | `detection` | own stalls, relays, coordinators that fell silent | `detector` |
-//! | `votes` | vote state, grants, the lease | `detector::lease`, `vote_changes` |
+//! | `votes` | vote state, grants, the lease | `detector::lease`, `vote_state`, `quorum_device` |
 //! | `device_vote` | the vote of the quorum device | `quorum_device` |
 //! | `config_update` | the configuration that this node may switch to | `reconfiguration` |
 //! | `admission` | received hellos, join requests, delayed nodes | `admission` |

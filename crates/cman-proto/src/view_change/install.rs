@@ -1,6 +1,5 @@
 //! Installing a view.
 
-use cman_quorum::VoteAgreement;
 use cman_types::{Instant, Member, MemberId, NodeId, NodeSet, View};
 use cman_wire::frame::{Change, MembershipReason, Plan, Propose};
 use core::time::Duration;
@@ -10,7 +9,7 @@ use crate::{
     engine::Engine,
     event::{Event, ViewChange},
     last_man_standing::removed_absent,
-    state::{detection::Heartbeats, hub::Hub, monitor::CoordinatorMonitor, phase::Phase},
+    state::phase::Phase,
 };
 
 impl Engine {
@@ -38,11 +37,6 @@ impl Engine {
         self.votes.device.enter_view(view.id, event.is_same_ring());
         self.install_votes(now, plan, &view, &propose.departing);
         self.ballots.pending.clear();
-        self.admission.join_requests.clear();
-        self.admission.config_rejected = None;
-        if view.members.len() > 1 {
-            self.admission.rejoin_delayed_until = Instant::ZERO;
-        }
         self.installed.wire_version = propose.wire_version;
         self.installed.at = now;
         if old.as_ref().is_none_or(|old| !old.nodes().eq(view.nodes())) {
@@ -50,15 +44,12 @@ impl Engine {
         }
         self.installed.count += 1;
 
-        self.update_rejoin_backoff(now, &event, old.as_ref());
-        let hub =
-            (view.id.coordinator == self.me()).then(|| Hub::new(now, self.me(), &view, false));
-        let mut monitor = CoordinatorMonitor::new(now, self.me(), &view);
-        monitor.reply_delay = self.random_reply_delay();
-        monitor.next_reply = now + monitor.reply_delay;
+        let lost = lost_members(&event, old.as_ref());
+        self.admission.enter_view(now, &event, old.is_none(), &lost, self.cfg.timing.token);
+        let was_coordinator = old.map(|view| view.id.coordinator);
+        self.start_heartbeats(now, &view, was_coordinator.filter(|id| lost.contains(id)));
         self.view = Some(view);
         self.phase = Phase::InView;
-        self.detection.heartbeats = Some(Heartbeats { hub, monitor });
         self.repeat_requests(now);
         self.emit(Event::View(Box::new(event)));
         self.open_stream(now);
@@ -77,30 +68,6 @@ impl Engine {
         );
     }
 
-    /// Takes over the votes that the members agreed on. The lease runs on if they can have quorum.
-    fn install_votes(&mut self, now: Instant, plan: &Plan, view: &View, departed: &NodeSet) {
-        let members: NodeSet = view.nodes().collect();
-        self.admission.merge_protection.enter_view(&members);
-        let vote_state = self.cfg.rules.after_departure(&plan.vote_state, departed);
-        self.learn_vote_state(&vote_state);
-        self.votes.rules = self.cfg.rules.with_overrides(&vote_state.overrides);
-        self.votes.agreement = VoteAgreement { members, vote_state, had_quorum: plan.had_quorum };
-        self.count_votes(now);
-        let eligible = self.votes.count.eligible;
-        self.votes.agreement.had_quorum |= eligible;
-        let all_here = self.cfg.rules.covers_all_nodes(&self.votes.agreement.members);
-        self.votes.lease.enter_view(now, eligible, all_here);
-        self.votes.grants.enter_view(now);
-    }
-
-    /// Between 4/8 and 7/8 of a heartbeat interval: replies do not arrive all at once, and they
-    /// arrive before the next heartbeat.
-    fn random_reply_delay(&mut self) -> Duration {
-        let interval = self.cfg.timing.heartbeat_interval;
-        let spread = u64::try_from((interval * 3 / 8).as_nanos()).unwrap_or(0);
-        interval / 2 + Duration::from_nanos(self.prng.below(spread))
-    }
-
     /// The members that come from the same last view as this node.
     fn lineage(&self, plan: &Plan, view: &View, old: Option<&View>) -> Vec<MemberId> {
         let Some(old) = old else { return vec![self.me()] };
@@ -108,45 +75,17 @@ impl Engine {
         let Some(ours) = ours else { return vec![self.me()] };
         view.ids().filter(|id| ours.members.contains(id.node)).collect()
     }
+}
 
-    /// The reasons in the proposal decide which nodes are delayed when they rejoin.
-    fn update_rejoin_backoff(&mut self, now: Instant, event: &ViewChange, old: Option<&View>) {
-        let was_coordinator = old.map(|view| view.id.coordinator.node);
-        let token = self.cfg.timing.token;
-        let left: NodeSet = event.left.iter().copied().collect();
-        // A node in the smaller part of a split has no reason to delay the others.
-        let larger = old.is_none_or(|old| event.view.members.len() * 2 >= old.members.len());
-        let backoff = &mut self.admission.rejoin_backoff;
-        for change in &event.changes {
-            match change.reason {
-                MembershipReason::Silent
-                | MembershipReason::Unresponsive
-                | MembershipReason::Parted
-                | MembershipReason::Lagging => {
-                    let lost = old.and_then(|old| old.member_of_node(change.node));
-                    if let Some(lost) = lost.filter(|lost| larger && left.contains(lost.id.node)) {
-                        backoff.lost(now, lost.id, token);
-                        if was_coordinator == Some(change.node) {
-                            self.detection.silent_hubs.insert(change.node, now + token * 4);
-                        }
-                    }
-                }
-                MembershipReason::Left | MembershipReason::Removed | MembershipReason::Killed => {
-                    backoff.left(change.node);
-                }
-                MembershipReason::Ended
-                | MembershipReason::Restarted
-                | MembershipReason::Joined
-                | MembershipReason::Merged => {}
-            }
-        }
-        let marked = &mut self.detection.silent_hubs;
-        marked.retain(|&node, _| event.view.member_of_node(node).is_none());
-        let is_new = |id: &MemberId| old.is_none() || event.joined.contains(&id.node);
-        for id in event.view.ids().filter(is_new) {
-            backoff.admitted(now, id);
-        }
-    }
+/// The members of the old view that went without having ended. A node in the smaller part of a
+/// split holds nothing against the others (R-81h).
+fn lost_members(event: &ViewChange, old: Option<&View>) -> Vec<MemberId> {
+    let Some(old) = old.filter(|old| event.view.members.len() * 2 >= old.members.len()) else {
+        return Vec::new();
+    };
+    let is_lost = |change: &&Change| change.reason.is_loss() && event.left.contains(&change.node);
+    let lost = event.changes.iter().filter(is_lost);
+    lost.filter_map(|change| Some(old.member_of_node(change.node)?.id)).collect()
 }
 
 /// The event for a view.
