@@ -50,8 +50,7 @@ impl Engine {
     fn consider_proposing(&mut self, now: Instant) {
         // No quorum could form here. A view would only hide nodes from those that have it (CF-06).
         let rejected = now < self.admission.rejected_until || self.is_overruled(now);
-        let listens = now < self.admission.listens_until;
-        if self.is_leaving() || rejected || listens || self.detection.stall.suspicion_paused(now) {
+        if self.is_leaving() || rejected || self.detection.stall.suspicion_paused(now) {
             return;
         }
         let Phase::Candidate(candidate) = &self.phase else { return };
@@ -130,7 +129,9 @@ impl Engine {
         let turn = timing.share(50) * u32::try_from(better).unwrap_or(u32::MAX).min(64);
         let alone = if others.is_empty() { timing.token } else { Duration::ZERO };
         let first = if is_complete { timing.share(5) } else { candidate.listen };
-        listened && now.since(candidate.since) >= first + turn + alone
+        listened
+            && now.since(candidate.since) >= first + turn + alone
+            && now >= self.admission.listens_until
     }
 
     /// Candidates with a two-way path to this node, and their preferences. R-125.
