@@ -5,6 +5,8 @@ use cman_wire::frame::{Change, FlushReply, MembershipReason, Plan, Propose};
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::throttle::Throttle;
+
 /// Ballots outside the one under way.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct BallotState {
@@ -12,6 +14,8 @@ pub(crate) struct BallotState {
     pub promised: Option<ViewId>,
     /// Ballots that this node confirmed since it last installed a view.
     pub pending: Vec<PendingView>,
+    /// Members to which the install of this view was sent again lately.
+    pub late_installs: Throttle<NodeId>,
 }
 
 /// A ballot that this node confirmed: it holds all messages of the plan. The proposer may have

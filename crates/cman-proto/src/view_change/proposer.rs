@@ -399,7 +399,7 @@ impl Engine {
         }
         self.record_sign(now, &from);
         let pause = self.resend_after();
-        if self.admission.replies.allows(now, from.node, pause) {
+        if self.ballots.late_installs.allows(now, from.node, pause) {
             // The member did not receive the installation.
             self.send(from, Frame::Install(Install { ballot: status.ballot }));
         }
