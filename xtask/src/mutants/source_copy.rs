@@ -15,6 +15,9 @@ use std::{
 /// The name of the cargo profile, and of its directory.
 const PROFILE: &str = "mutants";
 
+/// With how many seeds a scenario is played. Each change of the protocol changes what a seed does.
+const SCENARIO_SEEDS: u32 = 40;
+
 /// A copy of the sources with a build directory that stays, so that each mutant compiles only what
 /// it changes.
 #[derive(Debug)]
@@ -140,9 +143,11 @@ impl SourceCopy {
     }
 
     fn run_scenarios(&self, mutant: &Mutant) -> Result<Option<Catch>> {
-        for scenario in &mutant.scenarios {
-            let (name, seed) = scenario.split_once('/').unwrap_or((scenario, "1"));
-            let arguments = ["scenario", "--json", "--seed", seed, name];
+        let named = mutant.scenarios.iter().map(|text| text.split_once('/').unwrap_or((text, "1")));
+        let as_named = named.clone().map(|(name, seed)| (name, seed.to_owned()));
+        let with_seed = |seed: u32| named.clone().map(move |(name, _)| (name, seed.to_string()));
+        for (name, seed) in as_named.chain((2..=SCENARIO_SEEDS).flat_map(with_seed)) {
+            let arguments = ["scenario", "--json", "--seed", &seed, name];
             let Some(report) = self.run_program(&self.mutated(), &arguments)? else { continue };
             if self.run_program(&self.original, &arguments)?.is_none() {
                 let catch = scenario_catch(&report)
