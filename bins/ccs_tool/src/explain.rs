@@ -21,19 +21,20 @@ use serde_json::{Value, json};
 ///
 /// # Errors
 /// The configuration cannot be used, or an option names an unknown node.
-pub(crate) fn run(cluster: &Cluster, args: &Explain) -> Result<Answer, Failure> {
+pub(crate) fn run(cluster: &Cluster, args: &Explain, json: bool) -> Result<Answer, Failure> {
     let file = files::named_or_present(cluster, args.file.as_deref())?;
     let parsed = cman_config::parse(file.name(), file.bytes())?;
     let running = if args.file.is_none() { cluster.membership() } else { None };
     let electorate = Electorate::new(&parsed, running.as_ref());
     let config = &parsed.config;
     let question = Question::new(config, args, &electorate)?;
-    let text = match &question {
-        Some(question) => question.text(config, &electorate),
-        None => summary(config, &electorate, running.is_some()),
+    // Only one form is made: counting the losses that thousands of nodes survive takes seconds.
+    let answer = match &question {
+        _ if json => Answer::new("", as_json(file.name(), config, &electorate, question.as_ref())),
+        Some(question) => Answer::text(question.text(config, &electorate)),
+        None => Answer::text(summary(config, &electorate, running.is_some())),
     };
-    let json = as_json(file.name(), config, &electorate, question.as_ref());
-    Ok(Answer::new(text, json).with_verdict(question.is_none_or(|question| question.survives())))
+    Ok(answer.with_verdict(question.is_none_or(|question| question.survives())))
 }
 
 /// What the cluster survives in general.

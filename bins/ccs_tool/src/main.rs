@@ -61,13 +61,13 @@ fn run(args: &[OsString]) -> Result<u8, Failure> {
     match arguments::read(args) {
         Ok(Cli { command, run_dir, json }) => {
             let cluster = Cluster::new(run_dir, cli::configuration(), PROGRAM);
-            execute(&command, &cluster)?.print(json)
+            execute(&command, &cluster, json)?.print(json)
         }
         Err(error) => usage(&error, FAILED),
     }
 }
 
-fn execute(command: &Command, cluster: &Cluster) -> Result<Answer, Failure> {
+fn execute(command: &Command, cluster: &Cluster, json: bool) -> Result<Answer, Failure> {
     match command {
         Command::Check { file } => check::run(file),
         Command::Create(args) => create::run(args),
@@ -89,7 +89,7 @@ fn execute(command: &Command, cluster: &Cluster) -> Result<Answer, Failure> {
         Command::Diff(args) => compare::run(cluster, args),
         Command::Query(args) => query::run(cluster, args),
         Command::Convert(args) => convert::run(cluster, args),
-        Command::Explain(args) => explain::run(cluster, args),
+        Command::Explain(args) => explain::run(cluster, args, json),
         Command::Completions { shell } => Ok(Answer::text(arguments::completions::<Cli>(*shell))),
     }
 }
