@@ -127,14 +127,14 @@ impl Engine {
     }
 
     /// Passes a frame to its handler, if its sender is a configured node and its epoch is
-    /// plausible. The hellos of other nodes matter, too.
+    /// plausible. What other nodes say about their configuration matters, too.
     pub(crate) fn dispatch(&mut self, now: Instant, from: MemberId, via: Via, frame: Frame) {
         // Another node with this node's id may reject this one, and nothing else.
         let is_other = from.node != self.me().node || matches!(frame, Frame::Reject(_));
         // A member that is not configured any more still leaves (CF-04).
         let is_known = self.takes_part(from.node)
             || self.is_member(&from)
-            || matches!(frame, Frame::Hello(_) | Frame::Configuration(_));
+            || matches!(frame, Frame::Hello(_) | Frame::Configuration(_) | Frame::Reject(_));
         let newest = frame.highest_epoch();
         let epoch_max = Epoch::MAX.min(self.durable.epoch_seen.plus(EPOCH_LEAP));
         if matches!(self.phase, Phase::Ended) || !(is_known && is_other) || newest > epoch_max {

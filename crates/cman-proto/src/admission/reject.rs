@@ -171,9 +171,8 @@ impl Engine {
             && reject.quorate
             && reject.ours == self.cfg.id.version
             && !self.cfg.is_configured(self.me().node);
-        // A node that is not configured here rejects this one only by a preferred configuration.
-        let is_removed = || reject.reason == RejectReason::NotConfigured && self.is_overruled(now);
-        if !self.takes_part(from.node) && from.node != self.me().node && !is_removed() {
+        // A node that is not configured here holds this one back, and cannot end it.
+        if !self.takes_part(from.node) && from.node != self.me().node {
             return;
         }
         if reject.reason == RejectReason::Disallowed {

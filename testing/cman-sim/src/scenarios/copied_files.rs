@@ -240,16 +240,16 @@ fn known_to_a_member(world: &mut World) -> Check {
     expect(world, all_claim(world, &[2, 3]), "the new nodes have quorum")
 }
 
-/// n3 and n4 have quorum, and refuse n1, whose file names n1 to n3. Then nothing of them arrives
+/// n3 and n4 have quorum, and refuse n1, whose file names n1 and n2. Then nothing of them arrives
 /// for less than the time to the next refusal, and n2 starts with a file between the two.
 fn file_after_a_refusal(world: &mut World) -> Check {
     start_new_nodes(world, true)?;
-    let old = multicast_file(world, 1, &[0, 1, 2]);
+    let old = multicast_file(world, 1, &[0, 1]);
     start_with(world, old, &[0]);
     world.run_for(token(world))?;
     split(world, &[0, 1]);
     world.run_for(token(world) * 3)?;
-    let between = multicast_file(world, 2, &[0, 1, 2]);
+    let between = multicast_file(world, 2, &[0, 1]);
     start_with(world, between, &[1]);
     world.run_for(token(world) * 3)?;
     expect(world, !all_claim(world, &[0]), "the old nodes have no quorum")
