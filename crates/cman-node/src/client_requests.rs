@@ -8,6 +8,7 @@ use cman_services::{
 };
 use cman_types::{ConfigId, Instant, NodeId};
 use cman_wire::frame::{Change, MembershipReason};
+use tracing::debug;
 
 use crate::{node::Node, output::Event};
 
@@ -65,6 +66,7 @@ impl Node {
         self.report_quorum(now);
         // During a sync all members would have to hold back the message.
         if request.is_message() && self.services.is_syncing() {
+            debug!("holds back the message of a client: the members still exchange their state");
             self.queue_ready_wanted = true;
             return Err(Refused::Full);
         }

@@ -20,6 +20,7 @@ use cman_wire::frame::DataProbe;
 use core::time::Duration;
 use path::Path;
 use std::collections::BTreeMap;
+use tracing::debug;
 
 pub use path::PathStatus;
 pub use size_search::SizeLimit;
@@ -152,7 +153,13 @@ impl Paths {
                     });
                 }
             }
+            let chosen = node.chosen;
             node.choose(now, self.links.passive && is_member);
+            match node.chosen {
+                same if same == chosen => {}
+                Some(link) => debug!("sends messages to node {id} on link {link}: it is good"),
+                None => debug!("sends messages to node {id} on all links: none of them is good"),
+            }
             self.nodes.insert(id, node);
         }
         let spacing = 1 + u32::try_from(self.nodes.len()).unwrap_or(u32::MAX) / NODES_PER_INTERVAL;

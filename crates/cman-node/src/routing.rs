@@ -4,6 +4,7 @@ use cman_proto::To;
 use cman_types::{MemberId, NodeId};
 use cman_wire::Frame;
 use core::net::SocketAddr;
+use tracing::debug;
 
 use crate::{input::Lane, node::Node, output::Destination};
 
@@ -47,6 +48,8 @@ impl Node {
                     let probe = matches!(frame, Frame::DataProbe(_));
                     let to = if probe { Destination::DataPort } else { Destination::Unicast };
                     put(to(address), frame);
+                } else {
+                    debug!("sends nothing to node {} directly: its address is unknown", id.node);
                 }
             }
             To::Peer(node) => {

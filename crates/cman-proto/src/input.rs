@@ -6,6 +6,7 @@
 use cman_types::{Epoch, Instant, MemberId, VoteVersion};
 use cman_wire::Frame;
 use core::{net::SocketAddr, time::Duration};
+use tracing::debug;
 
 use crate::{
     engine::Engine,
@@ -137,8 +138,11 @@ impl Engine {
             || matches!(frame, Frame::Hello(_) | Frame::Configuration(_) | Frame::Reject(_));
         let newest = frame.highest_epoch();
         let epoch_max = Epoch::MAX.min(self.durable.epoch_seen.plus(EPOCH_LEAP));
-        if matches!(self.phase, Phase::Ended) || !(is_known && is_other) || newest > epoch_max {
+        if matches!(self.phase, Phase::Ended) || !(is_known && is_other) {
             return;
+        }
+        if newest > epoch_max {
+            return debug!("ignores a frame of node {}: epoch {newest} is implausible", from.node);
         }
         match frame {
             Frame::Heartbeat(heartbeat) => self.on_heartbeat(now, from, via, &heartbeat),

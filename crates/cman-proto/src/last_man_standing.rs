@@ -5,6 +5,7 @@
 
 use cman_types::{Instant, NodeSet};
 use cman_wire::frame::Propose;
+use tracing::debug;
 
 use crate::{engine::Engine, state::ballots::ProposalDraft};
 
@@ -27,6 +28,7 @@ impl Engine {
         };
         let removing: NodeSet = rules.votes.keys().copied().filter(is_expected).collect();
         if !removing.is_empty() {
+            debug!("wants to expect the votes of {removing:?} no longer: absent for {window:?}");
             self.change_votes(now, ProposalDraft { removing, ..ProposalDraft::default() });
         }
     }

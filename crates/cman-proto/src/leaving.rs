@@ -1,5 +1,4 @@
-//! Members leave cleanly: at their own request, or because an administrator kills them (R-78,
-//!
+//! Members leave cleanly: at their own request, or because an administrator kills them.
 //!
 //! The coordinator also evicts silent members (`detector::hub`) and lagging ones (`messages`).
 

@@ -9,6 +9,7 @@ use cman_wire::{
 };
 use core::time::Duration;
 use std::collections::BTreeSet;
+use tracing::debug;
 
 use crate::{
     engine::Engine,
@@ -64,8 +65,9 @@ impl Engine {
         // The snapshot of a member may be here, behind a safe message that waits for another one.
         // Then that other member is evicted (R-56o).
         if self.messages.stream_mut().is_some_and(|stream| stream.waits_for_stability()) {
-            return;
+            return debug!("does not evict {nodes:?}: their state may wait behind a safe message");
         }
+        debug!("the state of the services of {nodes:?} did not arrive in time");
         let members = self.view.iter().flat_map(|view| view.ids());
         let evicted = members.filter(|id| nodes.contains(id.node)).collect();
         self.evict_or_give_up(now, &evicted);
@@ -149,6 +151,7 @@ impl Engine {
         if evicted.is_empty() {
             return;
         }
+        debug!("messages are held up by {evicted:?}");
         let rules = &self.votes.rules;
         let stays = self.view.iter().flat_map(|view| view.ids()).filter(|id| !evicted.contains(id));
         let votes_staying = rules.sum(stays.map(|id| id.node));
@@ -213,8 +216,7 @@ impl Engine {
 
     // --- the end of a view ------------------------------------------------------------------
 
-    /// The view has ended: the stream sends, orders and delivers nothing in it any more (R-22,
-    ///
+    /// The view has ended: the stream sends, orders and delivers nothing in it any more.
     pub(crate) fn freeze_stream(&mut self) {
         // Messages that are ready belong to the time before the freeze.
         self.drain_stream();

@@ -46,6 +46,7 @@ impl Engine {
         if counted == self.votes.count.device || self.view.is_none() {
             return;
         }
+        debug!("the quorum device counts {counted} votes now, not {}", self.votes.count.device);
         if self.is_leaving() {
             // It may have given up its lease already, and must not get another one.
             let next = self.cfg.rules.evaluate(&self.votes.agreement, counted);

@@ -167,6 +167,8 @@ impl Engine {
             // way to the disk before the configuration.
             self.learn_vote_state(vote_state);
             self.receive_config(configuration, true);
+        } else {
+            debug!("does not take over version {}: it is not preferred, or unusable", id.version);
         }
     }
 

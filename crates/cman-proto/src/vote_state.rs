@@ -3,6 +3,7 @@
 use cman_quorum::VoteAgreement;
 use cman_types::{Instant, NodeId, NodeSet, View, VoteState};
 use cman_wire::frame::Plan;
+use tracing::debug;
 
 use crate::{engine::Engine, state::phase::Phase};
 
@@ -75,6 +76,7 @@ impl Engine {
         if !votes.count.eligible || votes.count.is_change_complete() {
             return;
         }
+        debug!("counts votes in the new way alone: a majority by the old way knows of it");
         votes.count.majorities.truncate(1);
         let vote_state = self.cfg.rules.complete(&votes.agreement.vote_state);
         votes.agreement.vote_state = vote_state.clone();

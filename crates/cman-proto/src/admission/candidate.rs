@@ -49,8 +49,14 @@ impl Engine {
     /// Decides whether to propose now.
     fn consider_proposing(&mut self, now: Instant) {
         // No quorum could form here. A view would only hide nodes from those that have it (CF-06).
-        let rejected = now < self.admission.rejected_until || self.is_overruled(now);
-        if self.is_leaving() || rejected || self.detection.stall.suspicion_paused(now) {
+        if self.is_overruled(now) {
+            return debug!("proposes nothing: another node has a preferred configuration");
+        }
+        if now < self.admission.rejected_until {
+            let left = self.admission.rejected_until.since(now);
+            return debug!("proposes nothing for {left:?}: another node has rejected it");
+        }
+        if self.is_leaving() || self.detection.stall.suspicion_paused(now) {
             return;
         }
         let Phase::Candidate(candidate) = &self.phase else { return };

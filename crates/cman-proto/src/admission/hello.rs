@@ -148,7 +148,9 @@ impl Engine {
             return self.forward_hello(now, from, via, hello);
         }
         let compatible = self.is_compatible(&hello);
-        if compatible && !self.is_duplicate_node(now, &from) {
+        if self.is_duplicate_node(now, &from) {
+            debug!("ignores a hello: another node {} sends some from another address", from.node);
+        } else if compatible {
             let at = self.detection.stall.evidence_time(now);
             let received = ReceivedHello { from, hello: hello.clone(), at };
             self.admission.hellos.insert(from.node, received);

@@ -1,6 +1,6 @@
 //! The coordinator answers join requests of nodes and of foreign views.
 
-use cman_types::{Instant, Member, MemberId, NodeSet};
+use cman_types::{Instant, Member, MemberId, NodeId, NodeSet};
 use cman_wire::frame::{Hello, HelloKind, MembershipReason, RejectReason};
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -56,7 +56,8 @@ impl Engine {
             return true;
         }
         if known_at.port() == 0 {
-            return false; // The member was only reached through relays: its address is unknown.
+            debug!("does not replace node {} yet: only relays know its old address", from.node);
+            return false;
         }
         let window = self.cfg.timing.heartbeat_interval * 3;
         let replies = self
@@ -66,6 +67,8 @@ impl Engine {
         if replies {
             let reason = RejectReason::DuplicateNode;
             self.reject(now, *from, reason, (0, 0), Some(known_at), Duration::ZERO);
+        } else {
+            debug!("does not replace node {} yet: the one at {known_at} may be alive", from.node);
         }
         false
     }
@@ -111,6 +114,7 @@ impl Engine {
         if preference(&me, &self.make_hello(now)) > preference(&from, hello) {
             self.add_join_request(now, from, hello, Joiner::View(None));
         } else {
+            debug!("does not admit the view of node {}: it is preferred to this one", from.node);
             let soon = now + self.cfg.timing.heartbeat_interval / 4;
             if let Some(hub) = self.hub_mut() {
                 hub.next_hello = hub.next_hello.min(soon);
@@ -141,9 +145,11 @@ impl Engine {
         if joining.is_empty() || (now < batch_end && !self.would_be_complete(&joining)) {
             return;
         }
-        if self.is_member_late(now, &joining) {
-            debug!("admits {joining:?} later: nothing came from a member for 0.4 tokens");
-        } else if !self.detection.stall.suspicion_paused(now) {
+        if let Some((late, silent)) = self.late_member(now, &joining) {
+            debug!("admits {joining:?} later: nothing came from node {late} for {silent:?}");
+        } else if self.detection.stall.suspicion_paused(now) {
+            debug!("admits {joining:?} later: this node has just been stalled");
+        } else {
             self.admit(now, &joining);
         }
     }
@@ -165,12 +171,17 @@ impl Engine {
         self.cfg.rules.covers_all_nodes(&nodes)
     }
 
-    /// Whether a member is late that does not rejoin and is not replaced. A ballot with it would
-    /// probably fail.
-    fn is_member_late(&self, now: Instant, joining: &BTreeSet<MemberId>) -> bool {
+    /// A late member that does not rejoin and is not replaced, and for how long it is silent. A
+    /// ballot with it would probably fail.
+    fn late_member(
+        &self,
+        now: Instant,
+        joining: &BTreeSet<MemberId>,
+    ) -> Option<(NodeId, Duration)> {
         let limit = now.before(self.cfg.timing.share(40));
         let rejoins = |id: &MemberId| joining.iter().any(|other| other.node == id.node);
-        self.hub().is_some_and(|hub| hub.silent_since(limit).any(|(id, _)| !rejoins(id)))
+        let (id, member) = self.hub()?.silent_since(limit).find(|(id, _)| !rejoins(id))?;
+        Some((id.node, now.since(member.last_received)))
     }
 
     /// Proposes the view with the joining nodes.

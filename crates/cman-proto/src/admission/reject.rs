@@ -6,6 +6,7 @@ use cman_wire::{
     frame::{Hello, Reject, RejectReason},
 };
 use core::{cmp::Ordering, net::SocketAddr, time::Duration};
+use tracing::debug;
 
 use crate::{
     engine::Engine,
@@ -164,6 +165,7 @@ impl Engine {
         );
         if reject.quorate && of_config {
             let (by, own, version) = (from.node, self.cfg.id, reject.ours);
+            debug!("helps to form no quorum: node {by} has one by version {version}");
             self.admission.config_refusal = Some(ConfigRefusal { by, own, version, at: now });
         }
         // This node missed the end of the change that removed it (CF-04).
@@ -180,7 +182,7 @@ impl Engine {
             return;
         }
         if self.is_quorate(now) && !reject.quorate {
-            return; // The other one gives way.
+            return debug!("ignores a rejection: node {} has no quorum, and gives way", from.node);
         }
         if reject.reason == RejectReason::RejoinDelayed {
             self.admission.rejoin_delayed_until = now + reject.retry_after;

@@ -28,7 +28,7 @@ impl Engine {
         // with another configuration would not notice a new quorum.
         let is_over = now.since(self.votes.lease.end()) > self.cfg.timing.lease;
         if self.acts_as_hub() && is_over {
-            return;
+            return debug!("gives no lease: a deputy keeps quorum, and this one has lost it");
         }
         let own_grant = self.may_grant(now);
         let (me, timing, votes) = (self.me(), self.cfg.timing, &mut self.votes);

@@ -192,7 +192,7 @@ impl Engine {
         }
         let limit = self.detection.stall.silence_limit(now, &timing) + timing.share(DEPUTY_TIMEOUT);
         if silent < limit && self.other_deputy_acts(now, timing.share(DEPUTY_TIMEOUT)) {
-            return;
+            return debug!("no contact since {silent:?}: waits for the proposal of the deputy");
         }
         self.notice(now, coordinator.node, Notice::CoordinatorLost(coordinator.node));
         self.detection.silent_hubs.insert(coordinator.node, now + timing.token * 4);
@@ -234,10 +234,14 @@ impl Engine {
     pub(super) fn send_heartbeat_reply(&mut self, now: Instant, hub: MemberId, urgent: bool) {
         let Some(view) = self.view.as_ref().map(|view| view.id) else { return };
         if !self.renews_with(&hub) {
-            return;
+            return debug!("does not reply to node {}: a ballot leaves it out", hub.node);
         }
         let (may_grant, excludes) = (self.may_grant(now), self.excluded_by_ballots());
         let (timing, stall) = (self.cfg.timing, self.own_stall_delay(now));
+        if !may_grant {
+            let left = self.votes.lease.wait_until().since(now);
+            debug!("grants nothing: another side may have quorum, or an old promise for {left:?}");
+        }
         let Some(heartbeats) = self.heartbeats_mut() else { return };
         let state = heartbeats.monitor.hubs.get_mut(&hub);
         let ((heartbeat, repeat), received, multicast, unicast) = match state {
@@ -305,6 +309,8 @@ impl Engine {
         if give_up {
             let why = "a member of this view is in a newer one";
             self.become_candidate(now, self.cfg.timing.share(25), why);
+        } else if self.is_member(&from) {
+            debug!("stays in its view: node {} may have continued alone", from.node);
         }
     }
 

@@ -333,7 +333,7 @@ impl Engine {
         let timeout = self.cfg.timing.token;
         let Phase::Frozen(Frozen { propose, .. }) = &self.phase else { return };
         if propose.config != self.cfg.id {
-            // An earlier view, installed meanwhile, switched the configuration.
+            debug!("proposes again: an earlier view has switched the configuration meanwhile");
             return self.propose_again(now, &BTreeSet::new(), MembershipReason::Parted);
         }
         let Propose { departing, removing, vote_change, configuration, .. } = propose;
@@ -421,6 +421,7 @@ impl Engine {
             return;
         }
         *fewest = missing;
+        debug!("node {} gets more time: it lacks only {missing} units now", from.node);
         proposer.deadline = (now + token).min(latest);
         let Some(plan) = proposer.plan.clone() else { return };
         let propose = propose.clone();
@@ -567,8 +568,7 @@ impl Engine {
         let mut removing: NodeSet =
             propose.removing.iter().filter(|&node| departing.contains(node)).collect();
         if !excluded.is_empty() && !removing.is_empty() {
-            // An excluded member may hold a lease. The expected votes are reduced when it has
-            // ended.
+            debug!("{removing:?} give up their votes later: an excluded member may hold a lease");
             changes.0.retain(|change| !departing.contains(change.node));
             departing = NodeSet::new();
             removing = NodeSet::new();
