@@ -2,11 +2,11 @@
 
 use crate::{
     agent::Outcome,
+    agent_runs::Work,
     claim::Claim,
     plan::{self, Step},
     record::Fencing,
     report::StepReport,
-    work::Work,
 };
 use cman_cli::Failure;
 use cman_client::{Connection, connection::REPLY_TIMEOUT};

@@ -6,13 +6,13 @@
 //! | [`agent_options`] | options on standard input: this program as a fence agent |
 //! | [`target`] | the configuration, and the node to fence |
 //! | [`plan`] | decides in which order a method uses its devices, without I/O |
-//! | [`work`] | runs an agent for a device, and reports it |
+//! | [`agent_runs`] | runs an agent for a device, and reports it |
 //! | [`fence`], [`unfence`], [`status`] | one module for each request |
 //! | [`agent`], [`signals`], [`time_limit`] | run an agent, and end it |
 //! | [`description`], [`printed`] | the metadata and the output of an agent |
 //! | [`record`] | reports a fencing to the daemon |
 //! | [`claim`] | no two programs fence a node at the same time |
-//! | [`watch`] | fences lost nodes without a request |
+//! | [`automatic`] | fences lost nodes without a request |
 //! | [`afterwards`] | what is left to do when this program has ended as an agent |
 //! | [`report`], [`messages`] | results and messages |
 #![forbid(unsafe_code)]
@@ -20,6 +20,8 @@
 mod afterwards;
 mod agent;
 mod agent_options;
+mod agent_runs;
+mod automatic;
 mod claim;
 mod cli;
 mod description;
@@ -36,10 +38,9 @@ mod target;
 mod test_support;
 mod time_limit;
 mod unfence;
-mod watch;
-mod work;
 
 use agent_options::Request;
+use agent_runs::Work;
 use cli::Cli;
 use cman_cli::{Failure, arguments, print};
 use cman_client::Connection;
@@ -53,7 +54,6 @@ use std::{
     process::ExitCode,
 };
 use target::{Prefer, Target};
-use work::Work;
 
 fn main() -> ExitCode {
     let args: Vec<OsString> = std::env::args_os().collect();
@@ -71,7 +71,7 @@ fn main() -> ExitCode {
     }
     let (json, messages) = (cli.json, Messages { print: !cli.json, log: is_agent });
     if cli.automatic {
-        let ended = watch::run(&cli, &messages);
+        let ended = automatic::run(&cli, &messages);
         return exit_code(&ended.inspect_err(|failure| messages.write(&failure.to_string())));
     }
     let request = if is_agent { agent_options::of_caller(cli) } else { Ok(Request::Node(cli)) };

@@ -2,8 +2,8 @@
 
 use crate::{
     agent::{Outcome, is_installed, missing},
+    agent_runs::Work,
     report::StepReport,
-    work::Work,
 };
 use cman_cli::Failure;
 use cman_config::{FenceDevice, FenceMethod};

@@ -1,6 +1,6 @@
 //! Gives a node access again after it was fenced.
 
-use crate::{report::StepReport, work::Work};
+use crate::{agent_runs::Work, report::StepReport};
 use cman_cli::Failure;
 use std::time::Duration;
 

@@ -31,12 +31,15 @@ pub struct ClusterKey {
 #[non_exhaustive]
 pub enum KeyError {
     /// The file is empty.
-    #[error("the key file is empty; make a key with `cman_tool keygen` and copy it to all nodes")]
+    #[error(
+        "the key file is empty; make a key with `cman_tool keygen` on the first node, and invite \
+         the others with `cman_tool invite`"
+    )]
     Empty,
     /// The file does not begin like a key file.
     #[error(
         "this is not a cman key file: it must begin with `cman-key-1 `; make one with `cman_tool \
-         keygen` and copy it to all nodes"
+         keygen` on the first node, and invite the others with `cman_tool invite`"
     )]
     NotAKey,
     /// The file has a later format.

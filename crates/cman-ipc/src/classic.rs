@@ -9,8 +9,8 @@ use bytes::Bytes;
 use cman_types::{BarrierName, NodeId};
 use serde::{Deserialize, Serialize};
 
-/// The longest payload of a message to a port, in bytes.
-pub const PORT_MESSAGE_MAX: usize = 1492;
+pub use cman_types::message_sizes::PORT_MESSAGE_MAX;
+
 /// The longest name of a quorum device, in bytes.
 pub const DEVICE_NAME_MAX: usize = 255;
 /// The longest name of a fence agent, in bytes.

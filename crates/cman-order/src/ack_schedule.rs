@@ -1,6 +1,6 @@
 //! Decides when a member acknowledges to the coordinator what it holds. R-54o.
 
-use crate::{backoff::Backoff, message_limits::WINDOW_BYTES, setup::Setup};
+use crate::{backoff::Backoff, setup::Setup, stream_limits::WINDOW_BYTES};
 use cman_types::Instant;
 use core::time::Duration;
 

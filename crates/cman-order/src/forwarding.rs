@@ -2,7 +2,7 @@
 //! down. Members that hold such units forward one of them to the coordinator, which then requests
 //! the others.
 
-use crate::{backoff::wait_after, message_limits::FORWARD_WAIT, store::Store};
+use crate::{backoff::wait_after, store::Store, stream_limits::FORWARD_WAIT};
 use cman_types::Instant;
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};

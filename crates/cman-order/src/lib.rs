@@ -27,7 +27,7 @@
 //! | `delivery`, `reassembly` | units back to messages, in sequence |
 //! | `recovery`, `ranges` | how the sequence of a view ends |
 //! | `stream` | combines all of these |
-//! | `message_limits`, `setup`, `backoff` | limits and intervals, with their reasons |
+//! | `stream_limits`, `setup`, `backoff` | limits and intervals, with their reasons |
 //!
 //! # Invariants
 //!
@@ -77,7 +77,6 @@ mod delivery;
 mod forwarding;
 mod fragment;
 mod fragmenter;
-pub mod message_limits;
 mod peers;
 mod queue;
 mod ranges;
@@ -91,6 +90,7 @@ mod setup;
 mod stats;
 mod store;
 mod stream;
+pub mod stream_limits;
 mod tail_relay;
 mod unit_requests;
 mod units;

@@ -1,6 +1,6 @@
 //! The send queue of this node.
 
-use crate::message_limits::{MESSAGE_BYTES_MAX, MESSAGE_OVERHEAD, QUEUE_BYTES_MAX};
+use crate::stream_limits::{MESSAGE_BYTES_MAX, MESSAGE_OVERHEAD, QUEUE_BYTES_MAX};
 use bytes::Bytes;
 use core::fmt;
 use std::collections::VecDeque;

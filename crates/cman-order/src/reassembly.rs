@@ -2,8 +2,8 @@
 
 use crate::{
     fragment::fragments,
-    message_limits::{MESSAGE_BYTES_MAX, ROOM_BYTES_MIN},
     queue::Message,
+    stream_limits::{MESSAGE_BYTES_MAX, ROOM_BYTES_MIN},
 };
 use bytes::Bytes;
 

@@ -2,9 +2,9 @@
 
 use crate::{
     backoff::Backoff,
-    message_limits::{ORDER_WAIT, REORDER_WAIT, RESPONSE_WAIT},
     peers::Peers,
     store::Store,
+    stream_limits::{ORDER_WAIT, REORDER_WAIT, RESPONSE_WAIT},
 };
 use cman_types::{Instant, Prng};
 use core::time::Duration;

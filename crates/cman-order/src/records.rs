@@ -1,6 +1,6 @@
 //! Order records: they assign sequence numbers to units.
 
-use crate::message_limits::{RUNS_BEYOND_GAP_MAX, STORE_RUNS_MAX};
+use crate::stream_limits::{RUNS_BEYOND_GAP_MAX, STORE_RUNS_MAX};
 use cman_wire::frame::{OrderRecord, Run};
 use std::collections::{BTreeMap, VecDeque};
 

@@ -1,9 +1,9 @@
 //! Computes how the sequence of a view ends: R-25, as a pure function of the members' holdings.
 
 use crate::{
-    message_limits::UNITS_AHEAD_MAX,
     ranges::Ranges,
     records::{is_valid, last_sequence, last_unit, skip_units, up_to},
+    stream_limits::UNITS_AHEAD_MAX,
 };
 use cman_wire::frame::{Holdings, OrderRecord, Run};
 use std::collections::{BTreeMap, BTreeSet};

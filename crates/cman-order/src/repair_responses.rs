@@ -1,11 +1,11 @@
 //! Responses to repair requests, limited in rate. R-51o.
 
 use crate::{
-    message_limits::{
+    store::Store,
+    stream_limits::{
         MULTICAST_REPAIR_PERIOD, MULTICAST_REPAIR_REQUESTS, RESPONSE_FRAMES_MAX, RESPONSE_PERIOD,
         RESPONSE_UNITS_MAX,
     },
-    store::Store,
 };
 use cman_types::Instant;
 use cman_wire::frame::Run;

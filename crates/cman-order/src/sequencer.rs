@@ -2,10 +2,10 @@
 
 use crate::{
     backoff::Backoff,
-    message_limits::{FLOW_UPDATE_UNITS, ORDER_WAIT, REMINDERS_MAX, SLOW_AFTER},
     records::Added,
     setup::Setup,
     store::Store,
+    stream_limits::{FLOW_UPDATE_UNITS, ORDER_WAIT, REMINDERS_MAX, SLOW_AFTER},
 };
 use cman_types::Instant;
 use cman_wire::frame::{OrderRecord, Run};

@@ -1,6 +1,6 @@
 //! The parameters of a stream, and what follows from them.
 
-use crate::message_limits::{ACK_INTERVAL_MIN, ACK_SPACING, ORDER_RUNS_MAX};
+use crate::stream_limits::{ACK_INTERVAL_MIN, ACK_SPACING, ORDER_RUNS_MAX};
 use cman_types::ViewId;
 use core::time::Duration;
 

@@ -1,11 +1,11 @@
 //! Stores the units of a view and their order records.
 
 use crate::{
-    message_limits::{
+    records::{Added, Cursor, OrderRecords, up_to},
+    stream_limits::{
         RANGES_REPORTED_MAX, REPAIR_BYTES_MAX, REPAIR_RUNS_MAX, STORE_BYTES_MAX, UNIT_BYTES_MAX,
         UNIT_OVERHEAD,
     },
-    records::{Added, Cursor, OrderRecords, up_to},
     units::{Inserted, Units},
 };
 use bytes::Bytes;
@@ -164,10 +164,10 @@ pub(crate) const fn memory_cost(size: usize) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::message_limits::{RECEIVE_WINDOW, STORE_RUNS_MAX};
+    use crate::stream_limits::{RECEIVE_WINDOW, STORE_RUNS_MAX};
     use cman_types::{Epoch, Incarnation, MemberId, NodeId, Salt, ViewId, VoteState};
     use cman_wire::{
-        Frame, MESSAGE_MAX, codec,
+        FRAME_BODY_MAX, Frame, codec,
         frame::{FlushReply, Run},
     };
 
@@ -247,7 +247,7 @@ mod tests {
                 "{sender}: all that is contiguous"
             );
         }
-        assert!(size(holdings) < MESSAGE_MAX * 3 / 4);
+        assert!(size(holdings) < FRAME_BODY_MAX * 3 / 4);
     }
 
     fn size(holdings: Holdings) -> usize {

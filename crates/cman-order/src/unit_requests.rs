@@ -2,9 +2,9 @@
 
 use crate::{
     backoff::wait_after,
-    message_limits::{GAP_UNITS_MAX, OUTSTANDING_MAX, RESPONSE_WAIT},
     peers::Peers,
     store::Store,
+    stream_limits::{GAP_UNITS_MAX, OUTSTANDING_MAX, RESPONSE_WAIT},
 };
 use cman_types::{Instant, Prng};
 use core::time::Duration;

@@ -1,6 +1,6 @@
 //! The units of one sender.
 
-use crate::message_limits::RECEIVE_WINDOW;
+use crate::stream_limits::RECEIVE_WINDOW;
 use bytes::Bytes;
 use std::collections::VecDeque;
 

@@ -1,9 +1,9 @@
 //! Flow control: how much a sender may have in flight. R-55o.
 
 use crate::{
-    message_limits::{SENDER_ACTIVE_FOR, SENDER_COUNT_PERIOD, WINDOW_BYTES, WINDOW_UNITS_MIN},
     records::Cursor,
     store::{Store, memory_cost},
+    stream_limits::{SENDER_ACTIVE_FOR, SENDER_COUNT_PERIOD, WINDOW_BYTES, WINDOW_UNITS_MIN},
 };
 use cman_types::Instant;
 

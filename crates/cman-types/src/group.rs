@@ -4,8 +4,7 @@ use crate::NodeId;
 use core::{borrow::Borrow, error::Error, fmt};
 use std::sync::Arc;
 
-/// Longest message to a group, in bytes.
-pub const GROUP_MESSAGE_MAX: usize = 4 << 20;
+pub use crate::message_sizes::GROUP_MESSAGE_MAX;
 
 /// The name of a group: any bytes, up to [`GroupName::SIZE_MAX`] of them. Two names are the same
 /// if all bytes are; a name with a zero at its end differs from the one without. Clones share the

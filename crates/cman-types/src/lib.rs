@@ -19,6 +19,7 @@
 //! | [`hash`] | a hash that is the same in every build |
 //! | [`secret`] | which settings no output shows |
 //! | [`prng`] | the seeded generator of random numbers |
+//! | [`message_sizes`] | how large the message of a program may be |
 //! | [`limits`] | limits of the whole product |
 #![forbid(unsafe_code)]
 
@@ -28,6 +29,7 @@ pub mod group;
 pub mod hash;
 pub mod limits;
 pub mod majority;
+pub mod message_sizes;
 pub mod node;
 pub mod node_set;
 pub mod prng;

@@ -35,7 +35,7 @@ pub use data_probe::FULL_SIZE;
 pub use error::WireError;
 pub use field::Field;
 pub use frame::Frame;
-pub use frame_limits::MESSAGE_MAX;
+pub use frame_limits::FRAME_BODY_MAX;
 pub use header::{HEADER_SIZE, HEADER_VERSION, Header, name_hash};
 pub use part::Part;
 pub use parts::{Assembly, Packer};

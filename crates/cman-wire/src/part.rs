@@ -1,6 +1,6 @@
 //! One part of a frame that is too long for a datagram.
 
-use crate::{error::WireError, field::Field, frame_limits::MESSAGE_MAX, reader::Reader};
+use crate::{error::WireError, field::Field, frame_limits::FRAME_BODY_MAX, reader::Reader};
 
 /// The frame kind of a part.
 pub(crate) const KIND: u8 = 64;
@@ -33,7 +33,7 @@ impl<'a> Part<'a> {
             (u32::read(&mut input)?, u16::read(&mut input)?, u16::read(&mut input)?);
         let kind = input.byte()?;
         let bytes = input.rest();
-        if index >= count || usize::from(count) > MESSAGE_MAX / SLICE_MIN {
+        if index >= count || usize::from(count) > FRAME_BODY_MAX / SLICE_MIN {
             return Err(WireError::Value("a part's index or count"));
         }
         if bytes.len() < SLICE_MIN && index + 1 < count {

@@ -4,7 +4,7 @@ use crate::{
     codec,
     error::WireError,
     frame::Frame,
-    frame_limits::{FRAME_HEAD, MESSAGE_MAX},
+    frame_limits::{FRAME_BODY_MAX, FRAME_HEAD},
     part::{PART_HEAD, Part, SLICE_MIN},
 };
 use std::{
@@ -40,7 +40,7 @@ impl Packer {
     }
 
     /// Calls `send` with the content of each datagram, with the frames in the given order. Returns
-    /// how many frames were longer than [`MESSAGE_MAX`] and therefore not sent.
+    /// how many frames were longer than [`FRAME_BODY_MAX`] and therefore not sent.
     pub fn pack(&mut self, frames: &[Frame], mut send: impl FnMut(&[u8])) -> usize {
         let mut left_out = 0;
         self.datagram.clear();
@@ -59,7 +59,7 @@ impl Packer {
                 continue;
             }
             let body = encoded.get(FRAME_HEAD..).unwrap_or_default();
-            if body.len() <= MESSAGE_MAX {
+            if body.len() <= FRAME_BODY_MAX {
                 let kind = codec::kind(frame);
                 cut(self.numbers.of(kind, body), kind, body, self.room, &mut send);
             } else {
@@ -147,7 +147,7 @@ pub struct Assembly {
 impl Assembly {
     /// Adds a part. Returns the kind and the body of the frame if the part completes it.
     ///
-    /// Holds at most [`PARTIAL_MAX`] frames and [`MESSAGE_MAX`] bytes. The least recently updated
+    /// Holds at most [`PARTIAL_MAX`] frames and [`FRAME_BODY_MAX`] bytes. The least recently updated
     /// frame is dropped first.
     ///
     /// # Errors
@@ -165,7 +165,7 @@ impl Assembly {
             place.insert(part.bytes.to_vec());
             partial.size += part.bytes.len();
         }
-        if partial.size > MESSAGE_MAX {
+        if partial.size > FRAME_BODY_MAX {
             return Err(WireError::TooMany("bytes in the parts of a frame"));
         }
         if partial.parts.len() == usize::from(partial.count) {
@@ -192,7 +192,7 @@ impl Assembly {
     /// Drops frames until there is room for another one of this size.
     fn make_room(&mut self, more: usize) {
         while !self.partial.is_empty()
-            && (self.partial.len() >= PARTIAL_MAX || self.size() + more > MESSAGE_MAX)
+            && (self.partial.len() >= PARTIAL_MAX || self.size() + more > FRAME_BODY_MAX)
         {
             self.partial.remove(0);
         }

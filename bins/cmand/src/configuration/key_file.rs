@@ -38,8 +38,8 @@ impl KeyFileError {
 fn advice(error: &io::Error) -> &'static str {
     match error.kind() {
         io::ErrorKind::NotFound => {
-            "create one with `cman_tool keygen` on one node and copy it to all, choose another \
-             with --keyfile, or set `encryption=\"off\"` in the configuration"
+            "create one with `cman_tool keygen` on the first node, which invites the others; \
+             choose another with --keyfile, or set `encryption=\"off\"` in the configuration"
         }
         io::ErrorKind::PermissionDenied => {
             "start as root, or make the user of this process its owner with `chown`"

@@ -4,10 +4,10 @@ use super::{Phase, Stream};
 use crate::{
     delivery::Delivery,
     fragment,
-    message_limits::RECOVERY_WAIT,
     peers::Peers,
     queue::Queue,
     records::{last_unit, skip_units},
+    stream_limits::RECOVERY_WAIT,
 };
 use cman_types::Instant;
 use cman_wire::frame::{Holdings, OrderRecord};

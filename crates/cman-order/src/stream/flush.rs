@@ -2,8 +2,8 @@
 
 use super::{Phase, Stream};
 use crate::{
-    message_limits::{BURST_UNITS, PACKING_WAIT, REQUEST_RANGES_MAX},
     sequencer::Sequencer,
+    stream_limits::{BURST_UNITS, PACKING_WAIT, REQUEST_RANGES_MAX},
 };
 use bytes::Bytes;
 use cman_types::Instant;

@@ -3,8 +3,8 @@
 
 use super::{Phase, Stream};
 use crate::{
-    message_limits::{REORDER_WAIT, UNITS_AHEAD_MAX},
     records::{Added, last_unit},
+    stream_limits::{REORDER_WAIT, UNITS_AHEAD_MAX},
     units::Inserted,
 };
 use cman_types::{Instant, ViewId};

@@ -4,8 +4,8 @@ mod bad_peers;
 
 use super::*;
 use crate::{
-    message_limits::{REPAIR_BYTES_MAX, WINDOW_BYTES},
     recovery::plan,
+    stream_limits::{REPAIR_BYTES_MAX, WINDOW_BYTES},
 };
 use bytes::Bytes;
 use cman_types::ViewId;

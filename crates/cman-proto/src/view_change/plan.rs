@@ -4,7 +4,7 @@
 use cman_quorum::{BallotVoteChanges, VoteRules};
 use cman_types::{Member, MemberId, NodeId, NodeSet, ViewId, VoteChange, VoteVersion};
 use cman_wire::{
-    Frame, MESSAGE_MAX, codec,
+    FRAME_BODY_MAX, Frame, codec,
     frame::{FlushReply, Holdings, OrderRecord, Plan, RecoveryPlan, ViewEnd},
 };
 use std::collections::BTreeMap;
@@ -140,7 +140,7 @@ pub(super) fn split_plan(ballot: ViewId, plan: &Plan) -> Vec<RecoveryPlan> {
 fn fits(recover: &RecoveryPlan) -> bool {
     let mut bytes = Vec::new();
     codec::encode(&Frame::RecoveryPlan(recover.clone()), &mut bytes);
-    bytes.len() <= MESSAGE_MAX - FRAME_OVERHEAD
+    bytes.len() <= FRAME_BODY_MAX - FRAME_OVERHEAD
 }
 
 /// Whether the frame contains the lineage of this node.

@@ -6,7 +6,7 @@ use cman_order::Message;
 use cman_proto::{Config, Engine, Event, To, Via};
 use cman_quorum::ClusterConfig;
 use cman_types::{Epoch, Incarnation, Instant, Member, MemberId, NodeId, Salt};
-use cman_wire::{Frame, MESSAGE_MAX, codec};
+use cman_wire::{FRAME_BODY_MAX, Frame, codec};
 use core::{net::SocketAddr, time::Duration};
 use std::collections::VecDeque;
 
@@ -180,7 +180,7 @@ impl Pairs {
         }
         let mut bytes = Vec::new();
         codec::encode(frame, &mut bytes);
-        if bytes.len() - HEAD > MESSAGE_MAX {
+        if bytes.len() - HEAD > FRAME_BODY_MAX {
             self.too_long += 1;
             return;
         }

@@ -2,7 +2,7 @@
 
 use super::samples::{heartbeat, member_id, node, propose};
 use crate::{
-    Frame, MESSAGE_MAX, WIRE_VERSION, WireError,
+    FRAME_BODY_MAX, Frame, WIRE_VERSION, WireError,
     codec::{self, decode_long},
     frame::{Change, MembershipReason, Plan, RecoveryPlan, ViewEnd},
     frame_limits::FRAME_HEAD,
@@ -49,7 +49,7 @@ fn the_largest_proposal_fits_a_message() {
     propose.removing = scattered;
     propose.changes = vec![Change { silent: Duration::from_nanos(u64::MAX), ..change }; 8192];
     let frame = Frame::Propose(propose);
-    assert!(body(&frame).len() <= MESSAGE_MAX, "{}", body(&frame).len());
+    assert!(body(&frame).len() <= FRAME_BODY_MAX, "{}", body(&frame).len());
     assert_eq!(round_trip(&frame), Ok(Some(frame)));
 }
 

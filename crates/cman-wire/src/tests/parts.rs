@@ -2,7 +2,7 @@
 
 use super::samples::{challenge, propose};
 use crate::{
-    Assembly, Frame, MESSAGE_MAX, Packer, Part, WIRE_VERSION, WireError,
+    Assembly, FRAME_BODY_MAX, Frame, Packer, Part, WIRE_VERSION, WireError,
     codec::{decode, decode_long},
     frame::Change,
     parts::{OTHER_PARTS_MAX, PARTIAL_MAX},
@@ -58,7 +58,7 @@ proptest! {
             let count = (index + 1 + more).min(2048);
             let _ = assembly.add(&part(message, index.min(count - 1), count));
             let (frames, bytes) = assembly.held();
-            prop_assert!(frames <= PARTIAL_MAX && bytes <= MESSAGE_MAX);
+            prop_assert!(frames <= PARTIAL_MAX && bytes <= FRAME_BODY_MAX);
         }
     }
 }
@@ -77,7 +77,7 @@ fn short_frames_share_a_datagram_and_keep_their_order() {
 
 #[test]
 fn frames_that_are_too_long_are_left_out() {
-    let too_long = long_frame(MESSAGE_MAX / 17 + 1);
+    let too_long = long_frame(FRAME_BODY_MAX / 17 + 1);
     let mut datagrams = Vec::new();
     let frames = [challenge(), too_long, challenge()];
     let left_out = Packer::new(1331).pack(&frames, |bytes| datagrams.push(bytes.to_vec()));
@@ -168,7 +168,7 @@ fn no_more_bytes_are_held_than_the_longest_frame_has() {
     let slice = [7; 1300];
     let part = |message, index| Part { message, index, count: 2000, kind: 10, bytes: &slice };
     let mut assembly = Assembly::default();
-    let most = u16::try_from(MESSAGE_MAX / slice.len()).unwrap();
+    let most = u16::try_from(FRAME_BODY_MAX / slice.len()).unwrap();
     for index in 0..most {
         assert_eq!(assembly.add(&part(1, index)), Ok(None));
     }

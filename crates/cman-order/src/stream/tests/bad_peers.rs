@@ -1,7 +1,7 @@
 //! Frames that no honest member sends: nothing breaks, and memory stays bounded.
 
 use super::*;
-use crate::message_limits::STORE_BYTES_MAX;
+use crate::stream_limits::STORE_BYTES_MAX;
 use cman_wire::frame::OrderRecord;
 
 const NUMBERS: [u64; 14] = [

@@ -220,8 +220,7 @@ fn deferred_reply_is_sent_when_the_node_reports_it() {
     let mut second = harness.request(2, false, wait());
     harness.serve(9);
     assert!(first.try_recv().is_err() && second.try_recv().is_err(), "no message has arrived");
-    let done =
-        || cman_node::ClientEvent::Barrier(BarrierEvent { name: name.clone(), result: Ok(()) });
+    let done = || ClientEvent::Barrier(BarrierEvent { name: name.clone(), result: Ok(()) });
     harness.dispatcher.deliver(Session(2), done());
     assert_eq!(second.try_recv().unwrap(), Reply::Done);
     assert!(first.try_recv().is_err(), "it still waits");
