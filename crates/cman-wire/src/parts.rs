@@ -147,8 +147,8 @@ pub struct Assembly {
 impl Assembly {
     /// Adds a part. Returns the kind and the body of the frame if the part completes it.
     ///
-    /// Holds at most [`PARTIAL_MAX`] frames and [`FRAME_BODY_MAX`] bytes. The least recently updated
-    /// frame is dropped first.
+    /// Holds at most [`PARTIAL_MAX`] frames and [`FRAME_BODY_MAX`] bytes. The least recently
+    /// updated frame is dropped first.
     ///
     /// # Errors
     /// The part contradicts another one of the same frame, which is then dropped.

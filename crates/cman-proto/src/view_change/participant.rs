@@ -28,6 +28,10 @@ impl Engine {
         if ballot.coordinator != from {
             return;
         }
+        // Its hellos must not name this epoch meanwhile: a late one would count as new.
+        if !propose.quorate && now < self.admission.listens_until {
+            return debug!("answers node {} later: other nodes may have quorum", from.node);
+        }
         self.observe_epoch(ballot.epoch);
         let me = self.me();
         let Some(named) = propose.members.iter().find(|m| m.id.node == me.node) else { return };
@@ -54,8 +58,6 @@ impl Engine {
             debug!("does not answer node {}: it may just not receive the others", from.node);
         } else if !propose.quorate && self.leaves_quorum_to_others(now) {
             self.send_nack(from, ballot, NackReason::QuorumElsewhere);
-        } else if !propose.quorate && now < self.admission.listens_until {
-            debug!("answers node {} later: other nodes may have quorum", from.node);
         } else {
             self.freeze(now, from, propose);
         }
