@@ -2,7 +2,7 @@
 //! side has it.
 
 use cman_node::Command;
-use cman_types::NodeId;
+use cman_types::{Instant, NodeId};
 use core::time::Duration;
 use std::rc::Rc;
 
@@ -19,7 +19,7 @@ use crate::{
     world::{World, message_load::MessageLoad},
 };
 
-const CASES: [(&str, &str, usize, PlainPlay); 12] = [
+const CASES: [(&str, &str, usize, PlainPlay); 14] = [
     //
     (
         "small-mtu",
@@ -54,6 +54,20 @@ const CASES: [(&str, &str, usize, PlainPlay); 12] = [
         "two nodes get two more at once: the old ones keep quorum",
         2,
         growing_cluster,
+    ),
+    //
+    (
+        "growing-in-one-batch",
+        "three nodes start just before one is admitted that they would outnumber: quorum stays",
+        6,
+        growing_in_one_batch,
+    ),
+    //
+    (
+        "dead-coordinator-and-wake-ups",
+        "the coordinator dies, and the members wake up all the time: that puts off no timer",
+        3,
+        dead_coordinator_and_wake_ups,
     ),
     //
     (
@@ -233,6 +247,45 @@ fn growing_cluster(world: &mut World) -> Check {
     until(world, token(world) * 4, "all have quorum", |world| all_claim(world, &all))?;
     world.run_for(token(world) * 2)?;
     kept_quorum(world, &[0, 1])
+}
+
+/// The late nodes may grant only after the lease has ended that the first one had at their join.
+fn growing_in_one_batch(world: &mut World) -> Check {
+    settle(world)?;
+    for host in 1..6 {
+        let leaves = world.command(host, Command::Leave { remove: true }).is_ok();
+        expect(world, leaves, "a member can leave")?;
+        world.run_for(token(world))?;
+        world.hosts[host].promised_until = Instant::FAR;
+    }
+    let phase = u32::try_from(world.prng.below(100)).unwrap_or(0);
+    world.run_for(token(world) * phase / 100)?;
+    world.lost_quorum.clear();
+    world.start(1);
+    world.run_for(token(world) * 145 / 1000)?;
+    (2..5).for_each(|host| world.start(host));
+    wait_together(world, token(world) * 4, &[0, 1, 2, 3, 4])?;
+    world.run_for(token(world) * 2)?;
+    kept_quorum(world, &[0])
+}
+
+fn dead_coordinator_and_wake_ups(world: &mut World) -> Check {
+    settle(world)?;
+    world.crash(coordinator(world));
+    let survivors = world.living();
+    for _ in 0..300 {
+        world.run_for(token(world) / 200)?;
+        for &index in &survivors {
+            let host = &mut world.hosts[index];
+            let now = host.clock.local(world.now);
+            let Some(running) = &mut host.running else { continue };
+            let before = running.node.poll_timeout();
+            running.node.handle_drained(now);
+            let keeps = running.node.poll_timeout() <= before.map(|before| before.max(now));
+            expect(world, keeps, "a wake-up without news puts off no timer")?;
+        }
+    }
+    expect(world, together(world, &survivors), "the survivors are in one view")
 }
 
 fn added_nodes_outnumber(world: &mut World) -> Check {

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{cluster::Cluster, disk::DiskMode, violation::Check, world::World};
 
-const CASES: [(&str, &str, usize, PlainPlay); 9] = [
+const CASES: [(&str, &str, usize, PlainPlay); 10] = [
     //
     (
         "copied-configuration",
@@ -71,6 +71,13 @@ const CASES: [(&str, &str, usize, PlainPlay); 9] = [
         "a node that a quorum names starts, and completes a pair whose other vote would suffice",
         4,
         late_start,
+    ),
+    //
+    (
+        "copied-files-heard-one-way",
+        "a coordinator receives a quorum that does not receive it: it gives no lease",
+        4,
+        heard_one_way,
     ),
 ];
 
@@ -278,4 +285,22 @@ fn late_start(world: &mut World) -> Check {
     world.run_for(token(world) * 3 + token(world) * phase / 100)?;
     start_with(world, pair, &[3]);
     world.run_for(token(world) * 3)
+}
+
+/// n1 has the preferred configuration, which names n1 and n2. n3 and n4 get quorum by an older one
+/// when they receive n1 no longer. Only n1 knows of them, and no refusal of theirs holds it back.
+fn heard_one_way(world: &mut World) -> Check {
+    let (old, newer) = (multicast_file(world, 1, &[2, 3]), multicast_file(world, 2, &[0, 1]));
+    let newer = Rc::new(newer);
+    for host in &mut world.hosts[..2] {
+        (host.cluster, host.config_agreed) = (Rc::clone(&newer), true);
+    }
+    world.start(0);
+    start_with(world, old, &[2, 3]);
+    world.run_for(token(world))?;
+    world.cut(&[(0, 2), (0, 3), (1, 2), (1, 3)]);
+    until(world, token(world) * 6, "the old nodes have quorum", |world| all_claim(world, &[2, 3]))?;
+    world.start(1);
+    wait_together(world, token(world), &[0, 1])?;
+    world.run_for(token(world))
 }

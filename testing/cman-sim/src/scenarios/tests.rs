@@ -52,7 +52,7 @@ groups! {
     view_ends: "resend-" | "two-orders" | "beyond-" | "early-" | "skip-";
     loads: "join-storm" | "laggard" | "full-" | "partial-" | "newcomer-";
     data_sockets: "no-data-";
-    quorum: "lease-" | "forgotten-" | "short-" | "slow-" | "dead-between" | "two-hubs" | "deputy-"
+    quorum: "lease-" | "forgotten-" | "short-" | "slow-" | "dead-" | "two-hubs" | "deputy-"
         | "queued-" | "two-node" | "wait-for-all" | "tie-breaker" | "last-man-";
     votes: "expected-" | "votes-" | "more-votes-" | "quorum-device" | "device-"
         | "two-quorums-" | "heavy-";
