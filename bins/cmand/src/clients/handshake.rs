@@ -21,7 +21,7 @@ use tokio::{
 };
 
 /// How long a client may take to send its first message.
-pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a rejected client may take to close the connection.
 pub(super) const REJECT_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -41,7 +41,9 @@ pub(super) async fn greet(
     context: &Context,
 ) -> Result<Role, CloseReason> {
     let message = timeout(HANDSHAKE_TIMEOUT, reader.read_message()).await;
-    let Message::Hello(hello) = message.map_err(|_| CloseReason::HandshakeTimeout)?? else {
+    let Message::Hello(hello) =
+        message.map_err(|_| CloseReason::HandshakeTimeout(HANDSHAKE_TIMEOUT))??
+    else {
         let what = "the first message must be a greeting";
         return Err(CloseReason::ProtocolViolation(what.to_owned()));
     };

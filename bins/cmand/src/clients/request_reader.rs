@@ -1,6 +1,6 @@
 //! Reads the messages of a client, and detects the end of its connection.
 
-use super::{handshake::HANDSHAKE_TIMEOUT, read_pace::ReadPace};
+use super::read_pace::ReadPace;
 use crate::client_queue::{
     ClientQueue, ConnectionState,
     large_messages::{LargeMessageSlots, Slot},
@@ -23,8 +23,8 @@ const LARGE_MESSAGE_BYTES: usize = 64 << 10;
 pub(super) enum CloseReason {
     #[error("it closed the connection")]
     Closed,
-    #[error("it sent no greeting within {} s", HANDSHAKE_TIMEOUT.as_secs())]
-    HandshakeTimeout,
+    #[error("it sent no greeting within {} s", .0.as_secs())]
+    HandshakeTimeout(core::time::Duration),
     #[error("it read its events too slowly, or events were lost")]
     Slow,
     #[error("it violated the protocol: {0}")]

@@ -6,7 +6,7 @@
 //! datagrams of one sender together. Linux supports sending since 4.18 and receiving since 5.0.
 //! Where the kernel or the path to a destination does not, datagrams are sent one by one.
 
-use super::socket_options::set_option;
+use super::socket_options::{last_error, set_option};
 use rustix::{
     io::Errno,
     net::{SendAncillaryBuffer, SendFlags, SocketAddrAny, addr::SocketAddrStorage, sendmsg_addr},
@@ -224,10 +224,6 @@ fn segment_size(control: &[u8]) -> Option<usize> {
         return None;
     }
     usize::try_from(int_at(size_of::<libc::cmsghdr>())?).ok().filter(|size| *size > 0)
-}
-
-pub(super) fn last_error() -> Errno {
-    Errno::from_io_error(&io::Error::last_os_error()).unwrap_or(Errno::IO)
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Opens UDP sockets with the options that the daemon needs.
 
-use super::{UdpConfig, UdpError, offload::last_error};
+use super::{UdpConfig, UdpError};
 use crate::interface::Interface;
 use rustix::{
     io::Errno,
@@ -181,6 +181,10 @@ pub(super) fn set_option(
     // kernel reads `size` bytes of a live integer.
     let result = unsafe { libc::setsockopt(raw, level, name, value, size) };
     if result == 0 { Ok(()) } else { Err(last_error()) }
+}
+
+pub(super) fn last_error() -> Errno {
+    Errno::from_io_error(&io::Error::last_os_error()).unwrap_or(Errno::IO)
 }
 
 fn classify(address: SocketAddr, error: io::Error) -> UdpError {

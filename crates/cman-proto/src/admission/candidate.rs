@@ -112,7 +112,6 @@ impl Engine {
     ///
     /// All candidates are compared by their last hello, this node too. If a node compared its
     /// present state with older hellos of the others, all nodes could take themselves for the best.
-    ///
     fn is_own_turn(&mut self, now: Instant) -> bool {
         let timing = self.cfg.timing;
         let others = self.other_candidates(now);
