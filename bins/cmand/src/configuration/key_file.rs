@@ -9,7 +9,6 @@ use std::{
     path::{Path, PathBuf},
 };
 
-const DEFAULT_PATH: &str = "/etc/cluster/cman.key";
 const MODE: u32 = 0o600;
 /// Far longer than any key file.
 const FILE_BYTES_MAX: u64 = 64 << 10;
@@ -50,7 +49,7 @@ fn advice(error: &io::Error) -> &'static str {
 
 /// The file that the command line names, or else the configuration.
 pub(super) fn path_of(overridden: Option<&Path>, config: &Config) -> PathBuf {
-    overridden.or(config.keyfile.as_deref()).unwrap_or(DEFAULT_PATH.as_ref()).to_owned()
+    overridden.or(config.keyfile.as_deref()).unwrap_or(cman_config::KEY_FILE.as_ref()).to_owned()
 }
 
 pub(super) fn read(path: &Path) -> Result<KeyFile, KeyFileError> {

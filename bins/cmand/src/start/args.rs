@@ -5,6 +5,7 @@ use crate::{
     start::overrides::{ConfigOverrides, RequestedVotes},
 };
 use clap::{CommandFactory, FromArgMatches, Parser, ValueEnum, builder::Resettable};
+use cman_config::{CONFIG_ENV, CONFIG_FILE};
 use cman_ipc::paths::{RUN_DIR, RUN_DIR_ENV};
 use std::{io, path::PathBuf};
 
@@ -21,12 +22,7 @@ pub(crate) struct Args {
     pub(crate) name: Option<String>,
 
     /// The configuration file of the cluster.
-    #[arg(
-        long,
-        value_name = "FILE",
-        env = "CMAN_CONFIG",
-        default_value = "/etc/cluster/cluster.conf"
-    )]
+    #[arg(long, value_name = "FILE", env = CONFIG_ENV, default_value = CONFIG_FILE)]
     pub(crate) config: PathBuf,
 
     /// Directory for the sockets, the process id and the lease page.
