@@ -75,7 +75,7 @@ impl Electorate {
 
     fn agreement(&self, members: &NodeSet) -> VoteAgreement {
         let (members, vote_state) = (members.clone(), self.vote_state.clone());
-        VoteAgreement { members, vote_state, had_quorum: self.had_quorum }
+        VoteAgreement { members, departed: NodeSet::new(), vote_state, had_quorum: self.had_quorum }
     }
 
     /// The votes of these nodes, and what they need, if they lose all others at once.

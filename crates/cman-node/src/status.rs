@@ -58,6 +58,12 @@ impl Node {
         }
     }
 
+    /// Whether the node is in a view and no view change is under way. For checkers.
+    #[must_use]
+    pub fn is_working(&self) -> bool {
+        self.engine.is_working()
+    }
+
     /// Whether the node may promise to support no other view. A hub then counts its own promise
     /// without sending a frame. For checkers.
     #[must_use]

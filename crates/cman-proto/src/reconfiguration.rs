@@ -214,6 +214,8 @@ impl Engine {
         }
         let (id, agreed) = (stored.cluster.id, stored.agreed);
         self.install_config(id);
+        // Its last view counts by the earlier configuration, and must not get quorum again.
+        self.give_up_lease();
         self.cfg.agreed = agreed;
         self.config_updates.adopting_until = now;
         self.admission.forget_rejections();

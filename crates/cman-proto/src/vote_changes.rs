@@ -81,7 +81,8 @@ impl Engine {
     }
 
     /// Votes are not changed while nodes are present whose state must not be merged with ours
-    /// (R-80m).
+    /// (R-80m). Nor in a view that is eligible by its device alone: the ballot would take the change
+    /// for a declaration that no other node acts, which nobody has made.
     fn check_vote_change(
         &self,
         now: Instant,
@@ -90,6 +91,9 @@ impl Engine {
     ) -> Result<(), VoteChangeError> {
         if !self.disallowed(now).is_empty() {
             return Err(VoteChangeError::Disallowed);
+        }
+        if self.votes.count.eligible && !self.cfg.rules.evaluate(agreement, 0).eligible {
+            return Err(VoteChangeError::NeedsDevice);
         }
         self.cfg.rules.check_change(agreement, change)
     }

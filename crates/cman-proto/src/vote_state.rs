@@ -35,14 +35,15 @@ impl Engine {
         departed: &NodeSet,
     ) {
         let members: NodeSet = view.nodes().collect();
-        let vote_state = self.cfg.rules.after_departure(&plan.vote_state, departed);
+        let (vote_state, had_quorum) = (plan.vote_state.clone(), plan.had_quorum);
+        let all_here = self.cfg.rules.is_whole(&vote_state, &members);
         self.learn_vote_state(&vote_state);
         self.votes.rules = self.cfg.rules.with_overrides(&vote_state.overrides);
-        self.votes.agreement = VoteAgreement { members, vote_state, had_quorum: plan.had_quorum };
+        self.votes.agreement =
+            VoteAgreement { members, departed: departed.clone(), vote_state, had_quorum };
         self.count_votes(now);
         let eligible = self.votes.count.eligible;
         self.votes.agreement.had_quorum |= eligible;
-        let all_here = self.cfg.rules.covers_all_nodes(&self.votes.agreement.members);
         self.votes.lease.enter_view(now, eligible, all_here);
         self.votes.grants.enter_view(now);
     }

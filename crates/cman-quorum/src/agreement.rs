@@ -46,7 +46,7 @@ impl VoteRules {
             // The last node keeps its votes.
             return newest.clone();
         }
-        let is_whole = self.covers_all_nodes(&nodes);
+        let is_whole = self.is_whole(newest, &nodes);
         let mut majorities = Vec::new();
         for mut count in newest.majorities.iter().cloned().chain([self.majority(newest, 0)]) {
             if is_whole {
@@ -109,11 +109,13 @@ impl VoteRules {
     ) -> ViewVotes {
         let VoteAgreement { vote_state, had_quorum, .. } = agreement;
         let reports = nodes.iter().map(|node| (node, vote_state)).collect();
-        let next = self.agree(vote_state.version, &reports, changes);
+        let vote_state = self.agree(vote_state.version, &reports, changes);
         let rules = changes.next_rules.as_ref().unwrap_or(self);
-        let vote_state = rules.after_departure(&next, &changes.departing);
+        let vote_state = rules.after_departure(&vote_state, &changes.departing);
         let members = nodes.iter().filter(|node| !changes.departing.contains(*node)).collect();
-        rules.evaluate(&VoteAgreement { members, vote_state, had_quorum: *had_quorum }, device)
+        let departed = changes.departing.clone();
+        let next = VoteAgreement { members, departed, vote_state, had_quorum: *had_quorum };
+        rules.evaluate(&next, device)
     }
 
     /// The state when only the present way to count votes is left.
@@ -122,8 +124,9 @@ impl VoteRules {
         VoteState { majorities: vec![self.majority(vote_state, 0)], ..vote_state.clone() }
     }
 
-    /// The vote state in a view that is installed. Nodes that departed with its ballot have stored
-    /// it, and act no longer. If they have no votes any more, earlier counts do not wait for them.
+    /// The vote state of the proposer when its ballot is decided. It alone knows that the departing
+    /// nodes have stored the state. If they have no votes any more, earlier counts do not wait for
+    /// them.
     #[must_use]
     pub fn after_departure(&self, vote_state: &VoteState, departed: &NodeSet) -> VoteState {
         let mut state = vote_state.clone();
@@ -198,6 +201,15 @@ mod tests {
         assert!(!is_reached(&state.majorities, &set(&[1])));
         let after = rules(1).after_departure(&state, &set(&[2]));
         assert!(is_reached(&after.majorities, &set(&[1])));
+    }
+
+    /// Node 2 may never have stored the change, and act by the earlier count.
+    #[test]
+    fn all_configured_nodes_need_a_deleted_one() {
+        let next_rules = Some(rules(1));
+        let changes = BallotVoteChanges { next_rules, ..BallotVoteChanges::default() };
+        let state = agree(&rules(2), &[1, 2], &VoteState::default(), &changes);
+        assert_eq!(agree(&rules(1), &[1], &state, &BallotVoteChanges::default()), state);
     }
 
     /// 1, 2 and 3 may have missed the view, and act by the old count.

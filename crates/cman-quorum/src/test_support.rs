@@ -25,6 +25,7 @@ pub(crate) fn rules(count: u32) -> VoteRules {
 
 pub(crate) fn agreed(members: &[u32], vote_state: &VoteState) -> VoteAgreement {
     VoteAgreement {
+        departed: NodeSet::new(),
         members: set(members),
         vote_state: vote_state.clone(),
         ..VoteAgreement::default()

@@ -40,6 +40,9 @@ pub enum VoteChangeError {
     },
     /// The view has no quorum: nodes elsewhere may act by the old votes.
     NotQuorate,
+    /// The view has quorum only with a quorum device, which stores no change: absent nodes could
+    /// get its votes later, and act by the old count.
+    NeedsDevice,
     /// The view could have quorum at the time of the request, and cannot any more.
     QuorumLost,
     /// Disallowed nodes are present: their state must not be merged with ours.
@@ -74,6 +77,10 @@ impl fmt::Display for VoteChangeError {
             Self::NotQuorate => f.write_str(
                 "without quorum no votes of nodes are changed, because others may act by the old \
                  ones",
+            ),
+            Self::NeedsDevice => f.write_str(
+                "quorum rests on the quorum device, which may later vote for absent nodes that do \
+                 not know the change",
             ),
             Self::QuorumLost => f.write_str(
                 "quorum was lost meanwhile, and not all was changed: see `cman_tool status`, and \

@@ -61,6 +61,9 @@ impl ViewVotes {
 pub struct VoteAgreement {
     /// All members.
     pub members: NodeSet,
+    /// Nodes that departed with the ballot. If they gave up their votes, the view can have quorum
+    /// without them, once its coordinator reports that they stored this.
+    pub departed: NodeSet,
     /// The newest vote state of any member.
     pub vote_state: VoteState,
     /// Whether a member was in a view that could have quorum since it started.
@@ -78,6 +81,13 @@ impl VoteRules {
     #[must_use]
     pub fn covers_all_nodes(&self, nodes: &NodeSet) -> bool {
         self.votes.keys().all(|&node| nodes.contains(node))
+    }
+
+    /// Whether no node is absent that could act: neither a configured one, nor one that an earlier
+    /// count names. That one may not know of its removal.
+    #[must_use]
+    pub fn is_whole(&self, vote_state: &VoteState, nodes: &NodeSet) -> bool {
+        self.covers_all_nodes(nodes) && vote_state.voters().all(|node| nodes.contains(node))
     }
 
     /// Votes of several nodes.
@@ -100,7 +110,7 @@ impl VoteRules {
     /// this node.
     #[must_use]
     pub fn evaluate(&self, agreement: &VoteAgreement, device: u32) -> ViewVotes {
-        let VoteAgreement { members, vote_state, had_quorum } = agreement;
+        let VoteAgreement { members, departed, vote_state, had_quorum } = agreement;
         let rules = self.with_overrides(&vote_state.overrides);
         let removed = &vote_state.removed;
         let counted = members.iter().filter(|&node| !removed.contains(node));
@@ -113,7 +123,9 @@ impl VoteRules {
         let needed = current.needed.saturating_sub(if is_tie { extra } else { 0 });
         let earlier = vote_state.majorities.iter().filter(|count| **count != current).cloned();
         let majorities: Vec<Majority> = core::iter::once(current.clone()).chain(earlier).collect();
-        let reaches = |majority: &Majority| majority.is_reached(members, device);
+        let gave_up_votes = departed.iter().filter(|&node| current.votes_of(node) == 0);
+        let agreeing: NodeSet = members.iter().chain(gave_up_votes).collect();
+        let reaches = |majority: &Majority| majority.is_reached(&agreeing, device);
         let all_here =
             self.votes.keys().all(|&node| members.contains(node) || removed.contains(node));
         let waiting_for_all = self.wait_for_all && !had_quorum && !all_here;

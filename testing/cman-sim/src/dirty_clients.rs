@@ -121,9 +121,8 @@ fn is_separated_by_state(world: &World) -> bool {
         };
         let works = |&host: &usize| {
             let host = &world.hosts[host];
-            let local = host.clock.local(world.now);
             host.me().is_some_and(|me| view.contains(&me))
-                && host.running.as_ref().is_some_and(|running| running.node.status(local).working)
+                && host.running.as_ref().is_some_and(|running| running.node.is_working())
         };
         let carries = hosts
             .iter()

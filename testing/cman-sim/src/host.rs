@@ -1,7 +1,7 @@
 //! One simulated machine: clock, disk, socket buffer, and the node that runs on it.
 
 use cman_node::{Lane, LastWill, Node, Store};
-use cman_types::{Instant, MemberId, NodeId, View, ViewId};
+use cman_types::{ConfigId, Instant, MemberId, NodeId, View, ViewId};
 use cman_wire::frame::{MembershipReason, RejectReason};
 use core::{cell::Cell, net::SocketAddr};
 use std::{
@@ -162,6 +162,8 @@ pub struct RunningNode {
     pub started_at: Real,
     /// The view it installed last.
     pub view: Option<Rc<View>>,
+    /// The configuration with which it installed that view.
+    pub config_of_view: Option<ConfigId>,
     /// Why nodes left its view last.
     pub left: BTreeMap<NodeId, MembershipReason>,
     /// How many views it installed.

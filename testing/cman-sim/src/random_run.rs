@@ -431,9 +431,10 @@ pub fn is_whole(world: &World) -> bool {
             host.view().is_some_and(|other| other.id == view.id)
                 && host.me().is_some_and(|me| view.contains(&me))
                 && (!must_act || host.claims_quorum(world.now))
-                && host.running.as_ref().is_some_and(|running| {
-                    !running.leaving && running.node.status(host.clock.local(world.now)).working
-                })
+                && host
+                    .running
+                    .as_ref()
+                    .is_some_and(|running| !running.leaving && running.node.is_working())
         })
 }
 

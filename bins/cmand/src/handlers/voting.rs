@@ -71,7 +71,10 @@ async fn request_once(context: &Context, change: VoteChange, earlier_pending: bo
 const fn is_temporary(error: &VoteChangeError) -> bool {
     matches!(
         error,
-        VoteChangeError::NoView | VoteChangeError::NotMember(_) | VoteChangeError::NotQuorate
+        VoteChangeError::NoView
+            | VoteChangeError::NotMember(_)
+            | VoteChangeError::NotQuorate
+            | VoteChangeError::NeedsDevice
     )
 }
 
@@ -97,6 +100,11 @@ fn vote_error_reply(error: VoteChangeError) -> Reply {
         VoteChangeError::NotQuorate => {
             (ErrorCode::Invalid, "if the other nodes are certainly down, lower the expected votes")
         }
+        VoteChangeError::NeedsDevice => (
+            ErrorCode::Invalid,
+            "start more nodes; if they are certainly down, stop the program of the device, and \
+             then lower the expected votes",
+        ),
         VoteChangeError::TooLow { present, .. } => {
             remaining = format!(
                 "if all absent nodes are off, `cman_tool expected -e {present}` expects the votes \

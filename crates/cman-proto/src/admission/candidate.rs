@@ -165,11 +165,27 @@ impl Engine {
             .collect()
     }
 
+    /// The other members of the last view, while its lease runs. They give up a failed ballot at
+    /// different times, and a view without those that still wait would cost one part its quorum.
+    fn quorate_with(&self, now: Instant) -> impl Iterator<Item = MemberId> + '_ {
+        let view = self.view.iter().filter(move |_| self.is_quorate(now));
+        let admission = &self.admission;
+        // A hello tells more about a node than the view does.
+        let limit = now.before(self.hello_window());
+        let is_silent =
+            move |id: &MemberId| admission.hellos.get(&id.node).is_none_or(|h| h.at < limit);
+        view.flat_map(|view| view.ids()).filter(move |id| {
+            *id != self.me()
+                && is_silent(id)
+                && !admission.data_path_failures.contains(now, id.node)
+        })
+    }
+
     /// Probes the nodes that this one would propose. R-119.
     fn probe_candidates(&mut self, now: Instant) {
-        let others = self.other_candidates(now).into_keys();
+        let others = self.other_candidates(now).into_keys().chain(self.quorate_with(now));
         let targets: BTreeMap<_, _> = others.map(|id| (id, ProbeAnswers::default())).collect();
-        debug!("is the next to propose, and probes {} other candidates", targets.len());
+        debug!("is the next to propose, and probes {} other nodes", targets.len());
         let nonce = self.prng.next_u64();
         let resend_at = now + self.resend_after();
         let probing = Probing { nonce, since: now, resend_at, targets };
@@ -222,7 +238,7 @@ impl Engine {
         }
         let Phase::Candidate(candidate) = &self.phase else { return };
         let long_alone = now.since(candidate.since) >= self.cfg.timing.token * 2;
-        if !none || long_alone {
+        if !none || long_alone || self.is_quorate(now) {
             self.propose_candidates(now, &answered);
         }
     }

@@ -34,9 +34,19 @@ impl Engine {
         let (me, timing, votes) = (self.me(), self.cfg.timing, &mut self.votes);
         let end = votes.grants.update_lease(now, me, own_grant, &votes.count, &timing);
         votes.lease.extend_to(end);
-        if end > now {
+        if end > now && self.is_change_known() {
             self.complete_vote_change(now);
         }
+    }
+
+    /// Whether this hub and the members that granted are a majority by each earlier count. A quorum
+    /// device does not help here: it stores no change, and may vote for the others later.
+    fn is_change_known(&self) -> bool {
+        let knows = |id: &MemberId| *id == self.me() || self.votes.grants.has_granted(id);
+        self.votes.count.majorities.iter().skip(1).all(|earlier| {
+            let members = self.view.iter().flat_map(|view| view.ids());
+            earlier.is_reached(&members.filter(knows).map(|id| id.node).collect(), 0)
+        })
     }
 
     /// Whether this node may grant: no promise of a former incarnation holds any more, no
@@ -67,8 +77,8 @@ impl Engine {
     /// case.
     pub(crate) fn keeps_quorum(&self, now: Instant, draft: &ProposalDraft) -> bool {
         let nodes = draft.members.iter().map(|member| member.id.node).collect();
-        let all_here = draft.departing.is_empty() && self.cfg.rules.covers_all_nodes(&nodes);
-        if all_here || !self.is_quorate(now) {
+        let is_whole = self.cfg.rules.is_whole(&self.votes.agreement.vote_state, &nodes);
+        if is_whole && draft.departing.is_empty() || !self.is_quorate(now) {
             return true;
         }
         let changes = self.vote_changes_of(

@@ -432,8 +432,9 @@ impl Engine {
     fn decide(&mut self, now: Instant) {
         let Phase::Frozen(frozen) = &self.phase else { return };
         let Role::Proposer(proposer) = &frozen.role else { return };
-        let Some(plan) = proposer.plan.clone() else { return };
+        let Some(mut plan) = proposer.plan.clone() else { return };
         let propose = frozen.propose.clone();
+        plan.vote_state = self.cfg.rules.after_departure(&plan.vote_state, &propose.departing);
         let planned = frozen.planned.unwrap_or(now);
         let (flush, recover) = (planned.since(frozen.since), now.since(planned));
         let dirty: Vec<MemberId> =

@@ -193,7 +193,8 @@ impl Cluster {
             let departing = &changes.departing;
             let members = ids.iter().filter(|&id| !departing.contains(id)).collect();
             let vote_state = self.rules.after_departure(&vote_state, departing);
-            let agreement = VoteAgreement { members, vote_state, had_quorum: true };
+            let departed = departing.clone();
+            let agreement = VoteAgreement { members, departed, vote_state, had_quorum: true };
             let votes = self.rules.evaluate(&agreement, 0);
             self.views.insert(epoch, View { agreement, votes, granted: NodeSet::new() });
         }

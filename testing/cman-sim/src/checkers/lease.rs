@@ -21,6 +21,17 @@ use crate::{
 /// Rounding in the arithmetic of leases.
 const SLACK: Real = 1_000;
 
+/// CF-06: a view counts votes by one configuration, so a node that has taken over another one does
+/// not act in it.
+pub fn has_its_configuration(now: Real, host: &Host) -> Check {
+    let running = host.running.as_ref().filter(|_| host.claims_quorum(now));
+    if running.is_none_or(|running| running.config_of_view == Some(running.node.config_id())) {
+        return Ok(());
+    }
+    let what = "may act in a view of its earlier configuration".to_owned();
+    Err(Violation::new("quorum by the own configuration", &[host.node], what))
+}
+
 /// The lease of `host` was extended: its grants must have the votes needed.
 pub fn rests_on_grants(
     history: &History,

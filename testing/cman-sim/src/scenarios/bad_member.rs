@@ -332,7 +332,7 @@ fn removal_after_a_restart(world: &mut World) -> Check {
 }
 
 /// An administrator removes the nodes of some hosts.
-fn propose_removal(world: &mut World, removed: &[usize], by: usize) -> Check {
+pub(super) fn propose_removal(world: &mut World, removed: &[usize], by: usize) -> Check {
     let removed: Vec<NodeId> = removed.iter().map(|&host| world.hosts[host].node).collect();
     let mut changed = Cluster { config_version: 2, ..(*world.cluster()).clone() };
     changed.votes.retain(|(configured, _)| !removed.contains(configured));

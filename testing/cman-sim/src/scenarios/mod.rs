@@ -29,6 +29,7 @@ mod stalls;
 mod starts;
 #[cfg(test)]
 mod tests;
+mod undecided_votes;
 mod view_ends;
 mod votes;
 
@@ -98,6 +99,7 @@ pub fn all() -> Vec<Scenario> {
     let groups = [
         starts::all(),
         deaths::all(),
+        undecided_votes::all(),
         fencing::all(),
         guards::all(),
         paths::all(),

@@ -15,11 +15,11 @@ use crate::{
     clock::nanos,
     cluster::{Cluster, REJOIN_DELAY_MAX},
     triggers::{TriggerPoint, TriggeredFault},
-    violation::Check,
+    violation::{Check, Violation},
     world::{World, message_load::MessageLoad},
 };
 
-const CASES: [(&str, &str, usize, PlainPlay); 6] = [
+const CASES: [(&str, &str, usize, PlainPlay); 8] = [
     //
     (
         "cut-off-while-proposing",
@@ -46,6 +46,19 @@ const CASES: [(&str, &str, usize, PlainPlay); 6] = [
         "the coordinator receives few of the datagrams sent to it: the others keep quorum",
         7,
         lossy_coordinator,
+    ),
+    //
+    (
+        "deaf-after-some-confirmations",
+        "the proposer repeats its plan to some members only, which wait longer: none is left out",
+        7,
+        deaf_after_some_confirmations,
+    ),
+    (
+        "proposer-fails-anyhow",
+        "in a calm cluster, any fault hits a proposer at any step: a majority keeps quorum",
+        7,
+        proposer_fails_anyhow,
     ),
     //
     (
@@ -163,6 +176,47 @@ fn lossy_coordinator(world: &mut World) -> Check {
         world.run_for(token(world) * 4)?;
     }
     heal(world)
+}
+
+fn deaf_after_some_confirmations(world: &mut World) -> Check {
+    for _ in 0..4 {
+        let fault = TriggeredFault::Deafen(token(world) * 4);
+        let others = hit_proposer(world, TriggerPoint::FirstRecovered, fault)?;
+        kept_quorum(world, &others)?;
+    }
+    heal(world)
+}
+
+fn proposer_fails_anyhow(world: &mut World) -> Check {
+    for point in TriggerPoint::ALL {
+        let span = token(world) * u32::try_from(10 + world.prng.below(400)).unwrap_or(0) / 100;
+        let fault = match world.prng.below(5) {
+            0 => TriggeredFault::Crash { back_after: Some(span) },
+            1 => TriggeredFault::Stall(span),
+            2 => TriggeredFault::CutOff(span),
+            3 => TriggeredFault::Mute(span),
+            _ => TriggeredFault::Deafen(span),
+        };
+        hit_proposer(world, point, fault)?;
+    }
+    heal(world)
+}
+
+/// A member leaves, and the fault hits the coordinator in that ballot. Returns the other hosts.
+fn hit_proposer(
+    world: &mut World,
+    point: TriggerPoint,
+    fault: TriggeredFault,
+) -> Result<Vec<usize>, Violation> {
+    heal(world)?;
+    world.run_for(token(world) * 4)?;
+    let (first, leaving) = (coordinator(world), member(world));
+    world.lost_quorum.clear();
+    world.arm(point, fault, 1);
+    let result = world.command(leaving, Command::Leave { remove: false });
+    expect(world, result.is_ok(), format!("the request is accepted: {result:?}"))?;
+    world.run_for(token(world) * 6)?;
+    Ok(others(world, &[first, leaving]))
 }
 
 fn messages_of_one(world: &mut World) -> Check {

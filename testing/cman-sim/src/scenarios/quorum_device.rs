@@ -17,6 +17,12 @@ pub(super) fn all() -> Vec<Scenario> {
             |world, _| one_part(world),
         ),
         Scenario::new(
+            "device-and-fewer-votes",
+            "a part that has quorum by the device alone is asked to expect fewer votes: it refuses",
+            with_device(3, 2, false),
+            |world, _| fewer_votes(world),
+        ),
+        Scenario::new(
             "two-quorums-meet",
             "an administrator gives quorum to a minority, which then reaches the majority again",
             Cluster::plain(5),
@@ -36,8 +42,8 @@ fn with_device(nodes: usize, device_votes: u32, configured: bool) -> Cluster {
     Cluster { device_votes, device_configured: configured, ..Cluster::plain(nodes) }
 }
 
-/// Before a device votes, the nodes agree to expect its votes.
-fn one_part(world: &mut World) -> Check {
+/// Waits until three nodes have agreed to expect the two votes of the device.
+fn expect_device(world: &mut World) -> Check {
     settle(world)?;
     let expects = |world: &World| {
         let expected = |host: &usize| {
@@ -47,8 +53,13 @@ fn one_part(world: &mut World) -> Check {
         };
         world.living().iter().all(|host| expected(host) == Some(5))
     };
+    until(world, token(world) * 4, "the votes of the device are expected", expects)
+}
+
+/// Before a device votes, the nodes agree to expect its votes.
+fn one_part(world: &mut World) -> Check {
+    expect_device(world)?;
     let within = token(world) * 4;
-    until(world, within, "the votes of the device are expected", expects)?;
     for _ in 0..4 {
         let paths = split(world, &[2]);
         wait_together(world, within, &[0, 1])?;
@@ -60,6 +71,21 @@ fn one_part(world: &mut World) -> Check {
         heal(world)?;
     }
     Ok(())
+}
+
+/// the two would need the device no longer, and the third node would not know that.
+fn fewer_votes(world: &mut World) -> Check {
+    expect_device(world)?;
+    let within = token(world) * 40;
+    split(world, &[2]);
+    wait_together(world, within, &[0, 1])?;
+    until(world, within, "the device votes for the two", |world| all_claim(world, &[0, 1]))?;
+    let change = VoteChange::Expected { votes: 3 };
+    let result = world.command(0, Command::ChangeVotes { ticket: 1, change });
+    expect(world, result.is_ok(), format!("the request is accepted: {result:?}"))?;
+    // The checkers notice if the two still act then.
+    until(world, within, "the device votes for the third", |world| all_claim(world, &[2]))?;
+    heal(world)
 }
 
 /// of two sides with quorum, one gives way.

@@ -48,7 +48,7 @@ groups! {
     fencing: "fencing-" | "guards";
     bad_members: "small-mtu" | "lossy-member" | "rolling-restart" | "ballot-around-" | "copied-"
         | "added-" | "changed-" | "cut-off-" | "removal-" | "changes-" | "growing-" | "first-"
-        | "undecided-" | "nearly-" | "messages-" | "old-files-" | "complete-" | "removed-";
+        | "proposer-" | "undecided-" | "nearly-" | "messages-" | "old-files-" | "complete-" | "removed-";
     view_ends: "resend-" | "two-orders" | "beyond-" | "early-" | "skip-";
     loads: "join-storm" | "laggard" | "full-" | "partial-" | "newcomer-";
     data_sockets: "no-data-";

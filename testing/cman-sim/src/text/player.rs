@@ -227,7 +227,7 @@ fn views(world: &World) -> Vec<String> {
 fn state(world: &World, host: &Host) -> String {
     let Some(running) = &host.running else { return "off".to_owned() };
     let Some(view) = &running.view else { return "in no view".to_owned() };
-    let frozen = !running.node.status(host.clock.local(world.now)).working;
+    let frozen = !running.node.is_working();
     let frozen = if frozen { ", frozen or lost" } else { "" };
     let quorate = if host.claims_quorum(world.now) { "quorate" } else { "not quorate" };
     format!("in {} {}, {quorate}{frozen}", words::view(view.id), words::nodes(view.nodes()))

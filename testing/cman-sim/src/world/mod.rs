@@ -71,8 +71,11 @@ use traffic::Recorder;
 /// Milliseconds of the wall clock when the world begins.
 const WALL_BEGIN_MS: u64 = 1_764_000_000_000;
 
-/// How often the status of a node is checked.
-const CHECK_STATE_EVERY: Duration = Duration::from_millis(50);
+/// How often the program of a quorum device polls it.
+const POLL_EVERY: Duration = Duration::from_millis(50);
+
+/// The status of a node is checked with one of so many polls. It takes long to build.
+const POLLS_PER_STATUS: u64 = 5;
 
 /// A scheduled event.
 #[derive(Debug)]
@@ -87,8 +90,8 @@ enum ScheduledEvent {
     ConfigWritten(Box<ConfigWrite>),
     /// Something is done to the world.
     Action { generation: u32, action: Box<Action> },
-    /// The status of a host's node is checked.
-    CheckState { host: usize },
+    /// The quorum device of a host is polled, and now and then the status of its node is checked.
+    Poll { host: usize },
     /// A host sends messages.
     SendMessages { host: usize },
 }
@@ -99,7 +102,7 @@ impl ScheduledEvent {
         match self {
             Self::Arrive { host, .. }
             | Self::Awake { host }
-            | Self::CheckState { host }
+            | Self::Poll { host }
             | Self::SendMessages { host } => Some(*host),
             Self::Written(written) => Some(written.host),
             Self::ConfigWritten(write) => Some(write.host),
@@ -287,8 +290,8 @@ impl World {
         };
         if world.options.check_states {
             for host in 0..count {
-                let first = nanos(CHECK_STATE_EVERY) * (host as u64 + 1) / count as u64;
-                world.queue.push(first, ScheduledEvent::CheckState { host });
+                let first = nanos(POLL_EVERY) * (host as u64 + 1) / count as u64;
+                world.queue.push(first, ScheduledEvent::Poll { host });
             }
         }
         for host in 0..count {
@@ -408,11 +411,12 @@ impl World {
                     self.apply(*action);
                 }
             }
-            ScheduledEvent::CheckState { host } => {
-                self.check_state(host);
+            ScheduledEvent::Poll { host } => {
+                if (self.now / nanos(POLL_EVERY)).is_multiple_of(POLLS_PER_STATUS) {
+                    self.check_state(host);
+                }
                 quorum_device::poll(self, host);
-                self.queue
-                    .push(self.now + nanos(CHECK_STATE_EVERY), ScheduledEvent::CheckState { host });
+                self.queue.push(self.now + nanos(POLL_EVERY), ScheduledEvent::Poll { host });
             }
             ScheduledEvent::SendMessages { host } => self.send_messages(host),
         }
@@ -609,9 +613,7 @@ impl World {
         self.hosts[index].ignore_short_stall(local);
         self.log(index, || "wakes".to_owned());
         let host = &self.hosts[index];
-        let local = host.clock.local(self.now);
-        let working =
-            host.running.as_ref().is_some_and(|running| running.node.status(local).working);
+        let working = host.running.as_ref().is_some_and(|running| running.node.is_working());
         self.stalled_nodes.end_stall(
             self.now,
             nanos(host.cluster.heartbeat_interval()),

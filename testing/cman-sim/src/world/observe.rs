@@ -120,6 +120,9 @@ impl World {
 
     fn handle_view(&mut self, index: usize, event: &ViewEvent) -> Check {
         self.report_ring(index, event.ring);
+        if let Some(running) = &mut self.hosts[index].running {
+            running.config_of_view = Some(running.node.config_id());
+        }
         let host = &self.hosts[index];
         let Some(me) = host.me().filter(|_| host.observed) else {
             if let Some(running) = &mut self.hosts[index].running {
@@ -273,6 +276,7 @@ impl World {
 
     fn check_claim(&mut self, index: usize, longer: bool, moved: bool) -> Check {
         if self.configurations_change && (longer || moved) {
+            lease::has_its_configuration(self.now, &self.hosts[index])?;
             quorum_exclusion::check_all(self.now, &self.hosts, index)?;
             let others = quorum_exclusion::other_clusters(self.now, &self.hosts, index);
             self.hosts[index].other_clusters.extend(others);
