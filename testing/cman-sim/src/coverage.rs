@@ -86,6 +86,7 @@ places! {
     GivenUpElsewhere, 4, "votes given up to a quorum that others missed";
     ReturnsAtOnce, 5, "removed nodes back within a lease";
     Undecided, 5, "views without a sleeper whose coordinator crashed";
+    PartialPlans, 5, "changes of votes whose plan reached only some members";
     Twins, 20, "second nodes with the id of a member";
     LateHellos, 20, "joins whose hellos came later";
     DeafStarters, 20, "nodes with delayed rejoin that received nothing";

@@ -410,7 +410,11 @@ impl Faults {
             VoteChange::Votes { node, votes }
         } else {
             let more = small(self.prng.below(3));
-            VoteChange::Expected { votes: cluster.expected_votes() + more }
+            // A schedule may have given a node more votes.
+            let host = &world.hosts[by];
+            let status = host.running.as_ref()?.node.status(host.clock.local(world.now));
+            let of_nodes: u32 = status.nodes.iter().map(|node| node.votes).sum();
+            VoteChange::Expected { votes: cluster.expected_votes().max(of_nodes) + more }
         };
         world.command(by, Command::ChangeVotes { ticket: 1, change }).ok()
     }

@@ -6,7 +6,10 @@ use cman_wire::frame::RejectReason;
 use core::time::Duration;
 use std::{collections::BTreeMap, rc::Rc};
 
-use super::{Applicable, Schedule, files::draw_file, shuffled, some_of_token, wait_for};
+use super::{
+    Applicable, Schedule, files::draw_file, shuffled, some_of_token, undecided::withhold_plan,
+    wait_for,
+};
 use crate::{
     clock::{Real, nanos},
     cluster::Cluster,
@@ -65,7 +68,7 @@ fn change_and_fail(world: &mut World, prng: &mut Prng, original: &Rc<Cluster>) -
         Faults { original: Rc::clone(original), cuts: Vec::new(), written_at: BTreeMap::new() };
     let mut seen = Seen::default();
     for _ in 0..STEPS + prng.below(STEPS) {
-        faults.inject_one(world, prng);
+        faults.inject_one(world, prng)?;
         let span = some_of_token(world, prng, 150);
         seen.run_for(world, span)?;
     }
@@ -87,13 +90,20 @@ struct Faults {
 }
 
 impl Faults {
-    fn inject_one(&mut self, world: &mut World, prng: &mut Prng) {
+    fn inject_one(&mut self, world: &mut World, prng: &mut Prng) -> Check {
         let host = world.draw_host();
         match prng.below(12) {
             0..=2 => {
                 // Two administrators may change something at the same time.
                 for _ in 0..=prng.below(2) {
                     self.propose(world, prng);
+                }
+                if prng.chance(300_000) {
+                    let (proposer, paths) = withhold_plan(world, prng)?;
+                    self.cuts.push(paths);
+                    if let Some(proposer) = proposer.filter(|_| prng.chance(700_000)) {
+                        self.crash(world, proposer);
+                    }
                 }
             }
             3 => self.crash(world, host),
@@ -116,6 +126,7 @@ impl Faults {
             }
             _ => self.trouble_disk(world, prng, host),
         }
+        Ok(())
     }
 
     fn end(&mut self, world: &mut World) {

@@ -42,7 +42,7 @@ pub struct Schedule {
 }
 
 /// All schedules.
-pub const ALL: [Schedule; 18] = [
+pub const ALL: [Schedule; 19] = [
     promises::FORGOTTEN,
     promises::CUT_OFF,
     removed::OLDER_BASIS,
@@ -50,6 +50,7 @@ pub const ALL: [Schedule; 18] = [
     removed::GIVEN_UP_ELSEWHERE,
     removed::BACK_AT_ONCE,
     undecided::UNDECIDED,
+    undecided::PARTIAL_PLAN,
     non_members::TWIN,
     non_members::LATE_HELLO,
     non_members::DEAF_STARTER,
