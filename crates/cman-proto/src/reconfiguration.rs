@@ -15,10 +15,10 @@ use tracing::debug;
 
 use crate::{
     engine::Engine,
-    event::{Event, To},
+    event::Event,
     state::{
         ballots::ProposalDraft,
-        config_conflicts::rank_of,
+        config_conflicts::{WINDOWS_MAX, rank_of},
         config_update::{ConfigProposal, ReceivedConfig, StoredConfig},
         requests::Wanted,
     },
@@ -186,11 +186,24 @@ impl Engine {
     }
 
     /// Whether this node, which has no quorum, takes over the configuration of another (CF-06).
+    /// While others have quorum with its own, only a node with quorum takes it away from them.
     fn is_preferred(&self, now: Instant, of: NodeId, agreed: bool, id: ConfigId) -> bool {
         let own = self.config_rank();
         let is_same_version = (agreed, id.version) == (own.0, own.1.version);
-        let conflicts = &self.admission.config_conflicts;
-        (agreed, id) > own || is_same_version && conflicts.has_quorum(now, of, self.hello_window())
+        if self.admission.config_conflicts.has_quorum(now, of, self.hello_window()) {
+            (agreed, id) > own || is_same_version
+        } else {
+            (agreed, id) > own && !self.is_config_of_quorum(now)
+        }
+    }
+
+    /// Whether a node reported quorum with the configuration of this one lately, also before this
+    /// one took it over.
+    fn is_config_of_quorum(&self, now: Instant) -> bool {
+        let (id, limit) = (self.cfg.id, now.before(self.hello_window() * WINDOWS_MAX));
+        let mut hellos = self.admission.hellos.values().filter(|it| it.at >= limit);
+        hellos.any(|it| it.hello.quorate && it.hello.config == id)
+            || self.admission.config_conflicts.had_quorum_with(id, limit)
     }
 
     /// Whether this node has to wait before it takes over the configuration of a node without
@@ -219,7 +232,7 @@ impl Engine {
         self.cfg.agreed = agreed;
         self.config_updates.adopting_until = now;
         self.admission.forget_rejections();
-        self.leave_if_removed(now);
+        self.leave_if_removed(now, &self.durable.vote_state.clone());
         if !self.is_candidate() {
             let why = "it took over the configuration of other nodes";
             self.become_candidate(now, self.cfg.timing.share(10), why);
@@ -420,7 +433,7 @@ impl Engine {
             let file = ConfigFile { id: own.1, content: self.cfg.content.clone() };
             let vote_state = self.durable.vote_state.clone();
             let configuration = Configuration { file, agreed: own.0, attempt: 0, vote_state };
-            self.push(To::Member(from), Frame::Configuration(configuration));
+            self.send(from, Frame::Configuration(configuration));
         }
     }
 }

@@ -16,12 +16,16 @@ impl Engine {
 
     /// Whether a node belongs to the cluster: it is configured, or its votes may be needed.
     pub(crate) fn takes_part(&self, node: NodeId) -> bool {
-        self.cfg.is_configured(node) || self.removed_voters().any(|voter| voter == node)
+        self.belongs(&self.durable.vote_state, node)
     }
 
-    /// A node that does not belong to the cluster any more leaves (CF-04).
-    pub(crate) fn leave_if_removed(&mut self, now: Instant) {
-        if !self.takes_part(self.me().node) {
+    fn belongs(&self, vote_state: &VoteState, node: NodeId) -> bool {
+        self.cfg.is_configured(node) || vote_state.voters().any(|voter| voter == node)
+    }
+
+    /// This node leaves if it does not belong to the cluster by this vote state (CF-04).
+    pub(crate) fn leave_if_removed(&mut self, now: Instant, vote_state: &VoteState) {
+        if !self.belongs(vote_state, self.me().node) {
             self.request_departure(now, self.me(), false, None);
         }
     }
@@ -48,9 +52,11 @@ impl Engine {
         self.votes.grants.enter_view(now);
     }
 
-    /// Stores a vote state if it is newer than the present one.
+    /// Stores a vote state if it is newer than the present one. A removed node keeps the last one
+    /// that names it: the others may crash before they store theirs, and need its vote again.
     pub(crate) fn learn_vote_state(&mut self, vote_state: &VoteState) {
-        if vote_state.is_newer_than(&self.durable.vote_state) {
+        let is_newer = vote_state.is_newer_than(&self.durable.vote_state);
+        if is_newer && self.belongs(vote_state, self.me().node) {
             self.durable.vote_state = vote_state.clone();
             self.store();
         }
@@ -85,6 +91,6 @@ impl Engine {
             self.votes.lease.promise(hub, now, &self.cfg.timing);
         }
         self.learn_vote_state(&vote_state);
-        self.leave_if_removed(now);
+        self.leave_if_removed(now, &vote_state);
     }
 }

@@ -218,9 +218,9 @@ impl Engine {
         let Some(coordinator) = self.coordinator() else { return };
         let direct = !matches!(via, Via::Relay(_));
         // A node may receive the coordinator's hellos, and not send it any: its configuration may
-        // not name the coordinator.
-        let is_unheard =
-            self.conflicts_with(&hello) || !hello.receives_from.contains(coordinator.node);
+        // not name the coordinator (R-193, CF-04).
+        let is_named = !self.conflicts_with(&hello) && self.cfg.is_configured(coordinator.node);
+        let is_unheard = !is_named || !hello.receives_from.contains(coordinator.node);
         let pause = self.cfg.timing.heartbeat_interval * 2;
         if direct && is_unheard && self.admission.replies.allows(now, from.node, pause) {
             let frame = Box::new(Frame::Hello(hello));

@@ -53,6 +53,11 @@ impl ConfigConflicts {
         nodes.any(|(_, node)| node.quorate && now.since(node.at) <= window * 2)
     }
 
+    /// Whether a node had quorum with this configuration in a hello since `limit`.
+    pub(crate) fn had_quorum_with(&self, id: ConfigId, limit: Instant) -> bool {
+        self.0.iter().any(|((_, rank), node)| rank.1 == id && node.quorate && node.at >= limit)
+    }
+
     /// Whether another node has a preferred configuration. Then the own side gives way; if it has
     /// quorum, only to a node with quorum.
     pub(crate) fn overrule(

@@ -53,7 +53,7 @@ impl Engine {
         self.repeat_requests(now);
         self.emit(Event::View(Box::new(event)));
         self.open_stream(now);
-        self.leave_if_removed(now);
+        self.leave_if_removed(now, &plan.vote_state);
     }
 
     fn assert_installable(&self, view: &View, old: Option<&View>) {

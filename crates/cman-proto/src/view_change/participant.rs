@@ -277,12 +277,26 @@ impl Engine {
     /// Installs a view that this node confirmed before, and continues with the ballot under way
     /// . Returns whether there was such a view.
     pub(super) fn install_pending(&mut self, now: Instant, view: ViewId) -> bool {
-        let Some(PendingView { propose, plan }) = self.take_pending(view) else { return false };
+        let Some(PendingView { mut propose, plan }) = self.take_pending(view) else { return false };
+        // The others may never have received that plan, and go on with the present configuration.
+        let skipped = propose.configuration.take_if(|_| !self.is_ballot_of_majority());
         let frozen = std::mem::replace(&mut self.phase, Phase::Ended);
         self.install(now, &propose, &plan, Duration::ZERO, Duration::ZERO);
         self.phase = frozen;
         self.freeze_stream();
+        if skipped.is_some() {
+            // Members that have switched count votes in another way, and must get no heartbeats.
+            self.give_up_lease();
+            self.detection.heartbeats = None;
+        }
         true
+    }
+
+    /// Whether each quorum by the count of the last view has a member in the ballot under way.
+    fn is_ballot_of_majority(&self) -> bool {
+        let Phase::Frozen(frozen) = &self.phase else { return false };
+        let nodes = frozen.propose.members.iter().map(|member| member.id.node).collect();
+        self.votes.count.majorities.iter().all(|majority| majority.is_reached(&nodes, 0))
     }
 
     fn take_pending(&mut self, ballot: ViewId) -> Option<PendingView> {

@@ -14,6 +14,7 @@ mod large;
 mod links;
 mod load;
 mod message_helpers;
+mod missed_switches;
 mod multicast;
 mod mutant_cases;
 mod no_data;
@@ -99,6 +100,7 @@ pub fn all() -> Vec<Scenario> {
     let groups = [
         starts::all(),
         deaths::all(),
+        missed_switches::all(),
         undecided_votes::all(),
         fencing::all(),
         guards::all(),

@@ -49,6 +49,7 @@ groups! {
     bad_members: "small-mtu" | "lossy-member" | "rolling-restart" | "ballot-around-" | "copied-"
         | "added-" | "changed-" | "cut-off-" | "removal-" | "changes-" | "growing-" | "first-"
         | "proposer-" | "undecided-" | "nearly-" | "messages-" | "old-files-" | "complete-" | "removed-";
+    switches: "missed-";
     view_ends: "resend-" | "two-orders" | "beyond-" | "early-" | "skip-";
     loads: "join-storm" | "laggard" | "full-" | "partial-" | "newcomer-";
     data_sockets: "no-data-";

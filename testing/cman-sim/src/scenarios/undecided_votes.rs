@@ -6,7 +6,6 @@ use cman_types::VoteChange;
 
 use super::{
     Scenario,
-    bad_member::propose_removal,
     helpers::{all_claim, coordinator, expect, heal, others, settle, split, token, until},
 };
 use crate::{
@@ -25,12 +24,6 @@ pub(super) fn all() -> Vec<Scenario> {
     weighted.votes[HEAVY].1 = 3;
     vec![
         Scenario::new(
-            "undecided-removal",
-            "three of five nodes miss the plan that removes them: only they act",
-            Cluster::plain(5),
-            |world, _| removal(world),
-        ),
-        Scenario::new(
             "undecided-departure",
             "a node gives up three votes and misses the plan: the others do not rely on it",
             weighted,
@@ -46,7 +39,7 @@ pub(super) fn all() -> Vec<Scenario> {
 }
 
 /// The coordinator crashes with the plan of its next ballot, which does not reach `lacking`.
-fn crash_with_plan(world: &mut World, hub: usize, lacking: &[usize]) -> Check {
+pub(super) fn crash_with_plan(world: &mut World, hub: usize, lacking: &[usize]) -> Check {
     let before = world.hosts[hub].proposing;
     let end = world.now + nanos(token(world) * 2);
     world.arm(TriggerPoint::Recovers, TriggeredFault::Crash { back_after: None }, 1);
@@ -56,27 +49,6 @@ fn crash_with_plan(world: &mut World, hub: usize, lacking: &[usize]) -> Check {
     until(world, token(world), "the coordinator crashes", |world| !world.hosts[hub].is_alive())?;
     world.mend(&paths);
     Ok(())
-}
-
-fn removal(world: &mut World) -> Check {
-    settle(world)?;
-    world.configurations_change = true;
-    world.hosts.iter_mut().for_each(|host| host.observed = false);
-    let hub = coordinator(world);
-    let mut removed = others(world, &[hub]);
-    let left = [hub, removed.remove(0)];
-    propose_removal(world, &removed, hub)?;
-    crash_with_plan(world, hub, &removed)?;
-    let paths = split(world, &left);
-    world.run_for(token(world) * 8)?;
-    world.start(hub);
-    // The checkers notice if the two act, too.
-    world.run_for(token(world) * 8)?;
-    let has_switched = left.iter().all(|&host| world.hosts[host].cluster.config_version == 2);
-    expect(world, has_switched, "the two have the configuration that names them alone")?;
-    world.mend(&paths);
-    world.run_for(token(world) * 8)?;
-    expect(world, all_claim(world, &removed), "the three act by the earlier one")
 }
 
 fn departure(world: &mut World) -> Check {

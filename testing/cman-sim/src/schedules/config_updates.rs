@@ -206,8 +206,10 @@ fn start(world: &mut World, host: usize) {
 /// The configurations that were in force.
 #[derive(Default)]
 struct Seen {
-    /// The content of each version with which a node had quorum.
+    /// The content of each version with which a node was given a lease.
     contents: BTreeMap<u64, ConfigId>,
+    /// Since when a host runs on a configuration.
+    since: BTreeMap<(usize, ConfigId), Real>,
     /// The newest version on which the cluster agreed, on the disk of each host.
     newest: BTreeMap<usize, u64>,
 }
@@ -246,8 +248,10 @@ impl Seen {
                 }
                 *newest = stored;
             }
-            if host.claims_quorum(world.now) && *self.contents.entry(id.version).or_insert(id) != id
-            {
+            // A lease from before the switch does not show that a majority has switched (CF-04).
+            let since = *self.since.entry((index, id)).or_insert(world.now);
+            let is_certain = host.lease_page.until > since + nanos(host.cluster.lease());
+            if is_certain && *self.contents.entry(id.version).or_insert(id) != id {
                 return broken("one version has one content", format!("{id:?}"));
             }
             let status = running.node.status(host.clock.local(world.now));

@@ -1,0 +1,192 @@
+//! Some nodes miss a switch of the configuration, or its end (CF-04 to CF-06).
+
+use cman_node::{Command, State};
+use cman_types::VoteChange;
+use std::rc::Rc;
+
+use super::{
+    Scenario,
+    bad_member::{propose, propose_removal},
+    helpers::{
+        all_claim, coordinator, expect, member, others, settle, split, together, token, until,
+        wait_together,
+    },
+    undecided_votes::crash_with_plan,
+};
+use crate::{clock::nanos, cluster::Cluster, violation::Check, world::World};
+
+pub(super) fn all() -> Vec<Scenario> {
+    let scenario = |name, text, cluster, play: fn(&mut World) -> Check| {
+        Scenario::new(name, text, cluster, move |world, _| {
+            settle(world)?;
+            world.configurations_change = true;
+            world.hosts.iter_mut().for_each(|host| host.observed = false);
+            play(world)
+        })
+    };
+    let mut one_without_votes = Cluster::plain(6);
+    one_without_votes.votes[5].1 = 0;
+    vec![
+        scenario(
+            "missed-by-the-majority",
+            "only a minority gets the plan of a switch: it does not switch, and rejoins",
+            Cluster::plain(5),
+            missed_by_the_majority,
+        ),
+        scenario(
+            "missed-by-the-removed",
+            "two of three nodes do not know that they are removed: only they act",
+            Cluster::plain(3),
+            missed_by_the_removed,
+        ),
+        scenario(
+            "missed-end-of-a-removal",
+            "only the removed node stores that the change is complete: it votes once more",
+            Cluster::plain(2),
+            missed_end,
+        ),
+        scenario(
+            "missed-behind-a-relay",
+            "a node that was absent does not reach the coordinator: it gets the configuration",
+            Cluster::plain(3),
+            behind_a_relay,
+        ),
+        scenario(
+            "missed-with-a-removed-coordinator",
+            "a removed node coordinates a view without quorum: it is found without multicast",
+            Cluster { multicast: false, ..Cluster::plain(5) },
+            removed_coordinator,
+        ),
+        scenario(
+            "missed-by-the-quorum",
+            "a node without quorum has a newer configuration: it takes no node from the quorum",
+            one_without_votes,
+            missed_by_the_quorum,
+        ),
+    ]
+}
+
+/// The version of the configuration that the node on a host runs on.
+fn version(world: &World, host: usize) -> Option<u64> {
+    world.hosts[host].running.as_ref().map(|running| running.node.config_id().version)
+}
+
+/// Runs up to the instant at which something holds.
+fn until_exactly(world: &mut World, what: &str, holds: impl Fn(&World) -> bool) -> Check {
+    let end = world.now + nanos(token(world) * 8);
+    let is_reached = world.run_while(end, |world| !holds(world))?;
+    expect(world, is_reached, what)
+}
+
+/// Waits until these hosts are a view of their own, with quorum.
+fn act_together(world: &mut World, hosts: &[usize]) -> Check {
+    let what = format!("hosts {hosts:?} act together");
+    until(world, token(world) * 20, &what, |world| {
+        together(world, hosts) && all_claim(world, hosts)
+    })
+}
+
+/// The three could not take over a configuration that names none of them.
+fn missed_by_the_majority(world: &mut World) -> Check {
+    let hub = coordinator(world);
+    let mut removed = others(world, &[hub]);
+    let left = [hub, removed.remove(0)];
+    propose_removal(world, &removed, hub)?;
+    crash_with_plan(world, hub, &removed)?;
+    let paths = split(world, &left);
+    world.run_for(token(world) * 8)?;
+    world.start(hub);
+    act_together(world, &removed)?;
+    world.mend(&paths);
+    act_together(world, &others(world, &[]))
+}
+
+/// With a restarted node, the one that has the plan is a majority, and completes the switch.
+fn missed_by_the_removed(world: &mut World) -> Check {
+    let (hub, restarted) = (coordinator(world), member(world));
+    let stays = others(world, &[hub, restarted])[0];
+    propose_removal(world, &[hub, restarted], hub)?;
+    crash_with_plan(world, hub, &[restarted])?;
+    world.crash(restarted);
+    world.run_for(token(world) * 3 / 2)?;
+    world.start(restarted);
+    until_exactly(world, "the third node switches", |world| version(world, stays) == Some(2))?;
+    split(world, &[stays]);
+    world.start(hub);
+    // The checkers notice if the third one acts, too.
+    act_together(world, &[hub, restarted])?;
+    world.run_for(token(world) * 4)
+}
+
+fn missed_end(world: &mut World) -> Check {
+    let hub = coordinator(world);
+    let removed = 1 - hub;
+    propose_removal(world, &[removed], hub)?;
+    until_exactly(world, "the change is complete", |world| {
+        let host = &world.hosts[removed];
+        let status = host.running.as_ref().map(|it| it.node.status(host.clock.local(world.now)));
+        status.is_some_and(|status| status.state == State::Leaving)
+    })?;
+    let paths = split(world, &[hub]);
+    until_exactly(world, "the configuration is on the disk", |world| {
+        world.hosts[hub].cluster.config_version == 2
+    })?;
+    world.crash(hub);
+    until(world, token(world) * 4, "it leaves", |world| !world.hosts[removed].is_alive())?;
+    world.mend(&paths);
+    world.start(hub);
+    world.start(removed);
+    act_together(world, &[hub])
+}
+
+fn behind_a_relay(world: &mut World) -> Check {
+    let (hub, absent) = (coordinator(world), member(world));
+    world.crash(absent);
+    act_together(world, &others(world, &[absent]))?;
+    let changed = Cluster { config_version: 2, ..(*world.cluster()).clone() };
+    propose(world, hub, &Rc::new(changed))?;
+    world.run_for(token(world))?;
+    world.cut(&[(hub, absent), (absent, hub)]);
+    world.start(absent);
+    until(world, token(world) * 4, "it switches", |world| version(world, absent) == Some(2))
+}
+
+fn removed_coordinator(world: &mut World) -> Check {
+    let hub = coordinator(world);
+    let left = others(world, &[hub]);
+    propose_removal(world, &[hub], hub)?;
+    until_exactly(world, "the coordinator switches", |world| version(world, hub) == Some(2))?;
+    let paths = split(world, &left[..2]);
+    wait_together(world, token(world) * 8, &left[..2])?;
+    world.run_for(token(world) * 4)?;
+    world.mend(&paths);
+    act_together(world, &left)
+}
+
+/// An administrator lets two nodes act alone, and changes the configuration there. The others
+/// would have no quorum with it.
+fn missed_by_the_quorum(world: &mut World) -> Check {
+    let (quorum, apart) = ([0, 1, 2, 3], [4, 5]);
+    world.configurations_change = false;
+    split(world, &apart);
+    wait_together(world, token(world) * 4, &apart)?;
+    let change = VoteChange::Expected { votes: 1 };
+    let result = world.command(4, Command::ChangeVotes { ticket: 1, change });
+    expect(world, result.is_ok(), format!("the request is accepted: {result:?}"))?;
+    act_together(world, &apart)?;
+    let mut changed = Cluster { config_version: 2, ..(*world.cluster()).clone() };
+    changed.hosts = Some(world.hosts.iter().map(|host| host.node).collect());
+    changed.votes =
+        [(0, 1), (4, 3), (5, 3)].map(|(at, votes)| (world.hosts[at].node, votes)).into();
+    propose(world, 4, &Rc::new(changed))?;
+    world.run_for(token(world))?;
+    world.crash(5);
+    // The first node receives the quorum, but cannot join it for a while.
+    let mute = [(0, 1), (0, 2), (0, 3)];
+    world.cut(&mute);
+    world.run_for(token(world))?;
+    world.mend(&[(0, 4), (4, 0)]);
+    world.run_for(token(world))?;
+    world.mend(&mute);
+    act_together(world, &quorum)
+}
