@@ -145,17 +145,29 @@ impl Engine {
         reporting.into_iter().filter(|_| over).map(|(id, _)| id).collect()
     }
 
-    /// Evicts members. If they have more votes than the others, the fault is probably at this node,
-    /// which gives up the view.
+    /// Whether the cluster loses less without this node than without these members: they have more
+    /// votes than the others, or only they are needed for quorum.
+    fn outweigh_this_node(&self, evicted: &BTreeSet<MemberId>) -> bool {
+        let without = |is_gone: &dyn Fn(&MemberId) -> bool| -> NodeSet {
+            let members = self.view.iter().flat_map(|view| view.ids());
+            members.filter(|id| !is_gone(id)).map(|id| id.node).collect()
+        };
+        let (staying, others) =
+            (without(&|id| evicted.contains(id)), without(&|id| *id == self.me()));
+        let (rules, count) = (&self.votes.rules, &self.votes.count);
+        let suffice = |nodes| count.majorities.iter().all(|it| it.is_reached(nodes, count.device));
+        rules.sum(evicted.iter().map(|id| id.node)) > rules.sum(staying.iter())
+            || !suffice(&staying) && suffice(&others)
+    }
+
+    /// Evicts members, unless they outweigh this node. Then the fault may be here, and it gives up
+    /// the view.
     fn evict_or_give_up(&mut self, now: Instant, evicted: &BTreeSet<MemberId>) {
         if evicted.is_empty() {
             return;
         }
         debug!("messages are held up by {evicted:?}");
-        let rules = &self.votes.rules;
-        let stays = self.view.iter().flat_map(|view| view.ids()).filter(|id| !evicted.contains(id));
-        let votes_staying = rules.sum(stays.map(|id| id.node));
-        if rules.sum(evicted.iter().map(|id| id.node)) > votes_staying {
+        if self.outweigh_this_node(evicted) {
             self.give_up_without_data_path(now, evicted);
             return;
         }

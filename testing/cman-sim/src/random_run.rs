@@ -570,7 +570,8 @@ pub fn crash_and_time(world: &mut World, victims: &[usize]) -> Check {
     let more = if victims.len() > 1 { 500 } else { 300 };
     // The smoothed delay of earlier stalls is halved with each token: T/64 may be left.
     let stalls = cluster.token / 64;
-    let bound = (cluster.token + stalls) * 101 / 100 + Duration::from_millis(more);
+    let late = world.options.timer_lateness + Duration::from_millis(more);
+    let bound = (cluster.token + stalls) * 101 / 100 + late;
     world.run_for(bound)?;
     if cluster.device_votes > 0 && !world.votes.suffice(&cluster, &survivors_of(world, &survivors))
     {

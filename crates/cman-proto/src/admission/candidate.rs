@@ -165,25 +165,26 @@ impl Engine {
             .collect()
     }
 
-    /// The other members of the last view, while its lease runs. They give up a failed ballot at
-    /// different times, and a view without those that still wait would cost one part its quorum.
-    fn quorate_with(&self, now: Instant) -> impl Iterator<Item = MemberId> + '_ {
-        let view = self.view.iter().filter(move |_| self.is_quorate(now));
-        let admission = &self.admission;
-        // A hello tells more about a node than the view does.
-        let limit = now.before(self.hello_window());
-        let is_silent =
-            move |id: &MemberId| admission.hellos.get(&id.node).is_none_or(|h| h.at < limit);
-        view.flat_map(|view| view.ids()).filter(move |id| {
-            *id != self.me()
-                && is_silent(id)
-                && !admission.data_path_failures.contains(now, id.node)
-        })
+    /// The members that may still wait for a ballot of another node, which this one has given up.
+    /// While the lease runs, a view without them would cost one of the two parts its quorum.
+    fn waiting_members(&self, now: Instant) -> Vec<MemberId> {
+        let (Some(view), Some(ballot)) = (&self.view, self.ballots.promised) else {
+            return Vec::new();
+        };
+        if ballot == view.id || ballot.coordinator == self.me() || !self.is_quorate(now) {
+            return Vec::new();
+        }
+        let (admission, limit) = (&self.admission, now.before(self.hello_window()));
+        let sends_hellos = |node| admission.hellos.get(&node).is_some_and(|h| h.at >= limit);
+        let may_wait = |id: &MemberId| {
+            !sends_hellos(id.node) && !admission.data_path_failures.contains(now, id.node)
+        };
+        view.ids().filter(|id| *id != self.me()).filter(may_wait).collect()
     }
 
     /// Probes the nodes that this one would propose. R-119.
     fn probe_candidates(&mut self, now: Instant) {
-        let others = self.other_candidates(now).into_keys().chain(self.quorate_with(now));
+        let others = self.other_candidates(now).into_keys().chain(self.waiting_members(now));
         let targets: BTreeMap<_, _> = others.map(|id| (id, ProbeAnswers::default())).collect();
         debug!("is the next to propose, and probes {} other nodes", targets.len());
         let nonce = self.prng.next_u64();

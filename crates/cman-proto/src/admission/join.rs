@@ -149,8 +149,6 @@ impl Engine {
             debug!("admits {joining:?} later: nothing came from node {late} for {silent:?}");
         } else if self.detection.stall.suspicion_paused(now) {
             debug!("admits {joining:?} later: this node has just been stalled");
-        } else if self.leaves_quorum_to_others(now) {
-            debug!("admits {joining:?} later: nodes with another configuration may have quorum");
         } else {
             self.admit(now, &joining);
         }

@@ -353,7 +353,8 @@ impl Engine {
         if is_coordinator {
             monitor.record_heartbeat(me, evidence, via, heartbeat, echoed);
         }
-        if let Some(echoed) = echoed {
+        // A lease that does not count now must not begin to count with the next view.
+        if let Some(echoed) = echoed.filter(|_| self.votes.count.eligible) {
             self.votes.lease.extend_by_heartbeat(from, echoed, heartbeat.lease_left, &timing);
         }
         if heartbeat.vote_change_complete {

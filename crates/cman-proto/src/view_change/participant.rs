@@ -428,19 +428,26 @@ impl Engine {
         from: MemberId,
         view: ViewId,
     ) -> bool {
-        let Phase::Frozen(frozen) = &self.phase else { return false };
-        let is_member = frozen.propose.members.iter().any(|member| member.id == from);
-        is_member && self.install_recovered(now, view)
+        let mut pending = self.ballots.pending.iter().map(|pending| &pending.propose);
+        let names_it = |propose: &Propose| propose.members.iter().any(|member| member.id == from);
+        pending.any(|propose| propose.ballot == view && names_it(propose))
+            && self.install_recovered(now, view)
     }
 
+    /// Installs the promised ballot of another node, if this one has confirmed it. A candidate does
+    /// so while it has quorum, because the members that have installed it may need its grants.
     fn install_recovered(&mut self, now: Instant, ballot: ViewId) -> bool {
-        let Phase::Frozen(frozen) = &self.phase else { return false };
-        let ready = matches!(frozen.role, Role::Participant { recovered: true, .. });
-        if frozen.propose.ballot != ballot || !ready {
+        let (flush, recover) = match &self.phase {
+            Phase::Frozen(frozen) => {
+                let planned = frozen.planned.unwrap_or(now);
+                (planned.since(frozen.since), now.since(planned))
+            }
+            Phase::Candidate(_) if self.is_quorate(now) => (Duration::ZERO, Duration::ZERO),
+            _ => return false,
+        };
+        if self.ballots.promised != Some(ballot) || ballot.coordinator == self.me() {
             return false;
         }
-        let planned = frozen.planned.unwrap_or(now);
-        let (flush, recover) = (planned.since(frozen.since), now.since(planned));
         let Some(PendingView { propose, plan }) = self.take_pending(ballot) else { return false };
         if propose.departing.contains(self.me().node) {
             // This node delivers the last messages of its view like the others.

@@ -1,6 +1,6 @@
 //! Some nodes miss a switch of the configuration, or its end (CF-04 to CF-06).
 
-use cman_node::{Command, State};
+use cman_node::Command;
 use cman_types::VoteChange;
 use std::rc::Rc;
 
@@ -13,7 +13,7 @@ use super::{
     },
     undecided_votes::crash_with_plan,
 };
-use crate::{clock::nanos, cluster::Cluster, violation::Check, world::World};
+use crate::{clock::nanos, cluster::Cluster, disk::DiskMode, violation::Check, world::World};
 
 pub(super) fn all() -> Vec<Scenario> {
     let scenario = |name, text, cluster, play: fn(&mut World) -> Check| {
@@ -122,18 +122,15 @@ fn missed_end(world: &mut World) -> Check {
     let hub = coordinator(world);
     let removed = 1 - hub;
     propose_removal(world, &[removed], hub)?;
-    until_exactly(world, "the change is complete", |world| {
-        let host = &world.hosts[removed];
-        let status = host.running.as_ref().map(|it| it.node.status(host.clock.local(world.now)));
-        status.is_some_and(|status| status.state == State::Leaving)
-    })?;
-    let paths = split(world, &[hub]);
-    until_exactly(world, "the configuration is on the disk", |world| {
-        world.hosts[hub].cluster.config_version == 2
-    })?;
+    until_exactly(world, "the coordinator switches", |world| version(world, hub) == Some(2))?;
+    // The grant that completes the change comes when the disk has the configuration, and hangs.
+    world.cut(&[(removed, hub)]);
+    world.run_for(token(world) / 20)?;
+    world.set_disk_mode(hub, DiskMode::Hangs);
+    world.mend(&[(removed, hub)]);
+    world.run_for(token(world) * 4)?;
     world.crash(hub);
-    until(world, token(world) * 4, "it leaves", |world| !world.hosts[removed].is_alive())?;
-    world.mend(&paths);
+    world.heal();
     world.start(hub);
     world.start(removed);
     act_together(world, &[hub])

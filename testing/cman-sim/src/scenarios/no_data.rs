@@ -5,6 +5,7 @@ use core::time::Duration;
 
 use super::{
     PlainPlay, Scenario,
+    bad_member::kept_quorum,
     helpers::{
         all_claim, coordinator, deputy, expect, few_views, heal, member, nothing_changed, others,
         settle, together, token, until, wait_together,
@@ -15,7 +16,7 @@ use crate::{
     clock::nanos, data_port::DataPorts, host::ProposalStage, violation::Check, world::World,
 };
 
-const CASES: [(&str, &str, usize, PlainPlay); 8] = [
+const CASES: [(&str, &str, usize, PlainPlay); 9] = [
     //
     (
         "no-data-from-the-start",
@@ -36,6 +37,13 @@ const CASES: [(&str, &str, usize, PlainPlay); 8] = [
         "the coordinator gets no messages any more: the others go on without it, once",
         5,
         for_the_coordinator,
+    ),
+    //
+    (
+        "no-data-from-half",
+        "half of the members report messages that the coordinator lacks: quorum needs them",
+        5,
+        from_half,
     ),
     //
     (
@@ -118,6 +126,30 @@ fn for_the_coordinator(world: &mut World) -> Check {
     until(world, token(world), "the others act", |world| all_claim(world, &left))?;
     world.run_for(token(world) * 30)?;
     few_views(world, 1)?;
+    heal(world)
+}
+
+/// Only two members hold the message, so only they report it.
+fn from_half(world: &mut World) -> Check {
+    settle(world)?;
+    let (first, absent) = (coordinator(world), member(world));
+    let left = others(world, &[first, absent]);
+    world.crash(absent);
+    world.run_for(token(world) * 5)?;
+    world.lost_quorum.clear();
+    world.network.data.close(first);
+    let limit = |world: &mut World, limit| {
+        left.iter().for_each(|&host| world.network.set_size_limit(host, left[1], limit));
+    };
+    limit(world, Some(900));
+    _ = world.send_message(left[0], 1200, false);
+    let works = |world: &World| {
+        world.hosts[first].running.as_ref().is_some_and(|running| running.node.is_working())
+    };
+    world.run_while(world.now + nanos(token(world) * 4), works)?;
+    limit(world, None);
+    wait_together(world, token(world) * 6, &left)?;
+    kept_quorum(world, &left)?;
     heal(world)
 }
 

@@ -19,7 +19,7 @@ use crate::{
     world::{World, message_load::MessageLoad},
 };
 
-const CASES: [(&str, &str, usize, PlainPlay); 8] = [
+const CASES: [(&str, &str, usize, PlainPlay); 9] = [
     //
     (
         "cut-off-while-proposing",
@@ -53,6 +53,13 @@ const CASES: [(&str, &str, usize, PlainPlay); 8] = [
         "the proposer repeats its plan to some members only, which wait longer: none is left out",
         7,
         deaf_after_some_confirmations,
+    ),
+    //
+    (
+        "proposer-installs-late",
+        "the decision reaches two members just before the third gives up: they keep quorum",
+        5,
+        installs_late,
     ),
     (
         "proposer-fails-anyhow",
@@ -184,6 +191,29 @@ fn deaf_after_some_confirmations(world: &mut World) -> Check {
         let others = hit_proposer(world, TriggerPoint::FirstRecovered, fault)?;
         kept_quorum(world, &others)?;
     }
+    heal(world)
+}
+
+fn installs_late(world: &mut World) -> Check {
+    settle(world)?;
+    let (first, last, leaving) = (coordinator(world), deputy(world), member(world));
+    let early = others(world, &[first, last, leaving]);
+    let span = token(world);
+    world.arm(TriggerPoint::FirstRecovered, TriggeredFault::Mute(span * 13 / 10), 1);
+    let result = world.command(leaving, Command::Leave { remove: false });
+    expect(world, result.is_ok(), format!("the request is accepted: {result:?}"))?;
+    world.run_for(span)?;
+    // Nothing but the decision gets out: the others relay no heartbeat.
+    let mut paths = world.paths_of(last, false, true);
+    paths.retain(|&(from, _)| from == first);
+    world.cut(&paths);
+    let has_installed = |world: &World| {
+        early.iter().all(|&host| world.installed.iter().any(|(_, installer)| *installer == host))
+    };
+    world.run_while(world.now + nanos(span), |world| !has_installed(world))?;
+    world.crash(first);
+    world.run_for(span * 4)?;
+    kept_quorum(world, &others(world, &[first, leaving]))?;
     heal(world)
 }
 
