@@ -227,8 +227,9 @@ impl Engine {
         let failed: Vec<(MemberId, ProbeAnswers)> = probing.incomplete().collect();
         let mut answered: Vec<MemberId> = probing.targets.keys().copied().collect();
         answered.retain(|id| !failed.iter().any(|(other, _)| other == id));
-        let none = answered.is_empty() && !failed.is_empty();
         candidate.probing = None;
+        let without_hellos = self.waiting_members(now);
+        let none = answered.is_empty() && failed.iter().any(|(id, _)| !without_hellos.contains(id));
         for (id, answers) in failed {
             let lane = if answers.lacks_data() { "on the data port" } else { "" };
             debug!("leaves out node {}: it did not answer a probe {lane}", id.node);
@@ -239,7 +240,7 @@ impl Engine {
         }
         let Phase::Candidate(candidate) = &self.phase else { return };
         let long_alone = now.since(candidate.since) >= self.cfg.timing.token * 2;
-        if !none || long_alone || self.is_quorate(now) {
+        if !none || long_alone {
             self.propose_candidates(now, &answered);
         }
     }

@@ -14,12 +14,13 @@ use super::{
 use crate::{
     clock::nanos,
     cluster::{Cluster, REJOIN_DELAY_MAX},
+    host::ProposalStage,
     triggers::{TriggerPoint, TriggeredFault},
     violation::{Check, Violation},
     world::{World, message_load::MessageLoad},
 };
 
-const CASES: [(&str, &str, usize, PlainPlay); 9] = [
+const CASES: [(&str, &str, usize, PlainPlay); 10] = [
     //
     (
         "cut-off-while-proposing",
@@ -60,6 +61,13 @@ const CASES: [(&str, &str, usize, PlainPlay); 9] = [
         "the decision reaches two members just before the third gives up: they keep quorum",
         5,
         installs_late,
+    ),
+    //
+    (
+        "proposer-loses-a-path",
+        "the path to a member breaks just before the decision: it installs through a relay",
+        5,
+        loses_a_path,
     ),
     (
         "proposer-fails-anyhow",
@@ -214,6 +222,24 @@ fn installs_late(world: &mut World) -> Check {
     world.crash(first);
     world.run_for(span * 4)?;
     kept_quorum(world, &others(world, &[first, leaving]))?;
+    heal(world)
+}
+
+fn loses_a_path(world: &mut World) -> Check {
+    settle(world)?;
+    let (first, victim, leaving) = (coordinator(world), deputy(world), member(world));
+    let before = world.hosts[first].proposing;
+    let result = world.command(leaving, Command::Leave { remove: false });
+    expect(world, result.is_ok(), format!("the request is accepted: {result:?}"))?;
+    let has_plan = |world: &World| {
+        let stage = world.hosts[first].proposing;
+        stage != before && stage.is_some_and(|(_, stage)| stage == ProposalStage::Recover)
+    };
+    world.run_while(world.now + nanos(token(world)), |world| !has_plan(world))?;
+    world.cut(&[(first, victim)]);
+    world.run_for(token(world) * 4)?;
+    kept_quorum(world, &others(world, &[leaving]))?;
+    few_views(world, 1)?;
     heal(world)
 }
 
