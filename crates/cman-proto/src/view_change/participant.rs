@@ -386,7 +386,7 @@ impl Engine {
     /// Reports to the proposer that this node holds all messages, or how many it lacks.
     fn send_recovery_status(&mut self, now: Instant) {
         let again = now + self.resend_after();
-        let missing = self.missing();
+        let (missing, patience) = (self.missing(), self.cfg.timing.share(5));
         let Phase::Frozen(frozen) = &mut self.phase else { return };
         let Role::Participant { recovered, resend_at, .. } = &mut frozen.role else { return };
         if now < *resend_at {
@@ -395,6 +395,11 @@ impl Engine {
         *resend_at = again;
         let ballot = frozen.propose.ballot;
         let missing = if *recovered { 0 } else { missing.max(1) };
+        if now.since(frozen.progress) >= patience {
+            // The decision may be lost on a broken path. It returns through the same relays.
+            let others = frozen.propose.members.iter().map(|member| member.id).collect();
+            self.relay_in_ballot(now, ballot.coordinator, others);
+        }
         let status = RecoveryStatus { ballot, missing };
         self.send(ballot.coordinator, Frame::RecoveryStatus(status));
     }

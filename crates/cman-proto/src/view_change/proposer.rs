@@ -400,11 +400,7 @@ impl Engine {
         self.record_sign(now, &from);
         let pause = self.resend_after();
         if self.ballots.late_installs.allows(now, from.node, pause) {
-            // The member did not receive the installation, and its path may be broken.
-            if now.since(self.installed.at) >= pause / 2 {
-                let others = self.view.iter().flat_map(|view| view.ids()).collect();
-                self.relay_in_ballot(now, from, others);
-            }
+            // The member did not receive the installation.
             self.send(from, Frame::Install(Install { ballot: status.ballot }));
         }
     }

@@ -20,7 +20,7 @@ use crate::{
     world::{World, message_load::MessageLoad},
 };
 
-const CASES: [(&str, &str, usize, PlainPlay); 10] = [
+const CASES: [(&str, &str, usize, PlainPlay); 11] = [
     //
     (
         "cut-off-while-proposing",
@@ -68,6 +68,12 @@ const CASES: [(&str, &str, usize, PlainPlay); 10] = [
         "the path to a member breaks just before the decision: it installs through a relay",
         5,
         loses_a_path,
+    ),
+    (
+        "proposer-loses-any-path",
+        "in a calm cluster, one path breaks at any instant of a ballot: all keep quorum",
+        5,
+        loses_any_path,
     ),
     (
         "proposer-fails-anyhow",
@@ -240,6 +246,29 @@ fn loses_a_path(world: &mut World) -> Check {
     world.run_for(token(world) * 4)?;
     kept_quorum(world, &others(world, &[leaving]))?;
     few_views(world, 1)?;
+    heal(world)
+}
+
+/// The member that leaves is the coordinator in some rounds, so that a deputy proposes.
+fn loses_any_path(world: &mut World) -> Check {
+    for _ in 0..4 {
+        heal(world)?;
+        world.run_for(token(world) * 4)?;
+        let leaving = world.draw_host();
+        let left = others(world, &[leaving]);
+        let (from, to) = (world.draw_host(), world.draw_host());
+        let both_ways = world.prng.chance(500_000).then_some((to, from));
+        let paths: Vec<_> = both_ways.into_iter().chain([(from, to)]).collect();
+        world.lost_quorum.clear();
+        let result = world.command(leaving, Command::Leave { remove: false });
+        expect(world, result.is_ok(), format!("the request is accepted: {result:?}"))?;
+        // The ballot takes less than a millisecond.
+        let delay = Duration::from_micros(world.prng.below(800));
+        world.run_for(delay)?;
+        world.cut(&paths);
+        world.run_for(token(world) * 4)?;
+        kept_quorum(world, &left)?;
+    }
     heal(world)
 }
 
