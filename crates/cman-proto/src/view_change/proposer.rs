@@ -482,16 +482,44 @@ impl Engine {
             })
             .collect();
         if now >= proposer.deadline {
-            if waiting_for.contains(&self.me()) {
-                // The others hold what this node could not fetch for a whole token.
-                let others = proposer.recovered.clone();
-                self.give_up_without_data_path(now, &others);
-            } else {
-                debug!("{waiting_for:?} did not answer in time");
-                self.propose_again(now, &waiting_for, MembershipReason::Unresponsive);
-            }
+            self.on_deadline(now, &waiting_for);
         } else if now >= proposer.resend_at {
             self.resend(now, &waiting_for);
+        }
+    }
+
+    /// Leaves out the members that have not answered. If this node receives none at all, the
+    /// fault may be its own, so all get as much time as in a working view.
+    fn on_deadline(&mut self, now: Instant, waiting_for: &BTreeSet<MemberId>) {
+        let Phase::Frozen(Frozen { propose, role: Role::Proposer(proposer), .. }) = &self.phase
+        else {
+            return;
+        };
+        let (ballot, timing, stall) = (propose.ballot, &self.cfg.timing, &self.detection.stall);
+        let others = propose.members.iter().map(|member| member.id).filter(|&id| id != self.me());
+        let received = |id| Some(self.hub()?.members.get(&id)?.last_received);
+        let last = others.clone().filter_map(received).max();
+        let deaf_since = last.filter(|&last| now.since(last) >= timing.share(30));
+        let until = match deaf_since {
+            Some(since) => {
+                (since + stall.silence_limit(now, timing)).min(now + timing.heartbeat_interval)
+            }
+            None => stall.suspicion_paused_until(),
+        };
+        if now < until {
+            if let Some((_, _, proposer)) = self.proposing(ballot) {
+                proposer.deadline = until;
+            }
+        } else if deaf_since.is_some() {
+            debug!("receives no member of the ballot");
+            self.propose_again(now, &others.collect(), MembershipReason::Unresponsive);
+        } else if waiting_for.contains(&self.me()) {
+            // The others hold what this node could not fetch for a whole token.
+            let others = proposer.recovered.clone();
+            self.give_up_without_data_path(now, &others);
+        } else {
+            debug!("{waiting_for:?} did not answer in time");
+            self.propose_again(now, waiting_for, MembershipReason::Unresponsive);
         }
     }
 

@@ -14,13 +14,13 @@ use super::{
 use crate::{
     clock::nanos,
     cluster::{Cluster, REJOIN_DELAY_MAX},
-    host::ProposalStage,
+    host::{ProposalStage, StopReason},
     triggers::{TriggerPoint, TriggeredFault},
     violation::{Check, Violation},
     world::{World, message_load::MessageLoad},
 };
 
-const CASES: [(&str, &str, usize, PlainPlay); 11] = [
+const CASES: [(&str, &str, usize, PlainPlay); 12] = [
     //
     (
         "cut-off-while-proposing",
@@ -76,10 +76,17 @@ const CASES: [(&str, &str, usize, PlainPlay); 11] = [
         loses_any_path,
     ),
     (
-        "proposer-fails-anyhow",
-        "in a calm cluster, any fault hits a proposer at any step: a majority keeps quorum",
+        "proposer-or-member-fails",
+        "in a calm cluster, any node fails at any instant of a ballot: the others keep quorum",
         7,
-        proposer_fails_anyhow,
+        any_node_fails,
+    ),
+    //
+    (
+        "proposer-cut-off-with-some-answers",
+        "the coordinator is cut off for most of a token when half have answered: it blames none",
+        7,
+        cut_off_with_some_answers,
     ),
     //
     (
@@ -199,11 +206,21 @@ fn lossy_coordinator(world: &mut World) -> Check {
     heal(world)
 }
 
+fn leave(world: &mut World, host: usize) -> Check {
+    let result = world.command(host, Command::Leave { remove: false });
+    expect(world, result.is_ok(), format!("the request is accepted: {result:?}"))
+}
+
 fn deaf_after_some_confirmations(world: &mut World) -> Check {
     for _ in 0..4 {
-        let fault = TriggeredFault::Deafen(token(world) * 4);
-        let others = hit_proposer(world, TriggerPoint::FirstRecovered, fault)?;
-        kept_quorum(world, &others)?;
+        heal(world)?;
+        world.run_for(token(world) * 4)?;
+        let (first, leaving) = (coordinator(world), member(world));
+        world.lost_quorum.clear();
+        world.arm(TriggerPoint::FirstRecovered, TriggeredFault::Deafen(token(world) * 4), 1);
+        leave(world, leaving)?;
+        world.run_for(token(world) * 6)?;
+        kept_quorum(world, &others(world, &[first, leaving]))?;
     }
     heal(world)
 }
@@ -214,8 +231,7 @@ fn installs_late(world: &mut World) -> Check {
     let early = others(world, &[first, last, leaving]);
     let span = token(world);
     world.arm(TriggerPoint::FirstRecovered, TriggeredFault::Mute(span * 13 / 10), 1);
-    let result = world.command(leaving, Command::Leave { remove: false });
-    expect(world, result.is_ok(), format!("the request is accepted: {result:?}"))?;
+    leave(world, leaving)?;
     world.run_for(span)?;
     // Nothing but the decision gets out: the others relay no heartbeat.
     let mut paths = world.paths_of(last, false, true);
@@ -235,8 +251,7 @@ fn loses_a_path(world: &mut World) -> Check {
     settle(world)?;
     let (first, victim, leaving) = (coordinator(world), deputy(world), member(world));
     let before = world.hosts[first].proposing;
-    let result = world.command(leaving, Command::Leave { remove: false });
-    expect(world, result.is_ok(), format!("the request is accepted: {result:?}"))?;
+    leave(world, leaving)?;
     let has_plan = |world: &World| {
         let stage = world.hosts[first].proposing;
         stage != before && stage.is_some_and(|(_, stage)| stage == ProposalStage::Recover)
@@ -249,59 +264,83 @@ fn loses_a_path(world: &mut World) -> Check {
     heal(world)
 }
 
-/// The member that leaves is the coordinator in some rounds, so that a deputy proposes.
+/// A node leaves, is evicted or joins. Runs up to a random instant of that ballot, and returns the
+/// host of that node.
+fn into_a_ballot(world: &mut World) -> Result<usize, Violation> {
+    heal(world)?;
+    let span = token(world) * 4;
+    world.run_for(span)?;
+    let host = world.draw_host();
+    match world.prng.below(3) {
+        0 => leave(world, host)?,
+        1 => world.crash(host),
+        _ => {
+            world.crash(host);
+            world.run_for(span * 2)?;
+            world.start(host);
+        }
+    }
+    world.lost_quorum.clear();
+    let before: Vec<_> = world.hosts.iter().map(|host| host.proposing).collect();
+    let is_calm = |world: &World| world.hosts.iter().map(|it| it.proposing).eq(before.clone());
+    world.run_while(world.now + nanos(span), is_calm)?;
+    // The ballot takes less than a millisecond.
+    let delay = Duration::from_micros(world.prng.below(700));
+    world.run_for(delay)?;
+    Ok(host)
+}
+
 fn loses_any_path(world: &mut World) -> Check {
     for _ in 0..4 {
-        heal(world)?;
-        world.run_for(token(world) * 4)?;
-        let leaving = world.draw_host();
-        let left = others(world, &[leaving]);
+        let changing = into_a_ballot(world)?;
         let (from, to) = (world.draw_host(), world.draw_host());
         let both_ways = world.prng.chance(500_000).then_some((to, from));
         let paths: Vec<_> = both_ways.into_iter().chain([(from, to)]).collect();
-        world.lost_quorum.clear();
-        let result = world.command(leaving, Command::Leave { remove: false });
-        expect(world, result.is_ok(), format!("the request is accepted: {result:?}"))?;
-        // The ballot takes less than a millisecond.
-        let delay = Duration::from_micros(world.prng.below(800));
-        world.run_for(delay)?;
         world.cut(&paths);
         world.run_for(token(world) * 4)?;
-        kept_quorum(world, &left)?;
+        kept_quorum(world, &others(world, &[changing]))?;
     }
     heal(world)
 }
 
-fn proposer_fails_anyhow(world: &mut World) -> Check {
-    for point in TriggerPoint::ALL {
+fn any_node_fails(world: &mut World) -> Check {
+    for _ in 0..4 {
+        let changing = into_a_ballot(world)?;
+        let is_only_fault = world.hosts[changing].is_alive()
+            || world.hosts[changing].ended == Some(StopReason::Left);
+        let victim = world.draw_host();
         let span = token(world) * u32::try_from(10 + world.prng.below(400)).unwrap_or(0) / 100;
-        let fault = match world.prng.below(5) {
-            0 => TriggeredFault::Crash { back_after: Some(span) },
-            1 => TriggeredFault::Stall(span),
-            2 => TriggeredFault::CutOff(span),
-            3 => TriggeredFault::Mute(span),
-            _ => TriggeredFault::Deafen(span),
-        };
-        hit_proposer(world, point, fault)?;
+        match world.prng.below(6) {
+            0 => world.crash(victim),
+            1 => world.kill_daemon(victim),
+            2 => world.stall(victim, span),
+            kind => world.cut_for(span, world.paths_of(victim, kind != 3, kind != 4)),
+        }
+        world.run_for(token(world) * 6)?;
+        // Quorum may pause if a deputy fails while it replaces the coordinator.
+        if is_only_fault {
+            kept_quorum(world, &others(world, &[changing, victim]))?;
+        }
     }
     heal(world)
 }
 
-/// A member leaves, and the fault hits the coordinator in that ballot. Returns the other hosts.
-fn hit_proposer(
-    world: &mut World,
-    point: TriggerPoint,
-    fault: TriggeredFault,
-) -> Result<Vec<usize>, Violation> {
-    heal(world)?;
-    world.run_for(token(world) * 4)?;
+fn cut_off_with_some_answers(world: &mut World) -> Check {
+    settle(world)?;
     let (first, leaving) = (coordinator(world), member(world));
-    world.lost_quorum.clear();
-    world.arm(point, fault, 1);
-    let result = world.command(leaving, Command::Leave { remove: false });
-    expect(world, result.is_ok(), format!("the request is accepted: {result:?}"))?;
-    world.run_for(token(world) * 6)?;
-    Ok(others(world, &[first, leaving]))
+    let left = others(world, &[leaving]);
+    let unheard: Vec<_> =
+        others(world, &[first, leaving])[..3].iter().map(|&it| (it, first)).collect();
+    let span = token(world);
+    world.cut_for(span / 100, unheard);
+    leave(world, leaving)?;
+    world.run_for(span / 200)?;
+    world.cut_for(span * 7 / 10, world.paths_of(first, true, true));
+    world.run_for(span * 4)?;
+    kept_quorum(world, &others(world, &[first, leaving]))?;
+    wait_together(world, span, &left)?;
+    few_views(world, 1)?;
+    heal(world)
 }
 
 fn messages_of_one(world: &mut World) -> Check {
