@@ -81,8 +81,8 @@ impl Engine {
     }
 
     /// Votes are not changed while nodes are present whose state must not be merged with ours
-    /// (R-80m). Nor in a view that is eligible by its device alone: the ballot would take the change
-    /// for a declaration that no other node acts, which nobody has made.
+    /// (R-80m). Nor in a view that is eligible by its device alone: the ballot would take the
+    /// change for a declaration that no other node acts, which nobody has made.
     fn check_vote_change(
         &self,
         now: Instant,

@@ -110,14 +110,25 @@ impl Engine {
     }
 
     /// Whether a member proposes a view without others that it may just not receive: it takes the
-    /// smaller part along, or it coordinates and has not received this node lately either. With
-    /// quorum, this node answers only when that has changed: the proposal is repeated.
+    /// smaller part along, or it coordinates and would not reach this node either. With quorum,
+    /// this node answers only when that has changed: the proposal is repeated.
     fn would_leave_majority(&self, now: Instant, proposer: MemberId, propose: &Propose) -> bool {
-        let is_deaf = self.coordinator() == Some(proposer) && !self.has_contact(now);
+        let keeps_contact = self.has_contact(now) && !self.loses_its_relays(now, propose);
+        let is_deaf = self.coordinator() == Some(proposer) && !keeps_contact;
         self.is_member(&proposer)
             && self.is_quorate(now)
             && !self.has_quorum_elsewhere(now, &proposer)
             && (is_deaf || self.takes_smaller_part(propose))
+    }
+
+    /// Whether this node needs relays to the proposer, and the ballot leaves out all that it uses.
+    fn loses_its_relays(&self, now: Instant, propose: &Propose) -> bool {
+        let Some(monitor) = self.heartbeats().map(|it| &it.monitor) else { return false };
+        let is_direct =
+            !monitor.relayed && now.since(monitor.last_direct) < self.cfg.timing.share(30);
+        let mut relays = self.detection.relay_routes.to(&propose.ballot.coordinator).peekable();
+        let is_named = |relay| propose.members.iter().any(|member| member.id == relay);
+        !is_direct && relays.peek().is_some() && !relays.any(is_named)
     }
 
     /// Whether the coordinator has received this node lately.
@@ -396,7 +407,7 @@ impl Engine {
         let ballot = frozen.propose.ballot;
         let missing = if *recovered { 0 } else { missing.max(1) };
         if now.since(frozen.progress) >= patience {
-            // The decision may be lost on a broken path. It returns through the same relays.
+            // The decision may be lost on a broken path. It returns through the relays.
             let others = frozen.propose.members.iter().map(|member| member.id).collect();
             self.relay_in_ballot(now, ballot.coordinator, others);
         }

@@ -11,7 +11,7 @@ use super::{
         all_claim, coordinator, expect, member, others, settle, split, together, token, until,
         wait_together,
     },
-    undecided_votes::crash_with_plan,
+    undecided_votes::crash_and_withhold_plan,
 };
 use crate::{clock::nanos, cluster::Cluster, disk::DiskMode, violation::Check, world::World};
 
@@ -92,7 +92,7 @@ fn missed_by_the_majority(world: &mut World) -> Check {
     let mut removed = others(world, &[hub]);
     let left = [hub, removed.remove(0)];
     propose_removal(world, &removed, hub)?;
-    crash_with_plan(world, hub, &removed)?;
+    crash_and_withhold_plan(world, hub, &removed)?;
     let paths = split(world, &left);
     world.run_for(token(world) * 8)?;
     world.start(hub);
@@ -106,7 +106,7 @@ fn missed_by_the_removed(world: &mut World) -> Check {
     let (hub, restarted) = (coordinator(world), member(world));
     let stays = others(world, &[hub, restarted])[0];
     propose_removal(world, &[hub, restarted], hub)?;
-    crash_with_plan(world, hub, &[restarted])?;
+    crash_and_withhold_plan(world, hub, &[restarted])?;
     world.crash(restarted);
     world.run_for(token(world) * 3 / 2)?;
     world.start(restarted);

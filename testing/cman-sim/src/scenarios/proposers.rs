@@ -20,7 +20,7 @@ use crate::{
     world::{World, message_load::MessageLoad},
 };
 
-const CASES: [(&str, &str, usize, PlainPlay); 12] = [
+const CASES: [(&str, &str, usize, PlainPlay); 13] = [
     //
     (
         "cut-off-while-proposing",
@@ -80,6 +80,13 @@ const CASES: [(&str, &str, usize, PlainPlay); 12] = [
         "in a calm cluster, any node fails at any instant of a ballot: the others keep quorum",
         7,
         any_node_fails,
+    ),
+    //
+    (
+        "proposer-against-proposer",
+        "coordinator and deputy leave each other out: the third node stays with its relay",
+        3,
+        against_each_other,
     ),
     //
     (
@@ -322,6 +329,22 @@ fn any_node_fails(world: &mut World) -> Check {
             kept_quorum(world, &others(world, &[changing, victim]))?;
         }
     }
+    heal(world)
+}
+
+fn against_each_other(world: &mut World) -> Check {
+    settle(world)?;
+    let (first, second, third) = (coordinator(world), deputy(world), member(world));
+    let span = token(world);
+    world.cut(&[(first, third)]);
+    world.run_for(span * 4)?;
+    world.cut(&[(second, first)]);
+    let before = world.hosts[second].proposing;
+    world
+        .run_while(world.now + nanos(span * 2), |world| world.hosts[second].proposing == before)?;
+    world.mend(&[(first, third)]);
+    world.run_for(span)?;
+    kept_quorum(world, &[second, third])?;
     heal(world)
 }
 

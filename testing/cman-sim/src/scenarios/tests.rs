@@ -48,7 +48,8 @@ groups! {
     fencing: "fencing-" | "guards";
     bad_members: "small-mtu" | "lossy-member" | "rolling-restart" | "ballot-around-" | "copied-"
         | "added-" | "changed-" | "cut-off-" | "removal-" | "changes-" | "growing-" | "first-"
-        | "proposer-" | "undecided-" | "nearly-" | "messages-" | "old-files-" | "complete-" | "removed-";
+        | "undecided-" | "nearly-" | "messages-" | "old-files-" | "complete-" | "removed-";
+    proposers: "proposer-";
     switches: "missed-";
     view_ends: "resend-" | "two-orders" | "beyond-" | "early-" | "skip-";
     loads: "join-storm" | "laggard" | "full-" | "partial-" | "newcomer-";

@@ -39,7 +39,7 @@ pub(super) fn all() -> Vec<Scenario> {
 }
 
 /// The coordinator crashes with the plan of its next ballot, which does not reach `lacking`.
-pub(super) fn crash_with_plan(world: &mut World, hub: usize, lacking: &[usize]) -> Check {
+pub(super) fn crash_and_withhold_plan(world: &mut World, hub: usize, lacking: &[usize]) -> Check {
     let before = world.hosts[hub].proposing;
     let end = world.now + nanos(token(world) * 2);
     world.arm(TriggerPoint::Recovers, TriggeredFault::Crash { back_after: None }, 1);
@@ -56,7 +56,7 @@ fn departure(world: &mut World) -> Check {
     let hub = coordinator(world);
     let result = world.command(HEAVY, Command::Leave { remove: true });
     expect(world, result.is_ok() && hub != HEAVY, format!("a member leaves: {result:?}"))?;
-    crash_with_plan(world, hub, &[HEAVY])?;
+    crash_and_withhold_plan(world, hub, &[HEAVY])?;
     world.crash(HEAVY);
     split(world, &[hub, HEAVY]);
     world.start(hub);
