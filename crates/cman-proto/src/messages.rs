@@ -155,7 +155,7 @@ impl Engine {
         let (staying, others) =
             (without(&|id| evicted.contains(id)), without(&|id| *id == self.me()));
         let (rules, count) = (&self.votes.rules, &self.votes.count);
-        let suffice = |nodes| count.majorities.iter().all(|it| it.is_reached(nodes, count.device));
+        let suffice = |nodes| count.is_majority(nodes, count.device);
         rules.sum(evicted.iter().map(|id| id.node)) > rules.sum(staying.iter())
             || !suffice(&staying) && suffice(&others)
     }

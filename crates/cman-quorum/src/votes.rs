@@ -49,6 +49,12 @@ pub struct ViewVotes {
 }
 
 impl ViewVotes {
+    /// Whether these nodes, with so many votes of a quorum device, are a majority by each count.
+    #[must_use]
+    pub fn is_majority(&self, nodes: &NodeSet, device: u32) -> bool {
+        self.majorities.iter().all(|majority| majority.is_reached(nodes, device))
+    }
+
     /// Whether all members count votes in the present way only.
     #[must_use]
     pub const fn is_change_complete(&self) -> bool {

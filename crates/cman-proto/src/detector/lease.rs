@@ -1,6 +1,6 @@
 //! The quorum lease of this node: when it grants, and when it counts the grants of others.
 
-use cman_types::{Instant, Majority, MemberId, NodeSet};
+use cman_types::{Instant, MemberId, NodeSet};
 use cman_wire::frame::Propose;
 use tracing::debug;
 
@@ -93,9 +93,7 @@ impl Engine {
         let members = draft.members.iter().map(|member| member.id).filter(stays);
         let granting: NodeSet =
             members.filter(|id| self.can_grant(now, id)).map(|id| id.node).collect();
-        let counted = device.counted(now);
-        let suffices = |majority: &Majority| majority.is_reached(&granting, counted);
-        let keeps = !next.eligible || next.majorities.iter().all(suffices);
+        let keeps = !next.eligible || next.is_majority(&granting, device.counted(now));
         if !keeps {
             debug!("changes the view later: {granting:?} alone can grant now, which is no quorum");
         }

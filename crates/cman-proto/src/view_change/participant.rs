@@ -158,8 +158,7 @@ impl Engine {
         let taken: NodeSet = view.nodes().filter(|&node| named.contains(node)).collect();
         // The device may still decide for the ballot.
         let device = self.votes.device.possible_votes();
-        let mut majorities = self.votes.count.majorities.iter();
-        let suffices = majorities.all(|majority| majority.is_reached(&taken, device));
+        let suffices = self.votes.count.is_majority(&taken, device);
         let all: NodeSet = view.nodes().collect();
         !suffices && self.votes.rules.compare_part(&taken, &all, self.removed_nodes()).is_lt()
     }
@@ -307,7 +306,7 @@ impl Engine {
     fn is_ballot_of_majority(&self) -> bool {
         let Phase::Frozen(frozen) = &self.phase else { return false };
         let nodes = frozen.propose.members.iter().map(|member| member.id.node).collect();
-        self.votes.count.majorities.iter().all(|majority| majority.is_reached(&nodes, 0))
+        self.votes.count.is_majority(&nodes, 0)
     }
 
     fn take_pending(&mut self, ballot: ViewId) -> Option<PendingView> {
