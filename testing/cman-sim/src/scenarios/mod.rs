@@ -140,12 +140,18 @@ pub fn named(name: &str) -> Option<Scenario> {
 /// Runs a scenario. `live`: the column log goes to standard output.
 #[must_use]
 pub fn run(scenario: &Scenario, seed: u64, live: bool) -> ScenarioOutcome {
-    let mut options = Options::quiet(seed);
+    // The log takes most of the time, so only a scenario that failed is played again with it.
+    let outcome = play(scenario, Options { live, ..Options::quiet(seed) });
+    if outcome.check.is_ok() || live || !scenario.look {
+        return outcome;
+    }
+    play(scenario, Options { log: true, ..Options::quiet(seed) })
+}
+
+fn play(scenario: &Scenario, mut options: Options) -> ScenarioOutcome {
+    let mut prng = Prng::new(options.seed ^ 0x7363_656e);
     options.check_states = scenario.look;
-    options.log = scenario.look;
-    options.live = live;
     let mut world = World::new(scenario.cluster.clone(), options);
-    let mut prng = Prng::new(seed ^ 0x7363_656e);
     let check = (scenario.play)(&mut world, &mut prng);
     ScenarioOutcome { check, tail: world.columns.tail() }
 }
