@@ -34,7 +34,7 @@ impl Engine {
     pub fn peer_report(&self, now: Instant, id: &MemberId) -> PeerReport {
         let Some(heartbeats) = self.working_heartbeats() else { return PeerReport::default() };
         let (timing, monitor) = (&self.cfg.timing, &heartbeats.monitor);
-        let late = now.before(timing.share(30));
+        let late = now.before(timing.late());
         if let Some(member) = heartbeats.hub.as_ref().and_then(|hub| hub.members.get(id)) {
             return PeerReport {
                 last_evidence: member.evidence,

@@ -71,6 +71,12 @@ impl Timing {
         span * (1_000_000 + ppm) / (1_000_000 - ppm)
     }
 
+    /// The silence after which a node is late, and the path to it in doubt.
+    #[must_use]
+    pub fn late(&self) -> Duration {
+        self.share(30)
+    }
+
     /// A share of the token in hundredths.
     #[must_use]
     pub fn share(&self, hundredths: u32) -> Duration {

@@ -27,7 +27,7 @@ impl Engine {
         let urgent = self.votes.expires_soon(now, self.votes.grants.lease_end(), &timing);
         let number = self.votes.grants.next_heartbeat(now);
         let Some(header) = self.heartbeat_header(now, number, urgent) else { return };
-        let late = now.before(timing.share(30));
+        let late = now.before(timing.late());
         let Some(hub) = self.hub_mut() else { return };
         hub.next_heartbeat =
             now + if urgent { timing.heartbeat_interval / 4 } else { timing.heartbeat_interval };
@@ -64,7 +64,7 @@ impl Engine {
 
     /// A heartbeat without its echoes. R-11.
     fn heartbeat_header(&self, now: Instant, number: u64, urgent: bool) -> Option<Heartbeat> {
-        let late = now.before(self.cfg.timing.share(30));
+        let late = now.before(self.cfg.timing.late());
         let hub = self.hub()?;
         let is_relayed = |m: &HubMember| m.last_direct < late && m.last_received >= late;
         let relayed = hub.members.iter().filter(|(_, member)| is_relayed(member));

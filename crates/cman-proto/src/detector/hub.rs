@@ -19,9 +19,6 @@ use crate::{
     },
 };
 
-/// Silence after which a member is late, in hundredths of the token.
-const LATE: u32 = 30;
-
 impl Engine {
     /// When the hub must act again.
     pub(crate) fn hub_due(&self, hub: &Hub) -> Instant {
@@ -84,7 +81,7 @@ impl Engine {
         let Some(member) = hub.members.get_mut(from) else { return };
         member.last_received = member.last_received.max(evidence);
         let before = core::mem::replace(&mut hub.last_received, now);
-        if now.since(before) >= timing.share(LATE) {
+        if now.since(before) >= timing.late() {
             debug!("suspects no member for a moment: it received none for a while");
             self.detection.stall.pause_suspicion(now, &timing);
         }

@@ -29,8 +29,6 @@ const DEPUTIES_SLOW: u32 = 3;
 /// Additional silence before each of the [`DEPUTIES_QUICK`] deputies after those acts.
 const DEPUTY_STEP_QUICK: u32 = 2;
 const DEPUTIES_QUICK: u32 = 12;
-/// Time without contact after which a member asks for relays, in hundredths of the token.
-const RELAY_AFTER: u32 = 30;
 /// Time that a member waits for an acting deputy to propose, in hundredths of the token.
 const DEPUTY_TIMEOUT: u32 = 40;
 
@@ -47,9 +45,20 @@ impl Engine {
         silent.retain(|&node, _| view.member_of_node(node).is_none());
         let hub = (view.id.coordinator == self.me()).then(|| Hub::new(now, self.me(), view, false));
         let mut monitor = CoordinatorMonitor::new(now, self.me(), view);
+        monitor.contact = now.before(self.overdue_renewal(now));
         monitor.reply_delay = self.random_reply_delay();
         monitor.next_reply = now + monitor.reply_delay;
         self.detection.heartbeats = Some(Heartbeats { hub, monitor });
+    }
+
+    /// What a running lease lacks of half a token. An install renews no lease, so it must not put
+    /// off the deputy. The limit leaves the new coordinator time for its first echo. R-110.
+    fn overdue_renewal(&self, now: Instant) -> Duration {
+        let (timing, left) = (&self.cfg.timing, self.votes.lease.end().since(now));
+        if left.is_zero() {
+            return Duration::ZERO;
+        }
+        timing.share(50).saturating_sub(left).min(timing.share(25))
     }
 
     /// Between 4/8 and 7/8 of a heartbeat interval: replies do not arrive all at once, and they
@@ -77,8 +86,7 @@ impl Engine {
         // A check that has just been made in vain is repeated after a moment. The moment does not
         // start again with each input, because many inputs would put the check off.
         let soon = self.clock.last_timeout + timing.heartbeat_interval / 8;
-        let relay_at =
-            (monitor.contact + timing.share(RELAY_AFTER)).max(monitor.next_relay_request);
+        let relay_at = (monitor.contact + timing.late()).max(monitor.next_relay_request);
         let mut due = monitor.next_reply.min(relay_at);
         if heartbeats.hub.is_none()
             && let Some(delay) = self.deputy_delay(monitor)
@@ -127,7 +135,7 @@ impl Engine {
         let monitor = &heartbeats.monitor;
         let silent = now.since(monitor.contact);
         let reply_due = now >= monitor.next_reply || self.grant_due(now, coordinator);
-        let needs_relay = silent >= timing.share(RELAY_AFTER) || monitor.reported_late;
+        let needs_relay = silent >= timing.late() || monitor.reported_late;
         let request_relay = needs_relay && now >= monitor.next_relay_request;
         if reply_due {
             self.reply_to_hubs(now, coordinator);
@@ -172,7 +180,7 @@ impl Engine {
     fn must_act(&self, now: Instant, silent: Duration) -> bool {
         let delay = self.heartbeats().and_then(|heartbeats| self.deputy_delay(&heartbeats.monitor));
         delay.is_some_and(|delay| silent >= delay)
-            && !self.other_deputy_acts(now, self.cfg.timing.share(30))
+            && !self.other_deputy_acts(now, self.cfg.timing.late())
     }
 
     /// Whether heartbeats of an acting deputy arrived lately.
@@ -388,7 +396,7 @@ impl Engine {
     /// The acting deputy stops to act when the coordinator is in contact again, or when a deputy of
     /// a lower rank acts. R-152.
     fn stop_acting(&mut self, now: Instant, from: MemberId, is_coordinator: bool) {
-        let in_contact = self.cfg.timing.share(RELAY_AFTER);
+        let in_contact = self.cfg.timing.late();
         let is_senior = seniority(&from) < seniority(&self.me());
         let Some(heartbeats) = self.heartbeats_mut() else { return };
         if !heartbeats.hub.as_ref().is_some_and(|hub| hub.acting) {

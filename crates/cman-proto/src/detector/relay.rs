@@ -72,7 +72,7 @@ impl Engine {
             return;
         }
         let Some(heartbeats) = self.heartbeats() else { return };
-        let limit = now.before(self.cfg.timing.share(30));
+        let limit = now.before(self.cfg.timing.late());
         let monitor = &heartbeats.monitor;
         let coordinator = self.coordinator().filter(|id| id.node == request.hub);
         let in_contact = if coordinator.is_some() {

@@ -124,8 +124,7 @@ impl Engine {
     /// Whether this node needs relays to the proposer, and the ballot leaves out all that it uses.
     fn loses_its_relays(&self, now: Instant, propose: &Propose) -> bool {
         let Some(monitor) = self.heartbeats().map(|it| &it.monitor) else { return false };
-        let is_direct =
-            !monitor.relayed && now.since(monitor.last_direct) < self.cfg.timing.share(30);
+        let is_direct = !monitor.relayed && now.since(monitor.last_direct) < self.cfg.timing.late();
         let mut relays = self.detection.relay_routes.to(&propose.ballot.coordinator).peekable();
         let is_named = |relay| propose.members.iter().any(|member| member.id == relay);
         !is_direct && relays.peek().is_some() && !relays.any(is_named)
@@ -133,7 +132,7 @@ impl Engine {
 
     /// Whether the coordinator has received this node lately.
     fn has_contact(&self, now: Instant) -> bool {
-        let limit = now.before(self.cfg.timing.share(30));
+        let limit = now.before(self.cfg.timing.late());
         self.heartbeats().is_some_and(|heartbeats| heartbeats.monitor.contact > limit)
     }
 

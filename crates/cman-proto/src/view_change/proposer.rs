@@ -499,7 +499,7 @@ impl Engine {
         let others = propose.members.iter().map(|member| member.id).filter(|&id| id != self.me());
         let received = |id| Some(self.hub()?.members.get(&id)?.last_received);
         let last = others.clone().filter_map(received).max();
-        let deaf_since = last.filter(|&last| now.since(last) >= timing.share(30));
+        let deaf_since = last.filter(|&last| now.since(last) >= timing.late());
         let until = match deaf_since {
             Some(since) => {
                 (since + stall.silence_limit(now, timing)).min(now + timing.heartbeat_interval)

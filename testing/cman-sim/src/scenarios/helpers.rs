@@ -1,5 +1,6 @@
 //! Common steps of scenarios: waiting, checking, and choosing hosts.
 
+use cman_node::Command;
 use core::time::Duration;
 
 use crate::{
@@ -59,6 +60,12 @@ pub(crate) fn member(world: &World) -> usize {
 /// The next in line.
 pub(crate) fn deputy(world: &World) -> usize {
     faults::deputy(world).unwrap_or(0)
+}
+
+/// The node of this host begins to leave.
+pub(crate) fn leave(world: &mut World, host: usize) -> Check {
+    let result = world.command(host, Command::Leave { remove: false });
+    expect(world, result.is_ok(), format!("the request is accepted: {result:?}"))
 }
 
 /// A cluster that has been whole for a while.

@@ -1,6 +1,7 @@
 //! Scenarios with names: cases that went wrong once, or that the guarantees cover. Each runs by
 //! name (`cman-sim scenario NAME`) and as a test.
 
+mod any_instant;
 mod bad_member;
 mod barriers;
 mod copied_files;
@@ -125,6 +126,7 @@ pub fn all() -> Vec<Scenario> {
         bad_member::all(),
         copied_files::all(),
         proposers::all(),
+        any_instant::all(),
         large::all(),
         schedules::as_scenarios(),
     ];

@@ -8,19 +8,20 @@ use super::{
     PlainPlay, Scenario,
     bad_member::{kept_quorum, propose},
     helpers::{
-        coordinator, deputy, expect, few_views, heal, member, others, settle, token, wait_together,
+        coordinator, deputy, expect, few_views, heal, leave, member, others, settle, token,
+        wait_together,
     },
 };
 use crate::{
     clock::nanos,
     cluster::{Cluster, REJOIN_DELAY_MAX},
-    host::{ProposalStage, StopReason},
+    host::ProposalStage,
     triggers::{TriggerPoint, TriggeredFault},
-    violation::{Check, Violation},
+    violation::Check,
     world::{World, message_load::MessageLoad},
 };
 
-const CASES: [(&str, &str, usize, PlainPlay); 13] = [
+const CASES: [(&str, &str, usize, PlainPlay); 11] = [
     //
     (
         "cut-off-while-proposing",
@@ -68,18 +69,6 @@ const CASES: [(&str, &str, usize, PlainPlay); 13] = [
         "the path to a member breaks just before the decision: it installs through a relay",
         5,
         loses_a_path,
-    ),
-    (
-        "proposer-loses-any-path",
-        "in a calm cluster, one path breaks at any instant of a ballot: all keep quorum",
-        5,
-        loses_any_path,
-    ),
-    (
-        "proposer-or-member-fails",
-        "in a calm cluster, any node fails at any instant of a ballot: the others keep quorum",
-        7,
-        any_node_fails,
     ),
     //
     (
@@ -213,11 +202,6 @@ fn lossy_coordinator(world: &mut World) -> Check {
     heal(world)
 }
 
-fn leave(world: &mut World, host: usize) -> Check {
-    let result = world.command(host, Command::Leave { remove: false });
-    expect(world, result.is_ok(), format!("the request is accepted: {result:?}"))
-}
-
 fn deaf_after_some_confirmations(world: &mut World) -> Check {
     for _ in 0..4 {
         heal(world)?;
@@ -268,67 +252,6 @@ fn loses_a_path(world: &mut World) -> Check {
     world.run_for(token(world) * 4)?;
     kept_quorum(world, &others(world, &[leaving]))?;
     few_views(world, 1)?;
-    heal(world)
-}
-
-/// A node leaves, is evicted or joins. Runs up to a random instant of that ballot, and returns the
-/// host of that node.
-fn into_a_ballot(world: &mut World) -> Result<usize, Violation> {
-    heal(world)?;
-    let span = token(world) * 4;
-    world.run_for(span)?;
-    let host = world.draw_host();
-    match world.prng.below(3) {
-        0 => leave(world, host)?,
-        1 => world.crash(host),
-        _ => {
-            world.crash(host);
-            world.run_for(span * 2)?;
-            world.start(host);
-        }
-    }
-    world.lost_quorum.clear();
-    let before: Vec<_> = world.hosts.iter().map(|host| host.proposing).collect();
-    let is_calm = |world: &World| world.hosts.iter().map(|it| it.proposing).eq(before.clone());
-    world.run_while(world.now + nanos(span), is_calm)?;
-    // The ballot takes less than a millisecond.
-    let delay = Duration::from_micros(world.prng.below(700));
-    world.run_for(delay)?;
-    Ok(host)
-}
-
-fn loses_any_path(world: &mut World) -> Check {
-    for _ in 0..4 {
-        let changing = into_a_ballot(world)?;
-        let (from, to) = (world.draw_host(), world.draw_host());
-        let both_ways = world.prng.chance(500_000).then_some((to, from));
-        let paths: Vec<_> = both_ways.into_iter().chain([(from, to)]).collect();
-        world.cut(&paths);
-        world.run_for(token(world) * 4)?;
-        kept_quorum(world, &others(world, &[changing]))?;
-    }
-    heal(world)
-}
-
-fn any_node_fails(world: &mut World) -> Check {
-    for _ in 0..4 {
-        let changing = into_a_ballot(world)?;
-        let is_only_fault = world.hosts[changing].is_alive()
-            || world.hosts[changing].ended == Some(StopReason::Left);
-        let victim = world.draw_host();
-        let span = token(world) * u32::try_from(10 + world.prng.below(400)).unwrap_or(0) / 100;
-        match world.prng.below(6) {
-            0 => world.crash(victim),
-            1 => world.kill_daemon(victim),
-            2 => world.stall(victim, span),
-            kind => world.cut_for(span, world.paths_of(victim, kind != 3, kind != 4)),
-        }
-        world.run_for(token(world) * 6)?;
-        // Quorum may pause if a deputy fails while it replaces the coordinator.
-        if is_only_fault {
-            kept_quorum(world, &others(world, &[changing, victim]))?;
-        }
-    }
     heal(world)
 }
 
