@@ -25,7 +25,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// How long the registration of a device waits for the first ring.
+/// How long the registration of a device waits for the first ring, beside three tokens.
 const FIRST_RING_TIMEOUT: Duration = Duration::from_secs(20);
 /// The most that a program can add to the state of its device, in bytes:
 /// `VOTEQUORUM_QDEVICE_EXTRA_NODEINFO_MAXSIZE`.
@@ -110,7 +110,8 @@ impl Handle<Votequorum> {
     /// A daemon that has just started is alone in ring 0 for a moment. The servers of devices
     /// refuse a node with that, and their programs end then.
     fn wait_for_ring(&self) -> Result<()> {
-        let end = Instant::now() + FIRST_RING_TIMEOUT;
+        let token = number(&self.connection, "runtime.config.totem.token")?.unwrap_or(0);
+        let end = Instant::now() + FIRST_RING_TIMEOUT + Duration::from_millis(token) * 3;
         while self.ring()?.epoch == Epoch(0) {
             if Instant::now() >= end {
                 return Err(Error::TRY_AGAIN);
