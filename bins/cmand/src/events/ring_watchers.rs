@@ -74,7 +74,10 @@ impl RingWatchers {
     pub(crate) fn on_event(&self, event: &Event, has_quorum: bool) {
         let mut inner = self.0.lock();
         let events = match event {
-            Event::View(event) => inner.changes.on_view(event, has_quorum),
+            Event::View(event) => {
+                inner.recall_failed_ballot(event.ring);
+                inner.changes.on_view(event, has_quorum)
+            }
             // One of the clients that track votes may be the program of the quorum device.
             Event::DeviceAsked { ballot, members } => {
                 let ring = inner.changes.on_device_asked(*ballot, members);
@@ -105,6 +108,16 @@ impl RingWatchers {
 }
 
 impl Inner {
+    /// If the last ring goes on, clients that know the ring of a failed ballot learn it again: the
+    /// quorum device could not vote otherwise.
+    fn recall_failed_ballot(&mut self, next: ViewId) {
+        let ring = self.changes.current().0.clone();
+        let goes_on = (ring.coordinator, ring.epoch) == (Some(next.coordinator.node), next.epoch);
+        if goes_on && self.proposed.take().is_some_and(|proposed| proposed != ring) {
+            self.publish(Topic::Voters, members_of(ring));
+        }
+    }
+
     /// Sends an event to all clients, to each as it has requested it.
     fn notify(&self, event: CorosyncEvent) {
         match &event {
@@ -172,6 +185,26 @@ mod tests {
             other => panic!("{other:?}"),
         };
         received(queue).into_iter().map(count).collect()
+    }
+
+    #[test]
+    fn the_device_returns_to_its_ring_after_a_failed_ballot() {
+        let subscribers = Subscribers::default();
+        let rings = RingWatchers::new(id(1, 1).node, subscribers.clone());
+        let device = client("device");
+        subscribers.set(Topic::Voters, &device, true);
+        let nodes = [id(1, 1)];
+        let first = ViewId { epoch: cman_types::Epoch(5), coordinator: nodes[0] };
+        rings.on_event(&view(5, &nodes, &[1]), true);
+        rings.on_synced(first);
+        let ballot = ViewId { epoch: cman_types::Epoch(6), ..first };
+        let joined = vec![id(1, 1).node, id(2, 1).node];
+        rings.on_event(&Event::DeviceAsked { ballot, members: joined }, true);
+        let Event::View(mut same) = view(7, &nodes, &[1]) else { panic!("no view") };
+        same.ring = first;
+        rings.on_event(&Event::View(same), true);
+        assert_eq!(members(&device), [1, 2, 1]);
+        assert_eq!(rings.device_ballot(&rings.current_ring()), Some(first));
     }
 
     #[test]
