@@ -5,12 +5,13 @@
 
 use super::device_state;
 use crate::{client_queue::error_replies::error_reply, context::Context, engine::EngineError};
+use cman_config::Config;
 use cman_ipc::{
     ErrorCode, Reply,
     classic::{DEVICE_NAME_MAX, DeviceStatus},
     corosync::Ring,
 };
-use cman_node::{Command, CommandError, DeviceError};
+use cman_node::{Command, CommandError, DeviceError, Status};
 
 const REGISTER_FIRST: &str = "register it first";
 
@@ -58,6 +59,20 @@ pub(super) async fn status(context: &Context) -> Result<Reply, EngineError> {
         return Ok(error_reply(ErrorCode::NotFound, DeviceError::Missing, REGISTER_FIRST));
     };
     Ok(Reply::Device(DeviceStatus { name: device.name, alive: device.alive, votes: device.votes }))
+}
+
+/// The text for an operator if the configured device does not vote for this node.
+pub(super) fn alarm(status: &Status, config: &Config) -> Option<String> {
+    config.quorum_device.as_ref()?;
+    let text = match &status.device {
+        None => "no program polls the quorum device on this node; start `corosync-qdevice`",
+        Some(device) if device.alive => return None,
+        Some(_) => {
+            "the quorum device does not vote for this node; `corosync-qdevice-tool -s` shows \
+             whether its server answers"
+        }
+    };
+    Some(text.to_owned())
 }
 
 /// The program of the device reports whether it votes for this node in this ring.
