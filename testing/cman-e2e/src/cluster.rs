@@ -8,6 +8,7 @@ use crate::{
 };
 use anyhow::{Context, Result, bail};
 use std::{
+    fmt,
     thread::sleep,
     time::{Duration, Instant},
 };
@@ -17,6 +18,18 @@ const POLL: Duration = Duration::from_millis(20);
 
 /// Log lines of each node that a failure shows.
 const TAIL_LINES: usize = 15;
+
+/// What must not happen at any moment. Other errors of a condition only mean "not yet".
+#[derive(Debug)]
+pub struct Forbidden(pub &'static str);
+
+impl fmt::Display for Forbidden {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.0)
+    }
+}
+
+impl std::error::Error for Forbidden {}
 
 /// Nodes in a lab. Dropped in the order of the fields: daemons first, their network after.
 #[derive(Debug)]
@@ -111,7 +124,8 @@ impl Cluster {
     }
 
     /// Waits until `condition` holds and returns how long that took. An error names `what` was
-    /// expected, the last obstacle, and the last log lines of the daemons.
+    /// expected, the last obstacle, and the last log lines of the daemons. [`Forbidden`] ends the
+    /// wait at once.
     pub fn wait_until(
         &self,
         what: &str,
@@ -124,7 +138,8 @@ impl Cluster {
             if matches!(outcome, Ok(true)) {
                 return Ok(start.elapsed());
             }
-            if start.elapsed() > bound {
+            let is_forbidden = outcome.as_ref().is_err_and(anyhow::Error::is::<Forbidden>);
+            if is_forbidden || start.elapsed() > bound {
                 let obstacle =
                     outcome.map_or_else(|error| format!(": {error:#}"), |_| String::new());
                 bail!("not {what} within {bound:?}{obstacle}\n{}", self.log_tails());

@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     binaries,
-    cluster::{Cluster, now_ns},
+    cluster::{Cluster, Forbidden, now_ns},
     conf::Conf,
     lease,
 };
@@ -257,7 +257,7 @@ fn of_two_nodes_only_the_survivor_acts() -> Result<()> {
             let acts_alone =
                 status.quorum.quorate && status.view.is_some_and(|view| view.members.len() == 1);
             let done = fenced.switch.lines("done").len();
-            ensure!(!acts_alone || done == round, "it acts before the other one is off");
+            ensure!(!acts_alone || done == round, Forbidden("it acts before the other one is off"));
             Ok(acts_alone)
         })?;
         fenced.wait_fenced(&vec!["n2"; round])?;
