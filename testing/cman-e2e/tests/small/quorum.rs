@@ -7,6 +7,7 @@ use cman_e2e::{
     cases::{Scale, Stage},
     cluster::{Cluster, now_ns},
     conf::Conf,
+    lab::Lab,
 };
 use std::{thread::sleep, time::Duration};
 
@@ -122,6 +123,41 @@ fn one_node_is_left_of_many() -> Result<()> {
     let quorum = cluster.node(4)?.status()?.quorum;
     ensure!(quorum.expected_votes == 4, "{quorum:?}");
     Ok(())
+}
+
+/// The token is long, so that nodes that have just started grant nothing for seconds.
+#[test]
+fn members_keep_quorum_whatever_joins() -> Result<()> {
+    let conf = |nodes| Conf { version: nodes as u64, ..Conf::new(nodes).token(4000) };
+    let mut cluster = Cluster::in_lab(Lab::new(4)?, &conf(1).to_xml(), &binaries::programs()?)?;
+    cluster.node_mut(1)?.start()?;
+    cluster.wait_formed(&[1], SOON)?;
+    for (new, all) in [(&[2][..], &[1, 2][..]), (&[3, 4], &[1, 2, 3, 4])] {
+        cluster.node(1)?.configure(&conf(all.len()))?;
+        cluster.node(1)?.tool_prints(&["version", "-r"])?;
+        for &node in new {
+            cluster.node(node)?.configure(&conf(all.len()))?;
+            cluster.node_mut(node)?.start()?;
+        }
+        cluster.wait_formed(all, SOON)?;
+    }
+    for leaver in [4, 3, 2] {
+        cluster.node(leaver)?.tool_prints(&["leave", "remove"])?;
+        cluster.node_mut(leaver)?.wait_exit(ENDED)?;
+    }
+    (2..=4).try_for_each(|node| cluster.node_mut(node)?.start())?;
+    cluster.wait_formed(&[1, 2, 3, 4], SOON)?;
+    let log = cluster.node(1)?.log();
+    ensure!(!log.contains("quorum lost"), "node 1 lost quorum: {log}");
+    Ok(())
+}
+
+/// A lease would last for 45 s.
+#[test]
+fn nodes_that_start_together_wait_for_no_lease() -> Result<()> {
+    let mut cluster = binaries::cluster(&Conf::new(3).token(60_000))?;
+    cluster.start_all()?;
+    cluster.wait_formed(&[1, 2, 3], Duration::from_secs(40)).map(drop)
 }
 
 #[test]
