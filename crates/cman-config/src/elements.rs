@@ -150,18 +150,21 @@ const TTL_HELP: &str = "write the number of routers between the nodes plus one, 
                         or leave it out for 1";
 
 impl<'a, 'input> Cman<'a, 'input> {
-    pub(crate) fn read(cman: Node<'a, 'input>, findings: &mut Findings<'_>) -> Self {
+    pub(crate) fn read(
+        cman: Node<'a, 'input>,
+        shortest_poll: Duration,
+        findings: &mut Findings<'_>,
+    ) -> Self {
         let transport = transport(cman, findings);
         let multicast = child(cman, "multicast");
         let ttl = Number::or_zero(1..=u8::MAX, TTL_HELP);
         let expected_votes = Number::or_zero(1..=EXPECTED_MAX, VOTES_HELP);
-        let mut time = |name, longest, help| {
-            duration(cman, name, Duration::from_millis(1)..=longest, 1, help, findings)
-        };
+        let mut time = |name, range, help| duration(cman, name, range, 1, help, findings);
+        let shutdown_times = Duration::from_millis(1)..=SHUTDOWN_TIMEOUT_MAX;
         Self {
             element: Some(cman),
-            device_poll: time("quorum_dev_poll", DEVICE_POLL_MAX, POLL_HELP),
-            shutdown_timeout: time("shutdown_timeout", SHUTDOWN_TIMEOUT_MAX, SHUTDOWN_HELP),
+            device_poll: time("quorum_dev_poll", shortest_poll..=DEVICE_POLL_MAX, POLL_HELP),
+            shutdown_timeout: time("shutdown_timeout", shutdown_times, SHUTDOWN_HELP),
             cluster_id: cluster_id(cman, findings),
             dscp: Number::new(0..=63, DSCP_HELP).of(cman, "ip_dscp", findings),
             encryption: choice(cman, "encryption", &[("on", true), ("off", false)], findings),

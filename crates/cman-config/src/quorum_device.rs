@@ -2,9 +2,11 @@
 //! `corosync-qdevice`, reads the settings from the key map of the daemon.
 
 use crate::{
+    config::DEVICE_POLL_DEFAULT,
     diagnostic::Findings,
     value::{self, Number},
 };
+use core::time::Duration;
 use roxmltree::Node;
 
 /// The settings of a quorum device.
@@ -27,6 +29,16 @@ const CHOICES: [(&str, &[&str]); 4] = [
 /// Whether the element describes a device on another machine, and no quorum disk.
 pub(crate) fn is_on_network(quorumd: Node<'_, '_>) -> bool {
     value::attribute(quorumd, "model").is_some_and(|model| model.value().trim() == "net")
+}
+
+/// The shortest `quorum_dev_poll`, and its default. With a device on another machine a takeover
+/// waits for about three periods, and its program checks the server at most once a second.
+pub(crate) fn poll_times(quorumd: Option<Node<'_, '_>>) -> (Duration, Duration) {
+    if quorumd.is_some_and(is_on_network) {
+        (Duration::from_secs(1), Duration::from_secs(3))
+    } else {
+        (Duration::from_millis(1), DEVICE_POLL_DEFAULT)
+    }
 }
 
 /// Whether the device votes for half of the nodes at least: then it has one vote by default.
@@ -97,6 +109,20 @@ mod tests {
         let last = "model=\"net\" host=\"q\" algorithm=\"lms\" tls=\"off\" tie_breaker=\"2\"";
         let net = "host=q tls=off algorithm=lms tie_breaker=2".to_owned();
         assert_eq!(read(last), Ok((2, net, vec![])));
+    }
+
+    #[test]
+    fn the_device_is_polled_more_often_than_a_disk() {
+        let period = |cman: &str| {
+            let text = format!(
+                "<cluster name=\"a\" config_version=\"1\">{cman}<quorumd model=\"net\" host=\"q\"/>\
+                 <clusternodes><clusternode name=\"n1\" nodeid=\"1\"/></clusternodes></cluster>"
+            );
+            parse("cluster.conf", text.as_bytes()).unwrap().config.device_poll.as_millis()
+        };
+        assert_eq!(period(""), 3000);
+        assert_eq!(period("<cman quorum_dev_poll=\"8000\"/>"), 8000);
+        assert_eq!(period("<cman quorum_dev_poll=\"200\"/>"), 1000);
     }
 
     #[test]

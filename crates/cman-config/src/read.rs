@@ -6,9 +6,9 @@
 use crate::{
     code::Code,
     config::{
-        CLUSTER_NAME_MAX, Config, DEVICE_POLL_DEFAULT, MULTICAST_TTL_DEFAULT, NodeConfig,
-        PORT_DEFAULT, SHUTDOWN_TIMEOUT_DEFAULT, TOKEN_DEFAULT, TOKEN_MAX, TOKEN_MIN, Transport,
-        cluster_id_of, usable_name,
+        CLUSTER_NAME_MAX, Config, MULTICAST_TTL_DEFAULT, NodeConfig, PORT_DEFAULT,
+        SHUTDOWN_TIMEOUT_DEFAULT, TOKEN_DEFAULT, TOKEN_MAX, TOKEN_MIN, Transport, cluster_id_of,
+        usable_name,
     },
     diagnostic::Findings,
     elements::{Cman, NodeRead},
@@ -44,11 +44,12 @@ pub(crate) fn config(
     let config_version = config_version(root, findings);
     let mut nodes = nodes(root, findings);
     let token = child(root, "totem").and_then(|totem| token(totem, findings));
-    let cman = cman.map(|cman| Cman::read(cman, findings)).unwrap_or_default();
+    let quorumd = child(root, "quorumd");
+    let (shortest_poll, default_poll) = quorum_device::poll_times(quorumd);
+    let cman = cman.map(|cman| Cman::read(cman, shortest_poll, findings)).unwrap_or_default();
     rules::check(&cman, &nodes, findings);
     let port = cman.port.unwrap_or(PORT_DEFAULT);
     let links = further_links::links(cman.element, port, &mut nodes, findings);
-    let quorumd = child(root, "quorumd");
     let quorum = votes::quorum(&cman, &nodes, quorumd, findings);
     let quorum_device =
         quorumd.and_then(|element| quorum_device::read(element, quorum.disk_votes, findings));
@@ -87,7 +88,7 @@ pub(crate) fn config(
         token: token.unwrap_or(TOKEN_DEFAULT),
         shutdown_timeout: cman.shutdown_timeout.unwrap_or(SHUTDOWN_TIMEOUT_DEFAULT),
         quorum_device,
-        device_poll: cman.device_poll.unwrap_or(DEVICE_POLL_DEFAULT),
+        device_poll: cman.device_poll.unwrap_or(default_poll),
         guard: guard::read(root, findings),
     };
     Some((config, fencing, quorum.disk_votes))

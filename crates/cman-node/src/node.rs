@@ -130,7 +130,7 @@ impl Node {
         multicast: bool,
         bytes: &mut [u8],
     ) {
-        self.report_quorum(now);
+        self.begin_input(now);
         for received in self.session_layer.open(now, link, from, multicast, bytes) {
             let ReceivedFrame { from, address, multicast, frame, .. } = received;
             if let Frame::DataProbe(probe) = frame {
@@ -148,17 +148,16 @@ impl Node {
     /// All sockets are empty, so later datagrams are fresh. Call this after every read loop, even
     /// if it read nothing.
     pub fn handle_drained(&mut self, now: Instant) {
-        self.report_quorum(now);
+        self.begin_input(now);
         self.engine.handle_drained(now);
         self.collect(now);
     }
 
     /// Handles the timers that are due.
     pub fn handle_timeout(&mut self, now: Instant) {
-        self.report_quorum(now);
+        self.begin_input(now);
         self.session_layer.handle_timeout(now);
         self.engine.handle_timeout(now);
-        self.watch_device(now);
         self.probe_paths(now);
         if self.services.due() <= now {
             self.services.on_timeout(now);
@@ -168,7 +167,7 @@ impl Node {
 
     /// The state with this version of the vote state, which an [`Event::Store`] named, is on disk.
     pub fn handle_stored(&mut self, now: Instant, votes: VoteVersion) {
-        self.report_quorum(now);
+        self.begin_input(now);
         self.engine.handle_stored(now, votes);
         self.collect(now);
     }
@@ -179,7 +178,7 @@ impl Node {
     /// The command cannot be carried out now; nothing has changed. The error is a sentence for its
     /// sender.
     pub fn handle_command(&mut self, now: Instant, command: Command) -> Result<(), CommandError> {
-        self.report_quorum(now);
+        self.begin_input(now);
         let answer = match command {
             Command::Leave { remove } => {
                 self.engine.leave(now, remove);
@@ -278,6 +277,13 @@ impl Node {
         self.engine.lease_end()
     }
 
+    /// What has expired ends before anything else happens: after a stall, the votes of a device
+    /// must not renew the lease.
+    fn begin_input(&mut self, now: Instant) {
+        self.watch_device(now);
+        self.report_quorum(now);
+    }
+
     /// Collects the outputs of engine, services and session layer.
     pub(crate) fn collect(&mut self, now: Instant) {
         let mut batches = Batches::default();
@@ -332,7 +338,6 @@ impl Node {
                 }
             }
             EngineEvent::DeviceAsked { ballot, members } => {
-                self.device.ask(now);
                 self.events.push_back(Event::DeviceAsked { ballot, members });
             }
             EngineEvent::VoteChangeDone { ticket, result } => {

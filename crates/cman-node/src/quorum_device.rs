@@ -73,19 +73,19 @@ impl Node {
         available: bool,
         ring: Option<ViewId>,
     ) -> Result<(), DeviceError> {
-        self.device.poll(now, available, ring.is_some())?;
+        self.device.poll(now, available)?;
         let scope = ring.map_or(DeviceScope::Node, DeviceScope::Ring);
         self.engine.set_device_votes(now, self.device.votes(), Some(scope));
         self.report_device(now, "as its program reported");
         Ok(())
     }
 
-    /// A view with other members is installed. A device that voted for the ring before must vote
-    /// again: the engine counts its votes no longer.
+    /// A view with other members is installed. If it does not keep the vote of the view before, the
+    /// device must vote again.
     pub(crate) fn end_device_vote(&mut self, now: Instant) {
         if self.reported_device && !self.engine.has_device_vote() {
             // It is registered, so the call succeeds.
-            _ = self.device.poll(now, false, false);
+            _ = self.device.poll(now, false);
             self.report_device(now, "because it has not voted for the new members yet");
         }
     }

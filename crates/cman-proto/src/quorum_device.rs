@@ -1,6 +1,7 @@
 //! The vote of this node's quorum device, which is asked about each ballot that needs it.
 
-use cman_types::{Instant, ViewId};
+use cman_types::{Instant, MemberId, ViewId};
+use cman_wire::frame::Propose;
 use core::time::Duration;
 use tracing::debug;
 
@@ -14,24 +15,38 @@ use crate::{
     },
 };
 
-/// How long a view change waits for the votes of the device. Its server may need that long to
-/// notice that a node is dead.
-const VOTE_TIMEOUT: Duration = Duration::from_secs(30);
-
 impl Engine {
     /// The votes of this node's quorum device; 0: there is none, or it does not vote for this node.
     /// `cast`: for what it votes now, if it was polled.
     pub fn set_device_votes(&mut self, now: Instant, votes: u32, cast: Option<DeviceScope>) {
         self.begin_input(now);
+        let from = now + self.device_wait(cast);
         let device = &mut self.votes.device;
         match cast {
             _ if votes == 0 => device.withdraw(cast.is_none()),
-            Some(scope) => device.cast(now, votes, scope, self.cfg.timing.lease),
+            Some(scope) => device.cast(votes, scope, from),
             None => device.set_votes(votes),
         }
         self.count_device(now);
         self.advance(now);
         self.end_input(now);
+    }
+
+    /// For how long after a vote another part may still have a lease by an earlier one. The server
+    /// of a device that votes for rings does not wait for programs that it no longer reaches, and
+    /// their nodes keep the vote for up to two periods.
+    fn device_wait(&self, scope: Option<DeviceScope>) -> Duration {
+        let periods = if scope == Some(DeviceScope::Node) { 0 } else { 2 };
+        self.cfg.device_poll * periods + self.cfg.timing.lease
+    }
+
+    /// Whether a ballot leaves out members that may go on, and so share the vote of the device.
+    pub(crate) fn leaves_out_members(&self, propose: &Propose) -> bool {
+        let is_named = |id: MemberId| {
+            propose.stopped.contains(&id)
+                || propose.members.iter().any(|member| member.id.node == id.node)
+        };
+        self.view.as_ref().is_none_or(|view| !view.ids().all(is_named))
     }
 
     /// Whether the quorum device votes for this node.
@@ -84,7 +99,7 @@ impl Engine {
     pub(crate) fn announce_ballot_to_device(&mut self) {
         let Phase::Frozen(Frozen { propose, .. }) = &self.phase else { return };
         let device = &self.votes.device;
-        if !device.follows_rings() || device.announced == Some(propose.ballot) {
+        if !device.follows_rings() || device.knows(propose.ballot) {
             return;
         }
         let stays = |node| !propose.departing.contains(node);
@@ -92,32 +107,30 @@ impl Engine {
         let members: Vec<_> = members.filter(|id| stays(id.node)).collect();
         let is_same = self.view.as_ref().is_some_and(|view| view.ids().eq(members.iter().copied()));
         let ballot = propose.ballot;
-        self.votes.device.announced = Some(ballot);
         if !is_same {
+            self.votes.device.announce(ballot);
             let members = members.iter().map(|id| id.node).collect();
             self.emit(Event::DeviceAsked { ballot, members });
         }
     }
 
-    /// Whether the next view needs the vote of the device, which has not voted for it yet, or not
-    /// long enough. The others get a moment more for their votes.
+    /// Whether the next view needs a vote of its own, which the device has not given yet, or not
+    /// long enough ago. The others get a moment more for their votes. The wait also ends with the
+    /// present vote, which the program does not renew meanwhile.
     pub(crate) fn wait_for_device(&mut self, now: Instant) -> bool {
-        let Phase::Frozen(Frozen { propose, since, role: Role::Proposer(_), .. }) = &self.phase
-        else {
+        let Phase::Frozen(Frozen { propose, role: Role::Proposer(_), .. }) = &self.phase else {
             return false;
         };
-        let (ballot, limit) = (propose.ballot, *since + VOTE_TIMEOUT);
-        let device = &self.votes.device;
-        if !device.follows_rings() || device.counted(now) == 0 || !self.needs_device() {
+        let (ballot, device) = (propose.ballot, &self.votes.device);
+        let has_vote = device.follows_rings() && device.counted(now) > 0;
+        if !has_vote || !self.leaves_out_members(propose) || !self.needs_device() {
             return false;
         }
         let moment = self.cfg.timing.heartbeat_interval;
-        let voted = device.for_ballot(ballot).map(|from| from + moment);
-        let until = voted.unwrap_or(limit).min(limit);
-        debug!("the next view needs the quorum device: waits {:?} for it", until.since(now));
-        let waits = now < until;
+        let until = device.for_ballot(ballot).map_or(Instant::FAR, |from| from + moment);
+        debug!("the next view needs the quorum device: waits for its vote");
         self.wait_before_plan(now, ballot, until);
-        waits
+        now < until
     }
 
     /// Whether the members of the ballot can have quorum only with the votes of the device.

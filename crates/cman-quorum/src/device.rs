@@ -21,26 +21,15 @@ pub struct Device {
     pub name: Vec<u8>,
     /// Votes that it adds while it is available.
     pub votes: u32,
-    /// `None` while it is unavailable.
-    polled: Option<Polled>,
-}
-
-/// The polls of an available device.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-struct Polled {
-    /// Time of the last poll.
-    at: Instant,
-    /// When the device expires, unless it was polled in the last period.
-    check_at: Instant,
-    /// It votes for one ring: each poll sets the end anew.
-    for_ring: bool,
+    /// When its votes end without another poll; `None` while it is unavailable.
+    expires_at: Option<Instant>,
 }
 
 impl Device {
     /// Whether the device is available.
     #[must_use]
     pub const fn is_alive(&self) -> bool {
-        self.polled.is_some()
+        self.expires_at.is_some()
     }
 }
 
@@ -100,8 +89,7 @@ impl DeviceWatch {
     /// When [`DeviceWatch::tick`] must be called at the latest.
     #[must_use]
     pub fn due(&self) -> Instant {
-        let polled = self.device.as_ref().and_then(|device| device.polled);
-        polled.map_or(Instant::FAR, |polled| polled.check_at)
+        self.device.as_ref().and_then(|device| device.expires_at).unwrap_or(Instant::FAR)
     }
 
     /// Registers a device. It is unavailable until the first poll. If a device with the same name
@@ -120,7 +108,7 @@ impl DeviceWatch {
         if !(1..=NAME_MAX).contains(&name.len()) {
             return Err(DeviceError::Name);
         }
-        self.device = Some(Device { name, votes, polled: None });
+        self.device = Some(Device { name, votes, expires_at: None });
         Ok(())
     }
 
@@ -152,46 +140,21 @@ impl DeviceWatch {
         }
     }
 
-    /// The program reports whether the device is available. With `for_ring`, the votes end one
-    /// period after the last poll, because the device may give them to another part by then.
+    /// The program reports whether the device is available. Its votes last for two periods, because
+    /// a program does not poll while it asks its server about other members.
     ///
     /// # Errors
     /// No device is registered.
-    pub fn poll(
-        &mut self,
-        now: Instant,
-        available: bool,
-        for_ring: bool,
-    ) -> Result<(), DeviceError> {
+    pub fn poll(&mut self, now: Instant, available: bool) -> Result<(), DeviceError> {
         let device = self.device.as_mut().ok_or(DeviceError::Missing)?;
-        let next = now + self.period;
-        let check_at = device.polled.filter(|_| !for_ring).map_or(next, |polled| polled.check_at);
-        device.polled = available.then_some(Polled { at: now, check_at, for_ring });
+        device.expires_at = available.then_some(now + self.period * 2);
         Ok(())
     }
 
-    /// The program has to find out whether the device votes for other members, and does not poll
-    /// meanwhile. The present votes stay for up to three periods.
-    pub fn ask(&mut self, now: Instant) {
-        if let Some(polled) = self.device.as_mut().and_then(|device| device.polled.as_mut()) {
-            polled.check_at = polled.check_at.max(now + self.period * 3);
-        }
-    }
-
-    /// Checks once in each period, so that a device that is not polled any more expires within two.
-    /// Returns whether it expired.
+    /// Returns whether the device has just expired.
     pub fn tick(&mut self, now: Instant) -> bool {
         let Some(device) = &mut self.device else { return false };
-        let Some(polled) = &mut device.polled else { return false };
-        if now < polled.check_at {
-            return false;
-        }
-        if polled.for_ring || now.since(polled.at) > self.period {
-            device.polled = None;
-            return true;
-        }
-        polled.check_at = now + self.period;
-        false
+        device.expires_at.take_if(|at| now >= *at).is_some()
     }
 }
 
@@ -216,30 +179,14 @@ mod tests {
     fn a_device_votes_while_it_is_polled() {
         let mut watch = watch();
         assert_eq!((watch.votes(), watch.due()), (0, Instant::FAR));
-        watch.poll(at(0), true, false).unwrap();
-        assert_eq!((watch.votes(), watch.due()), (2, at(10)));
-        watch.poll(at(9), true, false).unwrap();
-        assert_eq!(watch.due(), at(10), "a poll does not postpone the next check");
-        assert!(!watch.tick(at(10)));
-        assert!(!watch.tick(at(19)));
-        assert!(watch.tick(at(20)), "11 seconds after the last poll");
+        watch.poll(at(0), true).unwrap();
+        watch.poll(at(9), true).unwrap();
+        assert_eq!((watch.votes(), watch.due()), (2, at(29)));
+        assert!(!watch.tick(at(28)));
+        assert!(watch.tick(at(29)), "two periods after the last poll");
         assert_eq!((watch.votes(), watch.due()), (0, Instant::FAR));
-        watch.poll(at(21), true, false).unwrap();
-        assert_eq!((watch.votes(), watch.due()), (2, at(31)), "the device may return");
-    }
-
-    /// the server of the device may give the votes to another part after that time.
-    #[test]
-    fn votes_for_a_ring_end_one_period_after_the_last_poll() {
-        let mut watch = watch();
-        watch.poll(at(0), true, true).unwrap();
-        watch.poll(at(9), true, true).unwrap();
-        assert!(!watch.tick(at(18)));
-        assert!(watch.tick(at(19)));
-        watch.poll(at(20), true, true).unwrap();
-        watch.ask(at(21));
-        assert!(!watch.tick(at(50)));
-        assert!(watch.tick(at(51)));
+        watch.poll(at(30), true).unwrap();
+        assert_eq!((watch.votes(), watch.due()), (2, at(50)), "the device may return");
     }
 
     ///
@@ -247,10 +194,10 @@ mod tests {
     fn a_poll_just_in_time_keeps_the_device_available() {
         let mut watch = watch();
         for time in (0..100).step_by(10) {
-            watch.poll(at(time), true, false).unwrap();
+            watch.poll(at(time), true).unwrap();
             assert!(!watch.tick(at(time)));
         }
-        watch.poll(at(100), false, false).unwrap();
+        watch.poll(at(100), false).unwrap();
         assert_eq!(watch.votes(), 0, "unavailable at once");
     }
 
@@ -258,11 +205,11 @@ mod tests {
     #[test]
     fn a_registered_device_changes_its_votes() {
         let mut watch = watch();
-        watch.poll(at(0), true, false).unwrap();
+        watch.poll(at(0), true).unwrap();
         watch.register(b"disk".to_vec(), 5).unwrap();
-        assert_eq!((watch.votes(), watch.due()), (5, at(10)), "it is still available");
+        assert_eq!((watch.votes(), watch.due()), (5, at(20)), "it is still available");
         watch.update(b"other".to_vec(), 3).unwrap();
-        assert_eq!((watch.votes(), watch.due()), (3, at(10)));
+        assert_eq!((watch.votes(), watch.due()), (3, at(20)));
         assert_eq!(watch.register(b"disk".to_vec(), 1), Err(DeviceError::Exists));
         assert_eq!(watch.update(Vec::new(), 1), Err(DeviceError::Name));
     }
@@ -272,14 +219,14 @@ mod tests {
     fn invalid_requests_fail() {
         let mut none = DeviceWatch::new(PERIOD);
         assert_eq!(none.unregister(), Err(DeviceError::Missing));
-        assert_eq!(none.poll(at(0), true, false), Err(DeviceError::Missing));
+        assert_eq!(none.poll(at(0), true), Err(DeviceError::Missing));
         assert_eq!(none.update(b"disk".to_vec(), 1), Err(DeviceError::Missing));
         assert_eq!(none.register(vec![b'x'; 256], 1), Err(DeviceError::Name));
         let mut watch = watch();
         assert_eq!(watch.register(b"other".to_vec(), 1), Err(DeviceError::Exists));
-        watch.poll(at(0), true, false).unwrap();
+        watch.poll(at(0), true).unwrap();
         assert_eq!(watch.unregister(), Err(DeviceError::Alive));
-        watch.poll(at(1), false, false).unwrap();
+        watch.poll(at(1), false).unwrap();
         assert_eq!(watch.unregister(), Ok(()));
         assert_eq!(watch.device(), None);
     }

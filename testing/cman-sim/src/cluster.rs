@@ -9,7 +9,7 @@ use core::{net::SocketAddr, time::Duration};
 /// The port for control datagrams.
 pub const PORT: u16 = 5405;
 
-/// How often a quorum device must be polled.
+/// How often a quorum disk must be polled.
 pub const DEVICE_POLL: Duration = Duration::from_secs(10);
 
 /// The longest delay before a node that was lost may join again.
@@ -36,6 +36,8 @@ pub struct Cluster {
     pub device_votes: u32,
     /// Whether the configuration contains them. Otherwise the nodes ask each other to expect them.
     pub device_configured: bool,
+    /// How often the device must be polled.
+    pub device_poll: Duration,
     /// Further options for quorum.
     pub vote_options: VoteOptions,
     /// A node that is silent for this time is declared dead.
@@ -67,6 +69,7 @@ impl Cluster {
             wait_for_all: false,
             device_votes: 0,
             device_configured: true,
+            device_poll: DEVICE_POLL,
             vote_options: VoteOptions::default(),
             token: Duration::from_millis(2000),
             multicast: true,
@@ -177,7 +180,7 @@ impl Cluster {
             id: self.config_id(key),
             rules,
             timing: Timing::new(self.token),
-            device_poll: DEVICE_POLL,
+            device_poll: self.device_poll,
             key,
         };
         NodeConfig { cluster, port: PORT, multicast: self.multicast, addresses }

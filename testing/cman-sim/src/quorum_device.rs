@@ -1,37 +1,57 @@
 //! A quorum device that votes for one part of the cluster at a time, as `corosync-qnetd` does
 //!
 //!
-//! It reaches all hosts that run, also while the network between them is cut. It may vote for any
-//! ring, and change its decision at any time, but only after no node of another ring has its vote.
+//! Its server reaches hosts also while the network between them is cut. It may vote for any ring,
+//! change its decision at any time, and waits for no node to give up an earlier vote. A program
+//! that loses the server repeats its last answer until it notices that.
 
 use cman_node::Command;
 use cman_types::{NodeId, Prng, ViewId};
+use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::{coverage::CoveragePoint, world::World};
+use crate::{
+    clock::{Real, nanos},
+    coverage::CoveragePoint,
+    world::World,
+};
 
-/// The device decides again in one of so many checks of a host.
-const DECIDES_AGAIN_IN: u64 = 40;
+/// Its `quorum_dev_poll`.
+pub const PERIOD: Duration = Duration::from_millis(500);
 
-/// The device, and the ring for which it votes.
+/// How long `corosync-qdevice` needs at most to notice that it has lost its server.
+pub const NOTICED_WITHIN: Duration = Duration::from_millis(800);
+
+/// The server, and the programs on all nodes.
 #[derive(Debug)]
 pub struct QuorumDevice {
     votes: u32,
     prng: Prng,
     chosen: Option<ViewId>,
-    /// The ring that each node reported last: it may still be a ballot.
-    rings: BTreeMap<NodeId, ViewId>,
+    decides_at: Real,
+    programs: BTreeMap<NodeId, Program>,
     /// Whether it votes for the ring that most nodes reported, as after a failure in a quiet
     /// network.
     prefers_most: bool,
+}
+
+/// The program of the device on one node.
+#[derive(Debug)]
+struct Program {
+    /// The ring that its node reported last: it may still be a ballot.
+    ring: ViewId,
+    /// The answer of the server for that ring.
+    answer: Option<bool>,
+    /// If it has lost the server: when it notices that, and when it is connected again.
+    lost: Option<(Real, Real)>,
 }
 
 impl QuorumDevice {
     /// A device with votes.
     #[must_use]
     pub fn new(votes: u32, seed: u64) -> Self {
-        let prng = Prng::new(seed ^ 0x6465_7669_6365);
-        Self { votes, prng, chosen: None, rings: BTreeMap::new(), prefers_most: false }
+        let (prng, programs) = (Prng::new(seed ^ 0x6465_7669_6365), BTreeMap::new());
+        Self { votes, prng, chosen: None, decides_at: 0, programs, prefers_most: false }
     }
 
     /// From now on it votes for the ring with most nodes, and decides when that changes.
@@ -41,38 +61,78 @@ impl QuorumDevice {
 
     /// A node reports its ring, or the one that a ballot would begin.
     pub fn report(&mut self, node: NodeId, ring: ViewId) {
-        self.rings.insert(node, ring);
+        let program =
+            self.programs.entry(node).or_insert(Program { ring, answer: None, lost: None });
+        if program.ring != ring {
+            (program.ring, program.answer) = (ring, None);
+        }
     }
 
     /// A node has ended.
     pub fn forget(&mut self, node: NodeId) {
-        self.rings.remove(&node);
+        self.programs.remove(&node);
     }
 
-    /// Whether it votes for this node now. `voters`: the nodes that have its vote.
-    fn decide(&mut self, node: NodeId, mut voters: impl Iterator<Item = NodeId>) -> bool {
-        let rings: BTreeSet<ViewId> = self.rings.values().copied().collect();
-        if self.prefers_most {
-            let nodes = |ring: &ViewId| self.rings.values().filter(|other| *other == ring).count();
-            self.chosen = rings.iter().copied().max_by_key(|ring| (nodes(ring), *ring));
+    /// The program of a node loses the server. It notices that at one time, and is back at another.
+    pub fn disconnect(&mut self, node: NodeId, noticed_at: Real, back_at: Real) {
+        if let Some(program) = self.programs.get_mut(&node) {
+            program.lost.get_or_insert((noticed_at, back_at));
         }
-        let is_gone = self.chosen.is_none_or(|ring| !rings.contains(&ring));
-        if is_gone || !self.prefers_most && self.prng.below(DECIDES_AGAIN_IN) == 0 {
+    }
+
+    /// One program in four loses the server, for up to a few tokens.
+    pub fn disconnect_some(&mut self, now: Real, token: Duration) {
+        for node in self.programs.keys().copied().collect::<Vec<_>>() {
+            if self.prng.below(4) == 0 {
+                let noticed_at = now + self.prng.below(nanos(NOTICED_WITHIN));
+                let back_at = noticed_at + self.prng.below(nanos(token * 3));
+                self.disconnect(node, noticed_at, back_at);
+            }
+        }
+    }
+
+    /// All programs reach the server.
+    pub fn heal(&mut self) {
+        self.programs.values_mut().for_each(|program| program.lost = None);
+    }
+
+    /// The server chooses among the rings of the programs that it reaches. Most decisions last long
+    /// enough for the vote to count.
+    fn decide(&mut self, now: Real, token: Duration) {
+        let connected = || self.programs.values().filter(|program| program.lost.is_none());
+        let rings: BTreeSet<ViewId> = connected().map(|program| program.ring).collect();
+        if self.prefers_most {
+            let nodes = |ring: &ViewId| connected().filter(|other| other.ring == *ring).count();
+            self.chosen = rings.into_iter().max_by_key(|ring| (nodes(ring), *ring));
+        } else if now >= self.decides_at || self.chosen.is_none_or(|ring| !rings.contains(&ring)) {
             let at = self.prng.below(rings.len().max(1) as u64);
             self.chosen = rings.into_iter().nth(usize::try_from(at).unwrap_or(0));
+            self.decides_at = now + self.prng.below(nanos(PERIOD * 2 + token) * 3);
         }
-        let is_chosen =
-            |node| self.chosen.is_some() && self.rings.get(&node) == self.chosen.as_ref();
-        is_chosen(node) && voters.all(is_chosen)
+    }
+
+    /// What the program of a node reports now: a ring, and whether it has the vote. It reports
+    /// nothing while it waits for the server.
+    fn answer(&mut self, now: Real, node: NodeId) -> Option<(ViewId, bool)> {
+        let program = self.programs.get_mut(&node)?;
+        match program.lost {
+            None => program.answer = Some(self.chosen == Some(program.ring)),
+            Some((noticed_at, _)) if now < noticed_at => {}
+            Some((_, back_at)) => {
+                program.answer = Some(false);
+                program.lost.take_if(|_| now >= back_at);
+            }
+        }
+        Some((program.ring, program.answer?))
     }
 }
 
 /// The program of the device on this host polls it.
 pub fn poll(world: &mut World, index: usize) {
-    let node = world.hosts[index].node;
+    let host = &world.hosts[index];
     let Some(device) = &mut world.quorum_device else { return };
-    let Some(&ring) = device.rings.get(&node) else { return };
-    let available = device.decide(node, world.votes.devices.keys().copied());
+    device.decide(world.now, host.cluster.token);
+    let Some((ring, available)) = device.answer(world.now, host.node) else { return };
     let register = Command::DeviceRegister { name: b"disk".to_vec(), votes: device.votes };
     // A stalled node answers nothing.
     _ = world.command(index, register);

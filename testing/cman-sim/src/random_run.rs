@@ -23,7 +23,7 @@ use crate::{
     faults::{self, FaultKind, Faults},
     host::StopReason,
     network::Quality,
-    quorum_device::QuorumDevice,
+    quorum_device::{self, QuorumDevice},
     schedules::{self, Schedule},
     violation::{Check, Violation},
     world::{
@@ -180,6 +180,7 @@ fn draw_device(seed: u64, cluster: &mut Cluster) {
     }
     let of_nodes = cluster.expected_votes();
     cluster.device_votes = 1 + u32::try_from(prng.below(of_nodes.into())).unwrap_or(0);
+    cluster.device_poll = quorum_device::PERIOD;
     cluster.device_configured = prng.below(2) == 0;
 }
 
@@ -371,6 +372,9 @@ fn inject_faults(
         };
         attempts += 1;
         dirty_clients.step(world);
+        if let Some(device) = &mut world.quorum_device {
+            device.disconnect_some(world.now, token);
+        }
         if attempts % ATTEMPTS_PER_EXTRA_KIND == 0 && seen.len() < 4 && only.is_none() {
             // Some kinds of faults find no victim in this cluster: add another kind.
             let others: Vec<FaultKind> =
@@ -576,7 +580,7 @@ pub fn crash_and_time(world: &mut World, victims: &[usize]) -> Check {
     if cluster.device_votes > 0 && !world.votes.suffice(&cluster, &survivors_of(world, &survivors))
     {
         // The view waits for the vote of the device.
-        world.run_for(cluster.token * 3 / 2)?;
+        world.run_for(cluster.token * 3 / 2 + quorum_device::PERIOD * 2)?;
     }
     let nodes: Vec<NodeId> = survivors.iter().map(|&host| world.hosts[host].node).collect();
     let together = survivors.iter().all(|&host| {

@@ -36,6 +36,9 @@ pub(super) fn configuration(config: &Config, own_node: NodeId) -> Vec<(String, V
         Transport::Unicast => "udpu",
     };
     let token_ms = u32::try_from(config.token.as_millis()).unwrap_or(u32::MAX);
+    // With `wait_for_all`, `corosync-qdevice` would keep its vote when it loses the server, while
+    // the server gives it to another part.
+    let waits_for_all = config.wait_for_all && config.quorum_device.is_none();
     let mut keys = vec![
         ("totem.version", TOTEM_VERSION.into()),
         ("totem.cluster_name", config.cluster_name.as_str().into()),
@@ -46,7 +49,7 @@ pub(super) fn configuration(config: &Config, own_node: NodeId) -> Vec<(String, V
         ("quorum.provider", "corosync_votequorum".into()),
         ("quorum.expected_votes", expected_votes(config).into()),
         ("quorum.two_node", u8::from(config.two_node).into()),
-        ("quorum.wait_for_all", u8::from(config.wait_for_all).into()),
+        ("quorum.wait_for_all", u8::from(waits_for_all).into()),
         ("runtime.votequorum.this_node_id", own_node.get().into()),
         ("runtime.votequorum.two_node", u8::from(config.two_node).into()),
     ];

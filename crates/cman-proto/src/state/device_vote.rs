@@ -1,7 +1,6 @@
 //! The vote of this node's quorum device.
 
 use cman_types::{Instant, ViewId};
-use core::time::Duration;
 
 /// What the device votes for.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -29,7 +28,7 @@ pub(crate) struct DeviceVote {
     /// The ballot for which it has voted, and from when on that counts.
     next: Option<(ViewId, Instant)>,
     /// The ballot that its program knows.
-    pub announced: Option<ViewId>,
+    announced: Option<ViewId>,
 }
 
 impl Default for DeviceVote {
@@ -60,17 +59,17 @@ impl DeviceVote {
         }
     }
 
-    /// It votes. `lease`: until then, leases may run that rest on its vote for another part.
-    pub(crate) fn cast(&mut self, now: Instant, votes: u32, scope: DeviceScope, lease: Duration) {
+    /// It votes. `from`: until then, leases may run that rest on its vote for another part.
+    pub(crate) fn cast(&mut self, votes: u32, scope: DeviceScope, from: Instant) {
         self.for_rings = scope != DeviceScope::Node;
         self.set_votes(votes);
         match scope {
             DeviceScope::Ring(ring) if self.ring != Some(ring) => {
                 if self.next.is_none_or(|(ballot, _)| ballot != ring) {
-                    self.next = Some((ring, now + lease));
+                    self.next = Some((ring, from));
                 }
             }
-            _ => self.counts_from = self.counts_from.min(now + lease),
+            _ => self.counts_from = self.counts_from.min(from),
         }
     }
 
@@ -84,14 +83,19 @@ impl DeviceVote {
         if now >= self.counts_from { Instant::FAR } else { self.counts_from }
     }
 
-    /// The votes that it has when the view of a ballot is installed, and from when on they count;
-    /// `None` if it has not voted for the ballot.
+    /// From when on its vote for a ballot counts; `None` if it has not voted for that one.
     pub(crate) fn for_ballot(&self, ballot: ViewId) -> Option<Instant> {
-        if self.for_rings {
-            self.next.filter(|(next, _)| *next == ballot).map(|(_, from)| from)
-        } else {
-            Some(self.counts_from)
-        }
+        self.next.filter(|(next, _)| *next == ballot).map(|(_, from)| from)
+    }
+
+    /// Whether its program knows this ballot.
+    pub(crate) fn knows(&self, ballot: ViewId) -> bool {
+        self.announced == Some(ballot)
+    }
+
+    /// Its program learns of a ballot, and reports no more votes for an earlier one.
+    pub(crate) const fn announce(&mut self, ballot: ViewId) {
+        (self.announced, self.next) = (Some(ballot), None);
     }
 
     /// Whether its program votes for each ring, and votes for this one.
@@ -109,16 +113,21 @@ impl DeviceVote {
         self.possible
     }
 
-    /// A view is installed.
-    pub(crate) fn enter_view(&mut self, view: ViewId, is_same_ring: bool) {
-        if is_same_ring && self.ring.is_some() {
-            return;
+    /// A view is installed. It keeps the vote of the view before, unless it leaves out members that
+    /// may go on with that vote.
+    pub(crate) fn enter_view(&mut self, view: ViewId, is_same_ring: bool, leaves_out: bool) {
+        if !is_same_ring || self.ring.is_none() {
+            self.ring = Some(view);
         }
-        self.ring = Some(view);
-        match self.for_ballot(view) {
-            Some(from) => self.counts_from = from,
-            None => (self.votes, self.counts_from) = (0, Instant::FAR),
+        let voted = self.for_ballot(view).unwrap_or(Instant::FAR);
+        if self.for_rings && leaves_out {
+            self.counts_from = voted;
+        } else {
+            self.counts_from = self.counts_from.min(voted);
         }
-        self.next = None;
+        if self.counts_from == Instant::FAR {
+            self.votes = 0;
+        }
+        (self.announced, self.next) = (None, None);
     }
 }

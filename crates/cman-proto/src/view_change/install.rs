@@ -24,6 +24,7 @@ impl Engine {
         recover: Duration,
     ) {
         self.close_stream(plan);
+        let leaves_out = self.leaves_out_members(propose);
         let old = self.view.take();
         let stays = |member: &&Member| !propose.departing.contains(member.id.node);
         let members = propose.members.iter().filter(stays).copied().collect();
@@ -34,7 +35,7 @@ impl Engine {
             self.install_config(id);
         }
         let event = describe(propose, &view, old.as_ref(), &lineage, flush, recover);
-        self.votes.device.enter_view(view.id, event.is_same_ring());
+        self.votes.device.enter_view(view.id, event.is_same_ring(), leaves_out);
         self.install_votes(now, plan, &view, &propose.departing);
         self.ballots.pending.clear();
         self.installed.wire_version = propose.wire_version;

@@ -2,9 +2,19 @@
 
 use super::{
     Scenario,
-    helpers::{all_claim, expect, heal, settle, split, token, until, wait_together},
+    bad_member::kept_quorum,
+    helpers::{
+        all_claim, coordinator, deputy, expect, heal, leave, settle, split, together, token, until,
+        wait_together,
+    },
 };
-use crate::{cluster::Cluster, violation::Check, world::World};
+use crate::{
+    clock::{Real, nanos},
+    cluster::Cluster,
+    quorum_device::{NOTICED_WITHIN, PERIOD},
+    violation::Check,
+    world::World,
+};
 use cman_node::Command;
 use cman_types::VoteChange;
 
@@ -34,12 +44,35 @@ pub(super) fn all() -> Vec<Scenario> {
             with_device(2, 1, true),
             |world, _| without_pause(world),
         ),
+        Scenario::new(
+            "device-of-a-pulled-cable",
+            "a node loses the other one and the server, and notices that late: it stops first",
+            with_device(2, 1, true),
+            |world, _| pulled_cable(world),
+        ),
+        Scenario::new(
+            "device-of-a-sleeper",
+            "a node wakes up after the other one went on with the device: its vote has expired",
+            with_device(2, 1, true),
+            |world, _| sleeper(world),
+        ),
+        Scenario::new(
+            "device-and-a-departure",
+            "one of two nodes leaves: the other one keeps the vote, and waits for nothing",
+            with_device(2, 1, true),
+            |world, _| departure(world),
+        ),
     ]
 }
 
 /// `configured`: whether the nodes expect the votes of the device from the start.
 fn with_device(nodes: usize, device_votes: u32, configured: bool) -> Cluster {
-    Cluster { device_votes, device_configured: configured, ..Cluster::plain(nodes) }
+    Cluster {
+        device_votes,
+        device_configured: configured,
+        device_poll: PERIOD,
+        ..Cluster::plain(nodes)
+    }
 }
 
 /// Waits until three nodes have agreed to expect the two votes of the device.
@@ -102,6 +135,53 @@ fn two_quorums_meet(world: &mut World) -> Check {
     until(world, within, "both sides act", |world| all_claim(world, &[0, 1, 2, 3, 4]))?;
     world.mend(&paths);
     heal(world)
+}
+
+fn pulled_cable(world: &mut World) -> Check {
+    settle(world)?;
+    let within = token(world) * 4;
+    for (loser, winner) in [(0, 1), (1, 0)] {
+        world.run_for(within)?;
+        split(world, &[loser]);
+        until(world, within * 10, "one part acts", |world| {
+            together(world, &[winner]) && all_claim(world, &[winner])
+        })?;
+        // The one that acts loses the server, which gives the vote to the other one at once.
+        let (node, noticed_at) = (world.hosts[winner].node, world.now + nanos(NOTICED_WITHIN));
+        world.quorum_device.iter_mut().for_each(|it| it.disconnect(node, noticed_at, Real::MAX));
+        // The checkers notice if both parts act.
+        until(world, within, "the other part acts", |world| all_claim(world, &[loser]))?;
+        heal(world)?;
+    }
+    Ok(())
+}
+
+fn sleeper(world: &mut World) -> Check {
+    settle(world)?;
+    let within = token(world) * 4;
+    world.run_for(within)?;
+    let (asleep, awake) = (coordinator(world), deputy(world));
+    let (node, now) = (world.hosts[asleep].node, world.now);
+    world.quorum_device.iter_mut().for_each(|it| it.disconnect(node, now, Real::MAX));
+    world.stall(asleep, within);
+    split(world, &[asleep]);
+    // The checkers notice if it acts when it wakes up.
+    world.run_for(within * 2)?;
+    expect(world, all_claim(world, &[awake]), "one node acts with the device")?;
+    heal(world)
+}
+
+fn departure(world: &mut World) -> Check {
+    settle(world)?;
+    world.run_for(token(world) * 2)?;
+    // It also keeps the vote when the other one returns and leaves again at once.
+    for _ in 0..3 {
+        leave(world, 1)?;
+        wait_together(world, token(world) / 4, &[0])?;
+        world.run_for(token(world) / 4)?;
+        heal(world)?;
+    }
+    kept_quorum(world, &[0])
 }
 
 fn without_pause(world: &mut World) -> Check {

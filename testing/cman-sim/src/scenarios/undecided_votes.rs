@@ -11,6 +11,7 @@ use super::{
 use crate::{
     clock::nanos,
     cluster::Cluster,
+    quorum_device::PERIOD,
     triggers::{TriggerPoint, TriggeredFault},
     violation::Check,
     world::World,
@@ -32,7 +33,7 @@ pub(super) fn all() -> Vec<Scenario> {
         Scenario::new(
             "undecided-votes-and-a-device",
             "only one node knows that it got most votes: the device does not complete the change",
-            Cluster { device_votes: 2, ..Cluster::plain(3) },
+            Cluster { device_votes: 2, device_poll: PERIOD, ..Cluster::plain(3) },
             |world, _| with_device(world),
         ),
     ]

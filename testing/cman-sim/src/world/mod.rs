@@ -704,6 +704,7 @@ impl World {
         self.generation += 1;
         self.network.heal(self.options.quality);
         self.triggers = Triggers::default();
+        self.quorum_device.iter_mut().for_each(QuorumDevice::heal);
         for index in 0..self.hosts.len() {
             self.set_disk_mode(index, DiskMode::Works(USUAL_LATENCY));
             let host = &mut self.hosts[index];

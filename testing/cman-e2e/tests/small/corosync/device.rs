@@ -2,11 +2,18 @@
 
 use super::{BOUND, formed};
 use anyhow::{Result, ensure};
-use cman_e2e::c_programs::{Program, Watched};
+use cman_e2e::{
+    binaries,
+    c_programs::{Program, Watched},
+    conf::Conf,
+};
 
 #[test]
 fn a_device_decides_about_each_ring() -> Result<()> {
-    let mut cluster = formed(2)?;
+    let conf = Conf { cman: "quorum_dev_poll=\"2000\"".to_owned(), ..Conf::new(2) };
+    let mut cluster = binaries::cluster(&conf)?;
+    cluster.start_all()?;
+    cluster.wait_formed(&[1, 2], BOUND)?;
     let program = Program::compile_corosync(&cluster, "tests/device", Watched::No)?;
     let mut devices = Vec::new();
     for (node, vote) in [(1, "yes"), (2, "no")] {

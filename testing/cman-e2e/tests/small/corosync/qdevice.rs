@@ -3,7 +3,13 @@
 
 use super::BOUND;
 use anyhow::{Context, Result, ensure};
-use cman_e2e::{binaries, c_programs, cluster::Cluster, conf::Conf, lab::Lab};
+use cman_e2e::{
+    attempt::expect_words,
+    binaries, c_programs,
+    cluster::{Cluster, Forbidden, ids},
+    conf::Conf,
+    lab::Lab,
+};
 use std::{
     fs::File,
     process::{Child, Command, Stdio},
@@ -49,9 +55,9 @@ impl Drop for Daemon {
     }
 }
 
-/// So many nodes, and the server on one more machine. No daemon of the cluster runs yet.
-fn with_server(nodes: usize, algorithm: &str) -> Result<(Cluster, Daemon)> {
-    let mut conf = Conf::new(nodes);
+/// These nodes, and the server on one more machine. No daemon of the cluster runs yet.
+fn with_server(mut conf: Conf, algorithm: &str) -> Result<(Cluster, Daemon)> {
+    let nodes = conf.nodes;
     let host = Lab::address(nodes + 1);
     conf.more =
         format!("<quorumd model=\"net\" host=\"{host}\" algorithm=\"{algorithm}\" tls=\"off\"/>\n");
@@ -74,11 +80,13 @@ fn wait_for_votes(cluster: &Cluster, nodes: &[usize], votes: u32) -> Result<()> 
 /// again meanwhile.
 #[test]
 fn one_of_two_nodes_goes_on_without_a_pause() -> Result<()> {
-    let (mut cluster, _server) = with_server(2, "ffsplit")?;
+    let (mut cluster, _server) = with_server(Conf::new(2), "ffsplit")?;
     cluster.node_mut(1)?.start()?;
     let first = Daemon::device(&cluster, 1)?;
     wait_for_votes(&cluster, &[1], 2)?;
     cluster.node_mut(2)?.start()?;
+    cluster.wait_formed(&[1, 2], BOUND)?;
+    expect_words(&cluster.node(2)?.tool_prints(&["status"])?, &["start `corosync-qdevice`"])?;
     let second = Daemon::device(&cluster, 2)?;
     wait_for_votes(&cluster, &[1, 2], 3)?;
     // Without power, a machine closes no connection: the server notices it late.
@@ -93,24 +101,45 @@ fn one_of_two_nodes_goes_on_without_a_pause() -> Result<()> {
     wait_for_votes(&cluster, &[1], 2)
 }
 
-/// One node reaches only the server, the others only each other.
+/// The first view of a node that starts alone takes longer than the library waits by itself.
 #[test]
-fn one_of_two_parts_has_quorum() -> Result<()> {
-    let (mut cluster, _server) = with_server(3, "lms")?;
-    let nodes = [1, 2, 3];
+fn the_device_waits_for_the_first_view_of_a_long_token() -> Result<()> {
+    let (mut cluster, _server) = with_server(Conf::new(2).token(15_000), "ffsplit")?;
+    cluster.node_mut(1)?.start()?;
+    let _device = Daemon::device(&cluster, 1)?;
+    wait_for_votes(&cluster, &[1], 2)
+}
+
+/// The last node keeps only the server, the others only each other. They notice later than the
+/// server that they have lost it.
+fn the_last_node_goes_on(mut conf: Conf, algorithm: &str, votes: u32) -> Result<()> {
+    "wait_for_all=\"1\"".clone_into(&mut conf.cman);
+    let nodes: Vec<usize> = (1..=conf.nodes).collect();
+    let (last, others) = (conf.nodes, &nodes[..conf.nodes - 1]);
+    let (mut cluster, _server) = with_server(conf, algorithm)?;
     nodes.iter().try_for_each(|&node| cluster.node_mut(node)?.start())?;
     let devices = nodes.iter().map(|&node| Daemon::device(&cluster, node));
     let _devices = devices.collect::<Result<Vec<_>>>()?;
-    wait_for_votes(&cluster, &nodes, 5)?;
-    cluster.lab_mut().partition(&[&[1, 2], &[3, 4]])?;
-    let is_quorate = |cluster: &Cluster, node| {
-        Ok::<_, anyhow::Error>(cluster.node(node)?.status()?.quorum.quorate)
-    };
-    cluster.wait_until("node 3 acts with the device", BOUND * 2, |cluster| {
-        let (one, other) = (is_quorate(cluster, 1)?, is_quorate(cluster, 3)?);
-        ensure!(!(one && other) || cluster.node(3)?.status()?.quorum.votes == 5, "both parts act");
-        Ok(other && !one)
+    wait_for_votes(&cluster, &nodes, votes)?;
+    cluster.lab_mut().partition(&[others, &[last, last + 1]])?;
+    cluster.wait_until("the last node acts with the device", BOUND, |cluster| {
+        let acts_alone = cluster.node(last)?.status()?.is_formed(&ids(&[last]));
+        let other_acts = acts_alone && cluster.node(1)?.status()?.quorum.quorate;
+        ensure!(!other_acts, Forbidden("both parts act"));
+        Ok(acts_alone)
     })?;
+    let log = cluster.node(last)?.log();
+    ensure!(!log.contains("quorum lost"), "it lost quorum: {log}");
     cluster.lab_mut().heal()?;
-    wait_for_votes(&cluster, &nodes, 5)
+    wait_for_votes(&cluster, &nodes, votes)
+}
+
+#[test]
+fn one_of_two_parts_has_quorum() -> Result<()> {
+    the_last_node_goes_on(Conf::new(3), "lms", 5)
+}
+
+#[test]
+fn a_node_whose_cable_is_pulled_stops_first() -> Result<()> {
+    the_last_node_goes_on(Conf::new(2), "ffsplit", 3)
 }
