@@ -12,7 +12,8 @@ use cman_config::Config;
 use cman_io::lock::Lock;
 use cman_ipc::{CorosyncEvent, Message, corosync::Ring};
 use cman_node::Event;
-use cman_types::{NodeId, NodeSet, ViewId};
+use cman_types::{Instant, NodeId, NodeSet, ViewId};
+use core::time::Duration;
 
 #[derive(Debug)]
 pub(crate) struct RingWatchers(Lock<Inner>);
@@ -23,6 +24,8 @@ struct Inner {
     changes: RingChanges,
     /// The ring that clients which track votes know from its ballot.
     proposed: Option<Ring>,
+    /// When the program of the quorum device was last told quorum again.
+    repeated_at: Instant,
     /// Nodes that only vote. Pacemaker would wait for them until its programs run there, too.
     only_voting: NodeSet,
 }
@@ -31,7 +34,10 @@ impl RingWatchers {
     /// For a node that has no view yet.
     pub(crate) fn new(own_node: NodeId, subscribers: Subscribers) -> Self {
         let (changes, only_voting) = (RingChanges::new(own_node), NodeSet::default());
-        Self(Inner { subscribers, changes, proposed: None, only_voting }.into())
+        Self(
+            Inner { subscribers, changes, proposed: None, repeated_at: Instant::ZERO, only_voting }
+                .into(),
+        )
     }
 
     /// Clients that do not track votes do not see the nodes that only vote. They learn at once when
@@ -68,6 +74,16 @@ impl RingWatchers {
             client.send(&Message::Corosync(members_of(ring.clone())));
         }
         client.send(&Message::Corosync(CorosyncEvent::Quorum { quorate, ring }));
+    }
+
+    /// Sends the current quorum to the program of the quorum device, at most once per `pause`.
+    pub(crate) fn repeat_quorum(&self, program: &ClientQueue, now: Instant, pause: Duration) {
+        let mut inner = self.0.lock();
+        if now.since(inner.repeated_at) >= pause {
+            inner.repeated_at = now;
+            let (ring, quorate) = inner.changes.current();
+            program.send(&Message::Corosync(CorosyncEvent::Quorum { quorate, ring: ring.clone() }));
+        }
     }
 
     /// Sends the notifications for an event of the node, which has quorum now or not.

@@ -55,7 +55,7 @@ pub(crate) async fn handle(
             Ok(Reply::Done)
         }
         CorosyncRequest::PollDevice { ring, votes } => {
-            return quorum_device::poll_for_ring(context, &ring, votes).await;
+            return quorum_device::poll_for_ring(context, events, &ring, votes).await;
         }
         CorosyncRequest::KeyGet { key } => keys.get(&key).map(Reply::Key),
         CorosyncRequest::KeySet { key, value } => {

@@ -4,8 +4,13 @@
 //! learns the members of each ballot before their view is installed, so it can vote in time.
 
 use super::device_state;
-use crate::{client_queue::error_replies::error_reply, context::Context, engine::EngineError};
+use crate::{
+    client_queue::{ClientQueue, error_replies::error_reply},
+    context::Context,
+    engine::EngineError,
+};
 use cman_config::Config;
+use cman_io::clock;
 use cman_ipc::{
     ErrorCode, Reply,
     classic::{DEVICE_NAME_MAX, DeviceStatus},
@@ -78,6 +83,7 @@ pub(super) fn alarm(status: &Status, config: &Config) -> Option<String> {
 /// The program of the device reports whether it votes for this node in this ring.
 pub(super) async fn poll_for_ring(
     context: &Context,
+    program: &ClientQueue,
     ring: &Ring,
     available: bool,
 ) -> Result<Reply, EngineError> {
@@ -85,6 +91,12 @@ pub(super) async fn poll_for_ring(
         let text = "the members have just changed";
         return Ok(error_reply(ErrorCode::Busy, text, "wait for the next ring"));
     };
+    // With `lms` the server decides only for the program that asks, and so never takes back a vote
+    // by itself. A notification of quorum makes the program ask, and poll again at once.
+    if context.key_map.is_device_lms() {
+        let pause = context.configuration.config().device_poll / 4;
+        context.events.rings.repeat_quorum(program, clock::now(), pause);
+    }
     run(context, Command::DevicePoll { available, ring: Some(ballot) }).await
 }
 

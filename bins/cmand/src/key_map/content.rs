@@ -36,9 +36,11 @@ pub(super) fn configuration(config: &Config, own_node: NodeId) -> Vec<(String, V
         Transport::Unicast => "udpu",
     };
     let token_ms = u32::try_from(config.token.as_millis()).unwrap_or(u32::MAX);
-    // With `wait_for_all`, `corosync-qdevice` would keep its vote when it loses the server, while
-    // the server gives it to another part.
-    let waits_for_all = config.wait_for_all && config.quorum_device.is_none();
+    // With `lms` and this key, `corosync-qdevice` would keep its vote when it loses the server,
+    // while the server gives it to another part.
+    let mut device = config.quorum_device.iter().flat_map(|device| &device.net);
+    let is_lms = device.any(|(name, value)| (*name, &**value) == ("algorithm", "lms"));
+    let waits_for_all = config.wait_for_all && !is_lms;
     let mut keys = vec![
         ("totem.version", TOTEM_VERSION.into()),
         ("totem.cluster_name", config.cluster_name.as_str().into()),
@@ -193,6 +195,11 @@ mod tests {
         assert_eq!(map.get("quorum.last_man_standing_window"), Some(&10_000_u32.into()));
         assert_eq!(map.get("quorum.auto_tie_breaker"), Some(&1_u8.into()));
         assert_eq!(text(&map, "quorum.auto_tie_breaker_node"), "lowest");
+        for (algorithm, shown) in [("ffsplit", 1_u8), ("lms", 0)] {
+            let device = format!("<quorumd model=\"net\" host=\"q\" algorithm=\"{algorithm}\"");
+            let map = keys(&format!("wait_for_all=\"1\"/>{device}"));
+            assert_eq!(map.get("quorum.wait_for_all"), Some(&shown.into()));
+        }
     }
 
     #[test]

@@ -57,6 +57,11 @@ impl SharedKeyMap {
         since <= Duration::from_millis(self.number("quorum.device.timeout").unwrap_or(10_000))
     }
 
+    /// Whether the device uses the algorithm `lms`.
+    pub(crate) fn is_device_lms(&self) -> bool {
+        self.get("quorum.device.net.algorithm").is_ok_and(|value| value.bytes.starts_with(b"lms"))
+    }
+
     /// Whether a node with the vote of the device has quorum in any case.
     pub(crate) fn device_master_wins(&self) -> bool {
         self.number(device_key::MASTER_WINS) == Some(1)

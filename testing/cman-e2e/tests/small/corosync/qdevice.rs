@@ -13,6 +13,8 @@ use cman_e2e::{
 use std::{
     fs::File,
     process::{Child, Command, Stdio},
+    thread::sleep,
+    time::Duration,
 };
 
 /// Both programs have files with fixed names in `/run`.
@@ -86,7 +88,8 @@ fn one_of_two_nodes_goes_on_without_a_pause() -> Result<()> {
     wait_for_votes(&cluster, &[1], 2)?;
     cluster.node_mut(2)?.start()?;
     cluster.wait_formed(&[1, 2], BOUND)?;
-    expect_words(&cluster.node(2)?.tool_prints(&["status"])?, &["start `corosync-qdevice`"])?;
+    let alarms = cluster.node(2)?.status()?.raw["alarms"].to_string();
+    expect_words(&alarms, &["start `corosync-qdevice`"])?;
     let second = Daemon::device(&cluster, 2)?;
     wait_for_votes(&cluster, &[1, 2], 3)?;
     // Without power, a machine closes no connection: the server notices it late.
@@ -110,36 +113,66 @@ fn the_device_waits_for_the_first_view_of_a_long_token() -> Result<()> {
     wait_for_votes(&cluster, &[1], 2)
 }
 
+/// `quorum_dev_poll`. With a token of a second, a program notices a lost server well after a lease
+/// has ended.
+const PERIOD: Duration = Duration::from_secs(4);
+
+/// These nodes, whose devices all vote. The daemons of the devices come with them.
+fn voting(conf: Conf, algorithm: &str, votes: u32) -> Result<(Cluster, Vec<Daemon>)> {
+    let cman = format!("quorum_dev_poll=\"{}\"", PERIOD.as_millis());
+    let all: Vec<usize> = (1..=conf.nodes).collect();
+    let (mut cluster, server) = with_server(Conf { cman, ..conf }, algorithm)?;
+    all.iter().try_for_each(|&node| cluster.node_mut(node)?.start())?;
+    let devices = all.iter().map(|&node| Daemon::device(&cluster, node));
+    let daemons = devices.chain([Ok(server)]).collect::<Result<_>>()?;
+    wait_for_votes(&cluster, &all, votes)?;
+    // Until then the last message to the server is newer than the last check of the connection.
+    sleep(PERIOD);
+    Ok((cluster, daemons))
+}
+
+/// Waits until `node` acts in a view of its own. `other` must have stopped by then.
+fn wait_alone(cluster: &Cluster, node: usize, other: usize) -> Result<()> {
+    let acts = |cluster: &Cluster| {
+        let acts_alone = cluster.node(node)?.status()?.is_formed(&ids(&[node]));
+        let both_act = acts_alone && cluster.node(other)?.status()?.quorum.quorate;
+        ensure!(!both_act, Forbidden("both parts act"));
+        Ok(acts_alone)
+    };
+    cluster.wait_until(&format!("node {node} acts with the device"), BOUND, acts).map(drop)
+}
+
 /// The last node keeps only the server, the others only each other. They notice later than the
 /// server that they have lost it.
-fn the_last_node_goes_on(mut conf: Conf, algorithm: &str, votes: u32) -> Result<()> {
-    "wait_for_all=\"1\"".clone_into(&mut conf.cman);
-    let nodes: Vec<usize> = (1..=conf.nodes).collect();
-    let (last, others) = (conf.nodes, &nodes[..conf.nodes - 1]);
-    let (mut cluster, _server) = with_server(conf, algorithm)?;
-    nodes.iter().try_for_each(|&node| cluster.node_mut(node)?.start())?;
-    let devices = nodes.iter().map(|&node| Daemon::device(&cluster, node));
-    let _devices = devices.collect::<Result<Vec<_>>>()?;
-    wait_for_votes(&cluster, &nodes, votes)?;
-    cluster.lab_mut().partition(&[others, &[last, last + 1]])?;
-    cluster.wait_until("the last node acts with the device", BOUND, |cluster| {
-        let acts_alone = cluster.node(last)?.status()?.is_formed(&ids(&[last]));
-        let other_acts = acts_alone && cluster.node(1)?.status()?.quorum.quorate;
-        ensure!(!other_acts, Forbidden("both parts act"));
-        Ok(acts_alone)
-    })?;
-    let log = cluster.node(last)?.log();
+fn the_last_node_goes_on(nodes: usize, algorithm: &str, votes: u32) -> Result<()> {
+    let (mut cluster, _daemons) = voting(Conf::new(nodes).token(1000), algorithm, votes)?;
+    let all: Vec<usize> = (1..=nodes).collect();
+    cluster.lab_mut().partition(&[&all[..nodes - 1], &[nodes, nodes + 1]])?;
+    wait_alone(&cluster, nodes, 1)?;
+    let log = cluster.node(nodes)?.log();
     ensure!(!log.contains("quorum lost"), "it lost quorum: {log}");
     cluster.lab_mut().heal()?;
-    wait_for_votes(&cluster, &nodes, votes)
+    wait_for_votes(&cluster, &all, votes)
 }
 
 #[test]
 fn one_of_two_parts_has_quorum() -> Result<()> {
-    the_last_node_goes_on(Conf::new(3), "lms", 5)
+    the_last_node_goes_on(3, "lms", 5)
 }
 
 #[test]
 fn a_node_whose_cable_is_pulled_stops_first() -> Result<()> {
-    the_last_node_goes_on(Conf::new(2), "ffsplit", 3)
+    the_last_node_goes_on(2, "ffsplit", 3)
+}
+
+/// With `lms` a node wins the tie that returns to the server before its view changes, and the
+/// server tells no other.
+#[test]
+fn a_vote_that_the_server_has_moved_ends() -> Result<()> {
+    let (mut cluster, _daemons) = voting(Conf::new(2).token(4000), "lms", 3)?;
+    cluster.node(1)?.pause()?;
+    cluster.lab_mut().cut(1, 2)?;
+    cluster.wait_formed(&[2], BOUND)?;
+    cluster.node(1)?.resume()?;
+    wait_alone(&cluster, 1, 2)
 }
