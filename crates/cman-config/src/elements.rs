@@ -138,7 +138,7 @@ pub(crate) struct Cman<'a, 'input> {
 }
 
 const POLL_HELP: &str = "write the milliseconds within which a quorum device must be polled, such \
-                         as quorum_dev_poll=\"10000\", or leave it out for that default";
+                         as quorum_dev_poll=\"10000\", or leave it out for the default";
 const SHUTDOWN_HELP: &str = "write the milliseconds that programs have to object when this node is \
                              to leave, such as shutdown_timeout=\"5000\", or leave it out for that \
                              default";

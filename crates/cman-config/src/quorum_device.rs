@@ -32,10 +32,11 @@ pub(crate) fn is_on_network(quorumd: Node<'_, '_>) -> bool {
 }
 
 /// The shortest `quorum_dev_poll`, and its default. With a device on another machine a takeover
-/// waits for about three periods, and its program checks the server at most once a second.
+/// waits for almost four periods. Its program checks the server every 0.8 periods, but at most once
+/// a second.
 pub(crate) fn poll_times(quorumd: Option<Node<'_, '_>>) -> (Duration, Duration) {
     if quorumd.is_some_and(is_on_network) {
-        (Duration::from_secs(1), Duration::from_secs(3))
+        (Duration::from_millis(1250), Duration::from_secs(3))
     } else {
         (Duration::from_millis(1), DEVICE_POLL_DEFAULT)
     }
@@ -122,7 +123,7 @@ mod tests {
         };
         assert_eq!(period(""), 3000);
         assert_eq!(period("<cman quorum_dev_poll=\"8000\"/>"), 8000);
-        assert_eq!(period("<cman quorum_dev_poll=\"200\"/>"), 1000);
+        assert_eq!(period("<cman quorum_dev_poll=\"200\"/>"), 1250);
     }
 
     #[test]

@@ -33,11 +33,11 @@ impl Engine {
     }
 
     /// For how long after a vote another part may still have a lease by an earlier one. The server
-    /// of a device that votes for rings does not wait for programs that it no longer reaches, and
-    /// their nodes keep the vote for up to two periods.
+    /// of a device that votes for rings moves its vote up to half a period before a program notices
+    /// that it has lost the server, and the last poll of that program lasts for two more.
     fn device_wait(&self, scope: Option<DeviceScope>) -> Duration {
-        let periods = if scope == Some(DeviceScope::Node) { 0 } else { 2 };
-        self.cfg.device_poll * periods + self.cfg.timing.lease
+        let half_periods = if scope == Some(DeviceScope::Node) { 0 } else { 5 };
+        self.cfg.device_poll * half_periods / 2 + self.cfg.timing.lease
     }
 
     /// Whether a ballot leaves out members that may go on, and so share the vote of the device.

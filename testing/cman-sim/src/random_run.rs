@@ -580,7 +580,7 @@ pub fn crash_and_time(world: &mut World, victims: &[usize]) -> Check {
     if cluster.device_votes > 0 && !world.votes.suffice(&cluster, &survivors_of(world, &survivors))
     {
         // The view waits for the vote of the device.
-        world.run_for(cluster.token * 3 / 2 + quorum_device::PERIOD * 2)?;
+        world.run_for(cluster.token * 3 / 2 + quorum_device::PERIOD * 5 / 2)?;
     }
     let nodes: Vec<NodeId> = survivors.iter().map(|&host| world.hosts[host].node).collect();
     let together = survivors.iter().all(|&host| {
