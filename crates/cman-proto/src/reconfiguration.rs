@@ -232,6 +232,10 @@ impl Engine {
         self.cfg.agreed = agreed;
         self.config_updates.adopting_until = now;
         self.admission.forget_rejections();
+        // Nodes with the earlier configuration take this one for theirs while its last hello
+        // counts, and may gain quorum meanwhile. Their next hello shows that.
+        let next_hello = self.cfg.timing.heartbeat_interval * 4;
+        self.admission.listens_until = now + self.hello_window() + next_hello;
         self.leave_if_removed(now, &self.durable.vote_state.clone());
         if !self.is_candidate() {
             let why = "it took over the configuration of other nodes";

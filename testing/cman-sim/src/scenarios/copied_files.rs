@@ -1,5 +1,6 @@
 //! Nodes start with different files, which were copied by hand: only one side has quorum.
 
+use cman_types::Instant;
 use std::rc::Rc;
 
 use super::{
@@ -8,7 +9,7 @@ use super::{
 };
 use crate::{cluster::Cluster, disk::DiskMode, violation::Check, world::World};
 
-const CASES: [(&str, &str, usize, PlainPlay); 10] = [
+const CASES: [(&str, &str, usize, PlainPlay); 11] = [
     //
     (
         "copied-configuration",
@@ -78,6 +79,13 @@ const CASES: [(&str, &str, usize, PlainPlay); 10] = [
         "a coordinator receives a quorum that does not receive it: it gives no lease",
         4,
         heard_one_way,
+    ),
+    //
+    (
+        "copied-file-taken-over",
+        "a node takes over a file just when the nodes of its old one gain quorum: it waits",
+        4,
+        taken_over,
     ),
 ];
 
@@ -285,6 +293,20 @@ fn late_start(world: &mut World) -> Check {
     world.run_for(token(world) * 3 + token(world) * phase / 100)?;
     start_with(world, pair, &[3]);
     world.run_for(token(world) * 3)
+}
+
+/// Only n3 is in both files. It takes over the newer one a token after its start, which is about
+/// when n1 and n2 may grant.
+fn taken_over(world: &mut World) -> Check {
+    let (old, newer) = (unicast_file(world, 1, &[0, 1, 2]), unicast_file(world, 2, &[2, 3]));
+    start_with(world, newer, &[3]);
+    world.run_for(token(world) * 3)?;
+    world.hosts.iter_mut().for_each(|host| host.promised_until = Instant::FAR);
+    start_with(world, old.clone(), &[2]);
+    let phase = u32::try_from(20 + world.prng.below(20)).unwrap_or(0);
+    world.run_for(token(world) * phase / 100)?;
+    start_with(world, old, &[0, 1]);
+    world.run_for(token(world) * 4)
 }
 
 /// n1 has the preferred configuration, which names n1 and n2. n3 and n4 get quorum by an older one
