@@ -2,7 +2,7 @@
 
 use cman_quorum::VoteAgreement;
 use cman_types::{Instant, NodeId, NodeSet, View, VoteState};
-use cman_wire::frame::Plan;
+use cman_wire::frame::{Plan, Propose};
 use tracing::debug;
 
 use crate::{engine::Engine, state::phase::Phase};
@@ -68,11 +68,23 @@ impl Engine {
     /// count them again.
     pub(crate) fn may_confirm_votes(&self, now: Instant, vote_state: &VoteState) -> bool {
         let Phase::Frozen(frozen) = &self.phase else { return false };
+        if self.departs_as_grant(&frozen.propose, vote_state) && !self.may_grant(now) {
+            return false;
+        }
         let waited = now.since(frozen.planned.unwrap_or(now)) >= self.cfg.timing.share(50);
         let next = frozen.propose.configuration.and_then(|id| self.config_updates.stored(id));
         let is_removed = next.is_some_and(|next| !next.is_configured(self.me().node));
         let gives_up_votes = is_removed || frozen.propose.removing.contains(self.me().node);
         self.durable.votes_stored >= vote_state.version || (waited && !gives_up_votes)
+    }
+
+    /// Whether the proposer counts the departure of this node as its grant by an earlier count
+    /// . A node that has just started may still owe that to another side.
+    fn departs_as_grant(&self, propose: &Propose, vote_state: &VoteState) -> bool {
+        let me = self.me().node;
+        propose.departing.contains(me)
+            && self.cfg.rules.after_departure(vote_state, &[me].into_iter().collect())
+                != *vote_state
     }
 
     /// A majority by each earlier way to count votes has installed this view, so only the present

@@ -6,7 +6,9 @@ use cman_types::VoteChange;
 
 use super::{
     Scenario,
-    helpers::{all_claim, coordinator, expect, heal, others, settle, split, token, until},
+    helpers::{
+        all_claim, coordinator, expect, heal, others, settle, split, token, until, wait_together,
+    },
 };
 use crate::{
     clock::nanos,
@@ -27,8 +29,14 @@ pub(super) fn all() -> Vec<Scenario> {
         Scenario::new(
             "undecided-departure",
             "a node gives up three votes and misses the plan: the others do not rely on it",
-            weighted,
+            weighted.clone(),
             |world, _| departure(world),
+        ),
+        Scenario::new(
+            "remove-after-a-restart",
+            "a node restarts on the other side, and gives up its votes there: its promise holds",
+            weighted,
+            |world, _| departure_after_a_restart(world),
         ),
         Scenario::new(
             "undecided-votes-and-a-device",
@@ -65,6 +73,26 @@ fn departure(world: &mut World) -> Check {
     // The checkers notice if the other three act, too.
     world.run_for(token(world) * 8)?;
     expect(world, all_claim(world, &[hub, HEAVY]), "four of seven votes are a quorum")?;
+    heal(world)
+}
+
+/// Without the three votes of the heavy node, the waiting ones are a quorum.
+fn departure_after_a_restart(world: &mut World) -> Check {
+    settle(world)?;
+    let (within, waiting) = (token(world) * 4, [1, 2, 3]);
+    let paths = split(world, &waiting);
+    wait_together(world, within, &waiting)?;
+    wait_together(world, within, &[0, HEAVY])?;
+    world.run_for(within)?;
+    world.crash(HEAVY);
+    world.mend(&paths);
+    split(world, &[0]);
+    world.start(HEAVY);
+    wait_together(world, within, &[1, 2, 3, HEAVY])?;
+    let result = world.command(HEAVY, Command::Leave { remove: true });
+    expect(world, result.is_ok(), format!("it leaves: {result:?}"))?;
+    // The checkers notice if the first node still acts then.
+    until(world, within, "three of four votes are a quorum", |world| all_claim(world, &waiting))?;
     heal(world)
 }
 
