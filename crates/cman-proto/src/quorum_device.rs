@@ -1,8 +1,9 @@
 //! The vote of this node's quorum device, which is asked about each ballot that needs it.
 
-use cman_types::{Instant, MemberId, ViewId};
-use cman_wire::frame::Propose;
+use cman_types::{Instant, MemberId, NodeSet, ViewId};
+use cman_wire::frame::{MembershipReason, Propose};
 use core::time::Duration;
+use std::collections::BTreeSet;
 use tracing::debug;
 
 use crate::{
@@ -47,6 +48,16 @@ impl Engine {
                 || propose.members.iter().any(|member| member.id.node == id.node)
         };
         self.view.as_ref().is_none_or(|view| !view.ids().all(is_named))
+    }
+
+    /// Whether this node is in a ballot whose members have quorum by the device without `others`.
+    /// Then the device decides between the two parts.
+    pub(crate) fn goes_on_with_device(&self, now: Instant, others: &NodeSet) -> bool {
+        let Phase::Frozen(Frozen { propose, .. }) = &self.phase else { return false };
+        let nodes = propose.members.iter().map(|member| member.id.node);
+        let nodes: NodeSet = nodes.filter(|&node| !others.contains(node)).collect();
+        let device = self.votes.device.counted(now);
+        device > 0 && self.votes.count.is_majority(&nodes, device)
     }
 
     /// Whether the quorum device votes for this node.
@@ -129,6 +140,9 @@ impl Engine {
         let moment = self.cfg.timing.heartbeat_interval;
         let until = device.for_ballot(ballot).map_or(Instant::FAR, |from| from + moment);
         debug!("the next view needs the quorum device: waits for its vote");
+        if self.propose_with_released(now) {
+            return true;
+        }
         self.wait_before_plan(now, ballot, until);
         now < until
     }
@@ -150,6 +164,25 @@ impl Engine {
         !is_eligible(0) && is_eligible(self.votes.device.votes())
     }
 
+    /// Members that gave up their leases gave up the vote, too. If all that are left out did, the
+    /// next ballot names them as stopped, and nobody waits. Returns whether it has begun.
+    fn propose_with_released(&mut self, now: Instant) -> bool {
+        let Phase::Frozen(Frozen { propose, role: Role::Proposer(proposer), .. }) = &self.phase
+        else {
+            return false;
+        };
+        let mut next = propose.clone();
+        next.stopped.extend(&proposer.excluded_leases.released);
+        if self.leaves_out_members(&next) {
+            return false;
+        }
+        if let Phase::Frozen(frozen) = &mut self.phase {
+            frozen.propose = next;
+        }
+        self.propose_again(now, &BTreeSet::new(), MembershipReason::Parted);
+        true
+    }
+
     fn wait_before_plan(&mut self, now: Instant, ballot: ViewId, until: Instant) {
         let again = now + self.cfg.timing.share(50);
         let Some((_, _, proposer)) = self.proposing(ballot) else { return };
@@ -157,6 +190,7 @@ impl Engine {
         if now >= proposer.resend_at {
             proposer.resend_at = again;
             self.repeat_proposal(ballot);
+            self.ask_to_release(ballot);
         }
     }
 }

@@ -400,10 +400,8 @@ impl Engine {
         now: Instant,
         next: &ClusterConfig,
     ) -> Result<(), VoteChangeError> {
-        if !self.disallowed(now).is_empty() {
-            return Err(VoteChangeError::Disallowed);
-        }
         let agreement = self.current_agreement().ok_or(VoteChangeError::NoView)?;
+        self.check_may_change(now, agreement)?;
         self.cfg.rules.check_switch(&next.rules, agreement)
     }
 

@@ -83,11 +83,10 @@ impl Engine {
     /// Votes are not changed while nodes are present whose state must not be merged with ours
     /// (R-80m). Nor in a view that is eligible by its device alone: the ballot would take the
     /// change for a declaration that no other node acts, which nobody has made.
-    fn check_vote_change(
+    pub(crate) fn check_may_change(
         &self,
         now: Instant,
         agreement: &VoteAgreement,
-        change: VoteChange,
     ) -> Result<(), VoteChangeError> {
         if !self.disallowed(now).is_empty() {
             return Err(VoteChangeError::Disallowed);
@@ -95,6 +94,16 @@ impl Engine {
         if self.votes.count.eligible && !self.cfg.rules.evaluate(agreement, 0).eligible {
             return Err(VoteChangeError::NeedsDevice);
         }
+        Ok(())
+    }
+
+    fn check_vote_change(
+        &self,
+        now: Instant,
+        agreement: &VoteAgreement,
+        change: VoteChange,
+    ) -> Result<(), VoteChangeError> {
+        self.check_may_change(now, agreement)?;
         self.cfg.rules.check_change(agreement, change)
     }
 

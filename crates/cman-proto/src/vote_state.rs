@@ -30,21 +30,20 @@ impl Engine {
         }
     }
 
-    /// Takes over the votes that the members agreed on. The lease runs on if they can have quorum.
-    pub(crate) fn install_votes(
-        &mut self,
-        now: Instant,
-        plan: &Plan,
-        view: &View,
-        departed: &NodeSet,
-    ) {
+    /// Takes over the votes that the members of a new view agreed on.
+    pub(crate) fn agree_on_votes(&mut self, plan: &Plan, view: &View, departed: &NodeSet) {
         let members: NodeSet = view.nodes().collect();
         let (vote_state, had_quorum) = (plan.vote_state.clone(), plan.had_quorum);
-        let all_here = self.cfg.rules.is_whole(&vote_state, &members);
         self.learn_vote_state(&vote_state);
         self.votes.rules = self.cfg.rules.with_overrides(&vote_state.overrides);
         self.votes.agreement =
             VoteAgreement { members, departed: departed.clone(), vote_state, had_quorum };
+    }
+
+    /// Counts the votes of a new view. The lease runs on if its members can have quorum.
+    pub(crate) fn install_votes(&mut self, now: Instant) {
+        let VoteAgreement { members, vote_state, .. } = &self.votes.agreement;
+        let all_here = self.cfg.rules.is_whole(vote_state, members);
         self.count_votes(now);
         let eligible = self.votes.count.eligible;
         self.votes.agreement.had_quorum |= eligible;

@@ -430,12 +430,14 @@ impl Engine {
         // As in `on_newer_view`: a node does not give up quorum for a few members that continued by
         // themselves.
         let (rules, removed) = (&self.votes.rules, self.removed_nodes());
-        let few = rules.compare_part(&taken, &view.nodes().collect(), removed).is_lt();
+        let few = rules.compare_part(&taken, &view.nodes().collect(), removed).is_lt()
+            || self.goes_on_with_device(now, &taken);
         let gives_up_lease = !few && !newer.members.contains(me);
         if gives_up_lease {
             debug!("gives up its lease: most members continue in view {}", newer.view.epoch);
             self.votes.lease.drop_lease();
             self.detection.heartbeats = None;
+            self.votes.device.forget_ring_vote();
             self.send(from, Frame::Stopped(Stopped { ballot: newer.view }));
         }
         if self.is_working() && (gives_up_lease || !(few && self.is_quorate(now))) {

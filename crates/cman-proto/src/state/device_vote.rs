@@ -59,6 +59,13 @@ impl DeviceVote {
         }
     }
 
+    /// A vote for a ring counts as not given, so the next one waits in full.
+    pub(crate) const fn forget_ring_vote(&mut self) {
+        if self.for_rings {
+            self.withdraw(false);
+        }
+    }
+
     /// It votes. `from`: until then, leases may run that rest on its vote for another part.
     pub(crate) fn cast(&mut self, votes: u32, scope: DeviceScope, from: Instant) {
         self.for_rings = scope != DeviceScope::Node;
@@ -113,14 +120,14 @@ impl DeviceVote {
         self.possible
     }
 
-    /// A view is installed. It keeps the vote of the view before, unless it leaves out members that
-    /// may go on with that vote.
-    pub(crate) fn enter_view(&mut self, view: ViewId, is_same_ring: bool, leaves_out: bool) {
+    /// A view is installed. It keeps the vote of the view before, unless that `is_shared` with
+    /// nodes that may go on with it.
+    pub(crate) fn enter_view(&mut self, view: ViewId, is_same_ring: bool, is_shared: bool) {
         if !is_same_ring || self.ring.is_none() {
             self.ring = Some(view);
         }
         let voted = self.for_ballot(view).unwrap_or(Instant::FAR);
-        if self.for_rings && leaves_out {
+        if self.for_rings && is_shared {
             self.counts_from = voted;
         } else {
             self.counts_from = self.counts_from.min(voted);

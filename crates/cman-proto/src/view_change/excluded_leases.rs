@@ -31,14 +31,7 @@ impl Engine {
             return false;
         };
         let ballot = propose.ballot;
-        let members: NodeSet = propose.members.iter().map(|member| member.id.node).collect();
-        let leases = &proposer.excluded_leases;
-        let holds_lease = |id: &MemberId| {
-            let has_stopped = propose.stopped.contains(id) || leases.released.contains(id);
-            !members.contains(id.node) && !has_stopped
-        };
-        let excluded: Vec<MemberId> =
-            self.view.iter().flat_map(|view| view.ids()).filter(holds_lease).collect();
+        let (leases, excluded) = (&proposer.excluded_leases, self.excluded_holders());
         let until = self.excluded_leases_end(now, excluded.is_empty());
         let is_due = leases.until.is_none() || now >= proposer.resend_at;
         let resend_at = now + self.resend_after();
@@ -47,16 +40,37 @@ impl Engine {
         if let Some(until) = until.filter(|_| is_due) {
             debug!("waits {:?} for the leases of {excluded:?}", until.since(now));
             proposer.resend_at = resend_at;
-            let superseded = ViewSuperseded { view: ballot, members };
-            for id in excluded {
-                self.send(id, Frame::ViewSuperseded(superseded.clone()));
-            }
+            self.ask_to_release(ballot);
             // The token was lowered, and an earlier lease lasts longer than the members would wait.
             if until.since(now) > self.cfg.timing.token {
                 self.repeat_proposal(ballot);
             }
         }
         until.is_some()
+    }
+
+    /// The members of this node's view that its ballot leaves out, and that may hold a lease.
+    fn excluded_holders(&self) -> Vec<MemberId> {
+        let Phase::Frozen(Frozen { propose, role: Role::Proposer(proposer), .. }) = &self.phase
+        else {
+            return Vec::new();
+        };
+        let members: NodeSet = propose.members.iter().map(|member| member.id.node).collect();
+        let released = &proposer.excluded_leases.released;
+        let holds_lease = |id: &MemberId| {
+            !members.contains(id.node) && !propose.stopped.contains(id) && !released.contains(id)
+        };
+        self.view.iter().flat_map(|view| view.ids()).filter(holds_lease).collect()
+    }
+
+    /// Asks them to give up their leases.
+    pub(crate) fn ask_to_release(&mut self, ballot: ViewId) {
+        let Some((propose, ..)) = self.proposing(ballot) else { return };
+        let members = propose.members.iter().map(|member| member.id.node).collect();
+        let superseded = ViewSuperseded { view: ballot, members };
+        for id in self.excluded_holders() {
+            self.send(id, Frame::ViewSuperseded(superseded.clone()));
+        }
     }
 
     /// Whether a ballot that this node confirmed may leave out a member of an earlier view that

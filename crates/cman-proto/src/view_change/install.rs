@@ -35,8 +35,11 @@ impl Engine {
             self.install_config(id);
         }
         let event = describe(propose, &view, old.as_ref(), &lineage, flush, recover);
-        self.votes.device.enter_view(view.id, event.is_same_ring(), leaves_out);
-        self.install_votes(now, plan, &view, &propose.departing);
+        self.agree_on_votes(plan, &view, &propose.departing);
+        // Those that a majority leaves out have no quorum, also with the device.
+        let is_shared = leaves_out && !self.cfg.rules.evaluate(&self.votes.agreement, 0).eligible;
+        self.votes.device.enter_view(view.id, event.is_same_ring(), is_shared);
+        self.install_votes(now);
         self.ballots.pending.clear();
         self.installed.wire_version = propose.wire_version;
         self.installed.at = now;

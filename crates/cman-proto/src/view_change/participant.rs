@@ -289,6 +289,10 @@ impl Engine {
         let Some(PendingView { mut propose, plan }) = self.take_pending(view) else { return false };
         // The others may never have received that plan, and go on with the present configuration.
         let skipped = propose.configuration.take_if(|_| !self.is_ballot_of_majority());
+        if self.leaves_out_members(&propose) {
+            // Members that have not confirmed this view may go on with those that it leaves out.
+            self.votes.device.forget_ring_vote();
+        }
         let frozen = std::mem::replace(&mut self.phase, Phase::Ended);
         self.install(now, &propose, &plan, Duration::ZERO, Duration::ZERO);
         self.phase = frozen;

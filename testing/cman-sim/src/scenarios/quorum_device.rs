@@ -11,12 +11,13 @@ use super::{
 use crate::{
     clock::{Real, nanos},
     cluster::Cluster,
-    quorum_device::{NOTICED_WITHIN, PERIOD},
+    quorum_device::{NOTICED_WITHIN, PERIOD, QuorumDevice},
     violation::Check,
     world::World,
 };
 use cman_node::Command;
 use cman_types::VoteChange;
+use core::time::Duration;
 
 pub(super) fn all() -> Vec<Scenario> {
     vec![
@@ -57,6 +58,24 @@ pub(super) fn all() -> Vec<Scenario> {
             |world, _| sleeper(world),
         ),
         Scenario::new(
+            "device-and-a-short-stall",
+            "one of two nodes wakes up while the other one waits for the device: that one goes on",
+            with_slow_device(2),
+            |world, _| short_stall(world),
+        ),
+        Scenario::new(
+            "device-and-a-returning-loser",
+            "the part without the vote is heard again during the wait: the other keeps quorum",
+            with_slow_device(2),
+            |world, _| returning_loser(world),
+        ),
+        Scenario::new(
+            "device-and-two-losses",
+            "two of four nodes die one soon after the other: the other two keep quorum",
+            with_slow_device(4),
+            |world, _| two_losses(world),
+        ),
+        Scenario::new(
             "device-and-a-departure",
             "one of two nodes leaves: the other one keeps the vote, and waits for nothing",
             with_device(2, 1, true),
@@ -73,6 +92,24 @@ fn with_device(nodes: usize, device_votes: u32, configured: bool) -> Cluster {
         device_poll: PERIOD,
         ..Cluster::plain(nodes)
     }
+}
+
+/// A new vote counts after six tokens.
+fn with_slow_device(nodes: usize) -> Cluster {
+    let cluster = with_device(nodes, 1, true);
+    Cluster { device_poll: cluster.token * 2, ..cluster }
+}
+
+/// The cluster is whole, and the vote counts. From then on the server never votes for these hosts.
+fn settle_against(world: &mut World, losers: &[usize], noticed_after: Duration) -> Check {
+    settle(world)?;
+    world.run_for(token(world) * 8)?;
+    let noticed_at = world.now + nanos(noticed_after);
+    for &host in losers {
+        let node = world.hosts[host].node;
+        world.quorum_device.iter_mut().for_each(|it| it.disconnect(node, noticed_at, Real::MAX));
+    }
+    Ok(())
 }
 
 /// Waits until three nodes have agreed to expect the two votes of the device.
@@ -168,6 +205,44 @@ fn sleeper(world: &mut World) -> Check {
     // The checkers notice if it acts when it wakes up.
     world.run_for(within * 2)?;
     expect(world, all_claim(world, &[awake]), "one node acts with the device")?;
+    heal(world)
+}
+
+fn short_stall(world: &mut World) -> Check {
+    for (asleep, awake) in [(0, 1), (1, 0)] {
+        settle_against(world, &[asleep], token(world) * 3)?;
+        world.stall(asleep, token(world) * 3 / 2);
+        let goes_on = |world: &World| world.installed.iter().any(|&(_, host)| host == awake);
+        until(world, token(world) * 3, "the wait for the device ends", goes_on)?;
+        world.run_for(token(world) * 8)?;
+        kept_quorum(world, &[awake])?;
+        heal(world)?;
+    }
+    Ok(())
+}
+
+fn returning_loser(world: &mut World) -> Check {
+    for (loser, winner) in [(0, 1), (1, 0)] {
+        settle_against(world, &[loser], Duration::ZERO)?;
+        let paths = split(world, &[loser]);
+        world.run_for(token(world) * 2)?;
+        world.mend(&paths);
+        world.run_for(token(world) * 8)?;
+        kept_quorum(world, &[winner])?;
+        heal(world)?;
+    }
+    Ok(())
+}
+
+fn two_losses(world: &mut World) -> Check {
+    settle_against(world, &[], Duration::ZERO)?;
+    world.quorum_device.iter_mut().for_each(QuorumDevice::prefer_most);
+    world.crash(3);
+    wait_together(world, token(world) * 2, &[0, 1, 2])?;
+    world.run_for(token(world))?;
+    world.crash(2);
+    wait_together(world, token(world) * 10, &[0, 1])?;
+    kept_quorum(world, &[0, 1])?;
     heal(world)
 }
 
