@@ -99,15 +99,10 @@ impl Disk {
         self.unwritten.take()
     }
 
-    /// A write was refused, or gets no answer.
+    /// A write was refused, or gets no answer in time.
     pub(crate) fn refuse(&mut self, store: Store) {
         self.write_failed = true;
         self.unwritten = Some(store);
-    }
-
-    /// A write takes so long that it may as well have failed, because nothing waits for it.
-    pub(crate) fn note_slow_write(&mut self) {
-        self.write_failed = true;
     }
 
     /// A starting node writes its incarnation, before its first datagram.

@@ -32,7 +32,8 @@ impl World {
         let (latency, ok) = match host.disk.mode() {
             DiskMode::Works(latency) => {
                 if latency > USUAL_LATENCY {
-                    host.disk.note_slow_write();
+                    // Nothing waits for it, so it may as well have failed. It ends with the fault.
+                    host.disk.refuse(store.clone());
                 }
                 (latency, true)
             }
