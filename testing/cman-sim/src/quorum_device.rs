@@ -20,7 +20,7 @@ use crate::{
 pub const PERIOD: Duration = Duration::from_millis(500);
 
 /// How long `corosync-qdevice` needs at most to notice that it has lost its server.
-pub const NOTICED_WITHIN: Duration = Duration::from_millis(800);
+const NOTICED_WITHIN: Duration = Duration::from_millis(800);
 
 /// The server, and the programs on all nodes.
 #[derive(Debug)]

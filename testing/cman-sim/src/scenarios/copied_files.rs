@@ -223,6 +223,9 @@ fn file_and_a_promise(world: &mut World) -> Check {
     // Meanwhile n2 sends a hello that names n3, which then waits for it no longer.
     world.set_disk_mode(1, DiskMode::Works(token(world) / 8));
     restart(world, 1);
+    // A ballot with this incarnation would delay the next one.
+    world.run_for(token(world) / 10)?;
+    world.cut_for(token(world) / 5, vec![(1, 2)]);
     let is_stored = |world: &World| world.hosts[1].cluster.config_version == 2;
     until(world, token(world) * 4, "n2 has stored the configuration", is_stored)?;
     restart(world, 1);

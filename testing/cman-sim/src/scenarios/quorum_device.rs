@@ -11,7 +11,7 @@ use super::{
 use crate::{
     clock::{Real, nanos},
     cluster::Cluster,
-    quorum_device::{NOTICED_WITHIN, PERIOD, QuorumDevice},
+    quorum_device::{PERIOD, QuorumDevice},
     violation::Check,
     world::World,
 };
@@ -48,7 +48,7 @@ pub(super) fn all() -> Vec<Scenario> {
         Scenario::new(
             "device-of-a-pulled-cable",
             "a node loses the other one and the server, and notices that late: it stops first",
-            with_device(2, 1, true),
+            with_slow_device(2),
             |world, _| pulled_cable(world),
         ),
         Scenario::new(
@@ -176,15 +176,15 @@ fn two_quorums_meet(world: &mut World) -> Check {
 
 fn pulled_cable(world: &mut World) -> Check {
     settle(world)?;
-    let within = token(world) * 4;
+    let (within, noticed_after) = (token(world) * 8, world.cluster().device_poll * 8 / 5);
     for (loser, winner) in [(0, 1), (1, 0)] {
         world.run_for(within)?;
         split(world, &[loser]);
-        until(world, within * 10, "one part acts", |world| {
+        until(world, within * 40, "one part acts", |world| {
             together(world, &[winner]) && all_claim(world, &[winner])
         })?;
         // The one that acts loses the server, which gives the vote to the other one at once.
-        let (node, noticed_at) = (world.hosts[winner].node, world.now + nanos(NOTICED_WITHIN));
+        let (node, noticed_at) = (world.hosts[winner].node, world.now + nanos(noticed_after));
         world.quorum_device.iter_mut().for_each(|it| it.disconnect(node, noticed_at, Real::MAX));
         // The checkers notice if both parts act.
         until(world, within, "the other part acts", |world| all_claim(world, &[loser]))?;
