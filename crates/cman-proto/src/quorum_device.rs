@@ -1,7 +1,7 @@
 //! The vote of this node's quorum device, which is asked about each ballot that needs it.
 
-use cman_types::{Instant, MemberId, NodeSet, ViewId};
-use cman_wire::frame::{MembershipReason, Propose};
+use cman_types::{Instant, NodeSet, ViewId};
+use cman_wire::frame::MembershipReason;
 use core::time::Duration;
 use std::collections::BTreeSet;
 use tracing::debug;
@@ -39,15 +39,6 @@ impl Engine {
     fn device_wait(&self, scope: Option<DeviceScope>) -> Duration {
         let half_periods = if scope == Some(DeviceScope::Node) { 0 } else { 5 };
         self.cfg.device_poll * half_periods / 2 + self.cfg.timing.lease
-    }
-
-    /// Whether a ballot leaves out members that may go on, and so share the vote of the device.
-    pub(crate) fn leaves_out_members(&self, propose: &Propose) -> bool {
-        let is_named = |id: MemberId| {
-            propose.stopped.contains(&id)
-                || propose.members.iter().any(|member| member.id.node == id.node)
-        };
-        self.view.as_ref().is_none_or(|view| !view.ids().all(is_named))
     }
 
     /// Whether this node is in a ballot whose members have quorum by the device without `others`.
@@ -167,18 +158,14 @@ impl Engine {
     /// Members that gave up their leases gave up the vote, too. If all that are left out did, the
     /// next ballot names them as stopped, and nobody waits. Returns whether it has begun.
     fn propose_with_released(&mut self, now: Instant) -> bool {
-        let Phase::Frozen(Frozen { propose, role: Role::Proposer(proposer), .. }) = &self.phase
+        if !self.excluded_holders().is_empty() {
+            return false;
+        }
+        let Phase::Frozen(Frozen { propose, role: Role::Proposer(proposer), .. }) = &mut self.phase
         else {
             return false;
         };
-        let mut next = propose.clone();
-        next.stopped.extend(&proposer.excluded_leases.released);
-        if self.leaves_out_members(&next) {
-            return false;
-        }
-        if let Phase::Frozen(frozen) = &mut self.phase {
-            frozen.propose = next;
-        }
+        propose.stopped.extend(&proposer.excluded_leases.released);
         self.propose_again(now, &BTreeSet::new(), MembershipReason::Parted);
         true
     }
@@ -190,7 +177,7 @@ impl Engine {
         if now >= proposer.resend_at {
             proposer.resend_at = again;
             self.repeat_proposal(ballot);
-            self.ask_to_release(ballot);
+            self.ask_to_release(ballot, &self.excluded_holders());
         }
     }
 }

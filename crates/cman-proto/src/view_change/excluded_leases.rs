@@ -8,7 +8,7 @@
 use cman_types::{Instant, MemberId, NodeId, NodeSet, ViewId};
 use cman_wire::{
     Frame,
-    frame::{FlushReply, ViewSuperseded},
+    frame::{FlushReply, Propose, ViewSuperseded},
 };
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -40,7 +40,7 @@ impl Engine {
         if let Some(until) = until.filter(|_| is_due) {
             debug!("waits {:?} for the leases of {excluded:?}", until.since(now));
             proposer.resend_at = resend_at;
-            self.ask_to_release(ballot);
+            self.ask_to_release(ballot, &excluded);
             // The token was lowered, and an earlier lease lasts longer than the members would wait.
             if until.since(now) > self.cfg.timing.token {
                 self.repeat_proposal(ballot);
@@ -49,26 +49,34 @@ impl Engine {
         until.is_some()
     }
 
-    /// The members of this node's view that its ballot leaves out, and that may hold a lease.
-    fn excluded_holders(&self) -> Vec<MemberId> {
+    /// The members of this node's view that a ballot leaves out, and that may go on without it.
+    fn left_out(&self, propose: &Propose) -> impl Iterator<Item = MemberId> {
+        let members: NodeSet = propose.members.iter().map(|member| member.id.node).collect();
+        let ids = self.view.iter().flat_map(|view| view.ids());
+        ids.filter(move |id| !members.contains(id.node) && !propose.stopped.contains(id))
+    }
+
+    /// Whether there are such members. A node without a view cannot know.
+    pub(crate) fn leaves_out_members(&self, propose: &Propose) -> bool {
+        self.view.is_none() || self.left_out(propose).next().is_some()
+    }
+
+    /// Those that this node's own ballot leaves out, and that may hold a lease.
+    pub(crate) fn excluded_holders(&self) -> Vec<MemberId> {
         let Phase::Frozen(Frozen { propose, role: Role::Proposer(proposer), .. }) = &self.phase
         else {
             return Vec::new();
         };
-        let members: NodeSet = propose.members.iter().map(|member| member.id.node).collect();
         let released = &proposer.excluded_leases.released;
-        let holds_lease = |id: &MemberId| {
-            !members.contains(id.node) && !propose.stopped.contains(id) && !released.contains(id)
-        };
-        self.view.iter().flat_map(|view| view.ids()).filter(holds_lease).collect()
+        self.left_out(propose).filter(|id| !released.contains(id)).collect()
     }
 
     /// Asks them to give up their leases.
-    pub(crate) fn ask_to_release(&mut self, ballot: ViewId) {
+    pub(crate) fn ask_to_release(&mut self, ballot: ViewId, holders: &[MemberId]) {
         let Some((propose, ..)) = self.proposing(ballot) else { return };
         let members = propose.members.iter().map(|member| member.id.node).collect();
         let superseded = ViewSuperseded { view: ballot, members };
-        for id in self.excluded_holders() {
+        for &id in holders {
             self.send(id, Frame::ViewSuperseded(superseded.clone()));
         }
     }
@@ -79,12 +87,10 @@ impl Engine {
         let mut pending = self.ballots.pending.iter();
         let pending = pending.find(|pending| pending.propose.ballot == ballot);
         let (Some(pending), Some(view)) = (pending, &self.view) else { return true };
-        let members = pending.propose.members.iter().map(|member| &member.id);
-        let named: NodeSet = members.chain(&pending.propose.stopped).map(|id| id.node).collect();
         // The members of other views are not known here.
         let is_other = |origin: &ViewId| *origin != view.id;
         let mut origins = pending.plan.lineages.iter().filter_map(|lineage| lineage.origin);
-        !view.nodes().all(|node| named.contains(node)) || origins.any(|origin| is_other(&origin))
+        self.leaves_out_members(&pending.propose) || origins.any(|origin| is_other(&origin))
     }
 
     /// Whether the members of this ballot answered less than a lease ago. Before they complete a
