@@ -46,6 +46,11 @@ impl RingChanges {
         (&self.ring, self.reported_quorate)
     }
 
+    /// Whether the last ring began with this view.
+    pub(crate) fn began_with(&self, view: ViewId) -> bool {
+        (self.ring.coordinator, self.ring.epoch) == (Some(view.coordinator.node), view.epoch)
+    }
+
     /// The node has installed a view. `has_quorum`: whether it has quorum at this moment. A loss is
     /// reported with the ring, although its own event comes later.
     pub(crate) fn on_view(&mut self, event: &ViewEvent, has_quorum: bool) -> Vec<CorosyncEvent> {
@@ -103,7 +108,7 @@ impl RingChanges {
         else {
             return Vec::new();
         };
-        if (self.ring.coordinator, self.ring.epoch) == (Some(ring.coordinator.node), ring.epoch) {
+        if self.began_with(ring) {
             let is_due = self.quorate != self.reported_quorate;
             return is_due.then(|| self.report_quorum()).into_iter().collect();
         }

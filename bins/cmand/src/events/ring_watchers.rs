@@ -67,13 +67,7 @@ impl RingWatchers {
     /// Sends the current quorum to a client, and with `nodes` the members before that. With `votes`
     /// the client sees the nodes that only vote.
     pub(crate) fn send_current(&self, client: &ClientQueue, nodes: bool, votes: bool) {
-        let inner = self.0.lock();
-        let (ring, quorate) = inner.changes.current();
-        let ring = if votes { ring.clone() } else { inner.shown(ring) };
-        if nodes {
-            client.send(&Message::Corosync(members_of(ring.clone())));
-        }
-        client.send(&Message::Corosync(CorosyncEvent::Quorum { quorate, ring }));
+        self.0.lock().send_current(client, nodes, votes);
     }
 
     /// Sends the current quorum to the program of the quorum device, at most once per `pause`.
@@ -81,8 +75,7 @@ impl RingWatchers {
         let mut inner = self.0.lock();
         if now.since(inner.repeated_at) >= pause {
             inner.repeated_at = now;
-            let (ring, quorate) = inner.changes.current();
-            program.send(&Message::Corosync(CorosyncEvent::Quorum { quorate, ring: ring.clone() }));
+            inner.send_current(program, false, true);
         }
     }
 
@@ -124,11 +117,20 @@ impl RingWatchers {
 }
 
 impl Inner {
+    fn send_current(&self, client: &ClientQueue, nodes: bool, votes: bool) {
+        let (ring, quorate) = self.changes.current();
+        let ring = if votes { ring.clone() } else { self.shown(ring) };
+        if nodes {
+            client.send(&Message::Corosync(members_of(ring.clone())));
+        }
+        client.send(&Message::Corosync(CorosyncEvent::Quorum { quorate, ring }));
+    }
+
     /// If the last ring goes on, clients that know the ring of a failed ballot learn it again: the
     /// quorum device could not vote otherwise.
     fn recall_failed_ballot(&mut self, next: ViewId) {
         let ring = self.changes.current().0.clone();
-        let goes_on = (ring.coordinator, ring.epoch) == (Some(next.coordinator.node), next.epoch);
+        let goes_on = self.changes.began_with(next);
         if goes_on && self.proposed.take().is_some_and(|proposed| proposed != ring) {
             self.publish(Topic::Voters, members_of(ring));
         }
