@@ -104,12 +104,14 @@ fn with_slow_device(nodes: usize) -> Cluster {
 fn settle_against(world: &mut World, losers: &[usize], noticed_after: Duration) -> Check {
     settle(world)?;
     world.run_for(token(world) * 8)?;
-    let noticed_at = world.now + nanos(noticed_after);
-    for &host in losers {
-        let node = world.hosts[host].node;
-        world.quorum_device.iter_mut().for_each(|it| it.disconnect(node, noticed_at, Real::MAX));
-    }
+    losers.iter().for_each(|&host| lose_server(world, host, noticed_after));
     Ok(())
+}
+
+/// The program on a host loses the server until everything is healed.
+fn lose_server(world: &mut World, host: usize, noticed_after: Duration) {
+    let (node, noticed_at) = (world.hosts[host].node, world.now + nanos(noticed_after));
+    world.quorum_device.iter_mut().for_each(|it| it.disconnect(node, noticed_at, Real::MAX));
 }
 
 /// Waits until three nodes have agreed to expect the two votes of the device.
@@ -184,8 +186,7 @@ fn pulled_cable(world: &mut World) -> Check {
             together(world, &[winner]) && all_claim(world, &[winner])
         })?;
         // The one that acts loses the server, which gives the vote to the other one at once.
-        let (node, noticed_at) = (world.hosts[winner].node, world.now + nanos(noticed_after));
-        world.quorum_device.iter_mut().for_each(|it| it.disconnect(node, noticed_at, Real::MAX));
+        lose_server(world, winner, noticed_after);
         // The checkers notice if both parts act.
         until(world, within, "the other part acts", |world| all_claim(world, &[loser]))?;
         heal(world)?;
@@ -198,8 +199,7 @@ fn sleeper(world: &mut World) -> Check {
     let within = token(world) * 4;
     world.run_for(within)?;
     let (asleep, awake) = (coordinator(world), deputy(world));
-    let (node, now) = (world.hosts[asleep].node, world.now);
-    world.quorum_device.iter_mut().for_each(|it| it.disconnect(node, now, Real::MAX));
+    lose_server(world, asleep, Duration::ZERO);
     world.stall(asleep, within);
     split(world, &[asleep]);
     // The checkers notice if it acts when it wakes up.
