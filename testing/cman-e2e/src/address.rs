@@ -32,8 +32,11 @@ pub(crate) fn script(node: usize, nodes: usize) -> String {
     for other in (1..=nodes).filter(|other| *other != node) {
         let hardware = hardware(other);
         for address in [ipv4(other), ipv6(other)] {
-            // Writing to a string cannot fail.
-            _ = writeln!(script, "neigh add {address} lladdr {hardware} nud permanent dev eth0");
+            // A daemon that runs may have made the entry already. Writing to a string cannot fail.
+            _ = writeln!(
+                script,
+                "neigh replace {address} lladdr {hardware} nud permanent dev eth0"
+            );
         }
     }
     script
@@ -47,8 +50,10 @@ mod tests {
     fn a_node_knows_all_others_and_not_itself() {
         let script = script(2, 250);
         assert_eq!(script.lines().filter(|line| line.starts_with("neigh")).count(), 2 * 249);
-        assert!(script.contains("neigh add 10.77.0.250 lladdr 02:77:00:00:00:fa nud permanent"));
-        assert!(script.contains("neigh add fd77::fa lladdr 02:77:00:00:00:fa nud permanent"));
-        assert!(!script.contains("neigh add fd77::2 "));
+        assert!(
+            script.contains("neigh replace 10.77.0.250 lladdr 02:77:00:00:00:fa nud permanent")
+        );
+        assert!(script.contains("neigh replace fd77::fa lladdr 02:77:00:00:00:fa nud permanent"));
+        assert!(!script.contains("neigh replace fd77::2 "));
     }
 }
