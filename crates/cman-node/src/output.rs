@@ -313,6 +313,8 @@ pub struct DeviceStatus {
     pub votes: u32,
     /// Whether it is available.
     pub alive: bool,
+    /// Whether it is, but its vote is too new to count.
+    pub waiting: bool,
 }
 
 /// The status of a node, for tools and checkers.

@@ -122,7 +122,8 @@ impl Node {
     pub(crate) fn device_status(&self) -> Option<DeviceStatus> {
         let device = self.device.device()?;
         let alive = device.is_alive();
-        Some(DeviceStatus { name: device.name.clone(), votes: device.votes, alive })
+        let waiting = self.engine.has_device_vote() && self.engine.votes().device == 0;
+        Some(DeviceStatus { name: device.name.clone(), votes: device.votes, alive, waiting })
     }
 
     /// Called while the device votes for this node. Its votes count only if they are expected.

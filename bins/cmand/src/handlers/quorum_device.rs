@@ -66,11 +66,15 @@ pub(super) async fn status(context: &Context) -> Result<Reply, EngineError> {
     Ok(Reply::Device(DeviceStatus { name: device.name, alive: device.alive, votes: device.votes }))
 }
 
-/// The text for an operator if the configured device does not vote for this node.
+/// The text for an operator if this node cannot rely on the configured device.
 pub(super) fn alarm(status: &Status, config: &Config) -> Option<String> {
     config.quorum_device.as_ref()?;
     let text = match &status.device {
         None => "no program polls the quorum device on this node; start `corosync-qdevice`",
+        Some(device) if device.waiting => {
+            "the vote of the quorum device is new and does not count yet; stop no other node \
+             before this alarm has ended"
+        }
         Some(device) if device.alive => return None,
         Some(_) => {
             "the quorum device does not vote for this node; `corosync-qdevice-tool -s` shows \

@@ -78,6 +78,10 @@ fn wait_for_votes(cluster: &Cluster, nodes: &[usize], votes: u32) -> Result<()> 
         .map(drop)
 }
 
+fn alarms(cluster: &Cluster, node: usize) -> Result<String> {
+    Ok(cluster.node(node)?.status()?.raw["alarms"].to_string())
+}
+
 /// One of two nodes starts alone, loses the other one without losing quorum, and starts its device
 /// again meanwhile.
 #[test]
@@ -88,10 +92,14 @@ fn one_of_two_nodes_goes_on_without_a_pause() -> Result<()> {
     wait_for_votes(&cluster, &[1], 2)?;
     cluster.node_mut(2)?.start()?;
     cluster.wait_formed(&[1, 2], BOUND)?;
-    let alarms = cluster.node(2)?.status()?.raw["alarms"].to_string();
-    expect_words(&alarms, &["start `corosync-qdevice`"])?;
+    expect_words(&alarms(&cluster, 2)?, &["start `corosync-qdevice`"])?;
     let second = Daemon::device(&cluster, 2)?;
+    cluster.wait_until("the new vote is reported", BOUND, |cluster| {
+        Ok(alarms(cluster, 2)?.contains("does not count yet"))
+    })?;
     wait_for_votes(&cluster, &[1, 2], 3)?;
+    let left = alarms(&cluster, 2)?;
+    ensure!(!left.contains("quorum device"), "the vote counts: {left}");
     // Without power, a machine closes no connection: the server notices it late.
     cluster.lab_mut().partition(&[&[1, 3], &[2]])?;
     cluster.kill_together(&[2])?;
