@@ -83,7 +83,7 @@ fn alarms(cluster: &Cluster, node: usize) -> Result<String> {
 }
 
 /// One of two nodes starts alone, loses the other one without losing quorum, and starts its device
-/// again meanwhile.
+/// again meanwhile. After a restart of its daemon the device finds its settings.
 #[test]
 fn one_of_two_nodes_goes_on_without_a_pause() -> Result<()> {
     let (mut cluster, _server) = with_server(Conf::new(2), "ffsplit")?;
@@ -108,7 +108,12 @@ fn one_of_two_nodes_goes_on_without_a_pause() -> Result<()> {
     let log = cluster.node(1)?.log();
     ensure!(!log.contains("quorum lost"), "node 1 lost quorum: {log}");
     drop(first);
-    let _again = Daemon::device(&cluster, 1)?;
+    let again = Daemon::device(&cluster, 1)?;
+    wait_for_votes(&cluster, &[1], 2)?;
+    drop(again);
+    cluster.node_mut(1)?.stop(BOUND)?;
+    cluster.node_mut(1)?.start()?;
+    let _after_restart = Daemon::device(&cluster, 1)?;
     wait_for_votes(&cluster, &[1], 2)
 }
 
