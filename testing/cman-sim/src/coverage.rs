@@ -85,8 +85,13 @@ places! {
     ReturnsInHalves, 5, "removed nodes back in two halves";
     GivenUpElsewhere, 4, "votes given up to a quorum that others missed";
     ReturnsAtOnce, 5, "removed nodes back within a lease";
+    AddedAtOnce, 5, "clusters whose configuration doubled their nodes";
+    TwoQuorums, 1, "two sides with quorum that met again and again";
+    DeviceTakeovers, 1, "crashes after which the rest needed the quorum device";
     Undecided, 5, "views without a sleeper whose coordinator crashed";
     PartialPlans, 5, "changes of votes whose plan reached only some members";
+    NearlyDeaf, 5, "coordinators that received one member for a moment";
+    Unfetched, 5, "joins while the messages of one member arrived nowhere";
     Twins, 20, "second nodes with the id of a member";
     LateHellos, 20, "joins whose hellos came later";
     DeafStarters, 20, "nodes with delayed rejoin that received nothing";

@@ -30,9 +30,9 @@ pub struct QuorumDevice {
     chosen: Option<ViewId>,
     decides_at: Real,
     programs: BTreeMap<NodeId, Program>,
-    /// Whether it votes for the ring that most nodes reported, as after a failure in a quiet
-    /// network.
-    prefers_most: bool,
+    /// Whether it answers only when all programs that it reaches report one ring. The real server
+    /// does so if nodes have crashed in a quiet network.
+    pub is_patient: bool,
 }
 
 /// The program of the device on one node.
@@ -51,12 +51,7 @@ impl QuorumDevice {
     #[must_use]
     pub fn new(votes: u32, seed: u64) -> Self {
         let (prng, programs) = (Prng::new(seed ^ 0x6465_7669_6365), BTreeMap::new());
-        Self { votes, prng, chosen: None, decides_at: 0, programs, prefers_most: false }
-    }
-
-    /// From now on it votes for the ring with most nodes, and decides when that changes.
-    pub const fn prefer_most(&mut self) {
-        self.prefers_most = true;
+        Self { votes, prng, chosen: None, decides_at: 0, programs, is_patient: false }
     }
 
     /// A node reports its ring, or the one that a ballot would begin.
@@ -99,11 +94,10 @@ impl QuorumDevice {
     /// The server chooses among the rings of the programs that it reaches. Most decisions last long
     /// enough for the vote to count.
     fn decide(&mut self, now: Real, token: Duration) {
-        let connected = || self.programs.values().filter(|program| program.lost.is_none());
-        let rings: BTreeSet<ViewId> = connected().map(|program| program.ring).collect();
-        if self.prefers_most {
-            let nodes = |ring: &ViewId| connected().filter(|other| other.ring == *ring).count();
-            self.chosen = rings.into_iter().max_by_key(|ring| (nodes(ring), *ring));
+        let connected = self.programs.values().filter(|program| program.lost.is_none());
+        let rings: BTreeSet<ViewId> = connected.map(|program| program.ring).collect();
+        if self.is_patient {
+            self.chosen = rings.first().copied().filter(|_| rings.len() == 1);
         } else if now >= self.decides_at || self.chosen.is_none_or(|ring| !rings.contains(&ring)) {
             let at = self.prng.below(rings.len().max(1) as u64);
             self.chosen = rings.into_iter().nth(usize::try_from(at).unwrap_or(0));
@@ -116,6 +110,7 @@ impl QuorumDevice {
     fn answer(&mut self, now: Real, node: NodeId) -> Option<(ViewId, bool)> {
         let program = self.programs.get_mut(&node)?;
         match program.lost {
+            None if self.chosen.is_none() => {}
             None => program.answer = Some(self.chosen == Some(program.ring)),
             Some((noticed_at, _)) if now < noticed_at => {}
             Some((_, back_at)) => {

@@ -23,7 +23,8 @@ use crate::{
     faults::{self, FaultKind, Faults},
     host::StopReason,
     network::Quality,
-    quorum_device::{self, QuorumDevice},
+    quorum_device,
+    scenarios::helpers::{all_claim, others, until, wait_together},
     schedules::{self, Schedule},
     violation::{Check, Violation},
     world::{
@@ -280,7 +281,7 @@ fn run_phases(world: &mut World, prng: &mut Prng, order: &RunOptions) -> Check {
     start_all(world, prng);
     let token = world.cluster().token;
     if prng.below(2) == 0 {
-        become_whole(world, token * 4 + Duration::from_secs(2))?;
+        first_quorum(world)?;
     }
     if let Some(schedule) = order.schedule {
         (schedule.run)(world, prng)?;
@@ -339,6 +340,18 @@ fn start_all(world: &mut World, prng: &mut Prng) {
         let after = Duration::from_nanos(prng.below(within + 1));
         world.later(after, Action::Start(host));
     }
+}
+
+/// The nodes find each other. In a view of all nodes, none waits for earlier promises.
+fn first_quorum(world: &mut World) -> Check {
+    let (cluster, all) = (world.cluster(), others(world, &[]));
+    let within = cluster.token * 4 + Duration::from_secs(2);
+    wait_together(world, within, &all)?;
+    if cluster.suffices(world.hosts.iter().map(|host| host.node)) {
+        let what = "a view of all nodes has quorum";
+        until(world, cluster.token / 4, what, |world| all_claim(world, &all))?;
+    }
+    become_whole(world, within)
 }
 
 /// The safety phase.
@@ -568,7 +581,7 @@ pub fn crash_and_time(world: &mut World, victims: &[usize]) -> Check {
     world.installed.clear();
     world.lost_quorum.clear();
     let claimed = world.living().iter().any(|&host| world.hosts[host].claims_quorum(world.now));
-    world.quorum_device.iter_mut().for_each(QuorumDevice::prefer_most);
+    world.quorum_device.iter_mut().for_each(|device| device.is_patient = true);
     world.crash_together(victims);
     let survivors = world.living();
     let more = if victims.len() > 1 { 500 } else { 300 };

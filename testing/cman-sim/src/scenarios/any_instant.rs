@@ -4,8 +4,7 @@ use core::time::Duration;
 
 use super::{
     PlainPlay, Scenario,
-    bad_member::kept_quorum,
-    helpers::{coordinator, deputy, heal, leave, others, token},
+    helpers::{coordinator, deputy, heal, kept_quorum, leave, others, token},
 };
 use crate::{
     clock::nanos,

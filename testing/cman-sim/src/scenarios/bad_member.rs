@@ -9,8 +9,8 @@ use std::rc::Rc;
 use super::{
     PlainPlay, Scenario,
     helpers::{
-        all_claim, coordinator, deputy, expect, heal, member, others, settle, together, token,
-        until, wait_together,
+        all_claim, coordinator, deputy, expect, heal, kept_quorum, member, others, propose, settle,
+        together, token, until, wait_together,
     },
 };
 use crate::{
@@ -151,12 +151,6 @@ pub(super) fn all() -> Vec<Scenario> {
 /// Messages in proportion to the token.
 fn load(world: &World, small: usize) -> Option<MessageLoad> {
     Some(MessageLoad { gap: token(world) / 14, small, ..MessageLoad::plain() })
-}
-
-/// None of these lost quorum since the last check.
-pub(super) fn kept_quorum(world: &mut World, hosts: &[usize]) -> Check {
-    let lost = world.lost_quorum.iter().find(|(_, host)| hosts.contains(host)).copied();
-    expect(world, lost.is_none(), format!("quorum was lost: {lost:?}"))
 }
 
 fn small_mtu(world: &mut World) -> Check {
@@ -436,11 +430,4 @@ fn changed_on_both_sides(world: &mut World) -> Check {
     until(world, token(world) * 20, "it gets the other configuration, and joins", |world| {
         together(world, &[0, 1]) && all_claim(world, &[0, 1])
     })
-}
-
-pub(super) fn propose(world: &mut World, host: usize, cluster: &Rc<Cluster>) -> Check {
-    let key = world.hosts[host].keys[0];
-    let file = world.config_file(cluster, key);
-    let accepted = world.command(host, Command::ProposeConfig(file)).is_ok();
-    expect(world, accepted, "the configuration is proposed")
 }

@@ -2,9 +2,11 @@
 
 use cman_node::Command;
 use core::time::Duration;
+use std::rc::Rc;
 
 use crate::{
     clock::nanos,
+    cluster::Cluster,
     faults,
     permanent_faults::form,
     random_run::{become_whole, is_whole, liveness_bound},
@@ -68,6 +70,14 @@ pub(crate) fn leave(world: &mut World, host: usize) -> Check {
     expect(world, result.is_ok(), format!("the request is accepted: {result:?}"))
 }
 
+/// An administrator proposes a configuration on this host.
+pub(crate) fn propose(world: &mut World, host: usize, cluster: &Rc<Cluster>) -> Check {
+    let key = world.hosts[host].keys[0];
+    let file = world.config_file(cluster, key);
+    let accepted = world.command(host, Command::ProposeConfig(file)).is_ok();
+    expect(world, accepted, "the configuration is proposed")
+}
+
 /// A cluster that has been whole for a while.
 pub(crate) fn settle(world: &mut World) -> Check {
     form(world)?;
@@ -93,6 +103,12 @@ pub(crate) fn nothing_changed(world: &mut World) -> Check {
     let (views, losses) = (world.installed.len(), world.lost_quorum.len());
     let what = format!("{views} views and {losses} losses of quorum, none expected");
     expect(world, views + losses == 0, what)
+}
+
+/// None of these lost quorum since the last check.
+pub(crate) fn kept_quorum(world: &mut World, hosts: &[usize]) -> Check {
+    let lost = world.lost_quorum.iter().find(|(_, host)| hosts.contains(host)).copied();
+    expect(world, lost.is_none(), format!("quorum was lost: {lost:?}"))
 }
 
 /// At most `most` views at any single node since the last check.

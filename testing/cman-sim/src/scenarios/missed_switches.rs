@@ -6,10 +6,10 @@ use std::rc::Rc;
 
 use super::{
     Scenario,
-    bad_member::{propose, propose_removal},
+    bad_member::propose_removal,
     helpers::{
-        all_claim, coordinator, expect, member, others, settle, split, together, token, until,
-        wait_together,
+        all_claim, coordinator, expect, member, others, propose, settle, split, together, token,
+        until, wait_together,
     },
     undecided_votes::crash_and_withhold_plan,
 };

@@ -5,10 +5,9 @@ use core::time::Duration;
 
 use super::{
     PlainPlay, Scenario,
-    bad_member::kept_quorum,
     helpers::{
-        all_claim, coordinator, deputy, expect, few_views, heal, member, nothing_changed, others,
-        settle, together, token, until, wait_together,
+        all_claim, coordinator, deputy, expect, few_views, heal, kept_quorum, member,
+        nothing_changed, others, settle, together, token, until, wait_together,
     },
     message_helpers::{send_after_pauses, wait_stage},
 };

@@ -6,10 +6,9 @@ use std::rc::Rc;
 
 use super::{
     PlainPlay, Scenario,
-    bad_member::{kept_quorum, propose},
     helpers::{
-        coordinator, deputy, expect, few_views, heal, leave, member, others, settle, token,
-        wait_together,
+        coordinator, deputy, expect, few_views, heal, kept_quorum, leave, member, others, propose,
+        settle, token, wait_together,
     },
 };
 use crate::{
@@ -145,48 +144,57 @@ pub(crate) fn crash_with_plan(
     Ok(())
 }
 
-/// The coordinator proposes a view without a member that sleeps, and crashes with its plan. One
-/// member did not receive the plan. It renews the lease of the sleeper, which wakes up, and then
-/// loses the others, who complete the view.
 fn undecided_view(world: &mut World) -> Check {
     for wakes_after in [28, 30, 32, 34] {
         heal(world)?;
         world.run_for(REJOIN_DELAY_MAX)?;
-        let (first, lacking) = (coordinator(world), deputy(world));
-        let sleeper = member(world);
-        let slow = others(world, &[first, lacking, sleeper]).first().copied().unwrap_or(0);
-        let span = token(world);
-        world.stall(sleeper, span * wakes_after / 10);
-        crash_with_plan(world, first, lacking, slow)?;
-        world.run_for(span)?;
-        world.close_data_port_for(span * 20, lacking);
-        world.run_for(span * 10)?;
+        renew_excluded_lease(world, token(world) * wakes_after / 10)?;
     }
     heal(world)
+}
+
+/// The coordinator proposes a view without a member that sleeps, and crashes with its plan. One
+/// member did not receive the plan. It renews the lease of the sleeper, which wakes up, and then
+/// loses the others, who complete the view.
+pub(crate) fn renew_excluded_lease(world: &mut World, sleeps_for: Duration) -> Check {
+    let (first, lacking) = (coordinator(world), deputy(world));
+    let sleeper = member(world);
+    let slow = others(world, &[first, lacking, sleeper]).first().copied().unwrap_or(0);
+    let span = token(world);
+    world.stall(sleeper, sleeps_for);
+    crash_with_plan(world, first, lacking, slow)?;
+    world.run_for(span)?;
+    world.close_data_port_for(span * 20, lacking);
+    world.run_for(span * 10)
 }
 
 fn nearly_deaf_coordinator(world: &mut World) -> Check {
     for percent in [80, 85, 90, 95] {
         heal(world)?;
         world.run_for(REJOIN_DELAY_MAX)?;
-        let (first, heard) = (coordinator(world), deputy(world));
-        let left = others(world, &[first]);
-        // The member that the coordinator receives for a moment relays no others.
-        let relayed = left.iter().filter(|&&host| host != heard).map(|&host| (host, heard));
-        let relayed: Vec<(usize, usize)> = relayed.collect();
-        world.lost_quorum.clear();
-        world.cut(&world.paths_of(first, false, true));
-        let span = token(world);
-        world.run_for(span * percent / 100)?;
-        world.cut(&relayed);
-        world.mend(&[(heard, first)]);
-        world.run_for(span / 12)?;
-        world.cut(&[(heard, first)]);
-        world.mend(&relayed);
-        wait_together(world, span * 4, &left)?;
-        kept_quorum(world, &left)?;
+        receive_one_member(world, token(world) * percent / 100)?;
     }
     heal(world)
+}
+
+/// The coordinator receives nothing any more, except one member for a moment after `deaf_for`.
+pub(crate) fn receive_one_member(world: &mut World, deaf_for: Duration) -> Check {
+    let (first, heard) = (coordinator(world), deputy(world));
+    let left = others(world, &[first]);
+    // The member that the coordinator receives for a moment relays no others.
+    let relayed = left.iter().filter(|&&host| host != heard).map(|&host| (host, heard));
+    let relayed: Vec<(usize, usize)> = relayed.collect();
+    world.lost_quorum.clear();
+    world.cut(&world.paths_of(first, false, true));
+    let span = token(world);
+    world.run_for(deaf_for)?;
+    world.cut(&relayed);
+    world.mend(&[(heard, first)]);
+    world.run_for(span / 12)?;
+    world.cut(&[(heard, first)]);
+    world.mend(&relayed);
+    wait_together(world, span * 4, &left)?;
+    kept_quorum(world, &left)
 }
 
 /// The coordinator may leave out the member that it received least. The majority is what counts,
@@ -292,25 +300,30 @@ fn cut_off_with_some_answers(world: &mut World) -> Check {
 fn messages_of_one(world: &mut World) -> Check {
     for pick in [coordinator, deputy] {
         settle(world)?;
-        let (joining, silent) = (member(world), pick(world));
-        let left = others(world, &[joining, silent]);
-        world.crash(joining);
-        world.run_for(token(world) * 4 + REJOIN_DELAY_MAX)?;
-        let gap = token(world) / 50;
-        world.set_load(Some(MessageLoad { gap, small: 1200, ..MessageLoad::plain() }));
-        world.run_for(token(world))?;
-        world.lost_quorum.clear();
-        world.start(joining);
-        for host in others(world, &[silent]) {
-            world.network.set_size_limit(silent, host, Some(900));
-        }
-        world.run_for(token(world) * 4)?;
-        kept_quorum(world, &left)?;
-        world.set_load(None);
-        heal(world)?;
+        join_without_messages_of(world, pick(world))?;
         world.run_for(REJOIN_DELAY_MAX)?;
     }
     Ok(())
+}
+
+/// A node joins, and from then on the large messages of `sender` reach no other node.
+pub(crate) fn join_without_messages_of(world: &mut World, sender: usize) -> Check {
+    let (joining, usual) = (member(world), world.load());
+    let left = others(world, &[joining, sender]);
+    world.crash(joining);
+    world.run_for(token(world) * 4)?;
+    let gap = token(world) / 50;
+    world.set_load(Some(MessageLoad { gap, small: 1200, ..MessageLoad::plain() }));
+    world.run_for(token(world))?;
+    world.lost_quorum.clear();
+    world.start(joining);
+    for host in others(world, &[sender]) {
+        world.network.set_size_limit(sender, host, Some(900));
+    }
+    world.run_for(token(world) * 4)?;
+    kept_quorum(world, &left)?;
+    world.set_load(usual);
+    heal(world)
 }
 
 fn changes_at_once(world: &mut World) -> Check {

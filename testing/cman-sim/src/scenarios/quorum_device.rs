@@ -2,16 +2,15 @@
 
 use super::{
     Scenario,
-    bad_member::kept_quorum,
     helpers::{
-        all_claim, coordinator, deputy, expect, heal, leave, settle, split, together, token, until,
-        wait_together,
+        all_claim, coordinator, deputy, expect, heal, kept_quorum, leave, settle, split, together,
+        token, until, wait_together,
     },
 };
 use crate::{
     clock::{Real, nanos},
     cluster::Cluster,
-    quorum_device::{PERIOD, QuorumDevice},
+    quorum_device::PERIOD,
     violation::Check,
     world::World,
 };
@@ -236,7 +235,7 @@ fn returning_loser(world: &mut World) -> Check {
 
 fn two_losses(world: &mut World) -> Check {
     settle_against(world, &[], Duration::ZERO)?;
-    world.quorum_device.iter_mut().for_each(QuorumDevice::prefer_most);
+    world.quorum_device.iter_mut().for_each(|device| device.is_patient = true);
     world.crash(3);
     wait_together(world, token(world) * 2, &[0, 1, 2])?;
     world.run_for(token(world))?;

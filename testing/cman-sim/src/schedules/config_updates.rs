@@ -40,16 +40,26 @@ fn config_updates(world: &mut World, prng: &mut Prng) -> Applicable {
     if original.len() < 3 || original.two_node || original.device_votes > 0 {
         return Ok(false);
     }
+    with_other_configurations(world, prng, |world, prng| {
+        change_and_fail(world, prng, &original).map(|()| true)
+    })
+}
+
+/// Plays something in which configurations change, beginning with a whole cluster. Afterwards all
+/// nodes start again with the original one.
+pub(super) fn with_other_configurations(
+    world: &mut World,
+    prng: &mut Prng,
+    play: impl FnOnce(&mut World, &mut Prng) -> Applicable,
+) -> Applicable {
+    let original = world.cluster();
     let all = shuffled(world, prng);
     stop_all(world, &all);
     all.iter().for_each(|&host| world.hosts[host].observed = false);
     world.configurations_change = true;
     all.iter().for_each(|&host| world.start(host));
     // Nodes that never were in the cluster may act by whatever file they have.
-    let formed = wait_for(world, original.token * 10, is_whole)?;
-    if formed {
-        change_and_fail(world, prng, &original)?;
-    }
+    let played = wait_for(world, original.token * 10, is_whole)? && play(world, prng)?;
     stop_all(world, &all);
     world.configurations_change = false;
     for host in all {
@@ -59,7 +69,7 @@ fn config_updates(world: &mut World, prng: &mut Prng) -> Applicable {
         world.hosts[host].observed = true;
         world.start(host);
     }
-    Ok(formed)
+    Ok(played)
 }
 
 /// After the last fault, all nodes become one cluster without help.

@@ -6,11 +6,14 @@
 
 mod config_updates;
 pub(crate) mod files;
+mod growth;
 pub(crate) mod members;
 mod messages;
 mod non_members;
 mod promises;
+mod proposers;
 mod removed;
+mod ties;
 mod undecided;
 
 use cman_types::Prng;
@@ -42,15 +45,21 @@ pub struct Schedule {
 }
 
 /// All schedules.
-pub const ALL: [Schedule; 19] = [
+pub const ALL: [Schedule; 25] = [
     promises::FORGOTTEN,
     promises::CUT_OFF,
     removed::OLDER_BASIS,
     removed::HALVES,
     removed::GIVEN_UP_ELSEWHERE,
-    removed::BACK_AT_ONCE,
+    growth::BACK_AT_ONCE,
+    growth::ADDED_AT_ONCE,
+    ties::TWO_QUORUMS,
+    ties::DEVICE_TAKEOVER,
     undecided::UNDECIDED,
+    undecided::RENEWED,
     undecided::PARTIAL_PLAN,
+    proposers::NEARLY_DEAF,
+    proposers::UNFETCHED,
     non_members::TWIN,
     non_members::LATE_HELLO,
     non_members::DEAF_STARTER,

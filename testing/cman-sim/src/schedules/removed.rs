@@ -7,7 +7,7 @@ use super::{Applicable, Schedule, between, shuffled, some_of_token, wait_for};
 use crate::{
     cluster::Cluster,
     coverage::CoveragePoint,
-    scenarios::helpers::{all_claim, expect, heal, others, together, token},
+    scenarios::helpers::{all_claim, heal, others, together, token},
     violation::Violation,
     world::World,
 };
@@ -39,21 +39,15 @@ pub(super) const GIVEN_UP_ELSEWHERE: Schedule = Schedule {
     run: given_up_elsewhere,
 };
 
-/// the votes of returning nodes are expected from the join on, but they may not grant yet.
-pub(super) const BACK_AT_ONCE: Schedule = Schedule {
-    name: "removed-return-at-once",
-    text: "half of the nodes leave with remove and return at once: the others keep quorum",
-    cluster: || Cluster::plain(4),
-    coverage: CoveragePoint::ReturnsAtOnce,
-    run: back_at_once,
-};
+/// Every node has one vote, and none is enough alone.
+pub(super) fn has_equal_votes(world: &World) -> bool {
+    let cluster = world.cluster();
+    !cluster.two_node && cluster.votes.iter().all(|(_, votes)| *votes == 1)
+}
 
 /// Every node has one vote, and quorum is a plain majority.
-fn is_plain(world: &World) -> bool {
-    let cluster = world.cluster();
-    !cluster.two_node
-        && cluster.vote_options == VoteOptions::default()
-        && cluster.votes.iter().all(|(_, votes)| *votes == 1)
+pub(super) fn is_plain(world: &World) -> bool {
+    has_equal_votes(world) && world.cluster().vote_options == VoteOptions::default()
 }
 
 /// From a cluster that is whole, these leave with `remove`; returns whether all could.
@@ -189,37 +183,6 @@ fn given_up_elsewhere(world: &mut World, prng: &mut Prng) -> Applicable {
     later.iter().for_each(|&host| world.start(host));
     let span = token(world) * 4 + some_of_token(world, prng, 400);
     world.run_for(span)?;
-    heal(world)?;
-    Ok(true)
-}
-
-fn back_at_once(world: &mut World, prng: &mut Prng) -> Applicable {
-    // A quorum device may decide against those that stay at any time.
-    if world.hosts.len() < 4 || !is_plain(world) || world.cluster().device_votes > 0 {
-        return Ok(false);
-    }
-    heal(world)?;
-    let mut stay = shuffled(world, prng);
-    let gone = stay.split_off(stay.len().div_ceil(2));
-    let within = token(world) * 4;
-    for &host in &gone {
-        let leaves = world.command(host, Command::Leave { remove: true }).is_ok();
-        if !leaves || !wait_for(world, within, |world| !world.hosts[host].is_alive())? {
-            return Ok(false);
-        }
-    }
-    let settled = |world: &World| together(world, &stay) && all_claim(world, &stay);
-    if !wait_for(world, within, settled)? {
-        return Ok(false);
-    }
-    world.lost_quorum.clear();
-    for &host in &gone {
-        world.hosts[host].forget_promises();
-        world.start(host);
-    }
-    world.run_for(within)?;
-    let kept = !world.lost_quorum.iter().any(|(_, host)| stay.contains(host));
-    expect(world, kept, "the nodes that stay keep quorum while others return")?;
     heal(world)?;
     Ok(true)
 }

@@ -11,7 +11,7 @@ use crate::{
     host::ProposalStage,
     scenarios::{
         helpers::{coordinator, heal, others, token},
-        proposers::crash_with_plan,
+        proposers::{crash_with_plan, renew_excluded_lease},
     },
     violation::Violation,
     world::{World, action::Paths},
@@ -25,6 +25,15 @@ pub(super) const UNDECIDED: Schedule = Schedule {
     cluster: || Cluster::plain(7),
     coverage: CoveragePoint::Undecided,
     run: undecided,
+};
+
+/// As before, but the member that lacks the plan is the deputy, and receives no messages.
+pub(super) const RENEWED: Schedule = Schedule {
+    name: "undecided-and-renewed",
+    text: "a deputy that lacks the plan of an undecided view renews the lease of an excluded member",
+    cluster: || Cluster::plain(7),
+    coverage: CoveragePoint::Undecided,
+    run: renewed,
 };
 
 /// the nodes that have not stored a change of votes may be a quorum by the earlier count.
@@ -66,6 +75,18 @@ fn undecided(world: &mut World, prng: &mut Prng) -> Applicable {
     }
     world.run_for(span * 4)?;
     world.start(first);
+    heal(world)?;
+    Ok(true)
+}
+
+fn renewed(world: &mut World, prng: &mut Prng) -> Applicable {
+    if world.hosts.len() < 5 {
+        return Ok(false);
+    }
+    heal(world)?;
+    world.run_for(token(world) * 3)?;
+    let sleeps_for = token(world) * 5 / 2 + some_of_token(world, prng, 100);
+    renew_excluded_lease(world, sleeps_for)?;
     heal(world)?;
     Ok(true)
 }
