@@ -39,6 +39,9 @@ pub(crate) struct Options {
     /// Begin with seed 0 instead of the seed that caught a mutant last
     #[arg(long)]
     search: bool,
+    /// Skip the scenarios, to see whether random faults find the mutants
+    #[arg(long, conflicts_with = "model")]
+    only_seeds: bool,
 }
 
 /// A deliberate fault.
@@ -112,6 +115,9 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     packages::ensure(&[("git", "git")])?;
     let mut all = all()?;
     all.retain(|mutant| !options.model || mutant.model.is_some());
+    if options.only_seeds {
+        all.iter_mut().for_each(|mutant| mutant.scenarios.clear());
+    }
     let mutants = chosen(all, &options.names)?;
     let mut last = LastCatches::read()?;
     let copy = SourceCopy::create(options.model)?;
