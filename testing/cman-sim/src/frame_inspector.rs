@@ -123,6 +123,8 @@ pub struct DatagramContent {
     pub kinds: FrameKinds,
     /// How many frames, and parts of long ones, are in it.
     pub frames: usize,
+    /// Whether it only continues long frames that began in other datagrams.
+    pub continues: bool,
     /// The ballot of the last view change frame in it.
     pub ballot: Option<ViewId>,
     /// Whether a member grants a hub a lease in it, or a hub announces its own lease.
@@ -158,6 +160,8 @@ pub fn inspect(bytes: &[u8]) -> DatagramContent {
     content.frames = decoded.frames.len() + decoded.parts.len();
     if !decoded.parts.is_empty() {
         content.kinds.insert(FrameKind::Other);
+        content.continues =
+            decoded.frames.is_empty() && decoded.parts.iter().all(|it| it.index > 0);
     }
     content
 }

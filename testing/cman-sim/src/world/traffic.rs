@@ -49,12 +49,12 @@ impl World {
             let Some(transmit) = running.node.poll_transmit() else {
                 break;
             };
-            // The number of data datagrams depends on the load, so only control datagrams are
-            // bounded.
-            count += u64::from(transmit.lane == Lane::Control);
             self.digest.datagram(self.now, index, &transmit.bytes);
             self.script_datagram(index, &transmit);
             let content = inspect(&transmit.bytes);
+            // The number of data datagrams depends on the load, and so does the length of an answer
+            // to a ballot. So only control datagrams are bounded, and a long frame counts once.
+            count += u64::from(transmit.lane == Lane::Control && !content.continues);
             self.note_sent(index, &content);
             let fired = self.triggers.sent(index, &content);
             let half = fired.is_some_and(|fired| fired.half);
