@@ -30,7 +30,7 @@ pub(super) const UNDECIDED: Schedule = Schedule {
 /// As before, but the member that lacks the plan is the deputy, and receives no messages.
 pub(super) const RENEWED: Schedule = Schedule {
     name: "undecided-and-renewed",
-    text: "a deputy that lacks the plan of an undecided view renews the lease of an excluded member",
+    text: "a deputy without the plan of an undecided view renews the lease of an excluded member",
     cluster: || Cluster::plain(7),
     coverage: CoveragePoint::Undecided,
     run: renewed,
