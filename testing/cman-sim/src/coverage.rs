@@ -90,7 +90,7 @@ places! {
     DeviceTakeovers, 1, "crashes after which the rest needed the quorum device";
     Undecided, 5, "views without a sleeper whose coordinator crashed";
     PartialPlans, 5, "changes of votes whose plan reached only some members";
-    NearlyDeaf, 5, "coordinators that received one member for a moment";
+    NearlyDeaf, 5, "deaf hubs that received members for a moment";
     Unfetched, 5, "joins while the messages of one member arrived nowhere";
     Twins, 20, "second nodes with the id of a member";
     LateHellos, 20, "joins whose hellos came later";

@@ -105,6 +105,7 @@ impl Engine {
         let until = now + self.cfg.timing.token * 4;
         others.iter().for_each(|id| self.admission.data_path_failures.add(id.node, 2, until));
         let why = "messages do not pass between it and most members";
-        self.become_candidate(now, self.cfg.timing.share(10), why);
+        // They go first. This node would take only some of them along.
+        self.become_candidate(now, self.cfg.timing.token, why);
     }
 }

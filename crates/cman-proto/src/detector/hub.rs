@@ -51,7 +51,7 @@ impl Engine {
     fn evict_silent(&mut self, now: Instant) {
         let silence_limit = self.detection.stall.silence_limit(now, &self.cfg.timing);
         let Some(hub) = self.hub_mut() else { return };
-        let Some(oldest) = hub.members.values().map(|member| member.last_received).min() else {
+        let Some(oldest) = hub.members.values().map(|member| member.silent_from).min() else {
             hub.check_at = Instant::FAR;
             return;
         };
@@ -61,8 +61,9 @@ impl Engine {
         }
         let limit = now.before(silence_limit * 3 / 4);
         let silence = |member: &HubMember| now.since(member.last_received);
+        let silent = hub.members.iter().filter(|(_, member)| member.silent_from < limit);
         let silent: Vec<(MemberId, Duration)> =
-            hub.silent_since(limit).map(|(&id, member)| (id, silence(member))).collect();
+            silent.map(|(&id, member)| (id, silence(member))).collect();
         let mut changes = MembershipChanges::default();
         for &(id, silence) in &silent {
             changes.add(id.node, MembershipReason::Silent, self.me().node, silence);
@@ -72,16 +73,21 @@ impl Engine {
         self.propose_without(now, &excluded, changes);
     }
 
-    /// A frame of a member arrived. If none arrived for a while, the fault was at this node, and
-    /// the other members get a moment to be received again.
+    /// A frame of a member arrived. If none arrived for a while, the fault may have been at this
+    /// node, so that time counts against no other node.
     pub(crate) fn record_sign(&mut self, now: Instant, from: &MemberId) {
         let evidence = self.detection.stall.evidence_time(now);
         let timing = self.cfg.timing;
         let Some(hub) = self.hub_mut() else { return };
         let Some(member) = hub.members.get_mut(from) else { return };
         member.last_received = member.last_received.max(evidence);
-        let before = core::mem::replace(&mut hub.last_received, now);
-        if now.since(before) >= timing.late() {
+        member.silent_from = member.silent_from.max(evidence);
+        let gap = now.since(core::mem::replace(&mut hub.last_received, now));
+        if gap >= timing.late() {
+            hub.deaf_for += gap;
+            for member in hub.members.values_mut() {
+                member.silent_from = (member.silent_from + gap).min(now);
+            }
             debug!("suspects no member for a moment: it received none for a while");
             self.detection.stall.pause_suspicion(now, &timing);
         }
@@ -152,16 +158,22 @@ impl Engine {
         self.send_heartbeat(now);
     }
 
-    /// The acting deputy proposes the members that replied to it. If none did, it proposes itself
-    /// alone, which freezes no other node. If it has just begun to act, it first gives them time to
-    /// reply. Returns whether it acts. R-151.
+    /// The acting deputy proposes the members that replied to it. If none did lately, it proposes
+    /// itself alone, which freezes no other node. If it has just begun to act, it first gives them
+    /// time to reply. Returns whether it acts. R-151.
     pub(super) fn propose_as_acting_hub(&mut self, now: Instant, silent: Duration) -> bool {
         let limit = now.before(self.cfg.timing.share(50));
         let Some(hub) = self.hub().filter(|hub| hub.acting) else { return false };
         if now.since(hub.since) < self.cfg.timing.heartbeat_interval {
             return true;
         }
-        let replied = |m: &HubMember| m.newest_reply.is_some() && m.last_received >= limit;
+        // The coordinator may work, and this node may have missed that.
+        if silent < self.cfg.timing.token + hub.deaf_for {
+            return true;
+        }
+        let receives = now.since(hub.last_received) < self.cfg.timing.late();
+        let replied =
+            |m: &HubMember| receives && m.newest_reply.is_some() && m.last_received >= limit;
         let silent_members: Vec<MemberId> =
             hub.members.iter().filter(|(_, m)| !replied(m)).map(|(&id, _)| id).collect();
         let Some(coordinator) = self.coordinator() else { return false };

@@ -31,9 +31,11 @@ impl DetectionState {
         let Some(hub) = hub else { return };
         for member in hub.members.values_mut() {
             shift(&mut member.last_received);
+            shift(&mut member.silent_from);
             shift(&mut member.last_direct);
             member.unordered_since = None;
         }
+        shift(&mut hub.last_received);
         hub.check_at = now;
     }
 }

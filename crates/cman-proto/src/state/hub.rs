@@ -19,6 +19,8 @@ pub(crate) struct Hub {
     pub hellos: u32,
     /// When the newest frame of any member arrived.
     pub last_received: Instant,
+    /// For how long it received no member, in gaps that have ended.
+    pub deaf_for: Duration,
     /// All other members. For an acting hub without the coordinator.
     pub members: BTreeMap<MemberId, HubMember>,
 }
@@ -33,6 +35,8 @@ pub(crate) type ReplyId = (u64, u8);
 pub(crate) struct HubMember {
     /// When its newest reply came, directly or through a relay. Shifted after an own stall.
     pub last_received: Instant,
+    /// From when its silence counts: as before, but also shifted after the hub received none.
+    pub silent_from: Instant,
     /// When its newest direct reply came.
     pub last_direct: Instant,
     /// The latest moment at which it certainly ran. Never shifted.
@@ -70,6 +74,7 @@ impl Hub {
             next_hello: if acting { Instant::FAR } else { now },
             hellos: 0,
             last_received: now,
+            deaf_for: Duration::ZERO,
             members,
         }
     }
@@ -96,6 +101,7 @@ impl HubMember {
     const fn new(now: Instant) -> Self {
         Self {
             last_received: now,
+            silent_from: now,
             last_direct: now,
             evidence: None,
             newest_reply: None,

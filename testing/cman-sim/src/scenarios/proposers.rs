@@ -8,19 +8,20 @@ use super::{
     PlainPlay, Scenario,
     helpers::{
         coordinator, deputy, expect, few_views, heal, kept_quorum, leave, member, others, propose,
-        settle, token, wait_together,
+        settle, token, until, wait_together,
     },
 };
 use crate::{
     clock::nanos,
     cluster::{Cluster, REJOIN_DELAY_MAX},
     host::ProposalStage,
+    schedules::between,
     triggers::{TriggerPoint, TriggeredFault},
     violation::Check,
     world::{World, message_load::MessageLoad},
 };
 
-const CASES: [(&str, &str, usize, PlainPlay); 11] = [
+const CASES: [(&str, &str, usize, PlainPlay); 14] = [
     //
     (
         "cut-off-while-proposing",
@@ -40,7 +41,28 @@ const CASES: [(&str, &str, usize, PlainPlay); 11] = [
         "nearly-deaf-coordinator",
         "the coordinator receives a few datagrams of one member: the others keep quorum",
         7,
-        nearly_deaf_coordinator,
+        |world| nearly_deaf(world, coordinator, 1),
+    ),
+    //
+    (
+        "nearly-deaf-deputy",
+        "the deputy receives three of six members for a moment: it does not take them along",
+        7,
+        |world| nearly_deaf(world, deputy, 3),
+    ),
+    //
+    (
+        "proposer-of-a-small-part",
+        "the coordinator receives only two members: the one that has quorum does not follow it",
+        7,
+        small_part,
+    ),
+    //
+    (
+        "proposer-without-messages",
+        "the coordinator gives up because its messages are lost: it takes no members along",
+        8,
+        without_messages,
     ),
     (
         "nearly-deaf-proposer",
@@ -168,33 +190,90 @@ pub(crate) fn renew_excluded_lease(world: &mut World, sleeps_for: Duration) -> C
     world.run_for(span * 10)
 }
 
-fn nearly_deaf_coordinator(world: &mut World) -> Check {
+/// `heard`: how many members the deaf host receives for a moment.
+fn nearly_deaf(world: &mut World, deaf: fn(&World) -> usize, heard: usize) -> Check {
     for percent in [80, 85, 90, 95] {
         heal(world)?;
         world.run_for(REJOIN_DELAY_MAX)?;
-        receive_one_member(world, token(world) * percent / 100)?;
+        receive_briefly(world, deaf(world), heard, token(world) * percent / 100)?;
     }
     heal(world)
 }
 
-/// The coordinator receives nothing any more, except one member for a moment after `deaf_for`.
-pub(crate) fn receive_one_member(world: &mut World, deaf_for: Duration) -> Check {
-    let (first, heard) = (coordinator(world), deputy(world));
-    let left = others(world, &[first]);
-    // The member that the coordinator receives for a moment relays no others.
-    let relayed = left.iter().filter(|&&host| host != heard).map(|&host| (host, heard));
+/// A host receives nothing any more, except for a moment after `deaf_for`: then it receives so many
+/// members, beginning with the deputy.
+pub(crate) fn receive_briefly(
+    world: &mut World,
+    deaf: usize,
+    count: usize,
+    deaf_for: Duration,
+) -> Check {
+    let left = others(world, &[deaf]);
+    let mut heard = others(world, &[deaf, coordinator(world)]);
+    heard.sort_by_key(|&host| host != deputy(world));
+    heard.truncate(count);
+    let direct: Vec<(usize, usize)> = heard.iter().map(|&host| (host, deaf)).collect();
+    // The members that it receives relay no others.
+    let unheard = left.iter().filter(|host| !heard.contains(host));
+    let relayed = unheard.flat_map(|&host| heard.iter().map(move |&relay| (host, relay)));
     let relayed: Vec<(usize, usize)> = relayed.collect();
     world.lost_quorum.clear();
-    world.cut(&world.paths_of(first, false, true));
+    world.cut(&world.paths_of(deaf, false, true));
     let span = token(world);
     world.run_for(deaf_for)?;
     world.cut(&relayed);
-    world.mend(&[(heard, first)]);
+    world.mend(&direct);
     world.run_for(span / 12)?;
-    world.cut(&[(heard, first)]);
+    world.cut(&direct);
     world.mend(&relayed);
     wait_together(world, span * 4, &left)?;
     kept_quorum(world, &left)
+}
+
+/// The coordinator receives only one member, which receives only one more and relays that.
+fn small_part(world: &mut World) -> Check {
+    settle(world)?;
+    let first = coordinator(world);
+    let [.., relayed, relay] = others(world, &[first, deputy(world)])[..] else { return Ok(()) };
+    let left = others(world, &[first, relay]);
+    for &host in &left {
+        world.cut(&[(host, first)]);
+        if host != relayed {
+            world.cut(&[(host, relay)]);
+        }
+    }
+    // The deputy proposes later than the coordinator.
+    world.run_for(token(world) * 8 / 10)?;
+    world.stall(deputy(world), token(world) / 4);
+    world.run_for(token(world) * 3)?;
+    kept_quorum(world, &left)?;
+    heal(world)
+}
+
+/// Half of the members lag behind. The coordinator is not needed for quorum, and they are.
+fn without_messages(world: &mut World) -> Check {
+    for _ in 0..2 {
+        heal(world)?;
+        world.run_for(REJOIN_DELAY_MAX)?;
+        let (first, gap) = (coordinator(world), token(world) / 4);
+        let left = others(world, &[first]);
+        let lagging = &left[3..];
+        for (from, to) in between(&others(world, lagging), lagging) {
+            world.network.set_size_limit(from, to, Some(900));
+        }
+        world.lost_quorum.clear();
+        world.set_load(Some(MessageLoad { gap, small: 1200, ..MessageLoad::plain() }));
+        let has_given_up = |world: &World| {
+            world.hosts[first].running.as_ref().is_some_and(|running| !running.node.is_working())
+        };
+        until(world, token(world) * 8, "the coordinator gives up", has_given_up)?;
+        // Its probes pass now, so it may propose those that it does not take for the fault.
+        world.heal();
+        world.run_for(token(world) * 2)?;
+        kept_quorum(world, &left)?;
+        world.set_load(None);
+    }
+    heal(world)
 }
 
 /// The coordinator may leave out the member that it received least. The majority is what counts,

@@ -45,7 +45,7 @@ pub struct Schedule {
 }
 
 /// All schedules.
-pub const ALL: [Schedule; 25] = [
+pub const ALL: [Schedule; 26] = [
     promises::FORGOTTEN,
     promises::CUT_OFF,
     removed::OLDER_BASIS,
@@ -59,6 +59,7 @@ pub const ALL: [Schedule; 25] = [
     undecided::RENEWED,
     undecided::PARTIAL_PLAN,
     proposers::NEARLY_DEAF,
+    proposers::DEAF_TWICE,
     proposers::UNFETCHED,
     non_members::TWIN,
     non_members::LATE_HELLO,
@@ -136,7 +137,7 @@ fn some_of_token(world: &World, prng: &mut Prng, hundredths: u64) -> Duration {
 }
 
 /// All paths, both ways, between one group of hosts and another.
-fn between(some: &[usize], others: &[usize]) -> Vec<(usize, usize)> {
+pub(crate) fn between(some: &[usize], others: &[usize]) -> Vec<(usize, usize)> {
     let pairs = some.iter().flat_map(|&a| others.iter().map(move |&b| (a, b)));
     pairs.flat_map(|(a, b)| [(a, b), (b, a)]).collect()
 }

@@ -2,13 +2,13 @@
 
 use cman_types::Prng;
 
-use super::{Applicable, Schedule, removed::is_plain, some_of_token};
+use super::{Applicable, Schedule, removed::is_plain, shuffled, some_of_token};
 use crate::{
     cluster::Cluster,
     coverage::CoveragePoint,
     scenarios::{
         helpers::{coordinator, deputy, heal, token},
-        proposers::{join_without_messages_of, receive_one_member},
+        proposers::{join_without_messages_of, receive_briefly},
     },
     world::World,
 };
@@ -16,10 +16,19 @@ use crate::{
 ///
 pub(super) const NEARLY_DEAF: Schedule = Schedule {
     name: "nearly-deaf",
-    text: "the coordinator receives only a few datagrams of one member: the others keep quorum",
+    text: "a hub receives only a few datagrams of some members: the others keep quorum",
     cluster: || Cluster::plain(7),
     coverage: CoveragePoint::NearlyDeaf,
     run: nearly_deaf,
+};
+
+/// the coordinator must not keep the member that it happened to receive, and evict another.
+pub(super) const DEAF_TWICE: Schedule = Schedule {
+    name: "deaf-twice",
+    text: "a deaf coordinator receives one member for a moment, and later all: a majority stays",
+    cluster: || Cluster::plain(3),
+    coverage: CoveragePoint::NearlyDeaf,
+    run: deaf_twice,
 };
 
 ///
@@ -42,8 +51,40 @@ fn nearly_deaf(world: &mut World, prng: &mut Prng) -> Applicable {
     }
     heal(world)?;
     world.run_for(token(world) * 3)?;
+    let (deaf, heard) = if prng.chance(500_000) {
+        (coordinator(world), 1)
+    } else {
+        (deputy(world), world.hosts.len() / 2)
+    };
     let deaf_for = token(world) * 3 / 4 + some_of_token(world, prng, 25);
-    receive_one_member(world, deaf_for)?;
+    receive_briefly(world, deaf, heard, deaf_for)?;
+    heal(world)?;
+    Ok(true)
+}
+
+/// The checkers notice if the connected members lose quorum.
+fn deaf_twice(world: &mut World, prng: &mut Prng) -> Applicable {
+    if world.hosts.len() < 3 {
+        return Ok(false);
+    }
+    for _ in 0..2 {
+        heal(world)?;
+        world.run_for(token(world) * 4)?;
+        let first = coordinator(world);
+        let heard = shuffled(world, prng).into_iter().find(|&host| host != first);
+        let path: Vec<(usize, usize)> = heard.map(|host| (host, first)).into_iter().collect();
+        let all = world.paths_of(first, false, true);
+        world.cut(&all);
+        let before = token(world) / 2 + some_of_token(world, prng, 45);
+        world.run_for(before)?;
+        world.mend(&path);
+        world.run_for(token(world) / 40)?;
+        world.cut(&path);
+        let after = some_of_token(world, prng, 70);
+        world.run_for(after)?;
+        world.mend(&all);
+        world.run_for(token(world) * 2)?;
+    }
     heal(world)?;
     Ok(true)
 }
