@@ -24,7 +24,7 @@ use crate::{
     host::StopReason,
     network::Quality,
     quorum_device,
-    scenarios::helpers::{all_claim, others, until, wait_together},
+    scenarios::helpers::{all_claim, coordinator, others, until, wait_together},
     schedules::{self, Schedule},
     violation::{Check, Violation},
     world::{
@@ -348,8 +348,9 @@ fn first_quorum(world: &mut World) -> Check {
     let within = cluster.token * 4 + Duration::from_secs(2);
     wait_together(world, within, &all)?;
     if cluster.suffices(world.hosts.iter().map(|host| host.node)) {
-        let what = "a view of all nodes has quorum";
-        until(world, cluster.token / 4, what, |world| all_claim(world, &all))?;
+        // The members get their leases with its next heartbeats.
+        let what = "the coordinator of all nodes has quorum";
+        until(world, cluster.token / 4, what, |world| all_claim(world, &[coordinator(world)]))?;
     }
     become_whole(world, within)
 }
