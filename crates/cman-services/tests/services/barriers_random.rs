@@ -287,5 +287,5 @@ fn all_come_everywhere() {
 
 #[test]
 fn all_come_everywhere_by_chance() {
-    random_nodes::fresh_seeds(run, proven);
+    random_nodes::fresh_seeds(run);
 }

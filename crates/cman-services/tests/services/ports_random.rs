@@ -211,5 +211,5 @@ fn events_of_binders_are_correct() {
 
 #[test]
 fn events_of_binders_are_correct_with_new_seeds() {
-    random_nodes::fresh_seeds(run, proven);
+    random_nodes::fresh_seeds(run);
 }

@@ -114,5 +114,5 @@ fn same_history_everywhere() {
 
 #[test]
 fn same_history_everywhere_by_chance() {
-    random_nodes::fresh_seeds(run, proven);
+    random_nodes::fresh_seeds(run);
 }

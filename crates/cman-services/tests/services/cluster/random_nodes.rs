@@ -138,8 +138,9 @@ pub(crate) fn fixed_seeds<Reached>(run: fn(u64) -> Reached, proven: fn(Vec<Reach
     proven(run_all(1..=60, run));
 }
 
-/// New seeds; or the one of `SERVICES_SEED`, or as many as `SERVICES_SEEDS` requires.
-pub(crate) fn fresh_seeds<Reached>(run: fn(u64) -> Reached, proven: fn(Vec<Reached>)) {
+/// New seeds; or the one of `SERVICES_SEED`, or as many as `SERVICES_SEEDS` requires. They have to
+/// reach nothing, because a few of them may miss a rare case by chance.
+pub(crate) fn fresh_seeds<Reached>(run: fn(u64) -> Reached) {
     let number = |name: &str| env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
     if let Some(seed) = number("SERVICES_SEED") {
         run(seed);
@@ -148,7 +149,7 @@ pub(crate) fn fresh_seeds<Reached>(run: fn(u64) -> Reached, proven: fn(Vec<Reach
     let clock = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap();
     let first = clock.as_nanos() as u64;
     let count = number("SERVICES_SEEDS").unwrap_or(20).max(1);
-    proven(run_all((0..count).map(|at| first.wrapping_add(at)), run));
+    run_all((0..count).map(|at| first.wrapping_add(at)), run);
 }
 
 fn run_all<Reached>(seeds: impl Iterator<Item = u64>, run: fn(u64) -> Reached) -> Vec<Reached> {
