@@ -346,13 +346,14 @@ fn start_all(world: &mut World, prng: &mut Prng) {
 fn first_quorum(world: &mut World) -> Check {
     let (cluster, all) = (world.cluster(), others(world, &[]));
     let within = cluster.token * 4 + Duration::from_secs(2);
+    let end = world.now + nanos(within);
     wait_together(world, within, &all)?;
     if cluster.suffices(world.hosts.iter().map(|host| host.node)) {
         // The members get their leases with its next heartbeats.
         let what = "the coordinator of all nodes has quorum";
         until(world, cluster.token / 4, what, |world| all_claim(world, &[coordinator(world)]))?;
     }
-    become_whole(world, within)
+    become_whole(world, Duration::from_nanos(end.saturating_sub(world.now)))
 }
 
 /// The safety phase.
