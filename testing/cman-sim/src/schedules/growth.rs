@@ -6,15 +6,15 @@ use cman_types::Prng;
 use std::rc::Rc;
 
 use super::{
-    Applicable, Schedule, config_updates::with_other_configurations, removed::has_equal_votes,
+    Applicable, Schedule,
+    config_updates::with_other_configurations,
+    removed::{act_soon, has_equal_votes},
     shuffled, some_of_token, wait_for,
 };
 use crate::{
     cluster::Cluster,
     coverage::CoveragePoint,
-    scenarios::helpers::{
-        all_claim, heal, kept_quorum, propose, together, token, until, wait_together,
-    },
+    scenarios::helpers::{heal, kept_quorum, propose, token, until, wait_together},
     violation::Check,
     world::World,
 };
@@ -107,7 +107,7 @@ fn remove_votes(world: &mut World, stay: &[usize], gone: &[usize]) -> Applicable
     }
     // Coordinators that leave in quick succession have used up much of the leases.
     world.run_for(token(world) / 2)?;
-    wait_for(world, within, |world| together(world, stay) && all_claim(world, stay))
+    act_soon(world, stay)
 }
 
 /// An administrator proposes a configuration, and the members switch to it.

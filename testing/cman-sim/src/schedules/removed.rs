@@ -80,7 +80,7 @@ fn remove_from(world: &mut World, gone: &[usize], stay: &[usize]) -> Result<bool
 }
 
 /// Whether these are a quorum of their own soon.
-fn act_soon(world: &mut World, hosts: &[usize]) -> Result<bool, Violation> {
+pub(super) fn act_soon(world: &mut World, hosts: &[usize]) -> Result<bool, Violation> {
     let within = token(world) * 4;
     wait_for(world, within, |world| together(world, hosts) && all_claim(world, hosts))
 }
