@@ -88,7 +88,7 @@ impl Engine {
     pub fn request_device_votes(&mut self, now: Instant, ticket: u64) -> bool {
         let (rules, device) = (&self.cfg.rules, self.votes.device.votes());
         let agreement = self.current_agreement().filter(|_| self.is_quorate(now));
-        let agreement = agreement.filter(|agreement| rules.evaluate(agreement, 0).eligible);
+        let agreement = agreement.filter(|agreement| rules.is_eligible_without_device(agreement));
         let change = agreement.and_then(|it| rules.expecting_device(&it.vote_state, device));
         if let Some(change) = change {
             self.request_vote_change(now, ticket, change);

@@ -91,7 +91,7 @@ impl Engine {
         if !self.disallowed(now).is_empty() {
             return Err(VoteChangeError::Disallowed);
         }
-        if self.votes.count.eligible && !self.cfg.rules.evaluate(agreement, 0).eligible {
+        if self.votes.count.eligible && !self.cfg.rules.is_eligible_without_device(agreement) {
             return Err(VoteChangeError::NeedsDevice);
         }
         Ok(())

@@ -145,6 +145,12 @@ impl VoteRules {
             waiting_for_all,
         }
     }
+
+    /// Whether the members are eligible by their own votes. R-142.
+    #[must_use]
+    pub fn is_eligible_without_device(&self, agreement: &VoteAgreement) -> bool {
+        self.evaluate(agreement, 0).eligible
+    }
 }
 
 #[cfg(test)]

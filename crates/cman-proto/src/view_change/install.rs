@@ -37,7 +37,8 @@ impl Engine {
         let event = describe(propose, &view, old.as_ref(), &lineage, flush, recover);
         self.agree_on_votes(plan, &view, &propose.departing);
         // Those that a majority leaves out have no quorum, also with the device.
-        let is_shared = leaves_out && !self.cfg.rules.evaluate(&self.votes.agreement, 0).eligible;
+        let is_shared =
+            leaves_out && !self.cfg.rules.is_eligible_without_device(&self.votes.agreement);
         self.votes.device.enter_view(view.id, event.is_same_ring(), is_shared);
         self.install_votes(now);
         self.ballots.pending.clear();
