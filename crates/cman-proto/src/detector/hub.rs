@@ -51,7 +51,7 @@ impl Engine {
     fn evict_silent(&mut self, now: Instant) {
         let silence_limit = self.detection.stall.silence_limit(now, &self.cfg.timing);
         let Some(hub) = self.hub_mut() else { return };
-        let Some(oldest) = hub.members.values().map(|member| member.silent_from).min() else {
+        let Some(oldest) = hub.members.values().map(|member| member.last_received).min() else {
             hub.check_at = Instant::FAR;
             return;
         };
@@ -61,9 +61,8 @@ impl Engine {
         }
         let limit = now.before(silence_limit * 3 / 4);
         let silence = |member: &HubMember| now.since(member.last_received);
-        let silent = hub.members.iter().filter(|(_, member)| member.silent_from < limit);
         let silent: Vec<(MemberId, Duration)> =
-            silent.map(|(&id, member)| (id, silence(member))).collect();
+            hub.silent_since(limit).map(|(&id, member)| (id, silence(member))).collect();
         let mut changes = MembershipChanges::default();
         for &(id, silence) in &silent {
             changes.add(id.node, MembershipReason::Silent, self.me().node, silence);
@@ -74,20 +73,16 @@ impl Engine {
     }
 
     /// A frame of a member arrived. If none arrived for a while, the fault may have been at this
-    /// node, so that time counts against no other node.
+    /// node, so the others get a moment to be received too.
     pub(crate) fn record_sign(&mut self, now: Instant, from: &MemberId) {
         let evidence = self.detection.stall.evidence_time(now);
         let timing = self.cfg.timing;
         let Some(hub) = self.hub_mut() else { return };
         let Some(member) = hub.members.get_mut(from) else { return };
         member.last_received = member.last_received.max(evidence);
-        member.silent_from = member.silent_from.max(evidence);
         let gap = now.since(core::mem::replace(&mut hub.last_received, now));
         if gap >= timing.late() {
             hub.deaf_for += gap;
-            for member in hub.members.values_mut() {
-                member.silent_from = (member.silent_from + gap).min(now);
-            }
             debug!("suspects no member for a moment: it received none for a while");
             self.detection.stall.pause_suspicion(now, &timing);
         }

@@ -125,7 +125,7 @@ impl Engine {
 
     /// Replies if that is due, requests relays, and acts for a coordinator that fell silent.
     pub(super) fn reply_or_act(&mut self, now: Instant) {
-        let timing = self.cfg.timing;
+        let (me, timing) = (self.me(), self.cfg.timing);
         let coordinator = self.coordinator().filter(|_| !self.sends_coordinator_heartbeats());
         let Some(coordinator) = coordinator else {
             self.tick_own_grant(now);
@@ -150,6 +150,7 @@ impl Engine {
                 }
                 heartbeats.monitor.next_relay_request = now + timing.heartbeat_interval;
                 heartbeats.monitor.relay_needed_at = now;
+                heartbeats.monitor.relay_requested_at.insert(me.node, now);
             }
             self.request_relay(coordinator);
         }
@@ -192,14 +193,16 @@ impl Engine {
     }
 
     /// The coordinator was silent for a token. The acting deputy proposes; the other members wait
-    /// for its proposal a little.
+    /// for its proposal a little, and as long as it gives them leases.
     fn on_coordinator_silent(&mut self, now: Instant, coordinator: MemberId, silent: Duration) {
         let timing = self.cfg.timing;
         if self.propose_as_acting_hub(now, silent) {
             return;
         }
         let limit = self.detection.stall.silence_limit(now, &timing) + timing.share(DEPUTY_TIMEOUT);
-        if silent < limit && self.other_deputy_acts(now, timing.share(DEPUTY_TIMEOUT)) {
+        // The deputy may have had contact by chance, and propose later.
+        let waits = silent < limit || self.is_quorate(now);
+        if waits && self.other_deputy_acts(now, timing.share(DEPUTY_TIMEOUT)) {
             return debug!("no contact since {silent:?}: waits for the proposal of the deputy");
         }
         self.notice(now, coordinator.node, Notice::CoordinatorLost(coordinator.node));
@@ -393,8 +396,8 @@ impl Engine {
         }
     }
 
-    /// The acting deputy stops to act when the coordinator is in contact again, or when a deputy of
-    /// a lower rank acts. R-152.
+    /// The acting deputy stops to act when all members have contact with the coordinator again, or
+    /// when a deputy of a lower rank acts. R-152.
     fn stop_acting(&mut self, now: Instant, from: MemberId, is_coordinator: bool) {
         let in_contact = self.cfg.timing.late();
         let is_senior = seniority(&from) < seniority(&self.me());
@@ -402,8 +405,11 @@ impl Engine {
         if !heartbeats.hub.as_ref().is_some_and(|hub| hub.acting) {
             return;
         }
-        let coordinator_is_back =
-            is_coordinator && now.since(heartbeats.monitor.contact) < in_contact;
+        // One echo may be chance, and the next deputy would begin too late for the others.
+        let monitor = &heartbeats.monitor;
+        let coordinator_is_back = is_coordinator
+            && now.since(monitor.contact) < in_contact
+            && monitor.lacking_contact(now.before(in_contact)).is_empty();
         if coordinator_is_back || (!is_coordinator && is_senior) {
             debug!("acts as hub no longer: node {} does", from.node);
             heartbeats.hub = None;

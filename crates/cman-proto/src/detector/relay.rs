@@ -71,11 +71,12 @@ impl Engine {
         if !self.is_heartbeat_view(request.view) || request.hub == self.me().node {
             return;
         }
-        let Some(heartbeats) = self.heartbeats() else { return };
         let limit = now.before(self.cfg.timing.late());
-        let monitor = &heartbeats.monitor;
         let coordinator = self.coordinator().filter(|id| id.node == request.hub);
+        let Some(heartbeats) = self.heartbeats_mut() else { return };
+        let monitor = &mut heartbeats.monitor;
         let in_contact = if coordinator.is_some() {
+            monitor.relay_requested_at.insert(from.node, now);
             let direct = monitor.last_direct >= limit && !monitor.reported_late && !monitor.relayed;
             monitor.contact >= limit && direct
         } else {

@@ -31,7 +31,6 @@ impl DetectionState {
         let Some(hub) = hub else { return };
         for member in hub.members.values_mut() {
             shift(&mut member.last_received);
-            shift(&mut member.silent_from);
             shift(&mut member.last_direct);
             member.unordered_since = None;
         }

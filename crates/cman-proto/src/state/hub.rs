@@ -35,8 +35,6 @@ pub(crate) type ReplyId = (u64, u8);
 pub(crate) struct HubMember {
     /// When its newest reply came, directly or through a relay. Shifted after an own stall.
     pub last_received: Instant,
-    /// From when its silence counts: as before, but also shifted after the hub received none.
-    pub silent_from: Instant,
     /// When its newest direct reply came.
     pub last_direct: Instant,
     /// The latest moment at which it certainly ran. Never shifted.
@@ -101,7 +99,6 @@ impl HubMember {
     const fn new(now: Instant) -> Self {
         Self {
             last_received: now,
-            silent_from: now,
             last_direct: now,
             evidence: None,
             newest_reply: None,

@@ -1,7 +1,7 @@
 //! The state of the coordinator and of its deputies, recorded by a member.
 
 use cman_quorum::lease::SendTimes;
-use cman_types::{Incarnation, Instant, MemberId, NodeId, View};
+use cman_types::{Incarnation, Instant, MemberId, NodeId, NodeSet, View};
 use cman_wire::frame::Heartbeat;
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -32,6 +32,8 @@ pub(crate) struct CoordinatorMonitor {
     pub relayed: bool,
     /// When this node last needed a relay.
     pub relay_needed_at: Instant,
+    /// When each member, this one included, last asked for a relay to the coordinator.
+    pub relay_requested_at: BTreeMap<NodeId, Instant>,
     /// How long after a heartbeat of the coordinator this node sends its reply.
     pub reply_delay: Duration,
     /// When the next reply is due.
@@ -75,11 +77,18 @@ impl CoordinatorMonitor {
             reported_late: false,
             relayed: false,
             relay_needed_at: Instant::ZERO,
+            relay_requested_at: BTreeMap::new(),
             reply_delay: Duration::ZERO,
             next_reply: now,
             next_relay_request: now,
             hubs: BTreeMap::new(),
         }
+    }
+
+    /// The members that have asked for a relay to the coordinator since then.
+    pub(crate) fn lacking_contact(&self, since: Instant) -> NodeSet {
+        let lately = self.relay_requested_at.iter().filter(|(_, at)| **at > since);
+        lately.map(|(&node, _)| node).collect()
     }
 
     /// Records a heartbeat of the coordinator. The echo of an own reply proves a two-way path for

@@ -113,7 +113,9 @@ impl Engine {
     /// smaller part along, or it coordinates and would not reach this node either. With quorum,
     /// this node answers only when that has changed: the proposal is repeated.
     fn would_leave_majority(&self, now: Instant, proposer: MemberId, propose: &Propose) -> bool {
-        let keeps_contact = self.has_contact(now) && !self.loses_its_relays(now, propose);
+        let keeps_contact = self.has_contact(now)
+            && !self.loses_its_relays(now, propose)
+            && !self.shares_the_fault(now, propose);
         let is_deaf = self.coordinator() == Some(proposer) && !keeps_contact;
         self.is_member(&proposer)
             && self.is_quorate(now)
@@ -128,6 +130,16 @@ impl Engine {
         let mut relays = self.detection.relay_routes.to(&propose.ballot.coordinator).peekable();
         let is_named = |relay| propose.members.iter().any(|member| member.id == relay);
         !is_direct && relays.peek().is_some() && !relays.any(is_named)
+    }
+
+    /// Whether the ballot leaves out a living member that lacks contact, as this node did lately.
+    /// Then the fault is the coordinator's, and it has received this node by chance.
+    fn shares_the_fault(&self, now: Instant, propose: &Propose) -> bool {
+        let Some(monitor) = self.heartbeats().map(|it| &it.monitor) else { return false };
+        let (timing, named) = (&self.cfg.timing, named_or_stopped(propose));
+        let living = monitor.lacking_contact(now.before(timing.share(50)));
+        monitor.lacking_contact(now.before(timing.token * 4)).contains(self.me().node)
+            && living.iter().any(|node| !named.contains(node))
     }
 
     /// Whether the coordinator has received this node lately.
@@ -152,8 +164,7 @@ impl Engine {
     /// fewer votes than the others, and no majority, also with the quorum device.
     fn takes_smaller_part(&self, propose: &Propose) -> bool {
         let Some(view) = &self.view else { return false };
-        let members = propose.members.iter().map(|member| &member.id);
-        let named: NodeSet = members.chain(&propose.stopped).map(|id| id.node).collect();
+        let named = named_or_stopped(propose);
         let taken: NodeSet = view.nodes().filter(|&node| named.contains(node)).collect();
         // The device may still decide for the ballot.
         let device = self.votes.device.possible_votes();
@@ -510,4 +521,10 @@ impl Engine {
             }
         }
     }
+}
+
+/// The nodes that a ballot does not leave behind.
+fn named_or_stopped(propose: &Propose) -> NodeSet {
+    let members = propose.members.iter().map(|member| &member.id);
+    members.chain(&propose.stopped).map(|id| id.node).collect()
 }

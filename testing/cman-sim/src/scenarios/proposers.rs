@@ -18,10 +18,10 @@ use crate::{
     schedules::between,
     triggers::{TriggerPoint, TriggeredFault},
     violation::Check,
-    world::{World, message_load::MessageLoad},
+    world::{World, message_load::MessageLoad, script::Loss},
 };
 
-const CASES: [(&str, &str, usize, PlainPlay); 14] = [
+const CASES: [(&str, &str, usize, PlainPlay); 15] = [
     //
     (
         "cut-off-while-proposing",
@@ -53,9 +53,16 @@ const CASES: [(&str, &str, usize, PlainPlay); 14] = [
     //
     (
         "proposer-of-a-small-part",
-        "the coordinator receives only two members: the one that has quorum does not follow it",
+        "the coordinator receives only two members: they do not follow it",
         7,
         small_part,
+    ),
+    //
+    (
+        "deputy-with-one-echo",
+        "the deputy has contact for a moment, and the others have none: it goes on, and they wait",
+        5,
+        one_echo,
     ),
     //
     (
@@ -230,23 +237,48 @@ pub(crate) fn receive_briefly(
     kept_quorum(world, &left)
 }
 
-/// The coordinator receives only one member, which receives only one more and relays that.
+/// Relays would carry the frames of the members whose paths a scenario cuts.
+fn lose_relayed_frames(world: &mut World) {
+    let loss = Loss { from: None, to: None, kind: Some("Relay".to_owned()), held: false };
+    world.script.get_or_insert_default().losses.push(loss);
+}
+
+/// The two members never lack contact, so nothing but their number tells them to stay.
 fn small_part(world: &mut World) -> Check {
     settle(world)?;
     let first = coordinator(world);
-    let [.., relayed, relay] = others(world, &[first, deputy(world)])[..] else { return Ok(()) };
-    let left = others(world, &[first, relay]);
-    for &host in &left {
+    let received: Vec<usize> = others(world, &[first, deputy(world)]).into_iter().take(2).collect();
+    let left = others(world, &[first]);
+    lose_relayed_frames(world);
+    for &host in left.iter().filter(|host| !received.contains(host)) {
         world.cut(&[(host, first)]);
-        if host != relayed {
-            world.cut(&[(host, relay)]);
-        }
     }
     // The deputy proposes later than the coordinator.
     world.run_for(token(world) * 8 / 10)?;
     world.stall(deputy(world), token(world) / 4);
     world.run_for(token(world) * 3)?;
     kept_quorum(world, &left)?;
+    world.script = None;
+    heal(world)
+}
+
+/// A change of the deputy would leave a gap in the leases of the members.
+fn one_echo(world: &mut World) -> Check {
+    settle(world)?;
+    let (first, second) = (coordinator(world), deputy(world));
+    let left = others(world, &[first]);
+    lose_relayed_frames(world);
+    world.cut(&world.paths_of(first, true, false));
+    world.run_for(token(world) * 6 / 10)?;
+    world.mend(&[(first, second)]);
+    world.run_for(token(world) / 10)?;
+    world.cut(&[(first, second)]);
+    wait_together(world, token(world) * 4, &left)?;
+    kept_quorum(world, &left)?;
+    let view = world.hosts[second].running.as_ref().and_then(|running| running.view.as_ref());
+    let proposed = view.is_some_and(|view| view.id.coordinator.node == world.hosts[second].node);
+    expect(world, proposed, "the deputy that began to act proposes the next view")?;
+    world.script = None;
     heal(world)
 }
 

@@ -45,7 +45,7 @@ pub struct Schedule {
 }
 
 /// All schedules.
-pub const ALL: [Schedule; 26] = [
+pub const ALL: [Schedule; 27] = [
     promises::FORGOTTEN,
     promises::CUT_OFF,
     removed::OLDER_BASIS,
@@ -60,6 +60,7 @@ pub const ALL: [Schedule; 26] = [
     undecided::PARTIAL_PLAN,
     proposers::NEARLY_DEAF,
     proposers::DEAF_TWICE,
+    proposers::LOSSY,
     proposers::UNFETCHED,
     non_members::TWIN,
     non_members::LATE_HELLO,

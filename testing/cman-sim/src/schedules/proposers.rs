@@ -22,13 +22,22 @@ pub(super) const NEARLY_DEAF: Schedule = Schedule {
     run: nearly_deaf,
 };
 
-/// the coordinator must not keep the member that it happened to receive, and evict another.
+/// the member that the coordinator happened to receive must not help to evict another.
 pub(super) const DEAF_TWICE: Schedule = Schedule {
     name: "deaf-twice",
     text: "a deaf coordinator receives one member for a moment, and later all: a majority stays",
     cluster: || Cluster::plain(3),
     coverage: CoveragePoint::NearlyDeaf,
     run: deaf_twice,
+};
+
+///
+pub(super) const LOSSY: Schedule = Schedule {
+    name: "lossy-coordinator",
+    text: "the coordinator loses most of its datagrams: the others keep quorum",
+    cluster: || Cluster::plain(7),
+    coverage: CoveragePoint::NearlyDeaf,
+    run: lossy_coordinator,
 };
 
 ///
@@ -85,6 +94,22 @@ fn deaf_twice(world: &mut World, prng: &mut Prng) -> Applicable {
         world.mend(&all);
         world.run_for(token(world) * 2)?;
     }
+    heal(world)?;
+    Ok(true)
+}
+
+fn lossy_coordinator(world: &mut World, prng: &mut Prng) -> Applicable {
+    if world.hosts.len() < 3 {
+        return Ok(false);
+    }
+    heal(world)?;
+    world.run_for(token(world) * 4)?;
+    // What it receives, what it sends, or both.
+    let direction = prng.below(3);
+    let lost = 700_000 + u32::try_from(prng.below(290_000)).unwrap_or(0);
+    let paths = world.paths_of(coordinator(world), direction != 0, direction != 1);
+    world.lose_for(token(world) * 4, paths, lost);
+    world.run_for(token(world) * 4)?;
     heal(world)?;
     Ok(true)
 }
