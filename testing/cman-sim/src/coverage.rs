@@ -91,6 +91,7 @@ places! {
     Undecided, 5, "views without a sleeper whose coordinator crashed";
     PartialPlans, 5, "changes of votes whose plan reached only some members";
     NearlyDeaf, 5, "deaf hubs that received members for a moment";
+    LossyMembers, 3, "members that lost most of their datagrams";
     Unfetched, 3, "joins while the messages of one member arrived nowhere";
     Twins, 20, "second nodes with the id of a member";
     LateHellos, 20, "joins whose hellos came later";

@@ -165,13 +165,13 @@ impl Engine {
             .collect()
     }
 
-    /// The members that may still wait for a ballot of another node, which this one has given up.
-    /// While the lease runs, a view without them would cost one of the two parts its quorum.
+    /// The members that may still wait for the view or ballot of another node, which this one has
+    /// given up. While the lease runs, a view without them would cost one part its quorum.
     fn waiting_members(&self, now: Instant) -> Vec<MemberId> {
         let (Some(view), Some(ballot)) = (&self.view, self.ballots.promised) else {
             return Vec::new();
         };
-        if ballot == view.id || ballot.coordinator == self.me() || !self.is_quorate(now) {
+        if ballot.coordinator == self.me() || !self.is_quorate(now) {
             return Vec::new();
         }
         let (admission, limit) = (&self.admission, now.before(self.hello_window()));
@@ -179,7 +179,8 @@ impl Engine {
         let may_wait = |id: &MemberId| {
             !sends_hellos(id.node) && !admission.data_path_failures.contains(now, id.node)
         };
-        view.ids().filter(|id| *id != self.me()).filter(may_wait).collect()
+        let lost = (ballot == view.id).then_some(view.id.coordinator);
+        view.ids().filter(|&id| id != self.me() && Some(id) != lost).filter(may_wait).collect()
     }
 
     /// Probes the nodes that this one would propose. R-119.

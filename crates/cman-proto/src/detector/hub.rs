@@ -82,7 +82,6 @@ impl Engine {
         member.last_received = member.last_received.max(evidence);
         let gap = now.since(core::mem::replace(&mut hub.last_received, now));
         if gap >= timing.late() {
-            hub.deaf_for += gap;
             debug!("suspects no member for a moment: it received none for a while");
             self.detection.stall.pause_suspicion(now, &timing);
         }
@@ -160,10 +159,6 @@ impl Engine {
         let limit = now.before(self.cfg.timing.share(50));
         let Some(hub) = self.hub().filter(|hub| hub.acting) else { return false };
         if now.since(hub.since) < self.cfg.timing.heartbeat_interval {
-            return true;
-        }
-        // The coordinator may work, and this node may have missed that.
-        if silent < self.cfg.timing.token + hub.deaf_for {
             return true;
         }
         let receives = now.since(hub.last_received) < self.cfg.timing.late();

@@ -150,7 +150,7 @@ impl Engine {
                 }
                 heartbeats.monitor.next_relay_request = now + timing.heartbeat_interval;
                 heartbeats.monitor.relay_needed_at = now;
-                heartbeats.monitor.relay_requested_at.insert(me.node, now);
+                heartbeats.monitor.troubled_at.insert(me.node, now);
             }
             self.request_relay(coordinator);
         }
@@ -193,16 +193,14 @@ impl Engine {
     }
 
     /// The coordinator was silent for a token. The acting deputy proposes; the other members wait
-    /// for its proposal a little, and as long as it gives them leases.
+    /// for its proposal a little.
     fn on_coordinator_silent(&mut self, now: Instant, coordinator: MemberId, silent: Duration) {
         let timing = self.cfg.timing;
         if self.propose_as_acting_hub(now, silent) {
             return;
         }
         let limit = self.detection.stall.silence_limit(now, &timing) + timing.share(DEPUTY_TIMEOUT);
-        // The deputy may have had contact by chance, and propose later.
-        let waits = silent < limit || self.is_quorate(now);
-        if waits && self.other_deputy_acts(now, timing.share(DEPUTY_TIMEOUT)) {
+        if silent < limit && self.other_deputy_acts(now, timing.share(DEPUTY_TIMEOUT)) {
             return debug!("no contact since {silent:?}: waits for the proposal of the deputy");
         }
         self.notice(now, coordinator.node, Notice::CoordinatorLost(coordinator.node));
@@ -363,6 +361,9 @@ impl Engine {
         let replied_at = hub.replied_at;
         if is_coordinator {
             monitor.record_heartbeat(me, evidence, via, heartbeat, echoed);
+            if monitor.relayed || evidence.since(monitor.last_direct) >= timing.late() {
+                monitor.troubled_at.insert(me.node, now);
+            }
         }
         // A lease that does not count now must not begin to count with the next view.
         if let Some(echoed) = echoed.filter(|_| self.votes.count.eligible) {
@@ -399,8 +400,8 @@ impl Engine {
     /// The acting deputy stops to act when all members have contact with the coordinator again, or
     /// when a deputy of a lower rank acts. R-152.
     fn stop_acting(&mut self, now: Instant, from: MemberId, is_coordinator: bool) {
-        let in_contact = self.cfg.timing.late();
-        let is_senior = seniority(&from) < seniority(&self.me());
+        let (me, in_contact) = (self.me(), self.cfg.timing.late());
+        let is_senior = seniority(&from) < seniority(&me);
         let Some(heartbeats) = self.heartbeats_mut() else { return };
         if !heartbeats.hub.as_ref().is_some_and(|hub| hub.acting) {
             return;
@@ -409,7 +410,7 @@ impl Engine {
         let monitor = &heartbeats.monitor;
         let coordinator_is_back = is_coordinator
             && now.since(monitor.contact) < in_contact
-            && monitor.lacking_contact(now.before(in_contact)).is_empty();
+            && monitor.troubled_since(now.before(in_contact)).all(|node| node == me.node);
         if coordinator_is_back || (!is_coordinator && is_senior) {
             debug!("acts as hub no longer: node {} does", from.node);
             heartbeats.hub = None;

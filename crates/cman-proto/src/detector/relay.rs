@@ -76,7 +76,7 @@ impl Engine {
         let Some(heartbeats) = self.heartbeats_mut() else { return };
         let monitor = &mut heartbeats.monitor;
         let in_contact = if coordinator.is_some() {
-            monitor.relay_requested_at.insert(from.node, now);
+            monitor.troubled_at.insert(from.node, now);
             let direct = monitor.last_direct >= limit && !monitor.reported_late && !monitor.relayed;
             monitor.contact >= limit && direct
         } else {

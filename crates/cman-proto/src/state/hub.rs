@@ -19,8 +19,6 @@ pub(crate) struct Hub {
     pub hellos: u32,
     /// When the newest frame of any member arrived.
     pub last_received: Instant,
-    /// For how long it received no member, in gaps that have ended.
-    pub deaf_for: Duration,
     /// All other members. For an acting hub without the coordinator.
     pub members: BTreeMap<MemberId, HubMember>,
 }
@@ -72,7 +70,6 @@ impl Hub {
             next_hello: if acting { Instant::FAR } else { now },
             hellos: 0,
             last_received: now,
-            deaf_for: Duration::ZERO,
             members,
         }
     }

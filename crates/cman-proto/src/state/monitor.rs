@@ -1,7 +1,7 @@
 //! The state of the coordinator and of its deputies, recorded by a member.
 
 use cman_quorum::lease::SendTimes;
-use cman_types::{Incarnation, Instant, MemberId, NodeId, NodeSet, View};
+use cman_types::{Incarnation, Instant, MemberId, NodeId, View};
 use cman_wire::frame::Heartbeat;
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -32,8 +32,8 @@ pub(crate) struct CoordinatorMonitor {
     pub relayed: bool,
     /// When this node last needed a relay.
     pub relay_needed_at: Instant,
-    /// When each member, this one included, last asked for a relay to the coordinator.
-    pub relay_requested_at: BTreeMap<NodeId, Instant>,
+    /// When each member last asked for a relay to the coordinator, or this one depended on one.
+    pub troubled_at: BTreeMap<NodeId, Instant>,
     /// How long after a heartbeat of the coordinator this node sends its reply.
     pub reply_delay: Duration,
     /// When the next reply is due.
@@ -77,7 +77,7 @@ impl CoordinatorMonitor {
             reported_late: false,
             relayed: false,
             relay_needed_at: Instant::ZERO,
-            relay_requested_at: BTreeMap::new(),
+            troubled_at: BTreeMap::new(),
             reply_delay: Duration::ZERO,
             next_reply: now,
             next_relay_request: now,
@@ -85,10 +85,9 @@ impl CoordinatorMonitor {
         }
     }
 
-    /// The members that have asked for a relay to the coordinator since then.
-    pub(crate) fn lacking_contact(&self, since: Instant) -> NodeSet {
-        let lately = self.relay_requested_at.iter().filter(|(_, at)| **at > since);
-        lately.map(|(&node, _)| node).collect()
+    /// The members that had trouble with the coordinator since then.
+    pub(crate) fn troubled_since(&self, since: Instant) -> impl Iterator<Item = NodeId> {
+        self.troubled_at.iter().filter(move |(_, at)| **at > since).map(|(&node, _)| node)
     }
 
     /// Records a heartbeat of the coordinator. The echo of an own reply proves a two-way path for

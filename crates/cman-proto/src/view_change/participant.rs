@@ -110,36 +110,34 @@ impl Engine {
     }
 
     /// Whether a member proposes a view without others that it may just not receive: it takes the
-    /// smaller part along, or it coordinates and would not reach this node either. With quorum,
-    /// this node answers only when that has changed: the proposal is repeated.
+    /// smaller part along, or what this node observes shows that the fault is the proposer's. With
+    /// quorum, this node answers only when that has changed: the proposal is repeated.
     fn would_leave_majority(&self, now: Instant, proposer: MemberId, propose: &Propose) -> bool {
-        let keeps_contact = self.has_contact(now)
-            && !self.loses_its_relays(now, propose)
-            && !self.shares_the_fault(now, propose);
-        let is_deaf = self.coordinator() == Some(proposer) && !keeps_contact;
         self.is_member(&proposer)
             && self.is_quorate(now)
             && !self.has_quorum_elsewhere(now, &proposer)
-            && (is_deaf || self.takes_smaller_part(propose))
+            && (self.is_at_fault(now, proposer, propose) || self.takes_smaller_part(propose))
     }
 
-    /// Whether this node needs relays to the proposer, and the ballot leaves out all that it uses.
-    fn loses_its_relays(&self, now: Instant, propose: &Propose) -> bool {
-        let Some(monitor) = self.heartbeats().map(|it| &it.monitor) else { return false };
-        let is_direct = !monitor.relayed && now.since(monitor.last_direct) < self.cfg.timing.late();
-        let mut relays = self.detection.relay_routes.to(&propose.ballot.coordinator).peekable();
-        let is_named = |relay| propose.members.iter().any(|member| member.id == relay);
-        !is_direct && relays.peek().is_some() && !relays.any(is_named)
-    }
-
-    /// Whether the ballot leaves out a living member that lacks contact, as this node did lately.
-    /// Then the fault is the coordinator's, and it has received this node by chance.
-    fn shares_the_fault(&self, now: Instant, propose: &Propose) -> bool {
-        let Some(monitor) = self.heartbeats().map(|it| &it.monitor) else { return false };
-        let (timing, named) = (&self.cfg.timing, named_or_stopped(propose));
-        let living = monitor.lacking_contact(now.before(timing.share(50)));
-        monitor.lacking_contact(now.before(timing.token * 4)).contains(self.me().node)
-            && living.iter().any(|node| !named.contains(node))
+    /// If the coordinator and a member leave each other out, each may be the one that loses
+    /// datagrams. The coordinator is if most members have trouble with it.
+    fn is_at_fault(&self, now: Instant, proposer: MemberId, propose: &Propose) -> bool {
+        let (Some(view), Some(heartbeats)) = (&self.view, self.heartbeats()) else {
+            return self.coordinator() == Some(proposer);
+        };
+        let (monitor, timing) = (&heartbeats.monitor, &self.cfg.timing);
+        let named = named_or_stopped(propose);
+        let troubled = monitor.troubled_since(now.before(timing.token)).count();
+        let is_common = troubled * 2 >= view.members.len();
+        if proposer == view.id.coordinator {
+            let mut living = monitor.troubled_since(now.before(timing.share(50)));
+            !self.has_contact(now) || is_common && living.any(|node| !named.contains(node))
+        } else {
+            !matches!(self.phase, Phase::Candidate(_))
+                && !named.contains(view.id.coordinator.node)
+                && self.has_contact(now)
+                && !is_common
+        }
     }
 
     /// Whether the coordinator has received this node lately.

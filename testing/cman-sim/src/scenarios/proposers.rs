@@ -21,7 +21,7 @@ use crate::{
     world::{World, message_load::MessageLoad, script::Loss},
 };
 
-const CASES: [(&str, &str, usize, PlainPlay); 15] = [
+const CASES: [(&str, &str, usize, PlainPlay); 18] = [
     //
     (
         "cut-off-while-proposing",
@@ -53,14 +53,28 @@ const CASES: [(&str, &str, usize, PlainPlay); 15] = [
     //
     (
         "proposer-of-a-small-part",
-        "the coordinator receives only two members: they do not follow it",
-        7,
+        "the coordinator receives only two answers: these members do not follow it",
+        9,
         small_part,
     ),
-    //
+    //
+    (
+        "cut-off-after-an-outage",
+        "all lacked contact a moment ago, and now only one does: the other follows the coordinator",
+        3,
+        cut_off_after_outage,
+    ),
+    //
+    (
+        "deputy-begins-late",
+        "the deputy dies just before it would propose: the next one waits for answers first",
+        7,
+        late_deputy,
+    ),
+    //
     (
         "deputy-with-one-echo",
-        "the deputy has contact for a moment, and the others have none: it goes on, and they wait",
+        "the deputy has contact for a moment, and the others have none: it goes on acting",
         5,
         one_echo,
     ),
@@ -69,7 +83,14 @@ const CASES: [(&str, &str, usize, PlainPlay); 15] = [
         "proposer-without-messages",
         "the coordinator gives up because its messages are lost: it takes no members along",
         8,
-        without_messages,
+        |world| without_messages(world, 0),
+    ),
+    //
+    (
+        "proposer-without-hellos",
+        "the coordinator gives up, and some members do not learn that: the others take them along",
+        8,
+        |world| without_messages(world, 3),
     ),
     (
         "nearly-deaf-proposer",
@@ -237,26 +258,54 @@ pub(crate) fn receive_briefly(
     kept_quorum(world, &left)
 }
 
-/// Relays would carry the frames of the members whose paths a scenario cuts.
-fn lose_relayed_frames(world: &mut World) {
-    let loss = Loss { from: None, to: None, kind: Some("Relay".to_owned()), held: false };
+/// Frames of this kind are lost on one path, or on all, until the script of the world is removed.
+fn lose_frames(world: &mut World, kind: &str, path: Option<(usize, usize)>) {
+    let (from, to) = path.unzip();
+    let loss = Loss { from, to, kind: Some(kind.to_owned()), held: false };
     world.script.get_or_insert_default().losses.push(loss);
 }
 
-/// The two members never lack contact, so nothing but their number tells them to stay.
+/// No member lacks contact at first, so nothing but their number tells the two to stay.
 fn small_part(world: &mut World) -> Check {
     settle(world)?;
-    let first = coordinator(world);
-    let received: Vec<usize> = others(world, &[first, deputy(world)]).into_iter().take(2).collect();
-    let left = others(world, &[first]);
-    lose_relayed_frames(world);
-    for &host in left.iter().filter(|host| !received.contains(host)) {
-        world.cut(&[(host, first)]);
+    let (first, leaving) = (coordinator(world), member(world));
+    let left = others(world, &[first, leaving]);
+    lose_frames(world, "Relay", None);
+    for &host in left.iter().skip(2) {
+        lose_frames(world, "FlushReply", Some((host, first)));
     }
-    // The deputy proposes later than the coordinator.
+    leave(world, leaving)?;
+    world.run_for(token(world) * 5)?;
+    kept_quorum(world, &left)?;
+    world.script = None;
+    heal(world)
+}
+
+/// The next deputy begins to act when the coordinator has been silent for a token already.
+fn late_deputy(world: &mut World) -> Check {
+    settle(world)?;
+    let (first, second) = (coordinator(world), deputy(world));
+    let left = others(world, &[first, second]);
+    world.installed.clear();
+    world.crash(first);
     world.run_for(token(world) * 8 / 10)?;
-    world.stall(deputy(world), token(world) / 4);
-    world.run_for(token(world) * 3)?;
+    world.crash(second);
+    wait_together(world, token(world) * 4, &left)?;
+    few_views(world, 1)?;
+    heal(world)
+}
+
+/// The trouble of the third node is over, and says nothing about the coordinator any more.
+fn cut_off_after_outage(world: &mut World) -> Check {
+    settle(world)?;
+    let (first, lost) = (coordinator(world), member(world));
+    let left = others(world, &[lost]);
+    world.cut_for(token(world) * 4 / 10, world.paths_of(first, true, true));
+    world.run_for(token(world))?;
+    world.lost_quorum.clear();
+    lose_frames(world, "Relay", None);
+    world.cut(&between(&[first], &[lost]));
+    wait_together(world, token(world) * 4, &left)?;
     kept_quorum(world, &left)?;
     world.script = None;
     heal(world)
@@ -267,15 +316,15 @@ fn one_echo(world: &mut World) -> Check {
     settle(world)?;
     let (first, second) = (coordinator(world), deputy(world));
     let left = others(world, &[first]);
-    lose_relayed_frames(world);
+    lose_frames(world, "Relay", None);
     world.cut(&world.paths_of(first, true, false));
-    world.run_for(token(world) * 6 / 10)?;
+    world.run_for(token(world) * 35 / 100)?;
     world.mend(&[(first, second)]);
     world.run_for(token(world) / 10)?;
     world.cut(&[(first, second)]);
     wait_together(world, token(world) * 4, &left)?;
     kept_quorum(world, &left)?;
-    let view = world.hosts[second].running.as_ref().and_then(|running| running.view.as_ref());
+    let view = world.hosts[second].view();
     let proposed = view.is_some_and(|view| view.id.coordinator.node == world.hosts[second].node);
     expect(world, proposed, "the deputy that began to act proposes the next view")?;
     world.script = None;
@@ -283,7 +332,8 @@ fn one_echo(world: &mut World) -> Check {
 }
 
 /// Half of the members lag behind. The coordinator is not needed for quorum, and they are.
-fn without_messages(world: &mut World) -> Check {
+/// `unaware`: how many members receive no hellos of the coordinator.
+fn without_messages(world: &mut World, unaware: usize) -> Check {
     for _ in 0..2 {
         heal(world)?;
         world.run_for(REJOIN_DELAY_MAX)?;
@@ -292,6 +342,9 @@ fn without_messages(world: &mut World) -> Check {
         let lagging = &left[3..];
         for (from, to) in between(&others(world, lagging), lagging) {
             world.network.set_size_limit(from, to, Some(900));
+        }
+        for &host in &left[..unaware] {
+            lose_frames(world, "Hello", Some((first, host)));
         }
         world.lost_quorum.clear();
         world.set_load(Some(MessageLoad { gap, small: 1200, ..MessageLoad::plain() }));
@@ -303,6 +356,7 @@ fn without_messages(world: &mut World) -> Check {
         world.heal();
         world.run_for(token(world) * 2)?;
         kept_quorum(world, &left)?;
+        world.script = None;
         world.set_load(None);
     }
     heal(world)

@@ -7,7 +7,7 @@ use crate::{
     cluster::Cluster,
     coverage::CoveragePoint,
     scenarios::{
-        helpers::{coordinator, deputy, heal, token},
+        helpers::{coordinator, deputy, heal, kept_quorum, member, others, token},
         proposers::{join_without_messages_of, receive_briefly},
     },
     world::World,
@@ -31,13 +31,13 @@ pub(super) const DEAF_TWICE: Schedule = Schedule {
     run: deaf_twice,
 };
 
-///
+///
 pub(super) const LOSSY: Schedule = Schedule {
-    name: "lossy-coordinator",
-    text: "the coordinator loses most of its datagrams: the others keep quorum",
+    name: "lossy-member",
+    text: "one member, often the coordinator, loses most datagrams: the others keep quorum",
     cluster: || Cluster::plain(7),
-    coverage: CoveragePoint::NearlyDeaf,
-    run: lossy_coordinator,
+    coverage: CoveragePoint::LossyMembers,
+    run: lossy_member,
 };
 
 ///
@@ -98,18 +98,32 @@ fn deaf_twice(world: &mut World, prng: &mut Prng) -> Applicable {
     Ok(true)
 }
 
-fn lossy_coordinator(world: &mut World, prng: &mut Prng) -> Applicable {
+fn lossy_member(world: &mut World, prng: &mut Prng) -> Applicable {
     if world.hosts.len() < 3 {
         return Ok(false);
     }
     heal(world)?;
     world.run_for(token(world) * 4)?;
-    // What it receives, what it sends, or both.
-    let direction = prng.below(3);
-    let lost = 700_000 + u32::try_from(prng.below(290_000)).unwrap_or(0);
-    let paths = world.paths_of(coordinator(world), direction != 0, direction != 1);
-    world.lose_for(token(world) * 4, paths, lost);
+    let bad = match prng.below(4) {
+        0 => deputy(world),
+        1 => member(world),
+        _ => coordinator(world),
+    };
+    world.lost_quorum.clear();
+    let directions: &[bool] = match prng.below(3) {
+        0 => &[true],
+        1 => &[false],
+        _ => &[true, false],
+    };
+    for &out in directions {
+        let lost = 700_000 + u32::try_from(prng.below(290_000)).unwrap_or(0);
+        world.lose_for(token(world) * 4, world.paths_of(bad, out, !out), lost);
+    }
     world.run_for(token(world) * 4)?;
+    // The invariant would allow the eviction of one more member in such a cluster.
+    if spares_two(world) {
+        kept_quorum(world, &others(world, &[bad]))?;
+    }
     heal(world)?;
     Ok(true)
 }
