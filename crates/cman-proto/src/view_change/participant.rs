@@ -4,8 +4,8 @@ use cman_types::{Instant, MemberId, NodeId, NodeSet, ViewId};
 use cman_wire::{
     Frame,
     frame::{
-        FlushReply, HelloKind, Install, InstallPending, Nack, NackReason, Plan, Propose,
-        RecoveryPlan, RecoveryStatus,
+        FlushReply, HelloKind, Install, InstallPending, MembershipReason, Nack, NackReason, Plan,
+        Propose, RecoveryPlan, RecoveryStatus,
     },
 };
 use core::time::Duration;
@@ -130,7 +130,10 @@ impl Engine {
         let troubled = monitor.troubled_since(now.before(timing.token)).count();
         let is_common = troubled * 2 >= view.members.len();
         if proposer == view.id.coordinator {
-            let mut living = monitor.troubled_since(now.before(timing.share(50)));
+            let lagging =
+                propose.changes.iter().filter(|it| it.reason == MembershipReason::Lagging);
+            let asking = monitor.troubled_since(now.before(timing.share(50)));
+            let mut living = asking.chain(lagging.map(|change| change.node));
             !self.has_contact(now) || is_common && living.any(|node| !named.contains(node))
         } else {
             !matches!(self.phase, Phase::Candidate(_))

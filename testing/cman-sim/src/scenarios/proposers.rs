@@ -21,7 +21,7 @@ use crate::{
     world::{World, message_load::MessageLoad, script::Loss},
 };
 
-const CASES: [(&str, &str, usize, PlainPlay); 18] = [
+const CASES: [(&str, &str, usize, PlainPlay); 19] = [
     //
     (
         "cut-off-while-proposing",
@@ -63,6 +63,13 @@ const CASES: [(&str, &str, usize, PlainPlay); 18] = [
         "all lacked contact a moment ago, and now only one does: the other follows the coordinator",
         3,
         cut_off_after_outage,
+    ),
+    //
+    (
+        "proposer-blames-a-laggard",
+        "half of the members have trouble with a coordinator that evicts a third: that one stays",
+        4,
+        blames_a_laggard,
     ),
     //
     (
@@ -278,6 +285,23 @@ fn small_part(world: &mut World) -> Check {
     world.run_for(token(world) * 5)?;
     kept_quorum(world, &left)?;
     world.script = None;
+    heal(world)
+}
+
+/// The member that seems to lag has contact, so it asks for no relay.
+fn blames_a_laggard(world: &mut World) -> Check {
+    settle(world)?;
+    let (first, laggard, span) = (coordinator(world), member(world), token(world));
+    let troubled = others(world, &[first, laggard]);
+    world.set_load(Some(MessageLoad { gap: span / 20, ..MessageLoad::plain() }));
+    lose_frames(world, "Relay", None);
+    lose_frames(world, "Ack", Some((laggard, first)));
+    world.run_for(span * 12 / 10)?;
+    world.cut_for(span * 4 / 10, troubled.iter().map(|&host| (host, first)).collect());
+    world.run_for(span * 4)?;
+    kept_quorum(world, &others(world, &[first]))?;
+    world.script = None;
+    world.set_load(None);
     heal(world)
 }
 
