@@ -120,7 +120,7 @@ impl Engine {
     }
 
     /// If the coordinator and a member leave each other out, each may be the one that loses
-    /// datagrams. The coordinator is if most members have trouble with it.
+    /// datagrams. The coordinator is if half of the members have trouble with it.
     fn is_at_fault(&self, now: Instant, proposer: MemberId, propose: &Propose) -> bool {
         let (Some(view), Some(heartbeats)) = (&self.view, self.heartbeats()) else {
             return self.coordinator() == Some(proposer);
