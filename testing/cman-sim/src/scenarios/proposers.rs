@@ -21,7 +21,7 @@ use crate::{
     world::{World, message_load::MessageLoad, script::Loss},
 };
 
-const CASES: [(&str, &str, usize, PlainPlay); 19] = [
+const CASES: [(&str, &str, usize, PlainPlay); 20] = [
     //
     (
         "cut-off-while-proposing",
@@ -70,6 +70,13 @@ const CASES: [(&str, &str, usize, PlainPlay); 19] = [
         "half of the members have trouble with a coordinator that evicts a third: that one stays",
         4,
         blames_a_laggard,
+    ),
+    //
+    (
+        "two-hubs-and-restarted-voters",
+        "two deputies are apart, and their voters restart: one view with these continues no lease",
+        7,
+        restarted_voters,
     ),
     //
     (
@@ -302,6 +309,27 @@ fn blames_a_laggard(world: &mut World) -> Check {
     kept_quorum(world, &others(world, &[first]))?;
     world.script = None;
     world.set_load(None);
+    heal(world)
+}
+
+/// The coordinator dies in a ballot, so the two deputies act for longer than a token.
+fn restarted_voters(world: &mut World) -> Check {
+    settle(world)?;
+    let (first, second, leaving) = (coordinator(world), deputy(world), member(world));
+    let mut voters = others(world, &[first, second, leaving]);
+    let Some(rival) = voters.pop() else { return Ok(()) };
+    lose_frames(world, "RecoveryPlan", None);
+    leave(world, leaving)?;
+    world.run_for(token(world) / 50)?;
+    world.crash_together(&[first, leaving]);
+    world.script = None;
+    lose_frames(world, "Relay", None);
+    world.cut(&between(&[second], &[rival]));
+    world.run_for(token(world) * 14 / 10)?;
+    world.crash_together(&voters);
+    voters.iter().for_each(|&voter| world.start(voter));
+    world.run_for(token(world) * 3)?;
+    world.script = None;
     heal(world)
 }
 
