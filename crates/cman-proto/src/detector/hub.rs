@@ -55,6 +55,7 @@ impl Engine {
             hub.check_at = Instant::FAR;
             return;
         };
+        let oldest = oldest.max(hub.receives_since);
         if oldest + silence_limit > now {
             hub.check_at = oldest + silence_limit;
             return;
@@ -73,15 +74,16 @@ impl Engine {
     }
 
     /// A frame of a member arrived. If none arrived for a while, the fault may have been at this
-    /// node, so the others get a moment to be received too.
+    /// node, so the silence of the others counts anew.
     pub(crate) fn record_sign(&mut self, now: Instant, from: &MemberId) {
         let evidence = self.detection.stall.evidence_time(now);
         let timing = self.cfg.timing;
         let Some(hub) = self.hub_mut() else { return };
         let Some(member) = hub.members.get_mut(from) else { return };
         member.last_received = member.last_received.max(evidence);
-        let gap = now.since(core::mem::replace(&mut hub.last_received, now));
-        if gap >= timing.late() {
+        let before = core::mem::replace(&mut hub.last_received, now);
+        if now.since(before) >= timing.late() {
+            hub.receives_since = now;
             debug!("suspects no member for a moment: it received none for a while");
             self.detection.stall.pause_suspicion(now, &timing);
         }

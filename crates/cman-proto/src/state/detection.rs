@@ -35,6 +35,7 @@ impl DetectionState {
             member.unordered_since = None;
         }
         shift(&mut hub.last_received);
+        shift(&mut hub.receives_since);
         hub.check_at = now;
     }
 }

@@ -19,6 +19,8 @@ pub(crate) struct Hub {
     pub hellos: u32,
     /// When the newest frame of any member arrived.
     pub last_received: Instant,
+    /// The end of the last gap in which it received no member.
+    pub receives_since: Instant,
     /// All other members. For an acting hub without the coordinator.
     pub members: BTreeMap<MemberId, HubMember>,
 }
@@ -70,6 +72,7 @@ impl Hub {
             next_hello: if acting { Instant::FAR } else { now },
             hellos: 0,
             last_received: now,
+            receives_since: now,
             members,
         }
     }

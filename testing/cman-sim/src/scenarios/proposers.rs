@@ -21,7 +21,7 @@ use crate::{
     world::{World, message_load::MessageLoad, script::Loss},
 };
 
-const CASES: [(&str, &str, usize, PlainPlay); 20] = [
+const CASES: [(&str, &str, usize, PlainPlay); 21] = [
     //
     (
         "cut-off-while-proposing",
@@ -77,6 +77,13 @@ const CASES: [(&str, &str, usize, PlainPlay); 20] = [
         "two deputies are apart, and their voters restart: one view with these continues no lease",
         7,
         restarted_voters,
+    ),
+    //
+    (
+        "proposer-after-a-gap",
+        "a coordinator that is cut off receives two members once: it does not propose them",
+        4,
+        after_a_gap,
     ),
     //
     (
@@ -329,6 +336,25 @@ fn restarted_voters(world: &mut World) -> Check {
     world.crash_together(&voters);
     voters.iter().for_each(|&voter| world.start(voter));
     world.run_for(token(world) * 3)?;
+    world.script = None;
+    heal(world)
+}
+
+/// The proposal would wait in the network, and evict a healthy member when that heals.
+fn after_a_gap(world: &mut World) -> Check {
+    settle(world)?;
+    let (first, unheard, span) = (coordinator(world), member(world), token(world));
+    let heard = others(world, &[first, unheard]).into_iter().map(|host| (host, first));
+    let heard: Vec<(usize, usize)> = heard.collect();
+    lose_frames(world, "Relay", None);
+    world.cut(&world.paths_of(first, true, true));
+    world.run_for(span * 6 / 10)?;
+    world.mend(&heard);
+    world.run_for(span / 8)?;
+    world.cut(&heard);
+    world.run_for(span / 2)?;
+    let waits = world.hosts[first].running.as_ref().is_some_and(|it| it.node.is_working());
+    expect(world, waits, "the coordinator proposes nothing yet")?;
     world.script = None;
     heal(world)
 }
