@@ -80,6 +80,7 @@ places! {
     Garbage, 1_000, "datagrams of garbage";
     Dropped, 1, "datagrams dropped by a full socket buffer";
     ForgottenPromises, 10, "voters that changed sides within a lease";
+    RivalDeputies, 3, "voters of two deputies that restarted";
     CutOffAtOnce, 20, "members cut off at the moment of a proposal";
     OlderBasis, 3, "restarted voters among those with an older basis";
     ReturnsInHalves, 1, "removed nodes back in two halves";

@@ -71,6 +71,26 @@ impl Engine {
         self.left_out(propose).filter(|id| !released.contains(id)).collect()
     }
 
+    /// How long excluded members may have a lease by promises that nobody remembers:
+    /// those of a former incarnation of this node, or of a newcomer.
+    pub(super) fn unknown_promise_left(&self, now: Instant, propose: &Propose) -> Duration {
+        // Otherwise the next view has no quorum before the newcomers grant, and they wait.
+        let counts_early = self.is_quorate(now) || self.votes.device.possible_votes() > 0;
+        if counts_early && self.leaves_out_members(propose) && self.needs_newcomers(propose) {
+            self.cfg.timing.lease
+        } else {
+            self.votes.lease.unknown_promise_left(now)
+        }
+    }
+
+    /// Whether a ballot has members that are not in this node's view, and is no majority without
+    /// them. So the voters of an excluded hub may all have restarted.
+    fn needs_newcomers(&self, propose: &Propose) -> bool {
+        let members = propose.members.iter().map(|member| member.id);
+        let known: NodeSet = members.filter(|id| self.is_member(id)).map(|id| id.node).collect();
+        known.len() < propose.members.len() && !self.votes.count.is_majority(&known, 0)
+    }
+
     /// Asks them to give up their leases.
     pub(crate) fn ask_to_release(&mut self, ballot: ViewId, holders: &[MemberId]) {
         let Some((propose, ..)) = self.proposing(ballot) else { return };

@@ -31,9 +31,6 @@ impl Engine {
         let view = View { id: propose.ballot, members };
         self.assert_installable(&view, old.as_ref());
         let lineage = self.lineage(plan, &view, old.as_ref());
-        if leaves_out && self.needs_newcomers(&view, &lineage) {
-            self.votes.lease.drop_lease();
-        }
         if let Some(id) = propose.configuration {
             self.install_config(id);
         }
@@ -62,13 +59,6 @@ impl Engine {
         self.emit(Event::View(Box::new(event)));
         self.open_stream(now);
         self.leave_if_removed(now, &plan.vote_state);
-    }
-
-    /// Whether the members from this node's last view are a majority only with others. One of those
-    /// may have restarted, and then does not know to which excluded hub it has promised.
-    fn needs_newcomers(&self, view: &View, lineage: &[MemberId]) -> bool {
-        let stayed = lineage.iter().map(|id| id.node).collect();
-        lineage.len() < view.members.len() && !self.votes.count.is_majority(&stayed, 0)
     }
 
     fn assert_installable(&self, view: &View, old: Option<&View>) {

@@ -239,7 +239,7 @@ impl Engine {
         let lost = |id: &MemberId| !propose.stopped.contains(id) && !named.contains(id.node);
         let known = self.votes.lease.promises_left(now).map(|(hub, left)| (hub.node, left));
         let mut promises: BTreeMap<NodeId, Duration> = known.collect();
-        let unknown = self.votes.lease.unknown_promise_left(now);
+        let unknown = self.unknown_promise_left(now, propose);
         if !unknown.is_zero() {
             // Any node outside of the ballot may have a lease.
             let outside = self.view.iter().flat_map(|view| view.nodes());

@@ -60,10 +60,10 @@ impl MemberLease {
     }
 
     /// How long any member may still have a lease that a former incarnation of this node helped to
-    /// give. Zero outside of a view with all nodes, because this node grants nothing then.
+    /// give.
     #[must_use]
     pub fn unknown_promise_left(&self, now: Instant) -> Duration {
-        if self.all_here { self.wait_until.since(now) } else { Duration::ZERO }
+        self.wait_until.since(now)
     }
 
     /// Gives up the lease, because the node leaves or was evicted.

@@ -94,6 +94,7 @@ fn a_node_with_an_unknown_past_grants_only_in_a_view_of_all_nodes() {
     let mut lease = MemberLease::new(at(1000));
     lease.enter_view(at(0), true, false);
     assert!(!lease.may_grant(at(0)) && lease.may_grant(at(1000)));
+    assert_eq!(lease.unknown_promise_left(at(0)), ms(1000), "leases outlast the install");
     lease.enter_view(at(10), true, true);
     assert!(lease.may_grant(at(10)), "no other node can have a lease");
     assert_eq!(lease.unknown_promise_left(at(10)), ms(990), "one of them, that leaves, can");

@@ -11,7 +11,7 @@ use crate::{
     permanent_faults::form,
     random_run::{become_whole, is_whole, liveness_bound},
     violation::{Check, Violation},
-    world::World,
+    world::{World, script::Loss},
 };
 
 /// Checks something; the scenario fails with this sentence if it does not hold.
@@ -62,6 +62,13 @@ pub(crate) fn member(world: &World) -> usize {
 /// The next in line.
 pub(crate) fn deputy(world: &World) -> usize {
     faults::deputy(world).unwrap_or(0)
+}
+
+/// Frames of this kind are lost on one path, or on all, until the script of the world is removed.
+pub(crate) fn lose_frames(world: &mut World, kind: &str, path: Option<(usize, usize)>) {
+    let (from, to) = path.unzip();
+    let loss = Loss { from, to, kind: Some(kind.to_owned()), held: false };
+    world.script.get_or_insert_default().losses.push(loss);
 }
 
 /// The node of this host begins to leave.

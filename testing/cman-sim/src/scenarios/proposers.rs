@@ -7,8 +7,8 @@ use std::rc::Rc;
 use super::{
     PlainPlay, Scenario,
     helpers::{
-        coordinator, deputy, expect, few_views, heal, kept_quorum, leave, member, others, propose,
-        settle, token, until, wait_together,
+        coordinator, deputy, expect, few_views, heal, kept_quorum, leave, lose_frames, member,
+        others, propose, settle, token, until, wait_together,
     },
 };
 use crate::{
@@ -18,10 +18,10 @@ use crate::{
     schedules::between,
     triggers::{TriggerPoint, TriggeredFault},
     violation::Check,
-    world::{World, message_load::MessageLoad, script::Loss},
+    world::{World, message_load::MessageLoad},
 };
 
-const CASES: [(&str, &str, usize, PlainPlay); 21] = [
+const CASES: [(&str, &str, usize, PlainPlay); 20] = [
     //
     (
         "cut-off-while-proposing",
@@ -70,13 +70,6 @@ const CASES: [(&str, &str, usize, PlainPlay); 21] = [
         "half of the members have trouble with a coordinator that evicts a third: that one stays",
         4,
         blames_a_laggard,
-    ),
-    //
-    (
-        "two-hubs-and-restarted-voters",
-        "two deputies are apart, and their voters restart: one view with these continues no lease",
-        7,
-        restarted_voters,
     ),
     //
     (
@@ -279,13 +272,6 @@ pub(crate) fn receive_briefly(
     kept_quorum(world, &left)
 }
 
-/// Frames of this kind are lost on one path, or on all, until the script of the world is removed.
-fn lose_frames(world: &mut World, kind: &str, path: Option<(usize, usize)>) {
-    let (from, to) = path.unzip();
-    let loss = Loss { from, to, kind: Some(kind.to_owned()), held: false };
-    world.script.get_or_insert_default().losses.push(loss);
-}
-
 /// No member lacks contact at first, so nothing but their number tells the two to stay.
 fn small_part(world: &mut World) -> Check {
     settle(world)?;
@@ -316,27 +302,6 @@ fn blames_a_laggard(world: &mut World) -> Check {
     kept_quorum(world, &others(world, &[first]))?;
     world.script = None;
     world.set_load(None);
-    heal(world)
-}
-
-/// The coordinator dies in a ballot, so the two deputies act for longer than a token.
-fn restarted_voters(world: &mut World) -> Check {
-    settle(world)?;
-    let (first, second, leaving) = (coordinator(world), deputy(world), member(world));
-    let mut voters = others(world, &[first, second, leaving]);
-    let Some(rival) = voters.pop() else { return Ok(()) };
-    lose_frames(world, "RecoveryPlan", None);
-    leave(world, leaving)?;
-    world.run_for(token(world) / 50)?;
-    world.crash_together(&[first, leaving]);
-    world.script = None;
-    lose_frames(world, "Relay", None);
-    world.cut(&between(&[second], &[rival]));
-    world.run_for(token(world) * 14 / 10)?;
-    world.crash_together(&voters);
-    voters.iter().for_each(|&voter| world.start(voter));
-    world.run_for(token(world) * 3)?;
-    world.script = None;
     heal(world)
 }
 

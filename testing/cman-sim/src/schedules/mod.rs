@@ -45,9 +45,10 @@ pub struct Schedule {
 }
 
 /// All schedules.
-pub const ALL: [Schedule; 27] = [
+pub const ALL: [Schedule; 28] = [
     promises::FORGOTTEN,
     promises::CUT_OFF,
+    promises::RIVAL_DEPUTIES,
     removed::OLDER_BASIS,
     removed::HALVES,
     removed::GIVEN_UP_ELSEWHERE,

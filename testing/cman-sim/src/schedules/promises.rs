@@ -9,7 +9,9 @@ use crate::{
     cluster::Cluster,
     coverage::CoveragePoint,
     faults,
-    scenarios::helpers::{all_claim, heal, together, token},
+    scenarios::helpers::{
+        all_claim, coordinator, deputy, heal, leave, lose_frames, member, together, token,
+    },
     world::World,
 };
 
@@ -30,6 +32,45 @@ pub(super) const CUT_OFF: Schedule = Schedule {
     coverage: CoveragePoint::CutOffAtOnce,
     run: cut_off,
 };
+
+/// voters that restart cannot report their promises to a hub that the next view leaves out.
+pub(super) const RIVAL_DEPUTIES: Schedule = Schedule {
+    name: "rival-deputies",
+    text: "two deputies that are apart hold leases by the same voters, and these restart",
+    cluster: || Cluster::plain(7),
+    coverage: CoveragePoint::RivalDeputies,
+    run: rival_deputies,
+};
+
+/// The coordinator dies in a ballot, so that deputies act for longer than a token.
+fn rival_deputies(world: &mut World, prng: &mut Prng) -> Applicable {
+    if world.hosts.len() < 5 {
+        return Ok(false);
+    }
+    heal(world)?;
+    world.run_for(token(world) * 2)?;
+    let (first, second, leaving) = (coordinator(world), deputy(world), member(world));
+    let mut voters = shuffled(world, prng);
+    voters.retain(|host| ![first, second, leaving].contains(host));
+    let Some(rival) = voters.pop() else { return Ok(false) };
+    lose_frames(world, "RecoveryPlan", None);
+    leave(world, leaving)?;
+    world.run_for(token(world) / 20)?;
+    world.crash(first);
+    world.script = None;
+    lose_frames(world, "Relay", None);
+    world.cut(&between(&[second], &[rival]));
+    let apart = token(world) + some_of_token(world, prng, 60);
+    world.run_for(apart)?;
+    voters.push(leaving);
+    voters.retain(|_| prng.chance(750_000));
+    world.crash_together(&voters);
+    voters.iter().for_each(|&voter| world.start(voter));
+    world.run_for(token(world) * 3)?;
+    world.script = None;
+    heal(world)?;
+    Ok(true)
+}
 
 /// A voter and two groups, each of which has a majority only with the voter.
 struct Sides {
