@@ -61,6 +61,11 @@ impl Engine {
         }
     }
 
+    /// Whether the next incarnation of this node would find the vote state of this view.
+    pub(crate) fn are_votes_stored(&self) -> bool {
+        self.durable.votes_stored >= self.votes.agreement.vote_state.version
+    }
+
     /// Whether this node may confirm a ballot with this vote state: it is on disk. If the disk does
     /// not answer, the view change goes on after half a token, because a member with a broken disk
     /// must not stop the others. But then it cannot give up its votes: after a restart it would

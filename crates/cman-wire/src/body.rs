@@ -48,6 +48,7 @@ record!(HeartbeatReply {
     stall: Duration,
     dirty: bool,
     unordered: bool,
+    votes_stored: bool,
     excludes: NodeSet,
 });
 record!(RelayRequest { view: ViewId, hub: NodeId });

@@ -268,6 +268,8 @@ pub struct HeartbeatReply {
     pub dirty: bool,
     /// Whether the sender has held messages without a sequence number for a token.
     pub unordered: bool,
+    /// The vote state of this view is on its disk.
+    pub votes_stored: bool,
     /// Members that the sender's ballots leave out. The hub gives them no lease.
     pub excludes: NodeSet,
 }

@@ -197,6 +197,7 @@ impl HubMember {
         self.newest_reply = self.newest_reply.max(Some((reply.heartbeat, reply.repeat)));
         self.stall = reply.stall;
         self.dirty |= reply.dirty;
+        self.votes_stored |= reply.votes_stored;
         self.excludes.clone_from(&reply.excludes);
         self.unordered_since = reply.unordered.then(|| self.unordered_since.unwrap_or(now));
         let any_received = reply.multicast_received || reply.unicast_received;

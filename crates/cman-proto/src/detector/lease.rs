@@ -39,10 +39,14 @@ impl Engine {
         }
     }
 
-    /// Whether this hub and the members that granted are a majority by each earlier count. A quorum
-    /// device does not help here: it stores no change, and may vote for the others later.
+    /// Whether the members that granted, and have the change on disk, are a majority by each
+    /// earlier count. A quorum device does not help here: it stores no change, and may vote for the
+    /// others later.
     fn is_change_known(&self) -> bool {
-        let knows = |id: &MemberId| *id == self.me() || self.votes.grants.has_granted(id);
+        let knows = |id: &MemberId| match self.hub().and_then(|hub| hub.members.get(id)) {
+            Some(member) => member.votes_stored && self.votes.grants.has_granted(id),
+            None => *id == self.me() && self.are_votes_stored(),
+        };
         self.votes.count.majorities.iter().skip(1).all(|earlier| {
             let members = self.view.iter().flat_map(|view| view.ids());
             earlier.is_reached(&members.filter(knows).map(|id| id.node).collect(), 0)

@@ -273,6 +273,7 @@ impl Engine {
             stall,
             dirty: self.admission.merge_protection.dirty,
             unordered: self.is_working() && self.is_ordering_stalled(now),
+            votes_stored: self.are_votes_stored(),
             excludes,
         };
         self.send(hub, Frame::HeartbeatReply(reply));

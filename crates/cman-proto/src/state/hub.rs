@@ -51,6 +51,8 @@ pub(crate) struct HubMember {
     pub stall: Duration,
     /// Its clients carry state (R-80m).
     pub dirty: bool,
+    /// The vote state of this view is on its disk.
+    pub votes_stored: bool,
     /// Members that its ballots leave out: its grants give them no lease.
     pub excludes: NodeSet,
     /// Since when it reports that its messages get no sequence numbers.
@@ -107,6 +109,7 @@ impl HubMember {
             multicast_lost: false,
             stall: Duration::ZERO,
             dirty: false,
+            votes_stored: false,
             excludes: NodeSet::new(),
             unordered_since: None,
             urgent_answered_at: Instant::ZERO,

@@ -207,6 +207,7 @@ pub(super) fn all() -> Vec<Frame> {
             stall: ms(3),
             dirty: true,
             unordered: true,
+            votes_stored: true,
             excludes: nodes(&[3]),
         }),
         Frame::RelayRequest(RelayRequest { view, hub: node(1) }),

@@ -160,12 +160,12 @@ prop_compose! {
 prop_compose! {
     fn heartbeat_reply()(
         view in view_id(), heartbeat: u64, repeat: u8, flags: [bool; 6], stall in duration(),
-        excludes in nodes(),
+        votes_stored: bool, excludes in nodes(),
     ) -> Frame {
         let [grant, urgent, multicast_received, unicast_received, dirty, unordered] = flags;
         Frame::HeartbeatReply(HeartbeatReply {
             view, heartbeat, repeat, grant, urgent, multicast_received, unicast_received, stall,
-            dirty, unordered, excludes,
+            dirty, unordered, votes_stored, excludes,
         })
     }
 }

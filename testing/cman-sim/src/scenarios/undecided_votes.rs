@@ -13,6 +13,7 @@ use super::{
 use crate::{
     clock::nanos,
     cluster::Cluster,
+    disk::DiskMode,
     quorum_device::PERIOD,
     triggers::{TriggerPoint, TriggeredFault},
     violation::Check,
@@ -33,6 +34,12 @@ pub(super) fn all() -> Vec<Scenario> {
             |world, _| departure(world),
         ),
         Scenario::new(
+            "undecided-on-disk",
+            "a node cannot store that two others are back, and restarts alone: its old count holds",
+            weighted.clone(),
+            |world, _| not_stored(world),
+        ),
+        Scenario::new(
             "remove-after-a-restart",
             "a node restarts on the other side, and gives up its votes there: its promise holds",
             weighted,
@@ -45,6 +52,27 @@ pub(super) fn all() -> Vec<Scenario> {
             |world, _| with_device(world),
         ),
     ]
+}
+
+/// The heavy node is a majority by the count that its disk keeps.
+fn not_stored(world: &mut World) -> Check {
+    settle(world)?;
+    let (gone, span) = ([0, 1], token(world));
+    for host in gone {
+        let result = world.command(host, Command::Leave { remove: true });
+        expect(world, result.is_ok(), "the request is accepted")?;
+        world.run_for(span * 3)?;
+    }
+    world.trouble_disk(span * 30, HEAVY, DiskMode::Hangs);
+    gone.into_iter().for_each(|host| world.start(host));
+    world.run_for(span * 6)?;
+    let has_quorum = all_claim(world, &others(world, &[]));
+    expect(world, has_quorum, "all have quorum, though a disk hangs")?;
+    split(world, &[HEAVY]);
+    world.crash(HEAVY);
+    world.start(HEAVY);
+    world.run_for(span * 6)?;
+    heal(world)
 }
 
 /// The coordinator crashes with the plan of its next ballot, which does not reach `lacking`.
