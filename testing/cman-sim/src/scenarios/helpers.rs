@@ -73,7 +73,16 @@ pub(crate) fn lose_frames(world: &mut World, kind: &str, path: Option<(usize, us
 
 /// The node of this host begins to leave.
 pub(crate) fn leave(world: &mut World, host: usize) -> Check {
-    let result = world.command(host, Command::Leave { remove: false });
+    request(world, host, Command::Leave { remove: false })
+}
+
+/// The node of this host begins to leave, and to give up its votes.
+pub(crate) fn leave_remove(world: &mut World, host: usize) -> Check {
+    request(world, host, Command::Leave { remove: true })
+}
+
+fn request(world: &mut World, host: usize, command: Command) -> Check {
+    let result = world.command(host, command);
     expect(world, result.is_ok(), format!("the request is accepted: {result:?}"))
 }
 

@@ -6,8 +6,8 @@ use core::time::Duration;
 use super::{
     Scenario,
     helpers::{
-        all_claim, coordinator, expect, few_views, heal, member, others, settle, together, token,
-        until, wait_together,
+        all_claim, coordinator, expect, few_views, heal, leave_remove, member, others, settle,
+        together, token, until, wait_together,
     },
 };
 use crate::{
@@ -192,8 +192,7 @@ fn kill(world: &mut World, first: bool) -> Check {
 fn remove_and_return(world: &mut World) -> Check {
     settle(world)?;
     for host in [4, 3] {
-        let result = world.command(host, Command::Leave { remove: true });
-        expect(world, result.is_ok(), format!("refused: {result:?}"))?;
+        leave_remove(world, host)?;
         let rest: Vec<usize> = (0..host).collect();
         wait_together(world, LEAVE_WITHIN, &rest)?;
         let span = token(world);
@@ -229,8 +228,7 @@ fn remove_unwritten(world: &mut World) -> Check {
     let (heavy, rest) = (0, [1, 2, 3, 4]);
     settle(world)?;
     world.set_disk_mode(heavy, DiskMode::Hangs);
-    let result = world.command(heavy, Command::Leave { remove: true });
-    expect(world, result.is_ok(), format!("refused: {result:?}"))?;
+    leave_remove(world, heavy)?;
     let within = token(world) * 4;
     until(world, within, "it has left", |world| !world.hosts[heavy].is_alive())?;
     wait_together(world, within, &rest)?;
@@ -241,8 +239,7 @@ fn remove_unwritten(world: &mut World) -> Check {
     heal(world)?;
     world.run_for(within)?;
     // A working disk stores it before any node reports it.
-    let result = world.command(heavy, Command::Leave { remove: true });
-    expect(world, result.is_ok(), format!("refused: {result:?}"))?;
+    leave_remove(world, heavy)?;
     wait_together(world, LEAVE_WITHIN, &rest)?;
     let noted = world.hosts[heavy]
         .disk

@@ -7,7 +7,8 @@ use cman_types::VoteChange;
 use super::{
     Scenario,
     helpers::{
-        all_claim, coordinator, expect, heal, others, settle, split, token, until, wait_together,
+        all_claim, coordinator, expect, heal, leave_remove, others, settle, split, token, until,
+        wait_together,
     },
 };
 use crate::{
@@ -59,8 +60,7 @@ fn not_stored(world: &mut World) -> Check {
     settle(world)?;
     let (gone, span) = ([0, 1], token(world));
     for host in gone {
-        let result = world.command(host, Command::Leave { remove: true });
-        expect(world, result.is_ok(), "the request is accepted")?;
+        leave_remove(world, host)?;
         world.run_for(span * 3)?;
     }
     world.trouble_disk(span * 30, HEAVY, DiskMode::Hangs);
@@ -117,8 +117,7 @@ fn departure_after_a_restart(world: &mut World) -> Check {
     split(world, &[0]);
     world.start(HEAVY);
     wait_together(world, within, &[1, 2, 3, HEAVY])?;
-    let result = world.command(HEAVY, Command::Leave { remove: true });
-    expect(world, result.is_ok(), format!("it leaves: {result:?}"))?;
+    leave_remove(world, HEAVY)?;
     // The checkers notice if the first node still acts then.
     until(world, within, "three of four votes are a quorum", |world| all_claim(world, &waiting))?;
     heal(world)

@@ -7,8 +7,8 @@ use core::time::Duration;
 use super::{
     Scenario,
     helpers::{
-        all_claim, coordinator, expect, heal, member, others, settle, split, token, until,
-        wait_together, wait_whole,
+        all_claim, coordinator, expect, heal, leave_remove, member, others, settle, split, token,
+        until, wait_together, wait_whole,
     },
     message_helpers::{wait_for_moment, wait_stage},
 };
@@ -322,8 +322,7 @@ fn all_removed(world: &mut World) -> Check {
     settle(world)?;
     let within = token(world) * 4;
     for host in 0..3 {
-        let result = world.command(host, Command::Leave { remove: true });
-        expect(world, result.is_ok(), format!("it leaves: {result:?}"))?;
+        leave_remove(world, host)?;
         until(world, within, "it has left", |world| !world.hosts[host].is_alive())?;
         world.run_for(token(world) * 2)?;
     }
@@ -348,8 +347,7 @@ fn rest_dead(world: &mut World) -> Check {
     settle(world)?;
     let within = token(world) * 4;
     for host in [2, 3, 4] {
-        let result = world.command(host, Command::Leave { remove: true });
-        expect(world, result.is_ok(), format!("it leaves: {result:?}"))?;
+        leave_remove(world, host)?;
         until(world, within, "it has left", |world| !world.hosts[host].is_alive())?;
         world.run_for(token(world) * 2)?;
     }
