@@ -1,18 +1,22 @@
 /*
- * What the network of the lab can do by itself, without any protocol: plain UDP multicast, and the
- * round trip of one datagram. Built and run by `cargo xtask bench peer`.
+ * What the machine and the network of the lab can do by themselves, without any protocol. Built
+ * and run by `cargo xtask bench peer`.
  *
  *   wire send OWN SIZE SECONDS       multicast datagrams of SIZE bytes as fast as they are taken
  *   wire receive OWN SIZE            count them until none comes for a while
  *   wire echo OWN                    return each datagram to its sender, for ever
  *   wire ping OWN PEER SIZE COUNT    send a datagram to an echo and wait for it, COUNT times
  *   wire chain RATE COUNT            pass COUNT messages, RATE a second, through four wake-ups
+ *   wire bare OWN ROLE RATE COUNT    a client, and a daemon that only forwards its messages;
+ *                                    ROLE is sender, coordinator or receiver
  *
  * OWN and PEER are IPv4 addresses.
  */
 #define _GNU_SOURCE
 #include <arpa/inet.h>
 #include <netinet/in.h>
+#include <poll.h>
+#include <sched.h>
 #include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -31,6 +35,7 @@
 #define ECHO_PORT 7002
 #define WARM_UP 100
 #define WAKE_UPS 4
+#define REALTIME_PRIORITY 49
 
 static unsigned char data[BATCH][DATAGRAM_MAX];
 static struct iovec parts[BATCH];
@@ -110,16 +115,25 @@ static int send_group(const char *own, size_t size, double seconds)
 	return 0;
 }
 
-static int receive_group(const char *own, size_t size)
+/* A socket that sends to the group, and receives what others send to it. */
+static int join_group(const char *own)
 {
 	struct sockaddr_in group = address(GROUP, GROUP_PORT);
 	struct ip_mreqn membership = { .imr_multiaddr = group.sin_addr,
 				       .imr_address = address(own, 0).sin_addr };
 	/* Long enough for the sender to start, and the end when it has ended. */
-	int sock = open_socket(&group, 1000);
-	uint64_t count = 0, first = 0, last = 0;
-	if (setsockopt(sock, IPPROTO_IP, IP_ADD_MEMBERSHIP, &membership, sizeof membership) < 0)
+	int sock = open_socket(&group, 1000), loop = 0;
+	if (setsockopt(sock, IPPROTO_IP, IP_ADD_MEMBERSHIP, &membership, sizeof membership) < 0 ||
+	    setsockopt(sock, IPPROTO_IP, IP_MULTICAST_IF, &membership, sizeof membership) < 0 ||
+	    setsockopt(sock, IPPROTO_IP, IP_MULTICAST_LOOP, &loop, sizeof loop) < 0)
 		fail("wire: cannot join the group");
+	return sock;
+}
+
+static int receive_group(const char *own, size_t size)
+{
+	int sock = join_group(own);
+	uint64_t count = 0, first = 0, last = 0;
 	prepare_batch(DATAGRAM_MAX);
 	for (;;) {
 		int came = recvmmsg(sock, batch, BATCH, MSG_WAITFORONE, NULL);
@@ -178,15 +192,21 @@ static int ping(const char *own, const char *peer, size_t size, size_t count)
 	return 0;
 }
 
+/* Sleeps until the message with this index is due. */
+static void pace(uint64_t begin, uint64_t rate, size_t index)
+{
+	uint64_t at = begin + (index + 1) * 1000000000ull / rate;
+	struct timespec until = { (time_t)(at / 1000000000), (long)(at % 1000000000) };
+	clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &until, NULL);
+}
+
 /* The first process of a chain sends the time of the moment, at a pace. */
 static void send_times(int to, uint64_t rate, size_t count)
 {
 	uint64_t begin = now_ns();
-	for (size_t i = 1; i <= count; i++) {
-		uint64_t at = begin + i * 1000000000ull / rate;
-		struct timespec until = { (time_t)(at / 1000000000), (long)(at % 1000000000) };
-		clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &until, NULL);
-		at = now_ns();
+	for (size_t i = 0; i < count; i++) {
+		pace(begin, rate, i);
+		uint64_t at = now_ns();
 		if (write(to, &at, sizeof at) < 0)
 			fail("wire: cannot begin the chain");
 	}
@@ -224,6 +244,70 @@ static int chain(uint64_t rate, size_t count)
 	return 0;
 }
 
+/* A message of 64 bytes between bare daemons. */
+struct message {
+	uint64_t sent;
+	bool is_ordered;
+	char rest[55];
+};
+
+/*
+ * Makes only the system calls without which a message gets no order: the sender multicasts it, the
+ * coordinator multicasts its order, and all pass it to their clients. It ends with its client.
+ */
+static int bare_daemon(int client, const char *own, bool coordinates)
+{
+	struct sockaddr_in group = address(GROUP, GROUP_PORT);
+	struct sched_param priority = { .sched_priority = REALTIME_PRIORITY };
+	int network = join_group(own);
+	struct pollfd polled[] = { { client, POLLIN, 0 }, { network, POLLIN, 0 } };
+	struct message message;
+	if (sched_setscheduler(0, SCHED_FIFO, &priority) < 0)
+		perror("wire: no real-time priority");
+	while (poll(polled, 2, -1) > 0) {
+		bool is_own = polled[0].revents != 0;
+		if (read(is_own ? client : network, &message, sizeof message) <= 0)
+			return 0;
+		message.is_ordered |= coordinates;
+		if ((is_own || coordinates) && sendto(network, &message, sizeof message, 0,
+						      (struct sockaddr *)&group, sizeof group) < 0)
+			break;
+		if (message.is_ordered && write(client, &message, sizeof message) < 0)
+			break;
+	}
+	perror("wire: cannot forward a message");
+	return 1;
+}
+
+/* The client of a bare daemon. */
+static int bare(const char *own, const char *role, uint64_t rate, size_t count)
+{
+	uint64_t begin = now_ns(), *times = calloc(count, sizeof *times);
+	int pair[2];
+	pid_t child;
+	if (times == NULL || socketpair(AF_UNIX, SOCK_SEQPACKET, 0, pair) < 0 || (child = fork()) < 0)
+		fail("wire: cannot start a daemon");
+	close(pair[child == 0 ? 0 : 1]);
+	if (child == 0)
+		return bare_daemon(pair[1], own, strcmp(role, "coordinator") == 0);
+	for (size_t i = 0; i < count; i++) {
+		struct message message = { 0 };
+		if (strcmp(role, "sender") == 0) {
+			pace(begin, rate, i);
+			message.sent = now_ns();
+			if (write(pair[0], &message, sizeof message) < 0)
+				fail("wire: cannot send to the daemon");
+		}
+		if (read(pair[0], &message, sizeof message) <= 0)
+			fail("wire: the daemon has ended");
+		times[i] = now_ns() - message.sent;
+	}
+	close(pair[0]);
+	wait(NULL);
+	print_times(times, count);
+	return 0;
+}
+
 int main(int count, char **words)
 {
 	const char *verb = count > 2 ? words[1] : "";
@@ -239,8 +323,11 @@ int main(int count, char **words)
 		return ping(words[2], words[3], size, (size_t)atoi(words[5]));
 	if (count == 4 && size > 0 && atoi(words[2]) > 0 && strcmp(verb, "chain") == 0)
 		return chain((uint64_t)atoi(words[2]), size);
+	if (count == 6 && atoi(words[4]) > 0 && atoi(words[5]) > 0 && strcmp(verb, "bare") == 0)
+		return bare(words[2], words[3], (uint64_t)atoi(words[4]), (size_t)atoi(words[5]));
 	fprintf(stderr, "usage: wire send OWN SIZE SECONDS | receive OWN SIZE | echo OWN |\n"
-			"       ping OWN PEER SIZE COUNT | chain RATE COUNT; SIZE is at most %d\n",
+			"       ping OWN PEER SIZE COUNT | chain RATE COUNT | bare OWN ROLE RATE COUNT\n"
+			"SIZE is at most %d\n",
 		DATAGRAM_MAX);
 	return 2;
 }

@@ -10,6 +10,7 @@ use super::{
 use crate::sandbox::interrupt::Interrupt;
 use anyhow::Result;
 use cman_e2e::{
+    cases::coordinator_as_seen_by,
     cluster::{Cluster, ids, now_ns},
     command::system_path,
     conf::Conf,
@@ -65,9 +66,12 @@ impl System for CmanCluster {
 
     fn clients(&self, group: &str, load: Load) -> Result<Vec<Client>> {
         let nodes = self.cluster.lab().nodes();
+        // Any node may be the coordinator, and its messages need one wake-up less.
+        let is_paced = matches!(load, Load::Pace { .. });
+        let sender = if is_paced && coordinator_as_seen_by(&self.cluster, 1)? == 1 { 2 } else { 1 };
         let mut clients = Vec::new();
         for node in self.cluster.nodes() {
-            let sends = node.number() == 1 || is_all(load);
+            let sends = node.number() == sender || is_all(load);
             let words = if sends { send(load) } else { receive(load) };
             clients.push(client(node, group, nodes, &words));
         }

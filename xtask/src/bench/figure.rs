@@ -29,8 +29,10 @@ pub(crate) enum Figure {
     Rate { nodes: usize, size: usize, senders: Senders, loss: Loss },
     /// The latency that so many in a hundred do not exceed, at the slowest receiver.
     Latency { nodes: usize, rate: u32, percent: u8, loss: Loss },
-    /// The median time for four wake-ups in a row: the least that a message can need.
+    /// The median time for four wake-ups in a row.
     WakeUps { rate: u32 },
+    /// The median latency of three daemons that only forward messages: the least for any daemon.
+    BareDaemons { rate: u32 },
     /// From kill -9 to the new membership at the last survivor.
     Failover { nodes: usize },
     /// Plain multicast datagrams a second at the slowest receiver.
@@ -62,7 +64,10 @@ impl Figure {
     pub(crate) const fn unit(self) -> &'static str {
         match self {
             Self::Rate { .. } | Self::Multicast { .. } => "1/s",
-            Self::Latency { .. } | Self::WakeUps { .. } | Self::RoundTrip { .. } => "us",
+            Self::Latency { .. }
+            | Self::WakeUps { .. }
+            | Self::BareDaemons { .. }
+            | Self::RoundTrip { .. } => "us",
             Self::Failover { .. } => "ms",
         }
     }
@@ -111,6 +116,7 @@ impl fmt::Display for Figure {
                 write!(f, "{nodes} nodes, latency p{percent} at {rate}/s{}", under(*loss))
             }
             Self::WakeUps { rate } => write!(f, "four wake-ups, p50 at {rate}/s"),
+            Self::BareDaemons { rate } => write!(f, "3 bare daemons, p50 at {rate}/s"),
             Self::Failover { nodes } => write!(f, "{nodes} nodes, kill -9 to new membership"),
             Self::Multicast { nodes } => write!(f, "{nodes} nodes, multicast of 1400 B"),
             Self::RoundTrip { nodes, percent } => {

@@ -119,13 +119,18 @@ impl Results {
         aligned(&rows)
     }
 
-    /// How many times as long as four wake-ups a message of cman needs, by the medians.
+    /// How many times as long as four wake-ups a message of cman or of bare daemons needs, by the
+    /// medians.
     fn floors(&self, figure: Figure) -> Option<f64> {
-        let Figure::Latency { nodes: 3, rate, percent: 50, loss: Loss::NONE } = figure else {
-            return None;
+        let (rate, measured) = match figure {
+            Figure::Latency { nodes: 3, rate, percent: 50, loss: Loss::NONE } => {
+                (rate, Measured::Cman)
+            }
+            Figure::BareDaemons { rate } => (rate, Measured::Wire),
+            _ => return None,
         };
         let median = |figure, measured| self.0.get(&figure)?.get(&measured)?.median();
-        Some(median(figure, Measured::Cman)? / median(Figure::WakeUps { rate }, Measured::Wire)?)
+        Some(median(figure, measured)? / median(Figure::WakeUps { rate }, Measured::Wire)?)
     }
 
     /// The target of a figure, and whether it is reached.
@@ -268,6 +273,9 @@ mod tests {
         assert!(!results.table().contains("at most 1.5"), "{}", results.table());
         results.value(Figure::WakeUps { rate: 100 }, Measured::Wire, 200.0);
         assert!(results.table().contains("1.40   at most 1.5: yes"), "{}", results.table());
+        results.value(Figure::BareDaemons { rate: 100 }, Measured::Wire, 320.0);
+        let table = results.table();
+        assert!(table.contains("1.60   at most 1.5: FALLS SHORT"), "{table}");
     }
 
     #[test]

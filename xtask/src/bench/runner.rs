@@ -23,12 +23,7 @@ pub(crate) fn measure(plan: &Plan, programs: &Programs, interrupt: &Interrupt) -
         BenchRunner { plan, programs, interrupt, results: Results::default(), groups: 0 };
     for run in 1..=plan.repeat {
         for &rate in plan.rates.iter().filter(|_| plan.includes(Row::Latency)) {
-            let measured = wire::wake_ups(rate, plan.messages, programs, interrupt);
-            runner.note(
-                &[Figure::WakeUps { rate }],
-                Measured::Wire,
-                &measured.map(|us| vec![us]),
-            )?;
+            runner.least_latencies(rate)?;
         }
         for &nodes in &plan.nodes {
             eprintln!("run {run} of {}, {nodes} nodes", plan.repeat);
@@ -58,6 +53,14 @@ struct BenchRunner<'a> {
 }
 
 impl BenchRunner<'_> {
+    fn least_latencies(&mut self, rate: u32) -> Result<()> {
+        let Self { plan, programs, interrupt, .. } = *self;
+        let chain = wire::wake_ups(rate, plan.messages, programs, interrupt);
+        self.note(&[Figure::WakeUps { rate }], Measured::Wire, &chain.map(|us| vec![us]))?;
+        let bare = wire::bare_daemons(rate, plan.messages, programs, interrupt);
+        self.note(&[Figure::BareDaemons { rate }], Measured::Wire, &bare.map(|us| vec![us]))
+    }
+
     fn wire(&mut self, nodes: usize) -> Result<()> {
         let measured = wire::measure(nodes, self.plan.seconds, self.programs, self.interrupt);
         let figures = [

@@ -82,7 +82,7 @@ fn check(sent: u64, seen: &[Value]) -> Result<()> {
 }
 
 /// The value of the worst of these.
-fn extreme(seen: &[Value], what: &str, worse: impl Fn(f64, f64) -> f64) -> Result<f64> {
+pub(super) fn extreme(seen: &[Value], what: &str, worse: impl Fn(f64, f64) -> f64) -> Result<f64> {
     let values: Option<Vec<_>> = seen.iter().map(|report| report.get(what)?.as_f64()).collect();
     let worst = values.with_context(|| format!("a member reported no {what}"))?.into_iter();
     worst.reduce(worse).context("there is no member to compare")

@@ -2,12 +2,12 @@
 
 use super::{
     programs::Programs,
+    system::extreme,
     task::{Task, gather},
 };
 use crate::sandbox::interrupt::Interrupt;
-use anyhow::{Context, Result};
+use anyhow::Result;
 use cman_e2e::lab::Lab;
-use serde_json::Value;
 use std::{process::Command, time::Duration};
 
 /// Bytes of a datagram of ours that is full.
@@ -41,11 +41,7 @@ pub(crate) fn measure(
     interrupt: &Interrupt,
 ) -> Result<Wire> {
     let lab = Lab::new(nodes)?;
-    let start = |node: usize, verb: &str, words: &[&str]| {
-        let mut command = lab.command(node, &programs.wire);
-        command.arg(verb).arg(Lab::address(node)).args(words);
-        Task::start(format!("node {node}: wire {verb}"), &mut command)
-    };
+    let start = |node, verb, words: &[&str]| start_on(&lab, node, programs, verb, words);
     let mut tasks = Vec::new();
     for node in 2..=nodes {
         tasks.push(start(node, "receive", &[DATAGRAM])?);
@@ -54,9 +50,6 @@ pub(crate) fn measure(
     let sender = start(1, "send", &[DATAGRAM, &seconds.to_string()])?;
     let received = gather(tasks, BOUND, interrupt)?;
     gather(vec![sender], BOUND, interrupt)?;
-    let rates: Option<Vec<_>> =
-        received.iter().map(|one| one.get("per_second")?.as_f64()).collect();
-    let slowest = rates.and_then(|rates| rates.into_iter().reduce(f64::min));
 
     let echo = start(2, "echo", &[])?;
     interrupt.wait(HEAD_START);
@@ -64,11 +57,10 @@ pub(crate) fn measure(
     let trips =
         gather(vec![start(1, "ping", &[&Lab::address(2), size, count])?], BOUND, interrupt)?;
     drop(echo);
-    let trip = |what: &str| trips.first()?.get(what).and_then(Value::as_f64);
     Ok(Wire {
-        multicast: slowest.context("a receiver reported no rate")?,
-        p50_us: trip("p50_us").context("no p50_us")?,
-        p99_us: trip("p99_us").context("no p99_us")?,
+        multicast: extreme(&received, "per_second", f64::min)?,
+        p50_us: extreme(&trips, "p50_us", f64::max)?,
+        p99_us: extreme(&trips, "p99_us", f64::max)?,
     })
 }
 
@@ -82,7 +74,41 @@ pub(crate) fn wake_ups(
     let mut command = Command::new(&programs.wire);
     command.args(["chain", &rate.to_string(), &count.to_string()]);
     let task = Task::start("wire chain".to_owned(), &mut command)?;
-    let reports =
-        gather(vec![task], BOUND + Duration::from_secs((count / rate).into()), interrupt)?;
-    reports.first().and_then(|report| report.get("p50_us")?.as_f64()).context("no p50_us")
+    median_latency(vec![task], rate, count, interrupt)
+}
+
+/// The median latency, in microseconds, of three daemons that only forward messages, without
+/// protocol and encryption.
+pub(crate) fn bare_daemons(
+    rate: u32,
+    count: u32,
+    programs: &Programs,
+    interrupt: &Interrupt,
+) -> Result<f64> {
+    let lab = Lab::new(3)?;
+    let start = |node, role| {
+        start_on(&lab, node, programs, "bare", &[role, &rate.to_string(), &count.to_string()])
+    };
+    let mut tasks = vec![start(2, "coordinator")?, start(3, "receiver")?];
+    interrupt.wait(HEAD_START);
+    tasks.push(start(1, "sender")?);
+    median_latency(tasks, rate, count, interrupt)
+}
+
+fn start_on(
+    lab: &Lab,
+    node: usize,
+    programs: &Programs,
+    verb: &str,
+    words: &[&str],
+) -> Result<Task> {
+    let mut command = lab.command(node, &programs.wire);
+    command.arg(verb).arg(Lab::address(node)).args(words);
+    Task::start(format!("node {node}: wire {verb}"), &mut command)
+}
+
+/// The median at the slowest of these receivers of `count` messages.
+fn median_latency(tasks: Vec<Task>, rate: u32, count: u32, interrupt: &Interrupt) -> Result<f64> {
+    let reports = gather(tasks, BOUND + Duration::from_secs((count / rate).into()), interrupt)?;
+    extreme(&reports, "p50_us", f64::max)
 }
