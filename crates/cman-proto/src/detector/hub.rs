@@ -55,7 +55,8 @@ impl Engine {
             hub.check_at = Instant::FAR;
             return;
         };
-        let oldest = oldest.max(hub.receives_since);
+        // Gaps may recur for ever, and a dead member must go all the same.
+        let oldest = hub.receives_since.clamp(oldest, oldest + silence_limit);
         if oldest + silence_limit > now {
             hub.check_at = oldest + silence_limit;
             return;

@@ -6,8 +6,8 @@ use core::time::Duration;
 use super::{
     Scenario,
     helpers::{
-        coordinator, deputy, expect, few_views, heal, member, nothing_changed, settle, token,
-        until, wait_together,
+        coordinator, deputy, expect, few_views, heal, member, nothing_changed, others, settle,
+        together, token, until, wait_together,
     },
 };
 use crate::{
@@ -50,6 +50,13 @@ pub(super) fn all() -> Vec<Scenario> {
          happens",
         Cluster::plain(5),
         short_stalls,
+    ));
+    all.push(Scenario::new(
+        // R-12, R-14.
+        "stalling-member-hides-no-death",
+        "one member is dead, and the other stalls again and again: the dead one is evicted",
+        Cluster::plain(3),
+        |world, _| death_between_gaps(world),
     ));
     // R-81h, R-91.
     all.push(Scenario::new(
@@ -106,12 +113,26 @@ fn short_stalls(world: &mut World, prng: &mut Prng) -> Check {
     Ok(())
 }
 
+/// During each stall the coordinator receives no member.
+fn death_between_gaps(world: &mut World) -> Check {
+    settle(world)?;
+    let (first, stalling, span) = (coordinator(world), member(world), token(world));
+    world.crash_together(&others(world, &[first, stalling]));
+    for _ in 0..4 {
+        world.stall(stalling, span * 35 / 100);
+        world.run_for(span * 7 / 10)?;
+    }
+    let is_evicted = together(world, &[first, stalling]);
+    expect(world, is_evicted, "the dead member is evicted within three tokens")?;
+    heal(world)
+}
+
 fn long_stall(world: &mut World, pick: Pick, tokens: u32) -> Check {
     settle(world)?;
     let host = pick(world);
     let span = token(world) * tokens;
     world.stall(host, span);
-    let rest = super::helpers::others(world, &[host]);
+    let rest = others(world, &[host]);
     if tokens > 1 {
         let within = token(world) * 3 / 2;
         wait_together(world, within, &rest)?;
