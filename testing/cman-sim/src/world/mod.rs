@@ -657,6 +657,11 @@ impl World {
         for reason in decisions::take() {
             self.log(index, || reason);
         }
+        // Like the daemon: a node may crash right after it has sent a grant.
+        let host = &mut self.hosts[index];
+        if let Some(running) = &host.running {
+            host.promised_until = running.node.promised_until();
+        }
         self.send_all(index);
         self.handle_node_events(index);
         self.publish(index);

@@ -268,7 +268,6 @@ impl World {
             host.lease_page =
                 LeasePage { until, deadline, view: running.view.clone(), me: Some(running.me) };
         }
-        host.promised_until = running.node.promised_until();
         host.claimed_until = host.claimed_until.max(until);
         let check = self.check_claim(index, longer, moved);
         self.note_check(check);
