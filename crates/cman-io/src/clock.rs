@@ -5,7 +5,10 @@
 //! log lines.
 
 use cman_types::Instant;
-use rustix::time::{ClockId, clock_gettime};
+use rustix::{
+    param::clock_ticks_per_second,
+    time::{ClockId, clock_gettime},
+};
 use std::{
     fs, io,
     time::{Duration, SystemTime, UNIX_EPOCH},
@@ -34,9 +37,32 @@ pub fn boot_id() -> io::Result<String> {
     Ok(fs::read_to_string("/proc/sys/kernel/random/boot_id")?.trim().to_owned())
 }
 
+/// When this machine or container started, which is the start of its first process. `None` if the
+/// system hides that process.
+#[must_use]
+pub fn system_start() -> Option<Instant> {
+    let ticks = start_ticks(&fs::read_to_string("/proc/1/stat").ok()?)?;
+    let per_second = u32::try_from(clock_ticks_per_second()).ok()?;
+    // The kernel rounds down.
+    Some(Instant::ZERO + Duration::from_secs(ticks.checked_add(1)?).checked_div(per_second)?)
+}
+
+/// The 22nd field of `/proc/PID/stat`. The second one is a name that may contain any character.
+fn start_ticks(stat: &str) -> Option<u64> {
+    stat.rsplit_once(')')?.1.split_whitespace().nth(19)?.parse().ok()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_start_of_a_process_follows_any_name() {
+        let stat = "1 (a) b 2) S 0 1 1 0 -1 4194560 9 8 7 6 5 4 3 2 20 0 1 0 4711 22 33";
+        assert_eq!(start_ticks(stat), Some(4711));
+        assert_eq!(start_ticks("1 (init) S 0"), None);
+        assert!(system_start().is_some_and(|start| start <= now()));
+    }
 
     #[test]
     fn boot_time_goes_on() {

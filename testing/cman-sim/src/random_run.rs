@@ -11,7 +11,7 @@
 //! 6. Nodes crash in the quiet cluster: the survivors detect it within token + 300 ms (several:
 //!    500 ms), and a majority never loses quorum.
 
-use cman_types::{MemberId, NodeId, Prng, VoteOptions};
+use cman_types::{Instant, MemberId, NodeId, Prng, VoteOptions};
 use core::time::Duration;
 
 use crate::{
@@ -265,6 +265,10 @@ pub fn run(order: &RunOptions) -> Outcome {
     draw_device(order.seed, &mut cluster);
     let options = draw_options(&mut prng, order, &cluster);
     let mut world = World::new(cluster, options);
+    // A first daemon waits for unknown promises only on a machine that has just booted.
+    for host in world.hosts.iter_mut().filter(|_| prng.below(2) == 0) {
+        host.promised_until = Instant::ZERO;
+    }
     let check = run_phases(&mut world, &mut prng, order);
     Outcome {
         nodes,

@@ -14,21 +14,19 @@ pub(crate) struct FormerIncarnations<'a> {
     pub(crate) state: Option<&'a StoredState>,
     /// This boot of the machine.
     pub(crate) boot_id: &'a str,
+    /// The start of this machine or container, if it is known.
+    pub(crate) system_start: Option<Instant>,
 }
 
 impl FormerIncarnations<'_> {
     /// Until when their promises may hold. `lease`: how long a promise lasts.
     pub(crate) fn promised_until(self, now: Instant, lease: Duration) -> Instant {
-        let longest = now + lease;
-        let is_other_boot =
-            |state: &StoredState| !state.boot_id.is_empty() && state.boot_id != self.boot_id;
-        let until = match (self.published, self.state) {
-            (Some(until), _) => until,
-            // The clock of the machine begins with the boot.
-            (None, Some(state)) if is_other_boot(state) => Instant::ZERO + lease,
-            // For instance a container that was made again on the same machine.
-            (None, _) => longest,
-        };
+        let may_be_this_boot =
+            |state: &StoredState| state.boot_id.is_empty() || state.boot_id == self.boot_id;
+        // A daemon that ran since the system started has left its state or its run directory. One
+        // that ran before, or in a former container, may have left neither.
+        let ended_by = self.system_start.filter(|_| !self.state.is_some_and(may_be_this_boot));
+        let until = self.published.unwrap_or_else(|| ended_by.unwrap_or(now) + lease);
         // The last daemon may have had a longer token.
         until.min(now + TOKEN_MAX)
     }
@@ -47,20 +45,32 @@ mod tests {
     fn promised_until(published: Option<Instant>, boot_of_state: Option<&str>) -> Instant {
         let state = boot_of_state
             .map(|boot| StoredState { boot_id: boot.to_owned(), ..StoredState::default() });
-        let former = FormerIncarnations { published, state: state.as_ref(), boot_id: "b" };
+        let (state, system_start) = (state.as_ref(), Some(at(3)));
+        let former = FormerIncarnations { published, state, boot_id: "b", system_start };
         former.promised_until(at(100), LEASE)
     }
 
     ///
     #[test]
     fn a_node_waits_only_while_a_promise_may_hold() {
-        assert_eq!(promised_until(None, None), at(120), "it never ran, or its state was lost");
+        assert_eq!(promised_until(None, None), at(23), "it has not run since the system started");
         assert_eq!(promised_until(Some(at(107)), Some("b")), at(107));
         assert_eq!(promised_until(Some(at(90)), None), at(90), "only its state was deleted");
-        assert_eq!(promised_until(None, Some("a")), at(20), "the machine booted since");
+        assert_eq!(promised_until(None, Some("a")), at(23), "the machine booted since");
         assert_eq!(promised_until(None, Some("b")), at(120), "a container started again");
         assert_eq!(promised_until(None, Some("")), at(120), "a former release stored no boot");
         assert_eq!(promised_until(Some(at(130)), None), at(130), "the token was lowered");
         assert_eq!(promised_until(Some(at(900)), None), at(400), "no promise lasts longer");
+    }
+
+    #[test]
+    fn a_new_container_waits_though_it_has_no_state() {
+        let promised_until = |system_start| {
+            let former =
+                FormerIncarnations { published: None, state: None, boot_id: "b", system_start };
+            former.promised_until(at(100), LEASE)
+        };
+        assert_eq!(promised_until(Some(at(99))), at(119));
+        assert_eq!(promised_until(None), at(120), "its first process is hidden");
     }
 }

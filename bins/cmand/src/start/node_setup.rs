@@ -30,6 +30,7 @@ pub(crate) fn setup(prepared: &Prepared) -> Result<Setup, StartError> {
         published: prepared.lease.promised_before(),
         state: found_state,
         boot_id: &prepared.boot_id,
+        system_start: clock::system_start(),
     };
     let keys = prepared.keys.ids();
     let id = prepared.keys.identify(&Parsed { config: config.clone(), ..selection.config.clone() });

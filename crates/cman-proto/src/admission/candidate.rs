@@ -108,7 +108,8 @@ impl Engine {
     }
 
     /// the best candidate proposes first, each next one half a token later. A node that
-    /// receives no hellos listens for a token more.
+    /// receives no hellos listens for a token more. So does the only node of a configuration, which
+    /// grants at once: a node with another file may have ended while its lease still runs.
     ///
     /// All candidates are compared by their last hello, this node too. If a node compared its
     /// present state with older hellos of the others, all nodes could take themselves for the best.
