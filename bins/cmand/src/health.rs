@@ -54,7 +54,7 @@ impl Health {
     /// Problems of the links, the disk and the privileges that need an operator, one sentence each.
     pub(crate) fn alarms(&self, first_link: &FirstLink) -> Vec<String> {
         let disk = self.state_dir.get().map(|what| {
-            format!("{what}; a restart may find an old state, which only delays the start")
+            format!("{what}; a restart may find an old state, and changes of votes may wait")
         });
         let priority = (!self.realtime).then(|| {
             "the protocol has no real-time priority, so this node may react late under load; see \

@@ -347,6 +347,8 @@ pub struct Status {
     pub needed: u32,
     /// Whether `wait_for_all` prevents quorum.
     pub waiting_for_all: bool,
+    /// Whether quorum also needs a majority by the votes before their last change.
+    pub earlier_votes_count: bool,
     /// Whether clients of this node carry state that must not be merged.
     pub dirty: bool,
     /// Why the node may act or not, as a clause.

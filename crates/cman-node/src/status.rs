@@ -46,6 +46,7 @@ impl Node {
             expected_votes: votes.expected,
             needed: votes.needed,
             waiting_for_all: votes.waiting_for_all,
+            earlier_votes_count: !votes.is_change_complete(),
             dirty: engine.is_dirty(),
             why_quorate: operator_text::why(&self.quorum_status(quorate)),
             removed: engine.removed_nodes().iter().collect(),

@@ -91,8 +91,8 @@ impl fmt::Display for VoteChangeError {
             }
             Self::NoView => f.write_str("this node is in no view yet"),
             Self::NotInTime => f.write_str(
-                "not all was changed in time, because some member is late or was lost a moment \
-                 ago: see `cman_tool status`, and ask again",
+                "not all was changed in time, because some member is late, was lost a moment ago, \
+                 or has not stored the last change: see `cman_tool status`, and ask again",
             ),
         }
     }

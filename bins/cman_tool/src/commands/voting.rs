@@ -7,11 +7,13 @@ use crate::{
     output,
 };
 use cman_cli::Failure;
-use cman_client::Connection;
+use cman_client::{Connection, connection::REPLY_TIMEOUT};
 use std::time::Duration;
 
 /// A new number of votes changes the quorum within a few heartbeats; in seconds.
 const QUORUM_FOLLOWS_WITHIN: u64 = 1;
+/// The daemon tries a change for so many tokens before it answers why that is not possible.
+const CHANGE_TOKENS: u32 = 8;
 /// The interval between two requests for the status.
 const INTERVAL: Duration = Duration::from_millis(50);
 
@@ -27,7 +29,7 @@ pub(super) fn votes(common: &Common, args: &Votes) -> Result<(), Failure> {
             ));
         }
     };
-    let mut daemon = common.connect_admin()?;
+    let mut daemon = connect(common)?;
     let node = match name {
         Some(name) => Some(find(&daemon.nodes()?, name)?),
         None => None,
@@ -40,12 +42,20 @@ pub(super) fn votes(common: &Common, args: &Votes) -> Result<(), Failure> {
 /// Changes the expected votes. Returns when they count. Operators use it to regain quorum, so it
 /// also reports why there is none.
 pub(super) fn expected(common: &Common, votes: u32) -> Result<(), Failure> {
-    let mut daemon = common.connect_admin()?;
+    let mut daemon = connect(common)?;
     daemon.set_expected_votes(votes)?;
     if let Some(why) = why_inquorate(&mut daemon) {
         output::message(&format!("cman_tool: This node still has no quorum: {why}."));
     }
     common.done(&format!("The cluster expects {votes} votes."))
+}
+
+/// Connects to the daemon, and waits for each reply as long as a change may take.
+fn connect(common: &Common) -> Result<Connection, Failure> {
+    let mut daemon = common.connect_admin()?;
+    let token = Duration::from_millis(daemon.status()?.promise.token_ms);
+    daemon.set_reply_timeout(REPLY_TIMEOUT.saturating_add(token.saturating_mul(CHANGE_TOKENS)));
+    Ok(daemon)
 }
 
 /// The reason why this node has no quorum; `None` if it has, or gets it soon.

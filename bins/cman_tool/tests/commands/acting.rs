@@ -73,11 +73,11 @@ fn votes_are_those_of_this_node_or_of_another() {
         Request::Nodes,
         votes(Some(id(2)), 3),
         expected_votes(4),
-        Request::Status,
         expected_votes(5),
-        Request::Status,
     ];
-    assert_eq!(requests.all(), expected);
+    let mut requests = requests.all();
+    requests.retain(|request| *request != Request::Status);
+    assert_eq!(requests, expected);
 }
 
 #[test]

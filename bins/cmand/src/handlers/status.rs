@@ -5,7 +5,7 @@ use crate::{
     configuration::cluster_keys::ENCRYPTION_IS_OFF,
     context::Context,
     engine::Snapshot,
-    handlers::{fencing, quorum_device},
+    handlers::{fencing, quorum_device, voting},
     health::{FirstLink, FurtherLinkReport, MULTICAST_BLOCKED, RELAYED, multicast_by_link},
 };
 use cman_io::clock;
@@ -61,6 +61,7 @@ pub(crate) fn status(context: &Context, snapshot: &Snapshot) -> StatusReply {
             .chain(context.configuration.alarm())
             .chain(health.other_family.get(*at))
             .chain(health.wrong_key.get(*at))
+            .chain(voting::alarm(*at, status))
             .chain(quorum_device::alarm(status, &config))
             .chain(fencing::alarms(context, status, &config))
             .collect(),

@@ -2,13 +2,25 @@
 
 use crate::{client_queue::error_replies::error_reply, context::Context, engine::EngineError};
 use cman_ipc::{ErrorCode, Reply};
-use cman_node::VoteChangeError;
-use cman_types::VoteChange;
+use cman_node::{Status, VoteChangeError};
+use cman_types::{Instant, VoteChange};
 use std::{sync::Arc, time::Duration};
 use tokio::time::sleep;
 
 /// The pause before a request that failed during the start is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The text for an operator if a change of votes stays incomplete, which usually takes one round of
+/// heartbeats. A node without quorum gives this reason anyway.
+pub(super) fn alarm(now: Instant, status: &Status) -> Option<String> {
+    let has_lasted = status.installed_at.is_some_and(|at| now.since(at) > status.timing.token);
+    (status.quorate && status.earlier_votes_count && has_lasted).then(|| {
+        "too few nodes have stored the last change of votes, so the earlier votes count as well, \
+         and fewer nodes may fail than it seems; start absent nodes, and look for a member that \
+         cannot write its state directory"
+            .to_owned()
+    })
+}
 
 /// When the reply confirms a change, the change is in force on this node.
 pub(super) async fn change_votes(

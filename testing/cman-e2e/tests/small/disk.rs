@@ -113,6 +113,34 @@ fn a_full_disk_is_a_warning() -> Result<()> {
     Ok(())
 }
 
+/// node 2 would count two votes after a restart.
+#[test]
+fn a_change_of_votes_that_too_few_have_stored_is_an_alarm() -> Result<()> {
+    const ALARM: &str = "too few nodes have stored the last change of votes";
+    // Eight tokens are longer than a tool waits for other replies.
+    let mut cluster = binaries::cluster(&Conf::new(3).token(1400))?;
+    let disk = SmallDisk::at(&cluster.node(2)?.state_dir())?;
+    cluster.start_all()?;
+    formed(&mut cluster)?;
+    cluster.node(3)?.tool_prints(&["leave", "remove"])?;
+    cluster.node_mut(3)?.wait_exit(ENDED)?;
+    cluster.wait_formed(&[1, 2], FORMED)?;
+    disk.fill()?;
+    cluster.node_mut(3)?.start()?;
+    formed(&mut cluster)?;
+    cluster.wait_until("the alarm", FORMED, |cluster| Ok(alarms(cluster)?.contains(ALARM)))?;
+    let refusal = cluster.node(1)?.tool_prints(&["votes", "-v", "2"]).err();
+    let refusal = format!("{:#}", refusal.context("the votes were changed again")?);
+    expect_words(&refusal, &["has not stored the last change"])?;
+
+    disk.empty()?;
+    cluster.wait_until("its end", FORMED, |cluster| Ok(!alarms(cluster)?.contains(ALARM)))?;
+    cluster.node_mut(2)?.kill()?;
+    cluster.wait_formed(&[1, 3], FORMED)?;
+    drop(cluster);
+    Ok(())
+}
+
 #[test]
 fn a_state_directory_is_not_written_before_it_could_be_locked() -> Result<()> {
     let mut cluster = binaries::cluster(&Conf::new(1).token(500))?;
