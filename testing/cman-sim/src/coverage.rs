@@ -93,6 +93,7 @@ places! {
     PartialPlans, 5, "changes of votes whose plan reached only some members";
     NearlyDeaf, 5, "deaf hubs that received members for a moment";
     LossyMembers, 3, "members that lost most of their datagrams";
+    LateDeputies, 5, "deputies that crashed shortly before they proposed";
     Unfetched, 3, "joins while the messages of one member arrived nowhere";
     Twins, 20, "second nodes with the id of a member";
     LateHellos, 20, "joins whose hellos came later";

@@ -327,11 +327,17 @@ fn after_a_gap(world: &mut World) -> Check {
 /// The next deputy begins to act when the coordinator has been silent for a token already.
 fn late_deputy(world: &mut World) -> Check {
     settle(world)?;
+    crash_both_hubs(world, token(world) * 8 / 10)
+}
+
+/// The coordinator crashes, and after `pause` its deputy, which has not proposed yet. The others
+/// install one view.
+pub(crate) fn crash_both_hubs(world: &mut World, pause: Duration) -> Check {
     let (first, second) = (coordinator(world), deputy(world));
     let left = others(world, &[first, second]);
     world.installed.clear();
     world.crash(first);
-    world.run_for(token(world) * 8 / 10)?;
+    world.run_for(pause)?;
     world.crash(second);
     wait_together(world, token(world) * 4, &left)?;
     few_views(world, 1)?;

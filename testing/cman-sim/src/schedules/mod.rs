@@ -45,7 +45,7 @@ pub struct Schedule {
 }
 
 /// All schedules.
-pub const ALL: [Schedule; 28] = [
+pub const ALL: [Schedule; 29] = [
     promises::FORGOTTEN,
     promises::CUT_OFF,
     promises::RIVAL_DEPUTIES,
@@ -62,6 +62,7 @@ pub const ALL: [Schedule; 28] = [
     proposers::NEARLY_DEAF,
     proposers::DEAF_TWICE,
     proposers::LOSSY,
+    proposers::LATE_DEPUTY,
     proposers::UNFETCHED,
     non_members::TWIN,
     non_members::LATE_HELLO,
@@ -74,6 +75,18 @@ pub const ALL: [Schedule; 28] = [
     messages::FULL_QUEUE,
     files::MIXED_FILES,
     config_updates::CONFIG_UPDATES,
+];
+
+/// Schedules that few clusters can play. They have three chances in the draw instead of one.
+const RARELY_POSSIBLE: [Schedule; 8] = [
+    removed::OLDER_BASIS,
+    removed::HALVES,
+    growth::BACK_AT_ONCE,
+    ties::TWO_QUORUMS,
+    ties::DEVICE_TAKEOVER,
+    proposers::NEARLY_DEAF,
+    proposers::UNFETCHED,
+    members::HEAVY_SLEEPER,
 ];
 
 /// The schedules as scenarios: `schedule-NAME`, each in a suitable cluster.
@@ -93,10 +106,11 @@ pub(crate) fn as_scenarios() -> Vec<Scenario> {
 /// # Errors
 /// An invariant was broken.
 pub fn run_one(world: &mut World, prng: &mut Prng) -> Check {
-    let mut left = ALL.to_vec();
+    let mut left = [&ALL[..], &RARELY_POSSIBLE, &RARELY_POSSIBLE].concat();
     while !left.is_empty() {
         let at = usize::try_from(prng.below(left.len() as u64)).unwrap_or(0);
-        let schedule = left.swap_remove(at);
+        let schedule = left[at];
+        left.retain(|other| other.name != schedule.name);
         // The one before may have begun, and found out that it is not possible here.
         world.heal();
         world.log_world(&format!("schedule: {}", schedule.text));

@@ -1,4 +1,5 @@
-//! A proposer that hardly receives, or lacks messages of its plan, costs the others no quorum.
+//! A proposer that hardly receives, begins late or lacks messages of its plan takes no members
+//! along.
 
 use cman_types::Prng;
 
@@ -8,7 +9,7 @@ use crate::{
     coverage::CoveragePoint,
     scenarios::{
         helpers::{coordinator, deputy, heal, kept_quorum, member, others, token},
-        proposers::{join_without_messages_of, receive_briefly},
+        proposers::{crash_both_hubs, join_without_messages_of, receive_briefly},
     },
     world::World,
 };
@@ -38,6 +39,15 @@ pub(super) const LOSSY: Schedule = Schedule {
     cluster: || Cluster::plain(7),
     coverage: CoveragePoint::LossyMembers,
     run: lossy_member,
+};
+
+///
+pub(super) const LATE_DEPUTY: Schedule = Schedule {
+    name: "late-deputy",
+    text: "the coordinator crashes, and its deputy shortly before it proposes: one view follows",
+    cluster: || Cluster::plain(5),
+    coverage: CoveragePoint::LateDeputies,
+    run: late_deputy,
 };
 
 ///
@@ -125,6 +135,18 @@ fn lossy_member(world: &mut World, prng: &mut Prng) -> Applicable {
         kept_quorum(world, &others(world, &[bad]))?;
     }
     heal(world)?;
+    Ok(true)
+}
+
+fn late_deputy(world: &mut World, prng: &mut Prng) -> Applicable {
+    // A view may wait for the vote of a quorum device, which takes longer than a short token.
+    if world.hosts.len() < 4 || world.cluster().device_votes > 0 {
+        return Ok(false);
+    }
+    heal(world)?;
+    world.run_for(token(world) * 3)?;
+    let pause = token(world) * 7 / 10 + some_of_token(world, prng, 10);
+    crash_both_hubs(world, pause)?;
     Ok(true)
 }
 
