@@ -4,7 +4,8 @@
 //! end. What counts is the published page of a host, so a lease outlives its daemon until the next
 //! start clears the page. Two sides whose files name no node of each other, without multicast,
 //! never exchange a datagram: they are two clusters. They remain that while their members run, also
-//! if one of them changes its file, or a node joins that both name.
+//! if one of them changes its file, or a node joins that both name. Nor can a side know of one with
+//! another file that crashed before it started.
 
 use cman_types::MemberId;
 
@@ -74,15 +75,31 @@ pub fn other_clusters(now: Real, hosts: &[Host], host: usize) -> Vec<MemberId> {
 
 fn are_two_clusters(hosts: &[Host], mine: &Host, other: &Host) -> bool {
     !sends_to_side(hosts, mine, other) && !sends_to_side(hosts, other, mine)
+        || started_after_side(hosts, mine, other)
+}
+
+/// The hosts of the nodes in the published view of `host`.
+fn side<'a>(hosts: &'a [Host], host: &'a Host) -> impl Iterator<Item = &'a Host> {
+    let view = host.lease_page.view.as_ref();
+    hosts.iter().filter(move |it| view.is_some_and(|view| view.nodes().any(|node| node == it.node)))
+}
+
+/// Whether the side of `other` has another file, and had crashed when that of `mine` started. A node
+/// in both views runs, so this excuses no broken promise.
+fn started_after_side(hosts: &[Host], mine: &Host, other: &Host) -> bool {
+    let starts = side(hosts, mine).map(|host| host.running.as_ref().map(|it| it.started_at));
+    let Some(Some(first_start)) = starts.min() else { return false };
+    let had_crashed =
+        |host: &Host| !host.is_alive() && host.crashed_at.is_some_and(|at| at <= first_start);
+    mine.cluster.votes != other.cluster.votes && side(hosts, other).all(had_crashed)
 }
 
 /// Whether a node in the view of `from` sends hellos to one in the view of `to`.
 fn sends_to_side(hosts: &[Host], from: &Host, to: &Host) -> bool {
-    let (Some(senders), Some(receivers)) = (&from.lease_page.view, &to.lease_page.view) else {
+    let (Some(_), Some(receivers)) = (&from.lease_page.view, &to.lease_page.view) else {
         return true;
     };
-    let mut senders = hosts.iter().filter(|host| senders.nodes().any(|node| node == host.node));
-    senders.any(|host| {
+    side(hosts, from).any(|host| {
         let cluster = &host.cluster;
         cluster.multicast || receivers.nodes().any(|node| cluster.position(node).is_some())
     })
@@ -126,6 +143,7 @@ mod tests {
         clock::{Clock, PERFECT},
         cluster::{Cluster, address},
         testing::{member, view},
+        world::{Options, World},
     };
     use std::rc::Rc;
 
@@ -165,6 +183,21 @@ mod tests {
         assert_eq!(check(50, &hosts, 0), Ok(()));
         hosts[1].cluster = file(2, 5);
         assert!(check(50, &hosts, 0).is_err());
+    }
+
+    #[test]
+    fn a_side_cannot_know_one_with_another_file_that_crashed_before_its_start() {
+        let mut world = World::new(Cluster::plain(2), Options::quiet(1));
+        world.now = 20;
+        world.start(0);
+        world.hosts[0].lease_page = host(1, 6, &[1], 100).lease_page;
+        world.hosts[1] = Host { crashed_at: Some(10), ..host(2, 5, &[2], 100) };
+        assert_eq!(check(50, &world.hosts, 0), Ok(()));
+        world.hosts[1].crashed_at = Some(30);
+        assert!(check(50, &world.hosts, 0).is_err(), "both ran for a while");
+        world.hosts[1].crashed_at = Some(10);
+        world.hosts[1].cluster = world.cluster();
+        assert!(check(50, &world.hosts, 0).is_err(), "they have the same file");
     }
 
     #[test]
