@@ -265,7 +265,7 @@ pub fn run(order: &RunOptions) -> Outcome {
     draw_device(order.seed, &mut cluster);
     let options = draw_options(&mut prng, order, &cluster);
     let mut world = World::new(cluster, options);
-    // A first daemon waits for unknown promises only on a machine that has just booted.
+    // Half of the machines know that no promise of an earlier daemon holds.
     for host in world.hosts.iter_mut().filter(|_| prng.below(2) == 0) {
         host.promised_until = Instant::ZERO;
     }

@@ -31,7 +31,7 @@ pub(crate) enum Figure {
     Latency { nodes: usize, rate: u32, percent: u8, loss: Loss },
     /// The median time for four wake-ups in a row.
     WakeUps { rate: u32 },
-    /// The median latency of three daemons that only forward messages: the least for any daemon.
+    /// The median latency of three daemons that only forward messages.
     BareDaemons { rate: u32 },
     /// From kill -9 to the new membership at the last survivor.
     Failover { nodes: usize },

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 pub(crate) enum Row {
     /// Messages a second at the slowest receiver
     Throughput,
-    /// From sending a message to having it, and the least that the machine needs for that
+    /// From sending a message to having it, and what the machine needs for that without a protocol
     Latency,
     /// From kill -9 of one node to the new membership at all others
     Failover,

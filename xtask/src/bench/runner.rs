@@ -23,7 +23,7 @@ pub(crate) fn measure(plan: &Plan, programs: &Programs, interrupt: &Interrupt) -
         BenchRunner { plan, programs, interrupt, results: Results::default(), groups: 0 };
     for run in 1..=plan.repeat {
         for &rate in plan.rates.iter().filter(|_| plan.includes(Row::Latency)) {
-            runner.least_latencies(rate)?;
+            runner.latency_of_machine(rate)?;
         }
         for &nodes in &plan.nodes {
             eprintln!("run {run} of {}, {nodes} nodes", plan.repeat);
@@ -53,7 +53,7 @@ struct BenchRunner<'a> {
 }
 
 impl BenchRunner<'_> {
-    fn least_latencies(&mut self, rate: u32) -> Result<()> {
+    fn latency_of_machine(&mut self, rate: u32) -> Result<()> {
         let Self { plan, programs, interrupt, .. } = *self;
         let chain = wire::wake_ups(rate, plan.messages, programs, interrupt);
         self.note(&[Figure::WakeUps { rate }], Measured::Wire, &chain.map(|us| vec![us]))?;

@@ -21,11 +21,11 @@ pub(crate) struct FormerIncarnations<'a> {
 impl FormerIncarnations<'_> {
     /// Until when their promises may hold. `lease`: how long a promise lasts.
     pub(crate) fn promised_until(self, now: Instant, lease: Duration) -> Instant {
-        let may_be_this_boot =
-            |state: &StoredState| state.boot_id.is_empty() || state.boot_id == self.boot_id;
-        // A daemon that ran since the system started has left its state or its run directory. One
-        // that ran before, or in a former container, may have left neither.
-        let ended_by = self.system_start.filter(|_| !self.state.is_some_and(may_be_this_boot));
+        let is_other_boot =
+            |state: &StoredState| !state.boot_id.is_empty() && state.boot_id != self.boot_id;
+        // A missing state does not prove that the node never ran: it may have ended a moment ago,
+        // in a container without a volume or on another machine.
+        let ended_by = self.system_start.filter(|_| self.state.is_some_and(is_other_boot));
         let until = self.published.unwrap_or_else(|| ended_by.unwrap_or(now) + lease);
         // The last daemon may have had a longer token.
         until.min(now + TOKEN_MAX)
@@ -53,7 +53,7 @@ mod tests {
     ///
     #[test]
     fn a_node_waits_only_while_a_promise_may_hold() {
-        assert_eq!(promised_until(None, None), at(23), "it has not run since the system started");
+        assert_eq!(promised_until(None, None), at(120), "it never ran, or its state was lost");
         assert_eq!(promised_until(Some(at(107)), Some("b")), at(107));
         assert_eq!(promised_until(Some(at(90)), None), at(90), "only its state was deleted");
         assert_eq!(promised_until(None, Some("a")), at(23), "the machine booted since");
@@ -64,10 +64,11 @@ mod tests {
     }
 
     #[test]
-    fn a_new_container_waits_though_it_has_no_state() {
+    fn a_container_that_moved_waits_from_its_own_start() {
+        let state = StoredState { boot_id: "a".to_owned(), ..StoredState::default() };
         let promised_until = |system_start| {
-            let former =
-                FormerIncarnations { published: None, state: None, boot_id: "b", system_start };
+            let state = Some(&state);
+            let former = FormerIncarnations { published: None, state, boot_id: "b", system_start };
             former.promised_until(at(100), LEASE)
         };
         assert_eq!(promised_until(Some(at(99))), at(119));

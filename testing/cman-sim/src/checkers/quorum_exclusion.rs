@@ -84,8 +84,8 @@ fn side<'a>(hosts: &'a [Host], host: &'a Host) -> impl Iterator<Item = &'a Host>
     hosts.iter().filter(move |it| view.is_some_and(|view| view.nodes().any(|node| node == it.node)))
 }
 
-/// Whether the side of `other` has another file, and had crashed when that of `mine` started. A node
-/// in both views runs, so this excuses no broken promise.
+/// Whether the side of `other` has another file, and had crashed when that of `mine` started. A
+/// node in both views runs, so this excuses no broken promise.
 fn started_after_side(hosts: &[Host], mine: &Host, other: &Host) -> bool {
     let starts = side(hosts, mine).map(|host| host.running.as_ref().map(|it| it.started_at));
     let Some(Some(first_start)) = starts.min() else { return false };
