@@ -47,8 +47,9 @@ fn two_quorums(world: &mut World, prng: &mut Prng) -> Applicable {
 
 fn device_takeover(world: &mut World, prng: &mut Prng) -> Applicable {
     let cluster = world.cluster();
-    // The vote must reach all members within a heartbeat interval, and programs poll every 50 ms.
-    let is_prompt = cluster.token >= Duration::from_secs(1);
+    // The vote must count on all members within a heartbeat interval. Programs poll every 50 ms,
+    // and clocks drift apart by as much while the vote waits.
+    let is_prompt = cluster.token >= Duration::from_secs(2);
     if cluster.device_votes == 0 || !cluster.device_configured || !is_prompt {
         return Ok(false);
     }
