@@ -100,7 +100,7 @@ impl Engine {
     ) {
         if !self.is_heartbeat_view(reply.view) || self.hub().is_none() || !self.renews_with(&from) {
             if self.coordinates() && reply.view.epoch < self.view_epoch() {
-                self.send_view_superseded(from);
+                self.send_view_superseded(now, from);
             }
             return;
         }
@@ -134,7 +134,12 @@ impl Engine {
     }
 
     /// Informs a node that its view has ended: a straggler, or a coordinator that stalled.
-    pub(super) fn send_view_superseded(&mut self, to: MemberId) {
+    /// Its frames may come on three routes, and each answer takes all of them.
+    pub(super) fn send_view_superseded(&mut self, now: Instant, to: MemberId) {
+        let pause = self.resend_after();
+        if !self.ballots.ended_views.allows(now, to.node, pause) {
+            return;
+        }
         if let Some(view) = &self.view {
             let newer = ViewSuperseded { view: view.id, members: view.nodes().collect() };
             self.send(to, Frame::ViewSuperseded(newer));

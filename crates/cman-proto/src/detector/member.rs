@@ -299,7 +299,7 @@ impl Engine {
                 self.on_newer_view(now, from);
             }
         } else if self.coordinates() && !heartbeat.acting && view.epoch < self.view_epoch() {
-            self.send_view_superseded(from);
+            self.send_view_superseded(now, from);
         }
     }
 

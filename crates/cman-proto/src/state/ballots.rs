@@ -16,6 +16,8 @@ pub(crate) struct BallotState {
     pub pending: Vec<PendingView>,
     /// Members to which the install of this view was sent again lately.
     pub late_installs: Throttle<NodeId>,
+    /// Nodes that were told lately that their view has ended.
+    pub ended_views: Throttle<NodeId>,
 }
 
 /// A ballot that this node confirmed: it holds all messages of the plan. The proposer may have

@@ -21,7 +21,14 @@ use crate::{
     world::{World, message_load::MessageLoad},
 };
 
-const CASES: [(&str, &str, usize, PlainPlay); 20] = [
+const CASES: [(&str, &str, usize, PlainPlay); 21] = [
+    //
+    (
+        "mute-after-the-plan",
+        "no member learns of the install, and all ask on three routes: the answers are limited",
+        9,
+        mute_after_the_plan,
+    ),
     //
     (
         "cut-off-while-proposing",
@@ -321,6 +328,24 @@ fn after_a_gap(world: &mut World) -> Check {
     let waits = world.hosts[first].running.as_ref().is_some_and(|it| it.node.is_working());
     expect(world, waits, "the coordinator proposes nothing yet")?;
     world.script = None;
+    heal(world)
+}
+
+fn mute_after_the_plan(world: &mut World) -> Check {
+    settle(world)?;
+    let (first, span) = (coordinator(world), token(world));
+    world.arm(TriggerPoint::Recovers, TriggeredFault::Mute(span * 2), 1);
+    world.crash(deputy(world));
+    until(world, span * 2, "it installs the view", |world| {
+        world.hosts[first].view().is_some_and(|view| view.members.len() < world.hosts.len())
+    })?;
+    world.run_for(span / 4)?;
+    let before = world.hosts[first].sent.datagrams;
+    world.run_for(Duration::from_secs(1))?;
+    let sent = world.hosts[first].sent.datagrams - before;
+    // Each member may get two kinds of answers, on three routes, in each resend of 60 ms.
+    let most = 2 * 3 * (1000 / 60) * (world.hosts.len() as u64 - 2);
+    expect(world, sent <= most, format!("it sends {sent} datagrams a second, {most} at most"))?;
     heal(world)
 }
 
