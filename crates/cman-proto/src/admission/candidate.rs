@@ -108,7 +108,8 @@ impl Engine {
     }
 
     /// the best candidate proposes first, each next one half a token later. A node that
-    /// receives none of the other configured nodes listens for a token more.
+    /// receives no hellos listens for a token more. So does the only node of a configuration, which
+    /// grants at once: a node that was just removed may still hold a lease.
     ///
     /// All candidates are compared by their last hello, this node too. If a node compared its
     /// present state with older hellos of the others, all nodes could take themselves for the best.
@@ -118,9 +119,7 @@ impl Engine {
         let Some(own_hello) = &self.admission.own_hello else { return false };
         let mine = preference(&self.me(), own_hello);
         let better = others.values().filter(|theirs| **theirs > mine).count();
-        let is_only_node = self.cfg.rules.votes.len() == 1;
-        // The only node listens like one that misses others: they may have a longer file.
-        let is_complete = !is_only_node && others.len() + 1 == self.cfg.rules.votes.len();
+        let is_complete = others.len() + 1 == self.cfg.rules.votes.len();
         let Phase::Candidate(candidate) = &mut self.phase else { return false };
         if is_complete {
             candidate.complete_since.get_or_insert(now);
@@ -134,7 +133,7 @@ impl Engine {
             now.since(candidate.since) >= candidate.listen
         };
         let turn = timing.share(50) * u32::try_from(better).unwrap_or(u32::MAX).min(64);
-        let alone = if others.is_empty() && !is_only_node { timing.token } else { Duration::ZERO };
+        let alone = if others.is_empty() { timing.token } else { Duration::ZERO };
         let first = if is_complete { timing.share(5) } else { candidate.listen };
         listened
             && now.since(candidate.since) >= first + turn + alone

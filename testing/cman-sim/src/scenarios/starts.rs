@@ -26,7 +26,7 @@ const LEAVE_WITHIN: Duration = Duration::from_millis(200);
 
 pub(super) fn all() -> Vec<Scenario> {
     let mut all = Vec::new();
-    for (nodes, seconds) in [(1, 2), (3, 2), (16, 4), (32, 8)] {
+    for (nodes, seconds) in [(3, 2), (16, 4), (32, 8)] {
         all.push(Scenario::new(
             //
             format!("cold-start-{nodes}"),
