@@ -69,15 +69,19 @@ fn votes_are_those_of_this_node_or_of_another() {
     let votes = |node, votes| Request::Classic(ClassicRequest::SetVotes { node, votes });
     let expected_votes = |votes| Request::Classic(ClassicRequest::SetExpectedVotes { votes });
     let expected = [
+        Request::Status,
         votes(None, 2),
+        Request::Status,
         Request::Nodes,
         votes(Some(id(2)), 3),
+        Request::Status,
         expected_votes(4),
+        Request::Status,
+        Request::Status,
         expected_votes(5),
+        Request::Status,
     ];
-    let mut requests = requests.all();
-    requests.retain(|request| *request != Request::Status);
-    assert_eq!(requests, expected);
+    assert_eq!(requests.all(), expected);
 }
 
 #[test]
