@@ -147,7 +147,7 @@ impl Setup {
 }
 
 /// The lowest and the highest supported wire version.
-pub const WIRE_VERSIONS: (u8, u8) = (8, 8);
+pub const WIRE_VERSIONS: (u8, u8) = (9, 9);
 
 /// A command of an administrator or client.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -43,7 +43,7 @@ impl Engine {
     /// Counts the votes of a new view. The lease runs on if its members can have quorum.
     pub(crate) fn install_votes(&mut self, now: Instant) {
         let VoteAgreement { members, vote_state, .. } = &self.votes.agreement;
-        let all_here = self.cfg.rules.is_whole(vote_state, members);
+        let all_here = self.cfg.rules.covers_all_leases(vote_state, members);
         self.count_votes(now);
         let eligible = self.votes.count.eligible;
         self.votes.agreement.had_quorum |= eligible;

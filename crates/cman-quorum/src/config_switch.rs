@@ -21,9 +21,12 @@ impl VoteRules {
         let removed = vote_state.removed.iter().filter(|node| next.votes.contains_key(node));
         let never_joined = self.new_nodes(next, vote_state);
         let never_joined: NodeSet = never_joined.filter(|&node| !members.contains(node)).collect();
+        // An absent node can still join, and get a lease, until the change is complete.
+        let before = self.votes.keys().copied().chain(members.iter());
         VoteState {
             removed: removed.chain(never_joined.iter()).collect(),
             never_joined,
+            deleted: before.filter(|node| !next.votes.contains_key(node)).collect(),
             overrides: VoteOverrides::default(),
             ..vote_state.clone()
         }
@@ -100,6 +103,16 @@ mod tests {
         let state = VoteState { removed: set(&[5]), ..state };
         let joined = new.evaluate(&agreed(&[1, 2, 4], &state), 0);
         assert_eq!((joined.expected, joined.needed), (4, 3));
+    }
+
+    /// node 4 is absent, and node 5 has not left since the switch before.
+    #[test]
+    fn deleted_nodes_may_have_a_lease_until_the_next_switch() {
+        let state = rules(4).switch_state(&rules(2), &VoteState::default(), &set(&[1, 2, 3, 5]));
+        assert_eq!(state.deleted, set(&[3, 4, 5]));
+        assert!(!rules(2).covers_all_leases(&state, &set(&[1, 2, 3, 5])));
+        let state = rules(2).switch_state(&rules(2), &state, &set(&[1, 2]));
+        assert!(rules(2).covers_all_leases(&state, &set(&[1, 2])));
     }
 
     #[test]

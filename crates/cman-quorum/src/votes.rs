@@ -96,6 +96,13 @@ impl VoteRules {
         self.covers_all_nodes(nodes) && vote_state.voters().all(|node| nodes.contains(node))
     }
 
+    /// Whether no node is absent that could have a lease: nor is one that was deleted from the
+    /// configuration, and may not have left yet.
+    #[must_use]
+    pub fn covers_all_leases(&self, vote_state: &VoteState, nodes: &NodeSet) -> bool {
+        self.is_whole(vote_state, nodes) && vote_state.deleted.iter().all(|id| nodes.contains(id))
+    }
+
     /// Votes of several nodes.
     pub fn sum(&self, nodes: impl Iterator<Item = NodeId>) -> u32 {
         nodes.fold(0, |sum, node| sum.saturating_add(self.votes_of(node)))

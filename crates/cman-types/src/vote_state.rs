@@ -14,6 +14,9 @@ pub struct VoteState {
     pub removed: NodeSet,
     /// Those of them that have never joined. They may count by the configuration alone.
     pub never_joined: NodeSet,
+    /// Nodes that the last switch deleted from the configuration. They may have a lease until
+    /// they have left, although no count names them any more.
+    pub deleted: NodeSet,
     /// Votes that administrators changed.
     pub overrides: VoteOverrides,
     /// How votes are counted. A quorum is a majority in each of these ways: more than one while a

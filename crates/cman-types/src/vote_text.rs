@@ -1,6 +1,6 @@
 //! The vote state as one line of text, for files:
-//! `30/2 removed=4-5 new=5-5 votes=1:3 expected=5/7 present=9 majority=3:1*1-2:2*7-7`. Only the
-//! version is always there.
+//! `30/2 removed=4-5 new=5-5 deleted=6-6 votes=1:3 expected=5/7 present=9 majority=3:1*1-2:2*7-7`.
+//! Only the version is always there.
 
 use core::{fmt, str::FromStr};
 
@@ -18,10 +18,13 @@ pub struct InvalidVoteState;
 
 impl fmt::Display for VoteState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { version, removed, never_joined, overrides, majorities } = self;
+        let Self { version, removed, never_joined, deleted, overrides, majorities } = self;
         write!(f, "{}/{}", version.epoch, version.proposer.map_or(0, NodeId::get))?;
         if !removed.is_empty() {
             write!(f, " removed={} new={}", Ranges(removed), Ranges(never_joined))?;
+        }
+        if !deleted.is_empty() {
+            write!(f, " deleted={}", Ranges(deleted))?;
         }
         for (node, votes) in &overrides.votes {
             write!(f, " votes={node}:{votes}")?;
@@ -59,6 +62,7 @@ impl FromStr for VoteState {
                 "removed" => state.removed = nodes(value)?,
                 "new" if value.is_empty() => never_joined = Some(NodeSet::new()),
                 "new" => never_joined = Some(nodes(value)?),
+                "deleted" => state.deleted = nodes(value)?,
                 "votes" => {
                     let (node, votes) = pair(value, ':')?;
                     state.overrides.votes.insert(node_id(node)?, votes);
@@ -134,7 +138,7 @@ mod tests {
     fn a_vote_state_is_read_as_it_was_written() {
         let full = "30/2 removed=4-5,9-9 new=9-9 votes=1:3 votes=7:2 expected=5/7 present=9 \
                     majority=3:1*1-2:2*7-7 majority=1";
-        for text in ["0/0", "30/2 present=4", full] {
+        for text in ["0/0", "30/2 present=4", "30/2 deleted=3-4", full] {
             assert_eq!(text.parse::<VoteState>().unwrap().to_string(), text);
         }
         assert_eq!("0/0".parse(), Ok(VoteState::default()));

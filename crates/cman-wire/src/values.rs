@@ -30,6 +30,7 @@ record!(VoteState {
     version: VoteVersion,
     removed: NodeSet,
     never_joined: NodeSet,
+    deleted: NodeSet,
     overrides: VoteOverrides,
     majorities: Vec<Majority>,
 });

@@ -108,8 +108,8 @@ impl Engine {
     }
 
     /// the best candidate proposes first, each next one half a token later. A node that
-    /// receives no hellos listens for a token more. So does the only node of a configuration, which
-    /// grants at once: a node that was just removed may still hold a lease.
+    /// receives no hellos listens for a token more. So does the only node of a configuration: its
+    /// file may be outdated, and the unicast hellos of its cluster come only once in a token.
     ///
     /// All candidates are compared by their last hello, this node too. If a node compared its
     /// present state with older hellos of the others, all nodes could take themselves for the best.

@@ -81,8 +81,8 @@ impl Engine {
     /// case.
     pub(crate) fn keeps_quorum(&self, now: Instant, draft: &ProposalDraft) -> bool {
         let nodes = draft.members.iter().map(|member| member.id.node).collect();
-        let is_whole = self.cfg.rules.is_whole(&self.votes.agreement.vote_state, &nodes);
-        if is_whole && draft.departing.is_empty() || !self.is_quorate(now) {
+        let all_here = self.cfg.rules.covers_all_leases(&self.votes.agreement.vote_state, &nodes);
+        if all_here && draft.departing.is_empty() || !self.is_quorate(now) {
             return true;
         }
         let changes = self.vote_changes_of(

@@ -12,7 +12,7 @@ pub struct MemberLease {
     end: Instant,
     /// Until when promises of a former incarnation may hold.
     wait_until: Instant,
-    /// All configured nodes are in this view, so no other node can have a lease.
+    /// No node that could have a lease is absent from this view.
     all_here: bool,
     /// For each hub, until when leases may run that it gave with a grant of this node, or to this
     /// node.
@@ -113,7 +113,7 @@ impl MemberLease {
     }
 
     /// A view is installed. The lease of each excluded member has ended before, so the own
-    /// one runs on, unless the view can't have quorum. `all_here`: all configured nodes are in it.
+    /// one runs on, unless the view can't have quorum. `all_here`: no absent node can have one.
     pub fn enter_view(&mut self, now: Instant, eligible: bool, all_here: bool) {
         if self.all_here && !all_here {
             // The proposer has waited for the leases of those that are not here any more.

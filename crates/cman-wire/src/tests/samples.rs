@@ -55,7 +55,8 @@ fn basis() -> VoteState {
     };
     let version = VoteVersion { epoch: Epoch(16), proposer: Some(node(2)) };
     let majorities = vec![Majority::new(2, [(node(1), 1), (node(2), 1), (node(3), 2)].into_iter())];
-    VoteState { version, removed: nodes(&[8, 9]), never_joined: nodes(&[9]), overrides, majorities }
+    let (removed, never_joined, deleted) = (nodes(&[8, 9]), nodes(&[9]), nodes(&[6]));
+    VoteState { version, removed, never_joined, deleted, overrides, majorities }
 }
 
 const fn ms(count: u64) -> Duration {

@@ -102,11 +102,12 @@ prop_compose! {
         proposer in option::of(node()),
         removed in nodes(),
         never_joined in nodes(),
+        deleted in nodes(),
         overrides in overrides(),
         majorities in vec(majority(), 0..4),
     ) -> VoteState {
         let version = VoteVersion { epoch, proposer };
-        VoteState { version, removed, never_joined, overrides, majorities }
+        VoteState { version, removed, never_joined, deleted, overrides, majorities }
     }
 }
 

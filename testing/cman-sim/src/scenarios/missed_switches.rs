@@ -46,6 +46,12 @@ pub(super) fn all() -> Vec<Scenario> {
             missed_end,
         ),
         scenario(
+            "missed-departure-of-a-removed-node",
+            "all nodes that stay restart while the removed one has a lease: they wait for it",
+            Cluster::plain(3),
+            missed_departure,
+        ),
+        scenario(
             "missed-behind-a-relay",
             "a node that was absent does not reach the coordinator: it gets the configuration",
             Cluster::plain(3),
@@ -134,6 +140,22 @@ fn missed_end(world: &mut World) -> Check {
     world.start(hub);
     world.start(removed);
     act_together(world, &[hub])
+}
+
+/// The two are all nodes of their configuration, and no count names the third any more.
+fn missed_departure(world: &mut World) -> Check {
+    let (hub, removed) = (coordinator(world), member(world));
+    let stay = others(world, &[removed]);
+    propose_removal(world, &[removed], hub)?;
+    until_exactly(world, "the coordinator switches", |world| version(world, hub) == Some(2))?;
+    split(world, &[removed]);
+    world.run_for(token(world) / 20)?;
+    for &host in &stay {
+        world.crash(host);
+        world.start(host);
+    }
+    // The checkers notice if they act before the lease of the third one has ended.
+    act_together(world, &stay)
 }
 
 fn behind_a_relay(world: &mut World) -> Check {
