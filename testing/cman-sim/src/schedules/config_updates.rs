@@ -17,6 +17,7 @@ use crate::{
     disk::{DiskMode, StateIntegrity, USUAL_LATENCY},
     host::{Host, StopReason},
     random_run::liveness_bound,
+    scenarios::helpers::split,
     violation::{Check, Violation},
     world::{World, action::Paths},
 };
@@ -108,7 +109,9 @@ impl Faults {
                 for _ in 0..=prng.below(2) {
                     self.propose(world, prng);
                 }
-                if prng.chance(300_000) {
+                if prng.chance(200_000) {
+                    self.restart_without_deleted(world, prng)?;
+                } else if prng.chance(300_000) {
                     let (proposer, paths) = withhold_plan(world, prng)?;
                     self.cuts.push(paths);
                     if let Some(proposer) = proposer.filter(|_| prng.chance(700_000)) {
@@ -135,6 +138,30 @@ impl Faults {
                 }
             }
             _ => self.trouble_disk(world, prng, host),
+        }
+        Ok(())
+    }
+
+    /// When the first node has switched, the nodes that it does not name any more are cut off
+    /// before they can leave, and all others restart.
+    fn restart_without_deleted(&mut self, world: &mut World, prng: &mut Prng) -> Check {
+        let newest = |world: &World| {
+            let agreed = world.hosts.iter().filter(|host| host.config_agreed);
+            agreed.map(|host| &host.cluster).max_by_key(|file| file.config_version).cloned()
+        };
+        let version = |world: &World| newest(world).map(|file| file.config_version);
+        let before = version(world);
+        let end = world.now + nanos(self.original.token);
+        world.run_while(end, |world| version(world) == before)?;
+        let Some(file) = newest(world) else { return Ok(()) };
+        let is_named = |host: &usize| file.position(world.hosts[*host].node).is_some();
+        let stay: Vec<usize> = (0..world.hosts.len()).filter(is_named).collect();
+        self.cuts.push(split(world, &stay));
+        let span = some_of_token(world, prng, 20);
+        world.run_for(span)?;
+        for host in stay {
+            self.crash(world, host);
+            start(world, host);
         }
         Ok(())
     }
