@@ -87,7 +87,7 @@ pub struct Decoded<'a> {
 }
 
 /// Whether nodes exchange this frame before they agree on a wire version. Every version can read
-/// the beginning of these bodies as version 1 wrote them.
+/// the beginning of these bodies as version 1 wrote them; of `Configuration`, as version 9 did.
 const fn is_greeting(kind: u8) -> bool {
     matches!(kind, 6..=9 | 22 | 23 | 29 | 30)
 }
