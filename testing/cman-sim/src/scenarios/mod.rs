@@ -7,6 +7,7 @@ mod barriers;
 mod copied_files;
 mod deaths;
 mod dirty;
+pub(crate) mod failing_hubs;
 mod fencing;
 mod group_load;
 mod guards;
@@ -126,6 +127,7 @@ pub fn all() -> Vec<Scenario> {
         bad_member::all(),
         copied_files::all(),
         proposers::all(),
+        failing_hubs::all(),
         any_instant::all(),
         large::all(),
         schedules::as_scenarios(),

@@ -8,8 +8,9 @@ use crate::{
     cluster::Cluster,
     coverage::CoveragePoint,
     scenarios::{
+        failing_hubs::{crash_both_hubs, receive_briefly},
         helpers::{coordinator, deputy, heal, kept_quorum, member, others, token},
-        proposers::{crash_both_hubs, join_without_messages_of, receive_briefly},
+        proposers::join_without_messages_of,
     },
     world::World,
 };
