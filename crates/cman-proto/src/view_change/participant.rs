@@ -87,7 +87,10 @@ impl Engine {
                 let is_recent = now.since(candidate.since) < timing.token * 4;
                 let limit = now.before(timing.heartbeat_interval * 4);
                 let mut hellos = self.admission.hellos.values();
-                is_recent && hellos.any(|h| h.from != proposer && h.at >= limit)
+                let has_other = hellos.any(|h| h.from != proposer && h.at >= limit);
+                // With quorum it judges the coordinator like the members that still wait.
+                // If these follow one that receives again, a refusal would evict this node.
+                is_recent && has_other && !self.is_quorate(now)
             }
             Phase::Frozen(_) | Phase::Ended => false,
         }

@@ -17,7 +17,14 @@ use crate::{
     world::{World, message_load::MessageLoad},
 };
 
-const CASES: [(&str, &str, usize, PlainPlay); 12] = [
+const CASES: [(&str, &str, usize, PlainPlay); 13] = [
+    //
+    (
+        "deaf-until-some-give-up",
+        "the coordinator receives again when some members look for another view: none is evicted",
+        5,
+        deaf_until_some_give_up,
+    ),
     //
     (
         "nearly-deaf-coordinator",
@@ -145,6 +152,44 @@ pub(crate) fn receive_briefly(
     world.mend(&relayed);
     wait_together(world, span * 4, &left)?;
     kept_quorum(world, &left)
+}
+
+fn deaf_until_some_give_up(world: &mut World) -> Check {
+    settle(world)?;
+    let left = others(world, &[coordinator(world)]);
+    receive_again_when_given_up(world, token(world) * 72 / 100, 2)?;
+    kept_quorum(world, &left)?;
+    few_views(world, 1)?;
+    heal(world)
+}
+
+/// The coordinator receives nothing, except for a moment after `deaf_for`: then it receives its
+/// deputy and the others but `unheard` members. That delays the proposal of the deputy. It receives
+/// all again when those have stopped waiting.
+pub(crate) fn receive_again_when_given_up(
+    world: &mut World,
+    deaf_for: Duration,
+    unheard: usize,
+) -> Check {
+    let (first, span) = (coordinator(world), token(world));
+    let mut unheard_hosts = others(world, &[first, deputy(world)]);
+    unheard_hosts.truncate(unheard);
+    let all = world.paths_of(first, false, true);
+    let heard: Vec<_> = all.iter().copied().filter(|it| !unheard_hosts.contains(&it.0)).collect();
+    world.cut(&all);
+    world.run_for(deaf_for)?;
+    lose_frames(world, "Relay", None);
+    world.mend(&heard);
+    world.run_for(span / 40)?;
+    world.cut(&heard);
+    world.script = None;
+    let waits = |world: &World| {
+        let mut running = unheard_hosts.iter().filter_map(|&it| world.hosts[it].running.as_ref());
+        running.any(|running| running.node.is_working())
+    };
+    world.run_while(world.now + nanos(span), waits)?;
+    world.mend(&all);
+    world.run_for(span * 2)
 }
 
 /// No member lacks contact at first, so nothing but their number tells the two to stay.

@@ -8,7 +8,7 @@ use crate::{
     cluster::Cluster,
     coverage::CoveragePoint,
     scenarios::{
-        failing_hubs::{crash_both_hubs, receive_briefly},
+        failing_hubs::{crash_both_hubs, receive_again_when_given_up, receive_briefly},
         helpers::{coordinator, deputy, heal, kept_quorum, member, others, token},
         proposers::join_without_messages_of,
     },
@@ -90,12 +90,17 @@ fn deaf_twice(world: &mut World, prng: &mut Prng) -> Applicable {
     for _ in 0..2 {
         heal(world)?;
         world.run_for(token(world) * 4)?;
+        let before = token(world) / 2 + some_of_token(world, prng, 45);
+        if prng.chance(400_000) {
+            let unheard = 1 + prng.below(world.hosts.len() as u64 - 2);
+            receive_again_when_given_up(world, before, usize::try_from(unheard).unwrap_or(1))?;
+            continue;
+        }
         let first = coordinator(world);
         let heard = shuffled(world, prng).into_iter().find(|&host| host != first);
         let path: Vec<(usize, usize)> = heard.map(|host| (host, first)).into_iter().collect();
         let all = world.paths_of(first, false, true);
         world.cut(&all);
-        let before = token(world) / 2 + some_of_token(world, prng, 45);
         world.run_for(before)?;
         world.mend(&path);
         world.run_for(token(world) / 40)?;
