@@ -30,9 +30,9 @@ record!(VoteState {
     version: VoteVersion,
     removed: NodeSet,
     never_joined: NodeSet,
-    deleted: NodeSet,
     overrides: VoteOverrides,
     majorities: Vec<Majority>,
+    deleted: NodeSet,
 });
 record!(VoteOverrides {
     votes: BTreeMap<NodeId, u32>,
