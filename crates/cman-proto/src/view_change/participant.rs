@@ -70,7 +70,7 @@ impl Engine {
     }
 
     /// Whether the proposer was a coordinator that fell silent lately. It is refused while there is
-    /// another node to follow.
+    /// another node to follow, unless R-116 judges it.
     fn rejects_silent_coordinator(&self, now: Instant, proposer: MemberId) -> bool {
         let timing = &self.cfg.timing;
         if self.detection.silent_hubs.get(&proposer.node).is_none_or(|&until| until <= now) {
@@ -88,9 +88,9 @@ impl Engine {
                 let limit = now.before(timing.heartbeat_interval * 4);
                 let mut hellos = self.admission.hellos.values();
                 let has_other = hellos.any(|h| h.from != proposer && h.at >= limit);
-                // With quorum it judges the coordinator like the members that still wait.
-                // If these follow one that receives again, a refusal would evict this node.
-                is_recent && has_other && !self.is_quorate(now)
+                // The members that still wait follow a coordinator that receives them again, so
+                // a refusal would evict this node.
+                is_recent && has_other && !self.shares_quorum_with(now, &proposer)
             }
             Phase::Frozen(_) | Phase::Ended => false,
         }
@@ -116,10 +116,13 @@ impl Engine {
     /// smaller part along, or what this node observes shows that the fault is the proposer's. With
     /// quorum, this node answers only when that has changed: the proposal is repeated.
     fn would_leave_majority(&self, now: Instant, proposer: MemberId, propose: &Propose) -> bool {
-        self.is_member(&proposer)
-            && self.is_quorate(now)
-            && !self.has_quorum_elsewhere(now, &proposer)
+        self.shares_quorum_with(now, &proposer)
             && (self.is_at_fault(now, proposer, propose) || self.takes_smaller_part(propose))
+    }
+
+    /// Whether this node has quorum by a view that the other one has not left.
+    fn shares_quorum_with(&self, now: Instant, id: &MemberId) -> bool {
+        self.is_member(id) && self.is_quorate(now) && !self.has_quorum_elsewhere(now, id)
     }
 
     /// If the coordinator and a member leave each other out, each may be the one that loses

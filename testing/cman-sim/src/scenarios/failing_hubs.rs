@@ -13,7 +13,7 @@ use crate::{
     clock::nanos,
     cluster::REJOIN_DELAY_MAX,
     schedules::between,
-    violation::Check,
+    violation::{Check, Violation},
     world::{World, message_load::MessageLoad},
 };
 
@@ -157,7 +157,9 @@ pub(crate) fn receive_briefly(
 fn deaf_until_some_give_up(world: &mut World) -> Check {
     settle(world)?;
     let left = others(world, &[coordinator(world)]);
-    receive_again_when_given_up(world, token(world) * 72 / 100, 2)?;
+    let have_given_up = receive_again_when_given_up(world, token(world) * 72 / 100, 2)?;
+    expect(world, have_given_up, "two members look for another view")?;
+    world.run_for(token(world) * 2)?;
     kept_quorum(world, &left)?;
     few_views(world, 1)?;
     heal(world)
@@ -165,12 +167,12 @@ fn deaf_until_some_give_up(world: &mut World) -> Check {
 
 /// The coordinator receives nothing, except for a moment after `deaf_for`: then it receives its
 /// deputy and the others but `unheard` members. That delays the proposal of the deputy. It receives
-/// all again when those have stopped waiting.
+/// all again when those have stopped waiting. Returns whether they did so within a token.
 pub(crate) fn receive_again_when_given_up(
     world: &mut World,
     deaf_for: Duration,
     unheard: usize,
-) -> Check {
+) -> Result<bool, Violation> {
     let (first, span) = (coordinator(world), token(world));
     let mut unheard_hosts = others(world, &[first, deputy(world)]);
     unheard_hosts.truncate(unheard);
@@ -187,9 +189,9 @@ pub(crate) fn receive_again_when_given_up(
         let mut running = unheard_hosts.iter().filter_map(|&it| world.hosts[it].running.as_ref());
         running.any(|running| running.node.is_working())
     };
-    world.run_while(world.now + nanos(span), waits)?;
+    let have_given_up = world.run_while(world.now + nanos(span), waits)?;
     world.mend(&all);
-    world.run_for(span * 2)
+    Ok(have_given_up)
 }
 
 /// No member lacks contact at first, so nothing but their number tells the two to stay.

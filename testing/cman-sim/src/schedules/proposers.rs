@@ -90,16 +90,20 @@ fn deaf_twice(world: &mut World, prng: &mut Prng) -> Applicable {
     for _ in 0..2 {
         heal(world)?;
         world.run_for(token(world) * 4)?;
+        let first = coordinator(world);
+        let all = world.paths_of(first, false, true);
         let before = token(world) / 2 + some_of_token(world, prng, 45);
         if prng.chance(400_000) {
             let unheard = 1 + prng.below(world.hosts.len() as u64 - 2);
             receive_again_when_given_up(world, before, usize::try_from(unheard).unwrap_or(1))?;
+            let healthy_for = some_of_token(world, prng, 100);
+            world.run_for(healthy_for)?;
+            world.cut(&all);
+            world.run_for(token(world) * 3)?;
             continue;
         }
-        let first = coordinator(world);
         let heard = shuffled(world, prng).into_iter().find(|&host| host != first);
         let path: Vec<(usize, usize)> = heard.map(|host| (host, first)).into_iter().collect();
-        let all = world.paths_of(first, false, true);
         world.cut(&all);
         world.run_for(before)?;
         world.mend(&path);
