@@ -66,12 +66,12 @@ impl DirtyClients {
             return Ok(());
         }
         wait_until_separated(world, within)?;
+        // A node that was stalled or lagged until now may still be evicted for that.
+        world.installed.clear();
+        world.run_for(world.cluster().token * 3)?;
+        wait_until_separated(world, within)?;
         if parts(world).len() > 1 {
             world.coverage.count_one(CoveragePoint::StateApart);
-            world.installed.clear();
-            world.run_for(world.cluster().token * 3)?;
-            // A node that was stalled during the separation may have been evicted since.
-            wait_until_separated(world, within)?;
             self.restart_all_but_one(world);
         }
         Ok(())
