@@ -64,15 +64,6 @@ impl Engine {
             return;
         }
         debug!("the quorum device counts {counted} votes now, not {}", self.votes.count.device);
-        if self.is_leaving() {
-            // It may have given up its lease already, and must not get another one.
-            let next = self.cfg.rules.evaluate(&self.votes.agreement, counted);
-            if !next.eligible {
-                self.votes.count = next;
-                self.votes.lease.drop_lease();
-            }
-            return;
-        }
         self.count_votes(now);
         if !self.votes.count.eligible {
             self.votes.lease.drop_lease();

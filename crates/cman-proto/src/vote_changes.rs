@@ -35,6 +35,7 @@ impl Engine {
     pub(crate) fn count_votes(&mut self, now: Instant) {
         let votes = &mut self.votes;
         votes.count = self.cfg.rules.evaluate(&votes.agreement, votes.device.counted(now));
+        votes.count.eligible &= !votes.has_given_up;
     }
 
     /// What the members of the present view agreed on, if it works.

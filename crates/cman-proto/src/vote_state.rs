@@ -44,6 +44,7 @@ impl Engine {
     pub(crate) fn install_votes(&mut self, now: Instant) {
         let VoteAgreement { members, vote_state, .. } = &self.votes.agreement;
         let all_here = self.cfg.rules.covers_all_leases(vote_state, members);
+        self.votes.has_given_up = false;
         self.count_votes(now);
         let eligible = self.votes.count.eligible;
         self.votes.agreement.had_quorum |= eligible;

@@ -66,6 +66,7 @@ impl Engine {
     pub(crate) fn give_up_lease(&mut self) {
         self.votes.lease.drop_lease();
         self.votes.count.eligible = false;
+        self.votes.has_given_up = true;
     }
 
     /// Until when leases may run that this node has helped to give. The next incarnation must know

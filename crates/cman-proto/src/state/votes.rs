@@ -14,6 +14,8 @@ pub(crate) struct VotesState {
     pub grants: GrantTable,
     /// What the view has and needs.
     pub count: ViewVotes,
+    /// This node gave up its lease in this view. No vote of the device brings it back.
+    pub has_given_up: bool,
     /// What the members of the view agreed on.
     pub agreement: VoteAgreement,
     /// The configured rules with the votes that administrators changed.
@@ -26,6 +28,7 @@ impl VotesState {
     pub(crate) fn new(promised_until: Instant, rules: VoteRules) -> Self {
         Self {
             lease: MemberLease::new(promised_until),
+            has_given_up: false,
             grants: GrantTable::default(),
             count: ViewVotes::default(),
             agreement: VoteAgreement::default(),

@@ -75,6 +75,12 @@ pub(super) fn all() -> Vec<Scenario> {
             |world, _| two_losses(world),
         ),
         Scenario::new(
+            "device-lost-while-leaving",
+            "a hub loses the vote while its request to leave gets no answer: its lease ends",
+            with_device(3, 2, true),
+            |world, _| lost_while_leaving(world),
+        ),
+        Scenario::new(
             "device-and-a-departure",
             "one of two nodes leaves: the other one keeps the vote, and waits for nothing",
             with_device(2, 1, true),
@@ -256,6 +262,23 @@ fn departure(world: &mut World) -> Check {
         heal(world)?;
     }
     kept_quorum(world, &[0])
+}
+
+/// The view of the deputy would have quorum without the device, but no member grants.
+fn lost_while_leaving(world: &mut World) -> Check {
+    settle(world)?;
+    world.run_for(token(world) * 8)?;
+    let leaving = deputy(world);
+    split(world, &[leaving]);
+    world.run_for(token(world) / 2)?;
+    let accepted = world.command(leaving, Command::Leave { remove: true }).is_ok();
+    expect(world, accepted, "it begins to leave")?;
+    lose_server(world, leaving, Duration::ZERO);
+    world.run_for(token(world) / 10)?;
+    let lease = world.hosts[leaving].lease_page.until;
+    expect(world, lease > world.now, "it had a lease by the device")?;
+    world.run_for(token(world) / 3)?;
+    expect(world, world.hosts[leaving].lease_page.until <= lease, "it extends its lease no more")
 }
 
 fn without_pause(world: &mut World) -> Check {
