@@ -3,14 +3,14 @@
 use super::{
     Scenario,
     helpers::{
-        all_claim, coordinator, deputy, expect, heal, kept_quorum, leave, settle, split, together,
-        token, until, wait_together,
+        all_claim, coordinator, deputy, expect, heal, kept_quorum, leave, lose_frames, settle,
+        split, together, token, until, wait_together,
     },
 };
 use crate::{
     clock::{Real, nanos},
     cluster::Cluster,
-    quorum_device::PERIOD,
+    quorum_device::{PERIOD, poll},
     violation::Check,
     world::World,
 };
@@ -19,6 +19,10 @@ use cman_types::VoteChange;
 use core::time::Duration;
 
 pub(super) fn all() -> Vec<Scenario> {
+    with_faults().into_iter().chain(with_departures()).collect()
+}
+
+fn with_faults() -> Vec<Scenario> {
     vec![
         Scenario::new(
             "device-of-one-part",
@@ -74,11 +78,22 @@ pub(super) fn all() -> Vec<Scenario> {
             with_slow_device(4),
             |world, _| two_losses(world),
         ),
+    ]
+}
+
+fn with_departures() -> Vec<Scenario> {
+    vec![
         Scenario::new(
             "device-lost-while-leaving",
             "a hub loses the vote while its request to leave gets no answer: its lease ends",
             with_device(3, 2, true),
             |world, _| lost_while_leaving(world),
+        ),
+        Scenario::new(
+            "device-lost-after-giving-up",
+            "votes are counted again on a node that has given up its lease: it gets no other",
+            with_device(3, 2, true),
+            |world, _| lost_after_giving_up(world),
         ),
         Scenario::new(
             "device-and-a-departure",
@@ -279,6 +294,22 @@ fn lost_while_leaving(world: &mut World) -> Check {
     expect(world, lease > world.now, "it had a lease by the device")?;
     world.run_for(token(world) / 3)?;
     expect(world, world.hosts[leaving].lease_page.until <= lease, "it extends its lease no more")
+}
+
+/// The coordinator still has the grants of all when it accepts the ballot of its departure.
+fn lost_after_giving_up(world: &mut World) -> Check {
+    settle(world)?;
+    world.run_for(token(world) * 8)?;
+    let leaving = coordinator(world);
+    lose_frames(world, "RecoveryPlan", None);
+    leave(world, leaving)?;
+    let end = world.now + nanos(token(world));
+    let has_given_up = world.run_while(end, |world| all_claim(world, &[leaving]))?;
+    expect(world, has_given_up, "it gives up its lease")?;
+    // With its next timer it would stop being a hub.
+    lose_server(world, leaving, Duration::ZERO);
+    poll(world, leaving);
+    expect(world, !all_claim(world, &[leaving]), "it has no lease again")
 }
 
 fn without_pause(world: &mut World) -> Check {
