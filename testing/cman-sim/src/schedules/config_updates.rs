@@ -145,15 +145,11 @@ impl Faults {
     /// When the first node has switched, the nodes that it does not name any more are cut off
     /// before they can leave, and all others restart.
     fn restart_without_deleted(&mut self, world: &mut World, prng: &mut Prng) -> Check {
-        let newest = |world: &World| {
-            let agreed = world.hosts.iter().filter(|host| host.config_agreed);
-            agreed.map(|host| &host.cluster).max_by_key(|file| file.config_version).cloned()
-        };
-        let version = |world: &World| newest(world).map(|file| file.config_version);
+        let version = |world: &World| newest_agreed(world).map(|host| host.cluster.config_version);
         let before = version(world);
         let end = world.now + nanos(self.original.token);
         world.run_while(end, |world| version(world) == before)?;
-        let Some(file) = newest(world) else { return Ok(()) };
+        let Some(Host { cluster: file, .. }) = newest_agreed(world) else { return Ok(()) };
         let is_named = |host: &usize| file.position(world.hosts[*host].node).is_some();
         let stay: Vec<usize> = (0..world.hosts.len()).filter(is_named).collect();
         self.cuts.push(split(world, &stay));
@@ -233,6 +229,12 @@ impl Faults {
     }
 }
 
+/// A host with the newest configuration on which the cluster agreed.
+fn newest_agreed(world: &World) -> Option<&Host> {
+    let agreed = world.hosts.iter().filter(|host| host.config_agreed);
+    agreed.max_by_key(|host| host.cluster.config_version)
+}
+
 /// Starts a node that belongs to the cluster. Another one would begin a cluster of its own.
 fn start(world: &mut World, host: usize) {
     if world.hosts[host].is_in_agreed_config() {
@@ -306,9 +308,7 @@ impl Seen {
 /// that are not in it, or were removed for a time: they add them, and start them again.
 fn become_whole(world: &mut World) -> Check {
     for _ in 0..2 {
-        let agreed = world.hosts.iter().filter(|host| host.config_agreed);
-        let newest = agreed.max_by_key(|host| host.cluster.config_version);
-        let newest = newest.map(|host| (Rc::clone(&host.cluster), host.keys.clone()));
+        let newest = newest_agreed(world).map(|host| (Rc::clone(&host.cluster), host.keys.clone()));
         for index in 0..world.hosts.len() {
             let was_removed = lacks_key(world, index, newest.as_ref());
             if was_removed {
