@@ -52,7 +52,7 @@ impl Engine {
             nodes: u32::try_from(reachable.len()).unwrap_or(u32::MAX),
             last_view_size: coordinated
                 .map_or(0, |view| u32::try_from(view.members.len()).unwrap_or(0)),
-            receives_from: self.recent_hello_senders(now).collect(),
+            receives_from: self.received_nodes(now).collect(),
             quorate: self.is_quorate(now),
             dirty: is_dirty,
             had_quorum: self.votes.agreement.had_quorum,
@@ -61,13 +61,22 @@ impl Engine {
         }
     }
 
-    /// Nodes whose hellos arrive, except those whose messages do not. R-127.
-    fn recent_hello_senders(&self, now: Instant) -> impl Iterator<Item = NodeId> + '_ {
+    /// Nodes whose hellos arrive, except those whose messages do not. A hub that gives up
+    /// its view with quorum also names the members whose replies arrive: they have sent no hello
+    /// yet, and may propose before its next one reaches them.
+    fn received_nodes(&self, now: Instant) -> impl Iterator<Item = NodeId> + '_ {
         let limit = now.before(self.hello_window());
         let recent = self.admission.hellos.iter().filter(move |(_, hello)| hello.at >= limit);
+        let late = now.before(self.cfg.timing.late());
+        let hub = self.hub().filter(|_| self.is_candidate() && self.is_quorate(now));
+        let replying = hub
+            .into_iter()
+            .flat_map(|hub| &hub.members)
+            .filter(move |(_, member)| member.newest_reply.is_some() && member.last_direct >= late);
         let failures = &self.admission.data_path_failures;
         recent
             .map(|(&node, _)| node)
+            .chain(replying.map(|(id, _)| id.node))
             .filter(move |&node| !failures.contains(now, node))
             .chain(self.admission.config_conflicts.recent(limit))
     }

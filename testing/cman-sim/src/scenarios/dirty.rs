@@ -7,8 +7,8 @@ use core::time::Duration;
 use super::{
     Scenario,
     helpers::{
-        all_claim, coordinator, expect, member, nothing_changed, others, settle, split, together,
-        token, until, wait_together, wait_whole,
+        all_claim, coordinator, expect, member, nothing_changed, others, settle, split, status,
+        together, token, until, wait_together, wait_whole,
     },
 };
 use crate::{
@@ -100,9 +100,7 @@ fn wait_disallowed(world: &mut World, host: usize) -> Check {
 
 /// The nodes that a host shows as disallowed.
 fn shown(world: &World, host: usize) -> Vec<u32> {
-    let host = &world.hosts[host];
-    let Some(running) = &host.running else { return Vec::new() };
-    let status = running.node.status(host.clock.local(world.now));
+    let Some(status) = status(world, host) else { return Vec::new() };
     let nodes = status.nodes.iter().filter(|node| node.disallowed);
     nodes.map(|node| node.id.get()).collect()
 }

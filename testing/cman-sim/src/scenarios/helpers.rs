@@ -1,6 +1,6 @@
 //! Common steps of scenarios: waiting, checking, and choosing hosts.
 
-use cman_node::Command;
+use cman_node::{Command, Status};
 use core::time::Duration;
 use std::rc::Rc;
 
@@ -69,6 +69,12 @@ pub(crate) fn lose_frames(world: &mut World, kind: &str, path: Option<(usize, us
     let (from, to) = path.unzip();
     let loss = Loss { from, to, kind: Some(kind.to_owned()), held: false };
     world.script.get_or_insert_default().losses.push(loss);
+}
+
+/// The status of the node of this host, if it runs.
+pub(crate) fn status(world: &World, host: usize) -> Option<Status> {
+    let host = &world.hosts[host];
+    Some(host.running.as_ref()?.node.status(host.clock.local(world.now)))
 }
 
 /// The node of this host begins to leave.

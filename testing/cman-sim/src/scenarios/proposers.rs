@@ -1,15 +1,16 @@
 //! A ballot that fails: the members keep quorum until the next one succeeds.
 
-use cman_node::Command;
+use cman_node::{Command, State};
 use core::time::Duration;
 use std::rc::Rc;
 
 use super::{
     PlainPlay, Scenario,
     helpers::{
-        coordinator, deputy, expect, few_views, heal, kept_quorum, leave, member, others, propose,
-        settle, token, until, wait_together,
+        coordinator, deputy, expect, few_views, heal, kept_quorum, leave, lose_frames, member,
+        others, propose, settle, status, token, until, wait_together,
     },
+    message_helpers::send,
 };
 use crate::{
     clock::nanos,
@@ -20,7 +21,7 @@ use crate::{
     world::{World, message_load::MessageLoad},
 };
 
-const CASES: [(&str, &str, usize, PlainPlay); 9] = [
+const CASES: [(&str, &str, usize, PlainPlay); 10] = [
     //
     (
         "mute-after-the-plan",
@@ -76,6 +77,13 @@ const CASES: [(&str, &str, usize, PlainPlay); 9] = [
         "large messages of one member do not arrive when a node joins: the others keep quorum",
         5,
         messages_of_one,
+    ),
+    //
+    (
+        "messages-and-hellos",
+        "only the first hello of a coordinator that gave up arrives in time: it keeps quorum",
+        7,
+        only_first_hello,
     ),
     // CF-02.
     (
@@ -253,8 +261,36 @@ fn messages_of_one(world: &mut World) -> Check {
     Ok(())
 }
 
+fn only_first_hello(world: &mut World) -> Check {
+    settle(world)?;
+    let (first, sender) = (coordinator(world), deputy(world));
+    join_and_lose_messages(world, sender, |world| {
+        send(world, sender, 1200)?;
+        let looks_for_view = |world: &World| {
+            status(world, first).is_some_and(|status| status.state == State::Joining)
+        };
+        until(world, token(world) * 3, "the coordinator gives up", looks_for_view)?;
+        world.run_for(token(world) / 20)?;
+        for host in others(world, &[first]) {
+            lose_frames(world, "Hello", Some((first, host)));
+        }
+        world.run_for(token(world) / 5)?;
+        world.script = None;
+        Ok(())
+    })
+}
+
 /// A node joins, and from then on the large messages of `sender` reach no other node.
 pub(crate) fn join_without_messages_of(world: &mut World, sender: usize) -> Check {
+    join_and_lose_messages(world, sender, |_| Ok(()))
+}
+
+/// See [`join_without_messages_of`]. `meanwhile` runs when the join has begun.
+fn join_and_lose_messages(
+    world: &mut World,
+    sender: usize,
+    meanwhile: impl FnOnce(&mut World) -> Check,
+) -> Check {
     let (joining, usual) = (member(world), world.load());
     let left = others(world, &[joining, sender]);
     world.crash(joining);
@@ -267,6 +303,7 @@ pub(crate) fn join_without_messages_of(world: &mut World, sender: usize) -> Chec
     for host in others(world, &[sender]) {
         world.network.set_size_limit(sender, host, Some(900));
     }
+    meanwhile(world)?;
     world.run_for(token(world) * 4)?;
     kept_quorum(world, &left)?;
     world.set_load(usual);

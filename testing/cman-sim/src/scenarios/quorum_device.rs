@@ -4,7 +4,7 @@ use super::{
     Scenario,
     helpers::{
         all_claim, coordinator, deputy, expect, heal, kept_quorum, leave, lose_frames, settle,
-        split, together, token, until, wait_together,
+        split, status, together, token, until, wait_together,
     },
 };
 use crate::{
@@ -138,11 +138,7 @@ fn lose_server(world: &mut World, host: usize, noticed_after: Duration) {
 fn expect_device(world: &mut World) -> Check {
     settle(world)?;
     let expects = |world: &World| {
-        let expected = |host: &usize| {
-            let host = &world.hosts[*host];
-            let running = host.running.as_ref();
-            running.map(|it| it.node.status(host.clock.local(world.now)).expected_votes)
-        };
+        let expected = |&host: &usize| Some(status(world, host)?.expected_votes);
         world.living().iter().all(|host| expected(host) == Some(5))
     };
     until(world, token(world) * 4, "the votes of the device are expected", expects)

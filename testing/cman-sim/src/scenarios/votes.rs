@@ -1,14 +1,14 @@
 //! Votes that are changed while the cluster runs, and quorum devices.
 
-use cman_node::{Command, Status};
+use cman_node::Command;
 use cman_types::{Prng, VoteChange};
 use core::time::Duration;
 
 use super::{
     Scenario,
     helpers::{
-        all_claim, coordinator, expect, heal, leave_remove, member, others, settle, split, token,
-        until, wait_together, wait_whole,
+        all_claim, coordinator, expect, heal, leave_remove, member, others, settle, split, status,
+        token, until, wait_together, wait_whole,
     },
     message_helpers::{wait_for_moment, wait_stage},
 };
@@ -89,11 +89,6 @@ pub(super) fn all() -> Vec<Scenario> {
             |world, _| quorum_device(world),
         ),
     ]
-}
-
-fn status(world: &World, host: usize) -> Option<Status> {
-    let host = &world.hosts[host];
-    Some(host.running.as_ref()?.node.status(host.clock.local(world.now)))
 }
 
 fn votes_of(world: &World, host: usize, of: usize) -> Option<u32> {
