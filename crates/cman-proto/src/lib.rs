@@ -42,6 +42,8 @@ mod reconfiguration;
 pub mod report;
 mod requests;
 mod state;
+#[cfg(test)]
+mod test_engine;
 mod view_change;
 mod vote_changes;
 mod vote_state;

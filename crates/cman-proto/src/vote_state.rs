@@ -40,11 +40,12 @@ impl Engine {
             VoteAgreement { members, departed: departed.clone(), vote_state, had_quorum };
     }
 
-    /// Counts the votes of a new view. The lease runs on if its members can have quorum.
-    pub(crate) fn install_votes(&mut self, now: Instant) {
+    /// Counts the votes of a new view. The lease runs on if its members can have quorum. Nothing
+    /// follows from a view of another configuration, because this node cannot count its votes.
+    pub(crate) fn install_votes(&mut self, now: Instant, has_other_config: bool) {
         let VoteAgreement { members, vote_state, .. } = &self.votes.agreement;
-        let all_here = self.cfg.rules.covers_all_leases(vote_state, members);
-        self.votes.has_given_up = false;
+        let all_here = !has_other_config && self.cfg.rules.covers_all_leases(vote_state, members);
+        self.votes.has_given_up = has_other_config;
         self.count_votes(now);
         let eligible = self.votes.count.eligible;
         self.votes.agreement.had_quorum |= eligible;

@@ -272,38 +272,17 @@ impl Engine {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{config::Config, state::admission::ReceivedHello};
-    use cman_quorum::ClusterConfig;
-    use cman_types::{Epoch, Incarnation, Member, NodeId, NodeSet, Salt};
-
-    const TOKEN: Duration = Duration::from_secs(2);
-
-    fn started(now: Instant, number: u32) -> Engine {
-        let node = |number| NodeId::new(number).unwrap();
-        let id =
-            MemberId { node: node(number), incarnation: Incarnation(1), salt: Salt::default() };
-        let cfg = Config {
-            me: Member { id, address: ([10, 0, 0, 1], 5405).into() },
-            cluster: ClusterConfig::plain(2, TOKEN),
-            agreed: true,
-            content: Default::default(),
-            wire: (1, 1),
-            cluster_id: 1,
-            epoch_floor: Epoch(0),
-            promised_until: Instant::ZERO,
-            multicast: true,
-            vote_state: Default::default(),
-            payload_max: 1300,
-            seed: 1,
-        };
-        Engine::new(now, cfg)
-    }
+    use crate::{
+        state::admission::ReceivedHello,
+        test_engine::{TOKEN, started},
+    };
+    use cman_types::NodeSet;
 
     /// a delay of a minute counts for four tokens.
     #[test]
     fn a_candidate_ignores_delays_after_four_tokens() {
         let begin = Instant::ZERO + TOKEN;
-        let (mut engine, other) = (started(begin, 1), started(begin, 2));
+        let (mut engine, other) = (started(begin, 1, 2), started(begin, 2, 2));
         let from = other.me();
         let mut is_counted = |now: Instant, delayed: bool| {
             if delayed {

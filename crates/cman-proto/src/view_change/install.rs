@@ -40,7 +40,7 @@ impl Engine {
         let is_shared =
             leaves_out && !self.cfg.rules.is_eligible_without_device(&self.votes.agreement);
         self.votes.device.enter_view(view.id, event.is_same_ring(), is_shared);
-        self.install_votes(now);
+        self.install_votes(now, self.has_other_config(propose));
         self.ballots.pending.clear();
         self.installed.wire_version = propose.wire_version;
         self.installed.at = now;
@@ -59,6 +59,12 @@ impl Engine {
         self.emit(Event::View(Box::new(event)));
         self.open_stream(now);
         self.leave_if_removed(now, &plan.vote_state);
+    }
+
+    /// Whether the view of this ballot has another configuration than this node, which has skipped
+    /// the switch or is taking over another one (CF-06).
+    pub(super) fn has_other_config(&self, propose: &Propose) -> bool {
+        propose.configuration.unwrap_or(propose.config) != self.cfg.id
     }
 
     fn assert_installable(&self, view: &View, old: Option<&View>) {
@@ -151,5 +157,46 @@ fn describe(
         not_expected: removed_absent(propose),
         flush,
         recover,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::test_engine::{TOKEN, started};
+    use cman_types::{ConfigId, Epoch, ViewId};
+
+    /// Installs a view of both nodes of a cluster, whose ballot has the configuration `version`
+    /// and switches to `next`. The installing node has version 1, and has stored no other one.
+    /// Returns whether the view can have quorum there, and whether it counts as one that had it.
+    fn install(version: u64, next: Option<u64>) -> (bool, bool) {
+        let now = Instant::ZERO + TOKEN;
+        let (mut engine, other) = (started(now, 1, 2), started(now, 2, 2));
+        let config = |version| ConfigId { version, ..engine.cfg.id };
+        let propose = Propose {
+            ballot: ViewId { epoch: Epoch(1), coordinator: other.me() },
+            wire_version: 1,
+            config: config(version),
+            quorate: false,
+            members: vec![engine.cfg.me, other.cfg.me],
+            departing: NodeSet::default(),
+            removing: NodeSet::default(),
+            stopped: Vec::new(),
+            vote_change: None,
+            configuration: next.map(config),
+            changes: Vec::new(),
+        };
+        engine.install(now, &propose, &Plan::default(), Duration::ZERO, Duration::ZERO);
+        // The votes of a quorum device may cause this at any time.
+        engine.count_votes(now);
+        (engine.votes.count.eligible, engine.votes.agreement.had_quorum)
+    }
+
+    /// CF-04.
+    #[test]
+    fn only_a_view_of_the_own_configuration_can_have_quorum() {
+        assert_eq!(install(1, None), (true, true));
+        assert_eq!(install(0, None), (false, false), "the node has taken over a newer one since");
+        assert_eq!(install(1, Some(2)), (false, false), "the node has dropped the stored one");
     }
 }

@@ -307,6 +307,7 @@ impl Engine {
         let Some(PendingView { mut propose, plan }) = self.take_pending(view) else { return false };
         // The others may never have received that plan, and go on with the present configuration.
         let skipped = propose.configuration.take_if(|_| !self.is_ballot_of_majority());
+        propose.config = skipped.unwrap_or(propose.config);
         if self.leaves_out_members(&propose) {
             // Members that have not confirmed this view may go on with those that it leaves out.
             self.votes.device.forget_ring_vote();
@@ -315,9 +316,8 @@ impl Engine {
         self.install(now, &propose, &plan, Duration::ZERO, Duration::ZERO);
         self.phase = frozen;
         self.freeze_stream();
-        if skipped.is_some() {
-            // Members that have switched count votes in another way, and must get no heartbeats.
-            self.give_up_lease();
+        if self.has_other_config(&propose) {
+            // The other members count votes in another way, and must get no heartbeats.
             self.detection.heartbeats = None;
         }
         true
