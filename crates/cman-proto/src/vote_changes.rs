@@ -1,7 +1,9 @@
 //! Votes and expected votes that administrators change while the cluster runs.
 
 use cman_quorum::{BallotVoteChanges, VoteAgreement, VoteChangeError};
-use cman_types::{ConfigId, Instant, MemberId, NodeSet, ViewId, VoteChange};
+use cman_types::{
+    ConfigId, Instant, MemberId, NodeSet, ViewId, VoteChange, limits::VOTE_CHANGE_TOKENS,
+};
 use cman_wire::{Frame, frame::ChangeVotes};
 use core::time::Duration;
 use tracing::debug;
@@ -28,7 +30,7 @@ impl Engine {
     /// How long the coordinator may be busy otherwise: longer than an eviction, and the wait for a
     /// lease that the evicted member may hold.
     pub(crate) fn vote_change_timeout(&self) -> Duration {
-        self.cfg.timing.token * 8
+        self.cfg.timing.token * VOTE_CHANGE_TOKENS
     }
 
     /// Counts the votes that the view has and needs.

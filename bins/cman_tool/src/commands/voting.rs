@@ -8,12 +8,11 @@ use crate::{
 };
 use cman_cli::Failure;
 use cman_client::{Connection, connection::REPLY_TIMEOUT};
+use cman_types::limits::VOTE_CHANGE_TOKENS;
 use std::time::Duration;
 
 /// A new number of votes changes the quorum within a few heartbeats; in seconds.
 const QUORUM_FOLLOWS_WITHIN: u64 = 1;
-/// The daemon tries a change for so many tokens before it answers why that is not possible.
-const CHANGE_TOKENS: u32 = 8;
 /// The interval between two requests for the status.
 const INTERVAL: Duration = Duration::from_millis(50);
 
@@ -54,7 +53,8 @@ pub(super) fn expected(common: &Common, votes: u32) -> Result<(), Failure> {
 fn connect(common: &Common) -> Result<Connection, Failure> {
     let mut daemon = common.connect_admin()?;
     let token = Duration::from_millis(daemon.status()?.promise.token_ms);
-    daemon.set_reply_timeout(REPLY_TIMEOUT.saturating_add(token.saturating_mul(CHANGE_TOKENS)));
+    let change = token.saturating_mul(VOTE_CHANGE_TOKENS);
+    daemon.set_reply_timeout(REPLY_TIMEOUT.saturating_add(change));
     Ok(daemon)
 }
 
