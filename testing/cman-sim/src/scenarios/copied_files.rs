@@ -5,11 +5,14 @@ use std::rc::Rc;
 
 use super::{
     PlainPlay, Scenario,
-    helpers::{all_claim, coordinator, expect, settle, split, token, until, wait_together},
+    helpers::{
+        all_claim, coordinator, expect, lose_frames, settle, split, status, token, until,
+        wait_together,
+    },
 };
 use crate::{cluster::Cluster, disk::DiskMode, violation::Check, world::World};
 
-const CASES: [(&str, &str, usize, PlainPlay); 11] = [
+const CASES: [(&str, &str, usize, PlainPlay); 12] = [
     //
     (
         "copied-configuration",
@@ -86,6 +89,13 @@ const CASES: [(&str, &str, usize, PlainPlay); 11] = [
         "a node takes over a file just when the nodes of its old one gain quorum: it waits",
         4,
         taken_over,
+    ),
+    // CF-04.
+    (
+        "copied-file-after-a-confirmation",
+        "a node takes over a file, and then completes a view of its old one: no quorum follows",
+        3,
+        file_after_a_confirmation,
     ),
 ];
 
@@ -310,6 +320,29 @@ fn taken_over(world: &mut World) -> Check {
     world.run_for(token(world) * phase / 100)?;
     start_with(world, old, &[0, 1]);
     world.run_for(token(world) * 4)
+}
+
+/// n1 and n2 form a view that has no quorum by the old file, and only its coordinator installs it.
+/// By the newer file that view would be the meeting after which each of the two may act alone.
+fn file_after_a_confirmation(world: &mut World) -> Check {
+    let old = Cluster { wait_for_all: true, ..multicast_file(world, 1, &[0, 1, 2]) };
+    let pair = Cluster { two_node: true, wait_for_all: true, ..multicast_file(world, 2, &[0, 1]) };
+    ["Install", "Heartbeat"].into_iter().for_each(|kind| lose_frames(world, kind, None));
+    start_with(world, old, &[0, 1]);
+    let installer = |world: &World| {
+        (0..2).find(|&host| status(world, host).is_some_and(|status| status.working))
+    };
+    until(world, token(world) * 2, "a node installs a view", |world| installer(world).is_some())?;
+    let (first, second) = if installer(world) == Some(0) { (0, 1) } else { (1, 0) };
+    world.crash(first);
+    world.script = None;
+    start_with(world, pair, &[first]);
+    let is_stored = |world: &World| world.hosts[second].cluster.config_version == 2;
+    until(world, token(world) * 3, "the other node has stored the newer file", is_stored)?;
+    world.crash(first);
+    wait_together(world, token(world) * 4, &[second])?;
+    world.run_for(token(world) * 2)?;
+    expect(world, !all_claim(world, &[second]), "it waits for all nodes")
 }
 
 /// n1 has the preferred configuration, which names n1 and n2. n3 and n4 get quorum by an older one
