@@ -30,7 +30,7 @@ pub(crate) enum Fate {
 }
 
 impl Electorate {
-    /// All configured nodes, or those that are members now.
+    /// The members, or all configured nodes if no daemon has a view.
     pub(crate) fn new(parsed: &Parsed, running: Option<&Membership>) -> Self {
         let Config { nodes, wait_for_all, .. } = &parsed.config;
         let (expected_votes, two_node) = parsed.config.quorum_rule();
@@ -45,7 +45,7 @@ impl Electorate {
         let present = nodes.iter().map(|node| node.id).collect();
         let disk_votes = parsed.disk_votes;
         let configured = Self { rules, vote_state, had_quorum: true, present, disk_votes };
-        match running {
+        match running.filter(|running| !running.members.is_empty()) {
             Some(running) => configured.with(running),
             None => configured,
         }
@@ -153,6 +153,10 @@ mod tests {
     use super::*;
 
     fn electorate(cman: &str, votes: &[u32]) -> Electorate {
+        Electorate::new(&parsed(cman, votes), None)
+    }
+
+    fn parsed(cman: &str, votes: &[u32]) -> Parsed {
         let nodes: String = votes
             .iter()
             .zip(1..)
@@ -164,7 +168,7 @@ mod tests {
             "<cluster name=\"a\" config_version=\"1\">{cman}<clusternodes>{nodes}</clusternodes>\
              </cluster>"
         );
-        Electorate::new(&cman_config::parse("a", text.as_bytes()).unwrap(), None)
+        cman_config::parse("a", text.as_bytes()).unwrap()
     }
 
     fn set(ids: &[u32]) -> NodeSet {
@@ -178,6 +182,15 @@ mod tests {
             assert_eq!(equal.losses_survived(Fate::Continues), Some(losses), "{nodes}");
             assert_eq!(equal.stalemate().is_some(), nodes % 2 == 0, "{nodes}");
         }
+    }
+
+    #[test]
+    fn the_configuration_counts_until_the_daemon_has_a_view() {
+        let votes = set(&[1, 2, 3]).iter().map(|node| (node, 1)).collect();
+        let starting = Membership { members: set(&[]), votes, expected_votes: 0, quorate: false };
+        let three = Electorate::new(&parsed("", &[1, 1, 1]), Some(&starting));
+        let all = three.votes(&three.present, 0);
+        assert_eq!((all.present, all.needed), (3, 2));
     }
 
     #[test]
