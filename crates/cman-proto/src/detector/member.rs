@@ -359,6 +359,8 @@ impl Engine {
                 monitor.next_reply = now + monitor.reply_delay;
             }
         }
+        hub.receives_directly =
+            !heartbeat.late.contains(me.node) && !heartbeat.relayed.contains(me.node);
         let replied_at = hub.replied_at;
         if is_coordinator {
             monitor.record_heartbeat(me, evidence, via, heartbeat, echoed);
@@ -391,9 +393,9 @@ impl Engine {
     /// The replies of this node do not reach an acting deputy.
     fn request_relay_to_deputy(&mut self, now: Instant, hub: MemberId) {
         let interval = self.cfg.timing.heartbeat_interval;
-        let Some(heartbeats) = self.heartbeats_mut() else { return };
-        if now >= heartbeats.monitor.next_relay_request {
-            heartbeats.monitor.next_relay_request = now + interval;
+        let state = self.heartbeats_mut().and_then(|it| it.monitor.hubs.get_mut(&hub));
+        if let Some(state) = state.filter(|state| now >= state.next_relay_request) {
+            state.next_relay_request = now + interval;
             self.request_relay(hub);
         }
     }

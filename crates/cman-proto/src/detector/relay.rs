@@ -75,13 +75,12 @@ impl Engine {
         let coordinator = self.coordinator().filter(|id| id.node == request.hub);
         let Some(heartbeats) = self.heartbeats_mut() else { return };
         let monitor = &mut heartbeats.monitor;
-        let in_contact = if coordinator.is_some() {
+        let mut hubs = monitor.hubs.iter().filter(|(id, _)| id.node == request.hub);
+        let mut in_contact = hubs.any(|(_, hub)| hub.received >= limit && hub.receives_directly);
+        if coordinator.is_some() {
             monitor.troubled_at.insert(from.node, now);
-            let direct = monitor.last_direct >= limit && !monitor.reported_late && !monitor.relayed;
-            monitor.contact >= limit && direct
-        } else {
-            monitor.hubs.iter().any(|(id, hub)| id.node == request.hub && hub.received >= limit)
-        };
+            in_contact &= monitor.contact >= limit && monitor.last_direct >= limit;
+        }
         if in_contact {
             let offer = RelayOffer { view: request.view, hub: request.hub };
             self.push(To::Member(from), Frame::RelayOffer(offer));

@@ -38,7 +38,7 @@ pub(crate) struct CoordinatorMonitor {
     pub reply_delay: Duration,
     /// When the next reply is due.
     pub next_reply: Instant,
-    /// When this node may ask for relays again.
+    /// When this node may ask for relays to the coordinator again.
     pub next_relay_request: Instant,
     /// The hubs that sent heartbeats in this view.
     pub hubs: BTreeMap<MemberId, HubState>,
@@ -61,6 +61,11 @@ pub(crate) struct HubState {
     pub unicast: Option<Instant>,
     /// When this node last replied to it.
     pub replied_at: Instant,
+    /// Its newest heartbeat lists this node neither as late nor as relayed.
+    pub receives_directly: bool,
+    /// When this node may ask for relays to it again, if it is a deputy. The requests for the
+    /// coordinator go on meanwhile, and must not use up this turn.
+    pub next_relay_request: Instant,
 }
 
 impl CoordinatorMonitor {
@@ -127,6 +132,8 @@ impl HubState {
             multicast: None,
             unicast: None,
             replied_at: Instant::ZERO,
+            receives_directly: false,
+            next_relay_request: now,
         }
     }
 

@@ -17,7 +17,21 @@ use crate::{
     world::{World, message_load::MessageLoad},
 };
 
-const CASES: [(&str, &str, usize, PlainPlay); 13] = [
+const CASES: [(&str, &str, usize, PlainPlay); 15] = [
+    // R-60r.
+    (
+        "cut-off-from-the-deputy",
+        "the coordinator crashes, and the path of a member to the deputy breaks: it keeps quorum",
+        5,
+        |world| unheard_by_deputy(world, 1),
+    ),
+    // R-60r.
+    (
+        "cut-off-from-the-deputy-but-one",
+        "the coordinator crashes, and the deputy receives only one member: it relays for all",
+        7,
+        |world| unheard_by_deputy(world, 4),
+    ),
     //
     (
         "deaf-until-some-give-up",
@@ -263,6 +277,21 @@ pub(crate) fn crash_both_hubs(world: &mut World, pause: Duration) -> Check {
     world.crash(second);
     wait_together(world, token(world) * 4, &left)?;
     few_views(world, 1)?;
+    heal(world)
+}
+
+/// The deputy stops receiving so many members when it has begun to act.
+fn unheard_by_deputy(world: &mut World, unheard: usize) -> Check {
+    settle(world)?;
+    let (first, second) = (coordinator(world), deputy(world));
+    let (left, members) = (others(world, &[first]), others(world, &[first, second]));
+    world.crash(first);
+    world.run_for(token(world) * 4 / 10)?;
+    let paths: Vec<_> = members[..unheard].iter().map(|&host| (host, second)).collect();
+    world.cut(&paths);
+    wait_together(world, token(world) * 2, &left)?;
+    world.run_for(token(world) * 2)?;
+    kept_quorum(world, &left)?;
     heal(world)
 }
 
