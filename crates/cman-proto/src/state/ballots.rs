@@ -76,11 +76,21 @@ pub(crate) struct Proposer {
     pub deadline: Instant,
     /// When to propose again, because a member promised a higher ballot.
     pub retry_at: Option<Instant>,
+    /// What is left open from the ballots that this one repeats.
+    pub unanswered: Option<Unanswered>,
     /// Members that refuse this proposer.
     pub refused: BTreeSet<MemberId>,
     /// When to propose again without them, unless all others reply before.
     pub leave_out_at: Option<Instant>,
     pub excluded_leases: ExcludedLeases,
+}
+
+/// Members that answered none of the ballots of a proposer that was outvoted again and again.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(crate) struct Unanswered {
+    pub by: BTreeSet<MemberId>,
+    /// From then on the next ballot leaves them out.
+    pub deadline: Instant,
 }
 
 /// The leases that members may hold which the ballot excludes.

@@ -22,7 +22,7 @@ use crate::{
     state::{
         ballots::{
             ExcludedLeases, Frozen, MembershipChanges, PendingView, ProposalDraft, Proposer, Role,
-            sort_and_dedup,
+            Unanswered, sort_and_dedup,
         },
         phase::Phase,
     },
@@ -95,6 +95,7 @@ impl Engine {
             resend_at: now + self.resend_after(),
             deadline: now + self.cfg.timing.share(50),
             retry_at: None,
+            unanswered: None,
             refused: BTreeSet::new(),
             leave_out_at: None,
             excluded_leases: ExcludedLeases {
@@ -156,6 +157,12 @@ impl Engine {
 
     pub(crate) fn on_flush_reply(&mut self, now: Instant, from: MemberId, flush: FlushReply) {
         self.observe_epoch(flush.epoch_seen);
+        // The answer of a slow member may come when the ballot has been repeated.
+        if let Phase::Frozen(Frozen { role: Role::Proposer(proposer), .. }) = &mut self.phase
+            && let Some(unanswered) = &mut proposer.unanswered
+        {
+            unanswered.by.remove(&from);
+        }
         let Some((propose, progress, proposer)) = self.proposing(flush.ballot) else { return };
         if proposer.plan.is_some() || !propose.members.iter().any(|member| member.id == from) {
             return;
@@ -556,10 +563,33 @@ impl Engine {
     fn retry(&mut self, now: Instant) {
         if !self.is_quorate(now) && self.prng.below(2) == 0 {
             let why = "another node proposes, too, and one of them must give way";
-            self.become_candidate(now, self.cfg.timing.share(25), why);
-        } else {
-            self.propose_again(now, &BTreeSet::new(), MembershipReason::Unresponsive);
+            return self.become_candidate(now, self.cfg.timing.share(25), why);
         }
+        let Some(unanswered) = self.unanswered_retries(now) else { return };
+        if now >= unanswered.deadline && !self.detection.stall.suspicion_paused(now) {
+            debug!("{:?} follow another proposer", unanswered.by);
+            return self.propose_again(now, &unanswered.by, MembershipReason::Unresponsive);
+        }
+        self.propose_again(now, &BTreeSet::new(), MembershipReason::Unresponsive);
+        if let Phase::Frozen(Frozen { role: Role::Proposer(proposer), .. }) = &mut self.phase {
+            proposer.unanswered = Some(unanswered);
+        }
+    }
+
+    /// The members that have answered neither this ballot nor those that it repeats. Their time
+    /// does not begin again with each retry, or two proposers could outvote each other for ever.
+    fn unanswered_retries(&self, now: Instant) -> Option<Unanswered> {
+        let Phase::Frozen(Frozen { propose, role: Role::Proposer(proposer), .. }) = &self.phase
+        else {
+            return None;
+        };
+        let members = propose.members.iter().map(|member| member.id);
+        let by: BTreeSet<MemberId> =
+            members.filter(|id| !proposer.flushes.contains_key(id)).collect();
+        Some(match proposer.unanswered.as_ref().filter(|earlier| !earlier.by.is_disjoint(&by)) {
+            Some(earlier) => Unanswered { by: &earlier.by & &by, deadline: earlier.deadline },
+            None => Unanswered { by, deadline: now + self.cfg.timing.share(50) },
+        })
     }
 
     /// Proposes again, with a new epoch, without members that did not answer or refused.

@@ -10,7 +10,7 @@ use super::{
         coordinator, deputy, expect, few_views, heal, kept_quorum, leave, lose_frames, member,
         others, propose, settle, status, token, until, wait_together,
     },
-    message_helpers::send,
+    message_helpers::{send, wait_for_moment},
 };
 use crate::{
     clock::nanos,
@@ -21,7 +21,14 @@ use crate::{
     world::{World, message_load::MessageLoad},
 };
 
-const CASES: [(&str, &str, usize, PlainPlay); 10] = [
+const CASES: [(&str, &str, usize, PlainPlay); 11] = [
+    //
+    (
+        "proposer-outvoted-for-good",
+        "coordinator and deputy outvote each other, and each has followers: one of them succeeds",
+        7,
+        outvoted_for_good,
+    ),
     //
     (
         "mute-after-the-plan",
@@ -249,6 +256,31 @@ fn cut_off_with_some_answers(world: &mut World) -> Check {
     kept_quorum(world, &others(world, &[first, leaving]))?;
     wait_together(world, span, &left)?;
     few_views(world, 1)?;
+    heal(world)
+}
+
+/// The deputy and one member stop receiving the coordinator, and so answer only the deputy. All
+/// others answer only the coordinator, which has a node to admit.
+fn outvoted_for_good(world: &mut World) -> Check {
+    settle(world)?;
+    let (first, second, joining) = (coordinator(world), deputy(world), member(world));
+    world.crash(joining);
+    world.run_for(token(world) * 4)?;
+    let follower = others(world, &[first, second, joining])[0];
+    let left = others(world, &[second, follower, joining]);
+    world.lost_quorum.clear();
+    lose_frames(world, "Relay", None);
+    world.cut(&[(first, second), (first, follower)]);
+    let proposes = |world: &World| status(world, second).is_some_and(|status| !status.working);
+    wait_for_moment(world, token(world) * 2, "the deputy proposes", proposes)?;
+    world.run_for(token(world) / 50)?;
+    world.heal();
+    world.script = None;
+    world.start(joining);
+    world.run_for(token(world) / 2)?;
+    let works = |world: &World| status(world, first).is_some_and(|status| status.working);
+    until(world, token(world) * 3, "the coordinator installs a view", works)?;
+    kept_quorum(world, &left)?;
     heal(world)
 }
 
