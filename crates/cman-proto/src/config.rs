@@ -34,6 +34,27 @@ pub struct Config {
     pub seed: u64,
 }
 
+impl Config {
+    /// A node that never ran before, in a cluster that has agreed on `cluster`. For tests.
+    #[must_use]
+    pub fn plain(me: Member, cluster: ClusterConfig, seed: u64) -> Self {
+        Self {
+            me,
+            cluster,
+            agreed: true,
+            content: Bytes::new(),
+            wire: (1, 1),
+            cluster_id: 1,
+            epoch_floor: Epoch(0),
+            promised_until: Instant::ZERO,
+            multicast: true,
+            vote_state: VoteState::default(),
+            payload_max: 1300,
+            seed,
+        }
+    }
+}
+
 impl Deref for Config {
     type Target = ClusterConfig;
 

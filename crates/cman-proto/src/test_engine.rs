@@ -1,7 +1,7 @@
 //! An engine for unit tests.
 
 use cman_quorum::ClusterConfig;
-use cman_types::{Epoch, Incarnation, Instant, Member, MemberId, NodeId, Salt};
+use cman_types::{Incarnation, Instant, Member, MemberId, NodeId, Salt};
 use core::time::Duration;
 
 use crate::{config::Config, engine::Engine};
@@ -12,19 +12,6 @@ pub(crate) const TOKEN: Duration = Duration::from_secs(2);
 pub(crate) fn started(now: Instant, number: u32, nodes: u32) -> Engine {
     let node = NodeId::new(number).unwrap();
     let id = MemberId { node, incarnation: Incarnation(1), salt: Salt::default() };
-    let cfg = Config {
-        me: Member { id, address: ([10, 0, 0, 1], 5405).into() },
-        cluster: ClusterConfig::plain(nodes, TOKEN),
-        agreed: true,
-        content: Default::default(),
-        wire: (1, 1),
-        cluster_id: 1,
-        epoch_floor: Epoch(0),
-        promised_until: Instant::ZERO,
-        multicast: true,
-        vote_state: Default::default(),
-        payload_max: 1300,
-        seed: 1,
-    };
-    Engine::new(now, cfg)
+    let me = Member { id, address: ([10, 0, 0, 1], 5405).into() };
+    Engine::new(now, Config::plain(me, ClusterConfig::plain(nodes, TOKEN), 1))
 }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use cman_proto::{Config, Engine, Event, To, Via};
 use cman_quorum::ClusterConfig;
-use cman_types::{Epoch, Incarnation, Instant, Member, MemberId, NodeId, Salt};
+use cman_types::{Incarnation, Instant, Member, MemberId, NodeId, Salt};
 use cman_wire::Frame;
 use core::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
@@ -92,20 +92,9 @@ fn address(index: NodeIndex) -> SocketAddr {
 }
 
 fn config(index: NodeIndex) -> Config {
-    Config {
-        me: Member { id: incarnation_of(index), address: address(index) },
-        cluster: ClusterConfig::plain(u32::try_from(NODES).unwrap_or(0), TOKEN),
-        agreed: true,
-        content: Default::default(),
-        wire: (1, 1),
-        cluster_id: 1,
-        epoch_floor: Epoch(0),
-        promised_until: Instant::ZERO,
-        multicast: true,
-        vote_state: Default::default(),
-        payload_max: 1300,
-        seed: u64::from(node_id(index).get()),
-    }
+    let me = Member { id: incarnation_of(index), address: address(index) };
+    let cluster = ClusterConfig::plain(u32::try_from(NODES).unwrap_or(0), TOKEN);
+    Config::plain(me, cluster, u64::from(node_id(index).get()))
 }
 
 fn deliver_frame(engine: &mut Engine, now: Instant, from: NodeIndex, via: Via, frame: Frame) {

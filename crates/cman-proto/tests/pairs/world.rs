@@ -213,18 +213,6 @@ fn address(at: usize) -> SocketAddr {
 }
 
 fn config(at: usize) -> Config {
-    Config {
-        me: Member { id: member_id(at), address: address(at) },
-        cluster: ClusterConfig::plain(4, TOKEN),
-        agreed: true,
-        content: Default::default(),
-        wire: (1, 1),
-        cluster_id: 1,
-        epoch_floor: Epoch(0),
-        promised_until: Instant::ZERO,
-        multicast: true,
-        vote_state: Default::default(),
-        payload_max: 1300,
-        seed: u64::try_from(at).unwrap(),
-    }
+    let me = Member { id: member_id(at), address: address(at) };
+    Config::plain(me, ClusterConfig::plain(4, TOKEN), u64::try_from(at).unwrap())
 }
