@@ -17,7 +17,7 @@ use crate::{
     state::{
         detection::Heartbeats,
         hub::Hub,
-        monitor::{CoordinatorMonitor, HubState, seniority},
+        monitor::{CoordinatorMonitor, HubState, Reception, seniority},
     },
 };
 
@@ -135,7 +135,8 @@ impl Engine {
         let monitor = &heartbeats.monitor;
         let silent = now.since(monitor.contact);
         let reply_due = now >= monitor.next_reply || self.grant_due(now, coordinator);
-        let needs_relay = silent >= timing.late() || monitor.reported_late;
+        let reported_late = monitor.hubs.get(&coordinator).is_some_and(|hub| hub.reception.late);
+        let needs_relay = silent >= timing.late() || reported_late;
         let request_relay = needs_relay && now >= monitor.next_relay_request;
         if reply_due {
             self.reply_to_hubs(now, coordinator);
@@ -359,12 +360,12 @@ impl Engine {
                 monitor.next_reply = now + monitor.reply_delay;
             }
         }
-        hub.receives_directly =
-            !heartbeat.late.contains(me.node) && !heartbeat.relayed.contains(me.node);
+        let reception = Reception::of(me.node, heartbeat);
+        hub.reception = reception;
         let replied_at = hub.replied_at;
         if is_coordinator {
-            monitor.record_heartbeat(me, evidence, via, heartbeat, echoed);
-            if monitor.relayed || evidence.since(monitor.last_direct) >= timing.late() {
+            monitor.record_heartbeat(evidence, via, reception, echoed);
+            if reception.relayed || evidence.since(monitor.last_direct) >= timing.late() {
                 monitor.troubled_at.insert(me.node, now);
             }
         }
@@ -385,7 +386,7 @@ impl Engine {
         if needs_reply && now.since(replied_at) >= pause {
             self.send_heartbeat_reply(now, from, false);
         }
-        if !is_coordinator && heartbeat.late.contains(me.node) {
+        if !is_coordinator && reception.late {
             self.request_relay_to_deputy(now, from);
         }
     }

@@ -76,7 +76,8 @@ impl Engine {
         let Some(heartbeats) = self.heartbeats_mut() else { return };
         let monitor = &mut heartbeats.monitor;
         let mut hubs = monitor.hubs.iter().filter(|(id, _)| id.node == request.hub);
-        let mut in_contact = hubs.any(|(_, hub)| hub.received >= limit && hub.receives_directly);
+        let mut in_contact =
+            hubs.any(|(_, hub)| hub.received >= limit && hub.reception.is_direct());
         if coordinator.is_some() {
             monitor.troubled_at.insert(from.node, now);
             in_contact &= monitor.contact >= limit && monitor.last_direct >= limit;

@@ -26,10 +26,6 @@ pub(crate) struct CoordinatorMonitor {
     pub contact: Instant,
     /// This node's rank among the deputies: rank 0 acts first.
     pub deputy_rank: Option<u32>,
-    /// The newest heartbeat reports this node as late.
-    pub reported_late: bool,
-    /// The newest heartbeat reports that this node's replies arrive only through relays.
-    pub relayed: bool,
     /// When this node last needed a relay.
     pub relay_needed_at: Instant,
     /// When each member last asked for a relay to the coordinator, or this one depended on one.
@@ -61,11 +57,30 @@ pub(crate) struct HubState {
     pub unicast: Option<Instant>,
     /// When this node last replied to it.
     pub replied_at: Instant,
-    /// Its newest heartbeat lists this node neither as late nor as relayed.
-    pub receives_directly: bool,
+    /// How it receives this node, by its newest heartbeat.
+    pub reception: Reception,
     /// When this node may ask for relays to it again, if it is a deputy. The requests for the
     /// coordinator go on meanwhile, and must not use up this turn.
     pub next_relay_request: Instant,
+}
+
+/// What a hub reports of the replies of this node.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+pub(crate) struct Reception {
+    /// They are late.
+    pub late: bool,
+    /// They arrive only through relays.
+    pub relayed: bool,
+}
+
+impl Reception {
+    pub(crate) fn of(me: NodeId, heartbeat: &Heartbeat) -> Self {
+        Self { late: heartbeat.late.contains(me), relayed: heartbeat.relayed.contains(me) }
+    }
+
+    pub(crate) fn is_direct(self) -> bool {
+        !self.late && !self.relayed
+    }
 }
 
 impl CoordinatorMonitor {
@@ -79,8 +94,6 @@ impl CoordinatorMonitor {
             last_direct: now,
             evidence: None,
             contact: now,
-            reported_late: false,
-            relayed: false,
             relay_needed_at: Instant::ZERO,
             troubled_at: BTreeMap::new(),
             reply_delay: Duration::ZERO,
@@ -99,10 +112,9 @@ impl CoordinatorMonitor {
     /// the moment `echoed` when that reply was sent. R-110.
     pub(crate) fn record_heartbeat(
         &mut self,
-        me: MemberId,
         evidence: Instant,
         via: Via,
-        heartbeat: &Heartbeat,
+        reception: Reception,
         echoed: Option<Instant>,
     ) {
         self.last_received = self.last_received.max(evidence);
@@ -111,10 +123,8 @@ impl CoordinatorMonitor {
         if !relayed {
             self.last_direct = self.last_direct.max(evidence);
         }
-        self.reported_late = heartbeat.late.contains(me.node);
-        self.relayed = heartbeat.relayed.contains(me.node);
         let around = relayed && evidence.since(self.last_direct) > RELAY_PAUSE;
-        if self.reported_late || self.relayed || around {
+        if !reception.is_direct() || around {
             self.relay_needed_at = evidence;
         }
         self.contact = self.contact.max(echoed.unwrap_or(Instant::ZERO));
@@ -132,7 +142,7 @@ impl HubState {
             multicast: None,
             unicast: None,
             replied_at: Instant::ZERO,
-            receives_directly: false,
+            reception: Reception::default(),
             next_relay_request: now,
         }
     }
