@@ -7,3 +7,4 @@ mod merge_conflict;
 mod participant;
 mod plan;
 mod proposer;
+mod retries;
