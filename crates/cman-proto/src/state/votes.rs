@@ -14,8 +14,8 @@ pub(crate) struct VotesState {
     pub grants: GrantTable,
     /// What the view has and needs.
     pub count: ViewVotes,
-    /// This node departs, or has left the configuration of this view. So the view stays without
-    /// quorum here, also when the votes of the device are counted again.
+    /// This node departs, or this view is one of another configuration than its own. So the view
+    /// stays without quorum here, also when the votes of the device are counted again.
     pub has_given_up: bool,
     /// What the members of the view agreed on.
     pub agreement: VoteAgreement,
