@@ -121,7 +121,9 @@ fn damage_is_found(node: &Node, recording: &Path) -> Result<()> {
         ensure!(output.status.code() == Some(1), "byte {at}: {output:?}");
         let replayed: Replayed = serde_json::from_slice(&output.stdout)?;
         let error = replayed.error.context("an error")?;
-        ensure!(!replayed.equal && error.contains("damaged"), "byte {at}: {error}");
+        // A damaged length of a chunk may point beyond the end of the file.
+        let is_named = error.contains("damaged") || error.contains("cut off");
+        ensure!(!replayed.equal && is_named, "byte {at}: {error}");
     }
     Ok(())
 }
