@@ -1,6 +1,6 @@
 //! New configurations while nodes crash, restart and lose each other.
 
-use cman_node::Command;
+use cman_node::{Command, State};
 use cman_types::{ConfigId, Prng};
 use cman_wire::frame::RejectReason;
 use core::time::Duration;
@@ -307,6 +307,8 @@ impl Seen {
 /// All nodes of the newest configuration find each other, with quorum. Operators help only nodes
 /// that are not in it, or were removed for a time: they add them, and start them again.
 fn become_whole(world: &mut World) -> Check {
+    // A deleted node whose vote the others need can be started again only when it has ended.
+    wait_for(world, world.cluster().token * 3, |world| !is_any_leaving(world))?;
     for _ in 0..2 {
         let newest = newest_agreed(world).map(|host| (Rc::clone(&host.cluster), host.keys.clone()));
         for index in 0..world.hosts.len() {
@@ -339,6 +341,13 @@ fn become_whole(world: &mut World) -> Check {
         world.failure()?;
     }
     Ok(())
+}
+
+fn is_any_leaving(world: &World) -> bool {
+    world.hosts.iter().any(|host| {
+        let now = host.clock.local(world.now);
+        host.running.as_ref().is_some_and(|it| it.node.status(now).state == State::Leaving)
+    })
 }
 
 /// How a node ends that the configuration of the others does not name.
