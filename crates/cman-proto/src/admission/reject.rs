@@ -169,10 +169,10 @@ impl Engine {
             self.admission.config_refusal = Some(ConfigRefusal { by, own, version, at: now });
         }
         // This node missed the end of the change that removed it (CF-04).
-        let was_removed = reject.reason == RejectReason::NotConfigured
-            && reject.quorate
+        let is_deleted = reject.reason == RejectReason::NotConfigured
             && reject.ours == self.cfg.id.version
             && !self.cfg.is_configured(self.me().node);
+        let was_removed = is_deleted && reject.quorate;
         // A node that is not configured here holds this one back, and cannot end it.
         if !self.takes_part(from.node) && from.node != self.me().node {
             return;
@@ -183,6 +183,9 @@ impl Engine {
         }
         if self.is_quorate(now) && !reject.quorate {
             return debug!("ignores a rejection: node {} has no quorum, and gives way", from.node);
+        }
+        if is_deleted && !was_removed {
+            self.release_members(now);
         }
         if reject.reason == RejectReason::RejoinDelayed {
             self.admission.rejoin_delayed_until = now + reject.retry_after;
@@ -219,6 +222,15 @@ impl Engine {
         // were invited already, which is shorter than the time to its next rejection.
         let until = now + pause + self.invitation_timeout();
         self.admission.rejected_until = self.admission.rejected_until.max(until);
+    }
+
+    /// A node that refuses this one joins no view that this one coordinates, and the members may
+    /// need it for quorum. So one of them has to coordinate (CF-04).
+    fn release_members(&mut self, now: Instant) {
+        if self.coordinates() && self.view.as_ref().is_some_and(|view| view.members.len() > 1) {
+            let why = "it is deleted, and a node that its members need refuses it";
+            self.become_candidate(now, self.cfg.timing.share(10), why);
+        }
     }
 
     /// Whether the two nodes still exchange their configurations. One of them has five tokens to

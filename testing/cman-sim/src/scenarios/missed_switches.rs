@@ -46,6 +46,18 @@ pub(super) fn all() -> Vec<Scenario> {
             missed_end,
         ),
         scenario(
+            "missed-end-that-a-removed-node-knows",
+            "only the removed node learns that the change is complete, and ends: it votes again",
+            Cluster::plain(2),
+            known_to_the_removed,
+        ),
+        scenario(
+            "missed-end-under-a-removed-coordinator",
+            "a removed node coordinates a node that needs it, and the other one refuses it",
+            Cluster::plain(3),
+            refused_coordinator,
+        ),
+        scenario(
             "missed-departure-of-a-removed-node",
             "all nodes that stay restart while the removed one has a lease: they wait for it",
             Cluster::plain(3),
@@ -140,6 +152,39 @@ fn missed_end(world: &mut World) -> Check {
     world.start(hub);
     world.start(removed);
     act_together(world, &[hub])
+}
+
+/// The other node needs the vote of the removed one to complete the change.
+fn known_to_the_removed(world: &mut World) -> Check {
+    let hub = coordinator(world);
+    let stays = 1 - hub;
+    propose_removal(world, &[hub], hub)?;
+    until_exactly(world, "the other node switches", |world| version(world, stays) == Some(2))?;
+    // Its grant arrives and completes the change, but the heartbeat that says so is lost.
+    world.cut(&[(hub, stays)]);
+    world.run_for(token(world) * 8)?;
+    world.mend(&[(hub, stays)]);
+    expect(world, !world.hosts[hub].is_alive(), "the removed node has left")?;
+    world.start(hub);
+    act_together(world, &[stays])?;
+    until(world, token(world) * 4, "the removed node ends", |world| !world.hosts[hub].is_alive())
+}
+
+/// Only the coordinator stores that the change is complete, and fails. Its deputy is the removed
+/// node, with which it has nothing to do after its restart.
+fn refused_coordinator(world: &mut World) -> Check {
+    let hub = coordinator(world);
+    let rest = others(world, &[hub]);
+    let (removed, stays) = (rest[0], rest[1]);
+    propose_removal(world, &[removed], hub)?;
+    until_exactly(world, "the others switch", |world| version(world, stays) == Some(2))?;
+    world.cut(&[(hub, removed), (hub, stays)]);
+    world.run_for(token(world) / 10)?;
+    world.crash(hub);
+    wait_together(world, token(world) * 8, &rest)?;
+    world.heal();
+    world.start(hub);
+    act_together(world, &[hub, stays])
 }
 
 /// The two are all nodes of their configuration, and no count names the third any more.

@@ -7,8 +7,8 @@ use core::time::Duration;
 use std::{collections::BTreeMap, rc::Rc};
 
 use super::{
-    Applicable, Schedule, files::draw_file, shuffled, some_of_token, undecided::withhold_plan,
-    wait_for,
+    Applicable, Schedule, between, files::draw_file, shuffled, some_of_token,
+    undecided::withhold_plan, wait_for,
 };
 use crate::{
     clock::{Real, nanos},
@@ -17,7 +17,7 @@ use crate::{
     disk::{DiskMode, StateIntegrity, USUAL_LATENCY},
     host::{Host, StopReason},
     random_run::liveness_bound,
-    scenarios::helpers::split,
+    scenarios::helpers::{others, split},
     violation::{Check, Violation},
     world::{World, action::Paths},
 };
@@ -112,6 +112,8 @@ impl Faults {
                 if prng.chance(200_000) {
                     self.restart_without_deleted(world, prng)?;
                 } else if prng.chance(300_000) {
+                    self.hide_completion(world)?;
+                } else if prng.chance(300_000) {
                     let (proposer, paths) = withhold_plan(world, prng)?;
                     self.cuts.push(paths);
                     if let Some(proposer) = proposer.filter(|_| prng.chance(700_000)) {
@@ -159,6 +161,27 @@ impl Faults {
             self.crash(world, host);
             start(world, host);
         }
+        Ok(())
+    }
+
+    /// The coordinator falls mute when it has the grants for a switch, and then crashes. So it
+    /// alone knows that the change is complete (CF-04).
+    fn hide_completion(&self, world: &mut World) -> Check {
+        let id = |host: &Host| host.running.as_ref().map(|running| running.node.config_id());
+        let before: Vec<_> = world.hosts.iter().map(id).collect();
+        let switched = |world: &World| -> Vec<usize> {
+            (0..before.len()).filter(|&host| id(&world.hosts[host]) != before[host]).collect()
+        };
+        let end = world.now + nanos(self.original.token);
+        world.run_while(end, |world| switched(world).is_empty())?;
+        let Some(&hub) = switched(world).first() else { return Ok(()) };
+        world.run_while(end, |world| switched(world).len() < 2)?;
+        let mute = between(&[hub], &others(world, &[hub]));
+        let mute: Paths = mute.into_iter().filter(|&(from, _)| from == hub).collect();
+        world.cut(&mute);
+        world.run_for(self.original.token / 10)?;
+        self.crash(world, hub);
+        world.mend(&mute);
         Ok(())
     }
 
