@@ -47,7 +47,11 @@ impl Engine {
 
     pub(crate) fn on_probe_ack(&mut self, now: Instant, from: MemberId, ack: &ProbeAck) {
         self.observe_epoch(ack.epoch_seen);
-        self.admission.join_requests.record_members(from, ack);
+        if let Some(mut view) = ack.view.clone() {
+            // The other view may still hold deleted nodes, whose answers are dropped here (CF-04).
+            view.members.retain(|member| self.takes_part(member.id.node));
+            self.admission.join_requests.record_members(from, ack.nonce, view);
+        }
         self.record_answer(now, from, ack.nonce, |answers| &mut answers.control);
     }
 

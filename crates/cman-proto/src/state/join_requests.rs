@@ -1,7 +1,6 @@
 //! Nodes and foreign views that want to join, as the coordinator collects them.
 
 use cman_types::{Instant, MemberId, NodeId, View};
-use cman_wire::frame::ProbeAck;
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -107,14 +106,12 @@ impl JoinRequests {
     }
 
     /// The coordinator of a foreign view sends its member list with its answer.
-    pub(crate) fn record_members(&mut self, from: MemberId, ack: &ProbeAck) {
-        let answered =
-            |request: &&mut JoinRequest| request.nonce == ack.nonce && request.from == from;
+    pub(crate) fn record_members(&mut self, from: MemberId, nonce: u64, members: View) {
+        let answered = |request: &&mut JoinRequest| request.nonce == nonce && request.from == from;
         if let Some(request) = self.requests.values_mut().find(answered)
             && let Joiner::View(view @ None) = &mut request.joiner
-            && ack.view.is_some()
         {
-            view.clone_from(&ack.view);
+            *view = Some(members);
             request.probed = Instant::ZERO;
         }
     }

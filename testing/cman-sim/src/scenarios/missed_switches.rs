@@ -15,15 +15,22 @@ use super::{
 };
 use crate::{clock::nanos, cluster::Cluster, disk::DiskMode, violation::Check, world::World};
 
+/// A scenario that begins with a whole cluster, whose configuration then changes.
+pub(super) fn scenario(
+    name: &str,
+    text: &'static str,
+    cluster: Cluster,
+    play: fn(&mut World) -> Check,
+) -> Scenario {
+    Scenario::new(name, text, cluster, move |world, _| {
+        settle(world)?;
+        world.configurations_change = true;
+        world.hosts.iter_mut().for_each(|host| host.observed = false);
+        play(world)
+    })
+}
+
 pub(super) fn all() -> Vec<Scenario> {
-    let scenario = |name, text, cluster, play: fn(&mut World) -> Check| {
-        Scenario::new(name, text, cluster, move |world, _| {
-            settle(world)?;
-            world.configurations_change = true;
-            world.hosts.iter_mut().for_each(|host| host.observed = false);
-            play(world)
-        })
-    };
     let mut one_without_votes = Cluster::plain(6);
     one_without_votes.votes[5].1 = 0;
     vec![
@@ -44,18 +51,6 @@ pub(super) fn all() -> Vec<Scenario> {
             "only the removed node stores that the change is complete: it votes once more",
             Cluster::plain(2),
             missed_end,
-        ),
-        scenario(
-            "missed-end-that-a-removed-node-knows",
-            "only the removed node learns that the change is complete, and ends: it votes again",
-            Cluster::plain(2),
-            known_to_the_removed,
-        ),
-        scenario(
-            "missed-end-under-a-removed-coordinator",
-            "a removed node coordinates a node that needs it, and the other one refuses it",
-            Cluster::plain(3),
-            refused_coordinator,
         ),
         scenario(
             "missed-departure-of-a-removed-node",
@@ -85,19 +80,23 @@ pub(super) fn all() -> Vec<Scenario> {
 }
 
 /// The version of the configuration that the node on a host runs on.
-fn version(world: &World, host: usize) -> Option<u64> {
+pub(super) fn version(world: &World, host: usize) -> Option<u64> {
     world.hosts[host].running.as_ref().map(|running| running.node.config_id().version)
 }
 
 /// Runs up to the instant at which something holds.
-fn until_exactly(world: &mut World, what: &str, holds: impl Fn(&World) -> bool) -> Check {
+pub(super) fn until_exactly(
+    world: &mut World,
+    what: &str,
+    holds: impl Fn(&World) -> bool,
+) -> Check {
     let end = world.now + nanos(token(world) * 8);
     let is_reached = world.run_while(end, |world| !holds(world))?;
     expect(world, is_reached, what)
 }
 
 /// Waits until these hosts are a view of their own, with quorum.
-fn act_together(world: &mut World, hosts: &[usize]) -> Check {
+pub(super) fn act_together(world: &mut World, hosts: &[usize]) -> Check {
     let what = format!("hosts {hosts:?} act together");
     until(world, token(world) * 20, &what, |world| {
         together(world, hosts) && all_claim(world, hosts)
@@ -152,39 +151,6 @@ fn missed_end(world: &mut World) -> Check {
     world.start(hub);
     world.start(removed);
     act_together(world, &[hub])
-}
-
-/// The other node needs the vote of the removed one to complete the change.
-fn known_to_the_removed(world: &mut World) -> Check {
-    let hub = coordinator(world);
-    let stays = 1 - hub;
-    propose_removal(world, &[hub], hub)?;
-    until_exactly(world, "the other node switches", |world| version(world, stays) == Some(2))?;
-    // Its grant arrives and completes the change, but the heartbeat that says so is lost.
-    world.cut(&[(hub, stays)]);
-    world.run_for(token(world) * 8)?;
-    world.mend(&[(hub, stays)]);
-    expect(world, !world.hosts[hub].is_alive(), "the removed node has left")?;
-    world.start(hub);
-    act_together(world, &[stays])?;
-    until(world, token(world) * 4, "the removed node ends", |world| !world.hosts[hub].is_alive())
-}
-
-/// Only the coordinator stores that the change is complete, and fails. Its deputy is the removed
-/// node, with which it has nothing to do after its restart.
-fn refused_coordinator(world: &mut World) -> Check {
-    let hub = coordinator(world);
-    let rest = others(world, &[hub]);
-    let (removed, stays) = (rest[0], rest[1]);
-    propose_removal(world, &[removed], hub)?;
-    until_exactly(world, "the others switch", |world| version(world, stays) == Some(2))?;
-    world.cut(&[(hub, removed), (hub, stays)]);
-    world.run_for(token(world) / 10)?;
-    world.crash(hub);
-    wait_together(world, token(world) * 8, &rest)?;
-    world.heal();
-    world.start(hub);
-    act_together(world, &[hub, stays])
 }
 
 /// The two are all nodes of their configuration, and no count names the third any more.

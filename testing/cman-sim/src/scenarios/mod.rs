@@ -16,6 +16,7 @@ mod large;
 mod links;
 mod load;
 mod message_helpers;
+mod missed_ends;
 mod missed_switches;
 mod multicast;
 mod mutant_cases;
@@ -102,6 +103,7 @@ pub fn all() -> Vec<Scenario> {
     let groups = [
         starts::all(),
         deaths::all(),
+        missed_ends::all(),
         missed_switches::all(),
         undecided_votes::all(),
         fencing::all(),

@@ -164,8 +164,8 @@ impl Faults {
         Ok(())
     }
 
-    /// The coordinator falls mute when it has the grants for a switch, and then crashes. So it
-    /// alone knows that the change is complete (CF-04).
+    /// The first node that switches, usually the coordinator, falls mute when the second one has
+    /// switched, and then crashes. So it may alone know that the change is complete (CF-04).
     fn hide_completion(&self, world: &mut World) -> Check {
         let id = |host: &Host| host.running.as_ref().map(|running| running.node.config_id());
         let before: Vec<_> = world.hosts.iter().map(id).collect();

@@ -1,0 +1,89 @@
+//! Only some nodes learn that the removal of nodes is complete (CF-04).
+
+use super::{
+    Scenario,
+    bad_member::propose_removal,
+    helpers::{coordinator, expect, others, split, token, until, wait_together},
+    missed_switches::{act_together, scenario, until_exactly, version},
+};
+use crate::{cluster::Cluster, violation::Check, world::World};
+
+pub(super) fn all() -> Vec<Scenario> {
+    vec![
+        scenario(
+            "missed-end-that-a-removed-node-knows",
+            "only the removed node learns that the change is complete, and ends: it votes again",
+            Cluster::plain(2),
+            known_to_the_removed,
+        ),
+        scenario(
+            "missed-end-under-a-removed-coordinator",
+            "a removed node coordinates a node that stays: the one that knows the end joins them",
+            Cluster::plain(3),
+            removed_deputy,
+        ),
+        scenario(
+            "missed-end-among-removed-members",
+            "most members of a view are removed nodes: those that know the end admit it",
+            Cluster::plain(6),
+            removed_members,
+        ),
+    ]
+}
+
+/// The coordinator completes the removal of some nodes. The hosts `unaware` do not learn that.
+fn hide_end(world: &mut World, removed: &[usize], unaware: &[usize]) -> Check {
+    let hub = coordinator(world);
+    propose_removal(world, removed, hub)?;
+    until_exactly(world, "a member switches", |world| version(world, unaware[0]) == Some(2))?;
+    // Their grants arrive, but the heartbeat that reports the end of the change is lost.
+    world.cut(&unaware.iter().map(|&host| (hub, host)).collect::<Vec<_>>());
+    world.run_for(token(world) / 10)
+}
+
+/// The other node needs the vote of the removed one to complete the change.
+fn known_to_the_removed(world: &mut World) -> Check {
+    let hub = coordinator(world);
+    let stays = 1 - hub;
+    hide_end(world, &[hub], &[stays])?;
+    until(world, token(world) * 8, "the removed node ends", |world| !world.hosts[hub].is_alive())?;
+    world.heal();
+    world.start(hub);
+    act_together(world, &[stays])?;
+    until(world, token(world) * 4, "it ends again", |world| !world.hosts[hub].is_alive())
+}
+
+/// Only the coordinator stores that the change is complete, and fails. The removed node is its
+/// deputy.
+fn removed_deputy(world: &mut World) -> Check {
+    let hub = coordinator(world);
+    let rest = others(world, &[hub]);
+    let (removed, stays) = (rest[0], rest[1]);
+    hide_end(world, &[removed], &rest)?;
+    world.crash(hub);
+    wait_together(world, token(world) * 8, &rest)?;
+    expect(world, coordinator_of(world, stays) == Some(removed), "the removed node coordinates")?;
+    world.heal();
+    world.start(hub);
+    act_together(world, &[hub, stays])
+}
+
+/// Two of the four nodes that stay know that the change is complete, and one is down. The last one
+/// is in a view with the two removed nodes, which are most of its members.
+fn removed_members(world: &mut World) -> Check {
+    let hub = coordinator(world);
+    let rest = others(world, &[hub]);
+    let (unaware, aware, down) = (&rest[..3], rest[3], rest[4]);
+    hide_end(world, &unaware[1..], unaware)?;
+    world.crash(down);
+    split(world, unaware);
+    wait_together(world, token(world) * 8, unaware)?;
+    wait_together(world, token(world) * 8, &[hub, aware])?;
+    world.heal();
+    act_together(world, &[hub, aware, unaware[0]])
+}
+
+fn coordinator_of(world: &World, host: usize) -> Option<usize> {
+    let node = world.hosts[host].view()?.id.coordinator.node;
+    world.hosts.iter().position(|host| host.node == node)
+}
