@@ -135,6 +135,7 @@ impl Engine {
         }
         let (interval, batch) = (self.cfg.timing.heartbeat_interval, self.cfg.timing.share(15));
         self.expire_join_requests(now);
+        self.end_forbidden_requests(now);
         for probe in self.admission.join_requests.due_probes(now, interval / 2) {
             self.send_probe(probe.to, probe.nonce, probe.want_members);
         }
@@ -162,6 +163,17 @@ impl Engine {
                 self.record_data_path_failure(now, node);
             }
         }
+    }
+
+    /// Since a request was made, this view may have gained quorum, or either side state (R-80m).
+    fn end_forbidden_requests(&mut self, now: Instant) {
+        let is_forbidden = |node: &NodeId| {
+            let newest = self.admission.hellos.get(node);
+            newest.is_some_and(|it| self.is_merge_forbidden(now, &it.from, &it.hello))
+        };
+        let nodes: Vec<NodeId> =
+            self.admission.join_requests.nodes().filter(is_forbidden).collect();
+        nodes.into_iter().for_each(|node| self.admission.join_requests.remove(node));
     }
 
     /// Whether all configured nodes would be members: then there is no other node to wait for.
