@@ -97,8 +97,9 @@ impl Engine {
         let is_member =
             |node| self.view.as_ref().is_some_and(|view| view.member_of_node(node).is_some());
         let is_present = |refusal: ConfigRefusal| {
-            let took_over = refusal.own != self.cfg.id && refusal.version == self.cfg.id.version;
-            !took_over && now.since(refusal.at) < lasts && !is_member(refusal.by)
+            !refusal.is_settled_by(self.cfg.id)
+                && now.since(refusal.at) < lasts
+                && !is_member(refusal.by)
         };
         self.admission.config_refusal.is_some_and(is_present)
     }

@@ -52,6 +52,13 @@ pub(crate) struct ConfigRefusal {
     pub at: Instant,
 }
 
+impl ConfigRefusal {
+    /// Whether a node that runs on `config` has taken over what the other one had.
+    pub(crate) fn is_settled_by(&self, config: ConfigId) -> bool {
+        self.own != config && self.version == config.version
+    }
+}
+
 /// A hello with its sender and time.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct ReceivedHello {

@@ -32,6 +32,8 @@ impl Engine {
         self.assert_installable(&view, old.as_ref());
         let lineage = self.lineage(plan, &view, old.as_ref());
         if let Some(id) = propose.configuration {
+            // The next version must not revive a refusal that this one has settled.
+            self.admission.config_refusal.take_if(|refusal| refusal.is_settled_by(self.cfg.id));
             self.install_config(id);
         }
         let event = describe(propose, &view, old.as_ref(), &lineage, flush, recover);

@@ -65,6 +65,12 @@ pub(super) fn all() -> Vec<Scenario> {
             behind_a_relay,
         ),
         scenario(
+            "missed-and-refused-two-switches-ago",
+            "a node was refused, joined, and switched again: that refusal holds it back no more",
+            Cluster::plain(3),
+            refused_long_ago,
+        ),
+        scenario(
             "missed-with-a-removed-coordinator",
             "a removed node coordinates a view without quorum: it is found without multicast",
             Cluster { multicast: false, ..Cluster::plain(5) },
@@ -179,6 +185,28 @@ fn behind_a_relay(world: &mut World) -> Check {
     world.cut(&[(hub, absent), (absent, hub)]);
     world.start(absent);
     until(world, token(world) * 4, "it switches", |world| version(world, absent) == Some(2))
+}
+
+fn refused_long_ago(world: &mut World) -> Check {
+    let (hub, absent) = (coordinator(world), member(world));
+    let original = world.cluster();
+    let file = |config_version| Rc::new(Cluster { config_version, ..(*original).clone() });
+    world.crash(absent);
+    act_together(world, &others(world, &[absent]))?;
+    propose(world, hub, &file(2))?;
+    world.run_for(token(world))?;
+    world.start(absent);
+    act_together(world, &others(world, &[]))?;
+    propose(world, hub, &file(3))?;
+    until(world, token(world), "it switches again", |world| version(world, absent) == Some(3))?;
+    world.run_for(token(world) / 4)?;
+    // A refusal counts only without quorum, and if its sender is no member.
+    world.crash(hub);
+    let paths = split(world, &[absent]);
+    world.run_for(token(world) * 3 / 2)?;
+    world.mend(&paths);
+    let rest = others(world, &[hub]);
+    until(world, token(world) * 3, "the two act", |world| all_claim(world, &rest))
 }
 
 fn removed_coordinator(world: &mut World) -> Check {
