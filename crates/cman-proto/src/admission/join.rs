@@ -135,7 +135,6 @@ impl Engine {
         }
         let (interval, batch) = (self.cfg.timing.heartbeat_interval, self.cfg.timing.share(15));
         self.expire_join_requests(now);
-        self.end_forbidden_requests(now);
         for probe in self.admission.join_requests.due_probes(now, interval / 2) {
             self.send_probe(probe.to, probe.nonce, probe.want_members);
         }
@@ -146,7 +145,10 @@ impl Engine {
         if joining.is_empty() || (now < batch_end && !self.would_be_complete(&joining)) {
             return;
         }
-        if let Some((late, silent)) = self.late_member(now, &joining) {
+        if joining.iter().any(|id| self.has_become_forbidden(now, id)) {
+            debug!("does not admit {joining:?}: the next hellos show who may still join");
+            self.admission.join_requests.clear();
+        } else if let Some((late, silent)) = self.late_member(now, &joining) {
             debug!("admits {joining:?} later: nothing came from node {late} for {silent:?}");
         } else if self.detection.stall.suspicion_paused(now) {
             debug!("admits {joining:?} later: this node has just been stalled");
@@ -166,14 +168,9 @@ impl Engine {
     }
 
     /// Since a request was made, this view may have gained quorum, or either side state (R-80m).
-    fn end_forbidden_requests(&mut self, now: Instant) {
-        let is_forbidden = |node: &NodeId| {
-            let newest = self.admission.hellos.get(node);
-            newest.is_some_and(|it| self.is_merge_forbidden(now, &it.from, &it.hello))
-        };
-        let nodes: Vec<NodeId> =
-            self.admission.join_requests.nodes().filter(is_forbidden).collect();
-        nodes.into_iter().for_each(|node| self.admission.join_requests.remove(node));
+    fn has_become_forbidden(&self, now: Instant, id: &MemberId) -> bool {
+        let newest = self.admission.hellos.get(&id.node).filter(|newest| newest.from == *id);
+        newest.is_some_and(|newest| self.is_merge_forbidden(now, id, &newest.hello))
     }
 
     /// Whether all configured nodes would be members: then there is no other node to wait for.

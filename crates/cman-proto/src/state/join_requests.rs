@@ -100,16 +100,6 @@ impl JoinRequests {
         self.due = Some(now);
     }
 
-    /// Ends the request of a node, if it made one.
-    pub(crate) fn remove(&mut self, node: NodeId) {
-        self.requests.remove(&node);
-    }
-
-    /// The nodes that made a request.
-    pub(crate) fn nodes(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.requests.keys().copied()
-    }
-
     /// Whether the node made a request and was in no view before.
     pub(crate) fn is_new(&self, node: NodeId) -> bool {
         self.requests.get(&node).is_some_and(|request| request.is_new)
