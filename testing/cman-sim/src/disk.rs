@@ -49,6 +49,9 @@ pub struct Disk {
     write_failed: bool,
     /// The newest state that the running node could not write. It tries again.
     unwritten: Option<Store>,
+    /// The number of the last write that began, and of the newest one that ended.
+    begun: u64,
+    ended: u64,
 }
 
 /// How many older contents a disk can be rolled back to.
@@ -66,6 +69,8 @@ impl Default for Disk {
             integrity: StateIntegrity::Intact,
             write_failed: false,
             unwritten: None,
+            begun: 0,
+            ended: 0,
         }
     }
 }
@@ -97,6 +102,19 @@ impl Disk {
     pub(crate) fn set_mode(&mut self, mode: DiskMode) -> Option<Store> {
         self.mode = mode;
         self.unwritten.take()
+    }
+
+    /// A write begins. Returns its number.
+    pub(crate) fn begin_write(&mut self) -> u64 {
+        self.begun += 1;
+        self.begun
+    }
+
+    /// Returns whether the write with this number counts. The daemon writes one state after the
+    /// other, so a slow write never replaces a later one.
+    pub(crate) fn end_write(&mut self, number: u64) -> bool {
+        self.ended = self.ended.max(number);
+        self.ended == number
     }
 
     /// A write was refused, or gets no answer in time.

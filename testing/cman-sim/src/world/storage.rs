@@ -14,6 +14,7 @@ use crate::{
 pub(super) struct DiskReply {
     pub(super) host: usize,
     running: u32,
+    number: u64,
     store: Store,
     ok: bool,
 }
@@ -44,14 +45,15 @@ impl World {
             DiskMode::Hangs => return host.disk.refuse(store),
         };
         let at = self.now + nanos(latency);
-        let written = DiskReply { host: index, running: host.starts, store, ok };
+        let number = host.disk.begin_write();
+        let written = DiskReply { host: index, running: host.starts, number, store, ok };
         self.queue.push(at, ScheduledEvent::Written(Box::new(written)));
     }
 
     pub(super) fn handle_disk_reply(&mut self, written: &DiskReply) {
-        let DiskReply { host: index, running, ref store, ok } = *written;
+        let DiskReply { host: index, running, number, ref store, ok } = *written;
         let host = &mut self.hosts[index];
-        if host.starts != running {
+        if host.starts != running || !host.disk.end_write(number) {
             return;
         }
         if ok {
@@ -64,5 +66,24 @@ impl World {
                 self.wake(index);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{cluster::Cluster, world::Options};
+    use cman_types::{Epoch, VoteState};
+
+    #[test]
+    fn a_slow_write_does_not_replace_a_later_one() {
+        let store = |epoch| Store { epoch_ceiling: Epoch(epoch), vote_state: VoteState::default() };
+        let mut world = World::new(Cluster::plain(2), Options::quiet(1));
+        world.set_disk_mode(0, DiskMode::Works(Duration::from_secs(5)));
+        world.write(0, store(16));
+        world.set_disk_mode(0, DiskMode::Works(USUAL_LATENCY));
+        world.write(0, store(32));
+        world.run_for(Duration::from_secs(6)).unwrap();
+        assert_eq!(world.hosts[0].disk.content().unwrap().epoch_ceiling, Some(Epoch(32)));
     }
 }
