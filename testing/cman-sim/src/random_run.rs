@@ -477,7 +477,7 @@ pub fn become_whole(world: &mut World, within: Duration) -> Check {
 }
 
 /// Waits until the cluster has been whole for a token. A node that was silent for almost a token at
-/// the moment of healing may still be evicted afterwards; it is admitted again.
+/// the moment of healing may still propose, or be evicted, afterwards; it is admitted again.
 ///
 /// # Errors
 /// It is not whole in time, or an invariant was broken.
@@ -487,7 +487,7 @@ pub fn remain_whole(world: &mut World, within: Duration) -> Check {
         become_whole(world, Duration::from_nanos(until - world.now))?;
         world.installed.clear();
         world.run_for(token)?;
-        if world.installed.is_empty() {
+        if world.installed.is_empty() && is_whole(world) {
             return Ok(());
         }
     }
