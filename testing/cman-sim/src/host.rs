@@ -162,7 +162,9 @@ pub struct RunningNode {
     pub started_at: Real,
     /// The view it installed last.
     pub view: Option<Rc<View>>,
-    /// The configuration with which it installed that view.
+    /// When the view before that one ended, and that view.
+    pub earlier_view: Option<(Real, Rc<View>)>,
+    /// The configuration with which it installed the last view.
     pub config_of_view: Option<ConfigId>,
     /// Why nodes left its view last.
     pub left: BTreeMap<NodeId, MembershipReason>,

@@ -5,7 +5,7 @@ use cman_types::MemberId;
 
 use crate::{
     clock::{Real, nanos},
-    host::Host,
+    host::{Host, RunningNode},
     violation::{Check, Violation},
 };
 
@@ -73,10 +73,9 @@ pub fn check(
         (host.observed && quorate && undisturbed && stays).then_some((at, running))
     };
     let Some((_, lost)) = steady(index) else { return Ok(()) };
-    let together = |(at, other): &(usize, &crate::host::RunningNode)| {
-        let contains = |a: &crate::host::RunningNode, b: &MemberId| {
-            a.view.as_ref().is_some_and(|view| view.contains(b))
-        };
+    let together = |(at, other): &(usize, &RunningNode)| {
+        let contains =
+            |a: &RunningNode, b: &MemberId| a.view.as_ref().is_some_and(|view| view.contains(b));
         *at == index
             || (contains(lost, &other.me)
                 && contains(other, &lost.me)
@@ -95,7 +94,7 @@ pub fn check(
         }
     }
     let ids: Vec<MemberId> = members.iter().map(|(_, running)| running.me).collect();
-    let view_size = lost.view.as_ref().map_or(0, |view| view.members.len());
+    let view_size = size_of_view(now, hosts, index, |at| !losses.is_undisturbed(since, index, at));
     // In a cluster of two, one node alone is no majority.
     if ids.len() < 2 || ids.len() + 1 < view_size {
         return Ok(());
@@ -109,4 +108,21 @@ pub fn check(
     let nodes: Vec<_> = ids.iter().map(|id| id.node).collect();
     let what = format!("lost quorum, though {nodes:?} run, reach each other and are a majority");
     Err(Violation::new("a connected majority keeps quorum", &[host.node], what))
+}
+
+/// The number of members of which all but one must be healthy. An install renews no lease, so for
+/// one heartbeat the members count too that it left out: the coordinator, and those on bad paths.
+fn size_of_view(now: Real, hosts: &[Host], index: usize, is_cut: impl Fn(usize) -> bool) -> usize {
+    let Some(running) = &hosts[index].running else { return 0 };
+    let Some(view) = &running.view else { return 0 };
+    let renewal = nanos(hosts[index].cluster.heartbeat_interval());
+    let earlier = running.earlier_view.as_ref().filter(|(ended_at, _)| now < ended_at + renewal);
+    let has_failed = |(at, host): &(usize, &Host)| {
+        earlier.is_some_and(|(_, earlier)| {
+            let is_left_out = earlier.member_of_node(host.node).is_some()
+                && view.member_of_node(host.node).is_none();
+            is_left_out && (earlier.id.coordinator.node == host.node || is_cut(*at))
+        })
+    };
+    view.members.len() + hosts.iter().enumerate().filter(has_failed).count()
 }

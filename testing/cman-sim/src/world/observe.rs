@@ -170,7 +170,8 @@ impl World {
         if let Some(running) = &mut self.hosts[index].running {
             let left = event.reasons.iter().filter(|change| event.left.contains(&change.node));
             running.left.extend(left.map(|change| (change.node, change.reason)));
-            running.view = Some(Rc::new(view.clone()));
+            let earlier = running.view.replace(Rc::new(view.clone()));
+            running.earlier_view = earlier.map(|view| (self.now, view));
             running.views += u32::from(!event.is_switch());
         }
         self.installed.push((self.now, index));

@@ -61,6 +61,7 @@ impl World {
             me,
             started_at: self.now,
             view: None,
+            earlier_view: None,
             config_of_view: None,
             left: BTreeMap::new(),
             views: 0,
