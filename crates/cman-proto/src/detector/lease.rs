@@ -62,6 +62,11 @@ impl Engine {
         self.votes.lease.may_grant(now) && (self.is_quorate(now) || !gives_way())
     }
 
+    /// Whether this node asks the hubs to renew its lease at once.
+    pub(super) fn is_lease_low(&self, now: Instant) -> bool {
+        self.votes.expires_soon(now, self.votes.lease.end(), &self.cfg.timing)
+    }
+
     /// This node gives up its lease until the next view: others may form a quorum without it.
     pub(crate) fn give_up_lease(&mut self) {
         self.votes.lease.drop_lease();

@@ -224,7 +224,7 @@ impl Engine {
     /// Replies to the coordinator, and to deputies that act for it. R-114.
     fn reply_to_hubs(&mut self, now: Instant, coordinator: MemberId) {
         let timing = self.cfg.timing;
-        let urgent = self.votes.expires_soon(now, self.votes.lease.end(), &timing);
+        let urgent = self.is_lease_low(now);
         let needed = self.heartbeats().map_or(now, |heartbeats| heartbeats.monitor.relay_needed_at);
         if now.since(needed) > timing.token {
             // The direct path works. The hub stops using its own relays to this node, too.
@@ -344,9 +344,7 @@ impl Engine {
         if !is_coordinator && !heartbeat.acting {
             return;
         }
-        let keeps_pace = is_coordinator
-            && !heartbeat.urgent
-            && !self.votes.expires_soon(now, self.votes.lease.end(), &timing);
+        let keeps_pace = is_coordinator && !heartbeat.urgent && !self.is_lease_low(now);
         let Some(heartbeats) = self.heartbeats_mut() else { return };
         let monitor = &mut heartbeats.monitor;
         let is_first = !monitor.hubs.contains_key(&from);
@@ -384,7 +382,7 @@ impl Engine {
         };
         let needs_reply = is_first || heartbeat.urgent || !is_coordinator;
         if needs_reply && now.since(replied_at) >= pause {
-            self.send_heartbeat_reply(now, from, false);
+            self.send_heartbeat_reply(now, from, self.is_lease_low(now));
         }
         if !is_coordinator && reception.late {
             self.request_relay_to_deputy(now, from);

@@ -4,7 +4,10 @@ use core::time::Duration;
 
 use super::{
     PlainPlay, Scenario,
-    helpers::{coordinator, deputy, heal, kept_quorum, leave, others, token},
+    helpers::{
+        coordinator, deputy, expect, heal, kept_quorum, leave, lose_frames, member, others, settle,
+        together, token,
+    },
 };
 use crate::{
     clock::nanos,
@@ -15,7 +18,7 @@ use crate::{
     world::World,
 };
 
-const CASES: [(&str, &str, usize, PlainPlay); 3] = [
+const CASES: [(&str, &str, usize, PlainPlay); 4] = [
     (
         "proposer-loses-any-path",
         "in a calm cluster, one path breaks at any instant of a ballot: all keep quorum",
@@ -34,6 +37,13 @@ const CASES: [(&str, &str, usize, PlainPlay); 3] = [
         "the coordinator leaves, and its successor dies at the install: the others keep quorum",
         5,
         successor_dies,
+    ),
+    //
+    (
+        "lease-low-at-an-install",
+        "a view is installed when the leases are almost over: each member gets one at once",
+        7,
+        low_at_install,
     ),
 ];
 
@@ -136,4 +146,23 @@ fn successor_dies(world: &mut World) -> Check {
         kept_quorum(world, &others(world, &[first, second]))?;
     }
     heal(world)
+}
+
+/// The hub has its lease before the last members have replied to its first heartbeat.
+fn low_at_install(world: &mut World) -> Check {
+    settle(world)?;
+    let (span, leaving) = (token(world), member(world));
+    let staying = others(world, &[leaving]);
+    lose_frames(world, "HeartbeatReply", None);
+    lose_frames(world, "RecoveryStatus", None);
+    leave(world, leaving)?;
+    world.run_for(span * 45 / 100)?;
+    world.script = None;
+    lose_frames(world, "HeartbeatReply", None);
+    world.run_while(world.now + nanos(span / 10), |world| world.installed.is_empty())?;
+    world.script = None;
+    world.run_for(span / 100)?;
+    let is_renewed = |&host: &usize| world.hosts[host].claims_quorum(world.now + nanos(span / 2));
+    let are_renewed = together(world, &staying) && staying.iter().all(is_renewed);
+    expect(world, are_renewed, "all leases last for half a token again")
 }
