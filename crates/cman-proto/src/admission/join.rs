@@ -168,9 +168,14 @@ impl Engine {
     }
 
     /// Since a request was made, this view may have gained quorum, or either side state (R-80m).
+    /// A member of another view sends no hellos, so an old one may describe a partition that has
+    /// ended.
     fn has_become_forbidden(&self, now: Instant, id: &MemberId) -> bool {
-        let newest = self.admission.hellos.get(&id.node).filter(|newest| newest.from == *id);
-        newest.is_some_and(|newest| self.is_merge_forbidden(now, id, &newest.hello))
+        let has_asked = self.admission.join_requests.contains(id.node);
+        let limit = if has_asked { Instant::ZERO } else { now.before(self.hello_window()) };
+        let newest = self.admission.hellos.get(&id.node);
+        let valid = newest.filter(|newest| newest.from == *id && newest.at >= limit);
+        valid.is_some_and(|valid| self.is_merge_forbidden(now, id, &valid.hello))
     }
 
     /// Whether all configured nodes would be members: then there is no other node to wait for.

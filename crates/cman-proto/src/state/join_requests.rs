@@ -100,6 +100,11 @@ impl JoinRequests {
         self.due = Some(now);
     }
 
+    /// Whether the node made a request itself.
+    pub(crate) fn contains(&self, node: NodeId) -> bool {
+        self.requests.contains_key(&node)
+    }
+
     /// Whether the node made a request and was in no view before.
     pub(crate) fn is_new(&self, node: NodeId) -> bool {
         self.requests.get(&node).is_some_and(|request| request.is_new)

@@ -7,8 +7,8 @@ use core::time::Duration;
 use super::{
     Scenario,
     helpers::{
-        all_claim, coordinator, expect, member, nothing_changed, others, settle, split, status,
-        together, token, until, wait_together, wait_whole,
+        all_claim, coordinator, expect, lose_frames, member, nothing_changed, others, settle,
+        split, status, together, token, until, wait_together, wait_whole,
     },
 };
 use crate::{
@@ -21,7 +21,7 @@ use crate::{
 type Play = fn(&mut World) -> Check;
 
 pub(super) fn all() -> Vec<Scenario> {
-    let cases: [(&str, &'static str, usize, Play); 9] = [
+    let cases: [(&str, &'static str, usize, Play); 10] = [
         (
             "dirty-merge-quorate",
             "a partition with state and quorum meets one with state: only that one stops",
@@ -70,6 +70,12 @@ pub(super) fn all() -> Vec<Scenario> {
             "the coordinator has no report that one of its members has state: the ballot shows it",
             4,
             unreported,
+        ),
+        (
+            "dirty-long-ago",
+            "a member of a view without state once coordinated one with state: the views merge",
+            7,
+            long_ago,
         ),
     ];
     let make = |(name, text, nodes, play): (&str, &'static str, usize, Play)| {
@@ -264,4 +270,34 @@ fn unreported(world: &mut World) -> Check {
     let views = world.installed.iter().filter(|(_, host)| *host == far.1).count();
     expect(world, views == 1, format!("{views} views of its coordinator: it came at once"))?;
     wait_disallowed(world, far.0)
+}
+
+fn long_ago(world: &mut World) -> Check {
+    let mut hosts = others(world, &[coordinator(world)]);
+    hosts.sort_by_key(|&host| world.hosts[host].me().map(|me| (me.incarnation, me.node)));
+    let [.., oldest, a, b] = hosts[..] else { return expect(world, false, "three members") };
+    let within = token(world) * 6;
+    let mut sides = vec![0; world.hosts.len()];
+    (sides[oldest], sides[a], sides[b]) = (1, 2, 2);
+    world.cut(&world.paths_between(&sides));
+    wait_together(world, within, &[a, b])?;
+    wait_together(world, within, &others(world, &[oldest, a, b]))?;
+    let (clean, dirty) = if world.hosts[a].coordinates() { (a, b) } else { (b, a) };
+    mark(world, &[dirty])?;
+    // The quorum receives the hellos of that view, and its rejections are lost.
+    let leader = coordinator(world);
+    let to_quorum = [(clean, leader), (leader, clean)];
+    lose_frames(world, "Reject", None);
+    world.mend(&to_quorum);
+    let is_known = |world: &World| !shown(world, leader).is_empty();
+    until(world, within, "the view with state is known", is_known)?;
+    world.cut(&to_quorum);
+    world.script = None;
+    world.crash(dirty);
+    wait_together(world, within, &[clean])?;
+    // The oldest node admits the clean one, which sends no hello from then on.
+    world.mend(&[(oldest, clean), (clean, oldest)]);
+    wait_together(world, within, &[oldest, clean])?;
+    world.heal();
+    wait_whole(world, within)
 }
