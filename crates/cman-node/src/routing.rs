@@ -53,11 +53,8 @@ impl Node {
                 }
             }
             To::Peer(node) => {
-                // Without multicast, frames for all already go to each configured address.
-                if self.setup.config.multicast {
-                    for address in self.setup.config.addresses_of(node) {
-                        put(Destination::Unicast(address), frame.clone());
-                    }
+                for address in self.setup.config.addresses_of(node) {
+                    put(Destination::Unicast(address), frame.clone());
                 }
             }
         }

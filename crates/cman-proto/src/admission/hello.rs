@@ -25,6 +25,11 @@ use crate::{
 const UNICAST_HELLOS_MAX: usize = 64;
 
 impl Engine {
+    /// Whether frames for all travel by multicast from now on (CF-09).
+    pub const fn set_multicast(&mut self, multicast: bool) {
+        self.cfg.multicast = multicast;
+    }
+
     /// This node's present hello.
     pub(crate) fn make_hello(&self, now: Instant) -> Hello {
         let coordinating = self.coordinates();
@@ -124,7 +129,8 @@ impl Engine {
             .filter(|&node| node != me && !(self.coordinates() && hello.members.contains(node)))
             .collect();
         let each = if absent.len() > UNICAST_HELLOS_MAX { each * 8 } else { each };
-        if count % each == 1 {
+        // Without multicast, frames for all already go to each configured address.
+        if self.cfg.multicast && count % each == 1 {
             for node in absent {
                 self.push(To::Peer(node), Frame::Hello(hello.clone()));
             }
@@ -187,18 +193,45 @@ impl Engine {
     }
 
     /// A node with another configuration may not name this node, or lack the present key. Then
-    /// multicasts do not reach it, and it would not wait for this side. Every member
-    /// answers, because the coordinator may lack its address.
+    /// multicasts do not reach it, and it would not wait for this side. Every node answers:
+    /// the coordinator may lack its address, and a view change sends no hellos but keeps quorum.
     fn answer_conflicting_hello(&mut self, now: Instant, from: MemberId, hello: &Hello) {
         let pause = self.cfg.timing.heartbeat_interval * 2;
         if self.conflicts_with(hello)
-            && (self.is_candidate() || self.is_working())
+            && !self.is_in_ballot(from.node)
             && !hello.receives_from.contains(self.me().node)
             && self.admission.conflict_answers.allows(now, from.node, pause)
         {
             let own = self.make_hello(now);
             self.push(To::Member(from), Frame::Hello(own));
         }
+    }
+
+    /// Without multicast such a node may send nothing here, and waits for a hello. So a deputy or a
+    /// frozen hub that keeps quorum sends one, but not to nodes that know this side: they would
+    /// take it for a candidate. R-193.
+    pub(crate) fn announce_quorum(&mut self, now: Instant) {
+        let sends_hellos = self.coordinates() || self.is_candidate();
+        if self.cfg.multicast || sends_hellos || !self.is_quorate(now) {
+            return;
+        }
+        let hello = self.make_hello(now);
+        let is_known = |node| {
+            hello.members.contains(node)
+                || hello.receives_from.contains(node)
+                || self.is_in_ballot(node)
+        };
+        let unknown = self.cfg.rules.votes.keys().copied().filter(|&node| !is_known(node));
+        for node in unknown.collect::<NodeSet>().iter() {
+            self.push(To::Peer(node), Frame::Hello(hello.clone()));
+        }
+    }
+
+    /// Whether the ballot that this node answers names the node. Its configuration may be the one
+    /// to which that ballot switches.
+    fn is_in_ballot(&self, node: NodeId) -> bool {
+        let Phase::Frozen(frozen) = &self.phase else { return false };
+        frozen.propose.members.iter().any(|member| member.id.node == node)
     }
 
     /// Whether another incarnation of the node sends hellos from another address at the same time.

@@ -44,6 +44,7 @@ impl Engine {
         for id in self.detection.relay_routes.targets() {
             self.send_relayed(id, &Frame::Heartbeat(self.with_echo(&header, &id)));
         }
+        self.announce_quorum(now);
     }
 
     /// Members that report that this hub's multicast does not reach them. R-112.

@@ -6,9 +6,10 @@ use std::rc::Rc;
 use super::{
     PlainPlay, Scenario,
     helpers::{
-        all_claim, coordinator, expect, lose_frames, settle, split, status, token, until,
+        all_claim, coordinator, expect, lose_frames, settle, split, status, together, token, until,
         wait_together,
     },
+    quorum_device::with_slow_device,
 };
 use crate::{cluster::Cluster, disk::DiskMode, violation::Check, world::World};
 
@@ -109,7 +110,16 @@ pub(super) fn all() -> Vec<Scenario> {
             move |world, _| complete_beside_a_quorum(world, multicast),
         )
     });
-    CASES.into_iter().map(Scenario::plain).chain(complete).collect()
+    //
+    let frozen = [("unicast", false), ("multicast", true)].map(|(name, multicast)| {
+        Scenario::new(
+            format!("copied-file-during-a-view-change-{name}"),
+            "a node starts with a file of its own while a quorum waits for its device: it waits",
+            Cluster { device_votes: 2, multicast, ..with_slow_device(3) },
+            |world, _| during_a_view_change(world),
+        )
+    });
+    CASES.into_iter().map(Scenario::plain).chain(complete).chain(frozen).collect()
 }
 
 /// Three nodes get two more. The operator copies the new file, starts the new nodes again and
@@ -361,4 +371,20 @@ fn heard_one_way(world: &mut World) -> Check {
     world.start(1);
     wait_together(world, token(world), &[0, 1])?;
     world.run_for(token(world))
+}
+
+/// The third node has never run, so it counts by its file.
+fn during_a_view_change(world: &mut World) -> Check {
+    let span = token(world);
+    [0, 1].into_iter().for_each(|host| world.start(host));
+    until(world, span * 12, "two nodes have quorum", |world| all_claim(world, &[0, 1]))?;
+    world.run_for(span * 8)?;
+    world.crash(1);
+    world.run_for(span * 3 / 2)?;
+    let waits = !together(world, &[0]) && all_claim(world, &[0]);
+    expect(world, waits, "the first node keeps quorum, and waits for the device")?;
+    let multicast = world.cluster().multicast;
+    let file = Cluster { device_votes: 0, multicast, ..unicast_file(world, 1, &[2]) };
+    start_with(world, file, &[2]);
+    wait_together(world, span * 8, &[0])
 }

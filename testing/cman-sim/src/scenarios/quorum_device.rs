@@ -115,7 +115,7 @@ fn with_device(nodes: usize, device_votes: u32, configured: bool) -> Cluster {
 }
 
 /// A new vote counts after six tokens.
-fn with_slow_device(nodes: usize) -> Cluster {
+pub(super) fn with_slow_device(nodes: usize) -> Cluster {
     let cluster = with_device(nodes, 1, true);
     Cluster { device_poll: cluster.token * 2, ..cluster }
 }
