@@ -44,7 +44,6 @@ impl Node {
             self.warn(text);
         }
         self.setup.address.set_port(port);
-        self.engine.set_multicast(self.setup.config.multicast);
         self.update_session_peers(now);
         self.votes_recounted = true;
         let agreed = self.engine.is_config_agreed();

@@ -24,7 +24,7 @@ pub struct Config {
     pub epoch_floor: Epoch,
     /// Promises of former incarnations may hold until then.
     pub promised_until: Instant,
-    /// Whether its hellos reach nodes that its configuration does not name.
+    /// Whether its first hellos reach nodes that its configuration does not name.
     pub multicast: bool,
     /// The vote state that a former incarnation stored.
     pub vote_state: VoteState,

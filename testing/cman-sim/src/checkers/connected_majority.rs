@@ -111,7 +111,8 @@ pub fn check(
 }
 
 /// The number of members of which all but one must be healthy. An install renews no lease, so for
-/// one heartbeat the members count too that it left out: the coordinator, and those on bad paths.
+/// one heartbeat the bad members count too that it left out: a coordinator that has ended or
+/// leaves, and those on bad paths.
 fn size_of_view(now: Real, hosts: &[Host], index: usize, is_cut: impl Fn(usize) -> bool) -> usize {
     let Some(running) = &hosts[index].running else { return 0 };
     let Some(view) = &running.view else { return 0 };
@@ -121,7 +122,9 @@ fn size_of_view(now: Real, hosts: &[Host], index: usize, is_cut: impl Fn(usize) 
         earlier.is_some_and(|(_, earlier)| {
             let is_left_out = earlier.member_of_node(host.node).is_some()
                 && view.member_of_node(host.node).is_none();
-            is_left_out && (earlier.id.coordinator.node == host.node || is_cut(*at))
+            let stays = host.running.as_ref().is_some_and(|running| !running.leaving);
+            let is_hub_gone = earlier.id.coordinator.node == host.node && !stays;
+            is_left_out && (is_hub_gone || is_cut(*at))
         })
     };
     view.members.len() + hosts.iter().enumerate().filter(has_failed).count()
