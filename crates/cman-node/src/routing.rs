@@ -24,6 +24,14 @@ impl Batches {
             Err(at) => self.0.insert(at, (route, vec![frame])),
         }
     }
+
+    fn put_once(&mut self, route: Route, frame: &Frame) {
+        let found = self.0.binary_search_by(|(other, _)| other.cmp(&route));
+        let batch = found.ok().and_then(|at| self.0.get(at));
+        if batch.is_none_or(|(_, frames)| !frames.contains(frame)) {
+            self.put(route, frame.clone());
+        }
+    }
 }
 
 impl Node {
@@ -53,8 +61,9 @@ impl Node {
                 }
             }
             To::Peer(node) => {
+                // Without multicast, the same frame for all already goes to these addresses.
                 for address in self.setup.config.addresses_of(node) {
-                    put(Destination::Unicast(address), frame.clone());
+                    batches.put_once((lane, Destination::Unicast(address), receiver), &frame);
                 }
             }
         }

@@ -306,7 +306,7 @@ pub struct Relay {
 /// The role of the sender of a hello.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum HelloKind {
-    /// The sender has no working view.
+    /// The sender coordinates no working view.
     Candidate,
     /// The sender coordinates a working view.
     Coordinator,

@@ -25,11 +25,6 @@ use crate::{
 const UNICAST_HELLOS_MAX: usize = 64;
 
 impl Engine {
-    /// Whether frames for all travel by multicast from now on (CF-09).
-    pub const fn set_multicast(&mut self, multicast: bool) {
-        self.cfg.multicast = multicast;
-    }
-
     /// This node's present hello.
     pub(crate) fn make_hello(&self, now: Instant) -> Hello {
         let coordinating = self.coordinates();
@@ -129,8 +124,7 @@ impl Engine {
             .filter(|&node| node != me && !(self.coordinates() && hello.members.contains(node)))
             .collect();
         let each = if absent.len() > UNICAST_HELLOS_MAX { each * 8 } else { each };
-        // Without multicast, frames for all already go to each configured address.
-        if self.cfg.multicast && count % each == 1 {
+        if count % each == 1 {
             for node in absent {
                 self.push(To::Peer(node), Frame::Hello(hello.clone()));
             }
@@ -194,7 +188,7 @@ impl Engine {
 
     /// A node with another configuration may not name this node, or lack the present key. Then
     /// multicasts do not reach it, and it would not wait for this side. Every node answers:
-    /// the coordinator may lack its address, and a view change sends no hellos but keeps quorum.
+    /// the coordinator may lack its address, and a view change keeps quorum.
     fn answer_conflicting_hello(&mut self, now: Instant, from: MemberId, hello: &Hello) {
         let pause = self.cfg.timing.heartbeat_interval * 2;
         if self.conflicts_with(hello)
@@ -207,23 +201,23 @@ impl Engine {
         }
     }
 
-    /// Without multicast such a node may send nothing here, and waits for a hello. So a deputy or a
-    /// frozen hub that keeps quorum sends one, but not to nodes that know this side: they would
-    /// take it for a candidate. R-193.
+    /// If such a node has no multicast, it may send nothing here, and waits for a hello. So a
+    /// deputy or a frozen hub that keeps quorum sends one, but not to nodes that know this side:
+    /// they would take it for a candidate. R-193.
     pub(crate) fn announce_quorum(&mut self, now: Instant) {
-        let sends_hellos = self.coordinates() || self.is_candidate();
-        if self.cfg.multicast || sends_hellos || !self.is_quorate(now) {
+        if self.coordinates() || self.is_candidate() || !self.is_quorate(now) {
             return;
         }
-        let hello = self.make_hello(now);
-        let is_known = |node| {
-            hello.members.contains(node)
-                || hello.receives_from.contains(node)
-                || self.is_in_ballot(node)
-        };
-        let unknown = self.cfg.rules.votes.keys().copied().filter(|&node| !is_known(node));
-        for node in unknown.collect::<NodeSet>().iter() {
-            self.push(To::Peer(node), Frame::Hello(hello.clone()));
+        let known: NodeSet =
+            self.view.iter().flat_map(View::nodes).chain(self.received_nodes(now)).collect();
+        let configured = self.cfg.rules.votes.keys().copied();
+        let unknown = configured.filter(|&node| !known.contains(node) && !self.is_in_ballot(node));
+        let mut unknown: Vec<NodeId> = unknown.collect();
+        let pause = self.cfg.timing.heartbeat_interval * 2;
+        unknown.retain(|&node| self.admission.conflict_answers.allows(now, node, pause));
+        if !unknown.is_empty() {
+            let hello = Frame::Hello(self.make_hello(now));
+            unknown.into_iter().for_each(|node| self.push(To::Peer(node), hello.clone()));
         }
     }
 

@@ -24,8 +24,8 @@ impl Engine {
             debug!("gives no lease: a node with another configuration is preferred");
             return;
         }
-        // A deputy keeps quorum for the others, and gains none: it sends no hellos, so nodes
-        // with another configuration would not notice a new quorum.
+        // A deputy keeps quorum for the others, and gains none: it sends no hellos without
+        // quorum, so nodes with another configuration would not wait for it.
         let is_over = now.since(self.votes.lease.end()) > self.cfg.timing.lease;
         if self.acts_as_hub() && is_over {
             return debug!("gives no lease: a deputy keeps quorum, and this one has lost it");

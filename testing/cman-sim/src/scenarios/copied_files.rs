@@ -111,12 +111,13 @@ pub(super) fn all() -> Vec<Scenario> {
         )
     });
     //
-    let frozen = [("unicast", false), ("multicast", true)].map(|(name, multicast)| {
+    let transports = [("unicast", false, false), ("multicast", true, true), ("mixed", true, false)];
+    let frozen = transports.map(|(name, multicast, own_multicast)| {
         Scenario::new(
             format!("copied-file-during-a-view-change-{name}"),
             "a node starts with a file of its own while a quorum waits for its device: it waits",
             Cluster { device_votes: 2, multicast, ..with_slow_device(3) },
-            |world, _| during_a_view_change(world),
+            move |world, _| during_a_view_change(world, own_multicast),
         )
     });
     CASES.into_iter().map(Scenario::plain).chain(complete).chain(frozen).collect()
@@ -373,8 +374,8 @@ fn heard_one_way(world: &mut World) -> Check {
     world.run_for(token(world))
 }
 
-/// The third node has never run, so it counts by its file.
-fn during_a_view_change(world: &mut World) -> Check {
+/// The third node has never run, so it counts by its file, which has `multicast` or not.
+fn during_a_view_change(world: &mut World, multicast: bool) -> Check {
     let span = token(world);
     [0, 1].into_iter().for_each(|host| world.start(host));
     until(world, span * 12, "two nodes have quorum", |world| all_claim(world, &[0, 1]))?;
@@ -383,7 +384,6 @@ fn during_a_view_change(world: &mut World) -> Check {
     world.run_for(span * 3 / 2)?;
     let waits = !together(world, &[0]) && all_claim(world, &[0]);
     expect(world, waits, "the first node keeps quorum, and waits for the device")?;
-    let multicast = world.cluster().multicast;
     let file = Cluster { device_votes: 0, multicast, ..unicast_file(world, 1, &[2]) };
     start_with(world, file, &[2]);
     wait_together(world, span * 8, &[0])
