@@ -16,9 +16,12 @@ type Route = (Lane, Destination, Option<NodeId>);
 pub(crate) struct Batches(Vec<(Route, Vec<Frame>)>);
 
 impl Batches {
+    fn search(&self, route: &Route) -> Result<usize, usize> {
+        self.0.binary_search_by(|(other, _)| other.cmp(route))
+    }
+
     fn put(&mut self, route: Route, frame: Frame) {
-        let found = self.0.binary_search_by(|(other, _)| other.cmp(&route));
-        match found.map(|at| self.0.get_mut(at)) {
+        match self.search(&route).map(|at| self.0.get_mut(at)) {
             Ok(Some((_, frames))) => frames.push(frame),
             Ok(None) => {}
             Err(at) => self.0.insert(at, (route, vec![frame])),
@@ -26,8 +29,7 @@ impl Batches {
     }
 
     fn put_once(&mut self, route: Route, frame: &Frame) {
-        let found = self.0.binary_search_by(|(other, _)| other.cmp(&route));
-        let batch = found.ok().and_then(|at| self.0.get(at));
+        let batch = self.search(&route).ok().and_then(|at| self.0.get(at));
         if batch.is_none_or(|(_, frames)| !frames.contains(frame)) {
             self.put(route, frame.clone());
         }

@@ -138,7 +138,7 @@ impl Engine {
             propose.vote_change,
             propose.configuration,
         );
-        let nodes = propose.members.iter().map(|member| member.id.node).collect();
+        let nodes = propose.nodes();
         let is_eligible = |device| {
             let agreement = &self.votes.agreement;
             self.cfg.rules.after_ballot(agreement, &nodes, &changes, device).eligible

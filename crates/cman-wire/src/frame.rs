@@ -514,6 +514,20 @@ pub struct Propose {
     pub changes: Vec<Change>,
 }
 
+impl Propose {
+    /// Whether this incarnation is a proposed member.
+    #[must_use]
+    pub fn names(&self, id: &MemberId) -> bool {
+        self.members.iter().any(|member| member.id == *id)
+    }
+
+    /// The nodes of the proposed members.
+    #[must_use]
+    pub fn nodes(&self) -> NodeSet {
+        self.members.iter().map(|member| member.id.node).collect()
+    }
+}
+
 /// The assignment of sequence numbers to a run of units.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct OrderRecord {

@@ -224,8 +224,7 @@ impl Engine {
     /// Whether the ballot that this node answers names the node. Its configuration may be the one
     /// to which that ballot switches.
     fn is_in_ballot(&self, node: NodeId) -> bool {
-        let Phase::Frozen(frozen) = &self.phase else { return false };
-        frozen.propose.members.iter().any(|member| member.id.node == node)
+        matches!(&self.phase, Phase::Frozen(frozen) if frozen.propose.nodes().contains(node))
     }
 
     /// Whether another incarnation of the node sends hellos from another address at the same time.

@@ -140,12 +140,11 @@ impl Engine {
     /// do. During a view change only those do that are in each ballot which this node answers or
     /// has confirmed: the proposers wait for the leases of the others.
     pub(super) fn renews_with(&self, id: &MemberId) -> bool {
-        let contains = |propose: &Propose| propose.members.iter().any(|member| member.id == *id);
         let answered = match &self.phase {
-            Phase::Frozen(frozen) => contains(&frozen.propose),
+            Phase::Frozen(frozen) => frozen.propose.names(id),
             _ => true,
         };
-        answered && self.ballots.pending.iter().all(|pending| contains(&pending.propose))
+        answered && self.ballots.pending.iter().all(|pending| pending.propose.names(id))
     }
 
     /// Members of this view that a ballot leaves out which this node answers or has confirmed. A
@@ -157,13 +156,12 @@ impl Engine {
             _ => None,
         };
         let confirmed = self.ballots.pending.iter().map(|pending| &pending.propose);
-        let ballots: Vec<&Propose> = answered.into_iter().chain(confirmed).collect();
+        let ballots: Vec<NodeSet> =
+            answered.into_iter().chain(confirmed).map(Propose::nodes).collect();
         if ballots.is_empty() {
             return NodeSet::new();
         }
-        let is_named =
-            |node, propose: &Propose| propose.members.iter().any(|member| member.id.node == node);
         let members = self.view.iter().flat_map(|view| view.nodes());
-        members.filter(|&node| ballots.iter().any(|propose| !is_named(node, propose))).collect()
+        members.filter(|&node| ballots.iter().any(|named| !named.contains(node))).collect()
     }
 }

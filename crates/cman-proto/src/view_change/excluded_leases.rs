@@ -51,7 +51,7 @@ impl Engine {
 
     /// The members of this node's view that a ballot leaves out, and that may go on without it.
     fn left_out(&self, propose: &Propose) -> impl Iterator<Item = MemberId> {
-        let members: NodeSet = propose.members.iter().map(|member| member.id.node).collect();
+        let members = propose.nodes();
         let ids = self.view.iter().flat_map(|view| view.ids());
         ids.filter(move |id| !members.contains(id.node) && !propose.stopped.contains(id))
     }
@@ -94,8 +94,7 @@ impl Engine {
     /// Asks them to give up their leases.
     pub(crate) fn ask_to_release(&mut self, ballot: ViewId, holders: &[MemberId]) {
         let Some((propose, ..)) = self.proposing(ballot) else { return };
-        let members = propose.members.iter().map(|member| member.id.node).collect();
-        let superseded = ViewSuperseded { view: ballot, members };
+        let superseded = ViewSuperseded { view: ballot, members: propose.nodes() };
         for &id in holders {
             self.send(id, Frame::ViewSuperseded(superseded.clone()));
         }

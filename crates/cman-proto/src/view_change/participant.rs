@@ -106,10 +106,9 @@ impl Engine {
         if self.is_quorate(now) && !self.has_quorum_elsewhere(now, &proposer) {
             return true;
         }
-        let excluded = |id: &MemberId| !propose.members.iter().any(|member| member.id == *id);
         self.is_working()
             && self.has_contact(now)
-            && self.coordinator().as_ref().is_some_and(excluded)
+            && self.coordinator().is_some_and(|id| !propose.names(&id))
     }
 
     /// Whether a member proposes a view without others that it may just not receive: it takes the
@@ -240,7 +239,7 @@ impl Engine {
 
     /// This node's state at the freeze: messages, votes, leases and promises.
     pub(super) fn make_flush_reply(&self, now: Instant, propose: &Propose) -> FlushReply {
-        let named: NodeSet = propose.members.iter().map(|member| member.id.node).collect();
+        let named = propose.nodes();
         let (member_index, holdings) = self.holdings();
         let lost = |id: &MemberId| !propose.stopped.contains(id) && !named.contains(id.node);
         let known = self.votes.lease.promises_left(now).map(|(hub, left)| (hub.node, left));
@@ -326,8 +325,7 @@ impl Engine {
     /// Whether each quorum by the count of the last view has a member in the ballot under way.
     fn is_ballot_of_majority(&self) -> bool {
         let Phase::Frozen(frozen) = &self.phase else { return false };
-        let nodes = frozen.propose.members.iter().map(|member| member.id.node).collect();
-        self.votes.count.is_majority(&nodes, 0)
+        self.votes.count.is_majority(&frozen.propose.nodes(), 0)
     }
 
     fn take_pending(&mut self, ballot: ViewId) -> Option<PendingView> {
@@ -465,8 +463,7 @@ impl Engine {
         view: ViewId,
     ) -> bool {
         let mut pending = self.ballots.pending.iter().map(|pending| &pending.propose);
-        let names_it = |propose: &Propose| propose.members.iter().any(|member| member.id == from);
-        pending.any(|propose| propose.ballot == view && names_it(propose))
+        pending.any(|propose| propose.ballot == view && propose.names(&from))
             && self.install_recovered(now, view)
     }
 

@@ -1,6 +1,6 @@
 //! The proposer of a view, R-80m.
 
-use cman_types::{Instant, Member, MemberId, NodeSet, ViewId};
+use cman_types::{Instant, Member, MemberId, ViewId};
 use cman_wire::{
     Frame,
     frame::{FlushReply, Install, InstallPending, MembershipReason, Plan, Propose, RecoveryStatus},
@@ -75,11 +75,7 @@ impl Engine {
             configuration: draft.configuration,
             changes: draft.changes.0,
         };
-        debug!(
-            "proposes view {} with {:?}",
-            ballot.epoch,
-            propose.members.iter().map(|member| member.id.node).collect::<NodeSet>()
-        );
+        debug!("proposes view {} with {:?}", ballot.epoch, propose.nodes());
         let own = self.make_flush_reply(now, &propose);
         self.note_kills(now, &propose);
         let proposer = Proposer {
@@ -160,7 +156,7 @@ impl Engine {
             unanswered.by.remove(&from);
         }
         let Some((propose, progress, proposer)) = self.proposing(flush.ballot) else { return };
-        if proposer.plan.is_some() || !propose.members.iter().any(|member| member.id == from) {
+        if proposer.plan.is_some() || !propose.names(&from) {
             return;
         }
         if let Some(requested) = proposer.committing.get(&from) {
@@ -340,7 +336,7 @@ impl Engine {
         status: &RecoveryStatus,
     ) {
         if let Some((propose, progress, proposer)) = self.proposing(status.ballot) {
-            if proposer.plan.is_none() || !propose.members.iter().any(|m| m.id == from) {
+            if proposer.plan.is_none() || !propose.names(&from) {
                 return;
             }
             *progress = now;
