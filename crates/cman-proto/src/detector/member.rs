@@ -18,6 +18,7 @@ use crate::{
         detection::Heartbeats,
         hub::Hub,
         monitor::{CoordinatorMonitor, HubState, Reception, seniority},
+        phase::Phase,
     },
 };
 
@@ -428,7 +429,10 @@ impl Engine {
         newer: &ViewSuperseded,
     ) {
         self.observe_epoch(newer.view.epoch);
-        let is_newer = newer.view.epoch > self.view_epoch();
+        // Of two proposers that leave each other out, only one may give way: the lower one.
+        let is_outvoted =
+            matches!(&self.phase, Phase::Frozen(it) if it.propose.ballot > newer.view);
+        let is_newer = newer.view.epoch > self.view_epoch() && !is_outvoted;
         let Some(view) = self.view.as_ref().filter(|_| is_newer) else { return };
         let me = self.me().node;
         let taken = view.nodes().filter(|&node| node != me && newer.members.contains(node));
@@ -449,7 +453,10 @@ impl Engine {
             self.votes.device.forget_ring_vote();
             self.send(from, Frame::Stopped(Stopped { ballot: newer.view }));
         }
-        if self.is_working() && (gives_up_lease || !(few && self.is_quorate(now))) {
+        // A retry of its own ballot would cost the other proposer its lease, too.
+        let proposes = matches!(&self.phase, Phase::Frozen(frozen) if frozen.proposing());
+        let stays = few && self.is_quorate(now);
+        if (self.is_working() && !stays) || (proposes && gives_up_lease) {
             let why = "members of this view continue in a newer one";
             self.become_candidate(now, self.cfg.timing.share(25), why);
         }

@@ -17,7 +17,7 @@ use crate::{
     world::{World, message_load::MessageLoad},
 };
 
-const CASES: [(&str, &str, usize, PlainPlay); 15] = [
+const CASES: [(&str, &str, usize, PlainPlay); 17] = [
     // R-60r.
     (
         "cut-off-from-the-deputy",
@@ -121,6 +121,20 @@ const CASES: [(&str, &str, usize, PlainPlay); 15] = [
         "coordinator and deputy leave each other out: the third node stays with its relay",
         3,
         against_each_other,
+    ),
+    //
+    (
+        "deputy-against-deputy",
+        "two deputies leave each other out, and then meet: the higher ballot keeps quorum",
+        7,
+        |world| deputies_meet(world, token(world) / 5),
+    ),
+    //
+    (
+        "deputy-outvoted-by-deputy",
+        "a deputy gives up its lease before it would propose again: the other keeps quorum",
+        7,
+        |world| deputies_meet(world, Duration::ZERO),
     ),
 ];
 
@@ -388,5 +402,27 @@ fn against_each_other(world: &mut World) -> Check {
     world.mend(&[(first, third)]);
     world.run_for(span)?;
     kept_quorum(world, &[second, third])?;
+    heal(world)
+}
+
+/// Two deputies that are apart propose, and meet after `pause`. Each waits for the lease of the
+/// other to end.
+fn deputies_meet(world: &mut World, pause: Duration) -> Check {
+    settle(world)?;
+    let (first, second, rival) = (coordinator(world), deputy(world), member(world));
+    let (apart, span) = (between(&[second], &[rival]), token(world));
+    let before = [second, rival].map(|host| (host, world.hosts[host].proposing));
+    world.cut(&apart);
+    world.crash(first);
+    let propose = |world: &World| before.iter().all(|&(at, was)| world.hosts[at].proposing != was);
+    let have_proposed = world.run_while(world.now + nanos(span * 2), |world| !propose(world))?;
+    expect(world, have_proposed, "both deputies propose")?;
+    world.run_for(pause)?;
+    world.mend(&apart);
+    world.run_for(span * 2)?;
+    kept_quorum(world, &others(world, &[first, second, rival]))?;
+    let has_lost = |deputy| world.lost_quorum.iter().any(|&(_, host)| host == deputy);
+    let one_stays = !has_lost(second) || !has_lost(rival);
+    expect(world, one_stays, "one deputy keeps quorum")?;
     heal(world)
 }
