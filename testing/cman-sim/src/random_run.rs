@@ -427,11 +427,11 @@ fn heal(world: &mut World, prng: &mut Prng) {
             world.start(host);
         }
     }
-    let leaves =
-        |&host: &usize| world.hosts[host].running.as_ref().is_some_and(|running| running.leaving);
-    if world.living().iter().all(leaves) {
-        // All nodes are about to leave: one comes back after it has left, which takes at most two
-        // tokens.
+    let stops =
+        |&host: &usize| world.hosts[host].running.as_ref().is_some_and(|it| it.stop_expected);
+    if world.living().iter().all(stops) {
+        // All nodes leave or were killed: one comes back after it has ended, which takes at most
+        // two tokens.
         world.start(0);
         let after = world.cluster().token * 3;
         world.later(after, Action::Start(0));
