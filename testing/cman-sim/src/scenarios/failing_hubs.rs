@@ -280,17 +280,20 @@ fn late_deputy(world: &mut World) -> Check {
     crash_both_hubs(world, token(world) * 8 / 10)
 }
 
-/// The coordinator crashes, and after `pause` its deputy, which has not proposed yet. The others
-/// install one view.
+/// The coordinator crashes, and after `pause` its deputy. The others install one view, or two if a
+/// ballot came between the crashes: silence counts from the last contact, which may be old.
 pub(crate) fn crash_both_hubs(world: &mut World, pause: Duration) -> Check {
     let (first, second) = (coordinator(world), deputy(world));
     let left = others(world, &[first, second]);
     world.installed.clear();
     world.crash(first);
+    let newest_ballot = |world: &World| world.hosts.iter().map(|host| host.proposing).max();
+    let before = newest_ballot(world);
     world.run_for(pause)?;
+    let has_proposed = newest_ballot(world) > before;
     world.crash(second);
     wait_together(world, token(world) * 4, &left)?;
-    few_views(world, 1)?;
+    few_views(world, 1 + usize::from(has_proposed))?;
     heal(world)
 }
 
