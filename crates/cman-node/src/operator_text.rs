@@ -350,6 +350,8 @@ pub(crate) fn notice(notice: &Notice, me: NodeId, rejoin_delay: Duration) -> (bo
                     "it was not confirmed in time; check the disk of the state directory",
                 VotesKeptReason::NoQuorum =>
                     "there is no quorum that could reduce the expected votes; once there is",
+                VotesKeptReason::NoView =>
+                    "it has lost contact with the other members; once it can reach them",
             }
         ),
     };

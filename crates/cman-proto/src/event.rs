@@ -235,4 +235,6 @@ pub enum VotesKeptReason {
     NotInTime,
     /// No quorum exists that could reduce the expected votes.
     NoQuorum,
+    /// The node has lost its view, so no other member takes part in the departure.
+    NoView,
 }

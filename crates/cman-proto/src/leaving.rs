@@ -93,8 +93,14 @@ impl Engine {
             (Phase::Candidate(_), _) | (_, None) => true,
             _ => false,
         };
-        if departure.remove && is_late && !alone {
-            self.notice(now, self.me().node, Notice::VotesKept(VotesKeptReason::NotInTime));
+        let had_others = self.view.as_ref().is_some_and(|view| view.members.len() > 1);
+        let kept = if alone {
+            had_others.then_some(VotesKeptReason::NoView)
+        } else {
+            is_late.then_some(VotesKeptReason::NotInTime)
+        };
+        if let Some(why) = kept.filter(|_| departure.remove) {
+            self.notice(now, self.me().node, Notice::VotesKept(why));
         }
         if alone || is_late {
             self.give_up_lease();

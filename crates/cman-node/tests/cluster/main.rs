@@ -306,6 +306,26 @@ fn leaving_is_quick_and_removing_lowers_expected_votes() {
     }
 }
 
+///
+#[test]
+fn a_node_that_lost_its_view_reports_that_it_keeps_its_votes() {
+    let mut bus = Bus::new(3);
+    bus.run(Duration::from_secs(10));
+    let stalled = bus.nodes.remove(&3).unwrap();
+    bus.run(TOKEN * 3);
+    bus.nodes.insert(3, stalled);
+    let until = bus.now + TOKEN;
+    while bus.nodes[&3].is_working() && bus.now < until {
+        bus.run(HOP);
+    }
+    let now = bus.now;
+    bus.nodes.get_mut(&3).unwrap().handle_command(now, Command::Leave { remove: true }).unwrap();
+    bus.drain(3);
+    assert_eq!(bus.left, BTreeMap::from([(3, true)]));
+    bus.run(TOKEN * 3);
+    assert_eq!(bus.nodes[&1].status(bus.now).expected_votes, 3);
+}
+
 ///
 #[test]
 fn a_node_with_a_full_disk_gives_up_its_votes_to_the_others() {
