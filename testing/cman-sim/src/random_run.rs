@@ -430,8 +430,8 @@ fn heal(world: &mut World, prng: &mut Prng) {
     let stops =
         |&host: &usize| world.hosts[host].running.as_ref().is_some_and(|it| it.stop_expected);
     if world.living().iter().all(stops) {
-        // All nodes leave or were killed: one comes back after it has ended, which takes at most
-        // two tokens.
+        // All nodes are about to end: one comes back afterwards. A node ends two tokens at most
+        // after it has learned that it must.
         world.start(0);
         let after = world.cluster().token * 3;
         world.later(after, Action::Start(0));

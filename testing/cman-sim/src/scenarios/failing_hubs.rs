@@ -129,7 +129,7 @@ const CASES: [(&str, &str, usize, PlainPlay); 17] = [
         7,
         |world| deputies_meet(world, token(world) / 5),
     ),
-    //
+    //
     (
         "deputy-outvoted-by-deputy",
         "a deputy gives up its lease before it would propose again: the other keeps quorum",
@@ -277,12 +277,14 @@ fn after_a_gap(world: &mut World) -> Check {
 /// The next deputy begins to act when the coordinator has been silent for a token already.
 fn late_deputy(world: &mut World) -> Check {
     settle(world)?;
-    crash_both_hubs(world, token(world) * 8 / 10)
+    let has_proposed = crash_both_hubs(world, token(world) * 8 / 10)?;
+    expect(world, !has_proposed, "the deputy crashes before it proposes")
 }
 
-/// The coordinator crashes, and after `pause` its deputy. The others install one view, or two if a
-/// ballot came between the crashes: silence counts from the last contact, which may be old.
-pub(crate) fn crash_both_hubs(world: &mut World, pause: Duration) -> Check {
+/// The coordinator crashes, and after `pause` its deputy. Returns whether a ballot came between the
+/// crashes, as a contact can be T/4 old even without losses. If none came, the others install
+/// one view.
+pub(crate) fn crash_both_hubs(world: &mut World, pause: Duration) -> Result<bool, Violation> {
     let (first, second) = (coordinator(world), deputy(world));
     let left = others(world, &[first, second]);
     world.installed.clear();
@@ -294,7 +296,8 @@ pub(crate) fn crash_both_hubs(world: &mut World, pause: Duration) -> Check {
     world.crash(second);
     wait_together(world, token(world) * 4, &left)?;
     few_views(world, 1 + usize::from(has_proposed))?;
-    heal(world)
+    heal(world)?;
+    Ok(has_proposed)
 }
 
 /// The deputy stops receiving so many members when it has begun to act.
