@@ -661,10 +661,10 @@ pub struct Install {
     pub ballot: ViewId,
 }
 
-/// A notice that the receiver is not in the sender's newer view. R-30.
+/// A notice that the receiver is not in the sender's newer view or ballot.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct ViewSuperseded {
-    /// The sender's view.
+    /// The sender's view or ballot.
     pub view: ViewId,
     /// Its members.
     pub members: NodeSet,

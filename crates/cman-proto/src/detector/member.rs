@@ -429,10 +429,10 @@ impl Engine {
         newer: &ViewSuperseded,
     ) {
         self.observe_epoch(newer.view.epoch);
-        // Of two proposers that leave each other out, only one may give way: the lower one.
-        let is_outvoted =
+        // If two ballots leave each other's proposer out, only the lower one gives way.
+        let has_higher_ballot =
             matches!(&self.phase, Phase::Frozen(it) if it.propose.ballot > newer.view);
-        let is_newer = newer.view.epoch > self.view_epoch() && !is_outvoted;
+        let is_newer = newer.view.epoch > self.view_epoch() && !has_higher_ballot;
         let Some(view) = self.view.as_ref().filter(|_| is_newer) else { return };
         let me = self.me().node;
         let taken = view.nodes().filter(|&node| node != me && newer.members.contains(node));
