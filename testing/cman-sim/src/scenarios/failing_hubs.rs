@@ -282,8 +282,8 @@ fn late_deputy(world: &mut World) -> Check {
 }
 
 /// The coordinator crashes, and after `pause` its deputy. Returns whether a ballot came between the
-/// crashes, as a contact can be T/4 old even without losses. If none came, the others install
-/// one view.
+/// crashes, as a contact can be T/4 old even without losses. If none came, the others
+/// install one view.
 pub(crate) fn crash_both_hubs(world: &mut World, pause: Duration) -> Result<bool, Violation> {
     let (first, second) = (coordinator(world), deputy(world));
     let left = others(world, &[first, second]);
