@@ -424,11 +424,14 @@ fn deputies_meet(world: &mut World, pause: Duration) -> Check {
     let have_proposed = world.run_while(world.now + nanos(span * 2), |world| !propose(world))?;
     expect(world, have_proposed, "both deputies propose")?;
     world.run_for(pause)?;
+    let higher =
+        if world.hosts[second].proposing > world.hosts[rival].proposing { second } else { rival };
     world.mend(&apart);
     world.run_for(span * 2)?;
     kept_quorum(world, &others(world, &[first, second, rival]))?;
     let has_lost = |deputy| world.lost_quorum.iter().any(|&(_, host)| host == deputy);
-    let one_stays = !has_lost(second) || !has_lost(rival);
-    expect(world, one_stays, "one deputy keeps quorum")?;
+    // Without a pause, the other one may still propose again, and outvote it.
+    let stays = !has_lost(higher) || (pause.is_zero() && !(has_lost(second) && has_lost(rival)));
+    expect(world, stays, "the deputy with the higher ballot keeps quorum")?;
     heal(world)
 }

@@ -237,8 +237,10 @@ fn short_stall(world: &mut World) -> Check {
     Ok(())
 }
 
+/// Each node wins twice, the second time as the coordinator: only then the loser answers its
+/// heartbeats with the newer view.
 fn returning_loser(world: &mut World) -> Check {
-    for (loser, winner) in [(0, 1), (1, 0)] {
+    for (loser, winner) in [(0, 1), (0, 1), (1, 0), (1, 0)] {
         settle_against(world, &[loser], Duration::ZERO)?;
         let paths = split(world, &[loser]);
         world.run_for(token(world) * 2)?;
