@@ -377,4 +377,12 @@ impl Host {
     pub fn claims_quorum(&self, now: Real) -> bool {
         now < self.lease_page.until
     }
+
+    /// When the lease of the running node ends, published or not; 0 without one.
+    #[must_use]
+    pub fn lease_end(&self) -> Real {
+        let deadline = self.running.as_ref().map(|running| running.node.lease_deadline());
+        let deadline = deadline.filter(|&deadline| deadline != Instant::ZERO);
+        deadline.map_or(0, |deadline| self.clock.real_at(deadline))
+    }
 }

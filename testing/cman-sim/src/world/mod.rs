@@ -662,6 +662,8 @@ impl World {
         if let Some(running) = &host.running {
             host.promised_until = running.node.promised_until();
         }
+        // It may also disallow a node, and crash before it publishes the lease that allowed this.
+        host.claimed_until = host.claimed_until.max(host.lease_end());
         self.send_all(index);
         self.handle_node_events(index);
         self.publish(index);

@@ -258,8 +258,7 @@ impl World {
             return;
         };
         let deadline = running.node.lease_deadline();
-        let until =
-            if deadline == cman_types::Instant::ZERO { 0 } else { host.clock.real_at(deadline) };
+        let until = host.lease_end();
         let moved = match (&running.view, &host.lease_page.view) {
             (Some(new), Some(old)) => !Rc::ptr_eq(new, old),
             (new, old) => new.is_some() != old.is_some(),
@@ -269,7 +268,6 @@ impl World {
             host.lease_page =
                 LeasePage { until, deadline, view: running.view.clone(), me: Some(running.me) };
         }
-        host.claimed_until = host.claimed_until.max(until);
         let check = self.check_claim(index, longer, moved);
         self.note_check(check);
     }
