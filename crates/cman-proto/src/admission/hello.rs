@@ -192,7 +192,7 @@ impl Engine {
     fn answer_conflicting_hello(&mut self, now: Instant, from: MemberId, hello: &Hello) {
         let pause = self.cfg.timing.heartbeat_interval * 2;
         if self.conflicts_with(hello)
-            && !self.is_in_ballot(from.node)
+            && !self.ballot_nodes().contains(from.node)
             && !hello.receives_from.contains(self.me().node)
             && self.admission.conflict_answers.allows(now, from.node, pause)
         {
@@ -211,7 +211,8 @@ impl Engine {
         let known: NodeSet =
             self.view.iter().flat_map(View::nodes).chain(self.received_nodes(now)).collect();
         let configured = self.cfg.rules.votes.keys().copied();
-        let unknown = configured.filter(|&node| !known.contains(node) && !self.is_in_ballot(node));
+        let named = self.ballot_nodes();
+        let unknown = configured.filter(|&node| !known.contains(node) && !named.contains(node));
         let mut unknown: Vec<NodeId> = unknown.collect();
         let pause = self.cfg.timing.heartbeat_interval * 2;
         unknown.retain(|&node| self.admission.conflict_answers.allows(now, node, pause));
@@ -221,10 +222,11 @@ impl Engine {
         }
     }
 
-    /// Whether the ballot that this node answers names the node. Its configuration may be the one
-    /// to which that ballot switches.
-    fn is_in_ballot(&self, node: NodeId) -> bool {
-        matches!(&self.phase, Phase::Frozen(frozen) if frozen.propose.nodes().contains(node))
+    /// The nodes of the ballot that this node answers. Their configuration may be the one to which
+    /// that ballot switches.
+    fn ballot_nodes(&self) -> NodeSet {
+        let Phase::Frozen(frozen) = &self.phase else { return NodeSet::new() };
+        frozen.propose.nodes()
     }
 
     /// Whether another incarnation of the node sends hellos from another address at the same time.
