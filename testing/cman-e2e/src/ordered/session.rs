@@ -12,6 +12,10 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 /// Bytes at the front of each message: the number of the session, the position of the message in
 /// it, and the time of sending.
 pub const HEAD_BYTES: usize = 24;
+/// A long message repeats a block of this length. To compute each byte would take a second on a
+/// busy machine, in which the member receives nothing. The length is a prime, so that no two
+/// fragments of a message are alike.
+const BLOCK_BYTES: usize = 1021;
 
 /// A member's memory.
 #[derive(Clone, Debug)]
@@ -99,9 +103,11 @@ impl Session {
         let place = u64::try_from(self.sent.len()).unwrap_or(u64::MAX);
         let mut message: Vec<u8> =
             [self.number, place, now_ns()].into_iter().flat_map(u64::to_le_bytes).collect();
-        // No two pieces of a long message are alike.
-        let filler = (self.number..).flat_map(|word| word.wrapping_mul(0x9e37_79b9).to_le_bytes());
-        message.extend(filler.take(len.saturating_sub(HEAD_BYTES)));
+        let missing = len.saturating_sub(HEAD_BYTES);
+        let bytes = (self.number..).flat_map(|word| word.wrapping_mul(0x9e37_79b9).to_le_bytes());
+        let block: Vec<u8> = bytes.take(missing.min(BLOCK_BYTES)).collect();
+        message.append(&mut block.repeat(missing.div_ceil(BLOCK_BYTES)));
+        message.truncate(HEAD_BYTES + missing);
         self.sent.push(fingerprint(&message));
         message
     }
