@@ -22,7 +22,7 @@ const BOUND: Duration = Duration::from_secs(60);
 /// The pause between two faults.
 const PAUSE: Duration = Duration::from_secs(2);
 /// No member may wait longer for a message.
-pub const GAP_MAX_MS: f64 = 500.0;
+const GAP_MAX_MS: f64 = 500.0;
 
 /// A fault, and what ends it.
 type Fault = (&'static str, fn(&mut Lab) -> Result<()>, fn(&mut Lab) -> Result<()>);
@@ -113,11 +113,10 @@ pub fn links(scale: &Scale, links: usize, passive: bool) -> Result<Vec<Figure>> 
     let checked = check(&sessions)?;
     ensure!(checked.pairs > 0, "no two members stayed together");
     let prefix = format!("{links} links, {mode}");
-    let gap = longest_gap_ms(&sessions, since);
     let figures = [
         Figure::strict("views", changes.views as f64, "views", 0.0),
         Figure::strict("changes of quorum", changes.quorum as f64, "changes", 0.0),
-        Figure::amount("longest time without a message", gap, "ms", GAP_MAX_MS),
+        longest_gap(&sessions, since),
     ];
     Ok(figures.into_iter().map(|figure| figure.of(&prefix)).collect())
 }
@@ -133,14 +132,15 @@ fn working_paths(cluster: &Cluster, node: usize) -> Result<usize> {
 
 /// The longest time for which a member received no message.
 #[must_use]
-pub fn longest_gap_ms(sessions: &[Session], since: u64) -> f64 {
+pub fn longest_gap(sessions: &[Session], since: u64) -> Figure {
     let longest = sessions.iter().map(|session| {
         let messages = session.seen.iter().filter(|entry| matches!(entry.seen, Seen::Message(_)));
         let times = messages.map(|entry| entry.at).filter(|at| *at > since);
         let gaps = times.clone().zip(times.skip(1)).map(|(one, next)| next - one);
         gaps.max().unwrap_or(0)
     });
-    longest.max().unwrap_or(0) as f64 / 1e6
+    let ms = longest.max().unwrap_or(0) as f64 / 1e6;
+    Figure::amount("longest time without a message", ms, "ms", GAP_MAX_MS)
 }
 
 /// The same faults with corosync and two links of knet. It is only reported.

@@ -93,9 +93,7 @@ fn a_link_without_multicast_takes_over() -> Result<()> {
     let sessions = members.settle(&stage.cluster, SOON)?;
     let changes = stage.watch.most_changes(&[1, 2, 3], since)?;
     ensure!((changes.views, changes.quorum) == (0, 0), "{}", stage.watch.timeline());
-    let gap = links::longest_gap_ms(&sessions, since);
-    ensure!(gap <= links::GAP_MAX_MS, "no message for {gap} ms");
-    Ok(())
+    check_all(&[links::longest_gap(&sessions, since)])
 }
 
 /// Waits until the second link carries datagrams between all nodes.
