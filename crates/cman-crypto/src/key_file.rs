@@ -77,14 +77,6 @@ impl KeyFile {
         [&self.current].into_iter().chain(&self.others).cloned().collect()
     }
 
-    /// The oldest key that members use or used. The next one, which the cluster may have refused,
-    /// has the id after that of the current one.
-    #[must_use]
-    pub fn oldest(&self) -> &ClusterKey {
-        let next = self.current.id().wrapping_add(1);
-        self.others.iter().rev().find(|key| key.id() != next).unwrap_or(&self.current)
-    }
-
     /// Accepts another key, too. It replaces one with its id. No other one is dropped, because a
     /// node that was absent for long may have only the oldest.
     pub fn accept(&mut self, key: ClusterKey) {
@@ -136,10 +128,8 @@ mod tests {
         let mut file = KeyFile::new(key(0));
         file.accept(key(1));
         assert_eq!(ids(&file), [0, 1], "the next key does not seal yet");
-        assert_eq!(file.oldest(), &key(0), "the next key may be refused");
         file.switch_to(1);
         assert_eq!(ids(&file), [1, 0]);
-        assert_eq!(file.oldest(), &key(0));
         assert_eq!(KeyFile::parse(file.to_text().as_bytes()), Ok(file.clone()));
         assert_eq!(
             KeyFile::parse(file.to_text().replace('\n', "\r\n").as_bytes()),

@@ -5,7 +5,7 @@ use cman_quorum::{ClusterConfig, DeviceError};
 use cman_types::{
     ConfigId, Epoch, Incarnation, Instant, NodeId, Salt, ViewId, VoteChange, VoteState,
 };
-use cman_wire::frame::ConfigFile;
+use cman_wire::{WIRE_VERSION, frame::ConfigFile};
 use core::{fmt, net::SocketAddr};
 use std::collections::BTreeSet;
 
@@ -147,7 +147,7 @@ impl Setup {
 }
 
 /// The lowest and the highest supported wire version.
-pub const WIRE_VERSIONS: (u8, u8) = (9, 9);
+pub const WIRE_VERSIONS: (u8, u8) = (10, WIRE_VERSION);
 
 /// A command of an administrator or client.
 #[derive(Clone, PartialEq, Eq, Debug)]

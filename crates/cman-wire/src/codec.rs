@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// The wire version that this module writes, and the highest that it reads.
-pub const WIRE_VERSION: u8 = 9;
+pub const WIRE_VERSION: u8 = 10;
 
 /// Bytes of a datagram that a [`Data`] frame takes besides its payload.
 pub const DATA_HEAD: usize = FRAME_HEAD + <Data as Field<'_>>::SIZE_MIN;
@@ -87,7 +87,7 @@ pub struct Decoded<'a> {
 }
 
 /// Whether nodes exchange this frame before they agree on a wire version. Every version can read
-/// the beginning of these bodies as version 1 wrote them; of `Configuration`, as version 9 did.
+/// the beginning of these bodies as version 1 wrote them; of `Configuration`, as version 10 did.
 const fn is_greeting(kind: u8) -> bool {
     matches!(kind, 6..=9 | 22 | 23 | 29 | 30)
 }

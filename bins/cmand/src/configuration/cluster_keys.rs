@@ -3,19 +3,20 @@
 //! Each configuration travels together with its key, and is sealed: configurations may hold
 //! passwords of fence devices, and recordings contain all messages in readable form.
 
-use super::key_file::{self, KeyFileError, find_key, path_of};
+use super::{
+    envelope,
+    key_file::{self, KeyFileError, find_key, path_of},
+};
 use cman_config::{Config, Parsed};
-use cman_crypto::{Cipher, ClusterCipher, ClusterKey, KeyFile};
+use cman_crypto::{ClusterCipher, ClusterKey, KeyFile};
 use cman_io::lock::Lock;
 use cman_node::ConfigFile;
-use cman_types::{ConfigId, Incarnation, MemberId, NodeId, Salt, hash::fnv_1a};
+use cman_types::{ConfigId, hash::fnv_1a};
 use std::{
     fs, io,
     path::{Path, PathBuf},
 };
 
-/// For configurations. Datagrams have the lanes 0 and 1.
-const LANE: u8 = 2;
 /// The first word of a line that identifies a key without containing it.
 const CHECK: &[u8] = b"cman-key-check ";
 
@@ -125,7 +126,7 @@ impl ClusterKeys {
         ids
     }
 
-    /// Seals a configuration with the present key.
+    /// Seals a configuration whose key is the present one.
     ///
     /// # Errors
     /// The system has no random numbers.
@@ -186,15 +187,16 @@ impl ClusterKeys {
         Ok(Some(key.with_id(id)))
     }
 
-    /// The oldest key seals, so that nodes that were absent can open it.
+    /// Seals a configuration and its key, so that each key in the key file opens them.
     fn seal_with(
         &self,
         key: Option<&ClusterKey>,
         content: &[u8],
     ) -> Result<Vec<u8>, getrandom::Error> {
-        let oldest = self.state.lock().file.as_ref().map(|file| file.oldest().clone());
+        // The lock keeps the keys in the cipher.
+        let state = self.state.lock();
         let mut plain = zeroize::Zeroizing::new(Vec::with_capacity(content.len() + 128));
-        match (key, &oldest) {
+        match (key, &state.file) {
             (Some(key), Some(_)) => plain.extend_from_slice(key.to_file_text().as_bytes()),
             (Some(key), None) => {
                 plain.extend_from_slice(CHECK);
@@ -204,27 +206,15 @@ impl ClusterKeys {
             (None, _) => {}
         }
         plain.extend_from_slice(content);
-        let mut salt = [0; 16];
-        getrandom::fill(&mut salt)?;
-        let mut sealed = salt.to_vec();
-        let id = oldest.map(|key| key.id());
-        // Each salt is used once, so each key seals one configuration.
-        self.cipher.derive(id, &sender(salt), LANE).seal(0, &[], &plain, &mut sealed);
-        Ok(sealed)
+        let keys = state.file.iter().flat_map(KeyFile::keys);
+        envelope::seal(&self.cipher, &keys.map(|key| key.id()).collect::<Vec<_>>(), &plain)
     }
 
     /// Opens a configuration. Returns `None` if it was sealed with another key, or is damaged.
     pub(crate) fn open(&self, sealed: &[u8]) -> Option<(CarriedKey, Vec<u8>)> {
-        let (salt, sealed) = sealed.split_first_chunk()?;
-        // Where members do not encrypt any more, it is not sealed with a key.
-        let ids = self.ids().into_iter().chain([None]);
-        let plain = ids.into_iter().find_map(|id| {
-            let mut content = sealed.to_vec();
-            let plain = self.cipher.derive(id, &sender(*salt), LANE).open(0, &[], &mut content)?;
-            Some(plain.to_vec())
-        })?;
+        let plain = envelope::open(&self.cipher, sealed)?;
         if !plain.starts_with(b"cman-key-") {
-            return Some((CarriedKey::None, plain));
+            return Some((CarriedKey::None, plain.to_vec()));
         }
         let end = plain.iter().position(|byte| *byte == b'\n')?;
         let (line, content) = plain.split_at(end);
@@ -353,10 +343,6 @@ impl ClusterKeys {
 fn identity(Parsed { config, content_hash, .. }: &Parsed, key_check: Option<&str>) -> ConfigId {
     let text = format!("{content_hash} {} {}", config.two_node, key_check.unwrap_or("no key"));
     ConfigId { version: config.config_version, hash: fnv_1a(text.as_bytes()) }
-}
-
-fn sender(salt: [u8; 16]) -> MemberId {
-    MemberId { node: NodeId::MIN, incarnation: Incarnation(0), salt: Salt(salt) }
 }
 
 /// The keys that a newer file needs. Without them the node reaches only members without encryption.

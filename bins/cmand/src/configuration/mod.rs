@@ -7,6 +7,7 @@
 //! | [`restart_reasons`] | changes that need a restart |
 //! | [`difference_text`] | what is different in two configurations, for the log |
 //! | [`cluster_keys`], [`key_file`] | the cluster's keys on this node, and their file |
+//! | [`envelope`] | the sealed form in which a configuration travels |
 //! | [`selection`] | the configuration with which a node starts |
 //! | [`own_proposal`] | the configuration that this node proposes |
 //! | [`storage`] | configurations in the state directory |
@@ -15,6 +16,7 @@
 pub(crate) mod cluster_keys;
 pub(crate) mod config_file;
 pub(crate) mod difference_text;
+mod envelope;
 pub(crate) mod for_node;
 mod in_force;
 pub(crate) mod key_file;

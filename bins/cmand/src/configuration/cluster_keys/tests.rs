@@ -159,3 +159,44 @@ fn a_key_waits_for_its_own_configuration() {
     assert_eq!(a.store(&config, &proposal.content), Ok(Some(0)));
     assert!(!a.keys.switch(proposal.id).unwrap(), "the key stays");
 }
+
+/// Proposes the configuration of this version with a new key, which all these nodes store.
+fn store_new_key(nodes: &[&Machine], version: u8) -> ConfigId {
+    let key = KeyFile::new(ClusterKey::from_random([100 + version; 32]));
+    key_file::write(&KeyFile::next_path(&nodes[0].path, CONTENT), &key).unwrap();
+    let config = config(version.into(), "");
+    let proposal = nodes[0].keys.seal_proposal(&config, CONTENT).unwrap();
+    for node in nodes {
+        assert_eq!(node.store(&config, &proposal.content), Ok(Some(version - 1)));
+    }
+    proposal.id
+}
+
+fn rotate(nodes: &[&Machine], version: u8) {
+    let id = store_new_key(nodes, version);
+    for node in nodes {
+        assert!(node.keys.switch(id).unwrap());
+    }
+}
+
+#[test]
+fn a_member_that_retired_earlier_keys_first_opens_a_proposal() {
+    let dir = tempfile::tempdir().unwrap();
+    let [a, b] = ["a", "b"].map(|name| Machine::new(dir.path(), name));
+    rotate(&[&a, &b], 2);
+    b.keys.retire_others().unwrap();
+    rotate(&[&a, &b], 3);
+}
+
+#[test]
+fn an_absent_node_opens_a_configuration_whichever_key_it_has() {
+    let dir = tempfile::tempdir().unwrap();
+    let [a, first, second] = ["a", "first", "second"].map(|name| Machine::new(dir.path(), name));
+    rotate(&[&a, &second], 2);
+    second.keys.retire_others().unwrap();
+    rotate(&[&a], 3);
+    let sealed = a.keys.seal(CONTENT).unwrap();
+    for absent in [first, second] {
+        assert_eq!(absent.store(&config(3, ""), &sealed), Ok(Some(2)));
+    }
+}
