@@ -94,9 +94,9 @@ impl KeyFile {
         }
     }
 
-    /// Drops all keys but the current one.
-    pub fn retire_others(&mut self) {
-        self.others.clear();
+    /// Drops all keys but the current one and these.
+    pub fn retain(&mut self, keys: &[ClusterKey]) {
+        self.others.retain(|other| keys.contains(other));
     }
 
     /// The text of the file.
@@ -136,7 +136,7 @@ mod tests {
             Ok(file.clone())
         );
         assert_eq!(KeyFile::parse(file.to_text().trim_end().as_bytes()), Ok(file.clone()));
-        file.retire_others();
+        file.retain(&[]);
         assert_eq!(ids(&file), [1]);
     }
 

@@ -212,10 +212,13 @@ pub enum Command {
         /// Why, as a clause.
         reason: String,
     },
-    /// Accept only the present key of the cluster. Nodes that missed its introduction cannot return
-    /// without it.
+    /// Accept only the present key of the cluster, and that of an accepted configuration. Nodes
+    /// that missed the introduction of the present key cannot return without it.
     RetireKeys {
-        /// The content of the configuration in force, sealed with the present key.
+        /// The version of the configuration in force. The command is refused if the node has
+        /// switched to another one meanwhile.
+        version: u64,
+        /// The content of that configuration, sealed with the present key.
         config_content: Bytes,
     },
     /// The links on which this node can send and receive.

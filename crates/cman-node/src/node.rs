@@ -208,10 +208,8 @@ impl Node {
                 self.engine.config_refused(now, id, &reason);
                 Ok(())
             }
-            Command::RetireKeys { config_content } => {
-                self.session_layer.retire_keys();
-                self.engine.set_config_content(config_content);
-                Ok(())
+            Command::RetireKeys { version, config_content } => {
+                self.retire_keys(version, config_content).map_err(CommandError::Refused)
             }
             Command::SetLinks(links) => {
                 self.session_layer.expect_copies(links.numbers.len() > 1);

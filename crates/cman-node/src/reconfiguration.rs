@@ -1,5 +1,6 @@
 //! When this node runs on another configuration (`docs/spec/configuration.md`).
 
+use bytes::Bytes;
 use cman_types::{ConfigId, Instant, NodeId};
 use core::{mem, net::SocketAddr};
 
@@ -13,6 +14,20 @@ impl Node {
         if self.engine.config_stored(now, config.cluster.clone()) {
             self.next_config = Some(config);
         }
+    }
+
+    /// Refuses earlier keys. The members may still switch to the accepted configuration, so its key
+    /// stays.
+    pub(crate) fn retire_keys(&mut self, version: u64, content: Bytes) -> Result<(), String> {
+        if version != self.engine.config().id.version {
+            return Err(format!("version {version} is not in force any more"));
+        }
+        self.engine.set_config_content(content);
+        self.session_layer.retire_keys();
+        if let Some(next) = &self.next_config {
+            self.session_layer.accept_key(next.cluster.key);
+        }
+        Ok(())
     }
 
     /// This node runs on the accepted configuration from now on.

@@ -52,7 +52,7 @@ choice!(Command {
     9 = ProposeConfig(file),
     10 = AcceptConfig(config),
     11 = RefuseConfig { id, reason },
-    12 = RetireKeys { config_content },
+    12 = RetireKeys { version, config_content },
     13 = SetLinks(links),
     14 = MeasurePaths,
     15 = Announce { value },

@@ -364,7 +364,7 @@ pub(crate) mod tests {
             Command::ProposeConfig(ConfigFile { id, content: "abc".into() }),
             Command::AcceptConfig(config),
             Command::RefuseConfig { id, reason: "no".into() },
-            Command::RetireKeys { config_content: "abc".into() },
+            Command::RetireKeys { version: 7, config_content: "abc".into() },
             Command::SetLinks(Links { numbers: vec![0, 2], passive: true }),
             Command::Announce { value: "abc".into() },
             Command::MeasurePaths,

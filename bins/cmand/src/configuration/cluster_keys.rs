@@ -44,8 +44,27 @@ struct State {
     next: Option<(ConfigId, PathBuf, Option<KeyFile>)>,
     /// The file from which the key of the last proposal comes, if it is a new one.
     waiting: Option<PathBuf>,
-    /// Whether the node accepts more than the present key.
+    /// Whether the node accepts more than the present key and that of `next`.
     accepts_others: bool,
+}
+
+impl State {
+    /// The present key.
+    fn key(&self) -> Option<&ClusterKey> {
+        self.file.as_ref().map(KeyFile::current)
+    }
+
+    /// All keys in the key file.
+    fn keys(&self) -> Vec<ClusterKey> {
+        self.file.as_ref().map(KeyFile::keys).unwrap_or_default()
+    }
+
+    /// What was prepared before did not come into force, so its key is to be retired.
+    fn set_next(&mut self, id: ConfigId, path: PathBuf, file: Option<KeyFile>) {
+        if let Some((.., replaced)) = self.next.replace((id, path, file)) {
+            self.accepts_others |= replaced.as_ref().map(KeyFile::current) != self.key();
+        }
+    }
 }
 
 /// What a received configuration says about its key.
@@ -126,19 +145,27 @@ impl ClusterKeys {
         ids
     }
 
-    /// Seals a configuration whose key is the present one.
+    /// Seals the configuration in force, so that each key in the key file opens it.
     ///
     /// # Errors
     /// The system has no random numbers.
     pub(crate) fn seal(&self, content: &[u8]) -> Result<Vec<u8>, getrandom::Error> {
-        let key = self.state.lock().file.as_ref().map(|file| file.current().clone());
-        self.seal_with(key.as_ref(), content)
+        let state = self.state.lock();
+        self.seal_for(&state.keys(), state.key(), content)
+    }
+
+    /// Seals the configuration in force, so that only the present key opens it.
+    ///
+    /// # Errors
+    /// The system has no random numbers.
+    pub(crate) fn seal_for_present_key(&self, content: &[u8]) -> Result<Vec<u8>, getrandom::Error> {
+        let state = self.state.lock();
+        self.seal_for(state.key().cloned().as_slice(), state.key(), content)
     }
 
     /// The identity of a configuration with the present key.
     pub(crate) fn identify(&self, parsed: &Parsed) -> ConfigId {
-        let state = self.state.lock();
-        let key = state.file.as_ref().map(|file| file.current().check_text());
+        let key = self.state.lock().key().map(ClusterKey::check_text);
         identity(parsed, key.as_deref())
     }
 
@@ -152,7 +179,8 @@ impl ClusterKeys {
         content: &[u8],
     ) -> Result<ConfigFile, String> {
         let key = self.key_to_propose(&parsed.config, content)?;
-        let sealed = self.seal_with(key.as_ref(), content);
+        let state = self.state.lock();
+        let sealed = self.seal_for(&state.keys(), key.as_ref(), content);
         let sealed = sealed.map_err(|error| format!("no random numbers: {error}"))?;
         let id = identity(parsed, key.map(|key| key.check_text()).as_deref());
         Ok(ConfigFile { id, content: sealed.into() })
@@ -173,7 +201,7 @@ impl ClusterKeys {
         let next = find_key(&waiting)?;
         let mut state = self.state.lock();
         state.waiting = next.is_some().then_some(waiting);
-        let present = state.file.as_ref().map(KeyFile::current);
+        let present = state.key();
         let key = match (next, present) {
             (Some(next), _) => next,
             (None, Some(present)) if path == state.path => present.clone(),
@@ -187,16 +215,16 @@ impl ClusterKeys {
         Ok(Some(key.with_id(id)))
     }
 
-    /// Seals a configuration and its key, so that each key in the key file opens them.
-    fn seal_with(
+    /// Seals a configuration and its key for these receivers. The caller holds the lock, which
+    /// keeps their keys in the cipher.
+    fn seal_for(
         &self,
+        receivers: &[ClusterKey],
         key: Option<&ClusterKey>,
         content: &[u8],
     ) -> Result<Vec<u8>, getrandom::Error> {
-        // The lock keeps the keys in the cipher.
-        let state = self.state.lock();
         let mut plain = zeroize::Zeroizing::new(Vec::with_capacity(content.len() + 128));
-        match (key, &state.file) {
+        match (key, receivers.first()) {
             (Some(key), Some(_)) => plain.extend_from_slice(key.to_file_text().as_bytes()),
             (Some(key), None) => {
                 plain.extend_from_slice(CHECK);
@@ -206,8 +234,8 @@ impl ClusterKeys {
             (None, _) => {}
         }
         plain.extend_from_slice(content);
-        let keys = state.file.iter().flat_map(KeyFile::keys);
-        envelope::seal(&self.cipher, &keys.map(|key| key.id()).collect::<Vec<_>>(), &plain)
+        let ids: Vec<u8> = receivers.iter().map(ClusterKey::id).collect();
+        envelope::seal(&self.cipher, &ids, &plain)
     }
 
     /// Opens a configuration. Returns `None` if it was sealed with another key, or is damaged.
@@ -240,7 +268,7 @@ impl ClusterKeys {
         let mut state = self.state.lock();
         let key = match key {
             _ if !config.encryption => {
-                state.next = Some((configuration, path, None));
+                state.set_next(configuration, path, None);
                 return Ok(None);
             }
             CarriedKey::Key(key) => key,
@@ -280,7 +308,7 @@ impl ClusterKeys {
         if is_same_file {
             state.file = Some(file);
         }
-        state.next = Some((configuration, path, Some(switched)));
+        state.set_next(configuration, path, Some(switched));
         Ok(Some(id))
     }
 
@@ -319,22 +347,21 @@ impl ClusterKeys {
         self.state.lock().accepts_others
     }
 
-    /// Wipes all keys but the present one.
+    /// Wipes all keys but the present one and that of the prepared configuration, to which the
+    /// members may still switch.
     ///
     /// # Errors
     /// The key file cannot be written.
     pub(crate) fn retire_others(&self) -> io::Result<()> {
-        let mut state = self.state.lock();
-        state.accepts_others = false;
-        state.others.clear();
-        let Some(file) = &mut state.file else {
-            self.cipher.set_keys(&[]);
-            return Ok(());
-        };
-        file.retire_others();
-        self.cipher.set_keys(&file.keys());
-        let file = file.clone();
-        key_file::write(&state.path, &file)
+        let State { path, file, others, next, accepts_others, .. } = &mut *self.state.lock();
+        *accepts_others = false;
+        others.clear();
+        let next = next.as_mut().and_then(|(.., file)| file.as_mut());
+        let files = file.iter().chain(next.as_deref());
+        let needed: Vec<ClusterKey> = files.map(|file| file.current().clone()).collect();
+        file.iter_mut().chain(next).for_each(|file| file.retain(&needed));
+        self.cipher.set_keys(&needed);
+        file.as_ref().map_or(Ok(()), |file| key_file::write(path, file))
     }
 }
 

@@ -43,7 +43,9 @@ impl Bus {
         } else if self.configs_damaged {
             refuse("it does not open")
         } else {
-            Command::AcceptConfig(parse(&file.content))
+            let mut config = parse(&file.content);
+            config.cluster.key = self.key;
+            Command::AcceptConfig(config)
         };
         self.send_command(id, command).unwrap();
     }
@@ -101,6 +103,31 @@ fn the_token_changes_while_nodes_run() {
     bus.assert_whole(&[2, 3]);
     assert_eq!(bus.quorum_events(), events);
     assert_eq!(bus.views_since(died, 2).len(), 1);
+}
+
+/// one member is slow to store a configuration with a new key, and meanwhile the others
+/// retire earlier keys.
+#[test]
+fn the_key_of_a_stored_configuration_stays_accepted() {
+    let mut bus = Bus::new(3);
+    bus.run(Duration::from_secs(10));
+    (bus.key, bus.disk_hangs) = (Some(1), Some(3));
+    bus.propose(1, 2, 1..=3);
+    bus.run(Duration::from_secs(1));
+    let retire = Command::RetireKeys { version: 1, config_content: file(1, TOKEN, 1..=3) };
+    for id in [1, 2] {
+        bus.send_command(id, retire.clone()).unwrap();
+    }
+    let events = bus.quorum_events();
+    bus.disk_hangs = None;
+    bus.store_configuration(3, &sealed(file(2, TOKEN, 1..=3)));
+    bus.run(Duration::from_secs(10));
+    assert_eq!(bus.switched(2).len(), 3, "{:#?}", bus.events);
+    assert_eq!(bus.quorum_events(), events);
+    for (id, node) in &bus.nodes {
+        assert_eq!(node.status(bus.now).rejected.unauthenticated, 0, "node {id}");
+    }
+    assert!(bus.send_command(3, retire).is_err(), "it would offer version 1 as version 2");
 }
 
 /// CF-03

@@ -38,6 +38,8 @@ struct Bus {
     size: u32,
     /// Of the configuration that nodes start with.
     version: u64,
+    /// The id of the key of proposed configurations.
+    key: Option<u8>,
     /// The node whose disk is full.
     disk_full: Option<u32>,
     /// The disk of this node does not answer.
@@ -60,6 +62,7 @@ impl Bus {
             starts: 0,
             size,
             version: 1,
+            key: None,
             disk_full: None,
             disk_hangs: None,
             configs_damaged: false,

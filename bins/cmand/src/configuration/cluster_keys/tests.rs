@@ -200,3 +200,41 @@ fn an_absent_node_opens_a_configuration_whichever_key_it_has() {
         assert_eq!(absent.store(&config(3, ""), &sealed), Ok(Some(2)));
     }
 }
+
+#[test]
+fn the_key_of_a_stored_configuration_is_not_retired() {
+    let dir = tempfile::tempdir().unwrap();
+    let [a, b] = ["a", "b"].map(|name| Machine::new(dir.path(), name));
+    rotate(&[&a, &b], 2);
+    let id = store_new_key(&[&a, &b], 3);
+    b.keys.retire_others().unwrap();
+    assert_eq!(b.keys.ids(), [Some(1), Some(2)]);
+    assert_eq!(key_file::read(&b.path).unwrap().keys().len(), 2, "a restart needs it");
+    for node in [&a, &b] {
+        node.keys.switch(id).unwrap();
+    }
+    assert_eq!(b.keys.ids(), [Some(2), Some(1)], "the retired key does not return");
+    assert!(b.keys.open(&a.keys.seal_for_present_key(CONTENT).unwrap()).is_some());
+}
+
+#[test]
+fn earlier_keys_do_not_open_what_is_sealed_for_the_present_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let [a, absent] = ["a", "absent"].map(|name| Machine::new(dir.path(), name));
+    rotate(&[&a], 2);
+    assert_eq!(absent.keys.open(&a.keys.seal_for_present_key(CONTENT).unwrap()), None);
+}
+
+#[test]
+fn what_a_refused_configuration_needed_is_retired_after_the_next_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let a = Machine::new(dir.path(), "a");
+    let store = |config: Parsed| {
+        a.store(&config, &a.keys.seal_proposal(&config, CONTENT).unwrap().content).unwrap();
+    };
+    store(config(2, ""));
+    store(config(2, "encryption=\"off\""));
+    assert!(!a.keys.accepts_others());
+    store(config(2, ""));
+    assert!(a.keys.accepts_others(), "the node accepts datagrams without encryption");
+}

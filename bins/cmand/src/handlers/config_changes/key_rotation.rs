@@ -68,13 +68,17 @@ pub(super) async fn retire_earlier_keys(context: &Context, since: &mut Option<In
     if since.get_or_insert_with(Instant::now).elapsed() < config.token * KEY_TOKENS {
         return;
     }
+    let content = context.configuration.state().content().to_vec();
+    let Ok(sealed) = context.keys.seal_for_present_key(&content) else { return };
+    let retire =
+        Command::RetireKeys { version: config.config_version, config_content: sealed.into() };
+    // The node refuses if it has just switched. Then the wait begins again.
+    if run_command(context, retire).await.is_err() {
+        return;
+    }
     let keys = Arc::clone(&context.keys);
     if let Err(error) = in_thread(move || keys.retire_others()).await {
         tracing::warn!("earlier keys stay in the key file, which cannot be written: {error}");
     }
-    let content = context.configuration.state().content().to_vec();
-    let Ok(config_content) = context.keys.seal(&content).map(Into::into) else { return };
-    if run_command(context, Command::RetireKeys { config_content }).await.is_ok() {
-        tracing::info!("all nodes have the present key; earlier ones are refused from now on");
-    }
+    tracing::info!("all nodes have the present key; earlier ones are refused from now on");
 }
