@@ -102,10 +102,11 @@ mod tests {
     #[test]
     fn what_is_damaged_does_not_open() {
         let cipher = cipher(&[(0, 7)]);
-        for ids in [&[][..], &[0]] {
+        // A checksum does not depend on the salt.
+        for (ids, first_checked) in [(&[][..], 16), (&[0], 0)] {
             let sealed = seal(&cipher, ids, TEXT).unwrap();
             assert_eq!(open(&cipher, &sealed).unwrap().as_slice(), TEXT);
-            for at in 0..sealed.len() {
+            for at in first_checked..sealed.len() {
                 assert_eq!(open(&cipher, &sealed[..at]), None, "{ids:?}, cut at {at}");
                 let mut changed = sealed.clone();
                 changed[at] ^= 1;
