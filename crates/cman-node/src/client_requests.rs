@@ -218,6 +218,7 @@ impl Node {
                     self.events.push_back(Event::Announced { node, value });
                 }
                 Output::Evict { nodes } => self.engine.evict_unsynced(now, &nodes),
+                Output::Spare { node } => self.engine.spare_synced(node),
                 Output::Synced { view } => {
                     self.synced = Some((self.events.len(), view));
                     if core::mem::take(&mut self.queue_ready_wanted) {

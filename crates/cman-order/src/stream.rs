@@ -186,6 +186,12 @@ impl Stream {
         sequencer.map(|sequencer| sequencer.lagging(now, &self.store)).unwrap_or_default()
     }
 
+    /// Whether the repair buffer is full, so that the senders wait for the slowest member. R-56o.
+    #[must_use]
+    pub fn is_overfull(&self) -> bool {
+        self.store.is_overfull()
+    }
+
     /// The highest sequence number delivered here.
     #[must_use]
     pub const fn delivered(&self) -> u64 {

@@ -1,6 +1,6 @@
 //! Members leave cleanly: at their own request, or because an administrator kills them.
 //!
-//! The coordinator also evicts silent members (`detector::hub`) and lagging ones (`messages`).
+//! The coordinator also evicts silent members (`detector::hub`) and lagging ones (`lagging`).
 
 use cman_types::{Instant, MemberId, NodeId, NodeSet, View, ViewId};
 use cman_wire::{

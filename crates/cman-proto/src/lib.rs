@@ -12,6 +12,7 @@
 //! | `admission` | hellos, probes, join requests, rejections |
 //! | `view_change` | propose, flush, recover, install |
 //! | `messages` | the ordered stream of the view |
+//! | `lagging` | members that hold up messages are evicted, or the coordinator blames itself |
 //! | `leaving` | members leave, or are killed by an administrator |
 //! | `vote_changes` | votes that change while the cluster runs |
 //! | `quorum_device` | the vote of the quorum device |
@@ -34,6 +35,7 @@ mod detector;
 pub mod engine;
 pub mod event;
 pub mod input;
+mod lagging;
 mod last_man_standing;
 mod leaving;
 mod messages;

@@ -5,16 +5,13 @@ use cman_order::{Delivery, Message, Queue, SendError, Setup, Stream};
 use cman_types::{Instant, MemberId, NodeSet, ViewId};
 use cman_wire::{
     Frame,
-    frame::{Holdings, MembershipReason, Plan, ViewEnd},
+    frame::{Holdings, Plan, ViewEnd},
 };
-use core::time::Duration;
-use std::collections::BTreeSet;
-use tracing::debug;
 
 use crate::{
     engine::Engine,
     event::{Deliver, Event, To},
-    state::{ballots::MembershipChanges, messages::StreamState},
+    state::messages::StreamState,
 };
 
 impl Engine {
@@ -52,26 +49,6 @@ impl Engine {
             StreamState::Waiting(queue) => queue.has_room(),
             StreamState::Open(stream) => stream.has_room(),
         }
-    }
-
-    /// The snapshots of these members did not arrive in time for the state transfer: the
-    /// coordinator evicts them (G-24).
-    pub fn evict_unsynced(&mut self, now: Instant, nodes: &NodeSet) {
-        // After a stall, frames of these members may still be unread. The services repeat
-        // their request.
-        if !self.coordinates() || self.detection.stall.suspicion_paused(now) {
-            return;
-        }
-        // The snapshot of a member may be here, behind a safe message that waits for another one.
-        // Then that other member is evicted (R-56o).
-        if self.messages.stream_mut().is_some_and(|stream| stream.waits_for_stability()) {
-            return debug!("does not evict {nodes:?}: their state may wait behind a safe message");
-        }
-        debug!("the state of the services of {nodes:?} did not arrive in time");
-        let members = self.view.iter().flat_map(|view| view.ids());
-        let evicted = members.filter(|id| nodes.contains(id.node)).collect();
-        self.evict_or_give_up(now, &evicted);
-        self.end_input(now);
     }
 
     /// Counters of the stream, if there is one.
@@ -119,15 +96,6 @@ impl Engine {
         }
     }
 
-    /// Evicts members that are so far behind that the others cannot keep messages for them (R-56o).
-    pub(crate) fn evict_lagging(&mut self, now: Instant) {
-        let StreamState::Open(stream) = &self.messages.stream else { return };
-        let lagging = stream.lagging(now).into_iter();
-        let lagging = lagging.filter_map(|index| self.id_at(index));
-        let evicted = lagging.chain(self.unordered_members(now)).collect();
-        self.evict_or_give_up(now, &evicted);
-    }
-
     /// Whether messages that this node holds get no sequence numbers. R-129. An own stall does not
     /// count.
     pub(crate) fn is_ordering_stalled(&self, now: Instant) -> bool {
@@ -135,50 +103,7 @@ impl Engine {
         !self.detection.stall.suspicion_paused(now) && stream.is_ordering_stalled(now)
     }
 
-    /// The members that report that messages get no sequence numbers, if one has reported it for a
-    /// token. Those messages do not reach this coordinator. R-129.
-    fn unordered_members(&self, now: Instant) -> Vec<MemberId> {
-        let members = self.hub().into_iter().flat_map(|hub| &hub.members);
-        let reporting: Vec<_> =
-            members.filter_map(|(&id, member)| Some((id, member.unordered_since?))).collect();
-        let over = reporting.iter().any(|(_, since)| now.since(*since) >= self.cfg.timing.token);
-        reporting.into_iter().filter(|_| over).map(|(id, _)| id).collect()
-    }
-
-    /// Whether the cluster loses less without this node than without these members: they have more
-    /// votes than the others, or only they are needed for quorum.
-    fn outweigh_this_node(&self, evicted: &BTreeSet<MemberId>) -> bool {
-        let without = |is_gone: &dyn Fn(&MemberId) -> bool| -> NodeSet {
-            let members = self.view.iter().flat_map(|view| view.ids());
-            members.filter(|id| !is_gone(id)).map(|id| id.node).collect()
-        };
-        let (staying, others) =
-            (without(&|id| evicted.contains(id)), without(&|id| *id == self.me()));
-        let (rules, count) = (&self.votes.rules, &self.votes.count);
-        let suffice = |nodes| count.is_majority(nodes, count.device);
-        rules.sum(evicted.iter().map(|id| id.node)) > rules.sum(staying.iter())
-            || !suffice(&staying) && suffice(&others)
-    }
-
-    /// Evicts members, unless they outweigh this node. Then the fault may be here, and it gives up
-    /// the view.
-    fn evict_or_give_up(&mut self, now: Instant, evicted: &BTreeSet<MemberId>) {
-        if evicted.is_empty() {
-            return;
-        }
-        debug!("messages are held up by {evicted:?}");
-        if self.outweigh_this_node(evicted) {
-            self.give_up_without_data_path(now, evicted);
-            return;
-        }
-        let mut changes = MembershipChanges::default();
-        for id in evicted {
-            changes.add(id.node, MembershipReason::Lagging, self.me().node, Duration::ZERO);
-        }
-        self.propose_without(now, evicted, changes);
-    }
-
-    fn id_at(&self, index: u16) -> Option<MemberId> {
+    pub(crate) fn id_at(&self, index: u16) -> Option<MemberId> {
         self.view.as_ref()?.members.get(usize::from(index)).map(|member| member.id)
     }
 

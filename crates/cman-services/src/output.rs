@@ -76,6 +76,11 @@ pub enum Output {
         /// The members.
         nodes: NodeSet,
     },
+    /// The snapshot of a member that was to be removed has arrived after all.
+    Spare {
+        /// The member.
+        node: NodeId,
+    },
     /// All changes that come with this view were reported.
     Synced {
         /// The view.

@@ -103,7 +103,7 @@ impl Services {
 
     /// Handles the snapshots of a member. With the last ones, all services adopt them (G-22).
     fn on_snapshots(&mut self, sender: MemberId, snapshots: Snapshots) {
-        let Some(ended) = self.sync.on_snapshots(sender, snapshots) else { return };
+        let Some(ended) = self.sync.on_snapshots(sender, snapshots, &mut self.out) else { return };
         let SyncRound { view, snapshots: all, held, .. } = ended;
         self.groups.on_synced(&all, &mut self.out);
         self.ports.on_synced(&all, &mut self.out);

@@ -38,8 +38,10 @@ pub(crate) struct SyncRound {
     pub(crate) snapshots: AllSnapshots,
     /// The operations delivered meanwhile with their senders, in order (G-23).
     pub(crate) held: Vec<(MemberId, Bytes)>,
-    /// When the coordinator removes the members whose snapshots are missing.
+    /// When the coordinator names the members whose snapshots are missing.
     deadline: Instant,
+    /// It has named them, so it has to say when their snapshots arrive.
+    is_late: bool,
 }
 
 impl Sync {
@@ -62,19 +64,27 @@ impl Sync {
     /// (G-20). Returns whether it started.
     pub(crate) fn start(&mut self, now: Instant, view: ViewId) -> bool {
         let (snapshots, deadline) = (AllSnapshots::new(), now + self.time_max);
-        let round = SyncRound { view, snapshots, held: Vec::new(), deadline };
+        let round = SyncRound { view, snapshots, held: Vec::new(), deadline, is_late: false };
         self.round = (self.synced != self.members).then_some(round);
         self.round.is_some()
     }
 
     /// Adds the snapshots of a member. Only the first message counts, and only if it belongs to
     /// this view (G-21). Ends the sync and returns it once all have arrived (G-22).
-    pub(crate) fn on_snapshots(&mut self, sender: MemberId, new: Snapshots) -> Option<SyncRound> {
+    pub(crate) fn on_snapshots(
+        &mut self,
+        sender: MemberId,
+        new: Snapshots,
+        out: &mut Outbox,
+    ) -> Option<SyncRound> {
         let round = self.round.as_mut()?;
         if new.view != round.view || self.members.binary_search(&sender).is_err() {
             return None;
         }
         round.snapshots.entry(sender.node).or_insert(new);
+        if round.is_late {
+            out.push(Output::Spare { node: sender.node });
+        }
         if round.snapshots.len() < self.members.len() {
             return None;
         }
@@ -89,8 +99,8 @@ impl Sync {
         }
     }
 
-    /// At the deadline the coordinator removes the members whose snapshots are missing, and repeats
-    /// this after the same time. It removes no member before its own snapshot was delivered, since
+    /// At the deadline the coordinator names the members whose snapshots are missing, and repeats
+    /// this after the same time. It names no member before its own snapshot was delivered, since
     /// until then the stream itself is stalled (G-24).
     pub(crate) fn on_timeout(&mut self, now: Instant, out: &mut Outbox) {
         if now < self.due() {
@@ -102,6 +112,7 @@ impl Sync {
             let nodes = self.members.iter().map(|member| member.node);
             let silent = nodes.filter(|node| !round.snapshots.contains_key(node));
             out.push(Output::Evict { nodes: silent.collect() });
+            round.is_late = true;
         }
     }
 

@@ -60,13 +60,7 @@ impl Start {
                 world.deliver_all(|frame| matches!(frame, Frame::Leave(_)));
                 world
             }
-            Self::MemberEvicted => {
-                let mut world = with_messages(fault);
-                world.command(0, |engine, now| {
-                    engine.evict_unsynced(now, &[node_id(2)].into_iter().collect())
-                });
-                world
-            }
+            Self::MemberEvicted => about_to_evict(fault),
         }
     }
 }
@@ -105,9 +99,21 @@ fn formed(nodes: usize, fault: Fault) -> World {
 /// node has sent another message, which is itself in transit.
 fn with_messages(fault: Fault) -> World {
     let mut world = formed(NODES, fault);
+    send_messages(&mut world);
+    world
+}
+
+fn send_messages(world: &mut World) {
     world.send(1, 1);
     world.deliver_all(|frame| matches!(frame, Frame::Data(_)));
     world.send(2, 2);
+}
+
+fn about_to_evict(fault: Fault) -> World {
+    let mut world = formed(NODES, fault);
+    world.command(0, |engine, now| engine.evict_unsynced(now, &[node_id(2)].into_iter().collect()));
+    to_proposal(&mut world, TOKEN);
+    send_messages(&mut world);
     world
 }
 

@@ -57,12 +57,13 @@ impl Engine {
 
     /// The caller answers probes. A short reply shows only that one direction works.
     pub(crate) fn on_data_probe(&mut self, now: Instant, from: MemberId, probe: DataProbe) {
-        if probe.is_reply
-            && probe.padding > 0
-            && self.record_answer(now, from, probe.nonce, |answers| &mut answers.data)
-        {
+        if !probe.is_reply || probe.padding == 0 {
+            return;
+        }
+        if self.record_answer(now, from, probe.nonce, |answers| &mut answers.data) {
             self.admission.data_path_failures.remove(from.node);
         }
+        self.on_member_heard(now, from, probe.nonce);
     }
 
     /// Returns whether the node has answered on both lanes.

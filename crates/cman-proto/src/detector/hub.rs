@@ -22,7 +22,8 @@ use crate::{
 impl Engine {
     /// When the hub must act again.
     pub(crate) fn hub_due(&self, hub: &Hub) -> Instant {
-        let check = hub.check_at.max(self.detection.stall.suspicion_paused_until());
+        let test = hub.reception_test.as_ref().map_or(Instant::FAR, |test| test.due);
+        let check = hub.check_at.min(test).max(self.detection.stall.suspicion_paused_until());
         let admits = self.is_working() && !hub.acting;
         hub.next_heartbeat.min(if admits { hub.next_hello.min(check) } else { Instant::FAR })
     }

@@ -3,7 +3,7 @@
 
 use cman_types::{Instant, MemberId, NodeSet, View};
 use core::time::Duration;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The state of a hub.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -23,6 +23,25 @@ pub(crate) struct Hub {
     pub receives_since: Instant,
     /// All other members. For an acting hub without the coordinator.
     pub members: BTreeMap<MemberId, HubMember>,
+    /// The members whose snapshot for the state transfer is late (G-24).
+    pub unsynced: NodeSet,
+    /// It runs while members lag.
+    pub reception_test: Option<ReceptionTest>,
+}
+
+/// A coordinator tests whether messages reach it, before it evicts lagging members.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(crate) struct ReceptionTest {
+    /// Of its probes.
+    pub nonce: u64,
+    /// The members that have not answered.
+    pub unheard: BTreeSet<MemberId>,
+    /// How often the probes were sent.
+    pub probes: u32,
+    /// Enough members have answered.
+    pub passed: bool,
+    /// When it evicts if the test is passed; otherwise when it probes again or gives up.
+    pub due: Instant,
 }
 
 /// Identifies a reply between a member and a hub: the number of the heartbeat that it answers, and
@@ -76,6 +95,8 @@ impl Hub {
             last_received: now,
             receives_since: now,
             members,
+            unsynced: NodeSet::new(),
+            reception_test: None,
         }
     }
 

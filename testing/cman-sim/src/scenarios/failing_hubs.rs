@@ -246,7 +246,7 @@ fn blames_a_laggard(world: &mut World) -> Check {
     world.set_load(Some(MessageLoad { gap: span / 20, ..MessageLoad::plain() }));
     lose_frames(world, "Relay", None);
     lose_frames(world, "Ack", Some((laggard, first)));
-    world.run_for(span * 12 / 10)?;
+    world.run_for(span * 145 / 100)?;
     world.cut_for(span * 4 / 10, troubled.iter().map(|&host| (host, first)).collect());
     world.run_for(span * 4)?;
     kept_quorum(world, &others(world, &[first]))?;

@@ -33,7 +33,7 @@ const CASES: [(&str, &str, usize, PlainPlay); 11] = [
     // R-56o.
     (
         "laggard",
-        "a member receives no messages: it is evicted after 2 T, and no other member waits for it",
+        "a member receives no messages: it is evicted, and no other member waits for it",
         5,
         laggard,
     ),
@@ -169,7 +169,8 @@ fn laggard(world: &mut World) -> Check {
     world.start_delivery_log();
     let since = world.now;
     world.network.data.close(lost);
-    let limit = token(world) * 2;
+    // R-56o and R-207.
+    let limit = token(world) * 9 / 4;
     world.run_for(limit * 9 / 10)?;
     nothing_changed(world)?;
     // Its place in the windows is given up in 50 ms; the view change takes some round trips.

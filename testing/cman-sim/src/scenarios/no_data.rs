@@ -6,16 +6,20 @@ use core::time::Duration;
 use super::{
     PlainPlay, Scenario,
     helpers::{
-        all_claim, coordinator, deputy, expect, few_views, heal, kept_quorum, member,
+        all_claim, coordinator, deputy, expect, few_views, heal, kept_quorum, lose_frames, member,
         nothing_changed, others, settle, together, token, until, wait_together,
     },
     message_helpers::{send_after_pauses, wait_stage},
 };
 use crate::{
-    clock::nanos, data_port::DataPorts, host::ProposalStage, violation::Check, world::World,
+    clock::nanos,
+    data_port::DataPorts,
+    host::ProposalStage,
+    violation::{Check, Violation},
+    world::World,
 };
 
-const CASES: [(&str, &str, usize, PlainPlay); 9] = [
+const CASES: [(&str, &str, usize, PlainPlay); 13] = [
     //
     (
         "no-data-from-the-start",
@@ -43,6 +47,34 @@ const CASES: [(&str, &str, usize, PlainPlay); 9] = [
         "half of the members report messages that the coordinator lacks: quorum needs them",
         5,
         from_half,
+    ),
+    //
+    (
+        "no-data-after-one-ack",
+        "the coordinator's port fails between two acknowledgements: it evicts nobody",
+        3,
+        after_one_ack,
+    ),
+    //
+    (
+        "no-data-after-one-snapshot",
+        "the coordinator's port fails between two snapshots: it evicts nobody",
+        3,
+        after_one_snapshot,
+    ),
+    //
+    (
+        "no-data-for-two-tokens",
+        "the coordinator's port opens again while it probes: nobody is evicted",
+        3,
+        opens_again,
+    ),
+    // G-24, R-207.
+    (
+        "no-data-until-the-deadline",
+        "a snapshot arrives just after its deadline: nobody is evicted",
+        3,
+        late_snapshot,
     ),
     //
     (
@@ -83,6 +115,11 @@ const CASES: [(&str, &str, usize, PlainPlay); 9] = [
 
 pub(super) fn all() -> Vec<Scenario> {
     CASES.into_iter().map(Scenario::plain).collect()
+}
+
+/// Two tokens (R-56o), three heartbeats, and the view change.
+fn eviction_time(world: &World) -> Duration {
+    token(world) * 235 / 100
 }
 
 fn from_the_start(world: &mut World) -> Check {
@@ -128,7 +165,7 @@ fn for_the_coordinator(world: &mut World) -> Check {
     heal(world)
 }
 
-/// Only two members hold the message, so only they report it.
+/// Only two members hold the message, so only they report it. All answer the probes.
 fn from_half(world: &mut World) -> Check {
     settle(world)?;
     let (first, absent) = (coordinator(world), member(world));
@@ -136,7 +173,7 @@ fn from_half(world: &mut World) -> Check {
     world.crash(absent);
     world.run_for(token(world) * 5)?;
     world.lost_quorum.clear();
-    world.network.data.close(first);
+    left.iter().for_each(|&host| lose_frames(world, "Data", Some((host, first))));
     let limit = |world: &mut World, limit| {
         left.iter().for_each(|&host| world.network.set_size_limit(host, left[1], limit));
     };
@@ -148,6 +185,75 @@ fn from_half(world: &mut World) -> Check {
     world.run_while(world.now + nanos(token(world) * 4), works)?;
     limit(world, None);
     wait_together(world, token(world) * 6, &left)?;
+    kept_quorum(world, &left)?;
+    world.script = None;
+    heal(world)
+}
+
+/// Only the second member seems to lag.
+fn after_one_ack(world: &mut World) -> Check {
+    settle(world)?;
+    let first = coordinator(world);
+    let left = others(world, &[first]);
+    lose_frames(world, "Ack", Some((left[1], first)));
+    _ = world.send_message(first, 100, false);
+    world.run_for(token(world) / 10)?;
+    close_for_coordinator(world, first)
+}
+
+/// Only the snapshot of a member that returns seems to be missing.
+fn after_one_snapshot(world: &mut World) -> Check {
+    let first = withhold_snapshot(world)?;
+    world.run_for(token(world) / 2)?;
+    close_for_coordinator(world, first)
+}
+
+fn late_snapshot(world: &mut World) -> Check {
+    withhold_snapshot(world)?;
+    world.run_for(token(world) * 105 / 100)?;
+    world.script = None;
+    world.installed.clear();
+    world.run_for(token(world) * 5)?;
+    nothing_changed(world)
+}
+
+/// A member has just returned, and its snapshot reaches nobody. Returns the coordinator.
+fn withhold_snapshot(world: &mut World) -> Result<usize, Violation> {
+    settle(world)?;
+    let (first, returning) = (coordinator(world), member(world));
+    world.crash(returning);
+    world.run_for(token(world) * 5)?;
+    lose_frames(world, "Data", Some((returning, first)));
+    lose_frames(world, "Data", Some((returning, others(world, &[first, returning])[0])));
+    world.start(returning);
+    wait_together(world, token(world) * 2, &others(world, &[]))?;
+    world.lost_quorum.clear();
+    Ok(first)
+}
+
+/// The second member repeats its acknowledgement only after the first has answered a probe.
+fn opens_again(world: &mut World) -> Check {
+    settle(world)?;
+    let first = coordinator(world);
+    let left = others(world, &[first]);
+    lose_frames(world, "Ack", Some((left[1], first)));
+    _ = world.send_message(first, 100, false);
+    world.run_for(token(world) / 10)?;
+    world.network.data.close(first);
+    world.run_for(token(world) * 21 / 10)?;
+    world.network.data.open(first);
+    world.run_for(token(world) / 10)?;
+    world.script = None;
+    world.run_for(token(world) * 5)?;
+    nothing_changed(world)
+}
+
+/// From now on the port of the coordinator is the only fault, and the others go on without it.
+fn close_for_coordinator(world: &mut World, first: usize) -> Check {
+    let left = others(world, &[first]);
+    world.network.data.close(first);
+    world.script = None;
+    wait_together(world, token(world) * 3, &left)?;
     kept_quorum(world, &left)?;
     heal(world)
 }
@@ -167,7 +273,7 @@ fn firewall_later(world: &mut World) -> Check {
     world.run_for(Duration::from_secs(60))?;
     nothing_changed(world)?;
     _ = world.send_message(left[0], 100, false);
-    wait_together(world, token(world) * 21 / 10, &left)?;
+    wait_together(world, eviction_time(world), &left)?;
     world.run_for(token(world) * 30)?;
     few_views(world, 1)?;
     let calm = together(world, &left) && all_claim(world, &left);
@@ -190,7 +296,7 @@ fn for_two(world: &mut World) -> Check {
     world.start(victim);
     wait_together(world, token(world) * 2, &others(world, &[]))?;
     let connected = [rest_of, vec![victim]].concat();
-    wait_together(world, token(world) * 21 / 10, &connected)?;
+    wait_together(world, eviction_time(world), &connected)?;
     few_views(world, 3)?;
     heal(world)
 }
@@ -213,7 +319,7 @@ fn after_joining(world: &mut World) -> Check {
         world.run_for(Duration::from_micros(100))?;
     }
     world.installed.clear();
-    wait_together(world, token(world) * 21 / 10, &left)?;
+    wait_together(world, eviction_time(world), &left)?;
     few_views(world, 1)?;
     heal(world)
 }

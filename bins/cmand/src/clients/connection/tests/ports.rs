@@ -47,6 +47,7 @@ impl Alone {
                 }
                 Output::Group { .. }
                 | Output::Evict { .. }
+                | Output::Spare { .. }
                 | Output::Announced { .. }
                 | Output::Synced { .. } => {}
             }
