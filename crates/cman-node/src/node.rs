@@ -293,6 +293,7 @@ impl Node {
                 break;
             }
         }
+        self.drop_ended_config();
         self.reject_unknown_senders(now);
         self.seal(batches);
         while let Some(transmit) = self.session_layer.poll_transmit() {

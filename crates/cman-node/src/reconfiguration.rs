@@ -9,11 +9,25 @@ use crate::{input::NodeConfig, node::Node, output::Event, quorum_device::DeviceE
 impl Node {
     /// The configuration is on disk, so this node may switch to it.
     pub(crate) fn accept_config(&mut self, now: Instant, config: NodeConfig) {
-        // Members that switch earlier use it at once.
-        self.session_layer.accept_key(config.cluster.key);
         if self.engine.config_stored(now, config.cluster.clone()) {
+            // Members that switch earlier use it at once.
+            self.session_layer.accept_key(config.cluster.key);
             self.next_config = Some(config);
         }
+    }
+
+    /// Refuses the key of the accepted configuration again when the members cannot switch to it any
+    /// more. It may be one without encryption.
+    pub(crate) fn drop_ended_config(&mut self) {
+        if self.next_config.take_if(|next| !self.engine.may_switch_to(next.cluster.id)).is_some() {
+            self.session_layer.withdraw_key();
+        }
+    }
+
+    /// Whether this node opens datagrams with this key of the cluster, or without encryption.
+    #[must_use]
+    pub fn accepts_key(&self, key: Option<u8>) -> bool {
+        self.session_layer.accepts_key(key)
     }
 
     /// Refuses earlier keys. The members may still switch to the accepted configuration, so its key

@@ -92,6 +92,12 @@ impl Engine {
         true
     }
 
+    /// Whether this node has stored the configuration, and may still switch to it.
+    #[must_use]
+    pub fn may_switch_to(&self, id: ConfigId) -> bool {
+        self.config_updates.stored(id).is_some()
+    }
+
     /// This node cannot use or store the configuration. `reason` is a clause.
     pub fn config_refused(&mut self, now: Instant, id: ConfigId, reason: &str) {
         let Some(ReceivedConfig { configuration, adopts }) = self.take_received(id) else { return };
@@ -116,6 +122,8 @@ impl Engine {
         refusal: Option<Bytes>,
     ) {
         let by = self.me().node;
+        // The proposal lasts for one such time, and its ballot for less than another one.
+        self.config_updates.stored_until = now + self.config_change_timeout() * 2;
         // Another coordinator asks again.
         if let Some(to) = self.coordinator().filter(|_| self.is_working()) {
             self.send_config_reply(now, to, ConfigurationReply { id, attempt, by, refusal });
@@ -314,13 +322,18 @@ impl Engine {
         self.send_config_reply(now, proposal.by, reply);
     }
 
-    /// A coordinator gives way to a preferred configuration, or continues its proposal.
+    /// A coordinator gives way to a preferred configuration, or continues its proposal. A member
+    /// forgets a configuration whose proposal has ended.
     pub(crate) fn tick_config_changes(&mut self, now: Instant) {
         if self.coordinates() && !self.is_quorate(now) && self.is_overruled(now) {
             let why = "another node has a preferred configuration";
             return self.become_candidate(now, self.cfg.timing.share(10), why);
         }
         self.tick_config_proposal(now);
+        // Members are not told of a refusal.
+        if now >= self.config_updates.stored_until && self.is_working() {
+            self.config_updates.stored = None;
+        }
     }
 
     /// Whether the request for a configuration is over. A view reports its success.
@@ -374,7 +387,7 @@ impl Engine {
         let missing: Vec<MemberId> =
             members.filter(|member| !proposal.stored_by.contains(member)).collect();
         let switch = ProposalDraft { configuration: Some(id), ..ProposalDraft::default() };
-        if missing.is_empty() && self.change_votes(now, switch) {
+        if missing.is_empty() && now < until && self.change_votes(now, switch) {
             return;
         }
         if now >= until {

@@ -8,6 +8,8 @@ pub(super) struct Keys {
     current: Option<u8>,
     /// The next key before all members use it, and earlier ones for nodes that were absent.
     others: Vec<Option<u8>>,
+    /// Those among them that are accepted only for a configuration that is not in force.
+    next: Vec<Option<u8>>,
     members: BTreeSet<NodeId>,
     /// Other nodes whose last datagram was sealed with another key: they know no newer one.
     behind: BTreeMap<NodeId, Option<u8>>,
@@ -22,6 +24,7 @@ impl Keys {
         Self {
             current: keys.next().flatten(),
             others: keys.collect(),
+            next: Vec::new(),
             members: BTreeSet::new(),
             behind: BTreeMap::new(),
             unanswered: BTreeMap::new(),
@@ -60,11 +63,20 @@ impl Keys {
         let is_other = key != self.current;
         if is_other && !self.others.contains(&key) {
             self.others.push(key);
+            self.next.push(key);
         }
         is_other
     }
 
+    /// The configuration for which a key was accepted does not come into force.
+    pub(super) fn withdraw(&mut self) {
+        let next = core::mem::take(&mut self.next);
+        self.others.retain(|key| !next.contains(key));
+        self.behind.retain(|_, key| !next.contains(key));
+    }
+
     pub(super) fn switch_to(&mut self, key: Option<u8>) {
+        self.next.clear();
         if key != self.current {
             self.others.retain(|other| *other != key);
             self.others.push(core::mem::replace(&mut self.current, key));
@@ -76,6 +88,7 @@ impl Keys {
     pub(super) fn retire(&mut self) -> Vec<Option<u8>> {
         self.behind.clear();
         self.unanswered.clear();
+        self.next.clear();
         core::mem::take(&mut self.others)
     }
 

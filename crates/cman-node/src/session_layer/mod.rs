@@ -260,6 +260,17 @@ impl SessionLayer {
         }
     }
 
+    /// Undoes [`Self::accept_key`], unless the key is in use by now or was accepted before.
+    pub fn withdraw_key(&mut self) {
+        self.keys.withdraw();
+    }
+
+    /// Whether datagrams that were sealed with this key of the cluster are accepted.
+    #[must_use]
+    pub fn accepts_key(&self, key: Option<u8>) -> bool {
+        self.keys.is_accepted(key)
+    }
+
     /// Whether copies of datagrams are no problem to report.
     pub const fn expect_copies(&mut self, expected: bool) {
         self.copies_expected = expected;

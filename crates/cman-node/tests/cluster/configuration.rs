@@ -130,6 +130,26 @@ fn the_key_of_a_stored_configuration_stays_accepted() {
     assert!(bus.send_command(3, retire).is_err(), "it would offer version 1 as version 2");
 }
 
+/// CF-03, R-198
+#[test]
+fn the_key_of_a_refused_configuration_is_accepted_only_for_a_while() {
+    let mut bus = Bus::new(3);
+    bus.run(Duration::from_secs(10));
+    (bus.key, bus.disk_full) = (Some(1), Some(3));
+    bus.propose(1, 2, 1..=3);
+    bus.run(Duration::from_secs(1));
+    let accepts = |bus: &Bus| [1, 2].map(|id| bus.nodes[&id].accepts_key(Some(1)));
+    assert_eq!(accepts(&bus), [true; 2]);
+    bus.run(Duration::from_secs(40));
+    assert_eq!(accepts(&bus), [false; 2]);
+    bus.disk_full = None;
+    bus.propose(1, 2, 1..=3);
+    bus.run(Duration::from_secs(60));
+    assert_eq!(bus.switched(2).len(), 3, "it can be proposed again");
+    assert_eq!(accepts(&bus), [true; 2]);
+    bus.assert_whole(&[1, 2, 3]);
+}
+
 /// CF-03
 #[test]
 fn if_one_member_cannot_store_it_none_switches() {

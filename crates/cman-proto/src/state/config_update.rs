@@ -14,6 +14,8 @@ pub(crate) struct ConfigUpdates {
     pub received: Option<ReceivedConfig>,
     /// On the disk of this node, and not in force.
     pub stored: Option<StoredConfig>,
+    /// After that no coordinator relies on the answer that this node has stored it (CF-03).
+    pub stored_until: Instant,
     /// Configurations of other nodes that this one cannot use.
     unusable: BTreeSet<ConfigId>,
     /// Until then this node is about to take over a configuration, and promises nothing (CF-06).
