@@ -192,13 +192,20 @@ fn from_half(world: &mut World) -> Check {
 
 /// Only the second member seems to lag.
 fn after_one_ack(world: &mut World) -> Check {
+    let first = withhold_ack(world)?;
+    close_for_coordinator(world, first)
+}
+
+/// The coordinator has sent a message, and only the first member's acknowledgement reaches it.
+/// Returns the coordinator.
+fn withhold_ack(world: &mut World) -> Result<usize, Violation> {
     settle(world)?;
     let first = coordinator(world);
     let left = others(world, &[first]);
     lose_frames(world, "Ack", Some((left[1], first)));
     _ = world.send_message(first, 100, false);
     world.run_for(token(world) / 10)?;
-    close_for_coordinator(world, first)
+    Ok(first)
 }
 
 /// Only the snapshot of a member that returns seems to be missing.
@@ -233,12 +240,7 @@ fn withhold_snapshot(world: &mut World) -> Result<usize, Violation> {
 
 /// The second member repeats its acknowledgement only after the first has answered a probe.
 fn opens_again(world: &mut World) -> Check {
-    settle(world)?;
-    let first = coordinator(world);
-    let left = others(world, &[first]);
-    lose_frames(world, "Ack", Some((left[1], first)));
-    _ = world.send_message(first, 100, false);
-    world.run_for(token(world) / 10)?;
+    let first = withhold_ack(world)?;
     world.network.data.close(first);
     world.run_for(token(world) * 21 / 10)?;
     world.network.data.open(first);
