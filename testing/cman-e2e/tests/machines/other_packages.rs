@@ -20,16 +20,14 @@ fn an_upgrade_of_corosync_leaves_the_node_in_the_cluster() -> Result<()> {
     let first = user()?;
     machines.run(1, "systemctl restart cman && systemctl is-active user corosync cman")?;
     ensure!(user()? != first, "a unit that requires corosync continues without the daemon");
-    machines.run(
-        1,
-        "cman_tool leave --wait && sleep 1 && systemctl restart user && cman_tool status",
-    )?;
+    machines.run(1, "cman_tool leave --wait")?;
+    let ended = "! systemctl is-active corosync";
+    machines.wait("the unit ends after cman", SOON, || Ok(machines.run(1, ended).is_ok()))?;
+    machines.run(1, "systemctl restart user && cman_tool status")?;
     // Programs for corosync stop the cluster by this name.
     machines.run(1, "systemctl stop corosync")?;
-    machines.run(
-        1,
-        "for i in $(seq 100); do systemctl is-active cman || exit 0; sleep 0.1; done; exit 1",
-    )?;
+    machines
+        .wait("cman ends", SOON, || Ok(machines.run(1, "! systemctl is-active cman").is_ok()))?;
     machines.run(1, "systemctl start corosync && systemctl is-active cman")?;
     machines.run(1, "journalctl --unit cman | grep -q 'cmand.*quorum'")?;
     Ok(())
