@@ -130,18 +130,17 @@ impl Engine {
             return;
         }
         let by = u32::try_from(reject.ours).ok().and_then(NodeId::new).unwrap_or(from.node);
-        let forwarded = working && view.id.coordinator == from;
-        if !forwarded {
-            // A rejection that another node forwards comes from a coordinator that this node has
-            // left.
-            if by != from.node {
-                return;
-            }
+        let obeys = if by == from.node {
             let keeps_quorum = self.is_quorate(now) && !self.is_outranked_by(&from);
+            // The rejection may be from before the sender admitted this node.
             let is_own_member = working && view.contains(&from);
-            if keeps_quorum || is_own_member || !self.is_partition_dirty() {
-                return;
-            }
+            !keeps_quorum && !is_own_member && self.is_partition_dirty()
+        } else {
+            // Any other node that forwards one is a coordinator that this node has left.
+            working && view.id.coordinator == from
+        };
+        if !obeys {
+            return;
         }
         if self.coordinates() {
             self.forward_rejection(reject);

@@ -15,13 +15,13 @@ use crate::{
     cluster::Cluster,
     triggers::{TriggerPoint, TriggeredFault},
     violation::{Check, Violation},
-    world::World,
+    world::{World, script::Loss},
 };
 
 type Play = fn(&mut World) -> Check;
 
 pub(super) fn all() -> Vec<Scenario> {
-    let cases: [(&str, &'static str, usize, Play); 10] = [
+    let cases: [(&str, &'static str, usize, Play); 11] = [
         (
             "dirty-merge-quorate",
             "a partition with state and quorum meets one with state: only that one stops",
@@ -58,6 +58,12 @@ pub(super) fn all() -> Vec<Scenario> {
             "of a separated partition the dirty node stops, and the clean ones rejoin",
             7,
             clean_mix,
+        ),
+        (
+            "dirty-late-rejection",
+            "a rejection arrives when its clean target has joined, and has state: it continues",
+            5,
+            late_rejection,
         ),
         (
             "dirty-clean-halves",
@@ -245,6 +251,29 @@ fn clean_mix(world: &mut World) -> Check {
         world.run_for(token(world))?;
     }
     Ok(())
+}
+
+fn late_rejection(world: &mut World) -> Check {
+    let clean = coordinator(world);
+    let dirty = others(world, &[clean])[0];
+    let rest = others(world, &[clean, dirty]);
+    mark(world, &[dirty, rest[0]])?;
+    let paths = part(world, &[clean, dirty])?;
+    let hold = Loss { from: None, to: Some(clean), kind: Some("Reject".to_owned()), held: true };
+    world.script.get_or_insert_default().losses.push(hold);
+    world.mend(&paths);
+    until(world, token(world) * 3, "a rejection is on its way", |world| {
+        world.script.as_ref().is_some_and(|script| !script.held.is_empty())
+    })?;
+    world.script.get_or_insert_default().losses.clear();
+    wait_disallowed(world, dirty)?;
+    wait_together(world, token(world) * 40, &others(world, &[dirty]))?;
+    mark(world, &[clean])?;
+    world.installed.clear();
+    world.lost_quorum.clear();
+    world.release();
+    world.run_for(token(world) * 2)?;
+    nothing_changed(world)
 }
 
 fn clean_halves(world: &mut World) -> Check {
