@@ -244,7 +244,7 @@ pub(crate) fn rejection(rejection: &Rejection, me: NodeId, rejoin_delay: Duratio
             "{subject}: {rejected} supports wire versions up to {theirs}, the cluster up to \
              {ours}, and they have none in common; bring both to neighbouring releases"
         ),
-        RejectReason::RejoinDelayed if *ours == 1 => format!(
+        RejectReason::NoDataPath => format!(
             "{subject} for {}: messages do not pass between them; open the data port in the \
              firewalls of both, not only for replies (UDP, one below the control port: 5404 by \
              default), or correct the MTU if `cman_tool status` on a member names a size",

@@ -85,6 +85,7 @@ choice!(RejectReason {
     5 = WireVersion,
     6 = RejoinDelayed,
     7 = Disallowed,
+    8 = NoDataPath,
 });
 record!(Reject {
     target: MemberId,

@@ -415,6 +415,16 @@ pub enum RejectReason {
     Disallowed,
     /// The configurations have the same version but different content.
     ConfigDiffers,
+    /// Messages do not pass between the two nodes. The node may rejoin later.
+    NoDataPath,
+}
+
+impl RejectReason {
+    /// Whether the node is only told to come back later.
+    #[must_use]
+    pub const fn is_delay(self) -> bool {
+        matches!(self, Self::RejoinDelayed | Self::NoDataPath)
+    }
 }
 
 /// A rejection.. It is fresh, because it names the target's identity including the salt.

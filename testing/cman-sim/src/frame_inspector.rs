@@ -3,7 +3,7 @@
 use cman_types::{MemberId, NodeId, ViewId};
 use cman_wire::{
     codec,
-    frame::{FlushReply, Frame, NackReason, RejectReason, ViewEnd},
+    frame::{FlushReply, Frame, NackReason, ViewEnd},
     header::Header,
 };
 
@@ -187,9 +187,7 @@ fn inspect_frame(content: &mut DatagramContent, frame: &Frame, author: MemberId)
             (FrameKind::Relay, None)
         }
         Frame::Hello(_) => (FrameKind::Hello, None),
-        Frame::Reject(refuse) if refuse.reason == RejectReason::RejoinDelayed => {
-            (FrameKind::RejoinDelayed, None)
-        }
+        Frame::Reject(refuse) if refuse.reason.is_delay() => (FrameKind::RejoinDelayed, None),
         Frame::Reject(_) => (FrameKind::Reject, None),
         Frame::Propose(frame) => (FrameKind::Propose, Some(frame.ballot)),
         Frame::FlushReply(frame) => {

@@ -52,7 +52,7 @@ pub(crate) const fn rejection_name(reason: RejectReason) -> &'static str {
         RejectReason::ConfigOlder => "config_older",
         RejectReason::ConfigNewer => "config_newer",
         RejectReason::WireVersion => "wire_version",
-        RejectReason::RejoinDelayed => "held_off",
+        RejectReason::RejoinDelayed | RejectReason::NoDataPath => "held_off",
         RejectReason::Disallowed => "disallowed",
         RejectReason::ConfigDiffers => "config_differs",
     }

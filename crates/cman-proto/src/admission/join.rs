@@ -27,8 +27,9 @@ impl Engine {
             let pause = self.cfg.timing.heartbeat_interval * 2;
             if self.admission.replies.allows(now, from.node, pause) {
                 let no_data = self.admission.data_path_failures.contains(now, from.node);
-                let values = (u64::from(no_data), 0);
-                self.reject(now, from, RejectReason::RejoinDelayed, values, None, until.since(now));
+                let reason =
+                    if no_data { RejectReason::NoDataPath } else { RejectReason::RejoinDelayed };
+                self.reject(now, from, reason, (0, 0), None, until.since(now));
             }
             return;
         }

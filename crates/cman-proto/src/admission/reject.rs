@@ -142,9 +142,10 @@ impl Engine {
     ) {
         let by = self.me().node;
         let rejection = Rejection { by, node: target.node, reason, ours, theirs, other };
-        let notice = match reason {
-            RejectReason::RejoinDelayed => Notice::RejoinDelayed(target.node, retry_after),
-            _ => Notice::Rejecting(rejection),
+        let notice = if reason.is_delay() {
+            Notice::RejoinDelayed(target.node, retry_after)
+        } else {
+            Notice::Rejecting(rejection)
         };
         self.notice(now, target.node, notice);
         let quorate = self.is_quorate(now);
@@ -188,10 +189,10 @@ impl Engine {
         if is_deleted && !was_removed {
             self.release_members(now);
         }
-        if reject.reason == RejectReason::RejoinDelayed {
+        if reject.reason.is_delay() {
             self.admission.rejoin_delayed_until = now + reject.retry_after;
         }
-        let delayed = reject.reason == RejectReason::RejoinDelayed && !self.is_quorate(now);
+        let delayed = reject.reason.is_delay() && !self.is_quorate(now);
         // A clone that has formed a view of its own must still end.
         let is_clone =
             reject.reason == RejectReason::DuplicateNode && reject.quorate && !self.is_quorate(now);
@@ -208,14 +209,14 @@ impl Engine {
         };
         // The rejection of a node without quorum is not final, except for a duplicate node.
         let duplicate = reject.reason == RejectReason::DuplicateNode;
-        let temporary = reject.reason == RejectReason::RejoinDelayed
-            || !was_removed && self.is_config_exchanged(now, reject);
+        let temporary =
+            reject.reason.is_delay() || !was_removed && self.is_config_exchanged(now, reject);
         if !temporary && (reject.quorate || duplicate) {
             self.end_fatally(Fatal::Rejected(rejection));
             return;
         }
         self.notice(now, from.node, Notice::Rejected(rejection));
-        if reject.reason == RejectReason::RejoinDelayed && reject.ours != 0 {
+        if reject.reason == RejectReason::NoDataPath {
             return; // Messages do not pass between the two: a wait would change nothing.
         }
         let pause = reject.retry_after.min(self.cfg.timing.token * 3);

@@ -218,6 +218,7 @@ prop_compose! {
             RejectReason::RejoinDelayed,
             RejectReason::Disallowed,
             RejectReason::ConfigDiffers,
+            RejectReason::NoDataPath,
         ]),
         ours: u64,
         theirs: u64,
