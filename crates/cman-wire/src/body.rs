@@ -53,7 +53,7 @@ record!(HeartbeatReply {
 });
 record!(RelayRequest { view: ViewId, hub: NodeId });
 record!(RelayOffer { view: ViewId, hub: NodeId });
-choice!(HelloKind { 0 = Candidate, 1 = Coordinator });
+choice!(HelloKind { 0 = Candidate, 1 = Coordinator, 2 = Member });
 record!(Hello {
     kind: HelloKind,
     wire_min: u8,

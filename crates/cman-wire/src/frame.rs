@@ -306,13 +306,16 @@ pub struct Relay {
 /// The role of the sender of a hello.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum HelloKind {
-    /// The sender coordinates no working view.
+    /// The sender looks for a view.
     Candidate,
     /// The sender coordinates a working view.
     Coordinator,
+    /// The sender is in another node's view, or in a ballot. It only shows its configuration and
+    /// its quorum.
+    Member,
 }
 
-/// The announcement of a candidate or coordinator..
+/// The announcement of a node..
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Hello {
     /// The sender's role.
@@ -406,9 +409,7 @@ pub enum RejectReason {
     ConfigNewer,
     /// There is no common wire version.
     WireVersion,
-    /// The node was lost soon after it had joined, and may rejoin later. [`Reject::ours`] is 1 if
-    /// it could not join because messages do not pass. The next wire version should have a
-    /// reason of its own for that.
+    /// The node was lost soon after it had joined, and may rejoin later.
     RejoinDelayed,
     /// The node carries state and was separated from the quorate members. [`Reject::ours`] names
     /// the node that rejects it: a coordinator forwards this to the members of its own view.

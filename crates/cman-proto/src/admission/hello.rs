@@ -39,8 +39,13 @@ impl Engine {
         } else {
             self.admission.merge_protection.dirty
         };
+        let kind = match self.phase {
+            Phase::Candidate(_) => HelloKind::Candidate,
+            _ if coordinating => HelloKind::Coordinator,
+            _ => HelloKind::Member,
+        };
         Hello {
-            kind: if coordinating { HelloKind::Coordinator } else { HelloKind::Candidate },
+            kind,
             wire_min: self.cfg.wire.0,
             wire_max: self.cfg.wire.1,
             cluster_id: self.cfg.cluster_id,
@@ -149,6 +154,9 @@ impl Engine {
 
     pub(crate) fn on_hello(&mut self, now: Instant, from: MemberId, via: Via, hello: Hello) {
         self.observe_epoch(hello.epoch_seen);
+        if hello.kind == HelloKind::Member && !self.conflicts_with(&hello) {
+            return; // It neither looks for a view, nor offers one.
+        }
         self.record_config_conflict(now, from.node, &hello);
         // The hello comes first: it tells whether the configuration is that of a quorum.
         self.answer_conflicting_hello(now, from, &hello);
@@ -202,8 +210,8 @@ impl Engine {
     }
 
     /// If such a node has no multicast, it may send nothing here, and waits for a hello. So a
-    /// deputy or a frozen hub that keeps quorum sends one, but not to nodes that know this side:
-    /// they would take it for a candidate. R-193.
+    /// deputy or a frozen hub that keeps quorum sends one to the nodes that may not know this side.
+    ///
     pub(crate) fn announce_quorum(&mut self, now: Instant) {
         if self.coordinates() || self.is_candidate() || !self.is_quorate(now) {
             return;

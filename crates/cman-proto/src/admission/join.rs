@@ -33,10 +33,12 @@ impl Engine {
             }
             return;
         }
-        match hello.kind {
-            HelloKind::Candidate if forbidden => self.forbid_merge(now, from, hello),
-            HelloKind::Candidate => self.add_join_request(now, from, hello, Joiner::Node),
-            HelloKind::Coordinator => self.on_foreign_coordinator(now, from, hello, forbidden),
+        if hello.kind == HelloKind::Coordinator {
+            self.on_foreign_coordinator(now, from, hello, forbidden);
+        } else if forbidden {
+            self.forbid_merge(now, from, hello);
+        } else {
+            self.add_join_request(now, from, hello, Joiner::Node);
         }
     }
 
@@ -169,8 +171,8 @@ impl Engine {
     }
 
     /// Since a request was made, this view may have gained quorum, or either side state (R-80m).
-    /// A member of another view sends no hellos, so an old one may describe a partition that has
-    /// ended.
+    /// A member of another view does not announce itself, so its last hello may describe a
+    /// partition that has ended.
     fn has_become_forbidden(&self, now: Instant, id: &MemberId) -> bool {
         let has_asked = self.admission.join_requests.contains(id.node);
         let limit = if has_asked { Instant::ZERO } else { now.before(self.hello_window()) };

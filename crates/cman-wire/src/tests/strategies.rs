@@ -173,7 +173,11 @@ prop_compose! {
 
 prop_compose! {
     fn hello()(
-        coordinator: bool,
+        kind in prop::sample::select(vec![
+            HelloKind::Candidate,
+            HelloKind::Coordinator,
+            HelloKind::Member,
+        ]),
         wire: (u8, u8),
         cluster: (u16, u64, u64),
         epoch_seen in epoch(),
@@ -185,7 +189,7 @@ prop_compose! {
     ) -> Frame {
         let [quorate, dirty, had_quorum, agreed] = flags;
         Frame::Hello(Hello {
-            kind: if coordinator { HelloKind::Coordinator } else { HelloKind::Candidate },
+            kind,
             wire_min: wire.0,
             wire_max: wire.1,
             cluster_id: cluster.0,

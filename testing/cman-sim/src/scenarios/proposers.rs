@@ -10,7 +10,7 @@ use super::{
         coordinator, deputy, expect, few_views, heal, kept_quorum, leave, lose_frames, member,
         others, propose, settle, status, token, until, wait_together,
     },
-    message_helpers::{send, wait_for_moment},
+    message_helpers::{send, wait_for_moment, wait_stage},
 };
 use crate::{
     clock::nanos,
@@ -21,7 +21,7 @@ use crate::{
     world::{World, message_load::MessageLoad},
 };
 
-const CASES: [(&str, &str, usize, PlainPlay); 11] = [
+const CASES: [(&str, &str, usize, PlainPlay); 12] = [
     //
     (
         "proposer-outvoted-for-good",
@@ -92,6 +92,13 @@ const CASES: [(&str, &str, usize, PlainPlay); 11] = [
         7,
         only_first_hello,
     ),
+    //
+    (
+        "hellos-of-a-frozen-hub",
+        "hellos of a proposer for absent nodes reach its members: they stay in its ballot",
+        7,
+        hellos_of_a_frozen_hub,
+    ),
     // CF-02.
     (
         "changes-at-once",
@@ -103,6 +110,35 @@ const CASES: [(&str, &str, usize, PlainPlay); 11] = [
 
 pub(super) fn all() -> Vec<Scenario> {
     CASES.into_iter().map(Scenario::plain).collect()
+}
+
+fn hellos_of_a_frozen_hub(world: &mut World) -> Check {
+    settle(world)?;
+    let members = others(world, &[coordinator(world)]);
+    let (absent, joining) = (&members[..2], members[2]);
+    absent.iter().for_each(|&host| world.crash(host));
+    let running = others(world, absent);
+    let staying = others(world, &members[..3]);
+    let span = token(world) * 4;
+    // Only some datagrams are kept for replaying, so it takes several ballots to catch a hello.
+    for _ in 0..8 {
+        world.crash(joining);
+        wait_together(world, span, &staying)?;
+        world.run_for(REJOIN_DELAY_MAX * 2)?;
+        world.installed.clear();
+        lose_frames(world, "RecoveryStatus", None);
+        world.start(joining);
+        wait_stage(world, span, &staying, ProposalStage::Recover)?;
+        for _ in 0..8 {
+            world.run_for(token(world) / 10)?;
+            world.replay(1000);
+        }
+        world.script = None;
+        wait_together(world, span, &running)?;
+        kept_quorum(world, &staying)?;
+        few_views(world, 1)?;
+    }
+    heal(world)
 }
 
 fn cut_off_while_proposing(world: &mut World) -> Check {
