@@ -289,7 +289,7 @@ fn run_phases(world: &mut World, prng: &mut Prng, order: &RunOptions) -> Check {
     }
     if let Some(schedule) = order.schedule {
         (schedule.run)(world, prng)?;
-        heal(world, prng);
+        heal(world, prng)?;
         return remain_whole(world, liveness_bound(token));
     }
     if only.is_none() && prng.below(4) != 0 {
@@ -297,7 +297,7 @@ fn run_phases(world: &mut World, prng: &mut Prng, order: &RunOptions) -> Check {
     }
     let mut dirty_clients = DirtyClients::draw(order.seed);
     inject_faults(world, prng, &mut dirty_clients, only)?;
-    heal(world, prng);
+    heal(world, prng)?;
     dirty_clients.resolve(world, liveness_bound(token))?;
     remain_whole(world, liveness_bound(token))?;
     world.coverage.count_one(CoveragePoint::LiveAfterHeal);
@@ -419,7 +419,7 @@ fn inject_faults(
 }
 
 /// All faults end. Crashed nodes are started; nodes that left stay away or come back.
-fn heal(world: &mut World, prng: &mut Prng) {
+fn heal(world: &mut World, prng: &mut Prng) -> Check {
     world.heal();
     for host in 0..world.hosts.len() {
         let stays_away = world.hosts[host].ended == Some(StopReason::Left) && prng.below(2) == 0;
@@ -433,9 +433,10 @@ fn heal(world: &mut World, prng: &mut Prng) {
         // All nodes are about to end: one comes back afterwards. A node ends two tokens at most
         // after it has learned that it must.
         world.start(0);
-        let after = world.cluster().token * 3;
-        world.later(after, Action::Start(0));
+        world.run_for(world.cluster().token * 3)?;
+        world.start(0);
     }
+    Ok(())
 }
 
 /// Whether all running nodes are in one view without absent members, and have quorum if votes
