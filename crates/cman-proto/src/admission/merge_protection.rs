@@ -5,7 +5,7 @@
 //! of one of its members carry state, such as locks or a mounted file system. That state is
 //! worthless once other nodes continued without these clients.
 
-use cman_types::{Instant, MemberId, NodeId, NodeSet};
+use cman_types::{Instant, MemberId, NodeId, NodeSet, View};
 use cman_wire::{
     Frame,
     frame::{Hello, HelloKind, Reject, RejectReason},
@@ -110,8 +110,8 @@ impl Engine {
             let stays = preference(&me, &self.make_hello(now)) > preference(&from, hello);
             let pause = self.cfg.timing.heartbeat_interval * 2;
             if stays && self.admission.replies.allows(now, from.node, pause) {
-                let by = (u64::from(me.node.get()), 0);
-                self.reject(now, from, RejectReason::Disallowed, by, None, Duration::ZERO);
+                let values = (u64::from(me.node.get()), hello.view.map_or(0, |id| id.epoch.0));
+                self.reject(now, from, RejectReason::Disallowed, values, None, Duration::ZERO);
             }
         } else if !hello.quorate
             && self.admission.merge_protection.warned.insert(from.node, from) != Some(from)
@@ -124,7 +124,9 @@ impl Engine {
     /// coordinator, which forwards the rejection. A dirty node ends; a clean one looks for another
     /// view.
     pub(super) fn on_disallowed(&mut self, now: Instant, from: MemberId, reject: &Reject) {
-        let Some(view) = &self.view else { return };
+        // A late rejection is about a partition that has ended.
+        let is_meant = |view: &&View| view.id.epoch.0 == reject.theirs;
+        let Some(view) = self.view.as_ref().filter(is_meant) else { return };
         let working = self.is_working();
         if !reject.quorate || !(working || self.is_candidate()) {
             return;
@@ -132,9 +134,7 @@ impl Engine {
         let by = u32::try_from(reject.ours).ok().and_then(NodeId::new).unwrap_or(from.node);
         let obeys = if by == from.node {
             let keeps_quorum = self.is_quorate(now) && !self.is_outranked_by(&from);
-            // The rejection may be from before the sender admitted this node.
-            let is_own_member = working && view.contains(&from);
-            !keeps_quorum && !is_own_member && self.is_partition_dirty()
+            !keeps_quorum && self.is_partition_dirty()
         } else {
             // Any other node that forwards one is a coordinator that this node has left.
             working && view.id.coordinator == from

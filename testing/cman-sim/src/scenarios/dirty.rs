@@ -7,21 +7,22 @@ use core::time::Duration;
 use super::{
     Scenario,
     helpers::{
-        all_claim, coordinator, expect, lose_frames, member, nothing_changed, others, settle,
-        split, status, together, token, until, wait_together, wait_whole,
+        all_claim, coordinator, expect, hold_frames, is_holding, leave, lose_frames, member,
+        nothing_changed, others, settle, split, status, together, token, until, wait_together,
+        wait_whole,
     },
 };
 use crate::{
     cluster::Cluster,
     triggers::{TriggerPoint, TriggeredFault},
     violation::{Check, Violation},
-    world::{World, script::Loss},
+    world::World,
 };
 
 type Play = fn(&mut World) -> Check;
 
 pub(super) fn all() -> Vec<Scenario> {
-    let cases: [(&str, &'static str, usize, Play); 11] = [
+    let cases: [(&str, &'static str, usize, Play); 12] = [
         (
             "dirty-merge-quorate",
             "a partition with state and quorum meets one with state: only that one stops",
@@ -63,7 +64,13 @@ pub(super) fn all() -> Vec<Scenario> {
             "dirty-late-rejection",
             "a rejection arrives when its clean target has joined, and has state: it continues",
             5,
-            late_rejection,
+            |world| late_rejection(world, false),
+        ),
+        (
+            "dirty-late-rejection-by-leaver",
+            "a rejection arrives when its sender has left, and its target coordinates: all go on",
+            5,
+            |world| late_rejection(world, true),
         ),
         (
             "dirty-clean-halves",
@@ -253,21 +260,23 @@ fn clean_mix(world: &mut World) -> Check {
     Ok(())
 }
 
-fn late_rejection(world: &mut World) -> Check {
+fn late_rejection(world: &mut World, sender_leaves: bool) -> Check {
     let clean = coordinator(world);
     let dirty = others(world, &[clean])[0];
     let rest = others(world, &[clean, dirty]);
     mark(world, &[dirty, rest[0]])?;
     let paths = part(world, &[clean, dirty])?;
-    let hold = Loss { from: None, to: Some(clean), kind: Some("Reject".to_owned()), held: true };
-    world.script.get_or_insert_default().losses.push(hold);
+    hold_frames(world, "Reject", clean);
     world.mend(&paths);
-    until(world, token(world) * 3, "a rejection is on its way", |world| {
-        world.script.as_ref().is_some_and(|script| !script.held.is_empty())
-    })?;
+    until(world, token(world) * 3, "a rejection is on its way", is_holding)?;
     world.script.get_or_insert_default().losses.clear();
     wait_disallowed(world, dirty)?;
     wait_together(world, token(world) * 40, &others(world, &[dirty]))?;
+    if sender_leaves {
+        let sender = coordinator(world);
+        leave(world, sender)?;
+        wait_together(world, token(world), &others(world, &[dirty, sender]))?;
+    }
     mark(world, &[clean])?;
     world.installed.clear();
     world.lost_quorum.clear();

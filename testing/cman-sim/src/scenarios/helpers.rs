@@ -71,6 +71,17 @@ pub(crate) fn lose_frames(world: &mut World, kind: &str, path: Option<(usize, us
     world.script.get_or_insert_default().losses.push(loss);
 }
 
+/// Frames of this kind for a host are held back until [`World::release`].
+pub(crate) fn hold_frames(world: &mut World, kind: &str, to: usize) {
+    let hold = Loss { from: None, to: Some(to), kind: Some(kind.to_owned()), held: true };
+    world.script.get_or_insert_default().losses.push(hold);
+}
+
+/// Whether a frame is held back.
+pub(crate) fn is_holding(world: &World) -> bool {
+    world.script.as_ref().is_some_and(|script| !script.held.is_empty())
+}
+
 /// The status of the node of this host, if it runs.
 pub(crate) fn status(world: &World, host: usize) -> Option<Status> {
     let host = &world.hosts[host];
