@@ -155,7 +155,10 @@ impl Engine {
     }
 
     pub(crate) fn on_reject(&mut self, now: Instant, from: MemberId, reject: &Reject) {
-        if reject.target != self.me() {
+        // This node may have taken over that version since it sent its hello.
+        let is_settled = reject.ours == self.cfg.id.version
+            && matches!(reject.reason, RejectReason::ConfigOlder | RejectReason::ConfigNewer);
+        if reject.target != self.me() || is_settled {
             return;
         }
         let of_config = matches!(
@@ -260,5 +263,38 @@ impl Engine {
         self.votes.lease.drop_lease();
         self.phase = Phase::Ended;
         self.emit(Event::Fatal(fatal));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::test_engine::{TOKEN, started};
+
+    /// Whether a node with version 1 helps to form no quorum after this rejection.
+    fn is_held_back(reason: RejectReason, ours: u64, theirs: u64) -> bool {
+        let now = Instant::ZERO + TOKEN;
+        let (mut engine, other) = (started(now, 1, 3), started(now, 2, 3));
+        let (target, retry_after) = (engine.me(), TOKEN);
+        let reject = Reject {
+            target,
+            reason,
+            ours,
+            theirs,
+            other_address: None,
+            retry_after,
+            quorate: true,
+        };
+        engine.on_reject(now, other.me(), &reject);
+        engine.leaves_quorum_to_others(now)
+    }
+
+    ///
+    #[test]
+    fn a_late_rejection_for_the_version_in_force_is_ignored() {
+        assert!(is_held_back(RejectReason::ConfigOlder, 2, 1));
+        assert!(is_held_back(RejectReason::ConfigDiffers, 1, 1));
+        assert!(!is_held_back(RejectReason::ConfigOlder, 1, 0));
+        assert!(!is_held_back(RejectReason::ConfigNewer, 1, 2));
     }
 }
