@@ -201,11 +201,15 @@ impl HubMember {
         if !matches!(via, Via::Relay(_)) {
             self.last_direct = self.last_direct.max(evidence);
         }
-        self.newest_reply = self.newest_reply.max(Some((reply.heartbeat, reply.repeat)));
+        // The newest grant counts, so an overtaken reply must not lift its conditions.
+        let id = Some((reply.heartbeat, reply.repeat));
+        if id >= self.newest_reply {
+            self.newest_reply = id;
+            self.excludes.clone_from(&reply.excludes);
+        }
         self.stall = reply.stall;
         self.dirty |= reply.dirty;
         self.votes_stored |= reply.votes_stored;
-        self.excludes.clone_from(&reply.excludes);
         self.unordered_since = reply.unordered.then(|| self.unordered_since.unwrap_or(now));
         let any_received = reply.multicast_received || reply.unicast_received;
         self.multicast = any_received.then_some(reply.multicast_received);
@@ -218,5 +222,39 @@ impl HubMember {
         let is_new = lost && !self.multicast_lost;
         self.multicast_lost = lost;
         is_new
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::test_engine::{TOKEN, started};
+    use cman_types::{Epoch, NodeSet, ViewId};
+
+    ///
+    #[test]
+    fn an_overtaken_reply_does_not_end_an_exclusion() {
+        let now = Instant::ZERO + TOKEN;
+        let other = started(now, 2, 3).me();
+        let reply = |heartbeat, excludes: &NodeSet| HeartbeatReply {
+            view: ViewId { epoch: Epoch(1), coordinator: other },
+            heartbeat,
+            repeat: 0,
+            grant: true,
+            urgent: false,
+            multicast_received: true,
+            unicast_received: false,
+            stall: Duration::ZERO,
+            dirty: false,
+            unordered: false,
+            votes_stored: true,
+            excludes: excludes.clone(),
+        };
+        let (none, one) = (NodeSet::new(), NodeSet::from_iter([other.node]));
+        let mut member = HubMember::new(now);
+        for (heartbeat, sent, expected) in [(2, &one, &one), (1, &none, &one), (3, &none, &none)] {
+            member.record_reply(now, now, Via::Unicast, &reply(heartbeat, sent), TOKEN);
+            assert_eq!(&member.excludes, expected, "after the reply to heartbeat {heartbeat}");
+        }
     }
 }

@@ -119,7 +119,7 @@ impl HubMember {
         }
     }
 
-    const fn new(now: Instant) -> Self {
+    pub(crate) const fn new(now: Instant) -> Self {
         Self {
             last_received: now,
             last_direct: now,
