@@ -164,7 +164,7 @@ impl Engine {
             Frame::Install(install) => self.on_install(now, from, &install),
             Frame::ViewSuperseded(newer) => self.on_view_superseded(now, from, &newer),
             Frame::Leave(leave) => self.on_leave(now, from, &leave),
-            Frame::Stopped(stopped) => self.on_lease_released(now, from, stopped.ballot),
+            Frame::Stopped(stopped) => self.on_lease_released(now, from, &stopped),
             Frame::Configuration(config) => self.on_configuration(now, from, config),
             Frame::ConfigurationReply(reply) => self.on_configuration_reply(now, from, reply),
             Frame::ChangeVotes(request) => self.on_change_votes(now, from, &request),

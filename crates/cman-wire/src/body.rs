@@ -169,7 +169,7 @@ record!(Install { ballot: ViewId });
 record!(ViewSuperseded { view: ViewId, members: NodeSet });
 record!(Kill { by: NodeId, because: String });
 record!(Leave { view: ViewId, member: MemberId, remove: bool, kill: Option<Kill> });
-record!(Stopped { ballot: ViewId });
+record!(Stopped { ballot: ViewId, view_epoch: Epoch });
 record!(ChangeVotes { view: ViewId, change: VoteChange });
 record!(ConfigFile { id: ConfigId, content: Bytes });
 record!(Configuration { file: ConfigFile, agreed: bool, attempt: u64, vote_state: VoteState });

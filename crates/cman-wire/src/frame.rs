@@ -708,6 +708,8 @@ pub struct Kill {
 pub struct Stopped {
     /// The ballot that waits for the lease.
     pub ballot: ViewId,
+    /// The epoch of the sender's view. It may still get a lease in a later one.
+    pub view_epoch: Epoch,
 }
 
 /// A request to change votes. R-155.

@@ -451,7 +451,8 @@ impl Engine {
             self.votes.lease.drop_lease();
             self.detection.heartbeats = None;
             self.votes.device.forget_ring_vote();
-            self.send(from, Frame::Stopped(Stopped { ballot: newer.view }));
+            let stopped = Stopped { ballot: newer.view, view_epoch: self.view_epoch() };
+            self.send(from, Frame::Stopped(stopped));
         }
         // A retry of its own ballot would cost the other proposer its lease, too.
         let proposes = matches!(&self.phase, Phase::Frozen(frozen) if frozen.proposing());

@@ -8,7 +8,7 @@
 use cman_types::{Instant, MemberId, NodeId, NodeSet, ViewId};
 use cman_wire::{
     Frame,
-    frame::{FlushReply, Propose, ViewSuperseded},
+    frame::{FlushReply, Propose, Stopped, ViewSuperseded},
 };
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -155,9 +155,11 @@ impl Engine {
         proposer.flushes.iter().filter_map(end).max().filter(|&end| end > now)
     }
 
-    /// An excluded member confirmed that it gave up its lease.
-    pub(crate) fn on_lease_released(&mut self, now: Instant, from: MemberId, ballot: ViewId) {
-        if let Some((_, _, proposer)) = self.proposing(ballot)
+    /// An excluded member confirmed that it gave up its lease. One that is behind may still install
+    /// this node's view, and get another lease there.
+    pub(crate) fn on_lease_released(&mut self, now: Instant, from: MemberId, stopped: &Stopped) {
+        if stopped.view_epoch >= self.view_epoch()
+            && let Some((_, _, proposer)) = self.proposing(stopped.ballot)
             && proposer.plan.is_none()
             && proposer.excluded_leases.until.is_some()
         {

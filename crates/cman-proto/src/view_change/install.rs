@@ -55,6 +55,11 @@ impl Engine {
         self.admission.enter_view(now, &event, old.is_none(), &lost, self.cfg.timing.token);
         let was_coordinator = old.map(|view| view.id.coordinator);
         self.start_heartbeats(now, &view, was_coordinator.filter(|id| lost.contains(id)));
+        // A relay may still deliver a hello of a replaced incarnation. With the address that this
+        // one had, the hello would show that the member has ended.
+        let is_replaced =
+            |id: &MemberId| view.member_of_node(id.node).is_some_and(|it| it.id != *id);
+        self.addresses.retain(|id, _| !is_replaced(id));
         self.view = Some(view);
         self.phase = Phase::InView;
         self.repeat_requests(now);

@@ -236,7 +236,7 @@ pub(super) fn all() -> Vec<Frame> {
             remove: true,
             kill: Some(Kill { by: node(2), because: "disk".into() }),
         }),
-        Frame::Stopped(Stopped { ballot }),
+        Frame::Stopped(Stopped { ballot, view_epoch: Epoch(17) }),
         Frame::ConfigurationReply(ConfigurationReply {
             id: ConfigId { version: 7, hash: 78 },
             attempt: 2,

@@ -402,7 +402,8 @@ fn small() -> impl Strategy<Value = Frame> {
                 Frame::Leave(Leave { view, member, remove, kill })
             }
         ),
-        view_id().prop_map(|ballot| Frame::Stopped(Stopped { ballot })),
+        (view_id(), epoch())
+            .prop_map(|(ballot, view_epoch)| Frame::Stopped(Stopped { ballot, view_epoch })),
         (view_id(), vote_change())
             .prop_map(|(view, change)| Frame::ChangeVotes(ChangeVotes { view, change })),
         (config_id(), any::<bool>(), any::<u64>(), vec(any::<u8>(), 0..50)).prop_map(

@@ -21,6 +21,7 @@ mod missed_switches;
 mod multicast;
 mod mutant_cases;
 mod no_data;
+mod overtaken;
 mod paths;
 mod ports;
 pub(crate) mod proposers;
@@ -129,6 +130,7 @@ pub fn all() -> Vec<Scenario> {
         bad_member::all(),
         copied_files::all(),
         proposers::all(),
+        overtaken::all(),
         failing_hubs::all(),
         any_instant::all(),
         large::all(),

@@ -50,6 +50,7 @@ groups! {
         | "added-" | "changed-" | "cut-off-" | "removal-" | "changes-" | "growing-" | "first-"
         | "undecided-" | "nearly-" | "messages-" | "old-files-" | "complete-" | "removed-";
     proposers: "proposer-";
+    late_frames: "overtaken-" | "hellos-";
     switches: "missed-";
     view_ends: "resend-" | "two-orders" | "beyond-" | "early-" | "skip-";
     loads: "join-storm" | "laggard" | "full-" | "partial-" | "newcomer-";
