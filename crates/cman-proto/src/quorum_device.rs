@@ -10,7 +10,7 @@ use crate::{
     engine::Engine,
     event::Event,
     state::{
-        ballots::{Frozen, Role},
+        ballots::{Frozen, ProposalDraft, Role},
         device_vote::DeviceScope,
         phase::Phase,
     },
@@ -152,12 +152,13 @@ impl Engine {
         if !self.excluded_holders().is_empty() {
             return false;
         }
-        let Phase::Frozen(Frozen { propose, role: Role::Proposer(proposer), .. }) = &mut self.phase
-        else {
+        let Phase::Frozen(Frozen { role: Role::Proposer(proposer), .. }) = &self.phase else {
             return false;
         };
-        propose.stopped.extend(&proposer.excluded_leases.released);
-        self.propose_again(now, &BTreeSet::new(), MembershipReason::Parted);
+        let released = proposer.excluded_leases.released.clone();
+        if let Some(draft) = self.draft_again(now, &BTreeSet::new(), MembershipReason::Parted) {
+            self.start_ballot(now, ProposalDraft { released, ..draft });
+        }
         true
     }
 

@@ -50,7 +50,7 @@ impl Engine {
         let eligible = self.votes.count.eligible;
         self.votes.agreement.had_quorum |= eligible;
         self.votes.lease.enter_view(now, eligible, all_here);
-        self.votes.grants.enter_view(now);
+        self.votes.grants.forget_grants(now);
     }
 
     /// Stores a vote state if it is newer than the present one. A removed node keeps the last one

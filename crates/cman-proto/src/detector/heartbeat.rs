@@ -106,8 +106,9 @@ impl Engine {
 
 impl Hub {
     /// The echo for one member in the heartbeat of this number.
-    fn echo(&self, id: &MemberId, number: u64) -> Echo {
-        echo(number, self.members.get(id).and_then(|member| member.newest_reply))
+    pub(super) fn echo(&self, id: &MemberId, number: u64) -> Echo {
+        let member = self.members.get(id).filter(|member| member.is_echoed);
+        echo(number, member.and_then(|member| member.newest_reply))
     }
 }
 

@@ -119,6 +119,7 @@ impl Engine {
         if answer {
             member.urgent_answered_at = now;
         }
+        hub.withhold_echoes(&reply.excludes);
         if lost_multicast {
             self.notice(now, from.node, Notice::MulticastLost(from.node));
         }
@@ -154,6 +155,8 @@ impl Engine {
         let coordinator = view.id.coordinator;
         let mut hub = Hub::new(now, me, &view, true);
         hub.members.remove(&coordinator);
+        // If it has acted before, it knows no longer whom those grants exclude.
+        self.votes.grants.forget_grants(now);
         self.notice(now, coordinator.node, Notice::ActingAsHub(coordinator.node));
         if let Some(heartbeats) = self.heartbeats_mut() {
             heartbeats.hub = Some(hub);
@@ -207,6 +210,7 @@ impl HubMember {
             self.newest_reply = id;
             self.excludes.clone_from(&reply.excludes);
         }
+        self.is_echoed = true;
         self.stall = reply.stall;
         self.dirty |= reply.dirty;
         self.votes_stored |= reply.votes_stored;
@@ -228,33 +232,59 @@ impl HubMember {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::test_engine::{TOKEN, started};
-    use cman_types::{Epoch, NodeSet, ViewId};
+    use crate::test_engine::{TOKEN, grant, in_view, member};
+
+    fn now() -> Instant {
+        Instant::ZERO + TOKEN
+    }
+
+    fn reply(hub: &mut Engine, from: u32, heartbeat: u64, excludes: &[u32]) {
+        hub.on_heartbeat_reply(now(), member(from).id, Via::Unicast, &grant(heartbeat, excludes));
+    }
+
+    /// Whether the next heartbeat gives node 3 a lease.
+    fn renews_third(hub: &Engine) -> bool {
+        let echo = hub.hub().unwrap().echo(&member(3).id, hub.votes.grants.newest_heartbeat());
+        echo.age != cman_wire::frame::Echo::NONE && hub.votes.grants.lease_end() > now()
+    }
+
+    ///
+    #[test]
+    fn a_grant_renews_no_member_that_it_excludes() {
+        let mut hub = in_view(now(), 1, 5, 5);
+        hub.send_heartbeat(now());
+        reply(&mut hub, 3, 1, &[]);
+        reply(&mut hub, 2, 1, &[3]);
+        assert!(hub.is_quorate(now()));
+        assert!(!renews_third(&hub), "its reply came before that grant");
+        reply(&mut hub, 2, 2, &[]);
+        reply(&mut hub, 3, 2, &[]);
+        assert!(renews_third(&hub), "the ballot was given up");
+    }
 
     ///
     #[test]
     fn an_overtaken_reply_does_not_end_an_exclusion() {
-        let now = Instant::ZERO + TOKEN;
-        let other = started(now, 2, 3).me();
-        let reply = |heartbeat, excludes: &NodeSet| HeartbeatReply {
-            view: ViewId { epoch: Epoch(1), coordinator: other },
-            heartbeat,
-            repeat: 0,
-            grant: true,
-            urgent: false,
-            multicast_received: true,
-            unicast_received: false,
-            stall: Duration::ZERO,
-            dirty: false,
-            unordered: false,
-            votes_stored: true,
-            excludes: excludes.clone(),
-        };
-        let (none, one) = (NodeSet::new(), NodeSet::from_iter([other.node]));
-        let mut member = HubMember::new(now);
-        for (heartbeat, sent, expected) in [(2, &one, &one), (1, &none, &one), (3, &none, &none)] {
-            member.record_reply(now, now, Via::Unicast, &reply(heartbeat, sent), TOKEN);
-            assert_eq!(&member.excludes, expected, "after the reply to heartbeat {heartbeat}");
-        }
+        let mut hub = in_view(now(), 1, 3, 3);
+        hub.send_heartbeat(now());
+        hub.send_heartbeat(now());
+        reply(&mut hub, 2, 2, &[3]);
+        reply(&mut hub, 2, 1, &[]);
+        reply(&mut hub, 3, 2, &[]);
+        assert!(hub.is_quorate(now()) && !renews_third(&hub));
+    }
+
+    ///
+    #[test]
+    fn a_deputy_that_acts_again_uses_no_earlier_grants() {
+        let mut hub = in_view(now(), 2, 5, 5);
+        hub.votes.lease.extend_to(now() + TOKEN / 10);
+        hub.start_acting(now());
+        reply(&mut hub, 4, 1, &[3]);
+        reply(&mut hub, 5, 1, &[3]);
+        assert!(hub.votes.grants.lease_end() > now());
+        hub.start_acting(now());
+        reply(&mut hub, 3, 1, &[]);
+        assert!(!renews_third(&hub));
     }
 }

@@ -111,6 +111,8 @@ pub(crate) struct ProposalDraft {
     pub departing: NodeSet,
     pub removing: NodeSet,
     pub stopped: Vec<MemberId>,
+    /// Running members that gave up their leases. This ballot alone names them as stopped.
+    pub released: BTreeSet<MemberId>,
     pub vote_change: Option<VoteChange>,
     pub configuration: Option<ConfigId>,
     pub changes: MembershipChanges,

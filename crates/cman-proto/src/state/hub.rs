@@ -60,6 +60,8 @@ pub(crate) struct HubMember {
     pub evidence: Option<Instant>,
     /// Its newest reply; `None` if none came in this view.
     pub newest_reply: Option<ReplyId>,
+    /// Whether heartbeats echo that reply: no member has excluded this one since.
+    pub is_echoed: bool,
     /// Whether this hub's multicast reaches it; `None` before it has received any heartbeat.
     pub multicast: Option<bool>,
     /// Since when it reports that only unicast arrives.
@@ -100,6 +102,14 @@ impl Hub {
         }
     }
 
+    /// An echo would give these members a lease that rests on a grant which excludes them.
+    pub(crate) fn withhold_echoes(&mut self, excluded: &NodeSet) {
+        if !excluded.is_empty() {
+            let members = self.members.iter_mut().filter(|(id, _)| excluded.contains(id.node));
+            members.for_each(|(_, member)| member.is_echoed = false);
+        }
+    }
+
     /// Members of which nothing was received since `limit`.
     pub(crate) fn silent_since(
         &self,
@@ -119,12 +129,13 @@ impl HubMember {
         }
     }
 
-    pub(crate) const fn new(now: Instant) -> Self {
+    const fn new(now: Instant) -> Self {
         Self {
             last_received: now,
             last_direct: now,
             evidence: None,
             newest_reply: None,
+            is_echoed: false,
             multicast: None,
             multicast_lost_since: None,
             multicast_lost: false,

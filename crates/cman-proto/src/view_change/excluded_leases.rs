@@ -106,10 +106,12 @@ impl Engine {
         let mut pending = self.ballots.pending.iter();
         let pending = pending.find(|pending| pending.propose.ballot == ballot);
         let (Some(pending), Some(view)) = (pending, &self.view) else { return true };
-        // The members of other views are not known here.
-        let is_other = |origin: &ViewId| *origin != view.id;
-        let mut origins = pending.plan.lineages.iter().filter_map(|lineage| lineage.origin);
-        self.leaves_out_members(&pending.propose) || origins.any(|origin| is_other(&origin))
+        // The members of other views are not known here, and a split plan does not show them.
+        let lineages = pending.plan.lineages.iter();
+        let known = lineages.filter(|lineage| lineage.origin.is_none_or(|id| id == view.id));
+        let known: NodeSet = known.flat_map(|lineage| lineage.members.iter()).collect();
+        self.leaves_out_members(&pending.propose)
+            || pending.propose.members.iter().any(|member| !known.contains(member.id.node))
     }
 
     /// Whether the members of this ballot answered less than a lease ago. Before they complete a
@@ -184,4 +186,56 @@ fn longest_lease(
     let given = reply.given_leases.iter().filter(|(node, _)| !released(*node));
     let promised = reply.promises.iter().filter(|(hub, _)| !comes_along(*hub));
     given.chain(promised).map(|&(_, left)| left).max().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        state::ballots::{PendingView, ProposalDraft},
+        test_engine::{TOKEN, in_view, member, proposal},
+    };
+    use cman_wire::frame::{MembershipReason, Plan, ViewEnd};
+    use std::collections::BTreeSet;
+
+    ///
+    #[test]
+    fn members_that_a_split_plan_does_not_show_may_come_from_another_view() {
+        let lineage = |origin, numbers: &[u32]| ViewEnd {
+            origin,
+            members: numbers.iter().map(|&number| member(number).id.node).collect(),
+            stable: 0,
+            sequence: Vec::new(),
+        };
+        for (shows_newcomer, waits) in [(true, false), (false, true)] {
+            let mut engine = in_view(Instant::ZERO + TOKEN, 2, 2, 4);
+            let mut lineages = vec![lineage(engine.view.as_ref().map(|view| view.id), &[1, 2])];
+            lineages.extend(shows_newcomer.then(|| lineage(None, &[3])));
+            let (propose, plan) = (proposal(&engine, 2, 3), Plan { lineages, ..Plan::default() });
+            let ballot = propose.ballot;
+            engine.ballots.pending.push(PendingView { propose, plan });
+            assert_eq!(engine.excludes_members(ballot), waits);
+        }
+    }
+
+    ///
+    #[test]
+    fn a_retry_asks_released_members_again() {
+        let now = Instant::ZERO + TOKEN;
+        let mut engine = in_view(now, 1, 4, 4);
+        let stopped = |engine: &Engine| match &engine.phase {
+            Phase::Frozen(frozen) => frozen.propose.stopped.clone(),
+            _ => panic!("the node proposes"),
+        };
+        let draft = ProposalDraft {
+            members: vec![member(1), member(2)],
+            stopped: vec![member(3).id],
+            released: BTreeSet::from([member(4).id]),
+            ..ProposalDraft::default()
+        };
+        engine.start_ballot(now, draft);
+        assert_eq!(stopped(&engine), [member(3).id, member(4).id]);
+        engine.propose_again(now, &BTreeSet::new(), MembershipReason::Unresponsive);
+        assert_eq!(stopped(&engine), [member(3).id]);
+    }
 }

@@ -15,7 +15,7 @@ use crate::{
 impl Engine {
     /// Installs the view of a ballot that every member confirmed. `flush` and `recover`: how long
     /// the two phases of the view change took here.
-    pub(super) fn install(
+    pub(crate) fn install(
         &mut self,
         now: Instant,
         propose: &Propose,
@@ -170,29 +170,18 @@ fn describe(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::test_engine::{TOKEN, started};
-    use cman_types::{ConfigId, Epoch, ViewId};
+    use crate::test_engine::{TOKEN, proposal, started};
+    use cman_types::ConfigId;
 
     /// Installs a view of both nodes of a cluster, whose ballot has the configuration `version`
     /// and switches to `next`. The installing node has version 1, and has stored no other one.
     /// Returns whether the view can have quorum there, and whether it counts as one that had it.
     fn install(version: u64, next: Option<u64>) -> (bool, bool) {
         let now = Instant::ZERO + TOKEN;
-        let (mut engine, other) = (started(now, 1, 2), started(now, 2, 2));
+        let mut engine = started(now, 1, 2);
         let config = |version| ConfigId { version, ..engine.cfg.id };
-        let propose = Propose {
-            ballot: ViewId { epoch: Epoch(1), coordinator: other.me() },
-            wire_version: 1,
-            config: config(version),
-            quorate: false,
-            members: vec![engine.cfg.me, other.cfg.me],
-            departing: NodeSet::default(),
-            removing: NodeSet::default(),
-            stopped: Vec::new(),
-            vote_change: None,
-            configuration: next.map(config),
-            changes: Vec::new(),
-        };
+        let (config, configuration) = (config(version), next.map(config));
+        let propose = Propose { config, configuration, ..proposal(&engine, 1, 2) };
         engine.install(now, &propose, &Plan::default(), Duration::ZERO, Duration::ZERO);
         // The votes of a quorum device may cause this at any time.
         engine.count_votes(now);

@@ -187,11 +187,7 @@ impl Engine {
         self.admission.merge_protection.end_ballot();
         self.freeze_stream();
         self.observe_epoch(propose.ballot.epoch);
-        for member in &propose.members {
-            if member.address.port() != 0 {
-                self.addresses.entry(member.id).or_insert(member.address);
-            }
-        }
+        self.learn_addresses(&propose);
         self.emit(Event::VerifiedMembers(propose.members.clone()));
         let answer = Box::new(self.make_flush_reply(now, &propose));
         self.drop_lease_if_departing(&propose);
@@ -210,6 +206,12 @@ impl Engine {
             },
         });
         self.send(from, Frame::FlushReply(answer));
+    }
+
+    fn learn_addresses(&mut self, propose: &Propose) {
+        for member in propose.members.iter().filter(|member| member.address.port() != 0) {
+            self.addresses.entry(member.id).or_insert(member.address);
+        }
     }
 
     /// A plan exists only when nobody outside of the new view holds a lease. So a leaving
@@ -313,6 +315,10 @@ impl Engine {
         }
         let frozen = std::mem::replace(&mut self.phase, Phase::Ended);
         self.install(now, &propose, &plan, Duration::ZERO, Duration::ZERO);
+        if let Phase::Frozen(frozen) = &frozen {
+            // It may name later incarnations, which the install has taken for replaced.
+            self.learn_addresses(&frozen.propose);
+        }
         self.phase = frozen;
         self.freeze_stream();
         if self.has_other_config(&propose) {

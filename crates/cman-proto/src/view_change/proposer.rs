@@ -50,6 +50,7 @@ impl Engine {
         sort_and_dedup(&mut draft.members);
         let view = self.view.as_ref();
         self.detection.ended.retain(|id| view.is_some_and(|view| view.contains(id)));
+        draft.stopped.extend(&draft.released);
         let known = |id: &&MemberId| !draft.stopped.contains(id);
         let ended: Vec<MemberId> = self.detection.ended.iter().filter(known).copied().collect();
         draft.stopped.extend(ended);
@@ -92,6 +93,7 @@ impl Engine {
             leave_out_at: None,
             excluded_leases: ExcludedLeases {
                 replied_at: BTreeMap::from([(me.id, now)]),
+                released: draft.released,
                 ..ExcludedLeases::default()
             },
         };

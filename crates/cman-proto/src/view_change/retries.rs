@@ -203,8 +203,25 @@ impl Engine {
         excluded: &BTreeSet<MemberId>,
         reason: MembershipReason,
     ) {
-        let Phase::Frozen(frozen) = &self.phase else { return };
-        let propose = frozen.propose.clone();
+        if let Some(draft) = self.draft_again(now, excluded, reason) {
+            self.start_ballot(now, draft);
+        }
+    }
+
+    /// What follows this node's ballot if these members are left out.
+    pub(crate) fn draft_again(
+        &mut self,
+        now: Instant,
+        excluded: &BTreeSet<MemberId>,
+        reason: MembershipReason,
+    ) -> Option<ProposalDraft> {
+        let Phase::Frozen(Frozen { propose, role: Role::Proposer(proposer), .. }) = &self.phase
+        else {
+            return None;
+        };
+        let mut propose = propose.clone();
+        // These may have got new leases in a view that outvoted the ballot.
+        propose.stopped.retain(|id| !proposer.excluded_leases.released.contains(id));
         let mut changes = MembershipChanges(propose.changes);
         for id in excluded {
             if propose.departing.contains(id.node) {
@@ -236,16 +253,16 @@ impl Engine {
             removing = NodeSet::new();
         }
         let stays = |member: &&Member| !excluded.contains(&member.id);
-        let draft = ProposalDraft {
+        Some(ProposalDraft {
             members: propose.members.iter().filter(stays).copied().collect(),
             departing,
             removing,
             stopped: propose.stopped,
+            released: BTreeSet::new(),
             // Votes are only changed in a ballot that excludes no member. R-158.
             vote_change: propose.vote_change.filter(|_| excluded.is_empty()),
             configuration: propose.configuration.filter(|_| excluded.is_empty()),
             changes,
-        };
-        self.start_ballot(now, draft);
+        })
     }
 }

@@ -57,9 +57,9 @@ impl Tally {
 }
 
 impl GrantTable {
-    /// A view is installed. Grants of another view do not count in it, because they do not protect
-    /// its new members. The leases given out before stay recorded.
-    pub fn enter_view(&mut self, now: Instant) {
+    /// A hub begins anew. Grants of another view do not count, because they do not protect new
+    /// members. The leases given out before stay recorded.
+    pub fn forget_grants(&mut self, now: Instant) {
         self.newest_grants.clear();
         self.votes_by_heartbeat.clear();
         self.lease_end = Instant::ZERO;

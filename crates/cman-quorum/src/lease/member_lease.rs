@@ -11,9 +11,9 @@ use crate::timing::Timing;
 pub struct MemberLease {
     end: Instant,
     /// Until when promises of a former incarnation may hold.
+    inherited_until: Instant,
+    /// Until when this node does not grant because of them.
     wait_until: Instant,
-    /// No node that could have a lease is absent from this view.
-    all_here: bool,
     /// For each hub, until when leases may run that it gave with a grant of this node, or to this
     /// node.
     promises: BTreeMap<MemberId, Instant>,
@@ -27,8 +27,8 @@ impl MemberLease {
     pub const fn new(promised_until: Instant) -> Self {
         Self {
             end: Instant::ZERO,
+            inherited_until: promised_until,
             wait_until: promised_until,
-            all_here: false,
             promises: BTreeMap::new(),
             promised_until,
         }
@@ -50,20 +50,20 @@ impl MemberLease {
     /// When this node may grant.
     #[must_use]
     pub const fn wait_until(&self) -> Instant {
-        if self.all_here { Instant::ZERO } else { self.wait_until }
+        self.wait_until
     }
 
     /// Whether this node may grant now.
     #[must_use]
     pub fn may_grant(&self, now: Instant) -> bool {
-        now >= self.wait_until()
+        now >= self.wait_until
     }
 
     /// How long any member may still have a lease that a former incarnation of this node helped to
     /// give.
     #[must_use]
     pub fn unknown_promise_left(&self, now: Instant) -> Duration {
-        self.wait_until.since(now)
+        self.inherited_until.since(now)
     }
 
     /// Gives up the lease, because the node leaves or was evicted.
@@ -115,11 +115,10 @@ impl MemberLease {
     /// A view is installed. The lease of each excluded member has ended before, so the own
     /// one runs on, unless the view can't have quorum. `all_here`: no absent node can have one.
     pub fn enter_view(&mut self, now: Instant, eligible: bool, all_here: bool) {
-        if self.all_here && !all_here {
-            // The proposer has waited for the leases of those that are not here any more.
-            self.wait_until = self.wait_until.min(now);
+        if all_here {
+            // A later proposer waits for the inherited promises before it leaves a member out.
+            self.wait_until = Instant::ZERO;
         }
-        self.all_here = all_here;
         self.promises.retain(|_, until| *until > now);
         if !eligible {
             self.drop_lease();

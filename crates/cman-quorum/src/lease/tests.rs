@@ -35,7 +35,7 @@ fn view(rules: &VoteRules, members: &[u32], removed: &[u32]) -> ViewVotes {
 /// A hub in a new view that has sent one heartbeat.
 fn hub() -> (GrantTable, u64) {
     let mut grants = GrantTable::default();
-    grants.enter_view(at(0));
+    grants.forget_grants(at(0));
     let number = grants.next_heartbeat(at(0));
     (grants, number)
 }
@@ -102,6 +102,7 @@ fn a_node_with_an_unknown_past_grants_only_in_a_view_of_all_nodes() {
     assert_eq!(lease.unknown_promise_left(at(20)), ms(980));
     lease.enter_view(at(30), true, false);
     assert!(lease.may_grant(at(30)), "the proposer waited for those that are not here any more");
+    assert_eq!(lease.unknown_promise_left(at(30)), ms(970), "but not for those that stay");
 }
 
 ///
@@ -111,7 +112,7 @@ fn grants_of_another_view_do_not_count() {
     let votes = view(&rules, &[1, 2, 3], &[]);
     let (mut grants, number) = hub();
     grants.record_reply(at(5), member_id(2), Some(number), &votes, &timing);
-    grants.enter_view(at(10));
+    grants.forget_grants(at(10));
     assert_eq!(grants.update_lease(at(10), member_id(1), true, &votes, &timing), Instant::ZERO);
     assert_eq!(
         grants.outstanding_leases(at(10), |_| true).len(),

@@ -244,7 +244,7 @@ impl Cluster {
     fn lease_end(&self, view: &View, hub: usize, here: &[usize]) -> Instant {
         let (now, timing) = (Instant::ZERO + TOKEN, Timing::new(TOKEN));
         let mut grants = GrantTable::default();
-        grants.enter_view(now);
+        grants.forget_grants(now);
         let heartbeat = grants.next_heartbeat(now);
         let renew = |a: usize, b: usize| !self.nodes[a].left_out.contains(node_id(b));
         let granted = here.iter().filter(|&&at| view.granted.contains(node_id(at)));

@@ -1,13 +1,14 @@
 //! Cases in which two partitions could have quorum at the same time.
 
+use cman_node::Command;
 use cman_types::Prng;
 use core::time::Duration;
 
 use super::{
     Scenario,
     helpers::{
-        all_claim, coordinator, deputy, expect, heal, member, others, settle, split, token, until,
-        wait_together,
+        all_claim, coordinator, deputy, expect, heal, lose_frames, member, others, settle, split,
+        token, until, wait_together,
     },
 };
 use crate::{
@@ -31,6 +32,12 @@ pub(super) fn all() -> Vec<Scenario> {
             "a voter restarts at once and joins the other side of a partition",
             Cluster::plain(3),
             forgotten_promise,
+        ),
+        Scenario::new(
+            "forgotten-lease-of-a-hub",
+            "the coordinator restarts, and two members go one after the other within its last lease",
+            Cluster::plain(5),
+            |world, _| lease_of_former_hub(world),
         ),
         Scenario::new(
             "short-phase",
@@ -131,6 +138,32 @@ fn forgotten_promise(world: &mut World, prng: &mut Prng) -> Check {
         let span = token(world) * 4;
         world.run_for(span)?;
     }
+    heal(world)
+}
+
+///
+fn lease_of_former_hub(world: &mut World) -> Check {
+    settle(world)?;
+    let (first, second, holder) = (coordinator(world), deputy(world), member(world));
+    let ending = others(world, &[first, second, holder])[0];
+    let moment = token(world) / 10;
+    let lease_end = |world: &World| world.hosts[holder].lease_page.deadline;
+    let before = lease_end(world);
+    until(world, moment * 2, "its lease is renewed", |world| lease_end(world) != before)?;
+    // The next hub gives those that go no lease, and so reports none.
+    lose_frames(world, "HeartbeatReply", Some((holder, second)));
+    lose_frames(world, "HeartbeatReply", Some((ending, second)));
+    world.crash(first);
+    world.start(first);
+    wait_together(world, moment, &others(world, &[]))?;
+    world.kill_daemon(ending);
+    wait_together(world, moment, &others(world, &[ending]))?;
+    split(world, &[holder]);
+    let kill = Command::Kill { node: world.hosts[holder].node, because: String::new() };
+    let result = world.command(second, kill);
+    expect(world, result.is_ok(), format!("the request is accepted: {result:?}"))?;
+    wait_together(world, token(world), &others(world, &[ending, holder]))?;
+    world.script = None;
     heal(world)
 }
 
