@@ -167,6 +167,7 @@ impl Engine {
             departing: departing.clone(),
             removing: removing.clone(),
             vote_change,
+            from_eligible_view: self.cfg.rules.is_eligible_without_device(&self.votes.agreement),
             next_rules: next.map(|update| update.rules.clone()),
         }
     }

@@ -31,7 +31,18 @@ impl Engine {
     }
 
     /// Takes over the votes that the members of a new view agreed on.
-    pub(crate) fn agree_on_votes(&mut self, plan: &Plan, view: &View, departed: &NodeSet) {
+    pub(crate) fn agree_on_votes(
+        &mut self,
+        now: Instant,
+        plan: &Plan,
+        view: &View,
+        departed: &NodeSet,
+    ) {
+        // A departure, or a member's report, may complete a change before this view begins.
+        let before = &self.votes.agreement.vote_state.majorities;
+        if self.installed.count > 0 && plan.vote_state.majorities != *before {
+            self.votes.lease.promise_to_all(now, &self.cfg.timing);
+        }
         let members: NodeSet = view.nodes().collect();
         let (vote_state, had_quorum) = (plan.vote_state.clone(), plan.had_quorum);
         self.learn_vote_state(&vote_state);
@@ -94,8 +105,7 @@ impl Engine {
     }
 
     /// A majority by each earlier way to count votes has installed this view, so only the present
-    /// way counts from now on. This node promises as if it had granted: a view that needs no
-    /// earlier majority must wait for the leases that rest on one. R-147.
+    /// way counts from now on. A view that needs no earlier majority must wait for the leases that rest on one. R-147.
     pub(crate) fn complete_vote_change(&mut self, now: Instant) {
         let votes = &mut self.votes;
         if !votes.count.eligible || votes.count.is_change_complete() {
@@ -105,9 +115,7 @@ impl Engine {
         votes.count.majorities.truncate(1);
         let vote_state = self.cfg.rules.complete(&votes.agreement.vote_state);
         votes.agreement.vote_state = vote_state.clone();
-        if let Some(hub) = self.coordinator() {
-            self.votes.lease.promise(hub, now, &self.cfg.timing);
-        }
+        self.votes.lease.promise_to_all(now, &self.cfg.timing);
         self.learn_vote_state(&vote_state);
         self.leave_if_removed(now, &vote_state);
     }

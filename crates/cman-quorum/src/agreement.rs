@@ -20,6 +20,8 @@ pub struct BallotVoteChanges {
     pub removing: NodeSet,
     /// The change that an administrator requested.
     pub vote_change: Option<VoteChange>,
+    /// Whether the proposer's view is eligible. Then that change declares nothing.
+    pub from_eligible_view: bool,
     /// The rules of the configuration that the members switch to.
     pub next_rules: Option<VoteRules>,
 }
@@ -57,7 +59,8 @@ impl VoteRules {
         }
         if !is_reached(&majorities, &nodes) {
             // An administrator who sets the expected votes declares that no other node acts.
-            if !matches!(changes.vote_change, Some(VoteChange::Expected { .. })) {
+            let sets_expected = matches!(changes.vote_change, Some(VoteChange::Expected { .. }));
+            if !sets_expected || changes.from_eligible_view {
                 return newest.clone();
             }
             majorities.clear();
@@ -71,7 +74,10 @@ impl VoteRules {
             && (newest.majorities.is_empty() || majorities == newest.majorities);
         add(&mut majorities, rules.majority(&next, 0));
         if is_same || majorities.len() > MAJORITIES_MAX {
-            return newest.clone();
+            // An absent node may have stored a rival of an incomplete change, with a version
+            // between that one and this ballot. It must not prevail once this view completes it.
+            let version = if newest.majorities.len() > 1 { version } else { newest.version };
+            return VoteState { version, ..newest.clone() };
         }
         VoteState { version, majorities, ..next }
     }
@@ -254,6 +260,29 @@ mod tests {
         let reports = [(n(1), &old), (n(2), &new)].into();
         let agreed = rules(3).agree(version(9), &reports, &BallotVoteChanges::default());
         assert_eq!(agreed, new);
+    }
+
+    ///
+    #[test]
+    fn an_incomplete_change_gets_the_version_of_each_ballot_of_a_majority() {
+        let (rules, none) = (rules(5), BallotVoteChanges::default());
+        let state = agree(&rules, &[1, 2, 3, 4, 5], &VoteState::default(), &removing(&[5]));
+        let early = VoteState { version: version(3), ..state };
+        assert_eq!(agree(&rules, &[1, 2, 3], &early, &none).version, version(9));
+        assert_eq!(agree(&rules, &[1, 2], &early, &none), early, "no majority");
+        let complete = rules.complete(&early);
+        assert_eq!(agree(&rules, &[1, 2, 3], &complete, &none), complete);
+    }
+
+    ///
+    #[test]
+    fn expected_votes_declare_nothing_if_they_were_set_in_an_eligible_view() {
+        let (rules, start) = (rules(5), VoteState::default());
+        let vote_change = Some(VoteChange::Expected { votes: 2 });
+        let declared = BallotVoteChanges { vote_change, ..BallotVoteChanges::default() };
+        assert_eq!(agree(&rules, &[1, 2], &start, &declared).version, version(9));
+        let late = BallotVoteChanges { from_eligible_view: true, ..declared };
+        assert_eq!(agree(&rules, &[1, 2], &start, &late), start);
     }
 
     /// A count that no nodes can reach any more does not stop all of them together.

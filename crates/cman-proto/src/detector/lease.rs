@@ -41,8 +41,11 @@ impl Engine {
 
     /// Whether the members that granted, and have the change on disk, are a majority by each
     /// earlier count. A quorum device does not help here: it stores no change, and may vote for the
-    /// others later.
+    /// others later. Only the ballot of this view gives it a version above all rivals.
     fn is_change_known(&self) -> bool {
+        if self.votes.agreement.vote_state.version.epoch != self.view_epoch() {
+            return false;
+        }
         let knows = |id: &MemberId| match self.hub().and_then(|hub| hub.members.get(id)) {
             Some(member) => member.votes_stored && self.votes.grants.has_granted(id),
             None => *id == self.me() && self.are_votes_stored(),

@@ -71,15 +71,18 @@ impl Engine {
         self.left_out(propose).filter(|id| !released.contains(id)).collect()
     }
 
-    /// How long excluded members may have a lease by promises that nobody remembers:
-    /// those of a former incarnation of this node, or of a newcomer.
+    /// How long excluded members may have a lease by promises that nobody remembers: those of a
+    /// former incarnation of this node, of a newcomer, or by an earlier count.
     pub(super) fn unknown_promise_left(&self, now: Instant, propose: &Propose) -> Duration {
-        // Otherwise the next view has no quorum before the newcomers grant, and they wait.
-        let counts_early = self.is_quorate(now) || self.votes.device.possible_votes() > 0;
+        // A lease that runs on over the install may still begin while the heartbeats go on. Without
+        // one, the next view has no quorum before the newcomers grant, and they wait.
+        let may_have_lease = self.votes.count.eligible && self.heartbeats().is_some();
+        let counts_early = may_have_lease || self.votes.device.possible_votes() > 0;
+        let own = self.votes.lease.unknown_promise_left(now);
         if counts_early && self.leaves_out_members(propose) && self.needs_newcomers(propose) {
-            self.cfg.timing.lease
+            own.max(self.cfg.timing.lease)
         } else {
-            self.votes.lease.unknown_promise_left(now)
+            own
         }
     }
 

@@ -37,7 +37,7 @@ impl Engine {
             self.install_config(id);
         }
         let event = describe(propose, &view, old.as_ref(), &lineage, flush, recover);
-        self.agree_on_votes(plan, &view, &propose.departing);
+        self.agree_on_votes(now, plan, &view, &propose.departing);
         // Those that a majority leaves out have no quorum, also with the device.
         let is_shared =
             leaves_out && !self.cfg.rules.is_eligible_without_device(&self.votes.agreement);

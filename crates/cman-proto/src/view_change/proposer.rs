@@ -390,7 +390,10 @@ impl Engine {
         let Role::Proposer(proposer) = &frozen.role else { return };
         let Some(mut plan) = proposer.plan.clone() else { return };
         let propose = frozen.propose.clone();
-        plan.vote_state = self.cfg.rules.after_departure(&plan.vote_state, &propose.departing);
+        // Under an earlier version, a rival change may outrank what the departing nodes stored.
+        if plan.vote_state.version.epoch == propose.ballot.epoch {
+            plan.vote_state = self.cfg.rules.after_departure(&plan.vote_state, &propose.departing);
+        }
         let planned = frozen.planned.unwrap_or(now);
         let (flush, recover) = (planned.since(frozen.since), now.since(planned));
         let dirty: Vec<MemberId> =

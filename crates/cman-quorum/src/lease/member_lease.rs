@@ -10,9 +10,10 @@ use crate::timing::Timing;
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct MemberLease {
     end: Instant,
-    /// Until when promises of a former incarnation may hold.
-    inherited_until: Instant,
-    /// Until when this node does not grant because of them.
+    /// Until when any member may have a lease that no promise to a hub covers: by a grant of a
+    /// former incarnation, or by an earlier count of votes.
+    unknown_until: Instant,
+    /// Until when this node does not grant, because of a former incarnation.
     wait_until: Instant,
     /// For each hub, until when leases may run that it gave with a grant of this node, or to this
     /// node.
@@ -27,7 +28,7 @@ impl MemberLease {
     pub const fn new(promised_until: Instant) -> Self {
         Self {
             end: Instant::ZERO,
-            inherited_until: promised_until,
+            unknown_until: promised_until,
             wait_until: promised_until,
             promises: BTreeMap::new(),
             promised_until,
@@ -59,11 +60,10 @@ impl MemberLease {
         now >= self.wait_until
     }
 
-    /// How long any member may still have a lease that a former incarnation of this node helped to
-    /// give.
+    /// How long any member may still have a lease that no promise to a hub covers.
     #[must_use]
     pub fn unknown_promise_left(&self, now: Instant) -> Duration {
-        self.inherited_until.since(now)
+        self.unknown_until.since(now)
     }
 
     /// Gives up the lease, because the node leaves or was evicted.
@@ -74,6 +74,13 @@ impl MemberLease {
     /// Promises one lease to a hub whose heartbeat was received at `received`.
     pub fn promise(&mut self, hub: MemberId, received: Instant, timing: &Timing) {
         self.promise_until(hub, received + timing.lease);
+    }
+
+    /// Votes count in another way from now on. The leases of any member may rest on grants of which
+    /// no quorum by the new count knows.
+    pub fn promise_to_all(&mut self, now: Instant, timing: &Timing) {
+        self.unknown_until = self.unknown_until.max(now + timing.lease);
+        self.promised_until = self.promised_until.max(self.unknown_until);
     }
 
     /// A hub's heartbeat gives a lease of length `left`, and echoes our reply sent at `echoed`. The
@@ -116,7 +123,7 @@ impl MemberLease {
     /// one runs on, unless the view can't have quorum. `all_here`: no absent node can have one.
     pub fn enter_view(&mut self, now: Instant, eligible: bool, all_here: bool) {
         if all_here {
-            // A later proposer waits for the inherited promises before it leaves a member out.
+            // A later proposer waits for the unknown promises before it leaves a member out.
             self.wait_until = Instant::ZERO;
         }
         self.promises.retain(|_, until| *until > now);

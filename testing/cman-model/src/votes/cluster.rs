@@ -192,7 +192,8 @@ impl Cluster {
         if is_decided {
             let departing = &changes.departing;
             let members = ids.iter().filter(|&id| !departing.contains(id)).collect();
-            let vote_state = self.rules.after_departure(&vote_state, departing);
+            let counted = if vote_state.version == version { departing } else { &NodeSet::new() };
+            let vote_state = self.rules.after_departure(&vote_state, counted);
             let departed = departing.clone();
             let agreement = VoteAgreement { members, departed, vote_state, had_quorum: true };
             let votes = self.rules.evaluate(&agreement, 0);

@@ -7,8 +7,8 @@ use cman_types::VoteChange;
 use super::{
     Scenario,
     helpers::{
-        all_claim, coordinator, expect, heal, leave_remove, others, settle, split, token, until,
-        wait_together,
+        all_claim, coordinator, deputy, expect, heal, leave_remove, lose_frames, member, others,
+        settle, split, token, until, wait_together,
     },
 };
 use crate::{
@@ -17,8 +17,8 @@ use crate::{
     disk::DiskMode,
     quorum_device::PERIOD,
     triggers::{TriggerPoint, TriggeredFault},
-    violation::Check,
-    world::World,
+    violation::{Check, Violation},
+    world::{World, action::Paths},
 };
 
 /// The host whose node has three of seven votes.
@@ -27,6 +27,8 @@ const HEAVY: usize = 4;
 pub(super) fn all() -> Vec<Scenario> {
     let mut weighted = Cluster::plain(5);
     weighted.votes[HEAVY].1 = 3;
+    let mut heavy_first = Cluster::plain(4).votes;
+    heavy_first[0].1 = 3;
     vec![
         Scenario::new(
             "undecided-departure",
@@ -51,6 +53,24 @@ pub(super) fn all() -> Vec<Scenario> {
             "only one node knows that it got most votes: the device does not complete the change",
             Cluster { device_votes: 2, device_poll: PERIOD, ..Cluster::plain(3) },
             |world, _| with_device(world),
+        ),
+        Scenario::new(
+            "undecided-twice",
+            "two changes reach one node each, and the first is completed later: it outlasts the other",
+            Cluster::plain(5),
+            |world, _| two_changes(world),
+        ),
+        Scenario::new(
+            "undecided-expected-votes",
+            "a coordinator with quorum sets expected votes, and stalls for long: it declares nothing",
+            Cluster::plain(5),
+            |world, _| late_expected_votes(world),
+        ),
+        Scenario::new(
+            "remove-and-kill",
+            "a node gives up half of the votes, and a member with its lease is left out at once",
+            Cluster { votes: heavy_first, ..Cluster::plain(4) },
+            |world, _| lease_by_the_earlier_count(world),
         ),
     ]
 }
@@ -127,9 +147,7 @@ fn with_device(world: &mut World) -> Check {
     settle(world)?;
     let hub = coordinator(world);
     let rest = others(world, &[hub]);
-    let change = VoteChange::Votes { node: world.hosts[hub].node, votes: 6 };
-    let result = world.command(hub, Command::ChangeVotes { ticket: 1, change });
-    expect(world, result.is_ok(), format!("the request is accepted: {result:?}"))?;
+    give_votes(world, hub, 6)?;
     // The proposal is on its way, and the answers arrive.
     world.cut(&world.paths_of(hub, true, false));
     world.run_for(token(world) / 10)?;
@@ -139,5 +157,94 @@ fn with_device(world: &mut World) -> Check {
     until(world, within, "the device votes for the one", |world| all_claim(world, &[hub]))?;
     // The checkers notice if the one still acts then.
     until(world, within, "the device votes for the two", |world| all_claim(world, &rest))?;
+    heal(world)
+}
+
+fn change_votes(world: &mut World, host: usize, change: VoteChange) -> Check {
+    let result = world.command(host, Command::ChangeVotes { ticket: 1, change });
+    expect(world, result.is_ok(), format!("the request is accepted: {result:?}"))
+}
+
+fn give_votes(world: &mut World, host: usize, votes: u32) -> Check {
+    change_votes(world, host, VoteChange::Votes { node: world.hosts[host].node, votes })
+}
+
+/// The coordinator alone stores that it has so many votes, and is cut off. Returns the cut paths.
+fn store_votes_alone(world: &mut World, hub: usize, votes: u32) -> Result<Paths, Violation> {
+    lose_frames(world, "RecoveryPlan", None);
+    give_votes(world, hub, votes)?;
+    world.run_for(token(world) / 10)?;
+    let paths = split(world, &[hub]);
+    world.script = None;
+    Ok(paths)
+}
+
+///
+fn two_changes(world: &mut World) -> Check {
+    settle(world)?;
+    let (first, span) = (coordinator(world), token(world) * 10);
+    let paths_of_first = store_votes_alone(world, first, 10)?;
+    wait_together(world, span, &others(world, &[first]))?;
+    world.run_for(span)?;
+    let second = coordinator(world);
+    let paths_of_second = store_votes_alone(world, second, 2)?;
+    world.mend(&paths_of_first);
+    wait_together(world, span, &others(world, &[second]))?;
+    world.run_for(span)?;
+    split(world, &[first]);
+    world.mend(&paths_of_second);
+    wait_together(world, span, &others(world, &[first]))?;
+    // The checkers notice if the four act, too.
+    world.run_for(span)?;
+    expect(world, all_claim(world, &[first]), "ten of fourteen votes are a quorum")?;
+    heal(world)
+}
+
+///
+fn late_expected_votes(world: &mut World) -> Check {
+    settle(world)?;
+    let (first, span) = (coordinator(world), token(world) * 10);
+    let rest = others(world, &[first]);
+    let (away, heavy) = (&rest[2..], rest[2]);
+    let paths = split(world, away);
+    wait_together(world, span, &others(world, away))?;
+    world.run_for(span)?;
+    lose_frames(world, "Propose", None);
+    change_votes(world, first, VoteChange::Expected { votes: 4 })?;
+    world.stall(first, span * 4);
+    world.run_for(token(world) / 10)?;
+    world.script = None;
+    world.mend(&paths);
+    wait_together(world, span, &rest)?;
+    world.run_for(span / 2)?;
+    give_votes(world, heavy, 10)?;
+    world.run_for(span / 2)?;
+    split(world, away);
+    // The checkers notice if the first node and its members act when it wakes.
+    world.run_for(span * 4)?;
+    expect(world, all_claim(world, away), "eleven of fourteen votes are a quorum")?;
+    heal(world)
+}
+
+/// The heavy coordinator and one member are a quorum, and so are the other two without it.
+fn lease_by_the_earlier_count(world: &mut World) -> Check {
+    let heavy = 0;
+    world.start(heavy);
+    wait_together(world, token(world) * 4, &[heavy])?;
+    settle(world)?;
+    let (second, holder) = (deputy(world), member(world));
+    let staying = others(world, &[heavy, holder]);
+    staying.iter().for_each(|&host| lose_frames(world, "Heartbeat", Some((heavy, host))));
+    world.run_for(token(world) / 5)?;
+    lose_frames(world, "Install", Some((second, holder)));
+    lose_frames(world, "Heartbeat", Some((second, holder)));
+    leave_remove(world, heavy)?;
+    world.run_for(token(world) / 200)?;
+    split(world, &[holder]);
+    let kill = Command::Kill { node: world.hosts[holder].node, because: String::new() };
+    let result = world.command(second, kill);
+    expect(world, result.is_ok(), format!("the request is accepted: {result:?}"))?;
+    wait_together(world, token(world) * 2, &staying)?;
+    world.script = None;
     heal(world)
 }
