@@ -21,83 +21,82 @@ use crate::{
 
 type Play = fn(&mut World) -> Check;
 
+/// The name, the text, the number of nodes, and what happens after they have settled.
+type Case = (&'static str, &'static str, usize, Play);
+
+const CASES: [Case; 12] = [
+    (
+        "dirty-merge-quorate",
+        "a partition with state and quorum meets one with state: only that one stops",
+        3,
+        merge_quorate,
+    ),
+    (
+        "dirty-merge-even",
+        "two halves with state stay apart, until one of them is restarted",
+        4,
+        merge_even,
+    ),
+    (
+        "dirty-returner",
+        "a coordinator with state stalls for ten seconds, and stops as it comes back",
+        5,
+        returner,
+    ),
+    (
+        "dirty-returner-of-the-clean",
+        "a node with state was away from a quorum that has none: it ends as well",
+        5,
+        returner_of_the_clean,
+    ),
+    ("dirty-nap", "a node with state stalls for less than the token: it continues", 3, nap),
+    (
+        "dirty-proposer-dies",
+        "members with state look for a view because their proposer died: they were together",
+        6,
+        proposer_dies,
+    ),
+    (
+        "dirty-clean-mix",
+        "of a separated partition the dirty node stops, and the clean ones rejoin",
+        7,
+        clean_mix,
+    ),
+    (
+        "dirty-late-rejection",
+        "a rejection arrives when its clean target has joined, and has state: it continues",
+        5,
+        |world| late_rejection(world, false),
+    ),
+    (
+        "dirty-late-rejection-by-leaver",
+        "a rejection arrives when its sender has left, and its target coordinates: all go on",
+        5,
+        |world| late_rejection(world, true),
+    ),
+    ("dirty-clean-halves", "a half with state and a half without become one view", 4, clean_halves),
+    (
+        "dirty-unreported",
+        "the coordinator has no report that one of its members has state: the ballot shows it",
+        4,
+        unreported,
+    ),
+    (
+        "dirty-long-ago",
+        "a member of a view without state once coordinated one with state: the views merge",
+        7,
+        long_ago,
+    ),
+];
+
 pub(super) fn all() -> Vec<Scenario> {
-    let cases: [(&str, &'static str, usize, Play); 12] = [
-        (
-            "dirty-merge-quorate",
-            "a partition with state and quorum meets one with state: only that one stops",
-            3,
-            merge_quorate,
-        ),
-        (
-            "dirty-merge-even",
-            "two halves with state stay apart, until one of them is restarted",
-            4,
-            merge_even,
-        ),
-        (
-            "dirty-returner",
-            "a coordinator with state stalls for ten seconds, and stops as it comes back",
-            5,
-            returner,
-        ),
-        (
-            "dirty-returner-of-the-clean",
-            "a node with state was away from a quorum that has none: it ends as well",
-            5,
-            returner_of_the_clean,
-        ),
-        ("dirty-nap", "a node with state stalls for less than the token: it continues", 3, nap),
-        (
-            "dirty-proposer-dies",
-            "members with state look for a view because their proposer died: they were together",
-            6,
-            proposer_dies,
-        ),
-        (
-            "dirty-clean-mix",
-            "of a separated partition the dirty node stops, and the clean ones rejoin",
-            7,
-            clean_mix,
-        ),
-        (
-            "dirty-late-rejection",
-            "a rejection arrives when its clean target has joined, and has state: it continues",
-            5,
-            |world| late_rejection(world, false),
-        ),
-        (
-            "dirty-late-rejection-by-leaver",
-            "a rejection arrives when its sender has left, and its target coordinates: all go on",
-            5,
-            |world| late_rejection(world, true),
-        ),
-        (
-            "dirty-clean-halves",
-            "a half with state and a half without become one view",
-            4,
-            clean_halves,
-        ),
-        (
-            "dirty-unreported",
-            "the coordinator has no report that one of its members has state: the ballot shows it",
-            4,
-            unreported,
-        ),
-        (
-            "dirty-long-ago",
-            "a member of a view without state once coordinated one with state: the views merge",
-            7,
-            long_ago,
-        ),
-    ];
-    let make = |(name, text, nodes, play): (&str, &'static str, usize, Play)| {
+    let make = |(name, text, nodes, play): Case| {
         Scenario::new(name, text, Cluster::plain(nodes), move |world: &mut World, _: &mut Prng| {
             settle(world)?;
             play(world)
         })
     };
-    cases.into_iter().map(make).collect()
+    CASES.into_iter().map(make).collect()
 }
 
 /// Clients of these hosts mark them as dirty. The coordinator receives that a moment later.

@@ -20,6 +20,10 @@ use crate::{
 };
 
 pub(super) fn all() -> Vec<Scenario> {
+    leases().into_iter().chain(start_and_two_nodes()).collect()
+}
+
+fn leases() -> Vec<Scenario> {
     vec![
         Scenario::new(
             "lease-one-way-to-coordinator",
@@ -35,7 +39,7 @@ pub(super) fn all() -> Vec<Scenario> {
         ),
         Scenario::new(
             "forgotten-lease-of-a-hub",
-            "the coordinator restarts, and two members go one after the other within its last lease",
+            "the coordinator restarts, and two members go in turn within its last lease",
             Cluster::plain(5),
             |world, _| lease_of_former_hub(world),
         ),
@@ -75,6 +79,11 @@ pub(super) fn all() -> Vec<Scenario> {
             Cluster::plain(5),
             queued_heartbeats,
         ),
+    ]
+}
+
+fn start_and_two_nodes() -> Vec<Scenario> {
+    vec![
         Scenario::new(
             "two-node",
             "two nodes, either may act alone once both were there",

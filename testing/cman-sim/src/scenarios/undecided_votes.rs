@@ -56,13 +56,13 @@ pub(super) fn all() -> Vec<Scenario> {
         ),
         Scenario::new(
             "undecided-twice",
-            "two changes reach one node each, and the first is completed later: it outlasts the other",
+            "two changes reach one node each, and the first is completed later: it prevails",
             Cluster::plain(5),
             |world, _| two_changes(world),
         ),
         Scenario::new(
             "undecided-expected-votes",
-            "a coordinator with quorum sets expected votes, and stalls for long: it declares nothing",
+            "a coordinator with quorum sets expected votes, and stalls: it declares nothing",
             Cluster::plain(5),
             |world, _| late_expected_votes(world),
         ),
