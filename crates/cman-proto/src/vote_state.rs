@@ -105,7 +105,8 @@ impl Engine {
     }
 
     /// A majority by each earlier way to count votes has installed this view, so only the present
-    /// way counts from now on. A view that needs no earlier majority must wait for the leases that rest on one. R-147.
+    /// way counts from now on. A view that needs no earlier majority must wait for the leases that
+    /// rest on one. R-147.
     pub(crate) fn complete_vote_change(&mut self, now: Instant) {
         let votes = &mut self.votes;
         if !votes.count.eligible || votes.count.is_change_complete() {

@@ -1,6 +1,11 @@
 //! The vote state: what members must agree on to count votes.
 
-use crate::{majority::Majority, node::NodeId, node_set::NodeSet, view::Epoch};
+use crate::{
+    majority::Majority,
+    node::NodeId,
+    node_set::NodeSet,
+    view::{Epoch, ViewId},
+};
 use core::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -35,6 +40,12 @@ pub struct VoteVersion {
     pub epoch: Epoch,
     /// Its proposer.
     pub proposer: Option<NodeId>,
+}
+
+impl From<ViewId> for VoteVersion {
+    fn from(ballot: ViewId) -> Self {
+        Self { epoch: ballot.epoch, proposer: Some(ballot.coordinator.node) }
+    }
 }
 
 impl VoteState {

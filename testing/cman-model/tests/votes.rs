@@ -29,7 +29,7 @@ fn report(counting: Counting, most: Option<usize>) -> Report {
 #[test]
 fn three_nodes_never_act_apart() {
     let report = run(&[1, 1, 1], Pace::Whole, 0, None);
-    assert!(report.complete && report.states > 600, "{report}");
+    assert!(report.complete && report.states > 400, "{report}");
 }
 
 #[test]

@@ -43,7 +43,8 @@ impl Engine {
     /// earlier count. A quorum device does not help here: it stores no change, and may vote for the
     /// others later. Only the ballot of this view gives it a version above all rivals.
     fn is_change_known(&self) -> bool {
-        if self.votes.agreement.vote_state.version.epoch != self.view_epoch() {
+        let version = self.votes.agreement.vote_state.version;
+        if self.view.as_ref().is_none_or(|view| version != view.id.into()) {
             return false;
         }
         let knows = |id: &MemberId| match self.hub().and_then(|hub| hub.members.get(id)) {

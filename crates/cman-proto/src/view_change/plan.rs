@@ -2,7 +2,7 @@
 //! and how the last views end.
 
 use cman_quorum::{BallotVoteChanges, VoteRules};
-use cman_types::{Member, MemberId, NodeId, NodeSet, ViewId, VoteChange, VoteVersion};
+use cman_types::{Member, MemberId, NodeId, NodeSet, ViewId, VoteChange};
 use cman_wire::{
     FRAME_BODY_MAX, Frame, codec,
     frame::{FlushReply, Holdings, OrderRecord, Plan, RecoveryPlan, ViewEnd},
@@ -82,12 +82,10 @@ pub(super) fn build_plan(
     flushes: &BTreeMap<MemberId, FlushReply>,
 ) -> Plan {
     let reports = flushes.iter().map(|(member, flush)| (member.node, &flush.vote_state)).collect();
-    let ViewId { epoch, coordinator } = ballot;
-    let version = VoteVersion { epoch, proposer: Some(coordinator.node) };
     // An administrator who sets the expected votes declares that no other node has quorum.
     let declared = matches!(changes.vote_change, Some(VoteChange::Expected { .. }));
     Plan {
-        vote_state: rules.agree(version, &reports, changes),
+        vote_state: rules.agree(ballot.into(), &reports, changes),
         had_quorum: declared || flushes.values().any(|flush| flush.had_quorum),
         lineages: view_ends(flushes),
     }

@@ -391,7 +391,7 @@ impl Engine {
         let Some(mut plan) = proposer.plan.clone() else { return };
         let propose = frozen.propose.clone();
         // Under an earlier version, a rival change may outrank what the departing nodes stored.
-        if plan.vote_state.version.epoch == propose.ballot.epoch {
+        if plan.vote_state.version == propose.ballot.into() {
             plan.vote_state = self.cfg.rules.after_departure(&plan.vote_state, &propose.departing);
         }
         let planned = frozen.planned.unwrap_or(now);
