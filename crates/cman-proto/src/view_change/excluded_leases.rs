@@ -26,11 +26,12 @@ impl Engine {
     /// Whether an excluded member may still hold a lease. Asks those of this node's view to give
     /// theirs up.
     pub(super) fn wait_for_excluded_leases(&mut self, now: Instant) -> bool {
-        let Phase::Frozen(Frozen { propose, role: Role::Proposer(proposer), .. }) = &self.phase
+        let Phase::Frozen(Frozen { propose, since, role: Role::Proposer(proposer), .. }) =
+            &self.phase
         else {
             return false;
         };
-        let ballot = propose.ballot;
+        let (ballot, since) = (propose.ballot, *since);
         let (leases, excluded) = (&proposer.excluded_leases, self.excluded_holders());
         let until = self.excluded_leases_end(now, excluded.is_empty());
         let is_due = leases.until.is_none() || now >= proposer.resend_at;
@@ -41,8 +42,8 @@ impl Engine {
             debug!("waits {:?} for the leases of {excluded:?}", until.since(now));
             proposer.resend_at = resend_at;
             self.ask_to_release(ballot, &excluded);
-            // The token was lowered, and an earlier lease lasts longer than the members would wait.
-            if until.since(now) > self.cfg.timing.token {
+            // The members would not wait so long: the token was lowered, or this is a second wait.
+            if until.since(since) > self.cfg.timing.token {
                 self.repeat_proposal(ballot);
             }
         }
