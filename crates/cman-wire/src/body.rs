@@ -151,7 +151,7 @@ record!(FlushReply {
 });
 choice!(NackReason { 0 = Superseded, 1 = ProposerDelayed, 2 = NotAddressed, 3 = QuorumElsewhere });
 record!(Nack { ballot: ViewId, epoch_seen: Epoch, reason: NackReason });
-record!(InstallPending { ballot: ViewId, view: ViewId });
+record!(InstallPending { ballot: ViewId, view: ViewId, holders: NodeSet });
 record!(ViewEnd {
     origin: Option<ViewId>,
     members: NodeSet,

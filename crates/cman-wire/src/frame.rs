@@ -620,6 +620,8 @@ pub struct InstallPending {
     pub ballot: ViewId,
     /// The earlier ballot. The receiver has kept its plan.
     pub view: ViewId,
+    /// The members of the current ballot that have confirmed or installed it.
+    pub holders: NodeSet,
 }
 
 /// How a previous view ends: R-25.

@@ -1,7 +1,7 @@
 //! The view change under way, and ballots that may still be installed.
 
 use cman_types::{ConfigId, Instant, Member, MemberId, NodeId, NodeSet, ViewId, VoteChange};
-use cman_wire::frame::{Change, FlushReply, MembershipReason, Plan, Propose};
+use cman_wire::frame::{Change, FlushReply, InstallPending, MembershipReason, Plan, Propose};
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -63,7 +63,7 @@ pub(crate) struct Proposer {
     /// Replies to the proposal.
     pub flushes: BTreeMap<MemberId, FlushReply>,
     /// Members that must install an earlier view first.
-    pub committing: BTreeMap<MemberId, ViewId>,
+    pub committing: BTreeMap<MemberId, InstallPending>,
     /// How the last views end; set when all members have replied.
     pub plan: Option<Plan>,
     /// Members that hold all messages of the plan.

@@ -199,7 +199,7 @@ mod tests {
         state::ballots::{PendingView, ProposalDraft},
         test_engine::{TOKEN, in_view, member, proposal},
     };
-    use cman_wire::frame::{MembershipReason, Plan, ViewEnd};
+    use cman_wire::frame::{InstallPending, MembershipReason, Plan, ViewEnd};
     use std::collections::BTreeSet;
 
     ///
@@ -219,6 +219,23 @@ mod tests {
             let ballot = propose.ballot;
             engine.ballots.pending.push(PendingView { propose, plan });
             assert_eq!(engine.excludes_members(ballot), waits);
+        }
+    }
+
+    ///
+    #[test]
+    fn a_lease_outlasts_a_completed_view_only_if_a_majority_holds_that() {
+        let now = Instant::ZERO + TOKEN;
+        for (last, holders, keeps) in [(4, 3, true), (4, 2, false), (5, 2, true)] {
+            let mut engine = in_view(now, 2, 5, 5);
+            engine.votes.lease.extend_to(now + TOKEN / 2);
+            let propose = proposal(&engine, 2, last);
+            let holders = proposal(&engine, 2, holders).nodes();
+            let ballot = proposal(&engine, 3, 4).ballot;
+            let install = InstallPending { ballot, view: propose.ballot, holders };
+            engine.ballots.pending.push(PendingView { propose, plan: Plan::default() });
+            assert!(engine.install_pending(now, &install));
+            assert_eq!(engine.is_quorate(now), keeps, "{last} members, {install:?}");
         }
     }
 

@@ -284,7 +284,7 @@ impl Engine {
     ) {
         let Some(frozen) = self.participating(from, install.ballot) else { return };
         frozen.progress = now;
-        if self.install_pending(now, install.view) {
+        if self.install_pending(now, install) {
             self.renew_flush_reply(now);
         }
         self.repeat_flush_reply(now, from, install.ballot);
@@ -304,13 +304,17 @@ impl Engine {
 
     /// Installs a view that this node confirmed before, and continues with the ballot under way
     /// . Returns whether there was such a view.
-    pub(super) fn install_pending(&mut self, now: Instant, view: ViewId) -> bool {
-        let Some(PendingView { mut propose, plan }) = self.take_pending(view) else { return false };
+    pub(super) fn install_pending(&mut self, now: Instant, install: &InstallPending) -> bool {
+        let pending = self.take_pending(install.view);
+        let Some(PendingView { mut propose, plan }) = pending else { return false };
         // The others may never have received that plan, and go on with the present configuration.
         let skipped = propose.configuration.take_if(|_| !self.is_ballot_of_majority());
         propose.config = skipped.unwrap_or(propose.config);
         if self.leaves_out_members(&propose) {
             // Members that have not confirmed this view may go on with those that it leaves out.
+            if !self.votes.count.is_majority(&install.holders, self.votes.device.counted(now)) {
+                self.votes.lease.drop_lease();
+            }
             self.votes.device.forget_ring_vote();
         }
         let frozen = std::mem::replace(&mut self.phase, Phase::Ended);

@@ -16,8 +16,8 @@ use crate::state::ballots::PendingView;
 pub(super) struct Behind {
     /// The members, and the view that each must install first.
     pub members: Vec<(MemberId, ViewId)>,
-    /// Whether a member of this ballot has installed that view, so that all its members confirmed
-    /// it.
+    /// Whether a member of this ballot has installed that view: it was decided, or that member
+    /// has waited before it completed it.
     pub is_decided: bool,
 }
 
@@ -44,6 +44,12 @@ pub(super) fn pending_installs(
     }
     let members = confirmed_by_all(me, flushes, own_pending, members);
     Behind { members, is_decided: false }
+}
+
+/// The members that have confirmed or installed a view.
+pub(super) fn holders(flushes: &BTreeMap<MemberId, FlushReply>, view: ViewId) -> NodeSet {
+    let holds = |flush: &FlushReply| flush.origin == Some(view) || flush.pending.contains(&view);
+    flushes.iter().filter(|(_, flush)| holds(flush)).map(|(member, _)| member.node).collect()
 }
 
 fn confirmed_by_all(

@@ -10,7 +10,7 @@ use tracing::debug;
 
 use super::{
     merge_conflict::members_to_exclude,
-    plan::{build_plan, pending_installs, split_plan},
+    plan::{build_plan, holders, pending_installs, split_plan},
 };
 use crate::{
     engine::Engine,
@@ -162,7 +162,7 @@ impl Engine {
             return;
         }
         if let Some(requested) = proposer.committing.get(&from) {
-            if flush.origin != Some(*requested) {
+            if flush.origin != Some(requested.view) {
                 return;
             }
             proposer.committing.remove(&from);
@@ -233,30 +233,35 @@ impl Engine {
         let pending = &self.ballots.pending;
         let behind = pending_installs(self.me(), &proposer.flushes, pending, &propose.members);
         let Some(&(_, view)) = behind.members.first() else { return false };
+        let order = |&(member, view): &(MemberId, ViewId)| {
+            (member, InstallPending { ballot, view, holders: holders(&proposer.flushes, view) })
+        };
+        let orders: Vec<_> = behind.members.iter().map(order).collect();
         if !behind.is_decided && self.excludes_members(view) && self.wait_for_one_lease(now) {
             return true;
         }
         let deadline = now + self.cfg.timing.share(50);
-        for (member, view) in behind.members {
-            debug!("node {} has to install view {} first: others have", member.node, view.epoch);
+        for (member, install) in orders {
+            let epoch = install.view.epoch;
+            debug!("node {} has to install view {epoch} first: others have", member.node);
             if member == self.me() {
-                self.install_own_pending(now, view);
+                self.install_own_pending(now, &install);
                 continue;
             }
             if let Some((_, _, proposer)) = self.proposing(ballot) {
                 proposer.deadline = deadline;
-                proposer.committing.insert(member, view);
+                proposer.committing.insert(member, install.clone());
                 proposer.flushes.remove(&member);
             }
-            self.send(member, Frame::InstallPending(InstallPending { ballot, view }));
+            self.send(member, Frame::InstallPending(install));
         }
         self.advance(now);
         true
     }
 
     /// The proposer itself is one view behind.
-    fn install_own_pending(&mut self, now: Instant, view: ViewId) {
-        if !self.install_pending(now, view) {
+    fn install_own_pending(&mut self, now: Instant, install: &InstallPending) {
+        if !self.install_pending(now, install) {
             return;
         }
         let me = self.me();

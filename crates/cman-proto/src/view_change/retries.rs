@@ -4,7 +4,7 @@
 use cman_types::{Instant, Member, MemberId, NodeSet};
 use cman_wire::{
     Frame,
-    frame::{InstallPending, MembershipReason, Nack, NackReason},
+    frame::{MembershipReason, Nack, NackReason},
 };
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -148,7 +148,7 @@ impl Engine {
         for &member in waiting_for {
             self.relay_in_ballot(now, member, replied.clone());
             let frame = match (committing.get(&member), &plans) {
-                (Some(&view), _) => Frame::InstallPending(InstallPending { ballot, view }),
+                (Some(install), _) => Frame::InstallPending(install.clone()),
                 (None, None) => Frame::Propose(propose.clone()),
                 (None, Some(plans)) => {
                     let Some(own) = plans.iter().find(|plan| concerns(plan, member.node)) else {

@@ -225,7 +225,7 @@ pub(super) fn all() -> Vec<Frame> {
         Frame::Propose(propose()),
         flush(),
         Frame::Nack(Nack { ballot, epoch_seen: Epoch(19), reason: NackReason::ProposerDelayed }),
-        Frame::InstallPending(InstallPending { ballot, view }),
+        Frame::InstallPending(InstallPending { ballot, view, holders: nodes(&[1, 2]) }),
         recover(),
         Frame::RecoveryStatus(RecoveryStatus { ballot, missing: 3 }),
         Frame::Install(Install { ballot }),

@@ -388,8 +388,9 @@ fn small() -> impl Strategy<Value = Frame> {
         (view_id(), epoch(), nack_reason).prop_map(|(ballot, epoch_seen, reason)| {
             Frame::Nack(Nack { ballot, epoch_seen, reason })
         }),
-        (view_id(), view_id())
-            .prop_map(|(ballot, view)| Frame::InstallPending(InstallPending { ballot, view })),
+        (view_id(), view_id(), nodes()).prop_map(|(ballot, view, holders)| Frame::InstallPending(
+            InstallPending { ballot, view, holders }
+        )),
         (view_id(), any::<u32>()).prop_map(|(ballot, missing)| Frame::RecoveryStatus(
             RecoveryStatus { ballot, missing }
         )),
