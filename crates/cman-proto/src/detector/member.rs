@@ -52,6 +52,15 @@ impl Engine {
         self.detection.heartbeats = Some(Heartbeats { hub, monitor });
     }
 
+    /// A view that is completed without its coordinator is no sign of life of that node, which may
+    /// have another view by now. R-110.
+    pub(crate) fn start_without_contact(&mut self, now: Instant) {
+        let lost = now.before(self.cfg.timing.late());
+        if let Some(heartbeats) = self.heartbeats_mut() {
+            heartbeats.monitor.contact = lost;
+        }
+    }
+
     /// What a running lease lacks of half a token. An install renews no lease, so it must not put
     /// off the deputy. The limit leaves the new coordinator time for its first echo. R-110.
     fn overdue_renewal(&self, now: Instant) -> Duration {

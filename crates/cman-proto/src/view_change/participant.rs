@@ -322,6 +322,9 @@ impl Engine {
         if let Phase::Frozen(frozen) = &frozen {
             // It may name later incarnations, which the install has taken for replaced.
             self.learn_addresses(&frozen.propose);
+            if !frozen.propose.names(&install.view.coordinator) {
+                self.start_without_contact(now);
+            }
         }
         self.phase = frozen;
         self.freeze_stream();

@@ -21,7 +21,7 @@ use crate::{
     world::{World, message_load::MessageLoad},
 };
 
-const CASES: [(&str, &str, usize, PlainPlay); 12] = [
+const CASES: [(&str, &str, usize, PlainPlay); 13] = [
     //
     (
         "proposer-outvoted-for-good",
@@ -56,6 +56,13 @@ const CASES: [(&str, &str, usize, PlainPlay); 12] = [
         "the proposer repeats its plan to some members only, which wait longer: none is left out",
         7,
         deaf_after_some_confirmations,
+    ),
+    //
+    (
+        "proposer-returns-alone",
+        "a deaf proposer goes on alone, and returns as the others complete its view: none follows",
+        7,
+        returns_alone,
     ),
     //
     (
@@ -225,12 +232,22 @@ fn mute_after_the_plan(world: &mut World) -> Check {
 }
 
 fn deaf_after_some_confirmations(world: &mut World) -> Check {
+    deafen_proposer(world, 400)
+}
+
+fn returns_alone(world: &mut World) -> Check {
+    deafen_proposer(world, 125)
+}
+
+/// The proposer receives nothing after the first confirmation, for some hundredths of a token.
+fn deafen_proposer(world: &mut World, percent: u32) -> Check {
+    let deafen = TriggeredFault::Deafen(token(world) * percent / 100);
     for _ in 0..4 {
         heal(world)?;
         world.run_for(token(world) * 4)?;
         let (first, leaving) = (coordinator(world), member(world));
         world.lost_quorum.clear();
-        world.arm(TriggerPoint::FirstRecovered, TriggeredFault::Deafen(token(world) * 4), 1);
+        world.arm(TriggerPoint::FirstRecovered, deafen, 1);
         leave(world, leaving)?;
         world.run_for(token(world) * 6)?;
         kept_quorum(world, &others(world, &[first, leaving]))?;
