@@ -19,7 +19,7 @@ use crate::{
 use cman_config::{Config, NodeConfig, Overrides};
 use cman_io::{clock, interface::Interface, lease_page::LeaseWriter};
 use cman_types::{NodeId, VoteChange};
-use std::{net::IpAddr, sync::Arc};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 
 /// Everything that a request handler may need.
 #[derive(Debug)]
@@ -60,6 +60,8 @@ impl Clients {
 pub(crate) struct StartupInfo {
     /// What the node started with. `Context::configuration` has what is in force now.
     pub(crate) config: Config,
+    /// The longest token by which a promise of this node could hold at the start.
+    pub(crate) longest_token: Duration,
     pub(crate) config_file: String,
     pub(crate) state_dir: String,
     /// For tools such as pcs, if the command line names it.

@@ -97,6 +97,11 @@ impl StateDir {
         (found, incarnation)
     }
 
+    /// Returns whether the start may write this file. A start that fails removes it if it is new.
+    pub(crate) fn claim_file(&mut self, name: &str) -> bool {
+        self.directory.as_mut().map(|directory| directory.track_new_file(name)).is_some()
+    }
+
     fn warn(&self, problem: &StateDirError) {
         tracing::warn!(
             "{problem}; continuing without stored state, and trying again: free some space, or \

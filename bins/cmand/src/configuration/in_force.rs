@@ -3,7 +3,7 @@
 use super::restart_reasons::differences;
 use cman_config::{Config, Fencing, Parsed};
 use cman_types::{ConfigId, NodeId};
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 #[derive(Debug)]
 pub(crate) struct ConfigState {
@@ -77,6 +77,11 @@ impl ConfigState {
 
     pub(super) fn config(&self) -> Arc<Config> {
         Arc::clone(&self.config)
+    }
+
+    /// The token in force, or a longer one to which the node may switch at any moment.
+    pub(crate) fn token_in_use(&self) -> Duration {
+        self.next.iter().map(|next| next.parsed.config.token).fold(self.config.token, Ord::max)
     }
 
     /// The content of the file in force.

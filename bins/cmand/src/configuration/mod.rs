@@ -10,6 +10,7 @@
 //! | [`envelope`] | the sealed form in which a configuration travels |
 //! | [`selection`] | the configuration with which a node starts |
 //! | [`own_proposal`] | the configuration that this node proposes |
+//! | [`longest_token`] | the longest token by which a promise may still hold |
 //! | [`storage`] | configurations in the state directory |
 //! | [`in_force`] | the configuration in force, and the one that may follow |
 
@@ -20,6 +21,7 @@ mod envelope;
 pub(crate) mod for_node;
 mod in_force;
 pub(crate) mod key_file;
+pub(crate) mod longest_token;
 mod own_proposal;
 mod restart_reasons;
 pub(crate) mod selection;

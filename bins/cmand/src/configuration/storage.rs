@@ -5,15 +5,18 @@
 //! | `cluster.conf` | the configuration with which this node last had quorum |
 //! | `cluster.conf.next` | a configuration that this node may switch to |
 //! | `cluster.conf.N` | version N, which was in force before |
+//! | `token` | the [longest token](super::longest_token), in milliseconds |
 
 use cman_io::{regular_file, replace_file};
 use std::{
     fs, io,
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 const AGREED: &str = "cluster.conf";
 const NEXT: &str = "cluster.conf.next";
+pub(crate) const TOKEN_FILE: &str = "token";
 /// Configurations may hold passwords of fence devices.
 const MODE: u32 = 0o600;
 /// How many earlier versions are kept.
@@ -49,6 +52,21 @@ impl ConfigStorage {
     /// Stores a configuration before this node may switch to it.
     pub(crate) fn store_next(&self, content: &[u8]) -> io::Result<()> {
         replace_file::write(&self.0.join(NEXT), content, MODE)
+    }
+
+    /// The longest token by which a promise of this node may hold, if it is known.
+    pub(crate) fn longest_token(&self) -> Option<Duration> {
+        let content = self.read(TOKEN_FILE)?;
+        let milliseconds = String::from_utf8_lossy(&content).trim().parse().inspect_err(|_| {
+            let path = self.0.join(TOKEN_FILE);
+            tracing::warn!("{} is not a number; continuing without it", path.display());
+        });
+        Some(Duration::from_millis(milliseconds.ok()?).min(cman_config::TOKEN_MAX))
+    }
+
+    pub(crate) fn store_longest_token(&self, token: Duration) -> io::Result<()> {
+        let content = format!("{}\n", token.as_millis());
+        replace_file::write(&self.0.join(TOKEN_FILE), content.as_bytes(), MODE)
     }
 
     /// This configuration is in force. `earlier`: the version before it.
@@ -107,6 +125,19 @@ mod tests {
         assert_eq!(fs::read(dir.path().join("cluster.conf.1")).unwrap(), b"one");
     }
 
+    #[test]
+    fn the_longest_token_is_read_unless_it_is_damaged() {
+        let dir = tempfile::tempdir().unwrap();
+        let storage = ConfigStorage::new(dir.path());
+        assert_eq!(storage.longest_token(), None);
+        storage.store_longest_token(Duration::from_millis(1800)).unwrap();
+        assert_eq!(storage.longest_token(), Some(Duration::from_millis(1800)));
+        for (content, expected) in [("", None), ("-1", None), ("999999999", Some(300))] {
+            fs::write(dir.path().join(TOKEN_FILE), content).unwrap();
+            assert_eq!(storage.longest_token(), expected.map(Duration::from_secs), "{content}");
+        }
+    }
+
     /// What the daemon does for each new version, until it is killed.
     fn store_versions(dir: &Path) -> ! {
         let storage = ConfigStorage::new(dir);
@@ -147,7 +178,7 @@ mod tests {
             while storage.agreed().is_none() {
                 assert!(child.try_wait().unwrap().is_none(), "it ended by itself");
             }
-            std::thread::sleep(core::time::Duration::from_micros(round * 1_970));
+            std::thread::sleep(Duration::from_micros(round * 1_970));
             child.kill().unwrap();
             child.wait().unwrap();
             let agreed = version_of(&storage.agreed().unwrap());

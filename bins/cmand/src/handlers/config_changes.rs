@@ -16,7 +16,9 @@ pub(crate) use proposal::set_version;
 
 use crate::{
     client_queue::error_replies::error_reply,
-    configuration::{ActiveConfig, ConfigTask, difference_text::difference_text},
+    configuration::{
+        ActiveConfig, ConfigTask, difference_text::difference_text, longest_token::LongestToken,
+    },
     context::{Context, StartupInfo},
     engine::{engine_unavailable, peers},
     events::subscribers::Topic,
@@ -33,24 +35,26 @@ use std::{
     time::{Duration, Instant},
 };
 use tokio::time::timeout;
-use written_files::write_files;
+use written_files::{lower_longest_token, write_files};
 
 /// How long a configuration that could not be written to disk waits for the next attempt.
 const WRITE_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How often the node checks whether earlier keys can be refused.
-const KEY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// How often the node checks whether earlier keys and tokens can be given up.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs the tasks of [`Configuration`](crate::configuration::Configuration) until it is aborted.
 pub(crate) async fn run(context: Arc<Context>) {
     let (mut complete_since, mut written_at) = (None, Instant::now());
+    let mut longest_token = LongestToken::new(context.startup.longest_token);
     context.key_map.set_key_file(context.keys.path().as_deref());
     loop {
-        let task = match timeout(KEY_CHECK_INTERVAL, context.configuration.next_task()).await {
+        let task = match timeout(CHECK_INTERVAL, context.configuration.next_task()).await {
             Ok(Some(task)) => task,
             Ok(None) => return,
             Err(_) => {
                 key_rotation::retire_earlier_keys(&context, &mut complete_since).await;
+                lower_longest_token(&context, &mut longest_token).await;
                 let is_missing = context.configuration.state().is_missing_on_disk();
                 if is_missing && written_at.elapsed() >= WRITE_RETRY_INTERVAL {
                     written_at = Instant::now();
@@ -62,7 +66,7 @@ pub(crate) async fn run(context: Arc<Context>) {
         complete_since = None;
         match task {
             ConfigTask::Store { file, adopts, is_voter } => {
-                acceptance::store(&context, file, adopts, is_voter).await;
+                acceptance::store(&context, &mut longest_token, file, adopts, is_voter).await;
             }
             ConfigTask::End => return,
             ConfigTask::Switched { id, agreed } => on_switched(&context, id, agreed).await,

@@ -19,7 +19,7 @@ pub(crate) struct FormerIncarnations<'a> {
 }
 
 impl FormerIncarnations<'_> {
-    /// Until when their promises may hold. `lease`: how long a promise lasts.
+    /// Until when their promises may hold. `lease`: how long the longest promise lasts.
     pub(crate) fn promised_until(self, now: Instant, lease: Duration) -> Instant {
         let is_other_boot =
             |state: &StoredState| !state.boot_id.is_empty() && state.boot_id != self.boot_id;

@@ -21,7 +21,7 @@ use std::net::SocketAddr;
 /// The system has no random numbers.
 pub(crate) fn setup(prepared: &Prepared) -> Result<Setup, StartError> {
     let Prepared { startup, found_state, incarnation, selection, .. } = prepared;
-    let StartupInfo { config, own_node, interface, .. } = startup;
+    let StartupInfo { config, own_node, interface, longest_token, .. } = startup;
     let mut salt = [0; 16];
     getrandom::fill(&mut salt).map_err(StartError::Random)?;
     let own = SocketAddr::new(interface.address, config.port);
@@ -51,7 +51,7 @@ pub(crate) fn setup(prepared: &Prepared) -> Result<Setup, StartError> {
             .map(|state| state.epoch_ceiling)
             .filter(|ceiling| *ceiling != Epoch(0)),
         wall_seconds: clock::wall().as_secs(),
-        promised_until: former.promised_until(clock::now(), Timing::new(config.token).lease),
+        promised_until: former.promised_until(clock::now(), Timing::new(*longest_token).lease),
         vote_state: found_state
             .map(|state| vote_state(state, config, own_node.id))
             .unwrap_or_default(),

@@ -8,7 +8,11 @@
 
 use crate::{
     client_access::client_limits::DESCRIPTORS_WANTED,
-    configuration::{cluster_keys::ClusterKeys, selection::Selection},
+    configuration::{
+        cluster_keys::ClusterKeys,
+        selection::Selection,
+        storage::{ConfigStorage, TOKEN_FILE},
+    },
     context::StartupInfo,
     dirty_flag::DirtyFlag,
     start::{
@@ -26,7 +30,7 @@ use crate::{
 use cman_io::{clock, lease_page::LeaseWriter, state_file::StoredState};
 use cman_types::{Incarnation, VoteState};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use std::{fmt::Display, io};
+use std::{fmt::Display, io, time::Duration};
 
 /// Enough for a few clients and everything else.
 const DESCRIPTORS_MIN: u64 = 64;
@@ -63,6 +67,7 @@ pub(crate) fn prepare(
     let startup_lock = startup_lock::acquire(&args.run_dir)?;
     let mut startup = StartupInfo {
         interface: own_node::interface(&config, &own_node)?,
+        longest_token: config.token,
         config,
         config_file: args.config.display().to_string(),
         state_dir: args.state_dir.display().to_string(),
@@ -85,6 +90,7 @@ pub(crate) fn prepare(
         log_and_keep(&mut startup.warnings, Err(problem));
     }
     let boot_id = clock::boot_id()?;
+    startup.longest_token = raise_longest_token(args, &mut state_dir, startup.config.token);
     let (mut found_state, incarnation) =
         state_dir.start_incarnation(&boot_id, &mut startup.warnings);
     if selection.is_other_cluster
@@ -104,6 +110,22 @@ pub(crate) fn prepare(
         boot_id,
     };
     Ok((run_dir, state_dir, prepared))
+}
+
+/// Stores that this node may promise by `token`. Returns the longest token by which a promise may
+/// hold, also one of a former incarnation.
+fn raise_longest_token(args: &Args, state_dir: &mut StateDir, token: Duration) -> Duration {
+    let storage = ConfigStorage::new(&args.state_dir);
+    if let Some(found) = storage.longest_token().filter(|found| *found >= token) {
+        return found;
+    }
+    if state_dir.claim_file(TOKEN_FILE)
+        && let Err(error) = storage.store_longest_token(token)
+    {
+        let path = args.state_dir.join(TOKEN_FILE);
+        tracing::warn!("cannot write {}: {error}; continuing without it", path.display());
+    }
+    token
 }
 
 /// Raises the limit of descriptors as far as needed and allowed. If there are too few, this is the

@@ -49,6 +49,31 @@ fn wait_version(stage: &Stage, numbers: &[usize], version: u64) -> Result<()> {
     Ok(())
 }
 
+/// node 3 is cut off with a lease of the earlier token, and the others boot.
+#[test]
+fn a_boot_after_a_lowered_token_waits_for_the_earlier_leases() -> Result<()> {
+    let cluster = binaries::cluster(&conf(1, 3).token(1000))?;
+    let mut stage = Stage::started(cluster, &[1, 2, 3])?;
+    for (version, token) in [(2, 8000), (3, 500)] {
+        update(&stage, 1, &conf(version, 3).token(token).to_xml())?;
+        wait_version(&stage, &[1, 2, 3], version)?;
+        // The nodes exchange heartbeats by this token.
+        sleep(Duration::from_secs(1));
+    }
+    let cluster = &mut stage.cluster;
+    cluster.lab_mut().partition(&[&[1, 2], &[3]])?;
+    cluster.kill_together(&[1, 2])?;
+    for number in [1, 2] {
+        // A boot empties the run directory.
+        fs::remove_file(cluster.node(number)?.run_dir().join("lease"))?;
+        cluster.node_mut(number)?.start()?;
+    }
+    cluster.wait_formed(&[1, 2], SOON)?;
+    ensure!(!cluster.node(3)?.status()?.quorum.quorate, "two sides have quorum");
+    let token = cluster.node(1)?.state_dir().join("token");
+    cluster.wait_until("the lower token", SOON, |_| Ok(fs::read(&token)? == b"500\n")).map(drop)
+}
+
 /// Five members: a node is added, the coordinator removed, and the token, the port and the
 /// transport change, while messages flow.
 #[test]

@@ -116,6 +116,7 @@ impl Harness {
 fn startup_info(config: Config, own_node: NodeConfig) -> StartupInfo {
     StartupInfo {
         corosync_file: None,
+        longest_token: config.token,
         config,
         config_file: String::new(),
         state_dir: String::new(),

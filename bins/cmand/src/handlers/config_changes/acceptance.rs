@@ -6,6 +6,7 @@ use crate::{
     configuration::{
         StoredConfig,
         for_node::{node_config, udp_config},
+        longest_token::LongestToken,
         parse_content,
     },
     context::Context,
@@ -17,9 +18,15 @@ use cman_node::{Command, ConfigFile, NodeConfig};
 use cman_types::ConfigId;
 
 /// CF-03: checks and stores a configuration.
-pub(super) async fn store(context: &Context, file: ConfigFile, adopts: bool, is_voter: bool) {
+pub(super) async fn store(
+    context: &Context,
+    longest_token: &mut LongestToken,
+    file: ConfigFile,
+    adopts: bool,
+    is_voter: bool,
+) {
     let id = file.id;
-    let command = match try_store(context, file, adopts, is_voter).await {
+    let command = match try_store(context, longest_token, file, adopts, is_voter).await {
         Ok(config) => Command::AcceptConfig(Box::new(config)),
         Err(reason) => {
             let version = id.version;
@@ -34,6 +41,7 @@ pub(super) async fn store(context: &Context, file: ConfigFile, adopts: bool, is_
 
 async fn try_store(
     context: &Context,
+    longest_token: &mut LongestToken,
     file: ConfigFile,
     adopts: bool,
     is_voter: bool,
@@ -66,8 +74,9 @@ async fn try_store(
     let own = context.startup.interface.address;
     let config = node_config(&parsed.config, id, key, own_id, own);
     let storage = context.configuration.storage().clone();
-    let next = content.clone();
-    let stored = in_thread(move || storage.store_next(&next)).await;
+    let (next, token) = (content.clone(), longest_token.raise(parsed.config.token));
+    let store = move || storage.store_longest_token(token).and_then(|()| storage.store_next(&next));
+    let stored = in_thread(store).await;
     // The node continues with what the cluster agreed on; `write_files` reports a full disk.
     if !adopts {
         stored.map_err(|error| format!("it cannot be stored: {error}"))?;

@@ -3,11 +3,11 @@
 
 use crate::{
     blocking::in_thread,
-    configuration::{ActiveConfig, difference_text::difference_text},
+    configuration::{ActiveConfig, difference_text::difference_text, longest_token::LongestToken},
     context::Context,
 };
 use cman_io::{regular_file, replace_file};
-use std::{io, path::Path};
+use std::{io, path::Path, time::Instant};
 
 /// The configuration in force survives a restart from now on, and other programs read it. `switch`:
 /// what changed, if this is the first attempt. A removed node keeps the files that name it: a
@@ -24,6 +24,15 @@ pub(super) async fn write_files(context: &Context, switch: Option<&ActiveConfig>
     let known = switch.filter(|active| active.earlier_agreed);
     write_operators_file(context, known.map(|active| active.earlier_content.clone())).await;
     context.write_corosync_file().await;
+}
+
+/// The next start need not wait for promises by an earlier token that have ended.
+pub(super) async fn lower_longest_token(context: &Context, longest_token: &mut LongestToken) {
+    let in_use = context.configuration.state().token_in_use();
+    let Some(token) = longest_token.lower(Instant::now(), in_use) else { return };
+    let storage = context.configuration.storage().clone();
+    // A longer token on disk costs time at the next start, but is safe.
+    let _stays = in_thread(move || storage.store_longest_token(token)).await;
 }
 
 /// `earlier`: the version before it.
