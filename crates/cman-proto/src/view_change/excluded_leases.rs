@@ -196,6 +196,7 @@ fn longest_lease(
 mod tests {
     use super::*;
     use crate::{
+        event::Event,
         state::ballots::{PendingView, ProposalDraft},
         test_engine::{TOKEN, in_view, member, proposal},
     };
@@ -236,6 +237,28 @@ mod tests {
             engine.ballots.pending.push(PendingView { propose, plan: Plan::default() });
             assert!(engine.install_pending(now, &install));
             assert_eq!(engine.is_quorate(now), keeps, "{last} members, {install:?}");
+        }
+    }
+
+    /// the members would give up a ballot whose two waits together last longer than a token.
+    #[test]
+    fn a_proposer_that_has_waited_before_repeats_its_proposal() {
+        let start = Instant::ZERO + TOKEN;
+        for (waited, repeats) in [(Duration::ZERO, false), (TOKEN * 3 / 4, true)] {
+            let (mut engine, now) = (in_view(start, 1, 3, 3), start + waited);
+            let members = vec![member(1), member(2)];
+            engine.start_ballot(start, ProposalDraft { members, ..ProposalDraft::default() });
+            let Phase::Frozen(Frozen { role: Role::Proposer(proposer), .. }) = &mut engine.phase
+            else {
+                panic!("the node proposes");
+            };
+            let own = proposer.flushes.get_mut(&member(1).id).unwrap();
+            own.given_leases = vec![(member(3).id.node, TOKEN * 3 / 4)];
+            proposer.excluded_leases.replied_at.insert(member(1).id, now);
+            while engine.poll_event().is_some() {}
+            assert!(engine.wait_for_excluded_leases(now));
+            let is_proposal = |event| matches!(event, Event::Send { frame: Frame::Propose(_), .. });
+            assert_eq!(core::iter::from_fn(|| engine.poll_event()).any(is_proposal), repeats);
         }
     }
 
