@@ -1,6 +1,6 @@
 //! The state directory: files that survive a restart.
 //!
-//! All problems here are only warnings, because the protocol is safe without stored state.
+//! All problems here are only warnings, because the protocol can do without stored state.
 //! The one error is a lock of another daemon. Nothing is written without the lock. If the start
 //! could not take it, each later write tries again.
 

@@ -84,13 +84,15 @@ pub(crate) fn prepare(
     let dirty_flag = DirtyFlag::check(&args.run_dir, args.force_clean)?;
     let mut state_dir = StateDir::acquire(&args.state_dir)?;
     let lease = LeaseWriter::create(run_dir.lease_page_dir(), startup.own_node.id)?;
+    let earlier_token = earlier.iter().map(|config| config.token).max().unwrap_or_default();
     let (sockets, problems) =
         first_sockets::open(&mut startup.config, newer, earlier, &startup.interface)?;
     for problem in problems {
         log_and_keep(&mut startup.warnings, Err(problem));
     }
     let boot_id = clock::boot_id()?;
-    startup.longest_token = raise_longest_token(args, &mut state_dir, startup.config.token);
+    startup.longest_token =
+        raise_longest_token(args, &mut state_dir, startup.config.token, earlier_token);
     let (mut found_state, incarnation) =
         state_dir.start_incarnation(&boot_id, &mut startup.warnings);
     if selection.is_other_cluster
@@ -113,13 +115,19 @@ pub(crate) fn prepare(
 }
 
 /// Stores that this node may promise by `token`. Returns the longest token by which a promise may
-/// hold, also one of a former incarnation.
-fn raise_longest_token(args: &Args, state_dir: &mut StateDir, token: Duration) -> Duration {
+/// hold, also one of a former incarnation. `earlier`: the longest token of the versions
+/// that are kept; it stands in for a file that is damaged, or that a former release did not write.
+fn raise_longest_token(
+    args: &Args,
+    state_dir: &mut StateDir,
+    token: Duration,
+    earlier: Duration,
+) -> Duration {
     let storage = ConfigStorage::new(&args.state_dir);
-    if let Some(found) = storage.longest_token().filter(|found| *found >= token) {
-        return found;
-    }
-    if state_dir.claim_file(TOKEN_FILE)
+    let found = storage.longest_token();
+    let token = found.unwrap_or(earlier).max(token);
+    if found != Some(token)
+        && state_dir.claim_file(TOKEN_FILE)
         && let Err(error) = storage.store_longest_token(token)
     {
         let path = args.state_dir.join(TOKEN_FILE);

@@ -16,6 +16,7 @@ use cman_e2e::{
 use std::{
     fs,
     io::{BufRead, BufReader},
+    path::Path,
     process::{Child, ChildStderr, Command, Stdio},
     thread::sleep,
     time::Duration,
@@ -52,6 +53,17 @@ fn wait_version(stage: &Stage, numbers: &[usize], version: u64) -> Result<()> {
 /// node 3 is cut off with a lease of the earlier token, and the others boot.
 #[test]
 fn a_boot_after_a_lowered_token_waits_for_the_earlier_leases() -> Result<()> {
+    // The earlier versions would tell the token, too.
+    boot_after_lowered_token(|state| Ok(fs::remove_file(state.join("cluster.conf.2"))?))
+}
+
+#[test]
+fn earlier_versions_stand_in_for_a_damaged_token_file() -> Result<()> {
+    boot_after_lowered_token(|state| Ok(fs::write(state.join("token"), "")?))
+}
+
+/// `damage` changes the state directory of each node that boots.
+fn boot_after_lowered_token(damage: fn(&Path) -> Result<()>) -> Result<()> {
     let cluster = binaries::cluster(&conf(1, 3).token(1000))?;
     let mut stage = Stage::started(cluster, &[1, 2, 3])?;
     for (version, token) in [(2, 8000), (3, 500)] {
@@ -66,6 +78,7 @@ fn a_boot_after_a_lowered_token_waits_for_the_earlier_leases() -> Result<()> {
     for number in [1, 2] {
         // A boot empties the run directory.
         fs::remove_file(cluster.node(number)?.run_dir().join("lease"))?;
+        damage(&cluster.node(number)?.state_dir())?;
         cluster.node_mut(number)?.start()?;
     }
     cluster.wait_formed(&[1, 2], SOON)?;

@@ -77,9 +77,13 @@ async fn try_store(
     let (next, token) = (content.clone(), longest_token.raise(parsed.config.token));
     let store = move || storage.store_longest_token(token).and_then(|()| storage.store_next(&next));
     let stored = in_thread(store).await;
-    // The node continues with what the cluster agreed on; `write_files` reports a full disk.
-    if !adopts {
-        stored.map_err(|error| format!("it cannot be stored: {error}"))?;
+    if let Err(error) = stored {
+        let reason = format!("it cannot be stored: {error}; check {}", context.startup.state_dir);
+        if !adopts {
+            return Err(reason);
+        }
+        // The node continues with what the cluster agreed on.
+        tracing::warn!("version {} of the configuration is taken over, but {reason}", id.version);
     }
     context.configuration.state().store(StoredConfig { id, parsed, content });
     Ok(config)
