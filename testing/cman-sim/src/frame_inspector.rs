@@ -5,6 +5,7 @@ use cman_wire::{
     codec,
     frame::{FlushReply, Frame, NackReason, ViewEnd},
     header::Header,
+    parts::Assembly,
 };
 
 use crate::cipher::TAG;
@@ -123,6 +124,8 @@ pub struct DatagramContent {
     pub kinds: FrameKinds,
     /// How many frames, and parts of long ones, are in it.
     pub frames: usize,
+    /// Whether it holds a part of a long frame. [`LongFrames`] decodes those.
+    pub has_part: bool,
     /// Whether it only continues long frames that began in other datagrams.
     pub continues: bool,
     /// The ballot of the last view change frame in it.
@@ -146,11 +149,10 @@ pub struct DatagramContent {
 #[must_use]
 pub fn inspect(bytes: &[u8]) -> DatagramContent {
     let mut content = DatagramContent::default();
-    let Ok((header, sealed)) = Header::parse(bytes) else {
+    let Some((header, plain)) = open(bytes) else {
         return content;
     };
     content.sender = Some(header.sender);
-    let plain = sealed.get(..sealed.len().saturating_sub(TAG)).unwrap_or_default();
     let Ok(decoded) = codec::decode(header.wire_version, plain) else {
         return content;
     };
@@ -160,10 +162,43 @@ pub fn inspect(bytes: &[u8]) -> DatagramContent {
     content.frames = decoded.frames.len() + decoded.parts.len();
     if !decoded.parts.is_empty() {
         content.kinds.insert(FrameKind::Other);
+        content.has_part = true;
         content.continues =
             decoded.frames.is_empty() && decoded.parts.iter().all(|it| it.index > 0);
     }
     content
+}
+
+/// The header and the frames of a sealed datagram.
+fn open(bytes: &[u8]) -> Option<(Header, &[u8])> {
+    let (header, sealed) = Header::parse(bytes).ok()?;
+    Some((header, sealed.get(..sealed.len().saturating_sub(TAG))?))
+}
+
+/// Puts together the frames that one node sends in parts, so that the checkers learn of them.
+#[derive(Debug, Default)]
+pub struct LongFrames(Assembly);
+
+impl LongFrames {
+    /// Returns the frame that a sealed datagram completes, as if it were a datagram of its own.
+    pub fn add(&mut self, bytes: &[u8]) -> Option<DatagramContent> {
+        let (header, plain) = open(bytes)?;
+        self.add_plain(header.sender, header.wire_version, plain)
+    }
+
+    fn add_plain(
+        &mut self,
+        sender: MemberId,
+        version: u8,
+        plain: &[u8],
+    ) -> Option<DatagramContent> {
+        let parts = codec::decode(version, plain).ok()?.parts;
+        let (kind, body) = parts.iter().find_map(|part| self.0.add(part).ok()?)?;
+        let frame = codec::decode_long(version, kind, &body).ok()??;
+        let mut content = DatagramContent { sender: Some(sender), ..DatagramContent::default() };
+        inspect_frame(&mut content, &frame, sender);
+        Some(content)
+    }
 }
 
 /// Adds one frame of `author`.
@@ -230,4 +265,38 @@ fn inspect_frame(content: &mut DatagramContent, frame: &Frame, author: MemberId)
     };
     content.kinds.insert(kind);
     content.ballot = ballot.or(content.ballot);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{member, node, view};
+    use cman_types::{Epoch, VoteState};
+    use cman_wire::{WIRE_VERSION, frame::Holdings, parts::Packer};
+    use core::time::Duration;
+
+    /// Seed 17984485284141: a node was taken to have answered after it was marked as dirty.
+    #[test]
+    fn a_reply_in_parts_is_seen_with_its_last_part() {
+        let reply = Box::new(FlushReply {
+            ballot: view(7, &[1, 2]).id,
+            origin: None,
+            pending: Vec::new(),
+            epoch_seen: Epoch(7),
+            vote_state: VoteState::default(),
+            had_quorum: false,
+            dirty: false,
+            given_leases: Vec::new(),
+            promises: (1..200).map(|id| (node(id), Duration::ZERO)).collect(),
+            member_index: 0,
+            holdings: Holdings::default(),
+        });
+        let (mut long_frames, mut seen) = (LongFrames::default(), Vec::new());
+        Packer::new(1000).pack(&[Frame::FlushReply(reply.clone())], |plain| {
+            seen.push(
+                long_frames.add_plain(member(2), WIRE_VERSION, plain).and_then(|it| it.flush),
+            );
+        });
+        assert_eq!(seen, [None, None, Some(reply)]);
+    }
 }

@@ -13,6 +13,7 @@ use crate::{
     clock::{Clock, Real},
     cluster::Cluster,
     disk::Disk,
+    frame_inspector::LongFrames,
     frame_inspector::{DatagramContent, FrameKind},
     world::clients::Clients,
 };
@@ -160,6 +161,8 @@ pub struct RunningNode {
     pub me: MemberId,
     /// When it started.
     pub started_at: Real,
+    /// The frames that it is sending in parts.
+    pub long_frames: LongFrames,
     /// The view it installed last.
     pub view: Option<Rc<View>>,
     /// When the view before that one ended, and that view.

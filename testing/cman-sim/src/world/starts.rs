@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, rc::Rc, sync::Arc};
 use super::{WALL_BEGIN_MS, World, clients::Clients};
 use crate::{
     cipher::SimCipher, cluster::NodeStart, coverage::CoveragePoint, disk::StateIntegrity,
-    host::RunningNode,
+    frame_inspector::LongFrames, host::RunningNode,
 };
 
 impl World {
@@ -60,6 +60,7 @@ impl World {
             file: host.file.clone(),
             me,
             started_at: self.now,
+            long_frames: LongFrames::default(),
             view: None,
             earlier_view: None,
             config_of_view: None,

@@ -56,6 +56,9 @@ impl World {
             // to a ballot. So only control datagrams are bounded, and a long frame counts once.
             count += u64::from(transmit.lane == Lane::Control && !content.continues);
             self.note_sent(index, &content);
+            if content.has_part {
+                self.note_part(index, &transmit.bytes);
+            }
             let fired = self.triggers.sent(index, &content);
             let half = fired.is_some_and(|fired| fired.half);
             fault = fault.or(fired);
@@ -209,6 +212,14 @@ impl World {
         if !self.is_stalled(index) {
             self.work.input(index);
             self.wake(index);
+        }
+    }
+
+    /// A long frame counts as sent with its last part.
+    fn note_part(&mut self, index: usize, bytes: &[u8]) {
+        let running = self.hosts[index].running.as_mut();
+        if let Some(content) = running.and_then(|running| running.long_frames.add(bytes)) {
+            self.note_sent(index, &content);
         }
     }
 
