@@ -170,7 +170,7 @@ pub fn inspect(bytes: &[u8]) -> DatagramContent {
 }
 
 /// The header and the frames of a sealed datagram.
-fn open(bytes: &[u8]) -> Option<(Header, &[u8])> {
+pub(crate) fn open(bytes: &[u8]) -> Option<(Header, &[u8])> {
     let (header, sealed) = Header::parse(bytes).ok()?;
     Some((header, sealed.get(..sealed.len().saturating_sub(TAG))?))
 }

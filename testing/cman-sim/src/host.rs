@@ -13,8 +13,7 @@ use crate::{
     clock::{Clock, Real},
     cluster::Cluster,
     disk::Disk,
-    frame_inspector::LongFrames,
-    frame_inspector::{DatagramContent, FrameKind},
+    frame_inspector::{DatagramContent, FrameKind, LongFrames},
     world::clients::Clients,
 };
 

@@ -2,14 +2,14 @@
 
 use cman_node::{Destination, Transmit};
 use cman_types::{NodeId, ViewId};
-use cman_wire::{Frame, Header, codec};
+use cman_wire::{Frame, codec};
 use std::{
     collections::{BTreeMap, BTreeSet},
     rc::Rc,
 };
 
 use super::{ScheduledEvent, World};
-use crate::{cipher::TAG, host::Datagram, text::words};
+use crate::{frame_inspector::open, host::Datagram, text::words};
 
 /// Frames of this kind do not get from one host to another.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -48,8 +48,7 @@ impl Script {
 
 /// The frames in a sealed datagram of the simulator.
 fn frames(bytes: &[u8]) -> Vec<Frame> {
-    let Ok((header, sealed)) = Header::parse(bytes) else { return Vec::new() };
-    let plain = sealed.get(..sealed.len().saturating_sub(TAG)).unwrap_or_default();
+    let Some((header, plain)) = open(bytes) else { return Vec::new() };
     codec::decode(header.wire_version, plain).map(|decoded| decoded.frames).unwrap_or_default()
 }
 
