@@ -1,7 +1,8 @@
 //! How a configuration reaches all nodes, and comes into force (`docs/spec/configuration.md`).
 //!
 //! The engine cannot read configurations, so its caller checks and stores each one:
-//! [`Event::ConfigReceived`], then [`Engine::config_stored`] or [`Engine::config_refused`].
+//! [`Event::ConfigReceived`], then [`Engine::config_stored`] or [`Engine::config_refused`]. It gets
+//! the next one only after that answer.
 
 use bytes::Bytes;
 use cman_quorum::{ClusterConfig, VoteChangeError};
@@ -19,7 +20,7 @@ use crate::{
     state::{
         ballots::ProposalDraft,
         config_conflicts::{WINDOWS_MAX, rank_of},
-        config_update::{ConfigProposal, ReceivedConfig, StoredConfig},
+        config_update::{ConfigProposal, ReceivedConfig, StoreRequest, StoredConfig},
         requests::Wanted,
     },
 };
@@ -109,9 +110,17 @@ impl Engine {
         }
     }
 
+    /// The configuration for which the caller's answer counts. If this node needs something else by
+    /// now, it asks again: a full disk is a reason against a proposal, but none against taking over
+    /// the same configuration (CF-03, CF-06).
     fn take_received(&mut self, id: ConfigId) -> Option<ReceivedConfig> {
-        let is_it = |received: &mut ReceivedConfig| received.configuration.file.id == id;
-        self.config_updates.received.take_if(is_it)
+        let answered = self.config_updates.requested.take_if(|request| request.id == id)?;
+        let received = self.config_updates.received.take()?;
+        if self.store_request(&received) == answered {
+            return Some(received);
+        }
+        self.receive_config(received.configuration, received.adopts);
+        None
     }
 
     fn reply_to_proposal(
@@ -180,17 +189,22 @@ impl Engine {
         }
     }
 
-    /// Passes a configuration to the caller, once.
+    /// Passes a configuration to the caller, which prepares for one at a time.
     fn receive_config(&mut self, configuration: Configuration, adopts: bool) {
-        let file = configuration.file.clone();
         let received = ReceivedConfig { configuration, adopts };
-        let before = self.config_updates.received.replace(received);
-        if before.is_none_or(|before| before.configuration.file.id != file.id) {
-            // The caller prepares for one at a time.
+        if self.config_updates.requested.is_none() {
+            let request = self.store_request(&received);
+            self.config_updates.requested = Some(request);
             self.config_updates.stored = None;
-            let is_voter = self.durable.vote_state.voters().any(|voter| voter == self.me().node);
-            self.emit(Event::ConfigReceived { file, adopts, is_voter });
+            let file = received.configuration.file.clone();
+            self.emit(Event::ConfigReceived { file, adopts, is_voter: request.is_voter });
         }
+        self.config_updates.received = Some(received);
+    }
+
+    fn store_request(&self, received: &ReceivedConfig) -> StoreRequest {
+        let is_voter = self.durable.vote_state.voters().any(|voter| voter == self.me().node);
+        StoreRequest { id: received.configuration.file.id, adopts: received.adopts, is_voter }
     }
 
     /// Whether this node, which has no quorum, takes over the configuration of another (CF-06).
@@ -449,6 +463,55 @@ impl Engine {
             let vote_state = self.durable.vote_state.clone();
             let configuration = Configuration { file, agreed: own.0, attempt: 0, vote_state };
             self.send(from, Frame::Configuration(configuration));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::test_engine::{TOKEN, started};
+
+    /// A version, and whether the node takes it over.
+    type Need = (u64, bool);
+
+    fn id(version: u64) -> ConfigId {
+        ConfigId { version, hash: 0 }
+    }
+
+    fn receive(engine: &mut Engine, (version, adopts): Need) {
+        let file = ConfigFile { id: id(version), content: Bytes::new() };
+        let vote_state = VoteState::default();
+        engine
+            .receive_config(Configuration { file, agreed: adopts, attempt: 0, vote_state }, adopts);
+    }
+
+    fn requests(engine: &mut Engine) -> Vec<Need> {
+        let need = |event| match event {
+            Event::ConfigReceived { file, adopts, .. } => Some((file.id.version, adopts)),
+            _ => None,
+        };
+        core::iter::from_fn(|| engine.poll_event()).filter_map(need).collect()
+    }
+
+    /// CF-03, CF-06: what is stored for taking it over need not be on the disk.
+    #[test]
+    fn an_answer_counts_only_for_what_was_requested() {
+        let now = Instant::default();
+        let stored = ClusterConfig { id: id(2), ..ClusterConfig::plain(3, TOKEN) };
+        for (first, later, again) in [
+            ((2, true), vec![(2, true)], vec![]),
+            ((2, true), vec![(2, false)], vec![(2, false)]),
+            ((2, false), vec![(2, true)], vec![(2, true)]),
+            ((2, true), vec![(3, true)], vec![(3, true)]),
+            ((2, true), vec![(3, true), (2, false)], vec![(2, false)]),
+        ] {
+            let mut engine = started(now, 1, 3);
+            receive(&mut engine, first);
+            later.iter().for_each(|&need| receive(&mut engine, need));
+            assert_eq!(requests(&mut engine), [first], "{later:?}");
+            assert_eq!(engine.config_stored(now, stored.clone()), again.is_empty(), "{later:?}");
+            assert_eq!(requests(&mut engine), again, "{later:?}");
         }
     }
 }

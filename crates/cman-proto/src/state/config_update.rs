@@ -12,6 +12,8 @@ use super::throttle::Throttle;
 pub(crate) struct ConfigUpdates {
     /// The last one that arrived, until the caller has stored or refused it.
     pub received: Option<ReceivedConfig>,
+    /// The request that the caller has not answered yet.
+    pub requested: Option<StoreRequest>,
     /// On the disk of this node, and not in force.
     pub stored: Option<StoredConfig>,
     /// After that no coordinator relies on the answer that this node has stored it (CF-03).
@@ -35,6 +37,14 @@ pub(crate) struct ReceivedConfig {
     pub configuration: Configuration,
     /// Whether this node switches to it without a view change.
     pub adopts: bool,
+}
+
+/// All on which the caller's answer to [`Event::ConfigReceived`](crate::Event) depends.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(crate) struct StoreRequest {
+    pub id: ConfigId,
+    pub adopts: bool,
+    pub is_voter: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]

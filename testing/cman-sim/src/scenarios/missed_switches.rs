@@ -65,6 +65,12 @@ pub(super) fn all() -> Vec<Scenario> {
             behind_a_relay,
         ),
         scenario(
+            "missed-with-a-full-disk",
+            "a node refuses a proposal after the others have switched: it takes that version over",
+            Cluster::plain(3),
+            refused_too_late,
+        ),
+        scenario(
             "missed-and-refused-two-switches-ago",
             "a node was refused, joined, and switched again: that refusal holds it back no more",
             Cluster::plain(3),
@@ -185,6 +191,21 @@ fn behind_a_relay(world: &mut World) -> Check {
     world.cut(&[(hub, absent), (absent, hub)]);
     world.start(absent);
     until(world, token(world) * 4, "it switches", |world| version(world, absent) == Some(2))
+}
+
+/// A full disk is a reason against a proposal, but none against what the others run on.
+fn refused_too_late(world: &mut World) -> Check {
+    let (hub, late) = (coordinator(world), member(world));
+    world.set_disk_mode(late, DiskMode::Hangs);
+    let changed = Cluster { config_version: 2, ..(*world.cluster()).clone() };
+    propose(world, hub, &Rc::new(changed))?;
+    world.run_for(token(world) / 4)?;
+    let paths = split(world, &[late]);
+    until(world, token(world) * 4, "the others switch", |world| version(world, hub) == Some(2))?;
+    world.mend(&paths);
+    world.run_for(token(world) * 3)?;
+    world.set_disk_mode(late, DiskMode::Fails);
+    until(world, token(world) * 4, "it switches", |world| version(world, late) == Some(2))
 }
 
 fn refused_long_ago(world: &mut World) -> Check {

@@ -1,6 +1,6 @@
 //! Checks and stores a configuration that this node may switch to.
 
-use super::{key_rotation::accept_key, overridden, run_command};
+use super::{key_rotation::accept_key, overridden};
 use crate::{
     blocking::in_thread,
     configuration::{
@@ -10,7 +10,7 @@ use crate::{
         parse_content,
     },
     context::Context,
-    engine::EngineCommand,
+    engine::{EngineCommand, EngineError},
     handlers::shutdown,
 };
 use cman_config::Config;
@@ -34,8 +34,9 @@ pub(super) async fn store(
             Command::RefuseConfig { id, reason }
         }
     };
-    if let Err(reply) = run_command(context, command).await {
-        tracing::warn!("a new configuration was not answered: {reply:?}");
+    // The node passes on no other configuration before it has this answer.
+    while matches!(context.engine.run_command(command.clone()).await, Err(EngineError::Busy)) {
+        tracing::warn!("the daemon is overloaded, so the answer about a configuration waits");
     }
 }
 
