@@ -119,6 +119,8 @@ impl Faults {
                     if let Some(proposer) = proposer.filter(|_| prng.chance(700_000)) {
                         self.crash(world, proposer);
                     }
+                } else if prng.chance(300_000) {
+                    self.answer_late(world, prng, host)?;
                 }
             }
             3 => self.crash(world, host),
@@ -182,6 +184,21 @@ impl Faults {
         world.run_for(self.original.token / 10)?;
         self.crash(world, hub);
         world.mend(&mute);
+        Ok(())
+    }
+
+    /// The disk of a host hangs in a proposal until the others have gone on without it and offer
+    /// what they switched to. Then the write ends in some way (CF-06).
+    fn answer_late(&mut self, world: &mut World, prng: &mut Prng, host: usize) -> Check {
+        world.set_disk_mode(host, DiskMode::Hangs);
+        let token = self.original.token;
+        world.run_for(token / 10)?;
+        let paths = split(world, &[host]);
+        world.run_for(token * 3 / 2)?;
+        world.mend(&paths);
+        let span = some_of_token(world, prng, 300);
+        world.run_for(span)?;
+        self.trouble_disk(world, prng, host);
         Ok(())
     }
 
