@@ -143,6 +143,7 @@ impl Engine {
         } else {
             !matches!(self.phase, Phase::Candidate(_))
                 && !named.contains(view.id.coordinator.node)
+                && !has_asked_to_leave(propose, view.id.coordinator.node)
                 && self.has_contact(now)
                 && !is_common
         }
@@ -544,4 +545,10 @@ impl Engine {
 fn named_or_stopped(propose: &Propose) -> NodeSet {
     let members = propose.members.iter().map(|member| &member.id);
     members.chain(&propose.stopped).map(|id| id.node).collect()
+}
+
+/// A node that leaves or is killed keeps that reason when a later ballot leaves it out.
+fn has_asked_to_leave(propose: &Propose, node: NodeId) -> bool {
+    use MembershipReason::{Killed, Left, Removed};
+    propose.changes.iter().any(|it| it.node == node && matches!(it.reason, Left | Removed | Killed))
 }

@@ -98,6 +98,12 @@ pub(crate) fn leave_remove(world: &mut World, host: usize) -> Check {
     request(world, host, Command::Leave { remove: true })
 }
 
+/// An administrator kills the node of this host, on that host.
+pub(crate) fn kill(world: &mut World, host: usize) -> Check {
+    let node = world.hosts[host].node;
+    request(world, host, Command::Kill { node, because: String::new() })
+}
+
 fn request(world: &mut World, host: usize, command: Command) -> Check {
     let result = world.command(host, command);
     expect(world, result.is_ok(), format!("the request is accepted: {result:?}"))

@@ -7,8 +7,8 @@ use std::rc::Rc;
 use super::{
     PlainPlay, Scenario,
     helpers::{
-        coordinator, deputy, expect, few_views, heal, kept_quorum, leave, lose_frames, member,
-        others, propose, settle, status, token, until, wait_together,
+        coordinator, deputy, expect, few_views, heal, kept_quorum, kill, leave, leave_remove,
+        lose_frames, member, others, propose, settle, status, token, until, wait_together,
     },
     message_helpers::{send, wait_for_moment, wait_stage},
 };
@@ -21,7 +21,14 @@ use crate::{
     world::{World, message_load::MessageLoad},
 };
 
-const CASES: [(&str, &str, usize, PlainPlay); 13] = [
+const CASES: [(&str, &str, usize, PlainPlay); 14] = [
+    //
+    (
+        "proposer-for-a-leaving-coordinator",
+        "a coordinator leaves, but receives no proposal: the others follow the deputy without it",
+        7,
+        leaves_without_answer,
+    ),
     //
     (
         "proposer-outvoted-for-good",
@@ -117,6 +124,27 @@ const CASES: [(&str, &str, usize, PlainPlay); 13] = [
 
 pub(super) fn all() -> Vec<Scenario> {
     CASES.into_iter().map(Scenario::plain).collect()
+}
+
+/// The heartbeats of the coordinator go on, so all members have contact with it.
+fn leaves_without_answer(world: &mut World) -> Check {
+    let requests: [fn(&mut World, usize) -> Check; 3] = [leave, leave_remove, kill];
+    for request in requests {
+        settle(world)?;
+        let first = coordinator(world);
+        let rest = others(world, &[first]);
+        lose_frames(world, "Relay", None);
+        for &host in &rest {
+            lose_frames(world, "Propose", Some((host, first)));
+        }
+        request(world, first)?;
+        wait_together(world, token(world) * 3 / 2, &rest)?;
+        world.run_for(token(world) * 2)?;
+        kept_quorum(world, &rest)?;
+        world.script = None;
+        heal(world)?;
+    }
+    Ok(())
 }
 
 fn hellos_of_a_frozen_hub(world: &mut World) -> Check {
