@@ -99,9 +99,9 @@ impl Engine {
         let relay_at = (monitor.contact + timing.late()).max(monitor.next_relay_request);
         let mut due = monitor.next_reply.min(relay_at);
         if heartbeats.hub.is_none()
-            && let Some(delay) = self.deputy_delay(monitor)
+            && let Some(turn) = self.deputy_turn(now, monitor)
         {
-            due = due.min((monitor.contact + delay).max(soon));
+            due = due.min(turn.max(soon));
         }
         if !self.is_working() {
             return due;
@@ -111,14 +111,21 @@ impl Engine {
         due.min(lost.max(stall.suspicion_paused_until()).max(soon))
     }
 
-    /// The silence of the coordinator after which this node acts for it. The first few deputies are
-    /// far enough apart to receive the heartbeats of the one before. The later ones only matter if
-    /// about half of the cluster dies at once. R-90.
-    fn deputy_delay(&self, monitor: &CoordinatorMonitor) -> Option<Duration> {
-        let rank = monitor.deputy_rank?;
+    /// When this node acts for a coordinator that stays silent. The first few deputies are far
+    /// enough apart to receive the heartbeats of the one before. The later ones only matter if about
+    /// half of the cluster dies at once. No deputy lets its lease end for that order, because the
+    /// earlier ones may have contact. R-90.
+    fn deputy_turn(&self, now: Instant, monitor: &CoordinatorMonitor) -> Option<Instant> {
+        let (timing, rank) = (&self.cfg.timing, monitor.deputy_rank?);
         let slow = rank.min(DEPUTIES_SLOW);
         let quick = (rank - slow).min(DEPUTIES_QUICK) * DEPUTY_STEP_QUICK;
-        Some(self.cfg.timing.share(DEPUTY_AFTER + DEPUTY_STEP * slow + quick))
+        let first = monitor.contact + timing.share(DEPUTY_AFTER);
+        let by_rank = monitor.contact + timing.share(DEPUTY_AFTER + DEPUTY_STEP * slow + quick);
+        if !self.is_quorate(now) {
+            return Some(by_rank);
+        }
+        let by_lease = self.votes.lease.end().before(timing.heartbeat_interval / 2);
+        Some(by_lease.clamp(first, by_rank))
     }
 
     /// Replies to heartbeats, and checks whether the coordinator is in contact. R-12.
@@ -166,7 +173,7 @@ impl Engine {
             self.request_relay(coordinator);
         }
         let paused = self.detection.stall.suspicion_paused(now);
-        if self.hub().is_none() && !paused && self.must_act(now, silent) {
+        if self.hub().is_none() && !paused && self.must_act(now) {
             self.start_acting(now);
         }
     }
@@ -189,10 +196,9 @@ impl Engine {
     }
 
     /// Whether this node is the next deputy to act. R-90.
-    fn must_act(&self, now: Instant, silent: Duration) -> bool {
-        let delay = self.heartbeats().and_then(|heartbeats| self.deputy_delay(&heartbeats.monitor));
-        delay.is_some_and(|delay| silent >= delay)
-            && !self.other_deputy_acts(now, self.cfg.timing.late())
+    fn must_act(&self, now: Instant) -> bool {
+        let turn = self.heartbeats().and_then(|it| self.deputy_turn(now, &it.monitor));
+        turn.is_some_and(|turn| now >= turn) && !self.other_deputy_acts(now, self.cfg.timing.late())
     }
 
     /// Whether heartbeats of an acting deputy arrived lately.

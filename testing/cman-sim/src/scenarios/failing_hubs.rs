@@ -17,7 +17,14 @@ use crate::{
     world::{World, message_load::MessageLoad},
 };
 
-const CASES: [(&str, &str, usize, PlainPlay); 17] = [
+const CASES: [(&str, &str, usize, PlainPlay); 18] = [
+    //
+    (
+        "deputy-with-a-short-lease",
+        "a member gets a short lease, then no heartbeats: it acts before its turn and keeps quorum",
+        7,
+        short_lease,
+    ),
     // R-60r.
     (
         "cut-off-from-the-deputy",
@@ -140,6 +147,26 @@ const CASES: [(&str, &str, usize, PlainPlay); 17] = [
 
 pub(super) fn all() -> Vec<Scenario> {
     CASES.into_iter().map(Scenario::plain).collect()
+}
+
+/// The lease that a coordinator passes on is short if the grants of the others are old. These have
+/// contact again before their turn, so no earlier deputy acts.
+fn short_lease(world: &mut World) -> Check {
+    for percent in [16, 20, 24] {
+        settle(world)?;
+        let (first, last, span) = (coordinator(world), member(world), token(world));
+        for host in others(world, &[first, last]) {
+            lose_frames(world, "HeartbeatReply", Some((host, first)));
+        }
+        world.run_for(span * percent / 100)?;
+        world.script = None;
+        lose_frames(world, "Relay", None);
+        world.cut_for(span * 6 / 10, vec![(first, last)]);
+        world.run_for(span)?;
+        world.script = None;
+        kept_quorum(world, &others(world, &[]))?;
+    }
+    Ok(())
 }
 
 /// `heard`: how many members the deaf host receives for a moment.
