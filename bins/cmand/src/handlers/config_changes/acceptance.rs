@@ -109,10 +109,17 @@ async fn check_removal(context: &Context, adopts: bool) -> Result<(), String> {
 
 /// CF-09: opens new sockets if a configuration changes the port or the way of multicasts.
 async fn prepare_network(context: &Context, id: ConfigId, config: &Config) -> Result<(), String> {
-    let config = udp_config(config, &context.startup.interface);
-    let command = |answer| EngineCommand::PrepareNetwork { id, config, answer };
-    let prepared = context.engine.request(command).await;
-    let prepared = prepared.map_err(|error| error.to_string())?;
+    // A refusal may be final, so an overload must not cause one.
+    let prepared = loop {
+        let config = udp_config(config, &context.startup.interface);
+        let command = |answer| EngineCommand::PrepareNetwork { id, config, answer };
+        match context.engine.request(command).await {
+            Err(EngineError::Busy | EngineError::Stalled) => {
+                tracing::warn!("the daemon is overloaded, so the check of a configuration waits");
+            }
+            answer => break answer.map_err(|error| error.to_string())?,
+        }
+    };
     for warning in prepared.map_err(|error| error.to_string())? {
         tracing::warn!("{warning}");
     }
