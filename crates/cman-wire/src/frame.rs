@@ -480,6 +480,12 @@ impl MembershipReason {
     pub const fn is_loss(self) -> bool {
         matches!(self, Self::Silent | Self::Unresponsive | Self::Parted | Self::Lagging)
     }
+
+    /// Whether the node itself or an administrator asked that it leaves.
+    #[must_use]
+    pub const fn is_requested(self) -> bool {
+        matches!(self, Self::Left | Self::Removed | Self::Killed)
+    }
 }
 
 /// A difference between a ballot and the proposer's last view.

@@ -1,7 +1,7 @@
 //! The state of admission: nodes outside the view, and how they treat this one.
 
 use cman_types::{ConfigId, Instant, MemberId, NodeId};
-use cman_wire::frame::{Hello, MembershipReason};
+use cman_wire::frame::Hello;
 use core::{cmp::Reverse, time::Duration};
 use std::collections::BTreeMap;
 
@@ -105,8 +105,7 @@ impl AdmissionState {
         let backoff = &mut self.rejoin_backoff;
         lost.iter().for_each(|&id| backoff.lost(now, id, token));
         for change in &event.changes {
-            use MembershipReason::{Killed, Left, Removed};
-            if matches!(change.reason, Left | Removed | Killed) {
+            if change.reason.is_requested() {
                 backoff.left(change.node);
             }
         }

@@ -547,8 +547,7 @@ fn named_or_stopped(propose: &Propose) -> NodeSet {
     members.chain(&propose.stopped).map(|id| id.node).collect()
 }
 
-/// A node that leaves or is killed keeps that reason when a later ballot leaves it out.
+/// A ballot that leaves out a departing node, because it did not answer, keeps its reason.
 fn has_asked_to_leave(propose: &Propose, node: NodeId) -> bool {
-    use MembershipReason::{Killed, Left, Removed};
-    propose.changes.iter().any(|it| it.node == node && matches!(it.reason, Left | Removed | Killed))
+    propose.changes.iter().any(|it| it.node == node && it.reason.is_requested())
 }
