@@ -112,16 +112,17 @@ impl Engine {
     }
 
     /// When this node acts for a coordinator that stays silent. The first few deputies are far
-    /// enough apart to receive the heartbeats of the one before. The later ones only matter if about
-    /// half of the cluster dies at once. No deputy lets its lease end for that order, because the
-    /// earlier ones may have contact. R-90.
+    /// enough apart to receive the heartbeats of the one before. The later ones only matter if
+    /// about half of the cluster dies at once. A short lease brings a turn forward, because the
+    /// earlier deputies may have contact. That holds only for the ranks with a turn of their own:
+    /// otherwise all members of a large view could begin at once. R-90.
     fn deputy_turn(&self, now: Instant, monitor: &CoordinatorMonitor) -> Option<Instant> {
         let (timing, rank) = (&self.cfg.timing, monitor.deputy_rank?);
         let slow = rank.min(DEPUTIES_SLOW);
         let quick = (rank - slow).min(DEPUTIES_QUICK) * DEPUTY_STEP_QUICK;
         let first = monitor.contact + timing.share(DEPUTY_AFTER);
         let by_rank = monitor.contact + timing.share(DEPUTY_AFTER + DEPUTY_STEP * slow + quick);
-        if !self.is_quorate(now) {
+        if rank > DEPUTIES_SLOW + DEPUTIES_QUICK || !self.is_quorate(now) {
             return Some(by_rank);
         }
         let by_lease = self.votes.lease.end().before(timing.heartbeat_interval / 2);
