@@ -98,10 +98,10 @@ pub(crate) fn leave_remove(world: &mut World, host: usize) -> Check {
     request(world, host, Command::Leave { remove: true })
 }
 
-/// An administrator kills the node of this host, on that host.
-pub(crate) fn kill(world: &mut World, host: usize) -> Check {
+/// An administrator on the host `by` kills the node of this host.
+pub(crate) fn kill(world: &mut World, by: usize, host: usize) -> Check {
     let node = world.hosts[host].node;
-    request(world, host, Command::Kill { node, because: String::new() })
+    request(world, by, Command::Kill { node, because: String::new() })
 }
 
 fn request(world: &mut World, host: usize, command: Command) -> Check {

@@ -128,7 +128,8 @@ pub(super) fn all() -> Vec<Scenario> {
 
 /// The heartbeats of the coordinator go on, so all members have contact with it.
 fn leaves_without_answer(world: &mut World) -> Check {
-    let requests: [fn(&mut World, usize) -> Check; 3] = [leave, leave_remove, kill];
+    let requests: [fn(&mut World, usize) -> Check; 3] =
+        [leave, leave_remove, |world, host| kill(world, host, host)];
     for request in requests {
         settle(world)?;
         let first = coordinator(world);

@@ -1,14 +1,13 @@
 //! Cases in which two partitions could have quorum at the same time.
 
-use cman_node::Command;
 use cman_types::Prng;
 use core::time::Duration;
 
 use super::{
     Scenario,
     helpers::{
-        all_claim, coordinator, deputy, expect, heal, lose_frames, member, others, settle, split,
-        token, until, wait_together,
+        all_claim, coordinator, deputy, expect, heal, kill, lose_frames, member, others, settle,
+        split, token, until, wait_together,
     },
 };
 use crate::{
@@ -168,9 +167,7 @@ fn lease_of_former_hub(world: &mut World) -> Check {
     world.kill_daemon(ending);
     wait_together(world, moment, &others(world, &[ending]))?;
     split(world, &[holder]);
-    let kill = Command::Kill { node: world.hosts[holder].node, because: String::new() };
-    let result = world.command(second, kill);
-    expect(world, result.is_ok(), format!("the request is accepted: {result:?}"))?;
+    kill(world, second, holder)?;
     wait_together(world, token(world), &others(world, &[ending, holder]))?;
     world.script = None;
     heal(world)

@@ -6,8 +6,8 @@ use core::time::Duration;
 use super::{
     Scenario,
     helpers::{
-        all_claim, coordinator, expect, few_views, heal, leave_remove, member, others, settle,
-        together, token, until, wait_together,
+        all_claim, coordinator, expect, few_views, heal, kill, leave_remove, member, others,
+        settle, together, token, until, wait_together,
     },
 };
 use crate::{
@@ -68,14 +68,14 @@ pub(super) fn all() -> Vec<Scenario> {
         "kill-member",
         "an administrator kills a member",
         Cluster::plain(5),
-        |world, _| kill(world, false),
+        |world, _| killed(world, false),
     ));
     //
     all.push(Scenario::new(
         "kill-coordinator",
         "an administrator kills the coordinator",
         Cluster::plain(5),
-        |world, _| kill(world, true),
+        |world, _| killed(world, true),
     ));
     all.extend(kept_on_disk());
     all
@@ -173,13 +173,11 @@ fn leave_last(world: &mut World) -> Check {
     Ok(())
 }
 
-fn kill(world: &mut World, first: bool) -> Check {
+fn killed(world: &mut World, first: bool) -> Check {
     settle(world)?;
     let host = if first { coordinator(world) } else { member(world) };
     let by = others(world, &[host]).first().copied().unwrap_or(0);
-    let node = world.hosts[host].node;
-    let result = world.command(by, Command::Kill { node, because: String::new() });
-    expect(world, result.is_ok(), format!("refused: {result:?}"))?;
+    kill(world, by, host)?;
     let rest = others(world, &[host]);
     let within = token(world) * 2;
     wait_together(world, within, &rest)?;

@@ -7,8 +7,8 @@ use cman_types::VoteChange;
 use super::{
     Scenario,
     helpers::{
-        all_claim, coordinator, deputy, expect, heal, leave_remove, lose_frames, member, others,
-        settle, split, token, until, wait_together,
+        all_claim, coordinator, deputy, expect, heal, kill, leave_remove, lose_frames, member,
+        others, settle, split, token, until, wait_together,
     },
 };
 use crate::{
@@ -241,9 +241,7 @@ fn lease_by_the_earlier_count(world: &mut World) -> Check {
     leave_remove(world, heavy)?;
     world.run_for(token(world) / 200)?;
     split(world, &[holder]);
-    let kill = Command::Kill { node: world.hosts[holder].node, because: String::new() };
-    let result = world.command(second, kill);
-    expect(world, result.is_ok(), format!("the request is accepted: {result:?}"))?;
+    kill(world, second, holder)?;
     wait_together(world, token(world) * 2, &staying)?;
     world.script = None;
     heal(world)
