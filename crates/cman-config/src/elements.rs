@@ -107,7 +107,7 @@ pub(crate) fn node_name<'a>(
 
 /// The kind of an address to which other machines cannot send.
 fn unreachable_kind(address: IpAddr) -> Option<&'static str> {
-    if address.to_canonical().is_loopback() {
+    if cman_types::address::is_refused_loopback(address.to_canonical()) {
         Some("a loopback address")
     } else if address.to_canonical().is_unspecified() {
         Some("the unspecified address")

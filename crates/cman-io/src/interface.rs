@@ -1,5 +1,6 @@
 //! Network interfaces and their addresses.
 
+use cman_types::address::is_for_one_machine;
 use std::{
     ffi::CStr,
     io,
@@ -46,6 +47,13 @@ impl Interface {
         }
     }
 
+    /// This interface, if it has the address. The loopback interface has more than it lists.
+    #[must_use]
+    pub fn with(&self, address: IpAddr) -> Option<Self> {
+        let is_implied = self.address == Ipv4Addr::LOCALHOST && is_for_one_machine(address);
+        (self.address == address || is_implied).then(|| Self { address, ..self.clone() })
+    }
+
     /// Whether no interface has the address.
     #[must_use]
     pub const fn is_absent(&self) -> bool {
@@ -82,7 +90,7 @@ pub fn interfaces() -> io::Result<Vec<Interface>> {
 /// # Errors
 /// Fails when the system refuses.
 pub fn interface_of(address: IpAddr) -> io::Result<Option<Interface>> {
-    Ok(interfaces()?.into_iter().find(|interface| interface.address == address))
+    Ok(interfaces()?.iter().find_map(|interface| interface.with(address)))
 }
 
 /// Owns the list that getifaddrs(3) allocated.

@@ -4,6 +4,7 @@ use crate::{
     interface::{Interface, interfaces},
     lock::Lock,
 };
+use cman_types::address::is_refused_loopback;
 use std::{
     collections::BTreeMap,
     io,
@@ -208,7 +209,8 @@ fn choose(
     like: Option<IpAddr>,
     interfaces: &[Interface],
 ) -> Result<Interface, ResolveError> {
-    let mut usable: Vec<IpAddr> = addresses.iter().copied().filter(|a| !a.is_loopback()).collect();
+    let mut usable: Vec<IpAddr> =
+        addresses.iter().copied().filter(|a| !is_refused_loopback(*a)).collect();
     if let (true, Some(&address)) = (usable.is_empty(), addresses.first()) {
         return Err(ResolveError::Loopback { name: name.to_owned(), address });
     }
@@ -222,8 +224,7 @@ fn choose(
     }
     usable
         .iter()
-        .find_map(|address| interfaces.iter().find(|i| i.up && i.address == *address))
-        .cloned()
+        .find_map(|address| interfaces.iter().filter(|i| i.up).find_map(|i| i.with(*address)))
         .ok_or_else(|| ResolveError::NotHere { name: name.to_owned(), addresses: usable })
 }
 

@@ -6,6 +6,7 @@
 //! |---|---|
 //! | [`node`] | node ids, incarnations, members |
 //! | [`node_set`] | sets of node ids |
+//! | [`address`] | which loopback addresses a node may have |
 //! | [`view`] | agreed memberships and their names |
 //! | [`group`] | named sets of processes |
 //! | [`barrier`] | named places where nodes wait for each other |
@@ -23,6 +24,7 @@
 //! | [`limits`] | limits of the whole product |
 #![forbid(unsafe_code)]
 
+pub mod address;
 pub mod barrier;
 pub mod config_id;
 pub mod group;

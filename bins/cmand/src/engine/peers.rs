@@ -5,7 +5,7 @@
 use crate::engine::{EngineCommand, EngineHandle};
 use cman_config::{Config, Family};
 use cman_io::resolve::addresses_of;
-use cman_types::NodeId;
+use cman_types::{NodeId, address::is_refused_loopback};
 use std::{
     io,
     net::{IpAddr, SocketAddr},
@@ -82,7 +82,7 @@ fn address_of(name: &str, own: IpAddr) -> Result<IpAddr, String> {
 
 /// The first of the addresses of another node that can be reached from `own`.
 pub(crate) fn reachable(addresses: &[IpAddr], own: IpAddr) -> Option<IpAddr> {
-    let mut usable = addresses.iter().copied().filter(|ip| !ip.is_loopback());
+    let mut usable = addresses.iter().copied().filter(|ip| !is_refused_loopback(*ip));
     usable.find(|ip| Family::of(*ip) == Family::of(own))
 }
 
