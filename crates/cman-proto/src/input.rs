@@ -176,3 +176,28 @@ impl Engine {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::test_engine::{TOKEN, in_view, member};
+    use cman_wire::frame::Probe;
+
+    /// The highest epoch of a member that has received this one from another node.
+    fn highest_after(epoch: u64) -> Epoch {
+        let (now, sender) = (Instant::ZERO + TOKEN, member(2));
+        let mut engine = in_view(now, 1, 2, 4);
+        let probe = Probe { nonce: 1, epoch_seen: Epoch(epoch), want_members: false };
+        engine.handle_frame(now, sender.id, sender.address, Via::Unicast, Frame::Probe(probe));
+        engine.durable.epoch_seen
+    }
+
+    ///
+    #[test]
+    fn absurd_epochs_are_ignored_but_clocks_may_be_decades_apart() {
+        for epoch in [u64::MAX, u64::MAX - 20, Epoch::MAX.0 + 1, Epoch::MAX.0, 1 << 40] {
+            assert_eq!(highest_after(epoch), Epoch(1));
+        }
+        assert_eq!(highest_after(1 << 34), Epoch(1 << 34));
+    }
+}

@@ -132,6 +132,7 @@ mod tests {
         assert_eq!(read(&bytes), Ok(records));
     }
 
+    /// with all 22 bytes, the plan of a merge would not fit into a frame.
     #[test]
     fn a_full_repair_buffer_takes_three_bytes_a_record() {
         let units = |at: u64| record(at + 1, u16::try_from(at % 3).unwrap(), at / 3 + 1, 1);

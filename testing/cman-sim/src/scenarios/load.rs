@@ -6,8 +6,8 @@ use core::time::Duration;
 use super::{
     PlainPlay, Scenario,
     helpers::{
-        all_claim, coordinator, deputy, expect, few_views, heal, member, nothing_changed, others,
-        settle, together, token, until, wait_together,
+        all_claim, coordinator, deputy, expect, few_views, heal, lose_frames, member,
+        nothing_changed, others, settle, split, together, token, until, wait_together,
     },
     message_helpers::{
         delivered_in_order, deliveries_of, none_delivered, send, stats, wait_delivered,
@@ -22,7 +22,14 @@ use crate::{
     world::{World, delivery_log::LoggedDelivery, message_load::MessageLoad},
 };
 
-const CASES: [(&str, &str, usize, PlainPlay); 11] = [
+const CASES: [(&str, &str, usize, PlainPlay); 12] = [
+    //
+    (
+        "full-buffers-merge",
+        "two views with 10,000 unstable messages each merge, and deliver all of them",
+        4,
+        full_buffers_merge,
+    ),
     // P2.
     (
         "join-storm-while-loaded",
@@ -216,6 +223,33 @@ fn full_buffer(world: &mut World) -> Check {
     few_views(world, 1)?;
     heal(world)?;
     rest(world)
+}
+
+/// Messages behind a safe message that is not known to be stable are neither delivered nor freed,
+/// so all of them are in the plan.
+fn full_buffers_merge(world: &mut World) -> Check {
+    const PAIRS: [[usize; 2]; 2] = [[0, 1], [2, 3]];
+    settle(world)?;
+    let paths = split(world, &PAIRS[0]);
+    for pair in PAIRS {
+        wait_together(world, token(world) * 5, &pair)?;
+    }
+    world.run_for(token(world) * 5)?;
+    world.start_delivery_log();
+    lose_frames(world, "Ack", None);
+    let mut sent = PAIRS.iter().filter_map(|pair| world.send_message(pair[0], 20, true)).count();
+    for _ in 0..5_000 {
+        world.run_for(Duration::from_micros(50))?;
+        // In turns, so that the order records are short runs.
+        sent += (0..4).filter_map(|host| world.send_message(host, 20, false)).count();
+    }
+    let early = world.logged_deliveries().len();
+    expect(world, early < 100, format!("{early} messages did not wait for the safe one"))?;
+    world.mend(&paths);
+    wait_together(world, token(world) * 5, &[0, 1, 2, 3])?;
+    world.release();
+    expect(world, sent == 20_002, format!("only {sent} messages were accepted"))?;
+    until(world, token(world), "all is delivered", |it| it.logged_deliveries().len() >= 2 * sent)
 }
 
 fn death_at_full_speed(world: &mut World) -> Check {
