@@ -39,6 +39,21 @@ impl Prng {
         u64::try_from(wide >> 64).unwrap_or(0)
     }
 
+    /// An index into something of this length; 0 if it is empty.
+    pub fn index(&mut self, length: usize) -> usize {
+        usize::try_from(self.below(length as u64)).unwrap_or(0)
+    }
+
+    /// One of these, if there is any.
+    pub fn choose<T: Copy>(&mut self, from: &[T]) -> Option<T> {
+        from.get(self.index(from.len())).copied()
+    }
+
+    /// This many bytes.
+    pub fn bytes(&mut self, length: usize) -> Vec<u8> {
+        (0..length).map(|_| self.next_u64().to_be_bytes()[0]).collect()
+    }
+
     /// True with probability `per_million` / 1,000,000.
     pub fn chance(&mut self, per_million: u64) -> bool {
         self.below(1_000_000) < per_million

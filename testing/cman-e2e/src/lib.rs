@@ -1,8 +1,8 @@
 //! Real daemons in network namespaces, for the end-to-end tests and the sandbox.
 //!
 //! A lab creates all its namespaces, processes and directories, and removes them. Addresses exist
-//! only inside these namespaces. This needs root, `iproute2` and `nftables`. Several labs can run
-//! at the same time.
+//! only inside these namespaces. This needs `iproute2`, `nftables`, and root, also that of a user
+//! namespace. Several labs can run at the same time.
 //!
 //! | module | what |
 //! |---|---|
@@ -26,7 +26,6 @@
 //! | [`warnings`] | warnings in the logs of daemons |
 //! | [`lease`] | the published lease of a node |
 //! | [`history`] | checks events of daemons against the invariants |
-//! | [`random`] | random numbers from a seed |
 //! | [`binaries`] | builds the programs under test |
 //! | [`cases`] | functions that measure the requirements |
 //! | [`requirements`] | the table of requirements |
@@ -69,7 +68,6 @@ pub mod machines;
 pub mod node;
 pub mod ordered;
 pub mod page;
-pub mod random;
 pub mod report;
 pub mod requirements;
 pub mod warnings;

@@ -7,7 +7,7 @@
 //! it sent and received.
 
 use anyhow::{Context, Result, bail};
-use cman_e2e::random::Random;
+use cman_types::Prng;
 use std::{
     net::{IpAddr, Ipv4Addr, UdpSocket},
     time::{Duration, Instant},
@@ -44,7 +44,7 @@ fn main() -> Result<()> {
     let captured = listen(own, multicast, port)?;
     // Bound to its own address, because the kernel needs it to choose the interface for multicasts.
     let socket = UdpSocket::bind((own, 0)).context("cannot open a socket")?;
-    let mut random = Random::new(1);
+    let mut random = Prng::new(1);
     let datagrams: Vec<_> = (0..DIFFERENT).map(|_| datagram(&mut random, &captured)).collect();
     let mut next = datagrams.iter().cycle();
     let mut sent = 0_u64;
@@ -83,10 +83,10 @@ fn listen(own: Ipv4Addr, multicast: Ipv4Addr, port: u16) -> Result<Vec<Vec<u8>>>
 }
 
 /// One datagram of the mixture.
-fn datagram(random: &mut Random, captured: &[Vec<u8>]) -> Vec<u8> {
-    let length = random.place(SIZE_MAX + 1);
+fn datagram(random: &mut Prng, captured: &[Vec<u8>]) -> Vec<u8> {
+    let length = random.index(SIZE_MAX + 1);
     let kind = random.below(6);
-    let chosen = random.place(captured.len());
+    let chosen = random.index(captured.len());
     let Some(truth) = captured.get(chosen) else { return random.bytes(length) };
     let mut bytes = truth.clone();
     match kind {
@@ -97,7 +97,7 @@ fn datagram(random: &mut Random, captured: &[Vec<u8>]) -> Vec<u8> {
         }
         2 => {
             for _ in 0..=random.below(8) {
-                let (place, bit) = (random.place(bytes.len()), random.below(8));
+                let (place, bit) = (random.index(bytes.len()), random.below(8));
                 bytes.get_mut(place).into_iter().for_each(|byte| *byte ^= 1 << bit);
             }
         }

@@ -254,3 +254,13 @@ pub fn coordinator_as_seen_by(cluster: &Cluster, number: usize) -> Result<usize>
     let view = view.ok_or_else(|| anyhow::anyhow!("node {number} is in no view"))?;
     Ok(usize::try_from(view.coordinator)?)
 }
+
+/// Splits the numbers from 1 to `count` into two sides, neither of which is empty.
+fn draw_sides(prng: &mut cman_types::Prng, count: usize) -> (Vec<usize>, Vec<usize>) {
+    let turn = prng.index(count);
+    (1..=count).partition(|number| match (number + turn) % count {
+        0 => true,
+        1 => false,
+        _ => prng.below(2) == 0,
+    })
+}

@@ -8,10 +8,10 @@ use crate::{
     events::EventStream,
     figure::Figure,
     history::{self, DaemonRun},
-    random::Random,
     watch::ms_between,
 };
 use anyhow::{Context, Result};
+use cman_types::Prng;
 use std::{
     thread::sleep,
     time::{Duration, Instant},
@@ -36,7 +36,7 @@ struct WatchedRun {
 /// The cluster under test.
 struct RandomFaults {
     cluster: Cluster,
-    random: Random,
+    random: Prng,
     token: Duration,
     /// All daemon processes so far. The running one of a node is the last of that node.
     runs: Vec<WatchedRun>,
@@ -49,7 +49,7 @@ pub fn run(scale: &Scale, seed: u64, length: Duration) -> Result<Vec<Figure>> {
     let mut cluster = binaries::cluster(&scale.conf(NODES))?;
     cluster.start_all()?;
     cluster.wait_formed(&all, WHOLE_MAX)?;
-    let random = Random::new(seed);
+    let random = Prng::new(seed);
     let token = Duration::from_millis(scale.token());
     let mut test = RandomFaults { cluster, random, token, runs: Vec::new(), faults: 0 };
     for &number in &all {
@@ -107,11 +107,11 @@ impl RandomFaults {
     }
 
     fn any(&mut self) -> usize {
-        self.random.place(NODES) + 1
+        self.random.index(NODES) + 1
     }
 
     fn partition(&mut self) -> Result<()> {
-        let (here, there) = self.random.sides(NODES);
+        let (here, there) = super::draw_sides(&mut self.random, NODES);
         self.cluster.lab_mut().partition(&[&here, &there])
     }
 

@@ -7,9 +7,9 @@ use crate::{
     cluster::Cluster,
     figure::Figure,
     ordered::{Load, Members, check, check::percentile_us},
-    random::Random,
 };
 use anyhow::{Context, Result, ensure};
+use cman_types::Prng;
 use std::{
     thread::sleep,
     time::{Duration, Instant},
@@ -53,7 +53,7 @@ const FAULTS: [Fault; 8] = [
 
 struct Soak {
     cluster: Cluster,
-    random: Random,
+    random: Prng,
     /// Kinds of faults that are still due in this round.
     left: Vec<Fault>,
     token: Duration,
@@ -70,7 +70,7 @@ pub fn soak(scale: &Scale, seed: u64, length: Duration) -> Result<Vec<Figure>> {
     cluster.start_all()?;
     cluster.wait_formed(&all, WHOLE_MAX)?;
     let members = Members::start(&cluster, LOAD, seed, WHOLE_MAX)?;
-    let (random, token) = (Random::new(seed), Duration::from_millis(scale.token()));
+    let (random, token) = (Prng::new(seed), Duration::from_millis(scale.token()));
     let (left, diary, began) = (Vec::new(), Vec::new(), Instant::now());
     let mut soak = Soak { cluster, random, left, token, diary, began };
     while soak.began.elapsed() < length || !soak.left.is_empty() {
@@ -101,11 +101,11 @@ impl Soak {
         if self.left.is_empty() {
             self.left.extend(FAULTS);
         }
-        let fault = self.left.swap_remove(self.random.place(self.left.len()));
+        let fault = self.left.swap_remove(self.random.index(self.left.len()));
         let length = self.token.mul_f64(0.2 + self.random.below(40) as f64 / 10.0);
-        let a = self.random.place(NODES) + 1;
+        let a = self.random.index(NODES) + 1;
         // Another one than `a`.
-        let b = (a + self.random.place(NODES - 1)) % NODES + 1;
+        let b = (a + self.random.index(NODES - 1)) % NODES + 1;
         match fault {
             Fault::Loss(percent) => {
                 let what = format!("loss {percent} %");
@@ -116,7 +116,7 @@ impl Soak {
                 self.broken(&what, length, |cluster| cluster.lab_mut().one_way(a, b))
             }
             Fault::Partition => {
-                let (here, there) = self.random.sides(NODES);
+                let (here, there) = super::draw_sides(&mut self.random, NODES);
                 let what = format!("{here:?} apart from {there:?}");
                 self.broken(&what, length, |c| c.lab_mut().partition(&[&here, &there]))
             }

@@ -1,13 +1,14 @@
 //! A member on a node, in its own thread. When its connection ends it starts a new session.
 
 use super::session::{Seen, Session};
-use crate::{node::Node, random::Random};
+use crate::node::Node;
 use anyhow::{Result, bail};
 use cman_client::{
     Groups,
     groups::{GroupName, Incoming},
     ipc::{Event, GroupEvent},
 };
+use cman_types::Prng;
 use std::{
     path::PathBuf,
     sync::{
@@ -67,7 +68,7 @@ struct Worker {
     run_dir: PathBuf,
     group: GroupName,
     load: Load,
-    random: Random,
+    random: Prng,
     shared: Arc<SharedState>,
 }
 
@@ -83,7 +84,7 @@ impl Member {
             run_dir: node.run_dir(),
             group: GroupName::new(group.as_bytes())?,
             load,
-            random: Random::new(seed),
+            random: Prng::new(seed),
             shared: Arc::clone(&shared),
         };
         Ok(Self { shared, thread: Some(spawn(move || worker.work())) })
@@ -203,8 +204,8 @@ impl Worker {
         self.load.size.unwrap_or_else(|| match self.random.below(500) {
             0 => 512 << 10,
             1..10 => 64 << 10,
-            10..100 => self.random.place(8 << 10),
-            _ => self.random.place(1024),
+            10..100 => self.random.index(8 << 10),
+            _ => self.random.index(1024),
         })
     }
 

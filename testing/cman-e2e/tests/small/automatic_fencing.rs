@@ -302,7 +302,8 @@ fn of_two_nodes_only_the_survivor_acts() -> Result<()> {
 #[test]
 fn two_nodes_that_are_cut_apart_never_both_act() -> Result<()> {
     let rounds = std::env::var("ROUNDS").map_or(Ok(1), |rounds| rounds.parse())?;
-    let mut prng = Prng::new(now_ns());
+    let mut prng =
+        Prng::new(std::env::var("PROPTEST_RNG_SEED").map_or(Ok(0), |seed| seed.parse())?);
     let mut fenced = Fenced::start(2, "two_node=\"1\" expected_votes=\"1\"", 0.2)?;
     for round in 1..=rounds {
         let broken = fenced.switch.path(match prng.below(3) {

@@ -8,8 +8,8 @@ use cman_e2e::{
     cluster::now_ns,
     conf::Conf,
     node::Node,
-    random::Random,
 };
+use cman_types::Prng;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::{
     io::{Read, Write},
@@ -31,10 +31,10 @@ fn the_daemon_survives_its_clients() -> Result<()> {
     let stage = Stage::new(&Scale::short(), 3)?;
     let node = stage.cluster.node(stage.coordinator()?)?;
     let (run_dir, since) = (node.run_dir(), now_ns());
-    let mut random = Random::new(1);
+    let mut random = Prng::new(1);
     for socket in ["cman.sock", "admin.sock"].map(|name| run_dir.join(name)) {
         for _ in 0..50 {
-            let size = random.place(4000);
+            let size = random.index(4000);
             send_bytes(&socket, &random.bytes(size))?;
         }
         // Lengths that promise more than there is, each kind of message, nothing in it.
@@ -108,7 +108,7 @@ fn a_client_that_never_listens_hurts_only_itself() -> Result<()> {
     let mut deaf = node.tool_command();
     let mut deaf = deaf.args(["events", "--json"]).stdout(std::process::Stdio::piped()).spawn()?;
     // The client has subscribed, and then stops with its socket full.
-    sleep(Duration::from_millis(500));
+    deaf.stdout.as_mut().map(|events| events.read_exact(&mut [0])).transpose()?;
     let pid = rustix::process::Pid::from_child(&deaf);
     rustix::process::kill_process(pid, rustix::process::Signal::STOP)?;
     let outcome = (1..=3).try_for_each(|_| {
@@ -133,10 +133,10 @@ fn tool_survives_a_malformed_daemon() -> Result<()> {
     let socket = node.run_dir().join("cman.sock");
     let listener = UnixListener::bind(&socket)?;
     let impostor = spawn(move || {
-        let mut random = Random::new(2);
+        let mut random = Prng::new(2);
         while !OVER.load(Ordering::Relaxed) {
             let Ok((mut client, _)) = listener.accept() else { return };
-            let size = random.place(2000);
+            let size = random.index(2000);
             // The tool may hang up first.
             let _ = client.write_all(&random.bytes(size));
         }

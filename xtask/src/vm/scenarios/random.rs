@@ -9,7 +9,7 @@ use crate::vm::{
     load::MOUNT,
 };
 use anyhow::{Context, ensure};
-use cman_e2e::random::Random;
+use cman_types::Prng;
 use std::time::{Duration, Instant};
 
 /// How the lines of `fsck.gfs2` begin that report no damage of files. Linux replays a journal
@@ -38,7 +38,7 @@ const USUAL: [&str; 18] = [
 
 /// Lets guests fail for this time. The same seed gives the same failures.
 pub(in crate::vm) fn run(cluster: &mut Cluster<'_>, time: Duration, seed: u64) -> Outcome {
-    let (start, mut random, mut failures) = (Instant::now(), Random::new(seed), 0);
+    let (start, mut random, mut failures) = (Instant::now(), Prng::new(seed), 0);
     while start.elapsed() < time {
         let victim = random.choose(&ALL).context("no guests")?;
         let ways = [Way::Killed, Way::Disconnected, Way::Paused];

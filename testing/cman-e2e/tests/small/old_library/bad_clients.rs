@@ -2,7 +2,7 @@
 
 use super::*;
 use anyhow::ensure;
-use cman_e2e::random::Random;
+use cman_types::Prng;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::{
     io::{ErrorKind, Read, Write},
@@ -14,7 +14,7 @@ use std::{
 fn the_daemon_survives_garbage_and_half_messages() -> Result<()> {
     let cluster = formed(1)?;
     let node = cluster.node(1)?;
-    let mut random = Random::new(3);
+    let mut random = Prng::new(3);
     let mut well_behaved = OldClient::open(node, SocketKind::Client)?;
     for socket in [SocketKind::Client, SocketKind::Admin] {
         let send_bytes = |words: &[u8]| -> Result<()> {
@@ -26,13 +26,13 @@ fn the_daemon_survives_garbage_and_half_messages() -> Result<()> {
             Ok(())
         };
         for _ in 0..50 {
-            let size = random.place(4000);
+            let size = random.index(4000);
             send_bytes(&random.bytes(size))?;
         }
         // Every command that could be, but for those that end the daemon, with anything behind it.
         for number in (0..0x110).filter(|number| !matches!(number, 0xc | 0xb4 | 0xbb)) {
             for number in [number, number | 0x8000_0000] {
-                let size = random.place(1600);
+                let size = random.index(1600);
                 let words = message(number, &random.bytes(size))?;
                 send_bytes(&words)?;
                 send_bytes(&words[..words.len() / 2])?;
