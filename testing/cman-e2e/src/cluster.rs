@@ -13,8 +13,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// How often a condition is looked at. Asking costs a process, so not more often.
-const POLL: Duration = Duration::from_millis(20);
+/// How often a condition is looked at. Asking costs a process, so a long wait asks less often.
+const POLL_MIN: Duration = Duration::from_millis(20);
+const POLL_MAX: Duration = Duration::from_millis(200);
 
 /// Log lines of each node that a failure shows.
 const TAIL_LINES: usize = 15;
@@ -144,7 +145,7 @@ impl Cluster {
                     outcome.map_or_else(|error| format!(": {error:#}"), |_| String::new());
                 bail!("not {what} within {bound:?}{obstacle}\n{}", self.log_tails());
             }
-            sleep(POLL);
+            sleep((start.elapsed() / 10).clamp(POLL_MIN, POLL_MAX));
         }
     }
 

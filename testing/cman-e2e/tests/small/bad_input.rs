@@ -17,7 +17,6 @@ use std::{
     },
     path::Path,
     process::Command,
-    thread::sleep,
     time::Duration,
 };
 
@@ -172,7 +171,8 @@ fn an_own_name_that_does_not_resolve() -> Result<()> {
     let node = cluster.node_mut(1)?;
     fs::write(node.log_file(), "")?;
     node.start()?;
-    sleep(Duration::from_secs(2));
+    cluster.wait_until("waiting", SOON, |it| Ok(it.node(1)?.log().contains("trying again")))?;
+    let node = cluster.node_mut(1)?;
     ensure!(node.is_running(), "it did not wait for its name:\n{}", node.log());
     let address = Lab::address(1);
     // `ip netns exec` has bound the file itself over /etc/hosts, so it is changed in place.

@@ -11,7 +11,7 @@ use cman_e2e::{
     figure::check_all,
 };
 use serde_json::{Value, json};
-use std::{thread::sleep, time::Duration};
+use std::time::Duration;
 
 fn scale() -> Scale {
     Scale { fault: Duration::from_secs(4), ..Scale::short() }
@@ -34,8 +34,12 @@ fn refused_nodes_are_reported_and_one_with_another_file_joins() -> Result<()> {
     neighbourhood.stage.cluster.node_mut(ABSENT)?.start()?;
     neighbourhood.stage.cluster.wait_formed(&[1, 2, 3, ABSENT], Duration::from_secs(60))?;
 
-    // Clients receive an event for each of them, from the node that rejected it.
-    sleep(Duration::from_millis(500));
+    let reported = |_: &_| expect_events(&neighbourhood).map(|()| true);
+    neighbourhood.stage.cluster.wait_until("reported", Duration::from_secs(30), reported).map(drop)
+}
+
+/// Clients receive an event for each foreign node, from the node that rejected it.
+fn expect_events(neighbourhood: &Neighbourhood) -> Result<()> {
     let mut reported = Vec::new();
     for &number in &neighbourhood.stage.all {
         reported.extend(neighbourhood.stage.watch.events(number)?);

@@ -299,8 +299,11 @@ fn one_node_moves_while_it_is_down() -> Result<()> {
 #[test]
 fn a_second_network_replaces_a_dead_one() -> Result<()> {
     let mut stage = stage(&conf(1, ""))?;
+    let since = now_ns();
     stage.cluster.lab_mut().partition(&[&[1], &[2], &[3]])?;
-    sleep(Scale::short().tokens(3.0));
+    for number in ALL {
+        stage.watch.wait_view(&[number], &[number], since, SOON)?;
+    }
     let text = links::with_links(&conf(2, ""), 2);
     for number in ALL {
         stage.watch.remove(number);

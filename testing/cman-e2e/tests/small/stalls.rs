@@ -45,6 +45,7 @@ fn resumed_node_reports_its_last_view_until_the_next() -> Result<()> {
     let before = client.status()?.view.map(|view| view.epoch);
     node.pause()?;
     sleep(Duration::from_millis(TOKEN_MS * 3));
+    stage.cluster.wait_formed(&others, SOON)?;
     stage.cluster.lab_mut().partition(&[&others, &[paused]])?;
     stage.cluster.node(paused)?.resume()?;
     let (awake, mut seen) = (Instant::now(), 0);

@@ -152,8 +152,11 @@ fn interrupted_start_leaves_nothing() -> Result<()> {
     let place = Place::new()?;
     place.cluster.lab().write_hosts(1, "127.0.0.1 localhost\n")?;
     let mut command = place.command(&place.top.join("a/run"), &["--foreground"])?;
-    let mut waiting = command.stderr(Stdio::null()).spawn()?;
-    sleep(Duration::from_secs(2));
+    let mut waiting =
+        command.stderr(fs::File::create(place.cluster.node(1)?.log_file())?).spawn()?;
+    place
+        .cluster
+        .wait_until("waiting", SOON, |it| Ok(it.node(1)?.log().contains("trying again")))?;
     ensure!(waiting.try_wait()?.is_none(), "it did not wait for its name");
     waiting.kill()?;
     waiting.wait()?;

@@ -10,12 +10,7 @@ use cman_e2e::{
     node::Node,
 };
 use serde_json::Value;
-use std::{
-    fs,
-    os::unix::fs::PermissionsExt,
-    process::{Command, Stdio},
-    time::Duration,
-};
+use std::{fs, os::unix::fs::PermissionsExt, process::Command, time::Duration};
 
 /// Nothing here may take longer.
 const SOON: Duration = Duration::from_secs(20);
@@ -313,7 +308,13 @@ fn events_are_printed_as_they_happen() -> Result<()> {
     let leaver = stage.ordinary()?.last().copied().unwrap_or(3);
     let stayer = stage.others(&[leaver]).first().copied().unwrap_or(1);
     let mut command = stage.cluster.node(stayer)?.tool_command();
-    let mut text = command.arg("events").stdout(Stdio::piped()).stdin(Stdio::null()).spawn()?;
+    let file = stage.cluster.lab().directory().join("events");
+    let mut text = command.arg("events").stdout(fs::File::create(&file)?).spawn()?;
+    let wait_printed = |stage: &Stage, words: &[&str]| {
+        let has_words = |_: &_| expect_words(&fs::read_to_string(&file)?, words).map(|()| true);
+        stage.cluster.wait_until("printed", SOON, has_words).map(drop)
+    };
+    wait_printed(&stage, &["view", "members", "quorate"])?;
 
     let since = cman_e2e::cluster::now_ns();
     stage.cluster.node(leaver)?.tool_prints(&["leave"])?;
@@ -342,11 +343,11 @@ fn events_are_printed_as_they_happen() -> Result<()> {
     let last = stage.watch.events(leaver)?.last().map(|event| event.event.clone());
     ensure!(last.as_deref() == Some("shutdown"), "the last event of the leaver is {last:?}");
 
-    // The text has the same, for people. The tool is killed: its end must not tidy anything up.
-    std::thread::sleep(Duration::from_millis(500));
+    // The text has the same, for people.
+    let shown = wait_printed(&stage, &[&format!("left {leaver}")]);
     text.kill()?;
-    let reported = printed(&text.wait_with_output()?);
-    expect_words(&reported, &["view", "members", "quorate", &format!("left {leaver}")])
+    text.wait()?;
+    shown
 }
 
 #[test]

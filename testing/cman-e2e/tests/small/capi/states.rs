@@ -36,7 +36,9 @@ fn disallowed_nodes_are_listed() -> Result<()> {
     };
     cluster.lab_mut().partition(&[&[1, 2], &[3, 4]])?;
     cluster.wait_until("half", SOON, |cluster| is_in_view_of(cluster, &[1, 2]))?;
-    std::thread::sleep(Duration::from_secs(2));
+    cluster.wait_until("the other half", SOON, |cluster| {
+        Ok(cluster.node(3)?.status()?.view.is_some_and(|view| view.members == [3, 4]))
+    })?;
     cluster.lab_mut().heal()?;
     cluster.wait_until("disallowed nodes", SOON, |cluster| {
         let nodes = cluster.node(1)?.nodes()?;
