@@ -21,7 +21,7 @@ pub(crate) fn command(arguments: &[&str]) -> Command {
 pub(crate) fn run(options: &Options) -> Result<()> {
     let mut arguments = options.arguments.clone();
     if let [verb, files @ ..] = arguments.as_mut_slice()
-        && verb == "replay"
+        && matches!(verb.as_str(), "replay" | "play")
     {
         files.iter_mut().for_each(make_absolute);
     }

@@ -8,13 +8,14 @@ use cman_sim::{
     random_run::RunOptions,
     replay,
     runner::{self, Batch, RunKind, Summary},
-    scale, scenarios, schedules,
+    scale, scenarios, schedules, text,
 };
 use serde_json::json;
 use std::{
     collections::BTreeMap,
+    fs,
     io::{self, IsTerminal},
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::ExitCode,
 };
 
@@ -52,6 +53,11 @@ enum Command {
         /// One JSON object instead of text.
         #[arg(long)]
         json: bool,
+    },
+    /// Play a text scenario from any file, and print it with the output of its commands.
+    Play {
+        /// The file, in the format of `testing/cman-sim/scenarios`.
+        file: PathBuf,
     },
     /// Names of scenarios and kinds of faults.
     List,
@@ -124,6 +130,7 @@ fn main() -> ExitCode {
     let outcome = match Args::parse().command {
         Command::Run(args) => run(&args),
         Command::Scenario { name, verbose, seed, json } => scenario(&name, verbose, seed, json),
+        Command::Play { file } => play(&file).map_err(|why| format!("{}: {why}", file.display())),
         Command::List => {
             list();
             Ok(true)
@@ -313,6 +320,13 @@ fn scenario(name: &str, verbose: bool, seed: u64, json: bool) -> Result<bool, St
             Ok(false)
         }
     }
+}
+
+fn play(file: &Path) -> Result<bool, String> {
+    let content = fs::read_to_string(file).map_err(|error| error.to_string())?;
+    let played = text::play(&text::File::parse(content.trim_start_matches('\u{feff}'))?)?.to_text();
+    print_line(played.trim_end());
+    Ok(true)
 }
 
 fn list() {

@@ -32,8 +32,6 @@ mod restarts;
 mod stale_members;
 mod stalls;
 mod starts;
-#[cfg(test)]
-mod tests;
 mod undecided_votes;
 mod view_ends;
 mod votes;
@@ -162,4 +160,16 @@ fn play(scenario: &Scenario, mut options: Options) -> ScenarioOutcome {
     let mut world = World::new(scenario.cluster.clone(), options);
     let check = (scenario.play)(&mut world, &mut prng);
     ScenarioOutcome { check, tail: world.columns.tail() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_are_unique() {
+        let names: std::collections::BTreeSet<_> = all().into_iter().map(|it| it.name).collect();
+        assert_eq!(names.len(), all().len());
+        assert!(named("no such scenario").is_none());
+    }
 }

@@ -1,7 +1,7 @@
 //! Text scenarios: commands to a simulated cluster, each followed by the expected output. A file in
 //! `testing/cman-sim/scenarios` shows some rules of the specification.
 //!
-//! `REWRITE=1 cargo test -p cman-sim text` writes the output into the files instead of comparing
+//! `REWRITE=1 cargo xtask test text::` writes the output into the files instead of comparing
 //! it. Read the difference before committing it: each line of it is a change of the protocol.
 //!
 //! | command | what it does |

@@ -1,9 +1,9 @@
-//! Plays all text scenarios, and checks that each rule of view changes and recovery has one.
+//! Each rule of view changes and recovery has a text scenario.
 
 use super::*;
 use std::{
     collections::{BTreeMap, BTreeSet},
-    env, fs,
+    fs,
     path::{Path, PathBuf},
 };
 
@@ -19,41 +19,6 @@ fn files() -> Vec<(PathBuf, String)> {
     paths.sort();
     paths.retain(|path| path.extension().is_some_and(|extension| extension == "txt"));
     paths.into_iter().map(|path| (path.clone(), fs::read_to_string(path).unwrap())).collect()
-}
-
-#[test]
-fn text_scenarios_have_expected_output() {
-    let rewrite = env::var_os("REWRITE").is_some();
-    let mut failed = Vec::new();
-    for (path, text) in files() {
-        let name = path.file_name().unwrap().to_string_lossy().into_owned();
-        let played = File::parse(&text).and_then(|file| play(&file));
-        match played {
-            Err(error) => failed.push(format!("{name}: {error}")),
-            Ok(played) if played.to_text() == text => {}
-            Ok(played) if rewrite => fs::write(&path, played.to_text()).unwrap(),
-            Ok(played) => failed.push(format!("{name}: {}", difference(&text, &played.to_text()))),
-        }
-    }
-    let hint = "\nIf this is meant: REWRITE=1 cargo test -p cman-sim text, then read the diff.";
-    assert!(failed.is_empty(), "{}{hint}", failed.join("\n"));
-}
-
-/// The first line that differs.
-fn difference(expected: &str, came: &str) -> String {
-    let (mut expected, mut came) = (expected.lines(), came.lines());
-    for number in 1.. {
-        let (old, new) = (expected.next(), came.next());
-        if old != new {
-            let shown = |line: Option<&str>| line.unwrap_or("the end").to_owned();
-            return format!(
-                "line {number}\n  expected: {}\n  came:     {}",
-                shown(old),
-                shown(new)
-            );
-        }
-    }
-    String::new()
 }
 
 /// Sections of the specification whose rules must each have a scenario.
