@@ -144,6 +144,11 @@ impl Program {
             Watched::Valgrind => {
                 let mut command = Command::new("valgrind");
                 command.args(["--quiet", "--error-exitcode=99", "--leak-check=full"]);
+                command.arg(concat!(
+                    "--suppressions=",
+                    env!("CARGO_MANIFEST_DIR"),
+                    "/valgrind.supp"
+                ));
                 command.args(["--track-fds=no", "--fair-sched=yes"]).arg(&self.path);
                 command
             }

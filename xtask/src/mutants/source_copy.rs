@@ -72,7 +72,7 @@ impl SourceCopy {
             return Ok(());
         }
         fs::create_dir_all(to.parent().unwrap_or(&self.tree))?;
-        fs::write(&to, original).with_context(|| format!("cannot write {}", to.display()))
+        fs::copy(&from, &to).map(drop).with_context(|| format!("cannot write {}", to.display()))
     }
 
     /// Applies a mutant, builds the program, runs it until it fails, and restores the sources.
