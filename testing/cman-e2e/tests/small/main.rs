@@ -34,6 +34,7 @@ mod network;
 mod old_library;
 mod operator_files;
 mod ordered;
+mod other_programs;
 mod overrides;
 mod partition;
 mod paths;

@@ -1,7 +1,6 @@
 //! `cman-web` beside a real daemon.
 
 use anyhow::{Result, ensure};
-use cman_client::{Groups, groups::GroupName};
 use cman_e2e::{
     attempt::{expect_words, refused},
     cases::{Scale, Stage},
@@ -48,18 +47,4 @@ fn the_page_shows_what_the_overview_shows() -> Result<()> {
         Ok(page.get("/now", PASSWORD)?.contains("{\"error\":"))
     })?;
     Ok(())
-}
-
-#[test]
-#[ignore = "needs Chromium"]
-fn a_browser_draws_the_page_and_shows_names_as_text() -> Result<()> {
-    let mut stage = Stage::new(&Scale::short(), 3)?;
-    let witness = stage.coordinator()?;
-    let victim = stage.lose_node()?.victim;
-    let node = stage.cluster.node(witness)?;
-    let mut groups = Groups::open(&node.run_dir(), "test")?;
-    groups.join(&GroupName::new(b"<b>bold</b>")?)?;
-    let document = WebPage::open(node)?.in_chromium(tempfile::tempdir()?.path())?;
-    let absent = format!("<title>n{victim}: absent</title>");
-    expect_words(&document, &["2 of 3 nodes are here", &absent, "<rect", "&lt;b&gt;bold"])
 }

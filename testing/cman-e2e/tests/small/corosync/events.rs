@@ -5,8 +5,8 @@ use super::{BOUND, formed};
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     c_programs::{Program, Running, Watched},
-    cluster::{Cluster, now_ns},
-    corosync::{self, Corosync},
+    cluster::Cluster,
+    corosync::Corosync,
 };
 use std::collections::BTreeSet;
 
@@ -37,7 +37,7 @@ fn settles(running: &mut Running, groups: &[&str], quorum: &[&str]) -> Result<u6
 }
 
 /// Three nodes with daemons of one kind.
-trait Nodes {
+pub(crate) trait Nodes {
     /// Starts the program of these tests at the daemon of a node.
     fn start_program(&self, program: &Program, node: usize) -> Result<Running>;
     fn kill(&mut self, node: usize) -> Result<()>;
@@ -75,7 +75,10 @@ impl Nodes for Corosync {
 
 /// The calls of `dlm_controld`, and the order of events that it relies on. Returns the programs of
 /// nodes 1 and 2.
-fn members_come_and_go(nodes: &mut impl Nodes, program: &Program) -> Result<[Running; 2]> {
+pub(crate) fn members_come_and_go(
+    nodes: &mut impl Nodes,
+    program: &Program,
+) -> Result<[Running; 2]> {
     let all = ["nodes ring R members 1 2 3 joined left", "quorum 1 ring R members 1 2 3"];
     let ring = "ring R members 1 2 3";
     let mut one = nodes.start_program(program, 1)?;
@@ -120,24 +123,6 @@ fn a_lock_manager_sees_members_come_and_go() -> Result<()> {
         let log = cluster.node(node)?.log();
         ensure!(log.contains("kills node 3 (n3): a test"), "node {node} does not know why: {log}");
     }
-    Ok(())
-}
-
-/// The same events in the same order.
-#[test]
-fn corosync_reports_members_in_the_same_way() -> Result<()> {
-    if !corosync::is_installed() {
-        return Ok(());
-    }
-    let cluster = formed(1)?;
-    let program = Program::compile_corosync(&cluster, "tests/member", Watched::No)?;
-    let mut nodes = Corosync::new(3)?;
-    let start = now_ns();
-    for node in 1..=3 {
-        nodes.start(node)?;
-    }
-    nodes.wait(&[1, 2, 3], start)?;
-    members_come_and_go(&mut nodes, &program)?;
     Ok(())
 }
 

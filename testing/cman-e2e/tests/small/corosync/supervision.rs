@@ -1,11 +1,11 @@
 //! `libsam`: programs that fail, and are started again.
 
-use super::{BOUND, formed, run_with_corosync};
+use super::{BOUND, formed};
 use anyhow::{Result, ensure};
 use cman_e2e::c_programs::{Program, Watched};
 
 /// The programs of `supervised.c`, and what they print with cman and with corosync.
-const PROGRAMS: &[(&str, &str)] = &[
+pub(crate) const PROGRAMS: &[(&str, &str)] = &[
     ("states", "states\n"),
     ("restarted", "1 exits\n2 is silent\n3 is killed\n4 ends\n"),
     ("checked", "3 checks\n"),
@@ -19,9 +19,6 @@ fn failing_programs_are_started_again() -> Result<()> {
     for &(name, expected) in PROGRAMS {
         let printed = program.succeeds(cluster.node(1)?, &[name], BOUND)?;
         ensure!(printed == expected, "{name} printed {printed}");
-        if let Some(printed) = run_with_corosync(&cluster, "tests/supervised", &[name])? {
-            ensure!(printed == expected, "with corosync, {name} printed {printed}");
-        }
     }
     Ok(())
 }

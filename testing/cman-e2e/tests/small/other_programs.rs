@@ -1,0 +1,10 @@
+//! The programs of others with real daemons. `cargo xtask test --all` installs and runs them.
+
+mod browser;
+mod original;
+mod pacemaker;
+mod qdevice;
+mod reload;
+mod tools;
+
+use crate::corosync::{BOUND, difference, formed};

@@ -1,0 +1,22 @@
+//! The web page in Chromium.
+
+use anyhow::Result;
+use cman_client::{Groups, groups::GroupName};
+use cman_e2e::{
+    attempt::expect_words,
+    cases::{Scale, Stage},
+    web_page::WebPage,
+};
+
+#[test]
+fn a_browser_draws_the_page_and_shows_names_as_text() -> Result<()> {
+    let mut stage = Stage::new(&Scale::short(), 3)?;
+    let witness = stage.coordinator()?;
+    let victim = stage.lose_node()?.victim;
+    let node = stage.cluster.node(witness)?;
+    let mut groups = Groups::open(&node.run_dir(), "test")?;
+    groups.join(&GroupName::new(b"<b>bold</b>")?)?;
+    let document = WebPage::open(node)?.in_chromium(tempfile::tempdir()?.path())?;
+    let absent = format!("<title>n{victim}: absent</title>");
+    expect_words(&document, &["2 of 3 nodes are here", &absent, "<rect", "&lt;b&gt;bold"])
+}
