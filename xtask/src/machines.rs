@@ -5,9 +5,9 @@
 
 use crate::{
     dist::{self, fresh},
-    packages, releases,
-    repository::{self, PROFILE},
+    packages, releases, repository,
     runner::in_terminal,
+    stages::nextest,
 };
 use anyhow::{Context, Result, bail, ensure};
 use cman_e2e::{
@@ -224,36 +224,29 @@ pub(crate) fn prepare(tests: &mut Command) -> Result<()> {
 
 /// Runs tests on machines.
 fn test(words: &[String]) -> Result<()> {
-    let mut tests = tests();
-    prepare(&mut tests)?;
-    in_terminal(tests.args(words))
+    in_terminal(tests("binary(machines) - test(last_release)")?.args(words))
 }
 
-/// Runs the tests that need the last release.
+/// Runs the test that needs the last release.
 fn upgrade() -> Result<()> {
-    releases::last()?.package()?;
-    let mut tests = tests();
-    add_upgrade(&mut tests, "only")?;
-    prepare(&mut tests)?;
+    let mut tests = tests("binary(machines) & test(last_release)")?;
+    add_release(&mut tests)?;
     in_terminal(&mut tests)
 }
 
-/// Adds the test of an upgrade from the last release, if its package was built before. `run` is
-/// the value for `--run-ignored`.
-pub(crate) fn add_upgrade(tests: &mut Command, run: &str) -> Result<()> {
+/// Builds the package of the last release, and tells the tests where it is.
+pub(crate) fn add_release(tests: &mut Command) -> Result<()> {
     let release = releases::last()?;
-    if let Some(package) = release.built_package() {
-        tests.args(["--run-ignored", run]).env("CMAN_RELEASE_PACKAGE", package);
-        if release.wire_version == releases::wire_version()? {
-            tests.env("CMAN_RELEASE_IS_COMPATIBLE", "1");
-        }
+    tests.env("CMAN_RELEASE_PACKAGE", release.package()?);
+    if release.wire_version == releases::wire_version()? {
+        tests.env("CMAN_RELEASE_IS_COMPATIBLE", "1");
     }
     Ok(())
 }
 
-fn tests() -> Command {
-    let mut tests = repository::cargo();
-    tests.args(["nextest", "run", "--cargo-profile", PROFILE, "--workspace"]);
-    tests.args(["--test", "machines"]);
-    tests
+fn tests(filter: &str) -> Result<Command> {
+    nextest::ensure()?;
+    let mut tests = nextest::command();
+    prepare(tests.args(["--filterset", filter]))?;
+    Ok(tests)
 }

@@ -2,7 +2,7 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | [`stages`] | `test`: the stages, in the order of CI |
+//! | [`stages`] | `check`, `lint` and `test`: their stages |
 //! | [`runner`] | runs a stage: heading, duration, counts, the command that repeats it |
 //! | [`test_counts`] | counts passed and failed tests in the output of test runners |
 //! | [`tidy`] | `tidy`: the rules that no compiler checks |
@@ -18,6 +18,7 @@
 //! | [`machines`] | `machines`: machines with systemd and the package |
 //! | [`vm`] | `vm`: the lock manager of the kernel and GFS2, in virtual machines |
 //! | [`mod@bench`] | `bench`: compares cman with corosync |
+//! | [`namespaces`] | network namespaces for users without root |
 //! | [`packages`] | installs the programs that a task needs |
 //! | [`repository`] | paths and commands in the repository |
 #![forbid(unsafe_code)]
@@ -28,6 +29,7 @@ mod dist;
 mod machines;
 mod model;
 mod mutants;
+mod namespaces;
 mod packages;
 mod release_checks;
 mod releases;
@@ -55,15 +57,19 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Task {
-    /// Run everything that CI runs
-    Test(stages::Options),
+    /// After a small change: format, tidy, clippy, and the tests without daemons
+    Check(stages::CheckOptions),
+    /// Run the tests of cman, with real daemons
+    Test(stages::TestOptions),
+    /// Run all lints: format, tidy, clippy and rustdoc
+    Lint,
     /// Check the rules of the house that no compiler checks
     Tidy,
     /// Run the simulator; without arguments, list its commands
     Sim(simulation::Options),
     /// Try all interleavings of one view change, from fixed starts
     Model(model::Options),
-    /// Start a cluster in network namespaces on this machine and show it live
+    /// Start a cluster on this machine and show it live
     Sandbox(sandbox::Options),
     /// Apply each deliberate fault and see that the simulator catches it
     Mutants(mutants::Options),
@@ -97,7 +103,9 @@ fn main() -> ExitCode {
 fn run(task: &Task) -> Result<ExitCode> {
     match task {
         // The command has printed the failures, so that its last line is the count.
-        Task::Test(options) => return Ok(stages::run(options)),
+        Task::Test(options) => return Ok(stages::test(options)),
+        Task::Check(options) => return Ok(stages::check(options)),
+        Task::Lint => return Ok(stages::lint()),
         Task::Tidy => tidy::run(),
         Task::Sim(options) => simulation::run(options),
         Task::Model(options) => model::run(options),

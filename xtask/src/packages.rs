@@ -1,8 +1,8 @@
 //! Installing what a task needs.
 
 use anyhow::{Context, Result, bail};
-use cman_e2e::command::{system_command, system_path};
-use std::{env::split_paths, process::Stdio};
+use cman_e2e::command::{run, system_command, system_path};
+use std::{env::split_paths, path::Path, process::Stdio};
 
 /// A program, and the Debian package that brings it.
 pub(crate) type Need = (&'static str, &'static str);
@@ -10,16 +10,8 @@ pub(crate) type Need = (&'static str, &'static str);
 /// The programs for network namespaces with faults.
 pub(crate) const LAB: &[Need] = &[("ip", "iproute2"), ("nft", "nftables")];
 
-/// The programs for the end-to-end tests.
-pub(crate) const END_TO_END: &[Need] = &[
-    ("ip", "iproute2"),
-    ("nft", "nftables"),
-    ("ping", "iputils-ping"),
-    ("cc", "gcc"),
-    ("g++", "g++"),
-    ("valgrind", "valgrind"),
-    ("strace", "strace"),
-    // Its programs run with cman, too, and must print the same.
+/// The programs of others that tests run with cman.
+pub(crate) const OTHER_PROGRAMS: &[Need] = &[
     ("corosync", "corosync"),
     ("corosync-notifyd", "corosync-notifyd"),
     ("corosync-qdevice", "corosync-qdevice"),
@@ -28,9 +20,7 @@ pub(crate) const END_TO_END: &[Need] = &[
     ("/usr/lib/x86_64-linux-gnu/libsam.so.4", "libsam4"),
     ("pacemakerd", "pacemaker"),
     ("crm_mon", "pacemaker-cli-utils"),
-    // For the unit tests of the Debian package.
-    ("ethtool", "ethtool"),
-    ("lowdown", "lowdown"),
+    ("chromium", "chromium"),
 ];
 
 /// Installs missing packages if this is root on a Debian machine. Otherwise the error contains
@@ -52,29 +42,39 @@ fn install_missing(needs: &[Need]) -> Result<()> {
     }
     let packages = missing.join(" ");
     if !installed("apt-get") {
-        bail!("this task needs {packages}: install what your distribution calls so");
+        bail!("install the packages that Debian calls {packages}");
     }
-    if !is_root()? {
-        bail!("this task needs {packages}: install them with `sudo apt-get install {packages}`");
+    if !is_root() {
+        bail!("packages are missing; install them with `sudo apt-get install {packages}`");
     }
     println!("installing {packages}");
     // The old list may still contain an available package, so continue after a failure.
     let _ = apt_get(&["update", "--quiet", "--quiet"]);
     let install = ["install", "--quiet", "--quiet", "--yes", "--no-install-recommends"];
     apt_get(&[&install, missing.as_slice()].concat())
-        .with_context(|| format!("cannot install {packages}"))
+        .with_context(|| format!("cannot install {packages}"))?;
+    missing.into_iter().try_for_each(disable_service)
 }
 
-/// Fails if this is not root. `otherwise` is the advice in that case.
-pub(crate) fn ensure_root(what: &str, otherwise: &str) -> Result<()> {
-    if !is_root()? {
-        bail!("{what} needs root, because it makes network namespaces: {otherwise}");
+/// Keeps the service of a package that was installed just now from starting at the next boot.
+fn disable_service(package: &str) -> Result<()> {
+    let unit = format!("{package}.service");
+    if installed("systemctl") && Path::new("/lib/systemd/system").join(&unit).exists() {
+        run("systemctl", &["disable", &unit])?;
     }
     Ok(())
 }
 
-fn is_root() -> Result<bool> {
-    Ok(cman_e2e::command::run("id", &["-u"])?.trim() == "0")
+/// Fails if this is not root. `otherwise` is the advice in that case.
+pub(crate) fn ensure_root(what: &str, otherwise: &str) -> Result<()> {
+    if !is_root() {
+        bail!("{what} needs root: {otherwise}");
+    }
+    Ok(())
+}
+
+fn is_root() -> bool {
+    rustix::process::geteuid().is_root()
 }
 
 /// Whether a program is anywhere in the path of the system.
@@ -86,6 +86,8 @@ fn apt_get(arguments: &[&str]) -> Result<()> {
     let status = system_command("apt-get")
         .args(arguments)
         .env("DEBIAN_FRONTEND", "noninteractive")
+        // With these, neither systemd nor the classic init starts the services of the packages.
+        .envs([("SYSTEMD_OFFLINE", "1"), ("RUNLEVEL", "1")])
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .status()

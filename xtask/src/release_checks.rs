@@ -1,7 +1,7 @@
 //! `release-checks`: all simulations and models at the length that a release needs.
 //!
-//! It runs a list of commands that can also be typed one by one. `cargo xtask test` runs the same
-//! commands for a much shorter time.
+//! It runs a list of commands that can also be typed one by one. `cargo xtask test --all` runs the
+//! same commands for a much shorter time.
 
 use crate::{repository, runner::in_shell};
 use anyhow::{Context, Result, ensure};
@@ -21,7 +21,6 @@ const COMMANDS: &[&[&str]] = &[
     &["model"],
     &["mutants"],
     &["mutants", "--model"],
-    &["machines", "upgrade"],
 ];
 
 /// The result of one command.

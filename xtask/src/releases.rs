@@ -78,7 +78,7 @@ impl Release {
     }
 
     /// Its package, if it was built before.
-    pub(crate) fn built_package(&self) -> Option<PathBuf> {
+    fn built_package(&self) -> Option<PathBuf> {
         Some(self.path()).filter(|package| package.exists())
     }
 

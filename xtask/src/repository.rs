@@ -20,12 +20,39 @@ pub(crate) fn cargo() -> Command {
     command
 }
 
-/// The profile of everything that runs for a test or a simulation: optimised, with assertions.
+/// That cargo with these arguments.
+pub(crate) fn cargo_with(arguments: &[&str]) -> Command {
+    let mut command = cargo();
+    command.args(arguments);
+    command
+}
+
+/// The profile of everything that runs for a test, a simulation or the sandbox, with assertions.
 pub(crate) const PROFILE: &str = "ci";
 
-/// Selects the programs and libraries that the end-to-end tests need, and a test: without
-/// one, cargo builds dependencies with other features, and then builds them again.
-pub(crate) const PROGRAMS: [&str; 5] = ["--workspace", "--lib", "--bins", "--test", "small"];
+/// Selects all that tests need.
+pub(crate) const TESTED: [&str; 5] = ["--workspace", "--lib", "--bins", "--tests", "--examples"];
+
+/// Builds all that tests need.
+pub(crate) fn build_tested() -> Command {
+    build(&TESTED[1..])
+}
+
+/// Builds these targets as the tests build them. The small example is there because cargo otherwise
+/// gives the dependencies other features, and builds them again for the tests.
+pub(crate) fn build(targets: &[&str]) -> Command {
+    let mut command = cargo_with(&["build", "--profile", PROFILE, "--workspace"]);
+    command.args(["--example", "group_chat"]).args(targets);
+    command
+}
+
+/// A seed that is the same in each run of one commit, and another one for each commit. It is 0 in
+/// sources without git.
+pub(crate) fn seed() -> u64 {
+    let commit = Command::new("git").args(["rev-parse", "HEAD"]).current_dir(root()).output();
+    let commit = commit.ok().and_then(|output| String::from_utf8(output.stdout).ok());
+    commit.and_then(|commit| u64::from_str_radix(commit.get(..12)?, 16).ok()).unwrap_or(0)
+}
 
 /// A program of this repository with these arguments, with assertions. It is chosen by `--bin`, not
 /// by `--package`: then its dependencies have the features that the whole workspace needs, and are

@@ -1,20 +1,29 @@
 //! Running a stage: heading, duration, counting, how to repeat it. One stage can run in the
 //! background, beside the others.
 
-use crate::{repository::root, test_counts::TestCounts};
+use crate::{
+    repository::root,
+    test_counts::{TestCounts, TestResult},
+};
 use anyhow::{Context, Result, anyhow, bail};
 use std::{
     io::{BufRead, BufReader, Read},
-    process::{Command, Stdio},
+    process::{Command, ExitCode, Stdio},
     sync::mpsc::{Sender, channel},
     thread::{JoinHandle, spawn},
     time::Instant,
 };
 
+/// How many of the slowest tests the end of a run lists.
+const SLOWEST: usize = 5;
+
 /// Runs stages one after the other and stores their results.
 #[derive(Debug, Default)]
 pub(crate) struct Runner {
     test_counts: TestCounts,
+    results: Vec<TestResult>,
+    /// What could not run here, with the reason.
+    left_out: Vec<String>,
 }
 
 /// How to count the tests of a stage.
@@ -38,9 +47,71 @@ pub(crate) struct Background {
 }
 
 impl Runner {
-    /// The sum of all stages so far.
-    pub(crate) fn test_counts(&self) -> TestCounts {
-        self.test_counts
+    /// Runs stages up to the first that fails, and prints a summary. Its last line counts the tests
+    /// that passed and failed; a check without tests of its own counts as one.
+    pub(crate) fn run(stages: impl FnOnce(&mut Self) -> Result<()>) -> ExitCode {
+        let (start, mut runner) = (Instant::now(), Self::default());
+        let outcome = stages(&mut runner);
+        runner.print_lists();
+        if let Err(error) = &outcome {
+            println!("\nerror: {error:#}");
+        }
+        println!("\nall stages took {:.0} s", start.elapsed().as_secs_f64());
+        let TestCounts { passed, failed } = runner.test_counts;
+        println!("{passed} passed, {} failed", failed.max(outcome.is_err().into()));
+        if outcome.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    }
+
+    fn print_lists(&mut self) {
+        self.results.sort_by(|one, other| other.seconds.total_cmp(&one.seconds));
+        let line = |test: &TestResult| format!("{:5.1} s  {}", test.seconds, test.name);
+        let results = || self.results.iter();
+        let lists: [(&str, Vec<String>); 4] = [
+            ("slowest tests", results().take(SLOWEST).map(line).collect()),
+            ("needed a second attempt", results().filter(|it| it.was_repeated).map(line).collect()),
+            ("left out", self.left_out.clone()),
+            ("failed", results().filter(|it| !it.passed).map(line).collect()),
+        ];
+        for (heading, lines) in lists.iter().filter(|(_, lines)| !lines.is_empty()) {
+            println!("\n{heading}:\n  {}", lines.join("\n  "));
+        }
+    }
+
+    /// Notes that something cannot run here. The summary repeats it.
+    pub(crate) fn leave_out(&mut self, what: &str, why: &str) {
+        println!("\n=== left out: {what}: {why}");
+        self.left_out.push(format!("{what}: {why}"));
+    }
+
+    /// Whether a stage has run a test.
+    pub(crate) const fn has_run_tests(&self) -> bool {
+        !self.results.is_empty()
+    }
+
+    /// Runs a stage that returns the results of its tests.
+    pub(crate) fn tests(
+        &mut self,
+        name: &str,
+        again: &str,
+        tests: impl FnOnce() -> Result<Vec<TestResult>>,
+    ) -> Result<()> {
+        let mut results = Vec::new();
+        let outcome = self.stage(name, again, || {
+            results = tests()?;
+            Ok(TestCounts::of(&results))
+        });
+        self.results.append(&mut results);
+        outcome
+    }
+
+    /// Runs a stage that counts as one test.
+    pub(crate) fn check(
+        &mut self,
+        name: &str,
+        again: &str,
+        check: impl FnOnce() -> Result<()>,
+    ) -> Result<()> {
+        self.stage(name, again, || check().map(|()| TestCounts { passed: 1, failed: 0 }))
     }
 
     /// Runs a stage that is a command. A failure names the command that repeats it.
@@ -219,7 +290,7 @@ mod tests {
         assert_eq!(counted, (TestCounts { passed: 3, failed: 0 }, false));
         let mut runner = Runner::default();
         assert!(runner.command("it", Counting::Tests, shell).is_err());
-        assert_eq!(runner.test_counts(), TestCounts { passed: 3, failed: 1 });
+        assert_eq!(runner.test_counts, TestCounts { passed: 3, failed: 1 });
     }
 
     #[test]
@@ -231,7 +302,7 @@ mod tests {
         runner.command("beside", Counting::One, Command::new("true")).unwrap();
         let error = runner.finish(stage).unwrap_err().to_string();
         assert!(error.contains("to repeat it: sh -c"), "{error}");
-        assert_eq!(runner.test_counts(), TestCounts { passed: 4, failed: 1 });
+        assert_eq!(runner.test_counts, TestCounts { passed: 4, failed: 1 });
     }
 
     #[test]

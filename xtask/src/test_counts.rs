@@ -11,6 +11,16 @@ pub(crate) struct TestCounts {
     pub(crate) failed: u64,
 }
 
+/// How one test went.
+#[derive(Clone, Debug)]
+pub(crate) struct TestResult {
+    pub(crate) name: String,
+    pub(crate) seconds: f64,
+    pub(crate) passed: bool,
+    /// Whether it passed only at its second attempt.
+    pub(crate) was_repeated: bool,
+}
+
 impl AddAssign for TestCounts {
     fn add_assign(&mut self, other: Self) {
         self.passed += other.passed;
@@ -19,20 +29,18 @@ impl AddAssign for TestCounts {
 }
 
 impl TestCounts {
-    /// The counts in this line of a test runner; `None` for other lines. Reads the last lines of
-    /// `cargo test` and of nextest.
+    /// The counts of these tests.
+    pub(crate) fn of(results: &[TestResult]) -> Self {
+        let passed = results.iter().filter(|result| result.passed).count() as u64;
+        Self { passed, failed: results.len() as u64 - passed }
+    }
+
+    /// The counts in a closing line of `cargo test`; zero for other lines.
     pub(crate) fn of_line(line: &str) -> Self {
-        // Nextest shows what a failed test printed, closing line included, but indented.
-        let closing = line.starts_with("test result: ")
-            || (line.trim_start().starts_with("Summary [") && line.contains("tests run:"));
-        if !closing {
+        if !line.starts_with("test result: ") {
             return Self::default();
         }
-        let timed_out = number_before(line, "timed out");
-        Self {
-            passed: number_before(line, "passed"),
-            failed: number_before(line, "failed").saturating_add(timed_out),
-        }
+        Self { passed: number_before(line, "passed"), failed: number_before(line, "failed") }
     }
 }
 
@@ -51,12 +59,6 @@ mod tests {
     fn closing_lines_count() {
         let cargo = "test result: FAILED. 10 passed; 2 failed; 0 ignored; 0 measured; 0 filtered";
         assert_eq!(TestCounts::of_line(cargo), TestCounts { passed: 10, failed: 2 });
-        let nextest =
-            "     Summary [   3.774s] 14 tests run: 13 passed (1 slow), 1 failed, 0 skipped";
-        assert_eq!(TestCounts::of_line(nextest), TestCounts { passed: 13, failed: 1 });
-        let late =
-            "     Summary [ 120.000s] 3 tests run: 1 passed, 1 failed, 1 timed out, 0 skipped";
-        assert_eq!(TestCounts::of_line(late), TestCounts { passed: 1, failed: 2 });
     }
 
     #[test]

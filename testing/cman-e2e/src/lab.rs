@@ -118,21 +118,32 @@ impl Lab {
     /// `cman-lab-PID...` or `cman-sandbox-PID...`, unless the lab is kept. `go_on` is called before
     /// each step; an error of it ends the creation.
     pub fn named(prefix: &str, nodes: usize, go_on: impl Fn() -> Result<()>) -> Result<Self> {
-        ensure!((1..=NODES_MAX).contains(&nodes), "a lab has 1 to {NODES_MAX} nodes, not {nodes}");
         ensure!(
             rustix::process::geteuid().is_root(),
-            "network namespaces need root: run this as root, for example with sudo"
+            "network namespaces need root, or the user namespace of `cargo xtask test NAME`"
         );
-        remove_abandoned()?;
-        let lab = Self {
-            prefix: prefix.to_owned(),
-            nodes,
-            directory: std::env::temp_dir().join(prefix),
-            faults: vec![Faults::default()],
-        };
+        remove_abandoned_namespaces()?;
+        let mut lab = Self::on_loopback(prefix, nodes)?;
+        lab.faults.push(Faults::default());
         // From here on a failure drops the lab, which removes everything created so far.
         lab.build(go_on).with_context(|| format!("cannot build a lab of {nodes} nodes"))?;
         Ok(lab)
+    }
+
+    /// A lab without networks of its own, whose nodes are processes on this machine.
+    pub fn on_loopback(prefix: &str, nodes: usize) -> Result<Self> {
+        ensure!((1..=NODES_MAX).contains(&nodes), "a lab has 1 to {NODES_MAX} nodes, not {nodes}");
+        remove_abandoned_directories();
+        let directory = std::env::temp_dir().join(prefix);
+        fs::create_dir_all(&directory)
+            .with_context(|| format!("cannot make {}", directory.display()))?;
+        Ok(Self { prefix: prefix.to_owned(), nodes, directory, faults: Vec::new() })
+    }
+
+    /// Whether each node has a network namespace.
+    #[must_use]
+    pub fn has_namespaces(&self) -> bool {
+        !self.faults.is_empty()
     }
 
     /// The lab of this name that [`keep`](Self::keep) has left.
@@ -207,8 +218,6 @@ impl Lab {
     }
 
     fn build(&self, go_on: impl Fn() -> Result<()>) -> Result<()> {
-        fs::create_dir_all(&self.directory)
-            .with_context(|| format!("cannot make {}", self.directory.display()))?;
         let mut batch = String::new();
         for namespace in self.namespaces() {
             writeln!(batch, "netns add {namespace}")?;
@@ -422,7 +431,7 @@ pub(crate) fn command_in(namespace: &str, program: impl AsRef<OsStr>) -> Command
 impl Drop for Lab {
     fn drop(&mut self) {
         let namespaces: Vec<_> = self.namespaces().collect();
-        let removed = remove_namespaces(&namespaces);
+        let removed = if self.has_namespaces() { remove_namespaces(&namespaces) } else { Ok(()) };
         let cleared = remove_directory(&self.directory);
         if let Err(why) = removed.and(cleared) {
             eprintln!("lab {}: not all could be removed: {why:#}", self.prefix);
@@ -493,7 +502,7 @@ fn remove_directory(directory: &Path) -> Result<()> {
 
 /// Removes labs whose process was killed before it could do so. Another lab may be removing the
 /// same ones, so only the result counts.
-fn remove_abandoned() -> Result<()> {
+fn remove_abandoned_namespaces() -> Result<()> {
     let mut abandoned = existing_namespaces()?;
     // A namespace may be gone, and its files not.
     abandoned.extend(names_in(Path::new(ETC_NETNS)));
@@ -501,11 +510,14 @@ fn remove_abandoned() -> Result<()> {
     if !abandoned.is_empty() {
         let _ = remove_namespaces(&abandoned);
     }
+    Ok(())
+}
+
+fn remove_abandoned_directories() {
     let temporary = std::env::temp_dir();
     for name in names_in(&temporary).into_iter().filter(|name| is_abandoned(name)) {
         let _ = remove_directory(&temporary.join(name));
     }
-    Ok(())
 }
 
 /// The names in a directory, none if there is no such directory.

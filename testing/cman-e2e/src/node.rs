@@ -61,7 +61,7 @@ impl Programs {
 #[derive(Debug)]
 pub struct Node {
     number: usize,
-    namespace: String,
+    namespace: Option<String>,
     directory: PathBuf,
     programs: Programs,
     daemon: Option<Child>,
@@ -81,7 +81,7 @@ impl Node {
         }
         Ok(Self {
             number,
-            namespace: lab.namespace(number),
+            namespace: lab.has_namespaces().then(|| lab.namespace(number)),
             directory,
             programs,
             daemon: None,
@@ -163,7 +163,14 @@ impl Node {
     pub fn start(&mut self) -> Result<()> {
         ensure!(!self.is_running(), "node {} runs already", self.number);
         let log = File::options().create(true).append(true).open(self.log_file())?;
-        let mut command = command_in(&self.namespace, &self.programs.cmand);
+        let mut command = if self.own_process_group {
+            // Nothing else would end the daemon if this process were killed.
+            let mut command = self.command(Path::new("setpriv"));
+            command.args(["--pdeathsig", "KILL"]).arg(&self.programs.cmand).process_group(0);
+            command
+        } else {
+            self.command(&self.programs.cmand)
+        };
         command
             .args(["--foreground", "--name", &Lab::name(self.number)])
             .arg("--config")
@@ -179,12 +186,14 @@ impl Node {
             .stdout(log.try_clone()?)
             .stderr(log);
         forget_environment(&mut command);
-        if self.own_process_group {
-            command.process_group(0);
-        }
         // `ip netns exec` becomes the daemon, so this is the daemon's pid.
         self.daemon = Some(command.spawn().context("cannot start cmand")?);
         Ok(())
+    }
+
+    /// A command that runs on this node.
+    fn command(&self, program: &Path) -> Command {
+        self.namespace.as_ref().map_or_else(|| Command::new(program), |it| command_in(it, program))
     }
 
     /// Whether its daemon runs.
@@ -275,7 +284,7 @@ impl Node {
     /// A `cman_tool --run-dir ...` for this node's daemon, in the node's namespace.
     #[must_use]
     pub fn tool_command(&self) -> Command {
-        self.with_run_dir(command_in(&self.namespace, &self.programs.cman_tool))
+        self.with_run_dir(self.command(&self.programs.cman_tool))
     }
 
     /// Runs the tool outside of the namespace. That is enough for commands that only use the

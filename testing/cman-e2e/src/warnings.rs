@@ -3,9 +3,14 @@
 use crate::cluster::Cluster;
 use anyhow::{Result, ensure};
 
-/// Parts of warnings about the machine, which the tests share with other load. They are correct,
-/// and no fault of the daemon.
-const OF_THE_MACHINE: [&str; 2] = ["this node was stopped for", "the state directory is slow"];
+/// Parts of warnings about the machine, which the tests share with other load, and may use
+/// without root. They are correct, and no fault of the daemon.
+const OF_THE_MACHINE: [&str; 4] = [
+    "this node was stopped for",
+    "the state directory is slow",
+    "no real-time priority",
+    "memory is not locked",
+];
 
 /// Fails if a daemon of these nodes ever logged an error, or a warning without any of the words
 /// that are `expected`.

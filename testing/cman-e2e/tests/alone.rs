@@ -34,74 +34,15 @@ fn sixteen_started_together() -> Result<()> {
 }
 
 #[test]
-#[ignore = "twice the daemons show the same as sixteen; run it after changes of the formation"]
-fn thirty_two_started_together() -> Result<()> {
-    let _alone = alone();
-    check_all(&formation::together(&with_default_token(), 32, 8.0)?)
-}
-
-#[test]
 fn every_kind_of_blow_to_sixteen() -> Result<()> {
     let _alone = alone();
     check_all(&failure::kill_each(&Scale::short(), 16, &failure::ALL)?)
 }
 
 #[test]
-#[ignore = "the simulator counts this work; run it after changes of the heartbeats"]
-fn sixteen_idle() -> Result<()> {
-    let _alone = alone();
-    check_all(&idle::idle(&with_default_token(), 16)?)
-}
-
-#[test]
-#[ignore = "the simulator plays this; run it after changes of the sockets"]
-fn ten_thousand_datagrams_of_nonsense() -> Result<()> {
-    let _alone = alone();
-    let scale = Scale { fault: Duration::from_secs(4), ..Scale::short() };
-    check_all(&foreign_nodes::nonsense(&scale)?)
-}
-
-#[test]
 fn a_flood_of_foreign_datagrams() -> Result<()> {
     let _alone = alone();
     check_all(&flood::flood(&with_default_token(), Duration::from_secs(4))?)
-}
-
-#[test]
-#[ignore = "the simulator plays this; run it after changes of the message stream"]
-fn loss_does_not_stop_the_work() -> Result<()> {
-    let _alone = alone();
-    check_all(&lossy::lossy(&Scale::short())?)
-}
-
-#[test]
-#[ignore = "the simulator plays this for each node; run it after changes of the timers"]
-fn a_member_that_sleeps_for_half_a_token() -> Result<()> {
-    let _alone = alone();
-    check_all(&slow::member_stopped(&Scale::short())?)
-}
-
-#[test]
-#[ignore = "the simulator plays this for each node; run it after changes of the timers"]
-fn the_coordinator_sleeps_for_half_a_token() -> Result<()> {
-    let _alone = alone();
-    check_all(&slow::coordinator_stopped(&Scale::short())?)
-}
-
-#[test]
-#[ignore = "the simulator plays this; run it after changes of the message stream"]
-fn stopped_member_does_not_delay_others() -> Result<()> {
-    let _alone = alone();
-    check_all(&hold_back::member_stopped(&Scale::short(), hold_back::SLOW)?)
-}
-
-#[test]
-#[ignore = "the simulator plays this; run it after changes of the message stream"]
-fn member_behind_the_repair_buffer_is_evicted() -> Result<()> {
-    let _alone = alone();
-    // At half the rate the repair buffer still fills in time, and slow machines can follow.
-    let load = Load { rate: hold_back::FAST.rate / 2, ..hold_back::FAST };
-    check_all(&hold_back::member_left_behind(&Scale::short(), load)?)
 }
 
 #[test]
@@ -153,4 +94,54 @@ fn only_the_rest_of_a_killed_owner_is_removed() -> Result<()> {
     assert!(ended.is_some(), "what ran there still runs");
     assert!(!directory.exists(), "{} is still there", directory.display());
     Ok(())
+}
+
+/// The simulator plays these cases, too. Here they are measured, by `cargo xtask test --all`.
+mod measured {
+    use super::*;
+
+    #[test]
+    fn sixteen_idle() -> Result<()> {
+        let _alone = alone();
+        check_all(&idle::idle(&with_default_token(), 16)?)
+    }
+
+    #[test]
+    fn ten_thousand_datagrams_of_nonsense() -> Result<()> {
+        let _alone = alone();
+        let scale = Scale { fault: Duration::from_secs(4), ..Scale::short() };
+        check_all(&foreign_nodes::nonsense(&scale)?)
+    }
+
+    #[test]
+    fn loss_does_not_stop_the_work() -> Result<()> {
+        let _alone = alone();
+        check_all(&lossy::lossy(&Scale::short())?)
+    }
+
+    #[test]
+    fn a_member_that_sleeps_for_half_a_token() -> Result<()> {
+        let _alone = alone();
+        check_all(&slow::member_stopped(&Scale::short())?)
+    }
+
+    #[test]
+    fn the_coordinator_sleeps_for_half_a_token() -> Result<()> {
+        let _alone = alone();
+        check_all(&slow::coordinator_stopped(&Scale::short())?)
+    }
+
+    #[test]
+    fn stopped_member_does_not_delay_others() -> Result<()> {
+        let _alone = alone();
+        check_all(&hold_back::member_stopped(&Scale::short(), hold_back::SLOW)?)
+    }
+
+    #[test]
+    fn member_behind_the_repair_buffer_is_evicted() -> Result<()> {
+        let _alone = alone();
+        // At half the rate the repair buffer still fills in time, and slow machines can follow.
+        let load = Load { rate: hold_back::FAST.rate / 2, ..hold_back::FAST };
+        check_all(&hold_back::member_left_behind(&Scale::short(), load)?)
+    }
 }

@@ -13,7 +13,7 @@ mod check;
 
 use crate::{
     packages,
-    repository::{self, cargo},
+    repository::{self, cargo_with},
 };
 use anyhow::{Context, Result, ensure};
 use cman_e2e::command::run as run_command;
@@ -24,7 +24,7 @@ use std::{
 };
 
 /// The programs that the build needs.
-const NEEDS: &[packages::Need] =
+pub(crate) const NEEDS: &[packages::Need] =
     &[("cc", "gcc"), ("g++", "g++"), ("nm", "binutils"), ("readelf", "binutils")];
 
 /// The profile of the C libraries that are installed.
@@ -146,14 +146,12 @@ pub(crate) fn directory(profile: &str) -> PathBuf {
 }
 
 fn build_archive(library: &Library, profile: &str) -> Result<()> {
-    let mut command = cargo();
-    command.args(["build", "--quiet", "--profile", profile]);
-    if profile == INSTALLED {
-        command.args(["--lib", "--package", library.package]);
+    let mut command = if profile == INSTALLED {
+        cargo_with(&["build", "--profile", profile, "--lib", "--package", library.package])
     } else {
-        command.args(repository::PROGRAMS);
-    }
-    let status = command.status().context("cannot run cargo")?;
+        repository::build(&["--lib"])
+    };
+    let status = command.arg("--quiet").status().context("cannot run cargo")?;
     ensure!(status.success(), "{} does not build", library.package);
     Ok(())
 }

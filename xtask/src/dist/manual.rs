@@ -150,7 +150,6 @@ fn manual_page(target: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::packages;
 
     #[test]
     fn sections_move_up_and_comments_stay() {
@@ -163,10 +162,6 @@ mod tests {
 
     #[test]
     fn names_keep_their_underscores() {
-        // `cargo xtask test` installs it, unless it runs with `--quick`.
-        if !packages::installed("lowdown") {
-            return;
-        }
         let text = "# a(5)\n\n## NAME\n**quorum_dev_poll**, cman_get_fd(3), _emphasis_\n";
         let page = in_roff("a", "5", text).unwrap();
         assert!(page.contains("quorum_dev_poll") && page.contains("cman_get_fd(3)"), "{page}");

@@ -158,15 +158,13 @@ pub(crate) fn build(how: &Build) -> Result<PathBuf> {
 }
 
 fn build_programs(how: &Build) -> Result<()> {
-    let mut cargo = repository::cargo();
-    cargo.args(["build", "--profile", how.programs]);
-    if how.programs == repository::PROFILE {
-        cargo.args(repository::PROGRAMS);
+    let programs = FILES.iter().map(|(from, ..)| *from).filter(|from| !from.contains(['/', '.']));
+    let (mut cargo, option) = if how.programs == repository::PROFILE {
+        (repository::build(&[]), "--bin")
     } else {
-        cargo.args(["--package", "cmand", "--package", "cman_tool", "--package", "cman_bench"]);
-        cargo.args(["--package", "ccs_tool", "--package", "fence_node", "--package", "cman-guard"]);
-        cargo.args(["--package", "cman-web"]);
-    }
+        (repository::cargo_with(&["build", "--profile", how.programs]), "--package")
+    };
+    cargo.args(programs.flat_map(|program| [option, program]));
     let status = cargo.status().context("cannot run cargo")?;
     ensure!(status.success(), "the programs do not build");
     Ok(())

@@ -1,6 +1,7 @@
 //! Commands to talk to the nodes, and to cause and end faults: small scripts in the directory of
 //! the sandbox, so that each is short to type.
 
+use crate::namespaces;
 use anyhow::{Context, Result};
 use cman_e2e::{cluster::Cluster, command::run_with_input, lab::Lab, node::Node};
 use std::{fs, os::unix::fs::PermissionsExt, path::Path};
@@ -13,18 +14,27 @@ add chain bridge faults c { type filter hook forward priority 1; policy accept; 
 /// Frames that `lose` drops, in percent.
 const LOSS_PERCENT: u32 = 30;
 
+/// What a sandbox without network namespaces lacks.
+pub(crate) const ON_LOOPBACK: &str =
+    "The nodes run on loopback addresses, where they cannot be cut off or lose frames.";
+
+/// The script that kills the daemon of the node with the given number.
+const KILL: &str = "cd \"$(dirname \"$0\")\"\nkill -9 \"$(cat \"node${1:?node}/run/cmand.pid\")\"";
+
 /// Prepares the bridge, and writes the scripts.
 pub(crate) fn prepare(cluster: &Cluster) -> Result<()> {
     let lab = cluster.lab();
-    run_with_input("ip", &["netns", "exec", &lab.bridge(), "nft", "-f", "-"], CHAIN)?;
     for node in cluster.nodes() {
-        let name = Lab::name(node.number());
-        write(lab.directory(), &name, &format!("exec {} \"$@\"", tool(node)))?;
+        let script = format!("exec {}{} \"$@\"", namespaces::entry(), tool(node));
+        write(lab.directory(), &Lab::name(node.number()), &script)?;
     }
-    for (name, script) in faults(&lab.bridge()) {
-        write(lab.directory(), name, &script)?;
+    if lab.has_namespaces() {
+        run_with_input("ip", &["netns", "exec", &lab.bridge(), "nft", "-f", "-"], CHAIN)?;
+        for (name, script) in faults(&lab.bridge()) {
+            write(lab.directory(), name, &script)?;
+        }
     }
-    Ok(())
+    write(lab.directory(), "kill", KILL)
 }
 
 /// `cman_tool` for this node, in the syntax of a shell.
@@ -35,9 +45,9 @@ fn tool(node: &Node) -> String {
     quoted.collect::<Vec<_>>().join(" ")
 }
 
-/// The scripts that cause and end faults, by name. Their argument is the number of a node.
-fn faults(bridge: &str) -> [(&'static str, String); 4] {
-    let nft = format!("ip netns exec {bridge} nft");
+/// The scripts that cause and end network faults. Their argument is the number of a node.
+fn faults(bridge: &str) -> [(&'static str, String); 3] {
+    let nft = format!("{}ip netns exec {bridge} nft", namespaces::entry());
     let drop = |condition: &str| {
         let rule = format!("{nft} add rule bridge faults c");
         format!(
@@ -46,11 +56,6 @@ fn faults(bridge: &str) -> [(&'static str, String); 4] {
         )
     };
     [
-        (
-            "kill",
-            "cd \"$(dirname \"$0\")\"\nkill -9 \"$(cat \"node${1:?node}/run/cmand.pid\")\""
-                .to_owned(),
-        ),
         ("cut", drop("")),
         ("lose", drop(&format!("numgen random mod 100 '<' {LOSS_PERCENT}"))),
         ("heal", format!("{nft} flush chain bridge faults c")),
@@ -59,7 +64,7 @@ fn faults(bridge: &str) -> [(&'static str, String); 4] {
 
 fn write(directory: &Path, name: &str, script: &str) -> Result<()> {
     let file = directory.join(name);
-    fs::write(&file, format!("#!/bin/sh -e\n{script}\n"))
+    fs::write(&file, format!("#!/bin/sh -e\nPATH=$PATH:/usr/sbin:/sbin\n{script}\n"))
         .and_then(|()| fs::set_permissions(&file, fs::Permissions::from_mode(0o755)))
         .with_context(|| format!("cannot write {}", file.display()))
 }
@@ -68,18 +73,24 @@ fn write(directory: &Path, name: &str, script: &str) -> Result<()> {
 /// fails once, and so rejoins at once.
 pub(crate) fn text(cluster: &Cluster) -> String {
     let nodes = cluster.nodes().count();
+    let (second, third) = (nodes.min(2), nodes.min(3));
+    let network_faults = if cluster.lab().has_namespaces() {
+        format!(
+            "  ./cut {second}           cut node {second} off\n  \
+             ./lose {third}          lose {LOSS_PERCENT} % of the frames of node {third}\n  \
+             ./heal            end these faults"
+        )
+    } else {
+        ON_LOOPBACK.to_owned()
+    };
     format!(
-        "In another terminal, as root:  cd {directory}\n  \
+        "In another terminal, as the same user:  cd {directory}\n  \
          ./n1 top          cman_tool on node 1; the other nodes likewise\n  \
          tail node1/log    the log of its daemon\n  \
-         ./kill 1          kill its daemon, which is started again after {restart} s\n  \
-         ./cut {second}           cut node {second} off\n  \
-         ./lose {third}          lose {LOSS_PERCENT} % of the frames of node {third}\n  \
-         ./heal            end these faults\n\
+         ./kill 1          kill its daemon, which is started again after {restart} s\n\
+         {network_faults}\n\
          Ctrl-C ends the sandbox and leaves nothing behind.",
         directory = cluster.lab().directory().display(),
         restart = super::RESTART_AFTER.as_secs(),
-        second = nodes.min(2),
-        third = nodes.min(3),
     )
 }

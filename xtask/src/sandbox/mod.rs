@@ -2,7 +2,7 @@
 //!
 //! It runs in network namespaces of its own, and removes them at the end: after Ctrl-C at any
 //! moment, after a termination signal, and after an error. The next lab removes the rest of a
-//! sandbox that was killed (`kill -9`).
+//! sandbox that was killed (`kill -9`). Without namespaces the daemons run on loopback addresses.
 //!
 //! | module | content |
 //! |---|---|
@@ -14,17 +14,18 @@ mod guide;
 pub(crate) mod interrupt;
 mod screen;
 
-use crate::{packages, repository};
-use anyhow::{Context, Result, ensure};
-use cman_e2e::{
-    cluster::Cluster,
-    lab::{Lab, NODES_MAX},
-    node::Programs,
+use crate::{
+    namespaces::{self, Namespaces},
+    packages, repository,
 };
+use anyhow::{Context, Result, ensure};
+use cman_e2e::{cluster::Cluster, lab::Lab, node::Programs};
 use interrupt::Interrupt;
 use screen::Screen;
 use std::{
     collections::BTreeMap,
+    os::unix::process::CommandExt,
+    process::Command,
     time::{Duration, Instant},
 };
 
@@ -54,15 +55,29 @@ pub(crate) struct Options {
     /// Milliseconds of silence after which a node is dead, if not the default (200 to 300000)
     #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(200..=300_000))]
     token: Option<u64>,
+    /// Use loopback addresses, as on a machine without network namespaces
+    #[arg(long)]
+    loopback: bool,
 }
 
 /// Starts the cluster and shows it until interrupted.
 pub(crate) fn run(options: &Options) -> Result<()> {
-    packages::ensure_root("the sandbox", "run it with sudo")?;
-    packages::ensure(packages::LAB)?;
+    let namespaces = if options.loopback { None } else { find_namespaces() };
     let interrupt = Interrupt::catch()?;
     let programs = build(&interrupt)?;
-    let mut cluster = create(options, &programs, &interrupt)?;
+    if namespaces == Some(Namespaces::AsUser) {
+        return Err(start_in_user_namespace(&programs)?).context("cannot run unshare");
+    }
+    let count = usize::from(options.nodes);
+    let prefix = format!("cman-sandbox-{}", std::process::id());
+    let lab = if namespaces.is_some() {
+        println!("making a network of {count} nodes");
+        Lab::named(&prefix, count, || interrupt.check())?
+    } else {
+        println!("{}", guide::ON_LOOPBACK);
+        Lab::on_loopback(&prefix, count)?
+    };
+    let mut cluster = create(lab, options, &programs)?;
     for node in cluster.nodes_mut() {
         interrupt.check()?;
         node.start()?;
@@ -76,30 +91,56 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     if interrupt.raised() { Ok(()) } else { shown }
 }
 
+/// The way to network namespaces. Prints the reason if there is none.
+fn find_namespaces() -> Option<Namespaces> {
+    if namespaces::is_inside() {
+        return Some(Namespaces::Direct);
+    }
+    let installed = packages::ensure(packages::LAB).map_err(|why| format!("{why:#}"));
+    let found = installed.and_then(|()| Namespaces::find());
+    found.inspect_err(|why| println!("no network namespaces: {why}")).ok()
+}
+
+/// Replaces this process by the same command in a user namespace. Returns why that failed.
+fn start_in_user_namespace(programs: &Programs) -> Result<std::io::Error> {
+    let mut again = Command::new(std::env::current_exe()?);
+    again.args(std::env::args_os().skip(1)).env("CMAN_BIN_DIR", programs.cmand.with_file_name(""));
+    Ok(Namespaces::AsUser.wrap(again).exec())
+}
+
 /// Builds the programs, unless `CMAN_BIN_DIR` names their directory.
 fn build(interrupt: &Interrupt) -> Result<Programs> {
     if std::env::var_os("CMAN_BIN_DIR").is_some() {
         return Programs::find();
     }
-    let directory = repository::target().join("release");
+    let directory = repository::target().join(repository::PROFILE);
     let first = !directory.join("cmand").exists();
     let patience = if first { ", which takes some minutes the first time" } else { "" };
     println!("building cmand and cman_tool{patience}");
-    let mut cargo = repository::cargo();
-    cargo.args(["build", "--release", "--package", "cmand", "--package", "cman_tool"]);
+    let mut cargo = repository::build(&["--bin", "cmand", "--bin", "cman_tool"]);
     ensure!(interrupt.run(&mut cargo)?.success(), "the build failed");
     Programs::in_directory(&directory)
 }
 
-fn create(options: &Options, programs: &Programs, interrupt: &Interrupt) -> Result<Cluster> {
-    let count = usize::from(options.nodes);
-    ensure!(count <= NODES_MAX, "a sandbox has at most {NODES_MAX} nodes");
-    let names: Vec<_> = (1..=count).map(Lab::name).collect();
+/// The file of a new cluster. On loopback no hosts file names the nodes, and there is no multicast.
+fn configuration(lab: &Lab, token_ms: Option<u64>) -> String {
+    let names: Vec<_> = (1..=lab.nodes()).map(Lab::name).collect();
     let nodes: Vec<_> = (1_u32..).zip(names.iter().map(String::as_str)).collect();
-    let conf = cman_config::template("sandbox", &nodes, options.token);
-    println!("making a network of {count} nodes");
-    let prefix = format!("cman-sandbox-{}", std::process::id());
-    let lab = Lab::named(&prefix, count, || interrupt.check())?;
+    let mut conf = cman_config::template("sandbox", &nodes, token_ms);
+    if lab.has_namespaces() {
+        return conf;
+    }
+    // Sandboxes that run at the same time need different addresses.
+    let ([a, b], c) = (cman_types::address::ONE_MACHINE, std::process::id() % 256);
+    for (id, name) in nodes {
+        let name = format!("name=\"{name}\"");
+        conf = conf.replace(&name, &format!("{name} address=\"{a}.{b}.{c}.{id}\""));
+    }
+    conf.replace("<clusternodes>", "<cman transport=\"udpu\"/>\n  <clusternodes>")
+}
+
+fn create(lab: Lab, options: &Options, programs: &Programs) -> Result<Cluster> {
+    let conf = configuration(&lab, options.token);
     let mut cluster = Cluster::in_lab(lab, &conf, programs)?;
     guide::prepare(&cluster)?;
     for node in cluster.nodes_mut() {

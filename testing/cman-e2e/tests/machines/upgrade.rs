@@ -50,7 +50,6 @@ const KEPT: &str = "cat /etc/cluster/cman.key; ccs_tool query /cluster/@config_v
     cman_tool nodes -F id,name,votes; cman_tool status | grep -E '^(Cluster|Node|Config) [NIV]'";
 
 #[test]
-#[ignore = "builds the last release: `cargo xtask machines upgrade`"]
 fn a_cluster_of_the_last_release_continues() -> Result<()> {
     let machines = Machines::boot_new(3)?;
     let all = machines.all();

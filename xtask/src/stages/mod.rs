@@ -1,0 +1,144 @@
+//! `check`, `lint` and `test`: which stages run, and in which order.
+//!
+//! | module | content |
+//! |---|---|
+//! | [`lints`] | formatting, tidy, clippy and rustdoc |
+//! | [`nextest`] | the test runner, and its report |
+//! | [`suites`] | the groups of tests, and what they need |
+//! | [`simulations`] | seeds of the simulator, and the model |
+
+mod lints;
+pub(crate) mod nextest;
+mod simulations;
+mod suites;
+
+use crate::{
+    capi, machines,
+    namespaces::Namespaces,
+    packages,
+    repository::{self, PROFILE, cargo_with},
+    runner::{Counting, Runner},
+};
+use anyhow::{Result, anyhow, ensure};
+use std::process::ExitCode;
+use suites::Selection;
+
+/// Options of `cargo xtask test`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct TestOptions {
+    /// Run only the tests whose names contain this text
+    name: Option<String>,
+    /// Add lints, rustdoc, longer runs, the package on machines, and the programs of others. This
+    /// needs root, and installs corosync, Pacemaker and Chromium
+    #[arg(long)]
+    all: bool,
+    /// Run only the tests that --all adds
+    #[arg(long, conflicts_with = "all")]
+    rest: bool,
+    /// Leave out the tests with real daemons
+    #[arg(long, conflicts_with_all = ["all", "rest"])]
+    quick: bool,
+}
+
+/// Options of `cargo xtask check`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct CheckOptions {
+    /// Test only this crate and the crates that depend on it
+    #[arg(value_name = "CRATE")]
+    package: Option<String>,
+}
+
+/// Runs all lints.
+pub(crate) fn lint() -> ExitCode {
+    Runner::run(lints::all)
+}
+
+/// Runs the quick lints, and the tests without daemons.
+pub(crate) fn check(options: &CheckOptions) -> ExitCode {
+    Runner::run(|runner| {
+        let selection = options.package.as_deref().map(Selection::dependants).transpose()?;
+        nextest::ensure()?;
+        lints::quick(runner)?;
+        build(runner)?;
+        suites::WITHOUT_DAEMONS.run(runner, &selection.unwrap_or_default(), Ok)
+    })
+}
+
+/// Runs tests, up to the first stage that fails.
+pub(crate) fn test(options: &TestOptions) -> ExitCode {
+    Runner::run(|runner| {
+        let has_rest = options.all || options.rest;
+        if has_rest {
+            packages::ensure_root("this size of the tests", "`cargo xtask test` needs none")?;
+        }
+        if options.all && options.name.is_none() {
+            lints::all(runner)?;
+        }
+        let mut selection = Selection::named(options.name.as_deref());
+        selection.leave_out_unavailable(runner);
+        nextest::ensure()?;
+        build(runner)?;
+        if !options.rest {
+            own_tests(runner, options, selection.clone())?;
+        }
+        if has_rest {
+            further_tests(runner, options, &selection)?;
+        }
+        ensure!(
+            runner.has_run_tests(),
+            "no test of this size has such a name: try a shorter part of it, or --all"
+        );
+        Ok(())
+    })
+}
+
+/// Compiles everything, so that no compiler competes with daemons that have to be on time.
+fn build(runner: &mut Runner) -> Result<()> {
+    runner.check("build", "cargo xtask test", || {
+        crate::runner::in_terminal(&mut repository::build_tested())
+    })
+}
+
+/// The tests of cman by itself.
+fn own_tests(runner: &mut Runner, options: &TestOptions, mut selection: Selection) -> Result<()> {
+    suites::WITHOUT_DAEMONS.run(runner, &selection, Ok)?;
+    if options.name.is_none() {
+        let examples = ["test", "--quiet", "--profile", PROFILE, "--workspace", "--doc"];
+        runner.command("examples in the documentation", Counting::Tests, cargo_with(&examples))?;
+        simulations::short(runner)?;
+    }
+    let available = if options.quick { Err(anyhow!("--quick")) } else { daemons_available() };
+    let namespaces = match available {
+        Ok(namespaces) => namespaces,
+        Err(why) => {
+            runner.leave_out("all tests with real daemons", &format!("{why:#}"));
+            return Ok(());
+        }
+    };
+    if namespaces == Namespaces::AsUser {
+        selection.leave_out_root(runner);
+    }
+    runner.check("C libraries", "cargo xtask capi --tested", || capi::build(PROFILE).map(drop))?;
+    suites::SIDE_BY_SIDE.run(runner, &selection, |tests| Ok(namespaces.wrap(tests)))?;
+    suites::ALONE.run(runner, &selection, |tests| Ok(namespaces.wrap(tests)))
+}
+
+fn daemons_available() -> Result<Namespaces> {
+    packages::ensure(&[packages::LAB, capi::NEEDS].concat())?;
+    Namespaces::find().map_err(|why| anyhow!("there are no network namespaces here ({why})"))
+}
+
+/// The tests that take long, or need root and the programs of others.
+fn further_tests(runner: &mut Runner, options: &TestOptions, selection: &Selection) -> Result<()> {
+    packages::ensure(&[machines::NEEDS, packages::OTHER_PROGRAMS].concat())?;
+    // It mostly waits for the disk and for packages of Debian.
+    let base = Runner::start("file system of the machines", Counting::One, machines::make_base()?);
+    let simulated = if options.name.is_none() { simulations::long(runner) } else { Ok(()) };
+    runner.finish(base).and(simulated)?;
+    suites::OTHER_PROGRAMS.run(runner, selection, |mut tests| {
+        machines::add_release(&mut tests)?;
+        machines::prepare(&mut tests)?;
+        Ok(tests)
+    })?;
+    suites::UNDER_LOAD.run(runner, selection, Ok)
+}

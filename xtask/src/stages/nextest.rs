@@ -1,0 +1,100 @@
+//! The test runner nextest, and its report. Its settings are in `.config/nextest.toml`.
+
+use crate::{
+    capi, packages,
+    repository::{self, PROFILE, cargo_with},
+    runner::in_terminal,
+    test_counts::TestResult,
+};
+use anyhow::{Context, Result, ensure};
+use roxmltree::{Document, Node};
+use std::{
+    fs,
+    path::PathBuf,
+    process::{Command, Stdio},
+};
+
+const PROGRAM: &str = "cargo-nextest";
+/// The version that is built on a machine without nextest.
+const VERSION: &str = "0.9.143";
+
+fn tools() -> PathBuf {
+    repository::target().join("tools")
+}
+
+fn program() -> PathBuf {
+    if packages::installed(PROGRAM) { PROGRAM.into() } else { tools().join("bin").join(PROGRAM) }
+}
+
+/// Builds nextest in the target directory, unless the machine has it.
+pub(crate) fn ensure() -> Result<()> {
+    // Nextest needs the manifests of all dependencies, and may run without a network.
+    in_terminal(&mut cargo_with(&["fetch", "--quiet"]))?;
+    if packages::installed(PROGRAM) || program().exists() {
+        return Ok(());
+    }
+    println!("building the test runner {PROGRAM} once, which takes some minutes");
+    let mut install = cargo_with(&["install", "--locked", "--debug", PROGRAM]);
+    install.args(["--version", VERSION, "--root"]).arg(tools());
+    in_terminal(install.env("CARGO_PROFILE_DEV_DEBUG", "false"))
+}
+
+/// The command that runs all tests of the workspace.
+pub(crate) fn command() -> Command {
+    let mut tests = Command::new(program());
+    tests.args(["nextest", "run", "--cargo-quiet", "--cargo-profile", PROFILE]);
+    tests.args(repository::TESTED).current_dir(repository::root());
+    tests.env("CMAN_BIN_DIR", repository::target().join(PROFILE));
+    tests.env("CMAN_CAPI_DIR", capi::directory(PROFILE));
+    tests.env("PROPTEST_RNG_SEED", repository::seed().to_string());
+    tests
+}
+
+/// Runs such a command, and returns the result of each test.
+pub(super) fn run(mut tests: Command) -> Result<Vec<TestResult>> {
+    // Nextest writes it here also if cargo has another target directory.
+    let report = repository::root().join("target/nextest/default/junit.xml");
+    if report.exists() {
+        fs::remove_file(&report)?;
+    }
+    let status = tests.stdin(Stdio::null()).status().context("cannot run nextest")?;
+    let report = fs::read_to_string(&report).with_context(|| format!("nextest: {status}"))?;
+    let results = read_report(&report)?;
+    ensure!(status.success() || results.iter().any(|it| !it.passed), "nextest: {status}");
+    Ok(results)
+}
+
+fn read_report(text: &str) -> Result<Vec<TestResult>> {
+    let has = |test: Node<'_, '_>, names: &[&str]| {
+        test.children().any(|child| names.contains(&child.tag_name().name()))
+    };
+    let result = |test: Node<'_, '_>| TestResult {
+        name: test.attribute("name").unwrap_or_default().to_owned(),
+        seconds: test.attribute("time").and_then(|time| time.parse().ok()).unwrap_or_default(),
+        passed: !has(test, &["failure", "error"]),
+        was_repeated: has(test, &["flakyFailure", "flakyError"]),
+    };
+    let document = Document::parse(text).context("cannot read the report of nextest")?;
+    let tests = document.descendants().filter(|node| node.has_tag_name("testcase"));
+    Ok(tests.filter(|test| !has(*test, &["skipped"])).map(result).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_report_shows_failures_and_second_attempts() {
+        let report = r#"<testsuites><testsuite><testcase name="a" time="1.5"/>
+            <testcase name="b" time="2"><flakyFailure/></testcase>
+            <testcase name="c" time="3"><failure/><rerunFailure/></testcase>
+            <testcase name="d"><skipped/></testcase></testsuite></testsuites>"#;
+        let results = read_report(report).unwrap();
+        let seen: Vec<_> =
+            results.iter().map(|it| (&*it.name, it.seconds, it.passed, it.was_repeated)).collect();
+        assert_eq!(
+            seen,
+            [("a", 1.5, true, false), ("b", 2.0, true, true), ("c", 3.0, false, false)]
+        );
+    }
+}

@@ -1,0 +1,40 @@
+//! Seeds of the simulator, and the model. A change of the protocol needs more than these:
+//! `cargo xtask sim run --seeds 1000`.
+
+use crate::{
+    model, repository,
+    runner::{Counting, Runner},
+    simulation,
+};
+use anyhow::Result;
+
+/// The runs of `cargo xtask test --all`, with the arguments of the simulator.
+const LONG: &[(&str, &str)] = &[
+    ("work in large clusters", "scale --nodes 100,300"),
+    ("simulation", "run --seeds 75"),
+    ("simulation without messages", "run --silent --seeds 100"),
+    ("simulation of different files", "run --only mixed-files --silent --seeds 100"),
+    ("simulation of faults that do not end", "run --only permanent --seeds 10"),
+];
+
+/// States up to which each start of the model is explored, counting those reached again: seconds on
+/// two processors. To the end it takes minutes: `cargo xtask model`.
+const STATES: &str = "50000";
+
+/// Seeds that no other commit simulates, in the hope of something new.
+pub(super) fn short(runner: &mut Runner) -> Result<()> {
+    let arguments = format!("run --seeds 20 --from {}", repository::seed());
+    simulate(runner, "simulation of the seeds of this commit", &arguments)
+}
+
+/// Seeds that every commit simulates, and the model.
+pub(super) fn long(runner: &mut Runner) -> Result<()> {
+    LONG.iter().try_for_each(|(name, arguments)| simulate(runner, name, arguments))?;
+    let interleavings = model::command(&["--only-more", "--most", STATES]);
+    runner.command("interleavings of a view change", Counting::One, interleavings)
+}
+
+fn simulate(runner: &mut Runner, name: &str, arguments: &str) -> Result<()> {
+    let arguments: Vec<_> = arguments.split(' ').collect();
+    runner.command(name, Counting::One, simulation::command(&arguments))
+}

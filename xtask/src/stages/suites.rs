@@ -1,0 +1,135 @@
+//! The groups of tests, and what they need. Tests are chosen by the filter expressions of nextest.
+
+use super::nextest;
+use crate::{
+    packages::{self, Need},
+    repository::cargo_with,
+    runner::Runner,
+};
+use anyhow::{Result, ensure};
+use std::process::Command;
+
+/// Tests that run in one stage.
+#[derive(Debug)]
+pub(super) struct Suite {
+    name: &'static str,
+    filter: &'static str,
+    /// How many tests run at the same time.
+    threads: &'static str,
+    /// The command that runs a test of this suite again.
+    again: &'static str,
+}
+
+const OWN: &str = "cargo xtask test NAME";
+const FURTHER: &str = "cargo xtask test --rest NAME";
+
+pub(super) const WITHOUT_DAEMONS: Suite = Suite {
+    name: "unit tests, property tests and scenarios",
+    filter: "not (package(cman-e2e) & kind(test))",
+    threads: "6",
+    again: OWN,
+};
+
+/// There are many more threads than processors, because these tests mostly wait.
+pub(super) const SIDE_BY_SIDE: Suite = Suite {
+    name: "tests with real daemons",
+    filter: "binary(small) - test(/^other_programs::/)",
+    threads: "16",
+    again: OWN,
+};
+
+pub(super) const ALONE: Suite = Suite {
+    name: "tests with real daemons that run alone",
+    filter: "binary(alone) - test(/^measured::/)",
+    threads: "1",
+    again: OWN,
+};
+
+pub(super) const OTHER_PROGRAMS: Suite = Suite {
+    name: "the package on machines, and the programs of others",
+    filter: "binary(machines) | test(/^other_programs::/)",
+    threads: "6",
+    again: FURTHER,
+};
+
+pub(super) const UNDER_LOAD: Suite = Suite {
+    name: "measurements with real daemons",
+    filter: "binary(alone) & test(/^measured::/)",
+    threads: "1",
+    again: FURTHER,
+};
+
+/// Programs that only some tests need, with those tests.
+const OPTIONAL: &[(Need, &str)] = &[
+    (("ping", "iputils-ping"), "binary(small) & test(/^lab::/)"),
+    (("valgrind", "valgrind"), "test(valgrind)"),
+    (("strace", "strace"), "binary(small) & test(/^guard::|a_slow_disk_leaves/)"),
+    (("ethtool", "ethtool"), "binary(small) & test(/small_mtu|^links::/)"),
+    (("lowdown", "lowdown"), "package(xtask) & test(/^dist::manual::/)"),
+];
+
+/// Tests that need more than the root of a user namespace may do.
+const NEED_ROOT: &[(&str, &str)] = &[("bad_input::no_permission", "it needs root to change users")];
+
+impl Suite {
+    /// Runs the selected tests. `prepare` completes the command.
+    pub(super) fn run(
+        &self,
+        runner: &mut Runner,
+        selection: &Selection,
+        prepare: impl FnOnce(Command) -> Result<Command>,
+    ) -> Result<()> {
+        let filters = selection.filters.iter().map(|filter| format!(" & ({filter})"));
+        let filter = format!("({}){}", self.filter, filters.collect::<String>());
+        let mut tests = nextest::command();
+        tests.args(["--filterset", &filter, "--test-threads", self.threads]);
+        if let Some(name) = &selection.name {
+            tests.args(["--no-tests=pass", "--", name]);
+        }
+        runner.tests(self.name, self.again, || nextest::run(prepare(tests)?))
+    }
+}
+
+/// Which tests of each suite run.
+#[derive(Clone, Default, Debug)]
+pub(super) struct Selection {
+    name: Option<String>,
+    /// A test has to match all of them.
+    filters: Vec<String>,
+}
+
+impl Selection {
+    /// The tests whose names contain this text, or all.
+    pub(super) fn named(name: Option<&str>) -> Self {
+        Self { name: name.map(str::to_owned), filters: Vec::new() }
+    }
+
+    /// The tests of a crate, and of the crates that depend on it.
+    pub(super) fn dependants(package: &str) -> Result<Self> {
+        let listed = cargo_with(&["tree", "--workspace", "--depth", "0"]).output()?;
+        ensure!(listed.status.success(), "{}", String::from_utf8_lossy(&listed.stderr));
+        let listed = String::from_utf8_lossy(&listed.stdout);
+        let all: Vec<_> = listed.lines().filter_map(|it| it.split_whitespace().next()).collect();
+        ensure!(all.contains(&package), "there is no crate {package}, only {}", all.join(", "));
+        Ok(Self { name: None, filters: vec![format!("rdeps(={package})")] })
+    }
+
+    /// Installs the programs that single tests need, or leaves those tests out.
+    pub(super) fn leave_out_unavailable(&mut self, runner: &mut Runner) {
+        let needs: Vec<Need> = OPTIONAL.iter().map(|(need, _)| *need).collect();
+        let Err(why) = packages::ensure(&needs) else { return };
+        let missing = OPTIONAL.iter().filter(|((program, _), _)| !packages::installed(program));
+        let (programs, filters): (Vec<_>, Vec<_>) =
+            missing.map(|((program, _), tests)| (*program, format!("not ({tests})"))).unzip();
+        self.filters.extend(filters);
+        runner.leave_out(&format!("the tests with {}", programs.join(", ")), &format!("{why:#}"));
+    }
+
+    /// Leaves out the tests that cannot run in a user namespace.
+    pub(super) fn leave_out_root(&mut self, runner: &mut Runner) {
+        for (test, why) in NEED_ROOT {
+            self.filters.push(format!("not test(={test})"));
+            runner.leave_out(test, why);
+        }
+    }
+}
