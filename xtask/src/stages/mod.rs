@@ -60,7 +60,13 @@ pub(crate) fn check(options: &CheckOptions) -> ExitCode {
         nextest::ensure()?;
         lints::quick(runner)?;
         build(runner)?;
-        suites::WITHOUT_DAEMONS.run(runner, &selection.unwrap_or_default(), Ok)
+        let mut selection = selection.unwrap_or_default();
+        if options.package.as_deref() == Some("cman-model") {
+            return suites::MODELS.run(runner, &selection, Ok);
+        }
+        selection.leave_out_long(runner);
+        selection.leave_out_unavailable(runner);
+        suites::WITHOUT_DAEMONS.run(runner, &selection, Ok)
     })
 }
 
@@ -70,6 +76,9 @@ pub(crate) fn test(options: &TestOptions) -> ExitCode {
         let has_rest = options.all || options.rest;
         if has_rest {
             packages::ensure_root("this size of the tests", "`cargo xtask test` needs none")?;
+            // This size leaves nothing out, so CI cannot pass without a part of the tests.
+            daemons_available()?;
+            suites::install_optional()?;
         }
         if options.all && options.name.is_none() {
             lints::all(runner)?;
@@ -132,8 +141,9 @@ fn daemons_available() -> Result<Namespaces> {
 fn further_tests(runner: &mut Runner, options: &TestOptions, selection: &Selection) -> Result<()> {
     packages::ensure(&[machines::NEEDS, packages::OTHER_PROGRAMS].concat())?;
     // It mostly waits for the disk and for packages of Debian.
-    let base = Runner::start("file system of the machines", Counting::One, machines::make_base()?);
+    let base = Runner::start("file system of the machines", Counting::One, machines::make_base());
     let simulated = if options.name.is_none() { simulations::long(runner) } else { Ok(()) };
+    let simulated = simulated.and_then(|()| suites::MODELS.run(runner, selection, Ok));
     runner.finish(base).and(simulated)?;
     suites::OTHER_PROGRAMS.run(runner, selection, |mut tests| {
         machines::add_release(&mut tests)?;

@@ -25,7 +25,7 @@ const FURTHER: &str = "cargo xtask test --rest NAME";
 
 pub(super) const WITHOUT_DAEMONS: Suite = Suite {
     name: "unit tests, property tests and scenarios",
-    filter: "not (package(cman-e2e) & kind(test))",
+    filter: "not (package(cman-e2e) & kind(test)) - package(cman-model)",
     threads: "6",
     again: OWN,
 };
@@ -52,12 +52,18 @@ pub(super) const OTHER_PROGRAMS: Suite = Suite {
     again: FURTHER,
 };
 
+pub(super) const MODELS: Suite =
+    Suite { name: "models", filter: "package(cman-model)", threads: "2", again: FURTHER };
+
 pub(super) const UNDER_LOAD: Suite = Suite {
     name: "measurements with real daemons",
     filter: "binary(alone) & test(/^measured::/)",
     threads: "1",
     again: FURTHER,
 };
+
+/// These few scenarios take as long as all others together.
+const LONG_SCENARIOS: &str = "binary(scenarios) & test(/^(links|lossy-member|groups-64)|loaded/)";
 
 /// Programs that only some tests need, with those tests.
 const OPTIONAL: &[(Need, &str)] = &[
@@ -69,7 +75,15 @@ const OPTIONAL: &[(Need, &str)] = &[
 ];
 
 /// Tests that need more than the root of a user namespace may do.
-const NEED_ROOT: &[(&str, &str)] = &[("bad_input::no_permission", "it needs root to change users")];
+const NEED_ROOT: &[(&str, &str)] = &[
+    ("bad_input::no_permission", "it needs root to change users"),
+    ("failure::the_coordinator_of_five_with_the_shortest_token", "it needs real-time priority"),
+];
+
+/// Installs the programs that only some tests need.
+pub(super) fn install_optional() -> Result<()> {
+    packages::ensure(&OPTIONAL.iter().map(|(need, _)| *need).collect::<Vec<_>>())
+}
 
 impl Suite {
     /// Runs the selected tests. `prepare` completes the command.
@@ -116,8 +130,10 @@ impl Selection {
 
     /// Installs the programs that single tests need, or leaves those tests out.
     pub(super) fn leave_out_unavailable(&mut self, runner: &mut Runner) {
-        let needs: Vec<Need> = OPTIONAL.iter().map(|(need, _)| *need).collect();
-        let Err(why) = packages::ensure(&needs) else { return };
+        if !packages::is_root() {
+            self.leave_out(runner, "one_file_decides_whose_libraries", "it needs root for chroot");
+        }
+        let Err(why) = install_optional() else { return };
         let missing = OPTIONAL.iter().filter(|((program, _), _)| !packages::installed(program));
         let (programs, filters): (Vec<_>, Vec<_>) =
             missing.map(|((program, _), tests)| (*program, format!("not ({tests})"))).unzip();
@@ -125,11 +141,19 @@ impl Selection {
         runner.leave_out(&format!("the tests with {}", programs.join(", ")), &format!("{why:#}"));
     }
 
+    /// Leaves out what takes too long after each small change.
+    pub(super) fn leave_out_long(&mut self, runner: &mut Runner) {
+        self.filters.push(format!("not ({LONG_SCENARIOS})"));
+        runner.leave_out("the longest scenarios", "`cargo xtask test` runs them");
+    }
+
     /// Leaves out the tests that cannot run in a user namespace.
     pub(super) fn leave_out_root(&mut self, runner: &mut Runner) {
-        for (test, why) in NEED_ROOT {
-            self.filters.push(format!("not test(={test})"));
-            runner.leave_out(test, why);
-        }
+        NEED_ROOT.iter().for_each(|(test, why)| self.leave_out(runner, test, why));
+    }
+
+    fn leave_out(&mut self, runner: &mut Runner, test: &str, why: &str) {
+        self.filters.push(format!("not test({test})"));
+        runner.leave_out(test, why);
     }
 }
