@@ -43,6 +43,7 @@ const PACKAGES: &[&str] = &[
     "passwd",
     "pcs",
     "procps",
+    "strace",
     "systemd-sysv",
 ];
 
@@ -210,10 +211,11 @@ pub(crate) fn base(include: &[String]) -> Result<PathBuf> {
 }
 
 /// The command that makes it, as a stage of its own.
-pub(crate) fn make_base() -> Result<Command> {
-    let mut command = Command::new(std::env::current_exe()?);
+pub(crate) fn make_base() -> Command {
+    // The build of the tests has replaced the file of this process.
+    let mut command = Command::new(repository::target().join(repository::PROFILE).join("xtask"));
     command.args(["machines", "base"]);
-    Ok(command)
+    command
 }
 
 /// Builds everything that the tests on machines need, and tells them where it is.

@@ -51,9 +51,10 @@ fn install_missing(needs: &[Need]) -> Result<()> {
     // The old list may still contain an available package, so continue after a failure.
     let _ = apt_get(&["update", "--quiet", "--quiet"]);
     let install = ["install", "--quiet", "--quiet", "--yes", "--no-install-recommends"];
-    apt_get(&[&install, missing.as_slice()].concat())
-        .with_context(|| format!("cannot install {packages}"))?;
-    missing.into_iter().try_for_each(disable_service)
+    let outcome = apt_get(&[&install, missing.as_slice()].concat())
+        .with_context(|| format!("cannot install {packages}"));
+    // Some of the packages may be there after a failure.
+    outcome.and(missing.into_iter().try_for_each(disable_service))
 }
 
 /// Keeps the service of a package that was installed just now from starting at the next boot.
@@ -73,7 +74,8 @@ pub(crate) fn ensure_root(what: &str, otherwise: &str) -> Result<()> {
     Ok(())
 }
 
-fn is_root() -> bool {
+/// Whether this process is root.
+pub(crate) fn is_root() -> bool {
     rustix::process::geteuid().is_root()
 }
 
@@ -84,6 +86,7 @@ pub(crate) fn installed(program: &str) -> bool {
 
 fn apt_get(arguments: &[&str]) -> Result<()> {
     let status = system_command("apt-get")
+        .args(["-o", "DPkg::Lock::Timeout=120"])
         .args(arguments)
         .env("DEBIAN_FRONTEND", "noninteractive")
         // With these, neither systemd nor the classic init starts the services of the packages.
