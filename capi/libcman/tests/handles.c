@@ -155,11 +155,11 @@ static void connecting(void)
         FAIL("without a daemon, for administration: %s", strerror(errno));
     setenv("CMAN_RUN_DIR", kept, 1);
 
-    /* Other users may not even query. */
+    /* Other users may not even query. A user namespace may have no other user. */
     child = fork();
     if (child == 0) {
         if (setgid(65534) != 0 || setuid(65534) != 0)
-            _exit(2);
+            _exit(errno == EINVAL ? 0 : 2);
         errno = 0;
         if (cman_init(NULL) != NULL || errno != EACCES)
             _exit(3);

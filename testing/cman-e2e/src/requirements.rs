@@ -168,7 +168,7 @@ pub const REQUIREMENTS: [Requirement; 27] = [
     },
     Requirement {
         name: "permanent-fault",
-        promise: "one node that keeps falling asleep or losing its network: at most 4 views in \
+        promise: "one node that keeps falling asleep or losing its network: at most 5 views in \
                   the first minute, then 2 a minute",
         run: permanent_fault_row,
         timed: false,

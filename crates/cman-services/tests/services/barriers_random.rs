@@ -94,7 +94,8 @@ impl Run {
         if self.random_nodes.below(100) < 2 {
             let of = node_id(1 + self.random_nodes.below(self.random_nodes.nodes.into()) as u32);
             let (at, agent) = (self.random_nodes.below(9), Bytes::from_static(b"agent"));
-            let request = FenceRequest { node: of, step: FenceStep::Done { at, agent } };
+            let request =
+                FenceRequest { node: of, step: FenceStep::Done { at, agent, period: None } };
             self.random_nodes.cluster.request_service(node, session, request).unwrap();
             self.pending.insert((node, session), PendingRequest::Fence);
             return;
@@ -254,6 +255,8 @@ impl Run {
             self.close(node, session);
         }
         self.random_nodes.cluster.run();
+        // Members that were reported as fenced have a timer of two tokens (FR-03).
+        (0..10).for_each(|_| self.random_nodes.cluster.wait(Duration::from_secs(1)));
         for (id, node) in &self.random_nodes.cluster.nodes {
             assert_eq!(node.services.barriers().count(), 0, "node {id}");
             assert_eq!(node.services.due(), Instant::FAR, "node {id}");

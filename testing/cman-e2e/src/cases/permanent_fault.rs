@@ -1,4 +1,4 @@
-//! A fault that never stops: at most four views in the first minute, then at most two a minute.
+//! A fault that never stops: at most five views in the first minute, then at most two a minute.
 
 use super::{Scale, Stage};
 use crate::{cluster::now_ns, figure::Figure};
@@ -8,8 +8,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Views in the first minute, and in each minute after it.
-const VIEWS: [f64; 2] = [4.0, 2.0];
+/// Views in the first minute, and in each minute after it. The node is lost three times if its
+/// first loss is no strike (R-81h), which depends on how the cluster has formed.
+const VIEWS: [f64; 2] = [5.0, 2.0];
 
 /// One node, a member or the coordinator, is stopped for 1.9 tokens in each 2.8.
 pub fn sleepy(scale: &Scale, coordinator: bool, minutes: usize) -> Result<Vec<Figure>> {
@@ -60,6 +61,9 @@ fn with_fault(
         }
         let views = stage.watch.most_changes(&others, since)?.views as f64;
         let limit = VIEWS.get(minute - 1).or(VIEWS.last()).copied().unwrap_or_default();
+        if views > limit {
+            println!("{}", stage.cluster.log_tails());
+        }
         figures.push(Figure::strict(format!("views in minute {minute}"), views, "views", limit));
     }
     let quorum = stage.watch.most_changes(&others, start)?.quorum as f64;

@@ -181,7 +181,7 @@ fn a_directory_that_cannot_be_written_or_read_is_a_warning() -> Result<()> {
     // Root can write in spite of the mode. A read-only mount stops even root.
     let disk = SmallDisk::at(&state)?;
     fs::File::create(state.join("state.lock"))?;
-    run("mount", &["-o", "remount,ro", path])?;
+    run("mount", &["-o", "remount,ro", "--options-source", "disable", path])?;
     let node = cluster.node_mut(2)?;
     node.start()?;
     let ended = node.wait_exit(Duration::from_secs(3));

@@ -67,8 +67,9 @@ fn paused_member_leaves(coordinator: bool, awake: Duration) -> Result<()> {
     ensure!(quorum == 0, "the others changed quorum {quorum} times");
     for &other in &others {
         let last = stage.watch.views(other, since)?.pop().map(|view| view.fields);
-        let why = last.map(|view| view["reasons"][0]["reason"].to_string());
-        ensure!(why.is_none_or(|why| why == "\"left\""), "node {other} says that it fell silent");
+        // A ballot that began to admit the node may end without it, and has no reason then.
+        let why = last.as_ref().and_then(|view| view["reasons"][0]["reason"].as_str());
+        ensure!(why.is_none_or(|why| why == "left"), "node {other} has lost it: {last:?}");
     }
     warnings::expect_only(&stage.cluster, &others, &["was evicted"])
 }

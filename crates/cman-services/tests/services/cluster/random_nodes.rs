@@ -2,7 +2,7 @@
 //! clients, and the seeds.
 
 use crate::cluster::{Answer, Cluster};
-use std::{collections::BTreeMap, env, panic, time::SystemTime};
+use std::{collections::BTreeMap, env, panic};
 
 const STEPS: u32 = 2_000;
 /// After so many steps all faults end for once.
@@ -146,8 +146,8 @@ pub(crate) fn fresh_seeds<Reached>(run: fn(u64) -> Reached) {
         run(seed);
         return;
     }
-    let clock = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap();
-    let first = clock.as_nanos() as u64;
+    // `cargo xtask test` takes it from the commit.
+    let first = number("PROPTEST_RNG_SEED").unwrap_or(1 << 32);
     let count = number("SERVICES_SEEDS").unwrap_or(20).max(1);
     run_all((0..count).map(|at| first.wrapping_add(at)), run);
 }
