@@ -3,6 +3,7 @@
 use crate::{answer::Answer, check, cli::Create, files};
 use cman_cli::Failure;
 use cman_config::{Severity, escape};
+use cman_edit::{AUTOMATIC_FENCING, NEW_JOIN_DELAY};
 use cman_io::{
     replace_file,
     resolve::{ResolveError, own_interface},
@@ -48,6 +49,7 @@ pub(crate) fn run(args: &Create) -> Result<Answer, Failure> {
     let mut messages: Vec<String> = warnings.map(check::problem_text).collect();
     messages.extend(own_address_problem(&args.nodes).map(|problem| format!("warning: {problem}")));
     messages.extend((args.nodes.len() == 2).then(|| TWO_NODES.to_owned()));
+    messages.push(AUTOMATIC_FENCING.to_owned());
     messages.push(match args.nodes.len() {
         0 => format!("{file} has no nodes yet; add them with `ccs_tool addnode`."),
         _ => format!("Wrote {file}. Next: cman_tool keygen"),
@@ -82,5 +84,6 @@ fn text(args: &Create) -> String {
         }
         text.push_str("  </clusternodes>\n");
     }
-    text + "  <fence_daemon automatic=\"1\"/>\n  <fencedevices/>\n</cluster>\n"
+    let daemon = format!("<fence_daemon automatic=\"1\" post_join_delay=\"{NEW_JOIN_DELAY}\"/>");
+    format!("{text}  {daemon}\n  <fencedevices/>\n</cluster>\n")
 }

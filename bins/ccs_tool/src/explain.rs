@@ -5,11 +5,11 @@ use crate::{
     answer::Answer,
     check::counted,
     cli::Explain,
-    files,
+    explain_fencing, files,
     survival::{Electorate, Fate},
 };
 use cman_cli::Failure;
-use cman_config::{Config, GuardConfig, shown};
+use cman_config::{Config, GuardConfig, Parsed, shown};
 use cman_quorum::{Timing, guard::Guard};
 use cman_submit::Cluster;
 use cman_types::{NodeId, NodeSet};
@@ -27,18 +27,19 @@ pub(crate) fn run(cluster: &Cluster, args: &Explain, json: bool) -> Result<Answe
     let running = if args.file.is_none() { cluster.membership() } else { None };
     let electorate = Electorate::new(&parsed, running.as_ref());
     let config = &parsed.config;
-    let question = Question::new(config, args, &electorate)?;
+    let question = Question::new(&parsed, args, &electorate)?;
     // Only one form is made: counting the losses that thousands of nodes survive takes seconds.
     let answer = match &question {
-        _ if json => Answer::new("", as_json(file.name(), config, &electorate, question.as_ref())),
+        _ if json => Answer::new("", as_json(file.name(), &parsed, &electorate, question.as_ref())),
         Some(question) => Answer::text(question.text(config, &electorate)),
-        None => Answer::text(summary(config, &electorate, running.is_some())),
+        None => Answer::text(summary(&parsed, &electorate, running.is_some())),
     };
     Ok(answer.with_verdict(question.is_none_or(|question| question.survives())))
 }
 
 /// What the cluster survives in general.
-fn summary(config: &Config, electorate: &Electorate, is_running: bool) -> String {
+fn summary(parsed: &Parsed, electorate: &Electorate, is_running: bool) -> String {
+    let config = &parsed.config;
     let all = electorate.votes(&electorate.present, 0);
     let (nodes, needed) = (config.nodes.len(), all.needed);
     let mut text = format!(
@@ -58,11 +59,15 @@ fn summary(config: &Config, electorate: &Electorate, is_running: bool) -> String
         text.push_str(&format!("Absent now: {}\n", names(config, &absent)));
     }
     text.push_str(&format!("Losses:     {}\n", losses(config, electorate)));
-    text.push_str(&format!("Partitions: {}\n", partitions(config, electorate, needed)));
+    let partitions =
+        explain_fencing::survivor(parsed).unwrap_or_else(|| partitions(config, electorate, needed));
+    text.push_str(&format!("Partitions: {partitions}\n"));
     text.push_str(&format!("Detection:  {}\n", detection(config)));
     text.extend(
         config.guard.as_ref().map(|guard| format!("Guard:      {}\n", reset(config, guard))),
     );
+    text.push_str(&format!("Takeover:   {}\n", explain_fencing::takeover(parsed)));
+    text.push_str(&format!("Outage:     {}\n", explain_fencing::outage(parsed)));
     text
 }
 
@@ -90,6 +95,12 @@ fn losses(config: &Config, electorate: &Electorate) -> String {
     let may_fail = |fate| match electorate.losses_survived(fate) {
         None => "the cluster has no quorum as it is".to_owned(),
         Some(0) => format!("the loss of one node, such as {heaviest}, stops the cluster"),
+        Some(1) if config.survivor_acts => {
+            "any 1 node may fail, if the other one can fence it".to_owned()
+        }
+        Some(1) if config.two_node => {
+            "one node continues alone, without knowing whether the other one has stopped".to_owned()
+        }
         Some(1) => "any 1 node may fail".to_owned(),
         Some(losses) => format!("any {losses} nodes may fail"),
     };
@@ -101,10 +112,6 @@ fn losses(config: &Config, electorate: &Electorate) -> String {
 }
 
 fn partitions(config: &Config, electorate: &Electorate, needed: u32) -> String {
-    if config.survivor_acts {
-        return "the two nodes fence each other, and the first one that succeeds continues alone"
-            .to_owned();
-    }
     if config.two_node {
         return "each of the two nodes continues alone: it must make sure that the other one has \
                 stopped (fencing)"
@@ -181,10 +188,11 @@ struct Question {
 impl Question {
     /// `None` if the options ask nothing.
     fn new(
-        config: &Config,
+        parsed: &Parsed,
         args: &Explain,
         electorate: &Electorate,
     ) -> Result<Option<Self>, Failure> {
+        let config = &parsed.config;
         let named = |names: &mut dyn Iterator<Item = &str>| {
             let names = names.map(str::trim).filter(|name| !name.is_empty());
             names.map(|name| node(config, name)).collect::<Result<NodeSet, Failure>>()
@@ -208,7 +216,16 @@ impl Question {
         }
         parts.push(rest);
         parts.retain(|part| !part.is_empty());
-        let parts = parts.into_iter().map(|part| (part.clone(), electorate.fate(&part))).collect();
+        let loser =
+            explain_fencing::pair(parsed).filter(|_| parts.len() > 1).map(|(_, it, _)| it.id);
+        let fate = |part: &NodeSet| {
+            if loser.is_some_and(|it| part.contains(it)) {
+                Fate::Stops
+            } else {
+                electorate.fate(part)
+            }
+        };
+        let parts = parts.into_iter().map(|part| (part.clone(), fate(&part))).collect();
         Ok(Some(Self { lost, parts }))
     }
 
@@ -228,6 +245,9 @@ impl Question {
         for (part, fate) in &self.parts {
             let votes = electorate.votes(part, 0);
             let fate = match fate {
+                Fate::Continues if config.survivor_acts && !votes.eligible => {
+                    "continues when it has fenced the other node"
+                }
                 Fate::Continues => "continues",
                 Fate::NeedsDisk => "continues if it has the quorum disk",
                 Fate::Stops => "stops",
@@ -261,10 +281,11 @@ fn node(config: &Config, name: &str) -> Result<NodeId, Failure> {
 
 fn as_json(
     file: &str,
-    config: &Config,
+    parsed: &Parsed,
     electorate: &Electorate,
     question: Option<&Question>,
 ) -> Value {
+    let config = &parsed.config;
     let ids = |nodes: &NodeSet| nodes.iter().map(NodeId::get).collect::<Value>();
     let all = electorate.votes(&electorate.present, 0);
     let parts = question.into_iter().flat_map(|question| &question.parts);
@@ -287,6 +308,7 @@ fn as_json(
         "losses_survived": electorate.losses_survived(Fate::Continues),
         "losses_survived_with_disk": electorate.losses_survived(Fate::NeedsDisk),
         "token_ms": config.token.as_millis(),
+        "fencing": explain_fencing::as_json(parsed),
         "survives": question.map(Question::survives),
         "parts": parts.collect::<Value>(),
     })

@@ -11,6 +11,7 @@
 //! | [`listing`], [`query`], [`compare`] | show a configuration, a part of it, and differences |
 //! | [`convert`] | from and to `corosync.conf` |
 //! | [`explain`], [`survival`] | which losses and partitions the cluster survives |
+//! | [`explain_fencing`] | when nodes are fenced or reset |
 //! | [`files`], [`answer`] | the files that commands name, and their results |
 #![forbid(unsafe_code)]
 
@@ -23,6 +24,7 @@ mod convert;
 mod create;
 mod edit;
 mod explain;
+mod explain_fencing;
 mod files;
 mod listing;
 mod query;

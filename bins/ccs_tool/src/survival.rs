@@ -12,6 +12,8 @@ pub(crate) struct Electorate {
     vote_state: VoteState,
     /// Whether all nodes have been together once, as `wait_for_all` demands.
     had_quorum: bool,
+    /// Whether one of two nodes gets quorum by fencing the other one.
+    survivor_acts: bool,
     /// The nodes that are members, or all of them if the cluster does not run.
     pub(crate) present: NodeSet,
     /// The votes that a quorum disk lends to one part of the cluster.
@@ -44,7 +46,14 @@ impl Electorate {
         let vote_state = VoteState::default();
         let present = nodes.iter().map(|node| node.id).collect();
         let disk_votes = parsed.disk_votes;
-        let configured = Self { rules, vote_state, had_quorum: true, present, disk_votes };
+        let configured = Self {
+            rules,
+            vote_state,
+            had_quorum: true,
+            survivor_acts: parsed.config.survivor_acts,
+            present,
+            disk_votes,
+        };
         match running.filter(|running| !running.members.is_empty()) {
             Some(running) => configured.with(running),
             None => configured,
@@ -87,7 +96,7 @@ impl Electorate {
     pub(crate) fn fate(&self, nodes: &NodeSet) -> Fate {
         if nodes.is_empty() {
             Fate::Stops
-        } else if self.votes(nodes, 0).eligible {
+        } else if self.votes(nodes, 0).eligible || (self.survivor_acts && self.had_quorum) {
             Fate::Continues
         } else if self.disk_votes > 0 && self.votes(nodes, self.disk_votes).eligible {
             Fate::NeedsDisk

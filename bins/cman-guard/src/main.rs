@@ -1,47 +1,54 @@
-//! `cman-guard`, which resets a machine that has lost its quorum while programs use shared things.
-//! So the others know when it is certainly off. [`Guard`] decides whether the watchdog is renewed.
+//! `cman-guard`, which stops the protected programs of a machine that has lost its quorum, and
+//! resets the machine if something remains. So the others know when it has certainly stopped.
 //!
 //! | module | content |
 //! |---|---|
-//! | [`programs`] | whether programs run that must not run without quorum |
-//! | [`agent`] | `fence_cman`: waits until the guard of another node has reset it |
-//! | [`announce`] | makes the guard known to the other members |
+//! | [`watch`] | renews the watchdog and stops programs, as `cman_quorum::guard` decides |
+//! | [`reporter`] | talks to the daemon: the configuration in force, and the promise |
+//! | [`programs`] | finds and ends the protected programs |
+//! | [`units`] | starts their services again |
+//! | [`reset_test`] | lets the watchdog fire, and reports the time |
+//! | [`agent`] | `fence_cman`: waits until the guard of another node has acted |
 #![forbid(unsafe_code)]
 
 mod agent;
-mod announce;
 mod programs;
+mod reporter;
+mod reset_test;
+mod units;
+mod watch;
 
 use clap::Parser;
-use cman_client::{environment, ipc::paths};
+use cman_cli::{background_log, print};
+use cman_client::ipc::paths;
 use cman_config::{CONFIG_ENV, CONFIG_FILE, FILE_SIZE_MAX, GuardConfig};
-use cman_io::{clock, lease_page::LeaseReader, regular_file, sched, watchdog::Watchdog};
-use cman_quorum::guard::{Decision, Guard, INTERVAL};
-use cman_types::Instant;
-use signal_hook::{
-    consts::{SIGINT, SIGTERM},
-    flag,
-};
+use cman_io::regular_file;
 use std::{
     error::Error,
-    fs,
     path::{Path, PathBuf},
     process::ExitCode,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    thread,
 };
 
-/// Resets this machine if it loses its quorum while programs use shared things.
-#[derive(Parser, Debug)]
+/// Stops the protected programs if this node loses its quorum, or else resets the machine.
+#[derive(Parser, Clone, Debug)]
 #[command(name = "cman-guard", version)]
 #[command(
     after_help = "Exit: 0 ended, or cluster.conf has no `guard`; 1 error. See cman-guard(8)."
 )]
 struct Cli {
-    /// The configuration
+    /// Run as cman-guard.service: wait for a `guard`, and stop and start whole services
+    #[arg(long, group = "mode")]
+    service: bool,
+    /// Print the protected programs that run
+    #[arg(long, group = "mode")]
+    programs: bool,
+    /// Let the watchdog RESET THIS MACHINE, and measure the time
+    #[arg(long, group = "mode")]
+    test_reset: bool,
+    /// Print the result of --test-reset
+    #[arg(long, group = "mode")]
+    test_result: bool,
+    /// The configuration until the daemon answers
     #[arg(long, value_name = "FILE", default_value = CONFIG_FILE)]
     #[arg(env = CONFIG_ENV, hide_env_values = true)]
     config: PathBuf,
@@ -54,133 +61,57 @@ struct Cli {
     state_dir: PathBuf,
 }
 
-/// This file exists from the start of the watchdog until its orderly end.
-const ARMED: &str = "armed";
-/// Each file in this directory stands for a program that must not run without quorum.
-const PROGRAMS: &str = "programs";
-
-fn main() -> ExitCode {
-    let mut arguments = std::env::args();
-    let program = arguments.next().unwrap_or_default();
-    if Path::new(&program).file_name() == Some(agent::NAME.as_ref()) {
-        return agent::main(&arguments.collect::<Vec<_>>(), environment::run_dir());
+impl Cli {
+    /// Each file in this directory stands for a program that must not run without quorum.
+    fn marks(&self) -> PathBuf {
+        self.state_dir.join("programs")
     }
-    let cli = Cli::parse();
-    match run(&cli) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            eprintln!("cman-guard: {error}");
-            ExitCode::FAILURE
-        }
+
+    /// This file exists from the start of the watchdog until its orderly end.
+    fn armed(&self) -> PathBuf {
+        self.state_dir.join("armed")
     }
 }
 
-fn run(cli: &Cli) -> Result<(), Box<dyn Error>> {
-    let Some(config) = configuration(&cli.config)? else {
-        eprintln!("cman-guard: {} has no `guard`: nothing to do", cli.config.display());
-        return Ok(());
-    };
-    let end = Arc::new(AtomicBool::new(false));
-    for signal in [SIGINT, SIGTERM] {
-        flag::register(signal, Arc::clone(&end))?;
+type Result<T> = std::result::Result<T, Box<dyn Error>>;
+
+fn main() -> ExitCode {
+    let mut arguments = std::env::args_os();
+    let program = arguments.next().unwrap_or_default();
+    if Path::new(&program).file_name() == Some(agent::NAME.as_ref()) {
+        return agent::main(&arguments.collect::<Vec<_>>());
     }
-    // Opening the device would renew it, while the others rely on the reset.
-    let armed = cli.state_dir.join(ARMED);
-    if armed.exists() {
-        return Err(
-            "the last guard did not end in order, so its watchdog resets this machine".into()
-        );
+    let result = run(&Cli::parse()).inspect_err(|error| log(&error.to_string()));
+    background_log::flush();
+    if result.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+fn run(cli: &Cli) -> Result<()> {
+    if cli.test_result {
+        return reset_test::report();
     }
-    let unusable = |error| format!("cannot write {}: {error}", armed.display());
-    fs::create_dir_all(cli.state_dir.join(PROGRAMS))
-        .and_then(|()| fs::write(&armed, ""))
-        .map_err(unusable)?;
-    let device = config.watchdog.display();
-    let watchdog = Watchdog::open(&config.watchdog, config.timeout)
-        .inspect_err(|_| drop(fs::remove_file(&armed)))
-        .map_err(|error| format!("cannot use {device}: {error}; nothing resets this machine"))?;
-    for result in [sched::lock_memory(), sched::make_thread_realtime()] {
-        if let Err(error) = result {
-            eprintln!("cman-guard: warning: {error}");
-        }
+    let config = reporter::in_force(&cli.run_dir).map_or_else(|| in_file(&cli.config), Ok)?;
+    if cli.programs {
+        let running = config.map(|config| programs::running(&config.programs, &cli.marks()));
+        return Ok(running.iter().flatten().try_for_each(|name| print(format!("{name}\n")))?);
     }
-    let within = Guard::resets_within(config.stop_time, watchdog.timeout());
-    eprintln!(
-        "cman-guard: {device} resets this machine at most {:.2} s after it has lost its quorum",
-        within.as_secs_f32()
-    );
-    let run_dir = cli.run_dir.clone();
-    thread::Builder::new().spawn(move || announce::run(&run_dir, within))?;
-    watch(cli, &config, watchdog, &end)?;
-    Ok(fs::remove_file(&armed).map_err(unusable)?)
+    if cli.test_reset {
+        return reset_test::run(cli, &config.ok_or("the configuration has no `guard`")?);
+    }
+    watch::run(cli, config)
+}
+
+/// Never waits: a log that is stuck must not reset the machine.
+fn log(text: &str) {
+    background_log::write(format!("cman-guard: {text}"));
 }
 
 /// The guard in the file, which is there without a daemon, too.
-fn configuration(path: &Path) -> Result<Option<GuardConfig>, String> {
+fn in_file(path: &Path) -> Result<Option<GuardConfig>> {
     let name = path.display().to_string();
     let limit = u64::try_from(FILE_SIZE_MAX).unwrap_or(u64::MAX);
     let bytes =
         regular_file::read(path, limit).map_err(|error| format!("cannot read {name}: {error}"))?;
     let parsed = cman_config::parse(&name, &bytes).map_err(|problems| problems.to_string())?;
     Ok(parsed.config.guard)
-}
-
-/// Renews the watchdog until a signal arrives or the machine is to be reset.
-fn watch(
-    cli: &Cli,
-    config: &GuardConfig,
-    mut watchdog: Watchdog,
-    end: &AtomicBool,
-) -> Result<(), Box<dyn Error>> {
-    let programs_run = || programs::run(&config.programs, &cli.state_dir.join(PROGRAMS));
-    let mut guard = Guard::new(clock::now(), config.stop_time);
-    let mut page = None;
-    loop {
-        let now = clock::now();
-        let quorate_at = last_quorum(&cli.run_dir, &mut page, now);
-        let decision = guard.decide(now, quorate_at, programs_run);
-        if decision == Decision::Reset {
-            eprintln!("cman-guard: programs run without quorum: this machine is reset");
-            wait_for_reset();
-        }
-        if let Err(error) = watchdog.renew() {
-            eprintln!("cman-guard: cannot renew the watchdog, which resets this machine: {error}");
-            wait_for_reset();
-        }
-        if decision == Decision::RenewAndWarn {
-            eprintln!(
-                "cman-guard: no quorum: programs have {} s to stop, or this machine is reset",
-                config.stop_time.as_secs()
-            );
-        }
-        // The others rely on this guard until they have received its withdrawal. Quorum after the
-        // reply proves that they have.
-        let is_safe = || page.as_ref().is_some_and(LeaseReader::is_quorate) || !programs_run();
-        if end.load(Ordering::Relaxed) && is_safe() && announce::withdraw(&cli.run_dir) && is_safe()
-        {
-            watchdog.disarm()?;
-            return Ok(());
-        }
-        thread::sleep(INTERVAL);
-    }
-}
-
-/// `now` if this node has quorum, otherwise a moment within its last lease.
-fn last_quorum(run_dir: &Path, page: &mut Option<LeaseReader>, now: Instant) -> Instant {
-    if !page.as_ref().is_some_and(LeaseReader::is_quorate) {
-        // The run directory may be a new one.
-        *page = LeaseReader::open(run_dir).ok().or(page.take());
-    }
-    match page {
-        Some(page) if page.is_quorate() => now,
-        Some(page) => page.leased_at().min(now),
-        None => Instant::ZERO,
-    }
-}
-
-/// The watchdog counts on, whatever this process does. If it ended, a new one would renew it.
-fn wait_for_reset() -> ! {
-    loop {
-        thread::park();
-    }
 }

@@ -1,30 +1,155 @@
-//! Whether programs run that must not run without quorum.
+//! Finds and ends the programs that must not run without quorum.
 
-use std::{fs, path::Path};
+use crate::units;
+use rustix::process::{Pid, Signal, kill_process};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    path::Path,
+};
 
 /// The lockspaces of the kernel, which file systems and shared volumes use.
 const LOCKSPACES: &str = "/sys/kernel/dlm";
 /// The kernel keeps only so many bytes of the name of a process.
 const NAME_MAX: usize = 15;
 
-/// Whether the kernel has a lockspace, the directory `marks` has a file, or a process has one of
-/// these names. If that cannot be found out, some may run.
-pub(crate) fn run(names: &[String], marks: &Path) -> bool {
-    has_entry(Path::new(LOCKSPACES)) || has_entry(marks) || has_process(Path::new("/proc"), names)
+/// A process that has not ended.
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct Process {
+    pid: i32,
+    parent: i32,
+    /// In ticks since the boot. It tells a process from a later one with the same number.
+    start: u64,
+    name: String,
 }
 
-fn has_entry(directory: &Path) -> bool {
-    fs::read_dir(directory).is_ok_and(|mut entries| entries.next().is_some())
+impl Process {
+    fn read(pid: i32) -> Option<Self> {
+        Self::parse(pid, &String::from_utf8_lossy(&fs::read(format!("/proc/{pid}/stat")).ok()?))
+    }
+
+    /// The name stands in parentheses, and may contain any character.
+    fn parse(pid: i32, stat: &str) -> Option<Self> {
+        let (name, fields) = stat.split_once('(')?.1.rsplit_once(')')?;
+        let field = |number: usize| fields.split_whitespace().nth(number - 3);
+        // A process looks like a zombie as soon as its first thread has ended.
+        let has_ended = matches!(field(3)?, "Z" | "X") && matches!(field(20)?, "0" | "1");
+        let (parent, start) = (field(4)?.parse().ok()?, field(22)?.parse().ok()?);
+        (!has_ended).then(|| Self { pid, parent, start, name: name.to_owned() })
+    }
+
+    /// `None` if they cannot be listed.
+    fn all() -> Option<Vec<Self>> {
+        let entries = fs::read_dir("/proc").ok()?.flatten();
+        let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+        let own = std::process::id().cast_signed();
+        Some(pids.filter(|pid| *pid != own).filter_map(Self::read).collect())
+    }
+
+    fn is_named(&self, name: &str) -> bool {
+        name.bytes().take(NAME_MAX).eq(self.name.bytes())
+    }
+
+    fn runs(&self) -> bool {
+        Self::read(self.pid).is_some_and(|now| now.start == self.start)
+    }
+
+    fn signal(&self, signal: Signal) {
+        if let Some(pid) = Pid::from_raw(self.pid) {
+            // If it does not end, the machine is reset.
+            let _refused = kill_process(pid, signal);
+        }
+    }
 }
 
-fn has_process(proc: &Path, names: &[String]) -> bool {
-    let Ok(entries) = fs::read_dir(proc) else { return true };
-    let is_wanted = |found: &str| {
-        let short = |name: &String| name.bytes().take(NAME_MAX).eq(found.trim_end().bytes());
-        names.iter().any(short)
+/// All that is protected and runs. If the processes cannot be listed, each name may run.
+pub(crate) fn running(names: &[String], marks: &Path) -> Vec<String> {
+    let all = Process::all();
+    let runs =
+        |name: &&String| all.as_ref().is_none_or(|all| all.iter().any(|it| it.is_named(name)));
+    names.iter().filter(runs).cloned().chain(others(marks)).collect()
+}
+
+/// What is protected and is no process: the files in `marks`, and the lockspaces of the kernel.
+pub(crate) fn others(marks: &Path) -> Vec<String> {
+    let names = |directory: &Path| {
+        let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+        entries.map(|entry| entry.file_name().to_string_lossy().into_owned())
     };
-    let mut processes = entries.flatten().map(|entry| entry.path().join("comm"));
-    processes.any(|path| fs::read_to_string(path).is_ok_and(|found| is_wanted(&found)))
+    let lockspaces = names(Path::new(LOCKSPACES)).map(|name| format!("lockspace {name}"));
+    names(marks).chain(lockspaces).collect()
+}
+
+/// Ends the protected processes with all that they have started, because a worker with another name
+/// may write, too.
+#[derive(Default, Debug)]
+pub(crate) struct Stopper {
+    /// Whether the other processes of their services of systemd count.
+    uses_units: bool,
+    units: BTreeSet<String>,
+    found: BTreeMap<i32, Process>,
+    /// The processes that were asked to end.
+    asked: BTreeSet<(i32, u64)>,
+}
+
+impl Stopper {
+    pub(crate) fn new(uses_units: bool) -> Self {
+        Self { uses_units, ..Self::default() }
+    }
+
+    /// Looks for the processes that have to end. Returns whether there may be any.
+    pub(crate) fn find(&mut self, names: &[String]) -> bool {
+        let Some(mut rest) = Process::all() else { return true };
+        let before = std::mem::take(&mut self.found);
+        let is_named = |process: &Process| names.iter().any(|name| process.is_named(name));
+        let named = rest.iter().filter(|process| self.uses_units && is_named(process));
+        // A service without a protected process may be waiting for quorum before its next start.
+        let units: BTreeSet<_> = named.filter_map(|process| units::of(process.pid)).collect();
+        let mut found: Vec<_> = rest
+            .extract_if(.., |it| {
+                is_named(it)
+                    || before.get(&it.pid).is_some_and(|known| known.start == it.start)
+                    || !units.is_empty() && units::of(it.pid).is_some_and(|it| units.contains(&it))
+            })
+            .collect();
+        while !found.is_empty() {
+            self.found.extend(found.into_iter().map(|process| (process.pid, process)));
+            found = rest.extract_if(.., |it| self.found.contains_key(&it.parent)).collect();
+        }
+        self.units.extend(units);
+        !self.found.is_empty()
+    }
+
+    /// Asks each protected program once to end. It ends its children in its own order.
+    pub(crate) fn terminate(&mut self, names: &[String]) {
+        let is_named = |process: &&Process| names.iter().any(|name| process.is_named(name));
+        for process in self.found.values().filter(is_named) {
+            let is_child = self.found.get(&process.parent).is_some_and(|it| is_named(&it));
+            if !is_child && self.asked.insert((process.pid, process.start)) {
+                process.signal(Signal::TERM);
+            }
+        }
+    }
+
+    /// Kills all that was found.
+    pub(crate) fn kill(&self) {
+        self.found.values().for_each(|process| process.signal(Signal::KILL));
+    }
+
+    /// Whether all that was found has ended.
+    pub(crate) fn is_done(&self) -> bool {
+        !self.found.values().any(Process::runs)
+    }
+
+    /// The services whose processes have ended since the last call.
+    pub(crate) fn take_stopped_units(&mut self) -> Vec<String> {
+        self.found.retain(|_, process| process.runs());
+        self.asked.clear();
+        let busy: BTreeSet<_> = self.found.keys().filter_map(|pid| units::of(*pid)).collect();
+        let stopped = self.units.difference(&busy).cloned().collect();
+        self.units.retain(|unit| busy.contains(unit));
+        stopped
+    }
 }
 
 #[cfg(test)]
@@ -32,14 +157,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn processes_are_found_by_name() {
-        let proc = tempfile::tempdir().unwrap();
-        let process = proc.path().join("7");
-        fs::create_dir(&process).unwrap();
-        fs::write(process.join("comm"), "a_very_long_nam\n").unwrap();
-        let has = |name: &str| has_process(proc.path(), &["other".into(), name.into()]);
-        assert!(has("a_very_long_name_indeed") && !has("a_very_long"));
-        assert!(has_entry(proc.path()) && !has_entry(&proc.path().join("none")));
-        assert!(has_process(Path::new("/nowhere"), &[]), "unknown");
+    fn processes_are_found_by_name_until_all_threads_have_ended() {
+        let parse = |name: &str, state: char, threads: u32| {
+            let rest = format!("3 1 1 0 -1 4194560 9 8 7 6 5 4 3 2 20 0 {threads} 0 4711 22");
+            Process::parse(7, &format!("7 ({name}) {state} {rest}"))
+        };
+        let process = parse("a_very) long_na", 'S', 1).unwrap();
+        assert_eq!((process.parent, process.start), (3, 4711));
+        assert!(process.is_named("a_very) long_name_indeed") && !process.is_named("a_very"));
+        assert!(parse("db", 'Z', 2).is_some() && parse("db", 'Z', 1).is_none());
     }
 }

@@ -297,6 +297,9 @@ pub(crate) enum NodeField {
 
 #[derive(Args, Debug)]
 pub(crate) struct Wait {
+    /// Wait until this node has quorum, and all lost nodes are fenced
+    #[arg(long)]
+    pub(crate) fenced: bool,
     /// Wait until this node has quorum
     #[arg(short, long)]
     pub(crate) quorum: bool,

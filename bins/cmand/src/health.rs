@@ -1,5 +1,6 @@
 //! Problems of the network and the state directory, and the alarms that `status` shows.
 
+use crate::local_guard::LocalGuard;
 use crate::{engine::Snapshot, state_dir::StateDirStatus};
 use cman_io::{
     interface::{Interface, interface_of},
@@ -24,6 +25,7 @@ pub(crate) struct Health {
     /// The privileges that this daemon needs to react in time, as far as the system granted them.
     pub(crate) memory_locked: bool,
     pub(crate) realtime: bool,
+    pub(crate) guard: LocalGuard,
     pub(crate) further_links: FurtherLinkStatus,
 }
 

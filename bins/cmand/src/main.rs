@@ -36,6 +36,7 @@
 //! | [`engine`] | the engine thread, and the queues to and from it |
 //! | [`companion`] | the process that reports the end of this one |
 //! | [`client_queue`] | the bounded send queue of one client, and its socket |
+//! | [`local_guard`] | what the guard of this machine has reported |
 //! | [`log`] | the log |
 #![forbid(unsafe_code)]
 
@@ -55,6 +56,7 @@ mod events;
 mod handlers;
 mod health;
 mod key_map;
+mod local_guard;
 mod locked_directory;
 mod log;
 mod service;

@@ -46,8 +46,9 @@ pub(crate) fn start(fencing: Option<&Fencing>, claim: Option<Connection>) -> io:
     let connection = lock_manager.map_or_else(|_| Stdio::null(), |it| OwnedFd::from(it).into());
     let mut command = Command::new(SELF);
     command.arg(ARGUMENT).arg(std::process::id().to_string());
-    if let Some(Fencing { node, at, agents, run_dir }) = fencing {
+    if let Some(Fencing { node, period, at, agents, run_dir }) = fencing {
         command.args([&node.get().to_string(), &at.to_string(), agents]).arg(run_dir);
+        command.args(period.map(|period| period.to_string()));
     }
     let claim = claim.map(|claim| claim.as_fd().try_clone_to_owned()).transpose()?;
     let claim = claim.map_or_else(Stdio::null, Stdio::from);
@@ -73,7 +74,8 @@ fn read(args: &[OsString]) -> Option<(u32, Option<Fencing>)> {
     let [_, argument, parent, fencing @ ..] = args else { return None };
     let parent = parent.to_str()?.parse().ok().filter(|_| argument == ARGUMENT)?;
     let fencing = match fencing {
-        [node, at, agents, run_dir] => Some(Fencing {
+        [node, at, agents, run_dir, period @ ..] => Some(Fencing {
+            period: period.first().and_then(|period| period.to_str()?.parse().ok()),
             node: node.to_str()?.parse().ok().and_then(NodeId::new)?,
             at: at.to_str()?.parse().ok()?,
             agents: agents.to_str()?.to_owned(),
@@ -93,11 +95,12 @@ mod tests {
         let read = |line: &str| read(&line.split(' ').map(OsString::from).collect::<Vec<_>>());
         let fencing = Fencing {
             node: NodeId::new(2).unwrap(),
+            period: Some(4),
             at: 9,
             agents: "power".to_owned(),
             run_dir: PathBuf::from("/run"),
         };
-        assert_eq!(read("fence_node --after 7 2 9 power /run"), Some((7, Some(fencing))));
+        assert_eq!(read("fence_node --after 7 2 9 power /run 4"), Some((7, Some(fencing))));
         assert_eq!(read("fence_node --after 7"), Some((7, None)));
         for other in ["fence_node", "fence_node n2", "fence_node --status n2", "a --after x"] {
             assert_eq!(read(other), None, "{other}");

@@ -2,20 +2,23 @@
 
 use crate::{
     printed::{OUTPUT_BYTES_MAX, Printed},
+    process_group::ProcessGroup,
     signals::{Signals, wait_for},
 };
 use rustix::{
+    fs::{Access, access},
     io::ioctl_fionbio,
-    process::{Pid, PidfdFlags, Signal, kill_process_group, pidfd_open},
+    process::{Pid, PidfdFlags, Signal, pidfd_open},
 };
 use std::{
-    ffi::OsString,
-    fmt,
+    ffi::{OsStr, OsString},
+    fmt, fs,
     io::{self, ErrorKind, PipeReader, Read, Write},
     os::{
         fd::{AsFd, OwnedFd},
-        unix::process::{CommandExt, ExitStatusExt},
+        unix::process::ExitStatusExt,
     },
+    path::PathBuf,
     process::{Child, Command, ExitStatus, Stdio},
     thread,
     time::{Duration, Instant},
@@ -26,6 +29,43 @@ const AGENT_DIRS: &str = ":/usr/sbin:/sbin";
 /// How long an agent may take to end on request, before it is killed.
 const END_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// How often the supervisor is asked during a delay, and while an agent runs.
+pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// Beginnings of the variables that callers set for this program only. With those of Pacemaker, the
+/// standard agents switch their own time limits off.
+const CALLER_VARIABLES: [&str; 5] = ["PCMK_", "OCF_", "HA_", "CRM_", "NOTIFY_SOCKET"];
+
+/// When a supervisor is asked.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Moment {
+    /// Before an agent starts.
+    Before,
+    /// While an agent runs.
+    During,
+}
+
+/// Decides whether agents may act.
+pub(crate) trait Supervisor {
+    /// The error is the reason why they may not, as a clause.
+    fn check(&mut self, moment: Moment) -> Result<(), String>;
+
+    /// Whether the node is fenced only because it is absent.
+    fn is_victim_absent(&self) -> bool {
+        false
+    }
+}
+
+impl<F: FnMut(Moment) -> Result<(), String>> Supervisor for F {
+    fn check(&mut self, moment: Moment) -> Result<(), String> {
+        self(moment)
+    }
+}
+
+/// The supervisor that allows everything.
+pub(crate) const fn always(_: Moment) -> Result<(), String> {
+    Ok(())
+}
+
 /// How an agent ended.
 #[derive(Debug)]
 pub(crate) enum Outcome {
@@ -35,6 +75,8 @@ pub(crate) enum Outcome {
     TimedOut(Duration),
     /// A signal ended this program, which ended the agent.
     Interrupted,
+    /// The supervisor has ended it, for this reason.
+    Revoked(String),
     /// It could not be started.
     NotStarted(io::Error),
 }
@@ -55,6 +97,7 @@ impl fmt::Display for Outcome {
                 (None, None) => write!(f, "{status}"),
             },
             Self::TimedOut(limit) => write!(f, "no result within {} s", limit.as_secs()),
+            Self::Revoked(why) => write!(f, "ended, because {why}"),
             Self::Interrupted => f.write_str("interrupted by a signal"),
             Self::NotStarted(error) if error.kind() == ErrorKind::NotFound => {
                 f.write_str("there is no such program")
@@ -69,6 +112,7 @@ impl fmt::Display for Outcome {
 pub(crate) struct Run<'a> {
     pub(crate) program: &'a str,
     pub(crate) arguments: &'a [&'a str],
+    pub(crate) variables: &'a [(&'a str, &'a OsStr)],
     /// The text for its standard input.
     pub(crate) input: &'a str,
     /// Whether what it writes to standard error is part of its output.
@@ -79,64 +123,84 @@ pub(crate) struct Run<'a> {
 impl Run<'_> {
     /// Runs the agent to its end, and returns what it printed.
     pub(crate) fn execute(&self, signals: &Signals) -> (Outcome, Printed) {
-        self.execute_within(signals, || self.limit)
+        self.execute_within(signals, &mut always, || self.limit)
     }
 
     /// The same for an agent that may need longer than the limit: `longer` returns another one.
     pub(crate) fn execute_within(
         &self,
         signals: &Signals,
+        supervisor: &mut dyn Supervisor,
         longer: impl FnOnce() -> Duration,
     ) -> (Outcome, Printed) {
         let mut printed = Printed::default();
+        if let Err(why) = supervisor.check(Moment::Before) {
+            return (Outcome::Revoked(why), printed);
+        }
         let outcome = match self.start() {
-            Ok((child, output)) => self.watch(child, output, signals, longer, &mut printed),
+            Ok(started) => self.watch(started, signals, supervisor, longer, &mut printed),
             Err(error) => Err(error),
         };
         (outcome.unwrap_or_else(Outcome::NotStarted), printed)
     }
 
-    fn start(&self) -> io::Result<(Child, PipeReader)> {
+    fn start(&self) -> io::Result<(ProcessGroup, Child, PipeReader)> {
         let (reader, writer) = io::pipe()?;
         ioctl_fionbio(&reader, true)?;
         let errors = if self.with_errors { writer.try_clone()?.into() } else { Stdio::null() };
         let mut command = Command::new(self.program);
-        command.args(self.arguments).env("PATH", search_path());
+        command
+            .args(self.arguments)
+            .env("PATH", search_path())
+            .envs(self.variables.iter().copied());
+        for (name, _) in std::env::vars_os() {
+            if CALLER_VARIABLES.iter().any(|start| name.to_string_lossy().starts_with(start)) {
+                command.env_remove(name);
+            }
+        }
         command.stdin(Stdio::piped()).stdout(writer).stderr(errors);
         // Processes that the agent starts end with it.
-        command.process_group(0);
-        let mut child = command.spawn()?;
+        let group = ProcessGroup::new()?;
+        let mut child = group.spawn(&mut command)?;
         let (stdin, input) = (child.stdin.take(), self.input.to_owned());
         // Writing blocks while the agent does not read, and it need not read at all.
         thread::spawn(move || stdin.map(|mut stdin| stdin.write_all(input.as_bytes())));
-        Ok((child, reader))
+        Ok((group, child, reader))
     }
 
     /// Reads the output until the agent ends or has to be ended. Processes that it started may
     /// still hold the pipe, so the end of the output is not awaited.
     fn watch(
         &self,
-        mut child: Child,
-        mut output: PipeReader,
+        (group, mut child, mut output): (ProcessGroup, Child, PipeReader),
         signals: &Signals,
+        supervisor: &mut dyn Supervisor,
         longer: impl FnOnce() -> Duration,
         printed: &mut Printed,
     ) -> io::Result<Outcome> {
         let pid = Pid::from_child(&child);
         let ended = pidfd_open(pid, PidfdFlags::empty())?;
         let (start, mut limit, mut longer) = (Instant::now(), self.limit, Some(longer));
-        let mut is_open = true;
+        let (mut is_open, mut next_check) = (true, start + CHECK_INTERVAL);
         let outcome = loop {
             // A closed pipe is always readable.
             let source = if is_open { output.as_fd() } else { ended.as_fd() };
             let [has_ended, _, interrupted] =
-                wait_for([ended.as_fd(), source, signals.as_fd()], start + limit)?;
+                wait_for([ended.as_fd(), source, signals.as_fd()], next_check)?;
             is_open = is_open && read_available(&mut output, printed)?;
             if has_ended {
                 return Ok(Outcome::Ended(child.wait()?));
             }
             if interrupted {
                 break Outcome::Interrupted;
+            }
+            if Instant::now() >= next_check {
+                if let Err(why) = supervisor.check(Moment::During) {
+                    // An agent that is asked to end could still switch the node off.
+                    group.signal(Signal::KILL);
+                    break Outcome::Revoked(why);
+                }
+                next_check = Instant::now() + CHECK_INTERVAL;
             }
             if start.elapsed() >= limit {
                 match longer.take().map(|longer| longer()) {
@@ -145,7 +209,7 @@ impl Run<'_> {
                 }
             }
         };
-        end_group(&mut child, pid, &ended)?;
+        end_group(&mut child, &group, &ended)?;
         read_available(&mut output, printed)?;
         Ok(outcome)
     }
@@ -167,8 +231,22 @@ pub(crate) fn missing(agent: &str) -> String {
 
 /// Whether there is an agent with this name or path.
 pub(crate) fn is_installed(agent: &str) -> bool {
+    path_of(agent).is_some()
+}
+
+fn path_of(agent: &str) -> Option<PathBuf> {
     // A path replaces the directory.
-    std::env::split_paths(&search_path()).any(|directory| directory.join(agent).is_file())
+    let is_program = |path: &PathBuf| path.is_file() && access(path, Access::EXEC_OK).is_ok();
+    std::env::split_paths(&search_path()).map(|directory| directory.join(agent)).find(is_program)
+}
+
+/// Whether the file of an agent shows that it knows `-o metadata`. A script that ignores its
+/// arguments may fence a node whenever it runs, so it must not run for a routine check.
+pub(crate) fn knows_metadata(agent: &str) -> bool {
+    let content = path_of(agent).and_then(|path| fs::read(path).ok()).unwrap_or_default();
+    let content = String::from_utf8_lossy(&content);
+    // The standard agents have it from their library.
+    ["metadata", "<resource-agent", "from fencing"].iter().any(|sign| content.contains(sign))
 }
 
 /// Reads what is there. Returns whether more may come.
@@ -188,11 +266,10 @@ fn read_available(output: &mut PipeReader, printed: &mut Printed) -> io::Result<
 }
 
 /// Ends an agent and everything that it started.
-fn end_group(child: &mut Child, group: Pid, ended: &OwnedFd) -> io::Result<()> {
-    // It is not awaited yet, so no other process has its number. It may have just ended.
-    let _gone = kill_process_group(group, Signal::TERM);
+fn end_group(child: &mut Child, group: &ProcessGroup, ended: &OwnedFd) -> io::Result<()> {
+    group.signal(Signal::TERM);
     let [_has_ended] = wait_for([ended.as_fd()], Instant::now() + END_TIMEOUT)?;
-    let _gone = kill_process_group(group, Signal::KILL);
+    group.signal(Signal::KILL);
     let [has_ended] = wait_for([ended.as_fd()], Instant::now() + END_TIMEOUT)?;
     // A process that waits for a dead disk ends when it can.
     if has_ended {
@@ -207,7 +284,14 @@ mod tests {
 
     fn run(script: &str, input: &str, limit: Duration) -> (Outcome, String) {
         let arguments = ["-c", script];
-        let run = Run { program: "sh", arguments: &arguments, input, with_errors: true, limit };
+        let run = Run {
+            program: "sh",
+            variables: &[],
+            arguments: &arguments,
+            input,
+            with_errors: true,
+            limit,
+        };
         let (outcome, printed) = run.execute(&Signals::catch().unwrap());
         (outcome, printed.text(&[]))
     }
@@ -242,7 +326,7 @@ mod tests {
         assert_eq!(begin, "begin");
         // It is killed, and gone as soon as it runs again.
         let is_gone = || {
-            let stat = std::fs::read_to_string(format!("/proc/{child}/stat")).unwrap_or_default();
+            let stat = fs::read_to_string(format!("/proc/{child}/stat")).unwrap_or_default();
             stat.is_empty() || stat.contains(") Z ")
         };
         let end = Instant::now() + Duration::from_secs(30);
@@ -256,12 +340,13 @@ mod tests {
     fn an_agent_may_get_more_time() {
         let run = Run {
             program: "sh",
+            variables: &[],
             arguments: &["-c", "sleep 0.3"],
             input: "",
             with_errors: true,
             limit: Duration::from_millis(50),
         };
-        let (outcome, _) = run.execute_within(&Signals::catch().unwrap(), || LONG);
+        let (outcome, _) = run.execute_within(&Signals::catch().unwrap(), &mut always, || LONG);
         assert!(outcome.is_success(), "{outcome}");
     }
 
@@ -285,6 +370,7 @@ mod tests {
     fn a_missing_agent_is_named() {
         let run = Run {
             program: "fence_that_nobody_has",
+            variables: &[],
             arguments: &[],
             input: "",
             with_errors: true,

@@ -1,7 +1,7 @@
 //! Runs an agent for a device, and reports it. All requests use this.
 
 use crate::{
-    agent::{Outcome, Run, is_installed, missing},
+    agent::{Outcome, Run, Supervisor, is_installed, missing},
     cli::Cli,
     description::Description,
     messages::Messages,
@@ -11,10 +11,13 @@ use crate::{
     target::Target,
     time_limit::{LIMIT_MIN, limit_of},
 };
+use cman_cli::fence_agent::ONLY_ABSENT_ENV;
+use cman_client::ipc::paths::RUN_DIR_ENV;
 use cman_config::{FenceDevice, FenceMethod};
 use std::{
     fmt::Write,
     io::ErrorKind,
+    os::unix::process::parent_id,
     time::{Duration, Instant},
 };
 
@@ -28,9 +31,9 @@ pub(crate) struct Work<'a> {
     pub(crate) target: &'a Target,
     pub(crate) signals: &'a Signals,
     pub(crate) messages: &'a Messages,
-    /// Whether another program waits for the result.
-    pub(crate) is_agent: bool,
-    pub(crate) report: &'a mut Report,
+    /// The process that has started this one as its agent, and waits for the result.
+    pub(crate) caller: Option<u32>,
+    pub(crate) report: Report,
 }
 
 impl Work<'_> {
@@ -51,11 +54,19 @@ impl Work<'_> {
     }
 
     /// Runs an agent, and adds the step to the report.
-    pub(crate) fn run(&mut self, mut step: StepReport, device: &FenceDevice) -> Outcome {
+    pub(crate) fn run(
+        &mut self,
+        mut step: StepReport,
+        device: &FenceDevice,
+        supervisor: &mut dyn Supervisor,
+    ) -> Outcome {
+        let mut variables = vec![(RUN_DIR_ENV, self.cli.run_dir.as_os_str())];
+        variables.extend(supervisor.is_victim_absent().then_some((ONLY_ABSENT_ENV, "1".as_ref())));
         let input = input(device, &self.target.node.name, step.action.as_deref());
         let run = Run {
             program: device.agent(),
             arguments: &[],
+            variables: &variables,
             input: &input,
             with_errors: true,
             limit: self.cli.timeout.map_or(LIMIT_MIN, Duration::from_secs),
@@ -64,13 +75,19 @@ impl Work<'_> {
         // Most agents end long before their description would matter.
         let longer = || match self.cli.timeout {
             Some(_) => run.limit,
-            None => limit_of(device, self.describe(device).as_ref()),
+            None => limit_of(device, describe(device, self.signals).as_ref()),
         };
-        let (outcome, printed) = run.execute_within(self.signals, longer);
+        let mut supervisor = |moment| match self.caller {
+            Some(caller) if caller != parent_id() => {
+                Err("the calling program has ended".to_owned())
+            }
+            _ => supervisor.check(moment),
+        };
+        let (outcome, printed) = run.execute_within(self.signals, &mut supervisor, longer);
         step.end(&outcome, without_secrets(&printed, device), start.elapsed());
         let is_answer = step.action.as_deref() == Some("status")
             && matches!(&outcome, Outcome::Ended(status) if status.code() == Some(2));
-        if (!outcome.is_success() && !is_answer) || self.cli.verbose {
+        if (!outcome.is_success() && !is_answer) || self.cli.verbose || self.cli.automatic {
             self.messages.write(&step.message());
         }
         if matches!(&outcome, Outcome::NotStarted(error) if error.kind() == ErrorKind::NotFound) {
@@ -80,24 +97,25 @@ impl Work<'_> {
         outcome
     }
 
-    /// Makes an agent describe itself. Without options it can do nothing else.
-    pub(crate) fn describe(&self, device: &FenceDevice) -> Option<Description> {
-        let run = Run {
-            program: device.agent(),
-            arguments: &["-o", "metadata"],
-            input: "",
-            with_errors: false,
-            limit: DESCRIPTION_TIMEOUT,
-        };
-        let (outcome, printed) = run.execute(self.signals);
-        Description::read(&printed.all()).filter(|_| outcome.is_success())
-    }
-
     /// Reports a problem that does not prevent the work.
     pub(crate) fn warn(&mut self, text: String) {
         self.messages.write(&text);
         self.report.warnings.push(text);
     }
+}
+
+/// Makes an agent describe itself. Without options it can do nothing else.
+pub(crate) fn describe(device: &FenceDevice, signals: &Signals) -> Option<Description> {
+    let run = Run {
+        program: device.agent(),
+        arguments: &["-o", "metadata"],
+        variables: &[],
+        input: "",
+        with_errors: false,
+        limit: DESCRIPTION_TIMEOUT,
+    };
+    let (outcome, printed) = run.execute(signals);
+    Description::read(&printed.all()).filter(|_| outcome.is_success())
 }
 
 /// The input of an agent: an option on each line.

@@ -28,6 +28,12 @@ pub(crate) struct Cli {
     /// Fence each node that the cluster loses, as cluster.conf says, until ended
     #[arg(long, conflicts_with_all = ["unfence", "status", "dry_run", "ack", "node"])]
     pub(crate) automatic: bool,
+    /// Print the command that makes this program the fence device of Pacemaker
+    #[arg(long, conflicts_with_all = ["unfence", "status", "dry_run", "ack", "node", "automatic"])]
+    pub(crate) pacemaker: bool,
+    /// Fence the node although this one has no quorum
+    #[arg(long)]
+    pub(crate) force: bool,
     /// Show what would be done, and change nothing
     #[arg(short = 'n', long)]
     pub(crate) dry_run: bool,

@@ -1,70 +1,37 @@
 //! Fences a node by its methods, or shows how.
 
 use crate::{
-    agent::Outcome,
-    agent_runs::Work,
+    agent::{CHECK_INTERVAL, Moment, Outcome, Supervisor},
+    agent_runs::{Work, describe},
     claim::Claim,
     plan::{self, Step},
     record::Fencing,
     report::StepReport,
 };
 use cman_cli::Failure;
-use cman_client::{Connection, connection::REPLY_TIMEOUT};
 use cman_config::{FenceDevice, FenceMethod};
-use cman_types::NodeId;
-use std::{collections::BTreeMap, fs, path::Path};
+use std::{collections::BTreeMap, fs, path::Path, time::Instant};
 
 /// The default actions of the agents that have described themselves, by their names.
 type UsualActions = BTreeMap<String, Option<String>>;
 
 impl<'a> Work<'a> {
-    /// Fences the node, unless another program is doing that on behalf of the cluster. An
-    /// administrator's request is never refused.
-    pub(crate) fn fence_alone(&mut self) -> Result<(), Failure> {
-        let (node, name) = (self.target.node.id, &self.target.node.name);
-        let mut claim = Claim::take(&self.cli.run_dir, node, self.is_agent);
-        if self.is_agent && matches!(claim, Claim::Fenced) {
-            self.report.text = format!("{name} is fenced already.\n");
-            return Ok(());
-        }
-        let result = self.fence();
-        if result.is_err() {
-            claim.report_failure(node, "no method succeeded");
-        } else if let Claim::Held(daemon) = claim {
-            self.report.claim = Some(daemon);
-        }
-        result
-    }
-
-    /// Records that an administrator has switched the node off.
-    pub(crate) fn acknowledge(&mut self) -> Result<(), Failure> {
-        let node = &self.target.node;
-        // From here on the record is about the lost incarnation, if the node returns meanwhile.
-        let claim = Claim::take(&self.cli.run_dir, node.id, false);
-        if is_member(&self.cli.run_dir, node.id) {
-            return Err(Failure::new(
-                format!("{} is a member of the cluster, so it is not off.", node.name),
-                "`fence_node` without --ack fences it.",
-            ));
-        }
-        let fencing = Fencing::now(node.id, "administrator".to_owned(), self.cli.run_dir.clone());
-        fencing.record().map_err(|problem| Failure::new(problem, ""))?;
-        self.report.recorded = true;
-        drop(claim);
-        self.report.text = format!("All members take {} for switched off.\n", node.name);
-        Ok(())
-    }
-
     /// Fences the node by the first method that succeeds, and reports it to all members.
-    fn fence(&mut self) -> Result<(), Failure> {
+    pub(crate) fn fence(&mut self, mut claim: Claim) -> Result<(), Failure> {
         let target = self.target;
         let name = &target.node.name;
-        let method = self.first_success()?;
+        let method = self.first_success(&mut claim).inspect_err(|_| {
+            if !self.report.was_revoked {
+                claim.report_failure(&self.report.last_problem());
+            }
+        })?;
         let agents = agents_of(method);
         self.report.text = format!("{name} was fenced by {agents} (method {}).\n", method.name);
         self.report.method = Some(method.name.clone());
-        let fencing = Fencing::now(target.node.id, agents, self.cli.run_dir.clone());
-        if self.is_agent {
+        let fencing =
+            Fencing::now(target.node.id, claim.period(), agents, self.cli.run_dir.clone());
+        if self.caller.is_some() {
+            self.report.claim = claim.held;
             self.report.unrecorded = Some(fencing);
         } else {
             self.record(&fencing);
@@ -73,9 +40,9 @@ impl<'a> Work<'a> {
     }
 
     /// Tries the methods in their order, and returns the first one that succeeds.
-    fn first_success(&mut self) -> Result<&'a FenceMethod, Failure> {
+    fn first_success(&mut self, claim: &mut Claim) -> Result<&'a FenceMethod, Failure> {
         let (target, mut usual) = (self.target, UsualActions::new());
-        'methods: for method in target.methods()? {
+        for method in target.methods()? {
             let devices = match &method.devices {
                 Ok(devices) => devices,
                 Err(reason) => {
@@ -84,12 +51,10 @@ impl<'a> Work<'a> {
                     continue;
                 }
             };
-            for step in self.steps(devices, &mut usual) {
-                if !self.step(method, &step)? && step.must_succeed {
-                    continue 'methods;
-                }
+            let steps = self.steps(devices, &mut usual);
+            if self.try_method(method, &steps, claim)? {
+                return Ok(method);
             }
-            return Ok(method);
         }
         Err(self.not_fenced())
     }
@@ -117,7 +82,7 @@ impl<'a> Work<'a> {
 
     /// The default action of the agent of this device.
     fn usual_action(&mut self, device: &FenceDevice) -> Option<String> {
-        let usual = self.describe(device).and_then(|description| description.usual);
+        let usual = describe(device, self.signals).and_then(|description| description.usual);
         if usual.is_none() {
             let agent = device.agent();
             self.warn(format!(
@@ -128,23 +93,67 @@ impl<'a> Work<'a> {
         usual
     }
 
-    /// Runs one step of a method. Returns whether it succeeded.
-    fn step(&mut self, method: &FenceMethod, step: &Step<'_>) -> Result<bool, Failure> {
+    /// Runs the steps of a method. Returns whether the node is fenced.
+    fn try_method(
+        &mut self,
+        method: &FenceMethod,
+        steps: &[Step<'_>],
+        claim: &mut Claim,
+    ) -> Result<bool, Failure> {
         let name = &self.target.node.name;
-        if !step.delay.is_zero() && self.signals.interrupt(step.delay).unwrap_or_default() {
-            let sentence = format!("Interrupted before {name} was fenced.");
-            return Err(Failure::new(sentence, ""));
+        let (off, on) = steps.split_at(steps.partition_point(|step| step.must_succeed));
+        for (index, step) in off.iter().enumerate() {
+            self.wait_for_delay(step, claim)?;
+            match self.run(planned(method, step), step.device, claim) {
+                outcome if outcome.is_success() => {}
+                Outcome::Interrupted => {
+                    let sentence =
+                        format!("Interrupted: it is not known whether {name} is fenced.");
+                    return Err(Failure::new(sentence, "Fence it again."));
+                }
+                Outcome::Revoked(why) => {
+                    self.report.was_revoked = true;
+                    // A healthy machine must not be left with one of its power supplies.
+                    if index > 0 {
+                        self.switch_on(method, on, claim, "is not fenced, but has a device that");
+                    }
+                    let sentence = format!("The fencing of {name} was ended, because {why}.");
+                    return Err(Failure::new(sentence, ""));
+                }
+                _ => return Ok(false),
+            }
         }
-        let outcome = self.run(planned(method, step), step.device);
-        if matches!(outcome, Outcome::Interrupted) && step.must_succeed {
-            let sentence = format!("Interrupted: it is not known whether {name} is fenced.");
-            return Err(Failure::new(sentence, "Fence it again."));
+        self.switch_on(method, on, claim, "is fenced, but");
+        Ok(true)
+    }
+
+    /// Waits for the delay of a step, or until the decision no longer holds.
+    fn wait_for_delay(&self, step: &Step<'_>, claim: &mut Claim) -> Result<(), Failure> {
+        let end = Instant::now() + step.delay;
+        while Instant::now() < end && claim.check(Moment::Before).is_ok() {
+            if self.signals.interrupt(CHECK_INTERVAL).unwrap_or_default() {
+                let sentence = format!("Interrupted before {} was fenced.", self.target.node.name);
+                return Err(Failure::new(sentence, ""));
+            }
         }
-        if !outcome.is_success() && !step.must_succeed {
-            let device = step.device.name();
-            self.warn(format!("{name} is fenced, but stays off: switch it on at {device}."));
+        Ok(())
+    }
+
+    /// Runs the steps that give a node its power back, whether the decision holds or not.
+    fn switch_on(
+        &mut self,
+        method: &FenceMethod,
+        steps: &[Step<'_>],
+        claim: &mut Claim,
+        state: &str,
+    ) {
+        let mut renewing = |moment| claim.check(moment).or(Ok(()));
+        for step in steps {
+            if !self.run(planned(method, step), step.device, &mut renewing).is_success() {
+                let (name, device) = (&self.target.node.name, step.device.name());
+                self.warn(format!("{name} {state} stays off: switch it on at {device}."));
+            }
         }
-        Ok(outcome.is_success())
     }
 
     fn not_fenced(&self) -> Failure {
@@ -174,12 +183,6 @@ impl<'a> Work<'a> {
 
 fn planned(method: &FenceMethod, step: &Step<'_>) -> StepReport {
     StepReport::planned(Some(&method.name), step.device, step.action.as_deref(), step.delay)
-}
-
-fn is_member(run_dir: &Path, node: NodeId) -> bool {
-    let daemon = Connection::open_to_read(run_dir, "fence_node", REPLY_TIMEOUT);
-    let status = daemon.and_then(|mut daemon| daemon.status());
-    status.is_ok_and(|status| status.has_member(node))
 }
 
 /// Whether the lock manager of the kernel has a lockspace here, so that it waits for the fencing.

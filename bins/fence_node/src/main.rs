@@ -3,16 +3,18 @@
 //! | module | content |
 //! |---|---|
 //! | [`cli`] | the command line |
-//! | [`agent_options`] | options on standard input: this program as a fence agent |
+//! | [`agent_options`] | this program as a fence agent |
 //! | [`target`] | the configuration, and the node to fence |
 //! | [`plan`] | decides in which order a method uses its devices, without I/O |
 //! | [`agent_runs`] | runs an agent for a device, and reports it |
 //! | [`fence`], [`unfence`], [`status`] | one module for each request |
-//! | [`agent`], [`signals`], [`time_limit`] | run an agent, and end it |
+//! | [`agent`], [`process_group`], [`signals`], [`time_limit`] | run an agent, and end it |
 //! | [`description`], [`printed`] | the metadata and the output of an agent |
 //! | [`record`] | reports a fencing to the daemon |
-//! | [`claim`] | no two programs fence a node at the same time |
-//! | [`automatic`] | fences lost nodes without a request |
+//! | [`claim`] | one program at a time fences a node, while the decision holds |
+//! | [`requests`] | an administrator or a program wants a node fenced |
+//! | [`service`] | fences lost nodes without a request, and checks the devices |
+//! | [`pacemaker`] | the command that sets Pacemaker up |
 //! | [`afterwards`] | what is left to do when this program has ended as an agent |
 //! | [`report`], [`messages`] | results and messages |
 #![forbid(unsafe_code)]
@@ -21,16 +23,19 @@ mod afterwards;
 mod agent;
 mod agent_options;
 mod agent_runs;
-mod automatic;
 mod claim;
 mod cli;
 mod description;
 mod fence;
 mod messages;
+mod pacemaker;
 mod plan;
 mod printed;
+mod process_group;
 mod record;
 mod report;
+mod requests;
+mod service;
 mod signals;
 mod status;
 mod target;
@@ -42,17 +47,17 @@ mod unfence;
 use agent_options::Request;
 use agent_runs::Work;
 use cli::Cli;
-use cman_cli::{Failure, arguments, print};
+use cman_cli::{
+    Failure, arguments, background_log,
+    fence_agent::{Action, IS_OFF, Options},
+    print,
+};
 use cman_client::Connection;
 use messages::Messages;
 use record::Fencing;
 use report::Report;
 use signals::Signals;
-use std::{
-    ffi::OsString,
-    io::{self, IsTerminal},
-    process::ExitCode,
-};
+use std::{ffi::OsString, os::unix::process::parent_id, process::ExitCode};
 use target::{Prefer, Target};
 
 fn main() -> ExitCode {
@@ -60,29 +65,51 @@ fn main() -> ExitCode {
     if afterwards::run(&args) {
         return ExitCode::SUCCESS;
     }
-    // A terminal is not asked for options.
-    let is_agent = args.len() <= 1 && !io::stdin().is_terminal();
-    let cli: Cli = match arguments::read(&args) {
-        Ok(cli) => cli,
-        Err(error) => return usage(&error, arguments::requests_json(&args)),
-    };
+    let code =
+        dispatch(&args).unwrap_or_else(|error| usage(&error, arguments::requests_json(&args)));
+    background_log::flush();
+    code
+}
+
+fn dispatch(args: &[OsString]) -> Result<ExitCode, clap::Error> {
+    let (program, rest) = args.split_at(args.len().min(1));
+    if agent_options::is_agent(rest) {
+        let (caller, log) = (parent_id(), Messages { print: false, log: true });
+        let options =
+            Options::read("fence_node", rest).inspect_err(|it| log.write(&it.to_string()))?;
+        let request = agent_options::request(&options, arguments::read(program)?);
+        return Ok(serve(request, Some((caller, options.action)), false));
+    }
+    let cli: Cli = arguments::read(args)?;
     if let Some(shell) = cli.completions {
-        return answer(arguments::completions::<Cli>(shell));
+        return Ok(answer(arguments::completions::<Cli>(shell)));
     }
-    let (json, messages) = (cli.json, Messages { print: !cli.json, log: is_agent });
-    if cli.automatic {
-        let ended = automatic::run(&cli, &messages);
-        return exit_code(&ended.inspect_err(|failure| messages.write(&failure.to_string())));
-    }
-    let request = if is_agent { agent_options::of_caller(cli) } else { Ok(Request::Node(cli)) };
+    let json = cli.json;
+    let request = if cli.automatic {
+        let ended = service::run(&cli, &Messages { print: !json, log: false });
+        ended.map(|()| Request::Answered(String::new()))
+    } else if cli.pacemaker {
+        let signals = Signals::catch().map_err(signals::unhandled);
+        signals.and_then(|signals| pacemaker::command(&cli, &signals)).map(Request::Answered)
+    } else {
+        Ok(Request::Node(cli))
+    };
+    Ok(serve(request, None, json))
+}
+
+/// Carries out a request and reports its result. An agent has a calling process and an action.
+fn serve(request: Result<Request, Failure>, agent: Option<(u32, Action)>, json: bool) -> ExitCode {
+    let (caller, action) = agent.unzip();
+    let messages = Messages { print: !json, log: caller.is_some() };
     let (report, result) = match request {
-        Ok(Request::Node(cli)) => run(&cli, is_agent, &messages),
+        Ok(Request::Node(cli)) => run(&cli, caller, &messages),
         Ok(Request::Answered(text)) => return answer(text),
         Err(failure) => (None, Err(failure)),
     };
     if let Err(failure) = &result {
         messages.write(&failure.to_string());
     }
+    background_log::flush();
     let printed = match (&report, &result) {
         (Some(report), _) if json => print(format!("{}\n", serde_json::json!(report))),
         (None, Err(failure)) if json => print(format!("{}\n", failure.json())),
@@ -93,7 +120,10 @@ fn main() -> ExitCode {
         // What was done counts, not whether it can be printed.
         messages.write(&format!("Cannot write to standard output: {error}."));
     }
-    if is_agent {
+    if action == Some(Action::Status) && report.as_ref().is_some_and(Report::is_off) {
+        return IS_OFF.into();
+    }
+    if caller.is_some() {
         let Report { unrecorded, claim, .. } = report.unwrap_or_default();
         finish(unrecorded.as_ref(), claim, &messages);
     }
@@ -119,21 +149,25 @@ fn finish(unrecorded: Option<&Fencing>, claim: Option<Connection>, messages: &Me
 }
 
 /// Does what is requested. There is no report if the node is not known.
-fn run(cli: &Cli, is_agent: bool, messages: &Messages) -> (Option<Report>, Result<(), Failure>) {
-    let (target, signals) = match prepare(cli, is_agent) {
+fn run(
+    cli: &Cli,
+    caller: Option<u32>,
+    messages: &Messages,
+) -> (Option<Report>, Result<(), Failure>) {
+    let (target, signals) = match prepare(cli, caller.is_some()) {
         Ok(found) => found,
         Err(failure) => return (None, Err(failure)),
     };
-    let mut report = Report::new(&target.node, cli.dry_run);
-    let mut work =
-        Work { cli, target: &target, signals: &signals, messages, is_agent, report: &mut report };
+    let report = Report::new(&target.node, cli.dry_run);
+    let mut work = Work { cli, target: &target, signals: &signals, messages, caller, report };
     let (request, result) = match cli {
-        Cli { unfence: true, .. } => ("unfence", work.unfence()),
+        Cli { unfence: true, .. } => ("unfence", work.unfence_on_request()),
         Cli { status: true, .. } => ("status", work.status()),
         Cli { dry_run: true, .. } => ("fence", work.plan_fence()),
         Cli { ack: true, .. } => ("fence", work.acknowledge()),
-        _ => ("fence", work.fence_alone()),
+        _ => ("fence", work.fence_on_request()),
     };
+    let mut report = work.report;
     report.request = request;
     match &result {
         Ok(()) => report.done = !cli.dry_run,

@@ -22,7 +22,7 @@ impl Messages {
     /// continues, and the exit status counts.
     pub(crate) fn write(&self, text: &str) {
         if self.print {
-            cman_cli::message(&format!("fence_node: {text}"));
+            cman_cli::background_log::write(format!("fence_node: {text}"));
         }
         if self.log {
             let _lost = log(Path::new(LOG_SOCKET), text);

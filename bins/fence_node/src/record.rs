@@ -18,6 +18,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Fencing {
     pub(crate) node: NodeId,
+    /// Its membership period when the fencing began, if that is known (FR-01).
+    pub(crate) period: Option<u64>,
     /// When, in seconds since 1970.
     pub(crate) at: u64,
     /// The names of the agents that did it.
@@ -28,8 +30,8 @@ pub(crate) struct Fencing {
 
 impl Fencing {
     /// A fencing that has succeeded just now.
-    pub(crate) fn now(node: NodeId, agents: String, run_dir: PathBuf) -> Self {
-        Self { node, at: clock::wall().as_secs(), agents, run_dir }
+    pub(crate) fn now(node: NodeId, period: Option<u64>, agents: String, run_dir: PathBuf) -> Self {
+        Self { node, period, at: clock::wall().as_secs(), agents, run_dir }
     }
 
     /// Reports it. An error says that it is not recorded, and why.
@@ -38,7 +40,12 @@ impl Fencing {
         loop {
             let left = end.saturating_duration_since(Instant::now());
             let result = Connection::open_within(&self.run_dir, Socket::Admin, "fence_node", left)
-                .and_then(|mut daemon| daemon.record_fencing(self.node, self.at, &self.agents));
+                .and_then(|mut daemon| match self.period {
+                    Some(period) => {
+                        daemon.record_fencing_of(self.node, period, self.at, &self.agents)
+                    }
+                    None => daemon.record_fencing(self.node, self.at, &self.agents),
+                });
             match result {
                 Err(error) if error.is_busy() && left > RETRY_PAUSE => sleep(RETRY_PAUSE),
                 Err(error) => return Err(format!("The fencing is not recorded. {error}")),

@@ -27,6 +27,9 @@ pub(crate) struct Report {
     /// Keeps other programs from fencing the node until then.
     #[serde(skip)]
     pub(crate) claim: Option<Connection>,
+    /// Whether it ended because the decision no longer held.
+    #[serde(skip)]
+    pub(crate) was_revoked: bool,
     pub(crate) steps: Vec<StepReport>,
     /// Problems that did not prevent the request.
     pub(crate) warnings: Vec<String>,
@@ -43,6 +46,25 @@ impl Report {
     pub(crate) fn new(node: &NodeConfig, dry_run: bool) -> Self {
         let (node, node_id) = (node.name.clone(), node.id.get());
         Self { schema: 1, node, node_id, dry_run, ..Self::default() }
+    }
+
+    /// The device that failed last, with the last line of its agent.
+    pub(crate) fn last_problem(&self) -> String {
+        let described = |step: &StepReport| {
+            let problem = step.problem.as_deref()?;
+            let line = step.output.lines().map(str::trim).rfind(|line| !line.is_empty());
+            Some(format!("{}: {}", step.device, line.unwrap_or(problem).trim_end_matches('.')))
+        };
+        self.steps
+            .iter()
+            .rev()
+            .find_map(described)
+            .unwrap_or_else(|| "no method can be used".into())
+    }
+
+    /// Whether the devices were asked, and all say that the node is off.
+    pub(crate) fn is_off(&self) -> bool {
+        self.done && !self.steps.is_empty() && self.steps.iter().all(|it| it.state == Some("off"))
     }
 
     /// Adds the reason why it is not done.

@@ -1,13 +1,25 @@
 //! Asks the fence devices of a node for its state.
 
 use crate::{
-    agent::{Outcome, is_installed, missing},
-    agent_runs::Work,
+    agent::{Outcome, Supervisor, always, is_installed, knows_metadata, missing},
+    agent_runs::{Work, describe},
     report::StepReport,
 };
 use cman_cli::Failure;
 use cman_config::{FenceDevice, FenceMethod};
 use std::{fmt::Write, time::Duration};
+
+/// What a device says about a node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Answer {
+    On,
+    Off,
+    /// It answers, and does not tell the state.
+    Reachable,
+    /// Its agent is not known to have a harmless action.
+    NotAsked,
+    Failed,
+}
 
 impl Work<'_> {
     /// Asks each device of the node for its state.
@@ -39,37 +51,54 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// Asks one device. Returns whether it answered.
-    fn device_status(&mut self, method: &FenceMethod, device: &FenceDevice) -> bool {
-        let description = self.describe(device).unwrap_or_default();
+    /// Asks one device.
+    pub(crate) fn ask(
+        &mut self,
+        method: &FenceMethod,
+        device: &FenceDevice,
+        supervisor: &mut dyn Supervisor,
+    ) -> Answer {
+        if self.cli.automatic && !knows_metadata(device.agent()) {
+            return Answer::NotAsked;
+        }
+        let description = describe(device, self.signals).unwrap_or_default();
         let Some(action) = ["status", "monitor"].into_iter().find(|it| description.has(it)) else {
-            let agent = device.agent();
-            if !is_installed(agent) {
-                self.warn(missing(agent));
-                return false;
-            }
-            self.warn(format!(
-                "{agent} (device {}) is not asked: `{agent} -o metadata` lists no action `status`, \
-                 so it might fence the node instead.",
-                device.name()
-            ));
-            return false;
+            return Answer::NotAsked;
         };
         let planned = StepReport::planned(Some(&method.name), device, Some(action), Duration::ZERO);
-        let outcome = self.run(planned, device);
-        let state = match &outcome {
-            Outcome::Ended(status) if action == "status" && status.success() => Some("on"),
-            Outcome::Ended(status) if action == "status" && status.code() == Some(2) => Some("off"),
-            _ => None,
+        let Outcome::Ended(status) = self.run(planned, device, supervisor) else {
+            return Answer::Failed;
+        };
+        match (action, status.code()) {
+            ("status", Some(0)) => Answer::On,
+            ("status", Some(2)) => Answer::Off,
+            (_, Some(0)) => Answer::Reachable,
+            _ => Answer::Failed,
+        }
+    }
+
+    /// Reports the answer of one device. Returns whether there is one.
+    fn device_status(&mut self, method: &FenceMethod, device: &FenceDevice) -> bool {
+        let agent = device.agent();
+        let state = match self.ask(method, device, &mut always) {
+            Answer::On => Some("on"),
+            Answer::Off => Some("off"),
+            Answer::Reachable => None,
+            Answer::Failed => return false,
+            Answer::NotAsked => {
+                let unknown = format!(
+                    "{agent} (device {}) is not asked: `{agent} -o metadata` lists no action \
+                     `status`, so it might fence the node instead.",
+                    device.name()
+                );
+                self.warn(if is_installed(agent) { unknown } else { missing(agent) });
+                return false;
+            }
         };
         if let Some(step) = self.report.steps.last_mut() {
             step.state = state;
         }
-        let shown = match state {
-            Some(state) => state,
-            None if outcome.is_success() => "reachable",
-            None => return false,
-        };
+        let shown = state.unwrap_or("reachable");
         let line = (&method.name, device.name(), device.agent());
         // Writing to a string cannot fail.
         let _ = writeln!(self.report.text, "{}: {} ({}): {shown}", line.0, line.1, line.2);

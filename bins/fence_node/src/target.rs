@@ -1,21 +1,19 @@
 //! The configuration, and the node that is meant.
 
-use crate::cli::Cli;
+use crate::{claim, cli::Cli};
 use cman_cli::Failure;
-use cman_client::{Connection, Socket};
 use cman_config::{
     CONFIG_FILE, Config, FILE_SIZE_MAX, FenceDevice, FenceMethod, NodeConfig, OwnNode, Parsed, Uses,
 };
 use cman_io::regular_file;
-use std::{path::Path, time::Duration};
-
-/// Programs wait for their locks meanwhile.
-const DAEMON_TIMEOUT: Duration = Duration::from_secs(1);
+use std::path::Path;
 
 /// A node of the configuration, and how it is fenced.
 #[derive(Debug)]
 pub(crate) struct Target {
     pub(crate) node: NodeConfig,
+    /// Whether the cluster has `two_node`, whose nodes fence without quorum.
+    pub(crate) is_of_pair: bool,
     methods: Vec<FenceMethod>,
     unfence: Uses,
 }
@@ -33,10 +31,10 @@ impl Target {
     /// # Errors
     /// When the file cannot be used, or does not have the node.
     pub(crate) fn find(cli: &Cli, prefer: Prefer) -> Result<Self, Failure> {
-        let Parsed { config, fencing, .. } = read(cli)?;
+        let parsed = read(cli)?;
         let node = match &cli.node {
-            Some(name) => node(&config, name, prefer)?,
-            None if cli.unfence => own_node(&config)?,
+            Some(name) => node(&parsed.config, name, prefer)?,
+            None if cli.unfence => own_node(&parsed.config)?,
             None => {
                 return Err(Failure::new(
                     "No node is named.",
@@ -44,11 +42,16 @@ impl Target {
                 ));
             }
         };
-        let (methods, unfence) = fencing.of(node.id).map_or_else(
+        Ok(Self::of(&parsed, node))
+    }
+
+    /// A node of this configuration.
+    pub(crate) fn of(parsed: &Parsed, node: &NodeConfig) -> Self {
+        let (methods, unfence) = parsed.fencing.of(node.id).map_or_else(
             || (Vec::new(), Ok(Vec::new())),
             |found| (found.methods.clone(), found.unfence.clone()),
         );
-        Ok(Self { node: node.clone(), methods, unfence })
+        Self { node: node.clone(), is_of_pair: parsed.config.two_node, methods, unfence }
     }
 
     /// The ways to fence the node, at least one.
@@ -94,8 +97,7 @@ pub(crate) fn read(cli: &Cli) -> Result<Parsed, Failure> {
 /// The configuration of the running daemon. The file may be older, if it cannot be written, or it
 /// may contain changes that the cluster has not accepted.
 fn in_force(run_dir: &Path) -> Option<Vec<u8>> {
-    let daemon = Connection::open_within(run_dir, Socket::Admin, "fence_node", DAEMON_TIMEOUT).ok();
-    daemon?.configuration().ok()
+    claim::connect(run_dir).ok()?.configuration().ok()
 }
 
 fn read_file(path: &Path) -> Result<Vec<u8>, Failure> {

@@ -1,12 +1,29 @@
 //! Gives a node access again after it was fenced.
 
-use crate::{agent_runs::Work, report::StepReport};
+use crate::{
+    agent::{Supervisor, always},
+    agent_runs::Work,
+    claim,
+    report::StepReport,
+};
 use cman_cli::Failure;
 use std::time::Duration;
 
 impl Work<'_> {
+    /// Unfences the node for an administrator or a program. The members learn of it first, so that
+    /// none takes a node with access for fenced (FR-03).
+    pub(crate) fn unfence_on_request(&mut self) -> Result<(), Failure> {
+        if !self.cli.dry_run
+            && let Ok(mut daemon) = claim::connect(&self.cli.run_dir)
+            && let Err(error) = daemon.report_unfencing(self.target.node.id)
+        {
+            self.warn(format!("The unfencing is not recorded. {error}"));
+        }
+        self.unfence(&mut always)
+    }
+
     /// Gives the node access again. All devices are tried, even if one fails.
-    pub(crate) fn unfence(&mut self) -> Result<(), Failure> {
+    pub(crate) fn unfence(&mut self, supervisor: &mut dyn Supervisor) -> Result<(), Failure> {
         let target = self.target;
         let name = &target.node.name;
         let devices = target.unfence_devices()?;
@@ -16,7 +33,7 @@ impl Work<'_> {
             let planned = StepReport::planned(None, device, Some(action), Duration::ZERO);
             if self.cli.dry_run {
                 self.plan(planned);
-            } else if !self.run(planned, device).is_success() {
+            } else if !self.run(planned, device, supervisor).is_success() {
                 failed.push(device.name());
             }
         }

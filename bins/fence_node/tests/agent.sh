@@ -28,8 +28,8 @@ while read -r line; do
     *) options="$options $line" ;;
     esac
 done
-echo "$name $# $action$options" >>"$log"
+echo "$name $# $action$options${PCMK_service:+ without limits}" >>"$log"
 [ -z "$say" ] || echo "$say" >&2
-[ -z "$hang" ] || sleep "$hang"
+[ -z "$hang" ] || flock "$log.lock" sleep "$hang"
 [ "$fail" != "$action" ] || exit 1
 [ "$action" != status ] || exit "${answer:-0}"

@@ -1,8 +1,11 @@
-//! What the command-line tools have in common: arguments, failures and output.
+//! What the command-line tools have in common: arguments, failures, output, and the interface
+//! of a fence agent.
 #![forbid(unsafe_code)]
 
 pub mod arguments;
+pub mod background_log;
 mod failure;
+pub mod fence_agent;
 
 pub use failure::{FAILED, Failure};
 

@@ -1,10 +1,12 @@
 //! Requests and their replies.
 
+mod fencing;
+
 use crate::{error::Error, events::Events, wire::Wire};
 use cman_ipc::{
     Channel, ClassicRequest, ErrorCode, EventMessage, ListedGroup, Message, NetworkPathsReply,
     NodesReply, Reply, Request, StatusReply, Welcome,
-    classic::{AGENT_NAME_MAX, DeviceStatus, FenceStatus, OpenFencing},
+    classic::DeviceStatus,
     paths,
     reply::{DaemonMetrics, VersionReply},
 };
@@ -191,83 +193,6 @@ impl Connection {
             Some(Reply::Device(device)) => Ok(Some(device)),
             Some(_) => Err(Error::Unexpected),
             None => Ok(None),
-        }
-    }
-
-    /// The fencing record of a node. It is empty if the daemon does not know the node or keeps no
-    /// records.
-    ///
-    /// # Errors
-    /// When there is no such answer.
-    pub fn fencing(&mut self, node: NodeId) -> Result<FenceStatus, Error> {
-        match self.look_up(ClassicRequest::FenceGet { node })? {
-            Some(Reply::Fence(status)) => Ok(status),
-            Some(_) => Err(Error::Unexpected),
-            None => Ok(FenceStatus::default()),
-        }
-    }
-
-    /// Reports to all members that a node was fenced, at a time in seconds since 1970. Of the name
-    /// of the agent, the first [`AGENT_NAME_MAX`] bytes are stored. Returns when the report is
-    /// stored on this node. Admin socket only.
-    ///
-    /// # Errors
-    /// Fails when the daemon refuses, for example because it knows no such node.
-    pub fn record_fencing(&mut self, node: NodeId, at: u64, agent: &str) -> Result<(), Error> {
-        let agent = agent.bytes().take(AGENT_NAME_MAX).collect();
-        self.execute(Request::Classic(ClassicRequest::FenceSet { node, at, agent }))
-    }
-
-    /// Declares that this client is about to fence a node, so that no other one does; with
-    /// `if_lost` only if the node was lost. That ends with
-    /// [`record_fencing`](Self::record_fencing), [`fencing_failed`](Self::fencing_failed) or the
-    /// connection. Admin socket only.
-    ///
-    /// # Errors
-    /// [`ErrorCode::Already`] while another client fences the node, [`ErrorCode::Exists`] when it
-    /// is fenced or need not be.
-    pub fn start_fencing(&mut self, node: NodeId, if_lost: bool) -> Result<(), Error> {
-        self.execute(Request::Classic(ClassicRequest::FenceStart { node, if_lost }))
-    }
-
-    /// Reports that the cluster has started, and names the nodes whose state is unknown. They then
-    /// have to be fenced, if this is the first such report since the start. `node` is that of this
-    /// client. Admin socket only.
-    ///
-    /// # Errors
-    /// Fails when the daemon refuses.
-    pub fn settle_fencing(&mut self, node: NodeId, unknown: Vec<NodeId>) -> Result<(), Error> {
-        self.execute(Request::Classic(ClassicRequest::FenceSettle { node, unknown }))
-    }
-
-    /// Reports to all members that this client could not fence a node. Of the reason, the first
-    /// [`AGENT_NAME_MAX`] bytes are stored. Admin socket only.
-    ///
-    /// # Errors
-    /// Fails when the daemon refuses.
-    pub fn fencing_failed(&mut self, node: NodeId, problem: &str) -> Result<(), Error> {
-        let problem = problem.bytes().take(AGENT_NAME_MAX).collect();
-        self.execute(Request::Classic(ClassicRequest::FenceFailed { node, problem }))
-    }
-
-    /// Reports to all members within which time a guard resets the machine of this node after its
-    /// quorum lease has ended; zero if no guard runs any more. Admin socket only.
-    ///
-    /// # Errors
-    /// Fails when the daemon refuses.
-    pub fn report_guard(&mut self, node: NodeId, within: Duration) -> Result<(), Error> {
-        let within_ms = u32::try_from(within.as_millis()).unwrap_or(u32::MAX);
-        self.execute(Request::Classic(ClassicRequest::FenceGuard { node, within_ms }))
-    }
-
-    /// The nodes that have to be fenced, in ascending order.
-    ///
-    /// # Errors
-    /// When there is no such answer. An older daemon replies with [`ErrorCode::Unsupported`].
-    pub fn open_fencings(&mut self) -> Result<Vec<OpenFencing>, Error> {
-        match self.request(Request::Classic(ClassicRequest::FenceOpen))? {
-            Reply::FenceOpen(open) => Ok(open),
-            _ => Err(Error::Unexpected),
         }
     }
 

@@ -12,7 +12,10 @@ use std::sync::Arc;
 pub const FENCE_DELAY_MAX: Duration = Duration::from_secs(3600);
 
 /// The agent that relies on the guards of the nodes (`guard`), also called `cman`.
-pub(crate) const GUARD_AGENT: &str = "fence_cman";
+pub const GUARD_AGENT: &str = "fence_cman";
+
+/// Of two nodes without different delays, the one with the higher id fences later by this time.
+const PAIR_WAIT: Duration = Duration::from_secs(10);
 
 /// Actions of a fence agent after which the node can go on as before.
 const HARMLESS: [&str; 11] = [
@@ -41,11 +44,44 @@ pub struct Fencing {
 impl Fencing {
     /// Whether each of these nodes has a method that works without quorum.
     pub(crate) fn covers(&self, nodes: &[NodeConfig]) -> bool {
-        let is_independent = |device: &FenceDevice| device.agent() != GUARD_AGENT;
-        let works = |method: &FenceMethod| {
-            method.devices.as_ref().is_ok_and(|devices| devices.iter().all(is_independent))
-        };
-        nodes.iter().all(|node| self.of(node.id).is_some_and(|it| it.methods.iter().any(works)))
+        nodes.iter().all(|node| self.methods(node.id).iter().any(FenceMethod::works_without_quorum))
+    }
+
+    /// The ways to fence this node.
+    #[must_use]
+    pub fn methods(&self, node: NodeId) -> &[FenceMethod] {
+        self.of(node).map_or(&[], |fencing| &fencing.methods)
+    }
+
+    /// The devices of all usable methods of this node, in their order.
+    pub fn devices(&self, node: NodeId) -> impl Iterator<Item = &FenceDevice> {
+        self.methods(node).iter().flat_map(|method| method.devices.iter().flatten())
+    }
+
+    /// The delay before the first device fences this node.
+    #[must_use]
+    pub fn delay(&self, node: NodeId) -> Duration {
+        self.devices(node).next().map(FenceDevice::delay).unwrap_or_default()
+    }
+
+    /// How long one of two nodes waits before it begins to fence the other one. Different delays of
+    /// their devices replace this.
+    #[must_use]
+    pub fn pair_wait(&self, node: NodeId, other: NodeId) -> Duration {
+        let is_second = node > other && self.delay(node) == self.delay(other);
+        if is_second { PAIR_WAIT } else { Duration::ZERO }
+    }
+
+    /// The time in which each of two nodes has one turn to fence the other one.
+    #[must_use]
+    pub fn pair_round(&self, node: NodeId, other: NodeId) -> Duration {
+        (PAIR_WAIT + self.delay(node).max(self.delay(other))) * 2
+    }
+
+    /// Whether this node has devices that give it access again.
+    #[must_use]
+    pub fn is_unfenced_at_start(&self, node: NodeId) -> bool {
+        self.of(node).is_some_and(|fencing| fencing.unfence != Ok(Vec::new()))
     }
 
     /// How this node is fenced; `None` if it is not configured.
@@ -56,13 +92,13 @@ impl Fencing {
     }
 }
 
-/// The content of a `fence_daemon` that is switched on.
+/// The content of a `fence_daemon` that is switched on. [`Duration::MAX`] stands for never.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct AutomaticFencing {
     /// How long a lost node has time to return.
     pub after_loss: Duration,
-    /// How long other nodes have time to join after the start.
-    pub after_start: Duration,
+    /// How long absent nodes have time to join after another node has joined.
+    pub after_join: Duration,
     /// Whether nodes that were never members are fenced.
     pub fences_unknown: bool,
 }
@@ -88,6 +124,14 @@ pub struct FenceMethod {
     pub name: String,
     /// Its devices, in the order of the file; at least one, and at least one that stops the node.
     pub devices: Uses,
+}
+
+impl FenceMethod {
+    /// Whether it can be used, and does not rely on the guard.
+    #[must_use]
+    pub fn works_without_quorum(&self) -> bool {
+        self.devices.as_ref().is_ok_and(|it| it.iter().all(|device| device.agent() != GUARD_AGENT))
+    }
 }
 
 /// The use of a fence device for one node. Attributes of the `device` element of the node

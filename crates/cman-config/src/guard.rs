@@ -3,6 +3,7 @@
 use crate::{
     code::Code,
     diagnostic::Findings,
+    text::shown,
     value::{self, Number, Outside, child, span_of},
 };
 use core::time::Duration;
@@ -20,6 +21,17 @@ pub struct GuardConfig {
     pub stop_time: Duration,
     /// The names of the processes that must not run without quorum.
     pub programs: Vec<String>,
+}
+
+impl GuardConfig {
+    /// A number that changes with each setting, and is the same in every build.
+    #[must_use]
+    pub fn digest(&self) -> u64 {
+        let Self { watchdog, timeout, stop_time, programs } = self;
+        let (timeout, stop_time) = (timeout.as_secs(), stop_time.as_secs());
+        let text = format!("{} {timeout} {stop_time} {}", watchdog.display(), programs.join(" "));
+        cman_types::hash::fnv_1a(text.as_bytes())
+    }
 }
 
 const TIMEOUT_HELP: &str = "write the seconds after which the watchdog resets the machine, such as \
@@ -44,13 +56,28 @@ pub(crate) fn read(root: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<Gu
         findings.report(Code::UnknownChoice, span_of(element, "watchdog"), message, help);
         return None;
     }
-    let programs = text("programs").unwrap_or("pacemakerd").split_whitespace();
-    Some(GuardConfig {
-        watchdog: watchdog.into(),
-        timeout,
-        stop_time,
-        programs: programs.map(str::to_owned).collect(),
-    })
+    let programs = names(text("programs").unwrap_or("pacemakerd"));
+    let is_no_name = |name: &&String| {
+        name.starts_with('-')
+            || name.ends_with(".service")
+            || name.contains(['*', '?', '|', '"', '\''])
+    };
+    if let Some(name) = programs.iter().find(is_no_name) {
+        let message =
+            format!("\"{}\" is no name of a process, so it protects nothing", shown(name));
+        let help = "write names as `ps -e` shows them, such as programs=\"postgres nginx\"";
+        findings.report(Code::FencingUnfit, span_of(element, "programs"), message, help);
+    }
+    Some(GuardConfig { watchdog: watchdog.into(), timeout, stop_time, programs })
+}
+
+/// The names in a list of programs. A process has the name of its file, without the directory.
+fn names(list: &str) -> Vec<String> {
+    let paths = list.split(|c: char| c.is_whitespace() || matches!(c, ',' | ';'));
+    paths
+        .filter_map(|path| path.rsplit('/').find(|name| !name.is_empty()))
+        .map(str::to_owned)
+        .collect()
 }
 
 #[cfg(test)]
@@ -70,5 +97,8 @@ mod tests {
         assert_eq!(guard.programs, ["pacemakerd"]);
         let guard = read("<guard timeout=\"10\" programs=\"mysqld  nginx\"/>").unwrap();
         assert_eq!((guard.timeout.as_secs(), guard.programs.len()), (10, 2));
+        let listed = read("<guard timeout=\"10\" programs=\"/usr/sbin/db, nginx;a\"/>").unwrap();
+        assert_eq!(listed.programs, ["db", "nginx", "a"]);
+        assert_ne!(listed.digest(), guard.digest());
     }
 }

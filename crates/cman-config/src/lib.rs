@@ -86,8 +86,8 @@ pub use diagnostic::{Diagnostic, Diagnostics};
 pub use document::FILE_SIZE_MAX;
 pub use editable::EditableFile;
 pub use fencing::{
-    AutomaticFencing, FENCE_DELAY_MAX, FenceDevice, FenceMethod, FenceOption, Fencing, NodeFencing,
-    Uses,
+    AutomaticFencing, FENCE_DELAY_MAX, FenceDevice, FenceMethod, FenceOption, Fencing, GUARD_AGENT,
+    NodeFencing, Uses,
 };
 pub use further_links::LinkConfig;
 pub use guard::GuardConfig;

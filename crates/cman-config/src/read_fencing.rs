@@ -57,12 +57,13 @@ fn automatic(element: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<Autom
         return None;
     }
     let seconds = |name, default, findings: &mut Findings<'_>| match given(element, name) {
-        Some(text) => delay(text, name, element, findings),
+        Some(text) if text.trim() == "-1" => Duration::MAX,
+        Some(text) => delay(text, name, default, element, findings),
         None => Duration::from_secs(default),
     };
     Some(AutomaticFencing {
         after_loss: seconds("post_fail_delay", 0, findings),
-        after_start: seconds("post_join_delay", 6, findings),
+        after_join: seconds("post_join_delay", 6, findings),
         fences_unknown: !switch(element, "clean_start", findings),
     })
 }
@@ -296,7 +297,7 @@ fn settings(
 ) -> Result<Settings, String> {
     // `option` is the former name of `action`.
     let action = given(element, "action").or_else(|| given(element, "option"));
-    let delay = given(element, "delay").map(|text| delay(text, "delay", element, findings));
+    let delay = given(element, "delay").map(|text| delay(text, "delay", 0, element, findings));
     let mut settings = Settings {
         action: action.map(|action| action.trim().to_ascii_lowercase()),
         delay,
@@ -322,11 +323,17 @@ fn settings(
 }
 
 /// The seconds of an attribute such as `delay`.
-fn delay(given: &str, name: &str, element: Node<'_, '_>, findings: &mut Findings<'_>) -> Duration {
+fn delay(
+    given: &str,
+    name: &str,
+    default: u64,
+    element: Node<'_, '_>,
+    findings: &mut Findings<'_>,
+) -> Duration {
     let max = FENCE_DELAY_MAX.as_secs();
     let text = given.trim();
     let seconds = text.strip_suffix('s').unwrap_or(text).parse::<u64>().ok();
-    let used = seconds.unwrap_or(0).min(max);
+    let used = seconds.unwrap_or(default).min(max);
     if seconds != Some(used) {
         let message = format!(
             "`{name}` is \"{}\", expected a number from 0 to {max} s; {used} s is used",
@@ -363,10 +370,14 @@ mod tests {
         let found = read("automatic=\"1\" post_fail_delay=\"4\" clean_start=\"1\"", method, "");
         let expected = AutomaticFencing {
             after_loss: Duration::from_secs(4),
-            after_start: Duration::from_secs(6),
+            after_join: Duration::from_secs(6),
             fences_unknown: false,
         };
         assert_eq!(found.fencing.automatic, Some(expected));
+        for (given, expected) in [("-1", Duration::MAX), ("soon", Duration::from_secs(6))] {
+            let found = read(&format!("automatic=\"1\" post_join_delay=\"{given}\""), method, "");
+            assert_eq!(found.fencing.automatic.unwrap().after_join, expected);
+        }
         let two_node = "two_node=\"1\" expected_votes=\"1\"";
         let pair = |methods| {
             let found = read("automatic=\"1\"", methods, two_node);

@@ -10,6 +10,12 @@ use cman_config::{EditableFile, shown};
 
 const LIST: &str = "fencedevices";
 
+/// The `post_join_delay` of a new cluster. Servers that get power together may boot minutes apart.
+pub const NEW_JOIN_DELAY: &str = "180";
+/// The note for an administrator when a command has switched automatic fencing on.
+pub const AUTOMATIC_FENCING: &str =
+    "Automatic fencing is on: the cluster switches off each lost node that has a fence method.";
+
 /// Adds a fence device with the options of its agent, each as `NAME=VALUE`. The first one switches
 /// automatic fencing on, unless the file says something about that.
 ///
@@ -34,7 +40,9 @@ pub fn add_fence_device(
         .with_options(options)?;
     let mut draft = Draft::new(file);
     if devices.is_empty() && find::child(root, "fence_daemon").is_none() {
-        draft.insert(root, &Element::new("fence_daemon").with("automatic", "1"));
+        let daemon = Element::new("fence_daemon").with("automatic", "1");
+        draft.insert(root, &daemon.with("post_join_delay", NEW_JOIN_DELAY));
+        draft.notes.push(AUTOMATIC_FENCING.to_owned());
     }
     draft.insert_into_list(root, LIST, element);
     draft.finish(root)

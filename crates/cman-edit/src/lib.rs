@@ -53,5 +53,5 @@ pub use corosync::{
 };
 pub use draft::{Edited, NumberedNode, raise_version};
 pub use error::EditError;
-pub use fence_devices::{add_fence_device, remove_fence_device};
+pub use fence_devices::{AUTOMATIC_FENCING, NEW_JOIN_DELAY, add_fence_device, remove_fence_device};
 pub use nodes::{FenceUse, NewNode, add_node, add_node_ids, keep_removed_ids, remove_node};

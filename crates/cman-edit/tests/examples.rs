@@ -43,7 +43,7 @@ fn new_elements_look_like_the_others() {
   <fencedevices>
     <fencedevice name=\"apc\" agent=\"fence_apc\" ipaddr=\"10.0.0.9\" passwd=\"a&lt;b\"/>
   </fencedevices>
-  <fence_daemon automatic=\"1\"/>
+  <fence_daemon automatic=\"1\" post_join_delay=\"180\"/>
 </cluster>
 ";
     assert_eq!(String::from_utf8(edited.bytes).unwrap(), expected);

@@ -1,6 +1,10 @@
 //! A watchdog device: it resets the machine unless it is renewed in time.
 
+mod driver;
+
+use driver::Driver;
 use rustix::{
+    fs::{major, minor},
     io::Errno,
     ioctl::{Opcode, Updater, ioctl, opcode},
 };
@@ -8,10 +12,24 @@ use std::{
     ffi::c_int,
     fs::{File, OpenOptions},
     io::{self, Write},
+    os::unix::fs::MetadataExt,
     path::Path,
     time::Duration,
 };
 
+/// The answer to [`GET_SUPPORT`].
+#[derive(Default)]
+#[repr(C)]
+struct Support {
+    flags: u32,
+    firmware_version: u32,
+    identity: [u8; 32],
+}
+
+/// The numbers of `/dev/watchdog`, which stands for the first device.
+const FIRST_DEVICE: (u32, u32) = (10, 130);
+/// `WDIOC_GETSUPPORT`.
+const GET_SUPPORT: Opcode = opcode::read::<Support>(b'W', 0);
 /// `WDIOC_SETTIMEOUT`: seconds; the driver returns those that it uses.
 const SET_TIMEOUT: Opcode = opcode::read_write::<c_int>(b'W', 6);
 
@@ -19,6 +37,7 @@ const SET_TIMEOUT: Opcode = opcode::read_write::<c_int>(b'W', 6);
 #[derive(Debug)]
 pub struct Watchdog {
     device: File,
+    driver: Driver,
     timeout: Duration,
 }
 
@@ -26,27 +45,47 @@ impl Watchdog {
     /// Opens a device, which begins to count, and sets its timeout in whole seconds.
     ///
     /// # Errors
-    /// When there is no such device, or another program has it.
+    /// When there is no such device, another program has it, or it may not reset the machine.
     pub fn open(path: &Path, timeout: Duration) -> io::Result<Self> {
         let mut device = OpenOptions::new().write(true).open(path)?;
-        let mut seconds = c_int::try_from(timeout.as_secs()).unwrap_or(c_int::MAX);
-        // SAFETY: this request reads and writes one number of this type.
-        let request = unsafe { Updater::<SET_TIMEOUT, c_int>::new(&mut seconds) };
-        // SAFETY: the request is that of all watchdog drivers; other devices refuse it.
-        let result = unsafe { ioctl(&device, request) };
-        if let Err(error) = result {
-            // The device counts since it was opened.
-            let _counts_on = device.write_all(b"V");
-            return Err(match error {
-                Errno::NOTTY => io::Error::other("it is no watchdog, or its timeout is fixed"),
-                error => error.into(),
-            });
+        match driver_of(&device).and_then(|driver| Ok((driver, set_timeout(&device, timeout)?))) {
+            Ok((driver, timeout)) => Ok(Self { device, driver, timeout }),
+            Err(error) => {
+                // The device counts since it was opened.
+                let _counts_on = device.write_all(b"V");
+                Err(error)
+            }
         }
-        let seconds = u64::try_from(seconds).unwrap_or_default();
-        Ok(Self { device, timeout: Duration::from_secs(seconds) })
     }
 
-    /// The time after which the machine is reset, as the driver has it.
+    /// Sets another timeout in whole seconds, and starts the time anew.
+    ///
+    /// # Errors
+    /// When the driver refuses.
+    pub fn set_timeout(&mut self, timeout: Duration) -> io::Result<()> {
+        self.timeout = set_timeout(&self.device, timeout)?;
+        Ok(())
+    }
+
+    /// The name of the driver.
+    #[must_use]
+    pub fn driver(&self) -> &str {
+        &self.driver.name
+    }
+
+    /// False if the driver has `nowayout`.
+    #[must_use]
+    pub const fn can_be_stopped(&self) -> bool {
+        self.driver.can_be_stopped
+    }
+
+    /// The longest time from the last renewal to the reset.
+    #[must_use]
+    pub fn resets_after(&self) -> Duration {
+        self.timeout * self.driver.expiries
+    }
+
+    /// The time within which it has to be renewed, as the driver has it.
     #[must_use]
     pub const fn timeout(&self) -> Duration {
         self.timeout
@@ -60,12 +99,48 @@ impl Watchdog {
         self.device.write_all(b"1")
     }
 
-    /// Stops the watchdog. Some drivers do not allow that.
+    /// Lets the watchdog stop when this is dropped, if [`Self::can_be_stopped`].
     ///
     /// # Errors
     /// When the driver refuses.
-    pub fn disarm(mut self) -> io::Result<()> {
+    pub fn disarm(&mut self) -> io::Result<()> {
         self.device.write_all(b"V")
+    }
+}
+
+fn driver_of(device: &File) -> io::Result<Driver> {
+    let mut support = Support::default();
+    // SAFETY: this request writes one structure of this layout.
+    let request = unsafe { Updater::<GET_SUPPORT, Support>::new(&mut support) };
+    // SAFETY: the request is that of all watchdog drivers; other devices refuse it.
+    unsafe { ioctl(device, request) }.map_err(refusal)?;
+    let name = support.identity.split(|byte| *byte == 0).next().unwrap_or_default();
+    let number = device.metadata()?.rdev();
+    let directory = match (major(number), minor(number)) {
+        FIRST_DEVICE => "class/watchdog/watchdog0".to_owned(),
+        (major, minor) => format!("dev/char/{major}:{minor}"),
+    };
+    Driver::new(&String::from_utf8_lossy(name), support.flags, Path::new("/"), &directory)
+        .map_err(io::Error::other)
+}
+
+/// Returns the timeout that the driver uses.
+fn set_timeout(device: &File, timeout: Duration) -> io::Result<Duration> {
+    let mut seconds = c_int::try_from(timeout.as_secs()).unwrap_or(c_int::MAX);
+    // SAFETY: this request reads and writes one number of this type.
+    let request = unsafe { Updater::<SET_TIMEOUT, c_int>::new(&mut seconds) };
+    // SAFETY: the request is that of all watchdog drivers; other devices refuse it.
+    unsafe { ioctl(device, request) }.map_err(refusal)?;
+    Ok(Duration::from_secs(u64::try_from(seconds).unwrap_or_default()))
+}
+
+fn refusal(error: Errno) -> io::Error {
+    match error {
+        Errno::NOTTY | Errno::OPNOTSUPP => {
+            io::Error::other("it is no watchdog, or its timeout is fixed")
+        }
+        Errno::INVAL => io::Error::other("its driver does not accept this `timeout`"),
+        error => error.into(),
     }
 }
 

@@ -9,6 +9,7 @@ use crate::{
         ConfigEvent, FencingEvent, LinkEvent, NodeEvent, PortEvent, QuorumEvent, ShutdownEvent,
         ViewEvent,
     },
+    fencing::{FencingStatus, GuardState},
     network_paths::NetworkPathsReply,
     nodes::NodesReply,
     reply::{DaemonMetrics, FileChunk, LogsChunk, MemberEvents, VersionReply},
@@ -159,7 +160,7 @@ macro_rules! serialized {
 
 serialized! {
     bool i8 u8 u32 u64 String
-    BarrierChange DeviceStatus FenceStatus OpenFencing
+    BarrierChange DeviceStatus FenceStatus FencingStatus GuardState OpenFencing
     KeyChange KeyEntry KeyValue Ring
     ConfigEvent FencingEvent LinkEvent NodeEvent PortEvent QuorumEvent ShutdownEvent ViewEvent
     ErrorReply FileChunk LogsChunk MemberEvents DaemonMetrics NetworkPathsReply NodesReply

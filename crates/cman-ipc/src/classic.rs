@@ -4,7 +4,7 @@
 //! Each request has its own kind. The serializer writes the bodies; a node id of zero stands for
 //! "none", which each request explains.
 
-use crate::{body::messages, ids};
+use crate::{body::messages, fencing::GuardState, ids};
 use bytes::Bytes;
 use cman_types::{BarrierName, NodeId};
 use serde::{Deserialize, Serialize};
@@ -97,8 +97,8 @@ messages! {
         } = 0x0049 => FENCE_SET,
         /// Declare that this client is about to fence a node -> `Done` if no other client does.
         /// This ends with [`FenceSet`](Self::FenceSet), [`FenceFailed`](Self::FenceFailed) or the
-        /// connection; `Already` while another client fences the node, `Exists` when it is fenced
-        /// or need not be, `NotFound`.
+        /// connection, or if it is not repeated within 15 s; `Already` while another client fences
+        /// the node, `Exists` when it is fenced or need not be, `NotFound`.
         FenceStart {
             /// The node.
             node: NodeId,
@@ -131,6 +131,46 @@ messages! {
         } = 0x005c => FENCE_GUARD,
         /// The nodes that have to be fenced -> [`Reply::FenceOpen`](crate::Reply::FenceOpen).
         FenceOpen = 0x005a => FENCE_OPEN,
+        /// The state of fencing -> [`Reply::FenceState`](crate::Reply::FenceState).
+        FenceState = 0x0080 => FENCE_STATE,
+        /// [`FenceSet`](Self::FenceSet) for one loss of the node.
+        FenceDone {
+            /// The node.
+            node: NodeId,
+            /// The time, in seconds since 1970.
+            at: u64,
+            /// The membership period of the node when the fencing began.
+            period: u64,
+            /// The fence agent, at most [`AGENT_NAME_MAX`] bytes.
+            agent: Bytes,
+        } = 0x0081 => FENCE_DONE,
+        /// Report that a node is about to get access to its storage again -> `Done`; `NotFound`.
+        FenceLifted {
+            /// The node.
+            node: NodeId,
+        } = 0x0082 => FENCE_LIFTED,
+        /// Report whether this client could fence the other nodes -> `Done`. This ends like
+        /// [`FenceStart`](Self::FenceStart).
+        FenceChecked {
+            /// The node of the client.
+            node: NodeId,
+            /// Why not, at most [`AGENT_NAME_MAX`] bytes; empty if it could.
+            problem: Bytes,
+        } = 0x0083 => FENCE_CHECKED,
+        /// [`FenceGuard`](Self::FenceGuard) that counts only while certain settings are in force.
+        GuardFollows {
+            /// The node of the client.
+            node: NodeId,
+            /// Within how many milliseconds.
+            within_ms: u32,
+            /// The digest of the settings.
+            settings: u64,
+        } = 0x0084 => GUARD_FOLLOWS,
+        /// Report to this daemon what the guard sees -> `Done`.
+        GuardSees {
+            /// What it sees.
+            state: GuardState,
+        } = 0x0085 => GUARD_SEES,
         /// Subscribe to [`Notice`](crate::Notice)s, except for those of ports and views, or
         /// unsubscribe -> `Done`. The daemon asks subscribers before a shutdown.
         Notify {
@@ -316,6 +356,7 @@ impl ClassicRequest {
                 | Self::DeviceGet
                 | Self::FenceGet { .. }
                 | Self::FenceOpen
+                | Self::FenceState
                 | Self::Notify { .. }
                 | Self::NotifyViews { .. }
                 | Self::PortBind { .. }
@@ -337,9 +378,10 @@ impl ClassicRequest {
             Self::DeviceRegister { name, .. } | Self::DeviceUpdate { name, .. } => {
                 name.len() <= DEVICE_NAME_MAX
             }
-            Self::FenceSet { agent: text, .. } | Self::FenceFailed { problem: text, .. } => {
-                text.len() <= AGENT_NAME_MAX
-            }
+            Self::FenceSet { agent: text, .. }
+            | Self::FenceFailed { problem: text, .. }
+            | Self::FenceDone { agent: text, .. }
+            | Self::FenceChecked { problem: text, .. } => text.len() <= AGENT_NAME_MAX,
             // PT-07: port 0 belongs to the daemon.
             Self::PortSend { port, payload, .. } => *port != 0 && payload.len() <= PORT_MESSAGE_MAX,
             _ => true,

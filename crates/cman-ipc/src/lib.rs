@@ -56,6 +56,7 @@ pub mod classic;
 pub mod corosync;
 mod error;
 pub mod event;
+pub mod fencing;
 pub mod frame;
 pub mod group;
 mod header;

@@ -5,6 +5,7 @@ use crate::{
     classic::{DeviceStatus, FenceStatus, OpenFencing},
     corosync::{KeyEntry, KeyValue, Ring},
     error::ErrorReply,
+    fencing::FencingStatus,
     group::ListedGroup,
     ids, kind,
     network_paths::NetworkPathsReply,
@@ -31,6 +32,8 @@ messages! {
         Fence(fence: FenceStatus) = kind::REPLY | kind::FENCE_GET,
         /// The nodes that have to be fenced, in ascending order.
         FenceOpen(open: Vec<OpenFencing>) = kind::REPLY | kind::FENCE_OPEN,
+        /// The state of fencing.
+        FenceState(status: FencingStatus) = kind::REPLY | kind::FENCE_STATE,
         /// A part of the list of groups, in ascending order of their names.
         GroupList(chunk: GroupListChunk) = kind::REPLY | kind::GROUP_LIST,
         /// The members of a group in ascending order.

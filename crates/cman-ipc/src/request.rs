@@ -109,6 +109,7 @@ impl Request {
                 ClassicRequest::DeviceGet
                     | ClassicRequest::FenceGet { .. }
                     | ClassicRequest::FenceOpen
+                    | ClassicRequest::FenceState
             ) | Self::MemberEvents
                 | Self::DaemonMetrics
                 | Self::NetworkPaths

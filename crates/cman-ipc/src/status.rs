@@ -13,6 +13,10 @@ pub const FENCES_ON_REQUEST: &str =
 /// A note of the daemon begins with this if a guard protects its machine.
 pub const GUARD_NOTE: &str = "this machine is reset by";
 
+/// This is among the alarms once the guard has decided to reset the machine.
+pub const RESET_ALARM: &str =
+    "the watchdog is about to reset this machine, because programs could not be stopped";
+
 /// The content of `cman_tool status`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct StatusReply {

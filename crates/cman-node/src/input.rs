@@ -147,7 +147,7 @@ impl Setup {
 }
 
 /// The lowest and the highest supported wire version.
-pub const WIRE_VERSIONS: (u8, u8) = (10, WIRE_VERSION);
+pub const WIRE_VERSIONS: (u8, u8) = (11, WIRE_VERSION);
 
 /// A command of an administrator or client.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -3,7 +3,10 @@
 use bytes::Bytes;
 use cman_proto::event::{Deliver, Rejection};
 use cman_quorum::VoteChangeError;
-use cman_services::{ClientEvent, FenceRecord, FenceWork, GroupEvent, Session};
+use cman_services::{
+    ClientEvent, FenceRecord, FenceWork, GroupEvent, Session,
+    fencing::{FencingStatus, Presence},
+};
 use cman_types::{
     ConfigId, Epoch, Incarnation, Instant, MemberId, NodeId, View, ViewId, VoteChange, VoteState,
 };
@@ -298,8 +301,8 @@ pub struct NodeStatus {
     pub fencing: Option<FenceWork>,
     /// The last failure of that, also while another attempt runs.
     pub fencing_failure: Option<FenceWork>,
-    /// The milliseconds within which a guard resets its machine when it has lost its quorum.
-    pub guard_ms: Option<u32>,
+    /// Its guard, its fence service, and whether it was fenced as a member.
+    pub presence: Presence,
     /// The paths to it, if it is a member and there are several links.
     pub paths: Vec<PathStatus>,
 }
@@ -320,6 +323,8 @@ pub struct DeviceStatus {
 /// The status of a node, for tools and checkers.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Status {
+    /// What programs that fence decide by.
+    pub fencing: FencingStatus,
     /// The state of the node.
     pub state: State,
     /// This node and its incarnation.

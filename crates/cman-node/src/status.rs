@@ -1,6 +1,7 @@
 //! The status of a node, for tools and checkers.
 
 use cman_proto::PeerReport;
+use cman_services::fencing::FencingStatus;
 use cman_types::{Epoch, Incarnation, Instant, NodeId, NodeSet, ViewId};
 
 use crate::{
@@ -33,6 +34,7 @@ impl Node {
         let votes = engine.votes();
         let quorate = engine.is_quorate(now);
         Status {
+            fencing: self.fencing_status(now),
             state: self.state(),
             me: self.me,
             view: engine.view().cloned(),
@@ -56,6 +58,22 @@ impl Node {
             stalls: engine.stall_count(),
             wire_version: engine.wire_version(),
             timing: *engine.timing(),
+        }
+    }
+
+    /// What programs that fence decide by.
+    #[must_use]
+    pub fn fencing_status(&self, now: Instant) -> FencingStatus {
+        let view = self.engine.view();
+        let nodes = self.setup.config.nodes();
+        FencingStatus {
+            node: self.me.node,
+            epoch: view.map_or(0, |view| view.id.epoch.0),
+            quorate: self.engine.is_quorate(now),
+            expected_votes: self.engine.votes().expected,
+            is_synced: view.is_some() && !self.services.is_syncing(),
+            is_settled: self.services.is_fencing_settled(),
+            nodes: nodes.map(|node| self.services.fencing_of(node)).collect(),
         }
     }
 
@@ -152,7 +170,7 @@ impl Node {
             fenced: self.services.fenced(node).cloned(),
             fencing: self.services.open_fencing(node).cloned(),
             fencing_failure: self.services.fencing_failure(node).cloned(),
-            guard_ms: self.services.guard_of(node),
+            presence: self.services.presence(node),
             paths: self.paths.status(node),
         }
     }

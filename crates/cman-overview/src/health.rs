@@ -8,8 +8,10 @@ use crate::{
 use cman_client::{
     Connection, Error,
     ipc::{
-        Event, EventMessage, ListedGroup, NetworkPath, NodeStatus, StatusReply, event::NodeChange,
-        nodes::NodeState, status::State,
+        Event, EventMessage, ListedGroup, NetworkPath, NodeStatus, StatusReply,
+        event::NodeChange,
+        nodes::NodeState,
+        status::{Flag, RESET_ALARM, State},
     },
 };
 use std::cmp::Reverse;
@@ -30,8 +32,8 @@ pub enum Health {
     Good,
     /// It works, and somebody should look at it.
     Warning,
-    /// This node may not act.
-    NoQuorum,
+    /// This node may not act, or its machine is about to be reset.
+    Critical,
 }
 
 impl Health {
@@ -41,7 +43,7 @@ impl Health {
         match self {
             Self::Good => "ok",
             Self::Warning => "warning",
-            Self::NoQuorum => "critical",
+            Self::Critical => "critical",
         }
     }
 }
@@ -109,8 +111,9 @@ impl Overview {
     #[must_use]
     pub fn health(&self) -> Health {
         let is_whole = self.nodes.iter().all(|node| node.state == NodeState::Member);
-        match (self.status.quorum.quorate, is_whole && self.troubles().is_empty()) {
-            (false, _) => Health::NoQuorum,
+        let resets = self.status.alarms.iter().any(|alarm| alarm == RESET_ALARM);
+        match (self.status.quorum.quorate && !resets, is_whole && self.troubles().is_empty()) {
+            (false, _) => Health::Critical,
             (true, false) => Health::Warning,
             (true, true) => Health::Good,
         }
@@ -167,7 +170,9 @@ impl Overview {
         let quorum = &self.status.quorum;
         let mut votes: Vec<u32> = self.members().map(|node| node.votes).collect();
         votes.sort_unstable_by_key(|votes| Reverse(*votes));
-        let spare = quorum.votes.saturating_sub(quorum.needed);
+        // One of two nodes continues alone, at the latest when it has fenced the other one.
+        let needed = if self.status.flags.contains(&Flag::TwoNode) { 1 } else { quorum.needed };
+        let spare = quorum.votes.saturating_sub(needed);
         let lost = votes.iter().scan(0_u32, |sum, votes| {
             *sum = sum.saturating_add(*votes);
             Some(*sum)

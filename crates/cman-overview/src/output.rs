@@ -51,7 +51,7 @@ pub fn text(overview: &Overview, terminal: Option<Terminal>) -> String {
     let head = match overview.health() {
         Health::Good => GREEN,
         Health::Warning => YELLOW,
-        Health::NoQuorum => RED,
+        Health::Critical => RED,
     };
     let summary = overview.summary();
     let mut troubles: Vec<_> = overview.troubles().iter().map(|it| format!("! {it}")).collect();

@@ -1,5 +1,5 @@
-//! The guard of a machine, which resets it after the loss of quorum, and the other nodes, which
-//! rely on that (FR-09).
+//! The guard of a machine, which stops its programs or resets it after the loss of quorum, and the
+//! other nodes, which rely on that (FR-09).
 
 use crate::timing::Timing;
 use cman_types::{Epoch, Instant};
@@ -7,6 +7,8 @@ use core::time::Duration;
 
 /// How often the guard looks.
 pub const INTERVAL: Duration = Duration::from_millis(500);
+/// How often it looks while the node has no quorum.
+pub const SHORT_INTERVAL: Duration = Duration::from_millis(100);
 /// What a reset takes.
 const MARGIN: Duration = Duration::from_millis(500);
 /// The longest pause between two observations of a cluster that has quorum all the time.
@@ -22,6 +24,10 @@ enum State {
     Quorate { seen: Instant },
     /// The same, and the operator was warned.
     Lost { seen: Instant },
+    /// The same, and the guard ends the programs.
+    Stopping { seen: Instant },
+    /// Like `Idle`, but the guard had to end the programs. Their supervisor may start them again.
+    Stopped { since: Instant },
     /// The machine will be reset. Nothing ends this: others rely on it.
     Resets,
 }
@@ -33,22 +39,58 @@ pub enum Decision {
     Renew,
     /// The same, and quorum was lost just now.
     RenewAndWarn,
+    /// The watchdog is renewed, and programs that have started again are killed.
+    RenewAndKill,
+    /// The programs are asked to end. The watchdog runs down meanwhile, so the promise holds
+    /// whether they end or not.
+    Terminate,
+    /// The same, and they are killed.
+    Kill,
     /// The watchdog is not renewed any more.
     Reset,
+}
+
+impl Decision {
+    /// Whether the watchdog is renewed now.
+    #[must_use]
+    pub const fn renews(self) -> bool {
+        matches!(self, Self::Renew | Self::RenewAndWarn | Self::RenewAndKill)
+    }
 }
 
 /// Decides whether the watchdog of a machine is renewed.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Guard {
     stop_time: Duration,
+    timeout: Duration,
     state: State,
 }
 
 impl Guard {
-    /// Programs have this time to stop when quorum is lost.
+    /// Programs have `stop_time` to stop by themselves when quorum is lost. `timeout` is that of
+    /// the watchdog.
     #[must_use]
-    pub const fn new(now: Instant, stop_time: Duration) -> Self {
-        Self { stop_time, state: State::Idle { since: now } }
+    pub const fn new(now: Instant, stop_time: Duration, timeout: Duration) -> Self {
+        Self { stop_time, timeout, state: State::Idle { since: now } }
+    }
+
+    /// Changes these times.
+    pub const fn set_times(&mut self, stop_time: Duration, timeout: Duration) {
+        (self.stop_time, self.timeout) = (stop_time, timeout);
+    }
+
+    /// How long the guard tries to end programs. Later the watchdog may fire at any moment.
+    #[must_use]
+    pub fn gives_up_after(timeout: Duration) -> Duration {
+        timeout * 3 / 4
+    }
+
+    /// The longest outage of the network after which a guard has missed its quorum for less than
+    /// `patience`. The lease covers the beginning, and the nodes need up to a token to meet again.
+    #[must_use]
+    pub fn outage_within(timing: &Timing, patience: Duration) -> Duration {
+        let covered = timing.lease.saturating_sub(timing.heartbeat_interval * 2);
+        (covered + patience).saturating_sub(INTERVAL + timing.token).max(covered / 2)
     }
 
     /// The longest time from the end of the quorum lease to the reset of the machine, on any clock.
@@ -65,7 +107,7 @@ impl Guard {
         &mut self,
         now: Instant,
         quorate_at: Instant,
-        programs_run: impl Fn() -> bool,
+        programs_run: impl FnOnce() -> bool,
     ) -> Decision {
         let (seen, is_new) = match self.state {
             State::Resets => return Decision::Reset,
@@ -74,20 +116,27 @@ impl Guard {
                 return Decision::Renew;
             }
             State::Idle { since } if quorate_at <= since => return Decision::Renew,
-            State::Idle { .. } => (quorate_at, true),
+            State::Stopped { since } if quorate_at <= since => return Decision::RenewAndKill,
+            State::Idle { .. } | State::Stopped { .. } => (quorate_at, true),
             State::Quorate { seen } => (seen, true),
-            State::Lost { seen } => (seen, false),
+            State::Lost { seen } | State::Stopping { seen } => (seen, false),
         };
         if now.since(seen) < self.stop_time {
             self.state = State::Lost { seen };
             return if is_new { Decision::RenewAndWarn } else { Decision::Renew };
         }
-        if programs_run() {
-            self.state = State::Resets;
-            return Decision::Reset;
-        }
-        self.state = State::Idle { since: now };
-        Decision::Renew
+        let overdue = now.since(seen + self.stop_time);
+        let decision;
+        (self.state, decision) = match (programs_run(), self.state) {
+            (false, State::Stopping { .. }) => (State::Stopped { since: now }, Decision::Renew),
+            (false, _) => (State::Idle { since: now }, Decision::Renew),
+            _ if overdue < self.timeout / 2 => (State::Stopping { seen }, Decision::Terminate),
+            _ if overdue < Self::gives_up_after(self.timeout) => {
+                (State::Stopping { seen }, Decision::Kill)
+            }
+            _ => (State::Resets, Decision::Reset),
+        };
+        decision
     }
 }
 
@@ -96,10 +145,8 @@ impl Guard {
 pub enum Reset {
     /// It may still run.
     Pending,
-    /// Its guard has certainly reset it.
+    /// Its guard has certainly stopped its programs, or reset it.
     Done,
-    /// The node is a member again, so it was not reset in time, or has started anew.
-    Returned,
 }
 
 /// Waits until the guard of a lost node has certainly reset its machine.
@@ -111,8 +158,6 @@ pub enum Reset {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct ResetWait {
     within: Duration,
-    /// The node is a member until it is removed.
-    is_leaving: bool,
     /// The time and the view of the last observation.
     observed: (Instant, Epoch),
     /// Since when this node has had quorum without the other one.
@@ -120,26 +165,17 @@ pub struct ResetWait {
 }
 
 impl ResetWait {
-    /// `within`: what the guard promised. `is_member`: whether the node has yet to be removed.
+    /// `within`: what the guard promised.
     #[must_use]
-    pub const fn new(now: Instant, within: Duration, is_member: bool) -> Self {
-        Self { within, is_leaving: is_member, observed: (now, Epoch(0)), without_it: None }
+    pub const fn new(now: Instant, within: Duration) -> Self {
+        Self { within, observed: (now, Epoch(0)), without_it: None }
     }
 
-    /// Handles the present state, which the caller observes several times in a second.
-    pub fn observe(
-        &mut self,
-        now: Instant,
-        view: Epoch,
-        is_member: bool,
-        is_quorate: bool,
-    ) -> Reset {
+    /// Handles the present state, which the caller observes several times in a second, as long as
+    /// the other node does not return.
+    pub fn observe(&mut self, now: Instant, view: Epoch, is_quorate: bool) -> Reset {
         let (last_at, last_view) = core::mem::replace(&mut self.observed, (now, view));
         let is_gap = now.since(last_at) > OBSERVATION_MAX || view != last_view;
-        if is_member {
-            return if self.is_leaving { Reset::Pending } else { Reset::Returned };
-        }
-        self.is_leaving = false;
         if is_gap || !is_quorate {
             self.without_it = None;
         }
@@ -161,7 +197,7 @@ mod tests {
 
     impl Run {
         fn new() -> Self {
-            Self(Guard::new(Instant::ZERO, STOP))
+            Self(Guard::new(Instant::ZERO, STOP, STOP))
         }
 
         fn at(&mut self, seconds: f32, is_quorate: bool, programs_run: bool) -> Decision {
@@ -176,8 +212,20 @@ mod tests {
         assert_eq!(run.at(0.0, true, true), Decision::Renew);
         assert_eq!(run.at(0.5, false, true), Decision::RenewAndWarn);
         assert_eq!(run.at(1.5, false, true), Decision::Renew);
-        assert_eq!(run.at(2.0, false, true), Decision::Reset);
-        assert_eq!(run.at(3.5, true, false), Decision::Reset, "others rely on it");
+        assert_eq!(run.at(2.0, false, true), Decision::Terminate);
+        assert_eq!(run.at(3.0, false, true), Decision::Kill);
+        assert_eq!(run.at(3.5, false, true), Decision::Reset);
+        assert_eq!(run.at(3.75, true, false), Decision::Reset, "others rely on it");
+    }
+
+    #[test]
+    fn programs_that_the_guard_has_ended_stay_down_until_quorum_returns() {
+        let mut run = Run::new();
+        run.at(0.0, true, true);
+        assert_eq!(run.at(2.0, false, true), Decision::Terminate);
+        assert_eq!(run.at(2.5, false, false), Decision::Renew);
+        assert_eq!(run.at(9.0, false, true), Decision::RenewAndKill);
+        assert_eq!(run.at(9.5, true, true), Decision::Renew);
     }
 
     #[test]
@@ -212,7 +260,7 @@ mod tests {
         run.at(0.0, false, true);
         let at = |seconds| Instant::ZERO + Duration::from_secs(seconds);
         assert_eq!(run.0.decide(at(102), at(101), || true), Decision::RenewAndWarn);
-        assert_eq!(run.0.decide(at(103), at(101), || true), Decision::Reset);
+        assert_eq!(run.0.decide(at(103), at(101), || true), Decision::Terminate);
     }
 
     /// The others count from the end of the lease, whatever this process did meanwhile.
@@ -226,17 +274,13 @@ mod tests {
     #[test]
     fn a_node_counts_as_reset_after_its_time_with_quorum() {
         let at = |half_seconds: u64| Instant::ZERO + Duration::from_millis(500 * half_seconds);
-        let mut wait = ResetWait::new(at(0), STOP, true);
-        let mut observe = |half_seconds, member, quorate| {
-            wait.observe(at(half_seconds), Epoch(1), member, quorate)
-        };
-        assert_eq!(observe(1, true, true), Reset::Pending, "it is killed first");
+        let mut wait = ResetWait::new(at(0), STOP);
+        let mut observe = |half_seconds, quorate| wait.observe(at(half_seconds), Epoch(1), quorate);
         for (then, quorate) in [(2, false), (3, true), (4, true), (5, false), (6, true), (9, true)]
         {
-            assert_eq!(observe(then, false, quorate), Reset::Pending, "{then}");
+            assert_eq!(observe(then, quorate), Reset::Pending, "{then}");
         }
-        assert_eq!((10..13).map(|then| observe(then, false, true)).last(), Some(Reset::Pending));
-        assert_eq!(observe(13, false, true), Reset::Done);
-        assert_eq!(observe(14, true, true), Reset::Returned);
+        assert_eq!((10..13).map(|then| observe(then, true)).last(), Some(Reset::Pending));
+        assert_eq!(observe(13, true), Reset::Done);
     }
 }

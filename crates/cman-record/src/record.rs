@@ -421,7 +421,7 @@ pub(crate) mod tests {
             request_of(BarrierRequest::Delete { name: barrier() }),
             request_of(FenceRequest {
                 node,
-                step: FenceStep::Done { at: 1 << 33, agent: "abc".into() },
+                step: FenceStep::Done { at: 1 << 33, agent: "abc".into(), period: None },
             }),
             Record::Close(session),
             Record::Answer("no".into()),

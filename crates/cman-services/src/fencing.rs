@@ -4,23 +4,38 @@
 //! | module | what |
 //! |---|---|
 //! | `record` | the record of one node, and how two reports are combined |
-//! | `work` | what the members do about a node that has to be fenced |
-//! | `state_machine` | both for all nodes; handles operations, views, syncs and requests |
+//! | `absence`, `presence` | what the members know about an absent node, and about a member |
+//! | `state_machine` | these for all nodes; handles operations, views and syncs |
+//! | `clients` | requests of this node's clients, and their claims |
+//! | `queries` | what a node knows |
 //! | [`automatic`] | which lost nodes a member fences without a request |
+//! | `decision` | whether a fencing that has begun may go on |
 
+mod absence;
 pub mod automatic;
+mod clients;
+mod decision;
+mod presence;
+mod queries;
 mod record;
 mod state_machine;
-mod work;
 
 use bytes::Bytes;
 use cman_types::{NodeId, NodeSet};
 use cman_wire::{choice, record};
+use core::time::Duration;
 
+pub use absence::FenceWork;
+pub(crate) use absence::{Absence, Fate};
+pub(crate) use clients::Fencing;
+pub use cman_ipc::fencing::{FencingStatus, NodeFencing, Standing};
+pub use decision::{Decision, Revoked};
+pub use presence::{GuardPromise, Mark, Presence};
 pub use record::FenceRecord;
-pub(crate) use state_machine::{Fencing, Snapshot};
-pub(crate) use work::Absence;
-pub use work::FenceWork;
+pub(crate) use state_machine::Snapshot;
+
+/// A claim, and the report of a fence service, end if the client does not repeat them in this time.
+pub const CLAIM_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Longest name of a fence agent, and longest description of a problem, in bytes.
 pub const AGENT_MAX: usize = 254;
@@ -45,8 +60,12 @@ pub enum FenceStep {
         at: u64,
         /// The fence agent, at most [`AGENT_MAX`] bytes.
         agent: Bytes,
+        /// The membership period of the node when the fencing began (FR-01). By default that of a
+        /// claim on this node, or else the present one.
+        period: Option<u64>,
     },
-    /// The client is about to fence the node, and no other client may. This ends with the client.
+    /// The client is about to fence the node, and no other client may. This ends with the client,
+    /// or if it is not repeated within [`CLAIM_TIMEOUT`].
     Start {
         /// Whether to fence the node only if it was lost.
         if_lost: bool,
@@ -61,28 +80,41 @@ pub enum FenceStep {
         /// Nodes that were not members since then.
         unknown: NodeSet,
     },
-    /// A guard resets the machine of the node at most this time after its quorum lease has ended; 0
-    /// if none does any more.
+    /// The guard of the node has changed.
     Guarded {
-        /// Milliseconds.
-        within_ms: u32,
+        /// What it promises; `None` if no guard runs any more.
+        guard: Option<GuardPromise>,
     },
+    /// The fence service of the sender has checked whether it could fence. This ends like a claim.
+    Checked {
+        /// See [`Presence::service`].
+        service: Option<Bytes>,
+    },
+    /// The node still runs some time after its fencing.
+    Survived,
+    /// The node is about to get access to its storage again.
+    Unfenced,
 }
 
 choice!(FenceStep {
-    0 = Done { at, agent },
+    0 = Done { at, agent, period },
     1 = Start { if_lost },
     2 = Failed { problem },
     3 = Settle { unknown },
-    4 = Guarded { within_ms },
+    4 = Guarded { guard },
+    5 = Checked { service },
+    6 = Survived,
+    7 = Unfenced,
 });
 
 impl FenceStep {
     /// The size of the text in this step.
     pub(crate) const fn text_bytes(&self) -> usize {
         match self {
-            Self::Done { agent: text, .. } | Self::Failed { problem: text } => text.len(),
-            Self::Start { .. } | Self::Settle { .. } | Self::Guarded { .. } => 0,
+            Self::Done { agent: text, .. }
+            | Self::Failed { problem: text }
+            | Self::Checked { service: Some(text) } => text.len(),
+            _ => 0,
         }
     }
 }

@@ -64,14 +64,14 @@ impl Services {
         self.groups.on_nodes_lost(&kept, &mut self.out);
         self.ports.on_nodes_lost(&kept);
         self.barriers.on_view(&kept, any_lost, &mut self.out);
-        self.fencing.on_view(info);
+        self.fencing.on_view(info, kept.len() < info.view.members.len());
         self.announcements.on_nodes_lost(&kept, &mut self.out);
         let view = info.view.id;
         if self.sync.start(now, view) {
             let snapshots = Snapshots {
                 view,
                 barriers: self.barriers.snapshot(),
-                fencing: self.fencing.known.clone(),
+                fencing: self.fencing.snapshot(),
                 groups: self.groups.snapshot(),
                 ports: self.ports.snapshot(),
                 announcement: self.announcements.own.clone(),
@@ -130,7 +130,7 @@ impl Services {
         let out = &mut self.out;
         match request {
             ClientRequest::Barrier(it) => self.barriers.on_client(now, session, it, out)?,
-            ClientRequest::Fence(it) => self.fencing.on_client(session, it, out)?,
+            ClientRequest::Fence(it) => self.fencing.on_client(now, session, it, out)?,
             ClientRequest::Group(it) => self.groups.on_client(session, &it, out)?,
             ClientRequest::Port(it) => self.ports.on_client(session, &it, out)?,
         }
@@ -153,13 +153,14 @@ impl Services {
     /// When to call [`Self::on_timeout`]; [`Instant::FAR`] for never.
     #[must_use]
     pub fn due(&self) -> Instant {
-        self.sync.due().min(self.barriers.due())
+        self.sync.due().min(self.barriers.due()).min(self.fencing.due())
     }
 
     /// Handles the timers that are due. Call it after all pending input was handled.
     pub fn on_timeout(&mut self, now: Instant) {
         self.sync.on_timeout(now, &mut self.out);
         self.barriers.on_timeout(now, &mut self.out);
+        self.fencing.on_timeout(now, self.sync.time_max, &mut self.out);
     }
 
     /// The next output.

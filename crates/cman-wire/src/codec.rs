@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// The wire version that this module writes, and the highest that it reads.
-pub const WIRE_VERSION: u8 = 10;
+pub const WIRE_VERSION: u8 = 11;
 
 /// Bytes of a datagram that a [`Data`] frame takes besides its payload.
 pub const DATA_HEAD: usize = FRAME_HEAD + <Data as Field<'_>>::SIZE_MIN;

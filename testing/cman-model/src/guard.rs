@@ -4,7 +4,7 @@
 //! may stop, and the guard and the other node may each be paused. The model assumes INV-QUORUM.
 
 use crate::report::Describe;
-use cman_quorum::guard::{Decision, Guard, INTERVAL, Reset, ResetWait};
+use cman_quorum::guard::{Guard, INTERVAL, Reset, ResetWait};
 use cman_types::{Epoch, Instant};
 use core::time::Duration;
 use stateright::{Model, Property};
@@ -78,9 +78,7 @@ impl Machines {
             Quorum::Other | Quorum::Nobody => {}
         }
         let acts = self.acts;
-        if step.guard_runs
-            && self.guard.decide(self.now, self.quorate_at, || acts) != Decision::Reset
-        {
+        if step.guard_runs && self.guard.decide(self.now, self.quorate_at, || acts).renews() {
             self.renewed_at = self.now;
         }
     }
@@ -90,11 +88,11 @@ impl Machines {
             self.wait = None;
         } else if step.other_runs {
             let within = Guard::resets_within(STOP_TIME, WATCHDOG);
-            let wait = self.wait.get_or_insert(ResetWait::new(self.now, within, false));
+            let wait = self.wait.get_or_insert(ResetWait::new(self.now, within));
             let is_quorate = step.quorum == Quorum::Other;
             // It regains quorum from the guarded node only with a new view.
             let view = Epoch(self.quorate_at.as_nanos());
-            self.is_fenced = wait.observe(self.now, view, false, is_quorate) == Reset::Done;
+            self.is_fenced = wait.observe(self.now, view, is_quorate) == Reset::Done;
         }
     }
 }
@@ -107,7 +105,7 @@ impl Model for Guarding {
         let now = Instant::ZERO;
         vec![Machines {
             now,
-            guard: Guard::new(now, STOP_TIME),
+            guard: Guard::new(now, STOP_TIME, WATCHDOG),
             quorate_at: now,
             renewed_at: now,
             acts: false,

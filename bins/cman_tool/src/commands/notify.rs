@@ -32,6 +32,9 @@ const WAITING_EVENTS_MAX: usize = 1000;
 /// The pause before the daemon is looked for again.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(200);
 
+/// How long a program waits for the state transfer of a new view.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// An event, the word for it, and whether the node has quorum after it.
 type Notification = (EventMessage, &'static str, bool);
 
@@ -49,7 +52,7 @@ pub(super) fn run(common: &Common, args: &Notify) -> Result<(), Failure> {
                 }
             }
         });
-        queued.into_iter().for_each(|notification| notify(args, &notification));
+        queued.into_iter().for_each(|notification| notify(common, args, &notification));
         reader.join().unwrap_or(Ok(()))
     })
 }
@@ -83,16 +86,32 @@ fn lost_daemon() -> EventMessage {
     EventMessage { at, monotonic_ns: clock::now().as_nanos(), event }
 }
 
-fn notify(args: &Notify, (event, reason, is_quorate): &Notification) {
+fn notify(common: &Common, args: &Notify, (event, reason, is_quorate): &Notification) {
     let input = format!("{}\n", render::json::event(event));
     for program in args.directory.iter().flat_map(|it| programs(it)) {
         let mut command = Command::new(&program);
         command.env("CMAN_NOTIFICATION", reason);
         command.env("CMAN_NOTIFICATION_QUORUM", if *is_quorate { "1" } else { "0" });
+        let is_fenced = *is_quorate && is_safe(common);
+        command.env("CMAN_NOTIFICATION_FENCED", if is_fenced { "1" } else { "0" });
         if let Err(problem) = execute(&mut command, &input, Duration::from_secs(args.timeout)) {
             output::message(&format!("cman_tool: {}: {problem}", program.display()));
         }
     }
+}
+
+/// Whether this node has quorum now, and no fencing is open. The end of a state transfer is no
+/// event, so this waits a moment for it.
+fn is_safe(common: &Common) -> bool {
+    let Ok(mut daemon) = common.connect() else { return false };
+    let start = Instant::now();
+    while let Ok(status) = daemon.fencing_status() {
+        if status.is_synced || start.elapsed() > SYNC_TIMEOUT {
+            return status.is_safe();
+        }
+        thread::sleep(INTERVAL);
+    }
+    false
 }
 
 /// The words of the notification daemon of 2009. `None` for events that do not concern the cluster.

@@ -57,6 +57,6 @@ pub(super) fn check(common: &Common) -> Result<(), Failure> {
     Err(Failure::silent(overview.map_or(UNKNOWN, |overview| match overview.health() {
         Health::Good => 0,
         Health::Warning => 1,
-        Health::NoQuorum => 2,
+        Health::Critical => 2,
     })))
 }

@@ -25,10 +25,16 @@ pub(super) enum Goal {
     Membership,
     /// This node is a member and has quorum.
     Quorum,
+    /// This node has quorum, and no fencing is open.
+    Fenced,
 }
 
 pub(super) fn run(common: &Common, args: &Wait) -> Result<(), Failure> {
-    let goal = if args.quorum { Goal::Quorum } else { Goal::Membership };
+    let goal = match args {
+        Wait { fenced: true, .. } => Goal::Fenced,
+        Wait { quorum: true, .. } => Goal::Quorum,
+        _ => Goal::Membership,
+    };
     let progress = Progress::new(common.json);
     let exit_reason = ExitReason::watch(common);
     until(common, goal, Deadline::after(args.timeout), &progress, &exit_reason)?;
@@ -48,10 +54,12 @@ pub(super) fn until(
     loop {
         daemon.set_reply_timeout(deadline.patience());
         let status = daemon.status().map_err(lost)?;
-        if goal.is_reached(&status)? {
-            return Ok(());
-        }
-        let waiting = goal.waiting(&status, &missing(&mut daemon, status.node));
+        let waiting = match goal.is_reached(&status)? {
+            false => Some(goal.waiting(&status, &missing(&mut daemon, status.node))),
+            true if goal == Goal::Fenced => open_fencing(&mut daemon).map_err(lost)?,
+            true => None,
+        };
+        let Some(waiting) = waiting else { return Ok(()) };
         if deadline.has_passed() {
             let advice = "`cman_tool status` and `cman_tool nodes` show more; the daemon's log \
                           says why nodes are missing.";
@@ -60,6 +68,26 @@ pub(super) fn until(
         progress.set_message(waiting);
         deadline.sleep(INTERVAL);
     }
+}
+
+/// Describes the fencing that programs have to wait for, if there is one.
+fn open_fencing(daemon: &mut Connection) -> Result<Option<String>, Error> {
+    let status = daemon.fencing_status()?;
+    if status.is_safe() {
+        return Ok(None);
+    }
+    let mut nodes = daemon.nodes()?.nodes.into_iter();
+    let awaited = nodes.find(|node| status.of(node.id).is_some_and(|it| it.is_awaited));
+    Ok(Some(match awaited {
+        None => "Waiting for the state of the other members".to_owned(),
+        Some(own) if own.id == status.node => {
+            "Waiting until cman-fence.service has unfenced this node".to_owned()
+        }
+        Some(node) => format!(
+            "Waiting until {0} is fenced; if it is certainly off, run `fence_node --ack {0}`",
+            node.name
+        ),
+    }))
 }
 
 /// Why a member has no quorum, as a clause.
@@ -81,7 +109,7 @@ fn absent(missing: &[String]) -> String {
 }
 
 impl Goal {
-    /// Returns whether the goal is reached. Fails if it cannot be reached any more.
+    /// Returns whether membership and quorum suffice for the goal. Fails if they never will.
     fn is_reached(self, status: &StatusReply) -> Result<bool, Failure> {
         match status.state {
             State::Leaving | State::Left => Err(Failure::new(
@@ -114,6 +142,7 @@ impl Goal {
         match self {
             Self::Membership => "This node is a member.",
             Self::Quorum => "This node is a member and quorate.",
+            Self::Fenced => "This node is quorate, and no fencing is open.",
         }
     }
 }

@@ -89,9 +89,13 @@ impl ConfigState {
         &self.content
     }
 
+    pub(crate) const fn fencing(&self) -> &Fencing {
+        &self.fencing
+    }
+
     /// Whether the configuration in force has a method to fence this node.
     pub(crate) fn can_fence(&self, node: NodeId) -> bool {
-        self.fencing.of(node).is_some_and(|fencing| !fencing.methods.is_empty())
+        !self.fencing.methods(node).is_empty()
     }
 
     /// Whether the cluster fences this node by itself when it is lost.

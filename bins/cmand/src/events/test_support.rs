@@ -4,6 +4,7 @@ use crate::client_queue::ClientQueue;
 use cman_crypto::Plain;
 use cman_ipc::{Decoder, Message};
 use cman_node as node;
+use cman_services::fencing::{FencingStatus, Presence};
 use cman_types::{Epoch, Incarnation, Instant, Member, MemberId, NodeId, Salt, View, ViewId};
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,6 +46,15 @@ pub(crate) fn status(epoch: u64, votes: u32) -> node::Status {
     };
     let why_quorate = format!("{votes} of 3");
     node::Status {
+        fencing: FencingStatus {
+            node: NodeId::new(1).unwrap(),
+            epoch,
+            quorate: false,
+            expected_votes: votes,
+            is_synced: true,
+            is_settled: true,
+            nodes: Vec::new(),
+        },
         shown_epoch: Some(event.view.id.epoch),
         view: Some(event.view),
         working: true,
@@ -75,7 +85,7 @@ pub(crate) fn peer(status: &node::Status, node: u32) -> node::NodeStatus {
         fenced: None,
         fencing: None,
         fencing_failure: None,
-        guard_ms: None,
+        presence: Presence::default(),
         paths: Vec::new(),
     }
 }

@@ -47,7 +47,15 @@ pub(crate) async fn handle(
             Ok(fencing::last_fencing(context.engine.status().await?.status, node))
         }
         ClassicRequest::FenceOpen => {
-            Ok(Reply::FenceOpen(fencing::open_fencings(&context.engine.status().await?.status)))
+            let status = context.engine.status().await?.status;
+            Ok(Reply::FenceOpen(fencing::open_fencings(&status, &context.configuration.config())))
+        }
+        ClassicRequest::FenceState => {
+            Ok(Reply::FenceState(fencing::state(context, context.engine.status().await?.status)))
+        }
+        ClassicRequest::GuardSees { state } => {
+            context.health.guard.set(state);
+            Ok(Reply::Done)
         }
         ClassicRequest::Notify { on } => {
             context.events.subscribers.set(Topic::State, events, on);

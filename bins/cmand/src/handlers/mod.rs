@@ -7,6 +7,7 @@ mod corosync_conf;
 pub(crate) mod device_state;
 mod dirty;
 pub(crate) mod fencing;
+mod fencing_alarms;
 pub(crate) mod member_events;
 pub(crate) mod quorum_device;
 pub(crate) mod shutdown;

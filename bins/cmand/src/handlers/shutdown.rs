@@ -35,10 +35,10 @@ pub(crate) async fn request(
     request: LeaveRequest,
 ) -> Reply {
     if !request.anyway
-        && let Some(in_use) = lockspaces_in_use(context).await
+        && let Some((in_use, remedy)) = in_use(context).await
     {
         tracing::info!("{} requested that this node leaves, but {in_use}", client.program());
-        return stays_reply(&in_use, "unmount the file systems that use them");
+        return stays_reply(&in_use, remedy);
     }
     let stays = async {
         match hold_vote(context, request).await {
@@ -62,6 +62,18 @@ async fn hold_vote(context: &Context, request: LeaveRequest) -> Result<Objection
     context.events.shutdown.hold(request, limit).await
 }
 
+/// What must not go on here without the cluster, and how to end it.
+async fn in_use(context: &Context) -> Option<(String, &'static str)> {
+    if let Some(lockspaces) = lockspaces_in_use(context).await {
+        return Some((lockspaces, "unmount the file systems that use them"));
+    }
+    match context.health.guard.programs().await.as_slice() {
+        [] => None,
+        [one] => Some((format!("the protected program {one} runs"), "stop it")),
+        many => Some((format!("the protected programs {} run", many.join(", ")), "stop them")),
+    }
+}
+
 /// A clause that names the lockspaces which are in use on this node. If it left, the others would
 /// have to fence it.
 async fn lockspaces_in_use(context: &Context) -> Option<String> {
@@ -79,7 +91,7 @@ async fn lockspaces_in_use(context: &Context) -> Option<String> {
 /// # Errors
 /// A clause that names those which need the cluster.
 pub(crate) async fn ask_before_removal(context: &Context) -> Result<(), String> {
-    if let Some(in_use) = lockspaces_in_use(context).await {
+    if let Some((in_use, _)) = in_use(context).await {
         return Err(format!("{in_use} there"));
     }
     match vote_for_daemon(context, LeaveRequest { anyway: false, remove: true }).await {
@@ -161,7 +173,7 @@ pub(crate) async fn on_stop_signal(context: Arc<Context>, signal: &str, again: b
         tracing::warn!("{signal} again: stopping at once");
         return context.engine.stop();
     }
-    if let Some(in_use) = lockspaces_in_use(&context).await {
+    if let Some((in_use, _)) = in_use(&context).await {
         return tracing::warn!(
             "{signal}: {in_use}, so this daemon continues; send it again to leave"
         );

@@ -5,7 +5,7 @@ use crate::{
     configuration::cluster_keys::ENCRYPTION_IS_OFF,
     context::Context,
     engine::Snapshot,
-    handlers::{fencing, quorum_device, voting},
+    handlers::{fencing, fencing_alarms, quorum_device, voting},
     health::{FirstLink, FurtherLinkReport, MULTICAST_BLOCKED, RELAYED, multicast_by_link},
 };
 use cman_io::clock;
@@ -63,7 +63,7 @@ pub(crate) fn status(context: &Context, snapshot: &Snapshot) -> StatusReply {
             .chain(health.wrong_key.get(*at))
             .chain(voting::alarm(*at, status))
             .chain(quorum_device::alarm(status, &config))
-            .chain(fencing::alarms(context, status, &config))
+            .chain(fencing_alarms::all(context, status, &config))
             .collect(),
         disallowed: disallowed(context, status),
         promise: promise(&status.timing),
@@ -275,7 +275,7 @@ const fn rejected(rejected: node::Rejected) -> RejectedDatagrams {
 fn daemon(context: &Context, status: &node::Status) -> DaemonStatus {
     let fences_on_request = context.configuration.state().fences_on_request();
     let fencing = fences_on_request.then(|| FENCES_ON_REQUEST.to_owned());
-    let guard = fencing::guard_note(status, &context.configuration.config());
+    let guard = fencing_alarms::guard_note(context, status, &context.configuration.config());
     DaemonStatus {
         pid: std::process::id(),
         release: env!("CARGO_PKG_VERSION").to_owned(),

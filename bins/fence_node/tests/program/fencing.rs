@@ -6,6 +6,7 @@ use cman_client::ipc::{
     reply::FileChunk,
 };
 use cman_types::NodeId;
+use rustix::fs::{FlockOperation, flock};
 use std::{
     fs,
     io::Read,
@@ -245,4 +246,38 @@ fn dlm_controld_can_use_it_as_an_agent() {
     fs::rename(config, &moved).unwrap();
     assert!(machine.run_as_agent("node=2\n").failed().contains("Cannot read DIR/cluster.conf"));
     machine.run_as_agent(&format!("config={}\nnode=n2\n", moved.display())).done();
+}
+
+/// Pacemaker kills an agent that takes too long.
+#[test]
+fn agents_keep_their_time_limits_and_end_with_this_program() {
+    let machine = Machine::new(ONE, "a power hang=\"600\"");
+    let mut child = machine.command("-o reboot -n n2").env("PCMK_service", "1").spawn().unwrap();
+    let wait_until_locked = |is_locked: bool| {
+        let end = Instant::now() + Duration::from_secs(60);
+        let lock = || fs::File::create(machine.dir.path().join("log.lock")).unwrap();
+        while flock(lock(), FlockOperation::NonBlockingLockShared).is_err() != is_locked {
+            assert!(Instant::now() < end, "the child of the agent is not {is_locked}");
+            std::thread::sleep(Duration::from_millis(10));
+        }
+    };
+    wait_until_locked(true);
+    child.kill().unwrap();
+    child.wait().unwrap();
+    wait_until_locked(false);
+    assert_eq!(machine.agent_calls(), ["power 0 usual passwd=hush port=2 nodename=n2"]);
+}
+
+#[test]
+fn the_questions_of_pacemaker_are_answered() {
+    let node = format!("{ONE}<unfence><device name=\"a\"/></unfence>");
+    let machine = Machine::new(&node, "a power answer=\"2\" delay=\"5\"");
+    assert_eq!(machine.run_as_agent("action=list\n").done(), "n2,\n");
+    assert_eq!(machine.run_as_agent("action=monitor\n").done(), "");
+    assert_eq!(machine.run_as_agent("action=status\nport=n2\n").code, Some(2));
+    let metadata = machine.run("-o metadata").done();
+    roxmltree::Document::parse(&metadata).unwrap();
+    assert!(metadata.contains(r#"name="on" on_target="1" automatic="1""#), "{metadata}");
+    assert!(machine.run("--pacemaker").done().contains(" pcmk_reboot_timeout=145 "));
+    assert_eq!(machine.actions(), ["power status"]);
 }

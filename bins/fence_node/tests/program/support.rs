@@ -2,7 +2,7 @@
 
 use cman_client::{
     fake_daemon::FakeDaemon,
-    ipc::{Message, Request},
+    ipc::{ClassicRequest, Message, Reply, Request},
 };
 use std::{
     fs,
@@ -66,6 +66,11 @@ impl Machine {
         &mut self,
         answer: impl Fn(Request) -> Vec<Message> + Send + Sync + 'static,
     ) {
+        // Like an older daemon, it does not know the state of fencing.
+        let answer = move |request| match request {
+            Request::Classic(ClassicRequest::FenceState) => vec![Message::Reply(Reply::Done)],
+            other => answer(other),
+        };
         self.daemon = Some(FakeDaemon::start(self.dir.path(), answer).unwrap());
     }
 

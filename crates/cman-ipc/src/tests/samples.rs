@@ -12,6 +12,7 @@ use crate::{
         ChangeReason, ConfigEvent, FencingChange, FencingEvent, LinkEvent, NodeChange, NodeEvent,
         OtherConfig, PortEvent, QuorumEvent, ShutdownEvent, ViewEvent,
     },
+    fencing::{FencingStatus, GuardState, NodeFencing, Standing},
     group::ListedGroup,
     hello::{Session, Ticket},
     nodes::{Fenced, NodeState, PathKind},
@@ -107,6 +108,19 @@ fn classic() -> Vec<ClassicRequest> {
         ClassicRequest::FenceFailed { node: id(300), problem: "no answer".into() },
         ClassicRequest::FenceGuard { node: id(300), within_ms: 7000 },
         ClassicRequest::FenceOpen,
+        ClassicRequest::FenceState,
+        ClassicRequest::FenceDone { node: id(300), at: 1, period: 2, agent: "ab".into() },
+        ClassicRequest::FenceLifted { node: id(300) },
+        ClassicRequest::FenceChecked { node: id(300), problem: "ab".into() },
+        ClassicRequest::GuardFollows { node: id(300), within_ms: 7000, settings: 9 },
+        ClassicRequest::GuardSees {
+            state: GuardState {
+                at_ns: 1,
+                driver: "d".into(),
+                programs: vec!["p".into()],
+                resets: on,
+            },
+        },
         ClassicRequest::Notify { on },
         ClassicRequest::NotifyViews { on },
         ClassicRequest::PortBind { port: 255 },
@@ -199,6 +213,7 @@ fn notices() -> Vec<Notice> {
 fn replies() -> Vec<Reply> {
     vec![
         Reply::Device(DeviceStatus { name: b"/dev/sdq".to_vec(), alive: true, votes: 3 }),
+        Reply::FenceState(fencing_status()),
         Reply::FenceOpen(vec![OpenFencing {
             node: id(300),
             state: FencingState::Failed,
@@ -420,4 +435,27 @@ fn events() -> Vec<Event> {
 
 fn v4(last: u8) -> IpAddr {
     IpAddr::V4(Ipv4Addr::new(10, 0, 0, last))
+}
+
+fn fencing_status() -> FencingStatus {
+    let lost = NodeFencing {
+        node: id(300),
+        standing: Standing::Lost,
+        period: 4,
+        incarnation: 5,
+        is_claimed: true,
+        is_fenced_member: false,
+        is_restarting: false,
+        is_awaited: true,
+        guard_ms: Some(7000),
+    };
+    FencingStatus {
+        node: id(1),
+        epoch: 6,
+        quorate: true,
+        expected_votes: 3,
+        is_synced: true,
+        is_settled: false,
+        nodes: vec![lost],
+    }
 }

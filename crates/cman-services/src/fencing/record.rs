@@ -14,15 +14,9 @@ pub struct FenceRecord {
     pub agent: Bytes,
     /// Whether the node has been fenced since it last went down (FR-04).
     pub fenced: bool,
-    /// Whether the fencing was reported while the node was a member. Then it is the reason for the
-    /// node's next failure.
-    pub while_up: bool,
 }
 
-record!(FenceRecord { at: u64, agent: Bytes, fenced: bool, while_up: bool }, |record| record
-    .agent
-    .len()
-    <= AGENT_MAX);
+record!(FenceRecord { at: u64, agent: Bytes, fenced: bool }, |it| it.agent.len() <= AGENT_MAX);
 
 impl Item<'_> for FenceRecord {
     const LIST: &'static str = "fencing records";
@@ -30,24 +24,14 @@ impl Item<'_> for FenceRecord {
 }
 
 impl FenceRecord {
-    /// Records that the node went down (FR-04).
-    pub(crate) const fn went_down(&mut self) {
-        self.fenced = self.fenced && self.while_up;
-        self.while_up = false;
-    }
-
-    /// The newer of two reports about the same node. If both are about the same fencing, a flag is
-    /// set only if it is set in both (FR-05).
+    /// The newer of two reports about the same node. If both are about the same fencing, the flag
+    /// is set only if it is set in both (FR-05).
     pub(crate) fn or_newer(self, other: Self) -> Self {
         let (this, that) = ((self.at, &self.agent), (other.at, &other.agent));
         match this.cmp(&that) {
             core::cmp::Ordering::Less => other,
             core::cmp::Ordering::Greater => self,
-            core::cmp::Ordering::Equal => Self {
-                fenced: self.fenced && other.fenced,
-                while_up: self.while_up && other.while_up,
-                ..self
-            },
+            core::cmp::Ordering::Equal => Self { fenced: self.fenced && other.fenced, ..self },
         }
     }
 }
@@ -56,18 +40,8 @@ impl FenceRecord {
 mod tests {
     use super::*;
 
-    fn record(at: u64, agent: &'static [u8], fenced: bool, while_up: bool) -> FenceRecord {
-        FenceRecord { at, agent: Bytes::from_static(agent), fenced, while_up }
-    }
-
-    /// FR-04.
-    #[test]
-    fn one_fencing_is_good_for_one_fall() {
-        let mut reported_up = record(1, b"a", true, true);
-        reported_up.went_down();
-        assert_eq!(reported_up, record(1, b"a", true, false));
-        reported_up.went_down();
-        assert_eq!(reported_up, record(1, b"a", false, false));
+    fn record(at: u64, agent: &'static [u8], fenced: bool) -> FenceRecord {
+        FenceRecord { at, agent: Bytes::from_static(agent), fenced }
     }
 
     /// FR-05.
@@ -76,10 +50,7 @@ mod tests {
         let all: Vec<_> = [1, 2]
             .into_iter()
             .flat_map(|at| [&b"a"[..], b"b"].map(|agent| (at, agent)))
-            .flat_map(|(at, agent)| {
-                [(true, true), (true, false), (false, false)]
-                    .map(|(fenced, up)| record(at, agent, fenced, up))
-            })
+            .flat_map(|(at, agent)| [true, false].map(|fenced| record(at, agent, fenced)))
             .collect();
         for a in &all {
             for b in &all {
@@ -92,7 +63,7 @@ mod tests {
                 }
             }
         }
-        let denied = record(1, b"a", true, false).or_newer(record(1, b"a", false, false));
+        let denied = record(1, b"a", true).or_newer(record(1, b"a", false));
         assert!(!denied.fenced);
     }
 }

@@ -3,11 +3,13 @@
 use super::*;
 use crate::{
     barriers::BarrierRegistration,
-    fencing::{Absence, FenceRecord, FenceStep, FenceWork, Snapshot},
+    fencing::{Absence, Fate, FenceRecord, FenceStep, GuardPromise, Presence, Snapshot},
 };
 use cman_types::{Epoch, Incarnation, MemberId, Salt};
 use cman_wire::{WireError, field::read_all};
 use proptest::{collection::vec, prelude::*};
+
+const GUARD: Option<GuardPromise> = Some(GuardPromise { within_ms: 7000, settings: None });
 
 fn node(id: u32) -> NodeId {
     NodeId::new(id).unwrap()
@@ -19,13 +21,13 @@ fn barrier(name: &[u8]) -> BarrierName {
 
 fn snapshots() -> Snapshots {
     let coordinator = MemberId { node: node(1), incarnation: Incarnation(2), salt: Salt([3; 16]) };
-    let record = FenceRecord { at: 1, agent: "ab".into(), fenced: true, while_up: false };
+    let record = FenceRecord { at: 1, agent: "ab".into(), fenced: true };
     let absence = Absence {
         failure: None,
-        since: 4,
-        work: Some(FenceWork::Requested),
+        period: 4,
+        fate: Fate::default(),
         last: Some(coordinator),
-        guard_ms: Some(7000),
+        guard: GUARD,
     };
     let registration = BarrierRegistration { nodes: 2, enabled: true, waiting: false };
     let membership = |name: &[u8], pid| Membership { group: GroupName::new(name).unwrap(), pid };
@@ -35,7 +37,7 @@ fn snapshots() -> Snapshots {
         fencing: Snapshot {
             records: [(node(7), record)].into(),
             absent: [(node(8), absence)].into(),
-            guards: [(node(9), 7000)].into(),
+            present: [(node(9), Presence { guard: GUARD, ..Presence::default() })].into(),
             is_settled: true,
         },
         groups: vec![membership(b"a", 9), membership(b"ab", 1), membership(b"ab", 2)],
@@ -61,7 +63,7 @@ fn bytes_are_as_specified() {
     let fence = |step| {
         Message::Fence(FenceOperation { number: 7, request: FenceRequest { node: node(7), step } })
     };
-    let fenced = FenceStep::Done { at: 0x0102, agent: "ab".into() };
+    let fenced = FenceStep::Done { at: 0x0102, agent: "ab".into(), period: None };
     let samples: [(Message<'_>, &[u8]); 15] = [
         (Message::Group(GroupOperation::Join { group, pid }), b"\x01\x01\x02ab\x01\x02\x03\x04"),
         (Message::Group(GroupOperation::Leave { group, pid }), b"\x01\x02\x02ab\x01\x02\x03\x04"),
@@ -73,11 +75,11 @@ fn bytes_are_as_specified() {
         (Message::Port(to(Some(node(1)))), b"\x02\x03\x01\0\0\0\x01\x0b\x0ctext"),
         (barrier(register), b"\x03\0\0\0\0\0\0\0\x07\x02ab\x01\0\0\0\x02\x01"),
         (barrier(RegistrationOp::Wait), b"\x03\0\0\0\0\0\0\0\x07\x02ab\x03"),
-        (fence(fenced), b"\x04\0\0\0\0\0\0\0\x07\0\0\0\x07\0\0\0\0\0\0\0\x01\x02\0\0\0\x02ab"),
+        (fence(fenced), b"\x04\0\0\0\0\0\0\0\x07\0\0\0\x07\0\0\0\0\0\0\0\x01\x02\0\0\0\x02ab\0"),
         (fence(FenceStep::Start { if_lost: true }), b"\x04\0\0\0\0\0\0\0\x07\0\0\0\x07\x01\x01"),
         (
-            fence(FenceStep::Guarded { within_ms: 7000 }),
-            b"\x04\0\0\0\0\0\0\0\x07\0\0\0\x07\x04\0\0\x1b\x58",
+            fence(FenceStep::Guarded { guard: GUARD }),
+            b"\x04\0\0\0\0\0\0\0\x07\0\0\0\x07\x04\x01\0\0\x1b\x58\0",
         ),
         (
             fence(FenceStep::Failed { problem: "ab".into() }),
@@ -116,7 +118,7 @@ fn malformed_operations_are_refused() {
         assert!(read_all::<Message<'_>>(bad).is_err(), "{bad:?}");
     }
     let read = |size| {
-        let step = FenceStep::Done { at: 1, agent: vec![b'x'; size].into() };
+        let step = FenceStep::Done { at: 1, agent: vec![b'x'; size].into(), period: None };
         let request = FenceRequest { node: node(1), step };
         let message = Message::Fence(FenceOperation { number: 1, request });
         read_all::<Message<'_>>(&message.to_bytes()).is_ok()

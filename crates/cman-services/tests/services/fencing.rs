@@ -4,7 +4,9 @@ use crate::cluster::{Cluster, node_id};
 use bytes::Bytes;
 use cman_services::{
     ClientError, ClientEvent, FenceError, FenceEvent, FenceRequest, FenceStep, FenceWork,
+    fencing::{CLAIM_TIMEOUT, GuardPromise, Mark},
 };
+use core::time::Duration;
 
 fn request(cluster: &mut Cluster, by: u32, of: u32, step: FenceStep) -> Result<(), ClientError> {
     cluster.request_service(by, 1, FenceRequest { node: node_id(of), step })
@@ -12,7 +14,7 @@ fn request(cluster: &mut Cluster, by: u32, of: u32, step: FenceStep) -> Result<(
 
 fn note(cluster: &mut Cluster, by: u32, of: u32, at: u64) {
     let agent = Bytes::from_static(b"fence_apc");
-    request(cluster, by, of, FenceStep::Done { at, agent }).unwrap();
+    request(cluster, by, of, FenceStep::Done { at, agent, period: None }).unwrap();
 }
 
 /// Makes a request, and waits for its result.
@@ -90,7 +92,7 @@ fn an_agent_has_a_bounded_name() {
     let mut cluster = Cluster::formed(1);
     let mut name_of = |size: usize| {
         let agent = Bytes::from(vec![b'x'; size]);
-        request(&mut cluster, 1, 2, FenceStep::Done { at: 1, agent })
+        request(&mut cluster, 1, 2, FenceStep::Done { at: 1, agent, period: None })
     };
     assert_eq!(name_of(254), Ok(()));
     assert_eq!(name_of(255), Err(ClientError::Fence(FenceError::AgentTooLong { size: 255 })));
@@ -381,20 +383,106 @@ fn a_fencing_that_has_ended_does_not_run_again_after_a_merge() {
     assert_eq!(open(&cluster, 4), None);
 }
 
-/// FR-03: an incarnation that was lost and has returned is the one that is fenced.
-#[test]
-fn a_node_that_returns_during_its_fencing_is_fenced_once() {
-    let mut cluster = Cluster::formed(3);
+/// Node 3 is cut off from the two others.
+fn cut_off(cluster: &mut Cluster) {
     cluster.view(&[1, 2]);
     cluster.view(&[3]);
-    assert_eq!(result(&mut cluster, 1, 3, START), Ok(()));
+}
+
+fn merge(cluster: &mut Cluster) {
     cluster.view(&[1, 2, 3]);
     cluster.run();
+}
+
+fn mark(cluster: &Cluster, id: u32) -> Option<Mark> {
+    cluster.nodes[&id].services.presence(node_id(3)).mark
+}
+
+/// FR-01, INV-FENCED: whether the report comes before or after the second loss.
+#[test]
+fn a_fencing_proves_nothing_about_a_later_loss() {
+    for (restarts, is_late) in [(false, false), (false, true), (true, false), (true, true)] {
+        let mut cluster = Cluster::formed(3);
+        cut_off(&mut cluster);
+        assert_eq!(result(&mut cluster, 1, 3, START), Ok(()));
+        if restarts {
+            cluster.crash(3);
+            cluster.start(3);
+        }
+        merge(&mut cluster);
+        if is_late {
+            cut_off(&mut cluster);
+        }
+        note(&mut cluster, 1, 3, 1000);
+        cluster.run();
+        cut_off(&mut cluster);
+        assert_eq!(fenced(&cluster, 2, 3), Some((1000, false)));
+        assert_eq!(result(&mut cluster, 2, 3, START), Ok(()));
+    }
+}
+
+/// FR-05, INV-FENCED.
+#[test]
+fn a_member_that_missed_the_return_does_not_close_the_next_loss() {
+    let mut cluster = Cluster::formed(3);
+    cut_off(&mut cluster);
     note(&mut cluster, 1, 3, 1000);
     cluster.run();
-    cluster.crash(3);
-    cluster.view(&[1, 2]);
-    assert_eq!(open(&cluster, 3), None);
+    cluster.view(&[1]);
+    cluster.view(&[2, 3]);
+    cluster.run();
+    cut_off(&mut cluster);
+    cluster.run();
+    assert_eq!(result(&mut cluster, 1, 3, FenceStep::Start { if_lost: true }), Ok(()));
+}
+
+/// FR-03.
+#[test]
+fn the_fencing_of_a_member_ends_after_two_tokens_or_with_its_unfencing() {
+    for is_unfenced in [false, true] {
+        let mut cluster = Cluster::formed(3);
+        note(&mut cluster, 1, 3, 1000);
+        cluster.run();
+        if is_unfenced {
+            assert_eq!(result(&mut cluster, 1, 3, FenceStep::Unfenced), Ok(()));
+        } else {
+            (0..10).for_each(|_| cluster.wait(Duration::from_secs(1)));
+            cluster.run();
+        }
+        assert_eq!(mark(&cluster, 2), (!is_unfenced).then_some(Mark::Survived));
+        cut_off(&mut cluster);
+        assert_eq!(result(&mut cluster, 2, 3, START), Ok(()));
+    }
+}
+
+/// FR-03.
+#[test]
+fn all_know_of_an_incarnation_that_returns_after_its_fencing() {
+    let mut cluster = Cluster::formed(3);
+    cut_off(&mut cluster);
+    note(&mut cluster, 1, 3, 1000);
+    cluster.run();
+    merge(&mut cluster);
+    assert_eq!([1, 2, 3].map(|id| mark(&cluster, id)), [Some(Mark::Survived); 3]);
+}
+
+/// FR-07, FR-12.
+#[test]
+fn claims_and_reports_of_the_service_expire_unless_they_are_repeated() {
+    let mut cluster = Cluster::formed(3);
+    cut_off(&mut cluster);
+    let service = |cluster: &Cluster| cluster.nodes[&2].services.presence(node_id(1)).service;
+    for _ in 0..3 {
+        assert_eq!(result(&mut cluster, 1, 3, START), Ok(()));
+        let checked = FenceStep::Checked { service: Some("no agent".into()) };
+        assert_eq!(result(&mut cluster, 1, 1, checked), Ok(()));
+        cluster.wait(CLAIM_TIMEOUT / 2);
+        assert_eq!(result(&mut cluster, 2, 3, START), Err(FenceError::Running { by: node_id(1) }));
+        assert_eq!(service(&cluster), Some("no agent".into()));
+    }
+    cluster.wait(CLAIM_TIMEOUT / 2);
+    cluster.run();
+    assert_eq!((result(&mut cluster, 2, 3, START), service(&cluster)), (Ok(()), None));
 }
 
 /// FR-09: what is known about the guard of a node counts for the incarnation that it protects, also
@@ -402,9 +490,12 @@ fn a_node_that_returns_during_its_fencing_is_fenced_once() {
 #[test]
 fn all_members_know_the_guard_of_a_lost_node() {
     let mut cluster = Cluster::formed(3);
-    let guarded = |within_ms| FenceStep::Guarded { within_ms };
+    let guarded = |within_ms| FenceStep::Guarded {
+        guard: (within_ms > 0).then_some(GuardPromise { within_ms, settings: None }),
+    };
     assert_eq!(result(&mut cluster, 3, 3, guarded(7000)), Ok(()));
-    let known = |cluster: &Cluster, id: u32| cluster.nodes[&id].services.guard_of(node_id(3));
+    let known =
+        |cluster: &Cluster, id: u32| cluster.nodes[&id].services.fencing_of(node_id(3)).guard_ms;
     assert_eq!(known(&cluster, 1), Some(7000));
     cluster.crash(3);
     cluster.view(&[1, 2]);

@@ -82,7 +82,7 @@ fn honest() -> Vec<Bytes> {
     cluster.close(3, 2);
     cluster.close(3, 1);
     register_and_wait(&mut cluster, 3, 3);
-    let step = FenceStep::Done { at: 1, agent: Bytes::from_static(b"agent") };
+    let step = FenceStep::Done { at: 1, agent: Bytes::from_static(b"agent"), period: None };
     cluster.request_service(3, 2, FenceRequest { node: node_id(2), step }).unwrap();
     cluster.node(3).queue.iter().cloned().collect()
 }

@@ -18,17 +18,18 @@ use std::{
 };
 use tempfile::TempDir;
 
-const SOON: Duration = Duration::from_secs(30);
+pub(crate) const SOON: Duration = Duration::from_secs(30);
+pub(crate) const PAIR: &str = "two_node=\"1\" expected_votes=\"1\"";
 
 /// A cluster, and the processes that fence its lost nodes.
-struct Fenced {
-    cluster: Cluster,
-    watches: Vec<(usize, Child)>,
-    switch: PowerSwitch,
+pub(crate) struct Fenced {
+    pub(crate) cluster: Cluster,
+    pub(crate) watches: Vec<(usize, Child)>,
+    pub(crate) switch: PowerSwitch,
 }
 
 /// Switches nodes off, and remembers which.
-struct PowerSwitch(TempDir);
+pub(crate) struct PowerSwitch(TempDir);
 
 impl PowerSwitch {
     /// `seconds`: how long a switch takes.
@@ -38,10 +39,12 @@ impl PowerSwitch {
         let script = format!(
             "#!/bin/sh\n\
              if test \"$1\" = -o; then\n\
-             echo '<resource-agent><actions><action name=\"off\"/></actions></resource-agent>'\n\
+             echo '<resource-agent><actions><action name=\"status\"/></actions></resource-agent>'\n\
              exit\n\
              fi\n\
-             node=$(sed -n 's/^nodename=//p')\n\
+             eval $(sed -n 's/^nodename=/node=/p; /^action=/p')\n\
+             if test -e {at}/silent; then echo no route to the device; exit 1; fi\n\
+             case $action in status) exit ;; on) echo $node >> {at}/unfenced; exit ;; esac\n\
              echo $$ > {at}/agent-$node\n\
              echo $node >> {at}/begun\n\
              sleep {seconds}\n\
@@ -55,11 +58,11 @@ impl PowerSwitch {
         Ok(Self(directory))
     }
 
-    fn path(&self, name: &str) -> PathBuf {
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.0.path().join(name)
     }
 
-    fn lines(&self, name: &str) -> Vec<String> {
+    pub(crate) fn lines(&self, name: &str) -> Vec<String> {
         let text = fs::read_to_string(self.path(name)).unwrap_or_default();
         text.lines().map(str::to_owned).collect()
     }
@@ -67,10 +70,16 @@ impl PowerSwitch {
 
 impl Fenced {
     fn start(nodes: usize, cman: &str, seconds: f32) -> Result<Self> {
-        Self::start_with(Conf::new(nodes).token(500), cman, seconds)
+        Self::start_changed(Conf::new(nodes).token(500), cman, seconds, |text| text)
     }
 
-    fn start_with(mut conf: Conf, cman: &str, seconds: f32) -> Result<Self> {
+    /// `change` edits the text of the configuration.
+    pub(crate) fn start_changed(
+        mut conf: Conf,
+        cman: &str,
+        seconds: f32,
+        change: impl Fn(String) -> String,
+    ) -> Result<Self> {
         let nodes = conf.nodes;
         let switch = PowerSwitch::new(seconds)?;
         cman.clone_into(&mut conf.cman);
@@ -82,6 +91,7 @@ impl Fenced {
         let fence = "<fence><method><device name=\"d\" action=\"off\"/></method></fence>";
         let text =
             conf.to_xml().replace(" votes=\"1\"/>", &format!(" votes=\"1\">{fence}</clusternode>"));
+        let text = change(text);
         let mut cluster = binaries::cluster(&conf)?;
         cluster.nodes().try_for_each(|node| node.configure_text(&text))?;
         cluster.start_all()?;
@@ -113,7 +123,7 @@ impl Fenced {
     }
 
     /// Ends a whole machine.
-    fn power_off(&mut self, number: usize) -> Result<()> {
+    pub(crate) fn power_off(&mut self, number: usize) -> Result<()> {
         for (_, watch) in self.watches.iter_mut().filter(|(of, _)| *of == number) {
             watch.kill()?;
             watch.wait()?;
@@ -121,11 +131,11 @@ impl Fenced {
         self.cluster.node_mut(number)?.kill()
     }
 
-    /// An administrator on one node says that another one is off.
-    fn acknowledge(&self, on: usize, off: &str) -> Result<()> {
+    /// An administrator runs `fence_node` on a node.
+    pub(crate) fn fence_node(&self, on: usize, arguments: &[&str]) -> Result<()> {
         let node = self.cluster.node(on)?;
         let output = Command::new(node.program("fence_node"))
-            .args(["--ack", off])
+            .args(arguments)
             .env("CMAN_RUN_DIR", node.run_dir())
             .env("CMAN_CONFIG", node.config())
             .output()?;
@@ -134,7 +144,7 @@ impl Fenced {
     }
 
     /// What the daemons and the watches wrote.
-    fn logs(&self) -> String {
+    pub(crate) fn logs(&self) -> String {
         let watch = |number| {
             let log = fs::read_to_string(self.switch.path(&format!("log{number}")));
             format!("--- watch of node {number}\n{}", log.unwrap_or_default())
@@ -143,7 +153,7 @@ impl Fenced {
             + &self.cluster.nodes().map(|it| watch(it.number())).collect::<String>()
     }
 
-    fn wait_fenced(&self, expected: &[&str]) -> Result<()> {
+    pub(crate) fn wait_fenced(&self, expected: &[&str]) -> Result<()> {
         let what = format!("{expected:?} are fenced");
         self.cluster.wait_until(&what, SOON, |_| Ok(self.switch.lines("done") == expected))?;
         sleep(Duration::from_secs(1));
@@ -172,9 +182,6 @@ fn each_lost_node_is_fenced_once() -> Result<()> {
     let (before, _) = status.split_once(alarm).context(status.clone())?;
     let by: usize = before.trim().rsplit('n').next().unwrap_or_default().parse()?;
     fenced.power_off(by)?;
-    // The agent is on that machine, too.
-    let agent = fs::read_to_string(fenced.switch.path("agent-n5"))?;
-    Command::new("kill").args(["-9", agent.trim()]).status()?;
     let dead = format!("n{by}");
     fenced.cluster.wait_until("both are fenced", SOON, |_| {
         let mut done = fenced.switch.lines("done");
@@ -188,7 +195,7 @@ fn each_lost_node_is_fenced_once() -> Result<()> {
         .cluster
         .wait_until("nothing is open", SOON, |cluster| {
             let status = cluster.node(survivor)?.tool_prints(&["status", "--json"])?;
-            Ok(!status.contains(" fences "))
+            Ok(!status.contains("which was lost"))
         })
         .map(drop)
 }
@@ -208,7 +215,7 @@ fn nodes_that_die_together_are_fenced_once_each() -> Result<()> {
 /// The end of a daemon is known at once (R-205), but its restart takes a moment.
 #[test]
 fn a_daemon_that_restarts_at_once_is_not_fenced() -> Result<()> {
-    let mut fenced = Fenced::start_with(Conf::new(3).token(5000), "", 0.1)?;
+    let mut fenced = Fenced::start_changed(Conf::new(3).token(5000), "", 0.1, |text| text)?;
     fenced.cluster.node_mut(3)?.kill_daemon()?;
     fenced.cluster.wait_until("its end is known", SOON, |cluster| {
         Ok(cluster.node(1)?.status()?.view.is_some_and(|view| view.members == [1, 2]))
@@ -237,7 +244,7 @@ fn a_broken_switch_is_tried_again_and_can_be_replaced_by_an_administrator() -> R
     })?;
     let history = fenced.cluster.node(1)?.tool_prints(&["history"])?;
     ensure!(history.matches("could not fence").count() == 1, "{history}");
-    fenced.acknowledge(2, "n3")?;
+    fenced.fence_node(2, &["--ack", "n3"])?;
     fenced.cluster.wait_until("nothing is open", SOON, |cluster| {
         Ok(!cluster.node(1)?.tool_prints(&["status", "--json"])?.contains("could not fence"))
     })?;
@@ -248,7 +255,7 @@ fn a_broken_switch_is_tried_again_and_can_be_replaced_by_an_administrator() -> R
 /// that starts alone waits.
 #[test]
 fn of_two_nodes_only_the_survivor_acts() -> Result<()> {
-    let mut fenced = Fenced::start(2, "two_node=\"1\" expected_votes=\"1\"", 0.3)?;
+    let mut fenced = Fenced::start(2, PAIR, 0.3)?;
     let is_quorate = |cluster: &Cluster, number| Ok(cluster.node(number)?.status()?.quorum.quorate);
     for round in 1..=2 {
         fenced.cluster.lab_mut().partition(&[&[1], &[2]])?;
@@ -293,7 +300,7 @@ fn of_two_nodes_only_the_survivor_acts() -> Result<()> {
     ensure!(!is_quorate(&fenced.cluster, 2)?, "a node that starts alone acts");
     let advice = fenced.cluster.node(2)?.tool_prints(&["overview"])?;
     ensure!(advice.contains("run `fence_node --ack n1`"), "{advice}");
-    fenced.acknowledge(2, "n1")?;
+    fenced.fence_node(2, &["--ack", "n1"])?;
     fenced.cluster.wait_until("it acts", SOON, |cluster| is_quorate(cluster, 2)).map(drop)
 }
 
@@ -304,7 +311,7 @@ fn two_nodes_that_are_cut_apart_never_both_act() -> Result<()> {
     let rounds = std::env::var("ROUNDS").map_or(Ok(1), |rounds| rounds.parse())?;
     let mut prng =
         Prng::new(std::env::var("PROPTEST_RNG_SEED").map_or(Ok(0), |seed| seed.parse())?);
-    let mut fenced = Fenced::start(2, "two_node=\"1\" expected_votes=\"1\"", 0.2)?;
+    let mut fenced = Fenced::start(2, PAIR, 0.2)?;
     for round in 1..=rounds {
         let broken = fenced.switch.path(match prng.below(3) {
             0 => "broken-n1",

@@ -1,14 +1,20 @@
 //! `cman-guard` and `fence_cman` beside real daemons. The watchdog is a file that grows with each
-//! renewal; `strace` lets its timeout be set.
+//! renewal; `strace` lets its timeout be set, and makes the second renewal fail.
 
 use anyhow::{Context, Result, ensure};
-use cman_e2e::{attempt::expect_words, binaries, cluster::Cluster, conf::Conf};
+use cman_e2e::{
+    attempt::{expect_words, printed, refused},
+    binaries,
+    cluster::Cluster,
+    conf::Conf,
+};
 use rustix::process::{Pid, Signal, kill_process};
 use std::{
     fs,
+    io::Write,
     os::unix::{fs::symlink, process::CommandExt},
     path::PathBuf,
-    process::{Child, Command, Output},
+    process::{Child, Command, Output, Stdio},
     time::{Duration, SystemTime},
 };
 use tempfile::TempDir;
@@ -59,7 +65,8 @@ impl Guarded {
         let node = self.cluster.node(3)?;
         let mut command = Command::new("strace");
         // With `-D` the guard is the child.
-        command.args(["-D", "-o", "/dev/null", "-e", "inject=ioctl:retval=0", "-P"]);
+        command.args(["-D", "-o", "/dev/null", "-e", "inject=ioctl:retval=0"]);
+        command.args(["-e", "inject=write:error=EBUSY:when=2", "-P"]);
         command.arg(self.path("watchdog")).arg(node.program("cman-guard"));
         command.env("CMAN_CONFIG", node.config()).env("CMAN_RUN_DIR", node.run_dir());
         command.arg("--state-dir").arg(self.directory.path()).process_group(0);
@@ -160,5 +167,59 @@ fn without_a_watchdog_the_status_says_that_nothing_protects_the_machine() -> Res
         let output = guarded.guard_command()?.output()?;
         expect_words(&String::from_utf8_lossy(&output.stderr), &["cannot use", UNGUARDED])?;
     }
-    guarded.wait_for_status(UNGUARDED)
+    guarded.wait_for_status(UNGUARDED)?;
+    expect_words(&printed(&guarded.cluster.node(1)?.tool(&["status"])?), &["n3 has no guard"])
+}
+
+#[test]
+fn a_decided_reset_is_critical_also_with_quorum() -> Result<()> {
+    let mut guarded = Guarded::protected(true)?;
+    guarded.cut_off()?;
+    guarded.wait_for_status("about to reset this machine")?;
+    guarded.cluster.lab_mut().heal()?;
+    guarded.cluster.wait_formed(&[1, 2, 3], SOON)?;
+    refused(guarded.cluster.node(3)?.tool_command().arg("check"), 2, &["critical"]).map(drop)
+}
+
+/// FR-09. The log of this guard is full from the beginning.
+#[test]
+fn the_guard_follows_the_configuration_and_stops_programs_without_a_reset() -> Result<()> {
+    let mut guarded = Guarded::new()?;
+    let (_unread, mut log) = std::io::pipe()?;
+    log.write_all(&[0; 1 << 16])?;
+    fs::write(guarded.path("watchdog"), "")?;
+    guarded.guard = Some(guarded.guard_command()?.stderr(log).spawn()?);
+    guarded.wait_for_status("no protected program runs")?;
+    let name = format!("db{}", std::process::id());
+    symlink("/bin/sh", guarded.path(&name))?;
+    let mut program = Command::new(guarded.path(&name));
+    let mut program =
+        program.args(["-c", "trap '' TERM; read line"]).stdin(Stdio::piped()).spawn()?;
+
+    guarded.signal_guard(Signal::STOP)?;
+    let node = guarded.cluster.node(3)?;
+    let text =
+        fs::read_to_string(node.config())?.replace("config_version=\"1", "config_version=\"2");
+    let text = text.replace("programs=\"", &format!("programs=\"/usr/sbin/{name}, "));
+    node.configure_text(&text.replace("timeout=\"2", "timeout=\"6"))?;
+    node.tool_prints(&["version", "-r"])?;
+    guarded.wait_for_status("does not follow the configuration in force")?;
+    guarded.signal_guard(Signal::CONT)?;
+    guarded.wait_for_status(&format!("protected programs that run: {name}"))?;
+    refused(node.tool_command().arg("leave"), 1, &[&name])?;
+
+    guarded.cut_off()?;
+    ensure!(guarded.fence()?.status.success() && program.try_wait()?.is_some(), "it still runs");
+    let renewals = || anyhow::Ok(fs::metadata(guarded.path("watchdog"))?.len());
+    let before = renewals()?;
+    guarded.cluster.wait_until("renewed", SOON, |_| Ok(renewals()? > before)).map(drop)
+}
+
+#[test]
+fn a_watchdog_that_never_fires_fails_its_test() -> Result<()> {
+    let guarded = Guarded::new()?;
+    fs::write(guarded.path("watchdog"), "")?;
+    let mut test = guarded.guard_command()?;
+    test.arg("--test-reset").env("CMAN_STATE_DIR", guarded.directory.path());
+    refused(&mut test, 1, &["did not reset this machine"]).map(drop)
 }

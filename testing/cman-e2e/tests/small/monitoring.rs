@@ -70,12 +70,16 @@ fn faults_have_the_same_words_everywhere_and_every_member_explains_them() -> Res
     let (witness, other, minority) = (ordinary[0], ordinary[1], ordinary[2]);
     let page = WebPage::open(stage.cluster.node(witness)?)?;
 
+    // Without root a daemon has alarms about its priority and its memory.
+    let daemon = &stage.cluster.node(witness)?.status()?.raw["daemon"];
+    let problems =
+        1 + ["realtime", "memory_locked"].iter().filter(|it| daemon[it] == false).count();
     stage.cluster.lab_mut().cut(coordinator, other)?;
     let apart = "cannot reach each other; other members relay for them";
     stage.cluster.wait_until("the cut is known", SOON, |cluster| {
         Ok(cluster.node(witness)?.tool_prints(&["overview"])?.contains(apart))
     })?;
-    wait_visible(&stage, witness, &page, apart, "cman_problems 1.0\n")?;
+    wait_visible(&stage, witness, &page, apart, &format!("cman_problems {problems}.0\n"))?;
     stage.cluster.lab_mut().heal()?;
 
     stage.cluster.lab_mut().cut(witness, other)?;

@@ -97,8 +97,8 @@ struct RunArgs {
     /// Number of nodes; drawn from each seed if not given (2 to 9).
     #[arg(long)]
     nodes: Option<usize>,
-    /// Only faults of this kind, only this schedule (`mixed-files`), or `permanent` for faults that
-    /// never end; see `list`.
+    /// Only faults of this kind, only this schedule (`mixed-files`), `fencing`, or `permanent` for
+    /// faults that never end; see `list`.
     #[arg(long)]
     only: Option<String>,
     /// Nodes send no messages: views and quorum alone, more than twice as fast.
@@ -152,6 +152,7 @@ fn main() -> ExitCode {
 fn kind_of(only: Option<&str>) -> Result<RunKind, String> {
     match only {
         None => Ok(RunKind::RandomFaults(None)),
+        Some("fencing") => Ok(RunKind::Fencing),
         Some("permanent") => Ok(RunKind::PermanentFault),
         Some(name) => {
             let schedule = schedules::ALL.into_iter().find(|schedule| schedule.name == name);
@@ -339,6 +340,7 @@ fn list() {
         print_text!("  {:<40} {}", kind.name(), kind.text());
     }
     print_text!("  {:<40} faults that never end, to count views", "permanent");
+    print_text!("  {:<40} machines with fence agents or guards", "fencing");
 }
 
 #[cfg(test)]

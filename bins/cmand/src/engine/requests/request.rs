@@ -6,7 +6,7 @@ use cman_ipc::{
 };
 use cman_services::{
     BarrierChange, BarrierOptions, BarrierRequest, ClientRequest, FenceRequest, FenceStep,
-    GroupRequest, PortRequest,
+    GroupRequest, PortRequest, fencing::GuardPromise,
 };
 use cman_types::{GroupName, NodeId};
 use tokio::sync::oneshot;
@@ -59,6 +59,9 @@ impl NodeRequestKind {
     /// Does the same for the classic interface.
     pub(crate) fn of_classic(request: ClassicRequest) -> Result<Self, ClassicRequest> {
         let fence = |node, step| FenceRequest { node, step }.into();
+        let guarded = |within_ms, settings| FenceStep::Guarded {
+            guard: (within_ms > 0).then_some(GuardPromise { within_ms, settings }),
+        };
         Ok(Self::Service(match request {
             ClassicRequest::BarrierRegister { name, flags, nodes }
                 if flags & barrier::MULTISTEP == 0 =>
@@ -77,14 +80,22 @@ impl NodeRequestKind {
             ClassicRequest::BarrierDelete { name } => BarrierRequest::Delete { name }.into(),
             ClassicRequest::BarrierWait { name } => BarrierRequest::Wait { name }.into(),
             ClassicRequest::FenceSet { node, at, agent } => {
-                fence(node, FenceStep::Done { at, agent })
+                fence(node, FenceStep::Done { at, agent, period: None })
+            }
+            ClassicRequest::FenceDone { node, at, period, agent } => {
+                fence(node, FenceStep::Done { at, agent, period: Some(period) })
+            }
+            ClassicRequest::FenceLifted { node } => fence(node, FenceStep::Unfenced),
+            ClassicRequest::FenceChecked { node, problem } => {
+                fence(node, FenceStep::Checked { service: Some(problem) })
+            }
+            ClassicRequest::GuardFollows { node, within_ms, settings } => {
+                fence(node, guarded(within_ms, Some(settings)))
             }
             ClassicRequest::FenceStart { node, if_lost } => {
                 fence(node, FenceStep::Start { if_lost })
             }
-            ClassicRequest::FenceGuard { node, within_ms } => {
-                fence(node, FenceStep::Guarded { within_ms })
-            }
+            ClassicRequest::FenceGuard { node, within_ms } => fence(node, guarded(within_ms, None)),
             ClassicRequest::FenceFailed { node, problem } => {
                 fence(node, FenceStep::Failed { problem })
             }

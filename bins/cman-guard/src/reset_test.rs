@@ -1,0 +1,120 @@
+//! Lets the watchdog fire, and reports the time. Some devices pass every check of their driver, and
+//! reset late or never.
+
+use crate::{Cli, Result, programs};
+use cman_cli::{message, print};
+use cman_config::GuardConfig;
+use cman_io::{clock, watchdog::Watchdog};
+use cman_quorum::guard::Guard;
+use std::{
+    fs::{self, File},
+    io::Write,
+    path::PathBuf,
+    thread::sleep,
+    time::{Duration, Instant},
+};
+
+/// How often the time is written to the disk.
+const INTERVAL: Duration = Duration::from_millis(100);
+/// The test gives up after this multiple of the expected time.
+const PATIENCE: u32 = 3;
+/// The last line of a test that gave up.
+const NO_RESET: &str = "no reset";
+
+/// Its lines are the boot, then the shortest and the longest time that are right, then each time at
+/// which the machine still ran, all in milliseconds.
+fn file() -> PathBuf {
+    let directory = std::env::var_os("CMAN_STATE_DIR").unwrap_or_else(|| "/var/lib/cman".into());
+    PathBuf::from(directory).join("watchdog-test")
+}
+
+/// Returns only if the machine is not reset.
+pub(crate) fn run(cli: &Cli, config: &GuardConfig) -> Result<()> {
+    if let Some(program) = programs::running(&config.programs, &cli.marks()).first() {
+        return Err(format!("this test resets the machine: stop {program} first").into());
+    }
+    if cli.armed().exists() {
+        return Err("the guard has the watchdog: run `systemctl stop cman-guard cman` first".into());
+    }
+    let (path, device) = (file(), config.watchdog.display());
+    let mut file =
+        File::create(&path).map_err(|why| format!("cannot write {}: {why}", path.display()))?;
+    writeln!(file, "{}", clock::boot_id()?)?;
+    rustix::fs::sync();
+    let mut watchdog = Watchdog::open(&config.watchdog, config.timeout)
+        .map_err(|error| format!("cannot use {device}: {error}"))?;
+    let (start, expected) = (Instant::now(), watchdog.resets_after());
+    let latest = Guard::resets_within(Duration::ZERO, expected);
+    writeln!(
+        file,
+        "{}\n{}",
+        Guard::gives_up_after(watchdog.timeout()).as_millis(),
+        latest.as_millis()
+    )?;
+    message(&format!(
+        "{device} should reset this machine within {} s. Then run `cman-guard --test-result`.",
+        expected.as_secs()
+    ));
+    while start.elapsed() < expected * PATIENCE {
+        file.write_all(format!("{}\n", start.elapsed().as_millis()).as_bytes())?;
+        file.sync_data()?;
+        sleep(INTERVAL);
+    }
+    writeln!(file, "{NO_RESET}")?;
+    watchdog.disarm()?;
+    report()
+}
+
+/// Prints the result of the last test. Fails unless the watchdog was on time.
+pub(crate) fn report() -> Result<()> {
+    let text = fs::read_to_string(file()).map_err(|error| {
+        format!("cannot read {}: {error}; run `cman-guard --test-reset` first", file().display())
+    })?;
+    Ok(print(verdict(&text, &clock::boot_id()?)?)?)
+}
+
+fn verdict(text: &str, boot: &str) -> Result<String> {
+    if text.contains(NO_RESET) {
+        return Err("the watchdog did not reset this machine: do not rely on the guard".into());
+    }
+    let mut times =
+        text.lines().skip(1).filter_map(|it| it.parse().ok()).map(Duration::from_millis);
+    let (Some(earliest), Some(latest), Some(ran)) = (times.next(), times.next(), times.max())
+    else {
+        return Err("the last test did not begin: run it again".into());
+    };
+    if text.starts_with(boot) {
+        return Err("this machine has not been reset since the test began".into());
+    }
+    let result = format!("reset this machine after {:.1} s", ran.as_secs_f32());
+    let limit = format!("the others wait {:.1} s for it", latest.as_secs_f32());
+    match ran {
+        _ if ran > latest => {
+            Err(format!("the watchdog {result}, but {limit}: do not rely on the guard").into())
+        }
+        _ if ran < earliest => {
+            Err(format!("the test was interrupted, or the watchdog {result}, which is too early")
+                .into())
+        }
+        _ => Ok(format!("The watchdog {result}; {limit}.\n")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_reset_on_time_passes() {
+        let after = |times: &str, boot| {
+            verdict(&format!("a\n3750\n5600\n{times}"), boot).unwrap_or_else(|why| why.to_string())
+        };
+        assert!(
+            after("0\n4900\n5", "b").starts_with("The watchdog reset this machine after 4.9 s")
+        );
+        assert!(after("9600\n", "b").contains("after 9.6 s, but the others wait 5.6 s"));
+        assert!(after("900\n", "b").contains("too early"));
+        assert!(after("4900\n", "a").contains("has not been reset"));
+        assert!(after("14900\nno reset\n", "b").contains("did not reset"));
+    }
+}

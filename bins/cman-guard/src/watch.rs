@@ -1,0 +1,263 @@
+//! Renews the watchdog and stops the protected programs, as [`Guard`] decides.
+
+use crate::{
+    Cli, Result, log,
+    programs::{self, Stopper},
+    reporter::{self, Promise, Shared},
+    units,
+};
+use cman_config::GuardConfig;
+use cman_io::{clock, lease_page::LeaseReader, lock::Lock, sched, watchdog::Watchdog};
+use cman_quorum::guard::{Decision, Guard, INTERVAL, SHORT_INTERVAL};
+use cman_types::Instant;
+use signal_hook::{
+    consts::{SIGHUP, SIGINT, SIGTERM},
+    flag,
+};
+use std::{
+    fs,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    thread::{self, Thread},
+    time::Duration,
+};
+
+/// A watchdog that cannot be stopped gets this time for the rest of a shutdown.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// What lasts as long as the process.
+struct Process<'a> {
+    cli: &'a Cli,
+    shared: Arc<Lock<Shared>>,
+    reporter: Thread,
+    /// Whether a signal has arrived.
+    end: Arc<AtomicBool>,
+}
+
+/// Guards the machine whenever the configuration has a `guard`, until a signal arrives.
+pub(crate) fn run(cli: &Cli, wanted: Option<GuardConfig>) -> Result<()> {
+    let end = Arc::new(AtomicBool::new(false));
+    for signal in [SIGINT, SIGTERM, SIGHUP] {
+        flag::register(signal, Arc::clone(&end))?;
+    }
+    let shared = Arc::<Lock<Shared>>::default();
+    shared.lock().wanted = wanted;
+    let (its_cli, its_shared) = (cli.clone(), Arc::clone(&shared));
+    let reporter = thread::Builder::new().spawn(move || reporter::run(&its_cli, &its_shared))?;
+    let process = Process { cli, shared, reporter: reporter.thread().clone(), end };
+    while !process.end.load(Ordering::Relaxed) {
+        match process.wanted() {
+            Some(config) => Watch::arm(&process, config)?.run()?,
+            None if cli.service => thread::sleep(INTERVAL),
+            None => {
+                log(&format!("{} has no `guard`: nothing to do", cli.config.display()));
+                break;
+            }
+        }
+    }
+    Ok(())
+}
+
+impl Process<'_> {
+    fn wanted(&self) -> Option<GuardConfig> {
+        self.shared.lock().wanted.clone()
+    }
+
+    fn tell_reporter(&self, change: impl FnOnce(&mut Shared)) {
+        change(&mut self.shared.lock());
+        self.reporter.unpark();
+    }
+}
+
+/// One watchdog, from its start to its orderly end.
+struct Watch<'a> {
+    process: &'a Process<'a>,
+    config: GuardConfig,
+    watchdog: Watchdog,
+    guard: Guard,
+    stopper: Stopper,
+    page: Option<LeaseReader>,
+    /// Whether the promise is withdrawn, so that the watchdog stops as soon as that is safe.
+    is_ending: bool,
+    /// The last line in the log, which is not repeated.
+    said: String,
+}
+
+impl<'a> Watch<'a> {
+    fn arm(process: &'a Process<'a>, config: GuardConfig) -> Result<Self> {
+        // Opening the device would renew it, while the others rely on the reset.
+        let armed = process.cli.armed();
+        if armed.exists() {
+            let why =
+                "a guard runs, or did not end in order, so that its watchdog resets this machine";
+            return Err(why.into());
+        }
+        fs::create_dir_all(process.cli.marks())
+            .and_then(|()| fs::write(&armed, ""))
+            .map_err(|error| format!("cannot write {}: {error}", armed.display()))?;
+        let device = config.watchdog.display();
+        let watchdog = Watchdog::open(&config.watchdog, config.timeout)
+            .inspect_err(|_| drop(fs::remove_file(&armed)))
+            .map_err(|error| {
+                format!("cannot use {device}: {error}; nothing resets this machine")
+            })?;
+        for result in [sched::lock_memory(), sched::make_thread_realtime()] {
+            if let Err(error) = result {
+                log(&format!("warning: {error}"));
+            }
+        }
+        let mut watch = Self {
+            process,
+            guard: Guard::new(clock::now(), config.stop_time, watchdog.timeout()),
+            stopper: Stopper::new(process.cli.service),
+            config,
+            watchdog,
+            page: None,
+            is_ending: false,
+            said: String::new(),
+        };
+        watch.promise();
+        Ok(watch)
+    }
+
+    fn say(&mut self, text: impl Into<String>) {
+        let text = text.into();
+        if text != self.said {
+            log(&text);
+            self.said = text;
+        }
+    }
+
+    /// Tells the members what this guard does.
+    fn promise(&mut self) {
+        let within = Guard::resets_within(self.config.stop_time, self.watchdog.resets_after());
+        self.say(format!(
+            "{} resets this machine at most {:.2} s after it has lost its quorum",
+            self.config.watchdog.display(),
+            within.as_secs_f32()
+        ));
+        let (config, driver) = (self.config.clone(), self.watchdog.driver().to_owned());
+        self.process.tell_reporter(|it| it.promise = Some(Promise { config, within, driver }));
+    }
+
+    fn run(mut self) -> Result<()> {
+        loop {
+            let is_calm = self.act() && self.is_quorate() && !self.is_ending;
+            if self.is_quorate() {
+                units::start_again(self.stopper.take_stopped_units());
+            }
+            self.follow();
+            // The others rely on this guard until they have received its withdrawal. Quorum after
+            // the reply proves that they have.
+            if self.is_ending && !self.process.shared.lock().is_announced && self.is_safe() {
+                if !self.watchdog.can_be_stopped() {
+                    self.watchdog.set_timeout(SHUTDOWN_TIMEOUT)?;
+                }
+                // A device that is busy gets the next tick.
+                if self.watchdog.disarm().is_ok() {
+                    return Ok(fs::remove_file(self.process.cli.armed())?);
+                }
+            }
+            thread::sleep(if is_calm { INTERVAL } else { SHORT_INTERVAL });
+        }
+    }
+
+    /// Carries out one decision. Returns whether the watchdog was renewed.
+    fn act(&mut self) -> bool {
+        let now = clock::now();
+        let (quorate_at, marks) = (self.last_quorum(now), self.process.cli.marks());
+        let remains =
+            || self.stopper.find(&self.config.programs) || !programs::others(&marks).is_empty();
+        let decision = self.guard.decide(now, quorate_at, remains);
+        let renewal = decision.renews().then(|| self.watchdog.renew());
+        match decision {
+            Decision::Renew => {}
+            Decision::RenewAndWarn => {
+                let seconds = self.config.stop_time.as_secs();
+                self.said.clear();
+                self.say(format!("no quorum: programs have {seconds} s to stop"));
+            }
+            Decision::Terminate => {
+                self.say("programs run without quorum: the guard stops them");
+                self.stopper.terminate(&self.config.programs);
+            }
+            Decision::Kill => self.stopper.kill(),
+            Decision::RenewAndKill => {
+                self.say("the programs have stopped, and may start again with quorum");
+                self.stopper.find(&self.config.programs);
+                self.stopper.kill();
+            }
+            Decision::Reset => self.wait_for_reset(),
+        }
+        if let Some(Err(error)) = &renewal {
+            self.say(format!("cannot renew the watchdog, trying again: {error}"));
+        }
+        renewal.is_some_and(|result| result.is_ok())
+    }
+
+    /// The watchdog counts on, whatever this process does. If it ended, a new one would renew it.
+    fn wait_for_reset(&mut self) -> ! {
+        self.process.tell_reporter(|shared| shared.resets = true);
+        let left = programs::running(&self.config.programs, &self.process.cli.marks()).join(", ");
+        log(&format!("programs run without quorum: this machine is reset ({left})"));
+        loop {
+            thread::park();
+        }
+    }
+
+    /// Follows the configuration and signals, while no other node counts the time of this guard.
+    fn follow(&mut self) {
+        let is_signalled = self.process.end.load(Ordering::Relaxed);
+        let wanted = self.process.wanted().filter(|_| !is_signalled);
+        if self.is_ending || wanted.as_ref() == Some(&self.config) || !self.is_safe() {
+            return;
+        }
+        match wanted.filter(|wanted| wanted.watchdog == self.config.watchdog) {
+            Some(config) => self.reconfigure(config),
+            None if self.watchdog.can_be_stopped() || units::is_last_moment() => {
+                self.is_ending = true;
+                self.process.tell_reporter(|shared| shared.promise = None);
+            }
+            None => {
+                self.process.end.store(false, Ordering::Relaxed);
+                self.say(
+                    "the watchdog cannot be stopped (nowayout): the guard goes on until a reboot",
+                );
+            }
+        }
+    }
+
+    fn reconfigure(&mut self, config: GuardConfig) {
+        if let Err(error) = self.watchdog.set_timeout(config.timeout) {
+            return self.say(format!("cannot follow the new configuration: {error}"));
+        }
+        self.guard.set_times(config.stop_time, self.watchdog.timeout());
+        self.config = config;
+        self.promise();
+    }
+
+    fn is_quorate(&self) -> bool {
+        self.page.as_ref().is_some_and(LeaseReader::is_quorate)
+    }
+
+    /// Whether nothing runs here that the others wait for.
+    fn is_safe(&self) -> bool {
+        let running = || programs::running(&self.config.programs, &self.process.cli.marks());
+        self.is_quorate() || (self.stopper.is_done() && running().is_empty())
+    }
+
+    /// `now` if this node has quorum, otherwise a moment within its last lease.
+    fn last_quorum(&mut self, now: Instant) -> Instant {
+        if !self.is_quorate() {
+            // The run directory may be a new one.
+            self.page = LeaseReader::open(&self.process.cli.run_dir).ok().or(self.page.take());
+        }
+        match &self.page {
+            Some(page) if page.is_quorate() => now,
+            Some(page) => page.leased_at().min(now),
+            None => Instant::ZERO,
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! Unfences this node at its start, and then checks regularly whether it could fence the others
+//! (FR-12).
+
+use super::jobs::Jobs;
+use cman_client::ipc::fencing::NOT_UNFENCED;
+use cman_services::fencing::FencingStatus;
+use std::{
+    thread::{Scope, ScopedJoinHandle},
+    time::{Duration, Instant},
+};
+
+/// Each member waits this time for each node, so that a device is asked equally often in a cluster
+/// of any size.
+const INTERVAL_PER_NODE: Duration = Duration::from_secs(20);
+/// The pause after a problem, so that its alarm ends soon after the repair.
+const RETRY_PAUSE: Duration = Duration::from_secs(10);
+
+/// The last result, and the next check.
+#[derive(Debug)]
+pub(super) struct Readiness<'scope> {
+    problem: String,
+    /// `None` while a check runs that sets the next time.
+    due: Option<Instant>,
+    job: Option<ScopedJoinHandle<'scope, Option<String>>>,
+}
+
+impl<'scope> Readiness<'scope> {
+    pub(super) fn new(jobs: &Jobs<'_>) -> Self {
+        let is_fenced = jobs.parsed.fencing.is_unfenced_at_start(jobs.own);
+        let problem = if is_fenced { NOT_UNFENCED } else { "" }.to_owned();
+        Self { problem, due: Some(Instant::now()), job: None }
+    }
+
+    /// What the members are told; empty if nothing is wrong.
+    pub(super) fn problem(&self) -> &str {
+        &self.problem
+    }
+
+    /// The devices may have changed.
+    pub(super) fn check_soon(&mut self) {
+        self.due = Some(Instant::now());
+    }
+
+    fn needs_unfencing(&self) -> bool {
+        self.problem.starts_with(NOT_UNFENCED)
+    }
+
+    /// Takes the result of a job, and starts the next one if it is due. Returns whether one runs.
+    pub(super) fn advance<'env>(
+        &mut self,
+        scope: &'scope Scope<'scope, 'env>,
+        jobs: &Jobs<'env>,
+        status: &FencingStatus,
+    ) -> bool {
+        if let Some(job) = self.job.take_if(|job| job.is_finished()) {
+            let found = job.join().ok().flatten();
+            let pause = match found.as_deref() {
+                Some("") if self.needs_unfencing() => Duration::ZERO,
+                Some("") => INTERVAL_PER_NODE * u32::try_from(status.nodes.len()).unwrap_or(1),
+                _ => RETRY_PAUSE,
+            };
+            self.due.get_or_insert(Instant::now() + pause);
+            if let Some(problem) = found.filter(|problem| *problem != self.problem) {
+                let text = if problem.is_empty() { "no problem is left" } else { &problem };
+                jobs.messages.write(&format!("Check of this node: {text}."));
+                self.problem = problem;
+            }
+        }
+        let unfences = self.needs_unfencing();
+        let may_start = self.job.is_none() && (!unfences || status.may_unfence());
+        if self.due.take_if(|due| may_start && *due <= Instant::now()).is_some() {
+            let jobs = jobs.clone();
+            self.job = Some(scope.spawn(move || {
+                if !unfences {
+                    return jobs.check_devices();
+                }
+                Some(
+                    jobs.unfence()
+                        .map_or_else(|why| format!("{NOT_UNFENCED}: {why}"), |()| String::new()),
+                )
+            }));
+        }
+        self.job.is_some()
+    }
+}

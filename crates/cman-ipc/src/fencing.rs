@@ -1,0 +1,106 @@
+//! What programs that fence decide by, and what a guard reports. See `docs/spec/fencing.md`.
+
+use crate::ids;
+use cman_types::NodeId;
+use serde::{Deserialize, Serialize};
+
+/// The fence service reports a problem that begins with this until its node is unfenced.
+pub const NOT_UNFENCED: &str = "it is not unfenced yet";
+
+/// The state of fencing at one instant, as one node knows it.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct FencingStatus {
+    /// This node.
+    #[serde(with = "ids::node")]
+    pub node: NodeId,
+    /// The epoch of its view; 0 without one.
+    pub epoch: u64,
+    /// Whether this node has quorum.
+    pub quorate: bool,
+    /// The votes against which quorum is counted.
+    pub expected_votes: u32,
+    /// Whether this node has a view, and has received what its other members know.
+    pub is_synced: bool,
+    /// Whether the unknown nodes were named since the cluster started (FR-08).
+    pub is_settled: bool,
+    /// All configured nodes, in ascending order.
+    pub nodes: Vec<NodeFencing>,
+}
+
+impl FencingStatus {
+    /// The state of a configured node.
+    #[must_use]
+    pub fn of(&self, node: NodeId) -> Option<&NodeFencing> {
+        self.nodes.iter().find(|found| found.node == node)
+    }
+
+    /// The nodes with this standing.
+    pub fn with(&self, standing: Standing) -> impl Iterator<Item = &NodeFencing> {
+        self.nodes.iter().filter(move |node| node.standing == standing)
+    }
+
+    /// Whether this node may unfence itself. It must not undo a fencing of the others.
+    #[must_use]
+    pub fn may_unfence(&self) -> bool {
+        let is_wanted = self.of(self.node).is_some_and(|it| !it.is_claimed && !it.is_fenced_member);
+        self.quorate && self.is_synced && is_wanted
+    }
+
+    /// Whether this node has quorum, and no fencing is open. Then no absent node writes.
+    #[must_use]
+    pub fn is_safe(&self) -> bool {
+        self.quorate && self.is_synced && !self.nodes.iter().any(|node| node.is_awaited)
+    }
+}
+
+/// The state of the fencing of one node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct NodeFencing {
+    /// The node.
+    #[serde(with = "ids::node")]
+    pub node: NodeId,
+    /// Whether it is a member, or why not.
+    pub standing: Standing,
+    /// Its present or last membership period (FR-01); 0 if none is known.
+    pub period: u64,
+    /// Its incarnation in that period; 0 if none is known.
+    pub incarnation: u64,
+    /// Whether a client has the claim to fence it.
+    pub is_claimed: bool,
+    /// Whether it is a member, although this incarnation was fenced.
+    pub is_fenced_member: bool,
+    /// Whether only its daemon has ended, as its machine reported.
+    pub is_restarting: bool,
+    /// Whether programs have to wait until it is fenced, or, for this node, unfenced.
+    pub is_awaited: bool,
+    /// The milliseconds within which its guard stops its programs when it has lost its quorum.
+    pub guard_ms: Option<u32>,
+}
+
+/// Whether a node is a member, or why not.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Standing {
+    /// It is in the view.
+    Member,
+    /// No member has seen it since the cluster started.
+    Unknown,
+    /// It has to be fenced.
+    Lost,
+    /// It was fenced after it went down.
+    Fenced,
+    /// It left in order, or was unfenced.
+    Left,
+}
+
+/// What the guard of this machine sees.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct GuardState {
+    /// When it looked, in nanoseconds of boot time.
+    pub at_ns: u64,
+    /// The name of the driver of its watchdog.
+    pub driver: String,
+    /// The protected programs that run.
+    pub programs: Vec<String>,
+    /// Whether it has decided to reset the machine.
+    pub resets: bool,
+}

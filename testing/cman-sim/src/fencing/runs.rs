@@ -1,0 +1,136 @@
+//! Random faults of machines that fence each other, and outages of their whole network.
+
+use cman_node::Command;
+use cman_types::Prng;
+use core::time::Duration;
+
+use super::{ATTEMPT_MAX, Machines, Method, observe};
+use crate::{
+    clock::nanos,
+    cluster::Cluster,
+    random_run::{Outcome, RunOptions, is_whole, liveness_bound},
+    scenarios::helpers::{expect, settle, split, token},
+    violation::{Check, Violation},
+    world::{Options, World},
+};
+
+const ROUNDS: u32 = 2;
+const FAULTS_MAX: u64 = 10;
+/// A node whose port is back needs at most this many tokens to join.
+const JOIN_TOKENS: u32 = 2;
+
+fn up_to(prng: &mut Prng, span: Duration) -> Duration {
+    Duration::from_nanos(prng.below(nanos(span)))
+}
+
+/// Runs one seed: an outage, then random faults.
+pub(crate) fn run(order: &RunOptions) -> Outcome {
+    let mut prng = Prng::new(order.seed ^ 0x0066_656e_6365);
+    let nodes = order.nodes.unwrap_or(2 + prng.index(5));
+    let RunOptions { log, live, frames, .. } = *order;
+    let drift = prng.below(2) == 0;
+    let options = Options { log, live, frames, drift, ..Options::quiet(prng.next_u64()) };
+    let mut world =
+        World::new(Cluster { wait_for_all: nodes == 2, ..Cluster::plain(nodes) }, options);
+    let method =
+        prng.choose(&[Method::Power, Method::Storage, Method::Guard]).filter(|_| nodes > 2);
+    let mut machines = Machines::new(&world, method.unwrap_or(Method::Power), prng.next_u64());
+    machines.settings.after_loss = Duration::from_secs(prng.below(2) * prng.below(8));
+    machines.settings.after_join = Duration::from_secs(6 + prng.below(2) * prng.below(15));
+    let check = settle(&mut world).and_then(|()| outage(&mut machines, &mut world, &mut prng));
+    let check = check.and_then(|()| match nodes {
+        ..=2 => (0..ROUNDS).try_for_each(|_| outage(&mut machines, &mut world, &mut prng)),
+        _ => random_faults(&mut machines, &mut world, &mut prng),
+    });
+    let tail = world.columns.tail();
+    Outcome {
+        nodes,
+        coverage: world.coverage,
+        check,
+        tail,
+        simulated: world.now,
+        digest: world.digest,
+    }
+}
+
+/// INV-PATIENCE: all ports go down, and return one by one. Those of two nodes may take any time.
+pub(crate) fn outage(machines: &mut Machines, world: &mut World, prng: &mut Prng) -> Check {
+    machines.run(world, token(world) + up_to(prng, token(world)))?;
+    machines.fenced.clear();
+    let mut down: Vec<usize> = (0..world.hosts.len()).collect();
+    down.iter().for_each(|host| machines.plug(world, *host, false));
+    machines.run(world, token(world) * 3 + up_to(prng, Duration::from_secs(20)))?;
+    let is_late = machines.is_pair() && prng.below(2) == 0;
+    let in_time = machines.settings.after_join.saturating_sub(token(world) * JOIN_TOKENS);
+    while !down.is_empty() {
+        machines.run(world, up_to(prng, if is_late { ATTEMPT_MAX } else { in_time }))?;
+        machines.plug(world, down.swap_remove(prng.index(down.len())), true);
+    }
+    machines
+        .run_until(world, ATTEMPT_MAX, |it, world| is_whole(world) && it.commands.is_empty())?;
+    machines.fenced.dedup();
+    if machines.fenced.len() > usize::from(is_late) {
+        let nodes: Vec<_> = machines.fenced.iter().map(|host| world.hosts[*host].node).collect();
+        world.fail(Violation::new("an outage fences no node", &nodes, "these are off".to_owned()));
+    }
+    world.failure()?;
+    machines.restore(world)
+}
+
+/// Machines lose power, are cut off, stall, leave and return, also while they fence or are fenced.
+pub(crate) fn random_faults(machines: &mut Machines, world: &mut World, prng: &mut Prng) -> Check {
+    let count = world.hosts.len();
+    machines.unstoppable = (0..count).filter(|_| prng.below(2) == 0).collect();
+    for _ in 0..ROUNDS {
+        (machines.fails_once_in, machines.boots_within) = (4, Some(Duration::from_secs(8)));
+        // Half of the faults hit one machine, so that it is lost again and again.
+        let unlucky = prng.index(count);
+        for _ in 0..=prng.below(FAULTS_MAX) {
+            let host = if prng.below(2) == 0 { unlucky } else { prng.index(count) };
+            disturb(machines, world, prng, host);
+            machines.run(world, up_to(prng, Duration::from_secs(12)))?;
+            if prng.below(2) == 0 {
+                heal(machines, world);
+                machines.run(world, up_to(prng, token(world) * 2))?;
+            }
+        }
+        machines.fails_once_in = 0;
+        heal(machines, world);
+        wait_fenced(machines, world, 2)?;
+        machines.restore(world)?;
+    }
+    Ok(())
+}
+
+/// The network works again, and the machines that have power start their daemons.
+fn heal(machines: &Machines, world: &mut World) {
+    world.heal();
+    (0..world.hosts.len())
+        .filter(|host| !machines.is_off(*host))
+        .for_each(|host| world.start(host));
+}
+
+fn disturb(machines: &mut Machines, world: &mut World, prng: &mut Prng, host: usize) {
+    let other = prng.index(world.hosts.len());
+    match prng.below(12) {
+        0 => machines.power_off(world, machines.fencer().unwrap_or(other)),
+        1 => machines.power_off(world, host),
+        2 => world.kill_daemon(host),
+        3 => _ = world.command(host, Command::Leave { remove: false }),
+        4 => world.stall(host, up_to(prng, token(world) * 5)),
+        5..8 => machines.request(world, other, host),
+        8 | 9 => drop(split(world, &[host, other])),
+        _ => drop(split(world, &[host])),
+    }
+}
+
+/// Waits until the members with quorum have noticed all losses, and have no open fencing.
+pub(crate) fn wait_fenced(machines: &mut Machines, world: &mut World, attempts: u32) -> Check {
+    machines.run(world, token(world) * 3)?;
+    let within = liveness_bound(token(world)) + ATTEMPT_MAX * attempts;
+    let is_done = machines.run_until(world, within, |_, world| {
+        let mut all = (0..world.hosts.len()).filter_map(|host| observe(world, host));
+        all.all(|status| !status.quorate || status.is_safe())
+    })?;
+    expect(world, is_done, "all lost nodes are fenced")
+}

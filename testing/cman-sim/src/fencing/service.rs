@@ -1,0 +1,268 @@
+//! The fence service of a machine and its agents, as in `fence_node`.
+
+use cman_node::{ClientRequest, Command, FenceRequest, FenceStep, Session};
+use cman_quorum::guard::{Guard, Reset, ResetWait};
+use cman_services::fencing::{
+    Decision, FencingStatus, Standing,
+    automatic::{Action, Automatic, Settings, Turn},
+};
+use cman_types::{Epoch, MemberId, NodeId, VoteChange};
+use core::time::Duration;
+
+use super::{Machines, Method, WATCHDOG, observe};
+use crate::{
+    clock::{Real, nanos},
+    world::World,
+};
+
+/// An agent needs at most this time to reach its device, and the device as much for its effect.
+const DEVICE_MAX: Duration = Duration::from_millis(1500);
+/// An agent tries for at most this time to reach its device.
+const RETRIES_MAX: Duration = Duration::from_secs(30);
+/// A slow agent ends at most this time after its success, as with `power_wait`.
+const LINGER_MAX: Duration = Duration::from_secs(25);
+/// How much later the second one of two nodes begins.
+const PAIR_WAIT: Duration = Duration::from_secs(10);
+/// The connection of the service itself. Those of attempts follow.
+const SESSION: Session = Session(1_000_000);
+
+/// The service beside one daemon.
+pub(super) struct Service {
+    daemon: MemberId,
+    automatic: Automatic,
+    attempts: Vec<Attempt>,
+}
+
+/// An attempt to fence a node, or to reach its device. A requested one stands for a program that
+/// does not look at the cluster again until it reports.
+#[derive(Clone)]
+struct Attempt {
+    decision: Decision,
+    victim: usize,
+    session: Session,
+    stage: Stage,
+}
+
+#[derive(Clone)]
+enum Stage {
+    Claiming,
+    /// The agent tries to reach the device.
+    Connecting {
+        is_probe: bool,
+        ready_at: Real,
+        gives_up_at: Real,
+    },
+    /// The device has the command.
+    Sent {
+        ends_at: Real,
+    },
+    Waiting(ResetWait),
+}
+
+enum End {
+    Fenced,
+    Failed,
+    /// Refused, revoked, or a probe with an answer.
+    Otherwise,
+}
+
+impl Machines {
+    /// The hosts whose services run an agent, with their decisions.
+    pub(super) fn claims(&self) -> impl Iterator<Item = (usize, &Decision)> {
+        let services = self
+            .machines
+            .iter()
+            .enumerate()
+            .filter_map(|(on, it)| Some((on, it.service.as_ref()?)));
+        let has_claim = |it: &&Attempt| {
+            !matches!(it.stage, Stage::Claiming | Stage::Connecting { is_probe: true, .. })
+        };
+        services.flat_map(move |(on, it)| {
+            it.attempts.iter().filter(has_claim).map(move |it| (on, &it.decision))
+        })
+    }
+
+    /// A host on which an agent runs.
+    pub(crate) fn fencer(&self) -> Option<usize> {
+        self.claims().next().map(|(on, _)| on)
+    }
+
+    /// A program on a host fences a node. Only a guard needs that node to be absent.
+    pub(crate) fn request(&mut self, world: &mut World, on: usize, victim: usize) {
+        let status = observe(world, on).filter(|status| status.is_synced && on != victim);
+        if let Some(decision) =
+            status.and_then(|it| Decision::requested(world.hosts[victim].node, &it))
+        {
+            self.execute(world, on, Action::Fence(decision));
+        }
+    }
+
+    pub(super) fn run_service(
+        &mut self,
+        world: &mut World,
+        on: usize,
+        status: Option<&FencingStatus>,
+    ) {
+        let (daemon, now) = (world.hosts[on].me(), world.hosts[on].clock.local(world.now));
+        if self.machines[on].service.as_ref().map(|service| service.daemon) != daemon {
+            let wait = if on == 0 { Duration::ZERO } else { PAIR_WAIT };
+            let pair = self.is_pair().then_some(Turn {
+                wait,
+                delay: Duration::ZERO,
+                round: PAIR_WAIT * 2,
+            });
+            let automatic = Automatic::new(Settings { pair, ..self.settings.clone() }, true);
+            self.machines[on].service =
+                daemon.map(|daemon| Service { daemon, automatic, attempts: Vec::new() });
+        }
+        let Some(mut service) = self.machines[on].service.take() else { return };
+        service.attempts.retain_mut(|attempt| {
+            let Some(end) = self.advance(world, on, attempt, status) else { return true };
+            report(world, on, attempt, &end);
+            if attempt.decision.is_automatic() {
+                service.automatic.ended(now, &attempt.decision, matches!(end, End::Failed));
+            }
+            false
+        });
+        let actions = status.map(|status| service.automatic.decide(now, status));
+        self.machines[on].service = Some(service);
+        actions.into_iter().flatten().for_each(|action| self.execute(world, on, action));
+    }
+
+    fn execute(&mut self, world: &mut World, on: usize, action: Action) {
+        self.sessions += 1;
+        let session = Session(SESSION.0 + self.sessions);
+        let (decision, stage) = match action {
+            Action::Fence(decision) => (decision, Stage::Claiming),
+            Action::Probe(decision) => (decision, self.connecting(world, true)),
+            Action::Settle(nodes) => {
+                let step = FenceStep::Settle { unknown: nodes.into_iter().collect() };
+                return send(world, on, SESSION, world.hosts[on].node, step);
+            }
+            Action::ActAlone => return expect_votes(world, on, 1),
+            Action::ActTogether => return expect_votes(world, on, 2),
+        };
+        let victim = world.hosts.iter().position(|host| host.node == decision.victim().node);
+        let Some((victim, service)) = victim.zip(self.machines[on].service.as_mut()) else {
+            return;
+        };
+        let attempt = Attempt { decision, victim, session, stage };
+        if matches!(attempt.stage, Stage::Claiming) {
+            claim(world, on, &attempt);
+        }
+        service.attempts.push(attempt);
+    }
+
+    fn connecting(&mut self, world: &World, is_probe: bool) -> Stage {
+        let ready_at = world.now + self.prng.below(nanos(DEVICE_MAX));
+        Stage::Connecting {
+            is_probe,
+            ready_at,
+            gives_up_at: ready_at + self.prng.below(nanos(RETRIES_MAX)),
+        }
+    }
+
+    /// One step of an attempt. Returns how it has ended.
+    fn advance(
+        &mut self,
+        world: &mut World,
+        on: usize,
+        attempt: &mut Attempt,
+        status: Option<&FencingStatus>,
+    ) -> Option<End> {
+        let (status, Attempt { decision, victim, session, .. }) = (status?, attempt.clone());
+        let replies = world.fence_replies.extract_if(.., |it| (it.0, it.1) == (on, session));
+        let has_claim = replies.last().map(|(_, _, event)| event.result.is_ok());
+        // The loss of a claim ends no agent here, so that the decision alone has to do that.
+        let is_refused = has_claim == Some(false) && matches!(attempt.stage, Stage::Claiming);
+        if decision.is_automatic() && (is_refused || decision.may_continue(status).is_err()) {
+            return Some(End::Otherwise);
+        }
+        let now = world.hosts[on].clock.local(world.now);
+        match &mut attempt.stage {
+            Stage::Claiming => {
+                has_claim?;
+                self.check_begin(world, on, victim, &decision);
+                let wait = ResetWait::new(now, Guard::resets_within(self.stop_time, WATCHDOG));
+                let is_guarded = self.method == Method::Guard;
+                attempt.stage =
+                    if is_guarded { Stage::Waiting(wait) } else { self.connecting(world, false) };
+            }
+            Stage::Connecting { gives_up_at, .. } if self.machines[on].is_unplugged => {
+                if world.now >= *gives_up_at {
+                    return Some(End::Failed);
+                }
+            }
+            Stage::Connecting { ready_at, .. } if world.now < *ready_at => {}
+            Stage::Connecting { is_probe: true, .. } => return Some(End::Otherwise),
+            Stage::Connecting { .. } => {
+                self.check_command(world, on, victim, &decision);
+                let Some(ends_at) = self.command(world, victim) else { return Some(End::Failed) };
+                attempt.stage = Stage::Sent { ends_at };
+            }
+            Stage::Sent { ends_at } if world.now >= *ends_at => return Some(End::Fenced),
+            Stage::Sent { .. } => {}
+            Stage::Waiting(_) if status.nodes[victim].standing == Standing::Member => {
+                return Some(End::Failed);
+            }
+            Stage::Waiting(wait) => {
+                if wait.observe(now, Epoch(status.epoch), status.quorate) == Reset::Done {
+                    self.check_reset(world, on, victim);
+                    return Some(End::Fenced);
+                }
+            }
+        }
+        if decision.is_automatic() && has_claim.is_some() {
+            claim(world, on, attempt);
+        }
+        None
+    }
+
+    /// An agent sends its command. Returns when the agent ends, unless the device refuses.
+    fn command(&mut self, world: &World, victim: usize) -> Option<Real> {
+        if self.failures_left > 0
+            || (self.fails_once_in > 0 && self.prng.below(self.fails_once_in) == 0)
+        {
+            self.failures_left = self.failures_left.saturating_sub(1);
+            return None;
+        }
+        let effect_at = world.now + self.prng.below(nanos(DEVICE_MAX));
+        self.commands.push((effect_at, victim));
+        let linger = if self.prng.below(3) == 0 { LINGER_MAX } else { DEVICE_MAX };
+        Some(effect_at + self.prng.below(nanos(linger)))
+    }
+}
+
+fn send(world: &mut World, on: usize, session: Session, node: NodeId, step: FenceStep) {
+    world.client_request(on, session, ClientRequest::Fence(FenceRequest { node, step }));
+}
+
+/// Takes the claim, or renews it.
+fn claim(world: &mut World, on: usize, Attempt { decision, session, .. }: &Attempt) {
+    let step = FenceStep::Start { if_lost: decision.is_automatic() };
+    send(world, on, *session, decision.victim().node, step);
+}
+
+fn report(world: &mut World, on: usize, Attempt { decision, session, .. }: &Attempt, end: &End) {
+    let (victim, at) = (decision.victim(), world.now / 1_000_000_000);
+    let step = match end {
+        End::Fenced => {
+            Some(FenceStep::Done { at, agent: "device".into(), period: Some(victim.period) })
+        }
+        End::Failed => Some(FenceStep::Failed { problem: "no answer".into() }),
+        End::Otherwise => None,
+    };
+    if let Some(step) = step {
+        world.log_world(&format!("host {on} reports about {:?}: {step:?}", victim.node));
+        send(world, on, *session, victim.node, step);
+    }
+    world.close_client(on, *session);
+}
+
+fn expect_votes(world: &mut World, index: usize, votes: u32) {
+    if !world.changing_votes.contains(&index) {
+        let change = VoteChange::Expected { votes };
+        // The service asks again if that fails.
+        _ = world.command(index, Command::ChangeVotes { ticket: 1, change });
+    }
+}
