@@ -1,6 +1,7 @@
 //! The package on machines with systemd. `cargo xtask machines test` builds it and runs these.
 
 mod documents;
+mod guard;
 mod handbook;
 mod other_packages;
 mod pcs;

@@ -18,6 +18,7 @@ mod edits;
 mod events;
 mod failure;
 mod fencing;
+mod fencing_edges;
 mod firewall;
 mod foreign_nodes;
 mod formation;

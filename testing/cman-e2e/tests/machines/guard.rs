@@ -1,0 +1,58 @@
+//! The guard under systemd. Its watchdog is a file, which `strace` lets accept the requests of a
+//! driver.
+
+use crate::{SOON, cluster};
+use anyhow::{Result, ensure};
+use cman_e2e::attempt::expect_words;
+
+/// A service with the settings of the manual, whose worker has detached itself and ignores SIGTERM.
+/// At its stop it notes whether the guard still runs.
+const PREPARE: &str = r#"set -e
+cp /bin/sleep /usr/bin/database; cp /bin/sleep /usr/bin/worker; touch /run/cman-guard/dog
+cd /etc/systemd/system; mkdir cman-guard.service.d
+cat >cman-guard.service.d/test.conf <<END
+[Service]
+ExecStart=
+ExecStart=strace -D -o /dev/null -e inject=ioctl:retval=0 -P /run/cman-guard/dog \
+    cman-guard --service
+END
+cat >database.service <<END
+[Unit]
+Requires=cman.service
+After=cman.service
+[Service]
+ExecStartPre=+/usr/sbin/cman_tool wait --fenced
+ExecStart=sh -c '(trap "" TERM; worker 999 &); exec database 999'
+ExecStopPost=sh -c 'sleep 1; pidof cman-guard >/root/guard-at-stop'
+KillMode=process
+[Install]
+WantedBy=multi-user.target
+END
+systemctl daemon-reload; systemctl restart cman-guard; systemctl enable --now database
+guard='<guard watchdog="/run/cman-guard/dog" programs="/usr/bin/database"/>'
+EDITOR="sed -i 's|</cluster>|$guard&|'" ccs_tool edit"#;
+
+const CUT: &str = "nft add table inet cut && \
+    nft add chain inet cut in '{ type filter hook input priority 0; policy drop; }'";
+
+#[test]
+fn the_guard_stops_a_service_starts_it_again_and_ends_last() -> Result<()> {
+    let machines = cluster(2)?;
+    let wait = |script: &str| machines.wait(script, SOON, || Ok(machines.run(1, script).is_ok()));
+    machines.run(1, PREPARE)?;
+    wait("cman_tool status | grep 'protected programs that run: database'")?;
+    expect_words(&machines.run(1, "! apt-get purge --yes cmand 2>&1")?, &["first: database"])?;
+
+    machines.run(1, CUT)?;
+    wait("! pidof database worker")?;
+    machines.run(1, "nft delete table inet cut")?;
+    wait("pidof database")?;
+    let log = machines.run(1, "journalctl -u cman-guard")?;
+    ensure!(!log.contains("this machine is reset"), "{log}");
+
+    machines.run(1, "pkill -KILL worker; rm /root/guard-at-stop")?;
+    machines.shut_down(1)?;
+    let guard = std::fs::read_to_string(machines.disk(1).join("root/guard-at-stop"))?;
+    ensure!(!guard.is_empty(), "the guard ended before the service");
+    machines.run(2, "apt-get purge --yes cmand && ! pidof cman-guard").map(drop)
+}

@@ -1,0 +1,140 @@
+//! Fencing when nodes return, programs hang, and devices fail.
+
+use crate::automatic_fencing::{Fenced, PAIR, SOON};
+use anyhow::{Context, Result, ensure};
+use cman_e2e::{
+    attempt::{expect_words, printed, refused},
+    conf::Conf,
+};
+use rustix::process::{Pid, Signal, kill_process};
+use std::{fs, process::Command};
+
+/// Longer than any test.
+const FOR_EVER: f32 = 600.0;
+
+fn three(seconds: f32, change: impl Fn(String) -> String) -> Result<Fenced> {
+    Fenced::start_changed(Conf::new(3).token(1000), "", seconds, change)
+}
+
+impl Fenced {
+    /// Waits until the overview has these words on these nodes.
+    fn wait_shown(&self, numbers: &[usize], words: &[&str]) -> Result<()> {
+        numbers.iter().try_for_each(|number| {
+            let shows = |_: &_| {
+                let text = printed(&self.cluster.node(*number)?.tool(&["overview"])?);
+                expect_words(&text, words).map(|()| true)
+            };
+            self.cluster.wait_until("shown", SOON * 3, shows).map(drop).with_context(|| self.logs())
+        })
+    }
+
+    fn wait_begun(&self, count: usize) -> Result<()> {
+        let begun = |_: &_| Ok(self.switch.lines("begun").len() >= count);
+        self.cluster.wait_until("an agent runs", SOON, begun).map(drop).with_context(|| self.logs())
+    }
+
+    fn cut_off(&mut self) -> Result<()> {
+        self.cluster.lab_mut().partition(&[&[1, 2], &[3]])?;
+        self.cluster.wait_formed(&[1, 2], SOON).map(drop)
+    }
+}
+
+/// FR-10. Meanwhile programs wait, and the node that is cut off gives no advice against the others.
+#[test]
+fn an_agent_ends_when_its_victim_returns_and_no_other_method_begins() -> Result<()> {
+    let second = "</method><method><device name=\"d\" action=\"off\"/></method>";
+    let mut fenced = three(FOR_EVER, |text| text.replace("</method>", second))?;
+    fenced.cut_off()?;
+    fenced.wait_begun(1)?;
+    let wait = ["wait", "--fenced", "--timeout", "1"];
+    refused(fenced.cluster.node(1)?.tool_command().args(wait), 2, &["until n3 is fenced"])?;
+    fenced.wait_shown(&[3], &["n3 is cut off; the others probably go on"])?;
+    let alone = fenced.cluster.node(3)?;
+    ensure!(!alone.tool_prints(&["overview"])?.contains("has to be fenced"));
+    let typed = format!("{} n1", alone.program("fence_node").display());
+    let mut terminal = Command::new("script");
+    terminal.args(["-qec", &typed, "/dev/null"]).env("CMAN_RUN_DIR", alone.run_dir());
+    refused(&mut terminal, 1, &["no quorum", "--force"])?;
+
+    fenced.cluster.lab_mut().heal()?;
+    let agent = format!("/proc/{}", fenced.switch.lines("agent-n3").concat());
+    fenced.cluster.wait_until("the agent has ended", SOON, |_| Ok(!fs::exists(&agent)?))?;
+    fenced.cluster.node(1)?.tool_prints(&["wait", "--fenced", "--timeout", "30"])?;
+    fenced.wait_fenced(&[])?;
+    ensure!(fenced.switch.lines("begun") == ["n3"], "{}", fenced.logs());
+    Ok(())
+}
+
+/// FR-03, INV-FENCED.
+#[test]
+fn a_member_that_survives_its_fencing_is_an_alarm_and_is_fenced_again() -> Result<()> {
+    let mut fenced = three(0.1, |text| text)?;
+    // The switch reaches no process, like that of a storage network.
+    fs::write(fenced.switch.path("n3"), "")?;
+    fenced.fence_node(1, &["n3"])?;
+    fenced.wait_shown(&[1, 2, 3], &["n3 was fenced by switch, but still runs"])?;
+    fenced.cut_off()?;
+    fenced.wait_fenced(&["n3", "n3"])
+}
+
+/// FR-07, FR-12.
+#[test]
+fn another_member_continues_when_the_one_with_the_claim_hangs() -> Result<()> {
+    let mut fenced = three(FOR_EVER, |text| text)?;
+    fenced.power_off(3)?;
+    fenced.wait_begun(1)?;
+    fenced.wait_shown(&[1], &["fences n3"])?;
+    let by = if fenced.cluster.node(1)?.tool_prints(&["overview"])?.contains("n1 fences") {
+        1
+    } else {
+        2
+    };
+    kill_process(Pid::from_child(&fenced.watches[by - 1].1), Signal::STOP)?;
+    fenced.wait_begun(2)?;
+    fenced.wait_shown(&[1, 2], &[&format!("n{by} fences no node")])
+}
+
+/// FR-12.
+#[test]
+fn all_members_warn_of_a_missing_agent_and_of_a_silent_device() -> Result<()> {
+    let fenced = three(0.1, |text| text.replace("/switch\"", "/later\""))?;
+    fenced.wait_shown(&[1, 2, 3], &["n3 reports that it cannot fence n1", "is not installed"])?;
+    fs::write(fenced.switch.path("silent"), "")?;
+    fs::copy(fenced.switch.path("switch"), fenced.switch.path("later"))?;
+    fenced.wait_shown(
+        &[1, 2, 3],
+        &["n3 reports that it cannot fence n1: d: no route to the device"],
+    )?;
+    refused(fenced.cluster.node(2)?.tool_command().arg("check"), 1, &["warning"])?;
+    fenced.wait_fenced(&[])
+}
+
+#[test]
+fn each_node_is_unfenced_before_its_programs_start() -> Result<()> {
+    let unfence = "</fence><unfence><device name=\"d\"/></unfence>";
+    let fenced = three(0.1, |text| text.replace("</fence>", unfence))?;
+    for node in fenced.cluster.nodes() {
+        node.tool_prints(&["wait", "--fenced", "--timeout", "30"])?;
+        ensure!(fenced.switch.lines("unfenced").contains(&format!("n{}", node.number())));
+    }
+    Ok(())
+}
+
+/// FR-11, INV-PATIENCE.
+#[test]
+fn two_nodes_outlast_their_switch_and_a_delay_chooses_the_survivor() -> Result<()> {
+    let device = "nodeid=\"2\" votes=\"1\"><fence><method><device";
+    let delayed = |text: String| text.replace(device, &format!("{device} delay=\"8\""));
+    let mut fenced = Fenced::start_changed(Conf::new(2).token(1000), PAIR, 0.1, delayed)?;
+    fenced.wait_shown(&[1], &["one more node may fail"])?;
+    fs::write(fenced.switch.path("silent"), "")?;
+    fenced.cluster.lab_mut().partition(&[&[1], &[2]])?;
+    fenced.wait_shown(&[1, 2], &["could not fence"])?;
+    fs::remove_file(fenced.switch.path("silent"))?;
+    fenced.cluster.lab_mut().heal()?;
+    fenced.cluster.wait_formed(&[1, 2], SOON)?;
+    fenced.wait_fenced(&[])?;
+    fenced.cluster.lab_mut().partition(&[&[1], &[2]])?;
+    fenced.wait_fenced(&["n1"])?;
+    fenced.cluster.wait_formed(&[2], SOON).map(drop)
+}
