@@ -89,8 +89,8 @@ const FILES: &[(&str, u32, &str)] = &[
 
 /// Installs Pacemaker, which one scenario starts.
 const PACEMAKER: &str = "apt-get install --no-install-recommends pacemaker pacemaker-cli-utils \
-    resource-agents
-    systemctl disable pacemaker corosync";
+    pcs resource-agents
+    systemctl disable pacemaker corosync pcsd pcsd-ruby";
 
 /// The size of the disk of a guest.
 const DISK_SIZE: &str = "3G";
@@ -196,8 +196,7 @@ fn in_root(root: &Path, script: &str) -> Result<()> {
 
 /// Adds what the tests need besides what the pages install.
 fn install_tools(root: &Path) -> Result<()> {
-    let build = ["build", "--quiet", "--profile", repository::PROFILE, "--bin", "shared_counter"];
-    in_terminal(repository::cargo().args(build))?;
+    in_terminal(repository::build(&["--bin", "shared_counter"]).arg("--quiet"))?;
     let counter = repository::target().join(repository::PROFILE).join("shared_counter");
     fs::copy(&counter, root.join("usr/bin/shared_counter"))
         .with_context(|| format!("no {}", counter.display()))?;

@@ -7,7 +7,10 @@ use crate::vm::{
     load::{Load, seconds},
 };
 use anyhow::{Context, Result, ensure};
-use cman_e2e::lab::Network;
+use cman_e2e::{
+    lab::Network,
+    page::{self, Section},
+};
 use std::time::{Duration, Instant};
 
 const VICTIM: usize = 3;
@@ -22,8 +25,13 @@ const TOKEN: Duration = Duration::from_secs(10);
 /// What the lock manager and GFS2 may need after the fencing, on emulated processors.
 const RECOVERY_MAX: Duration = Duration::from_secs(15);
 
-/// The guests are slow, so the watchdog is patient.
-const GUARD: &str = "<guard timeout=\\\"30\\\"/>";
+/// What the page adds to the configuration, and before which text. The guests are slow, so the
+/// watchdog is patient.
+const ADDITIONS: [(&str, &str); 3] = [
+    (r#"<guard timeout=\"30\"/>"#, "</cluster>"),
+    (r#"<fencedevice name=\"guard\" agent=\"fence_cman\"/>"#, "</fencedevices>"),
+    (r#"<method name=\"guard\"><device name=\"guard\"/></method>"#, "</fence>"),
+];
 
 /// Changes the configuration of the cluster by a command for `sed`.
 pub(super) fn edit(cluster: &mut Cluster<'_>, command: &str) -> Result<()> {
@@ -31,17 +39,27 @@ pub(super) fn edit(cluster: &mut Cluster<'_>, command: &str) -> Result<()> {
     cluster.run_on(1, &script).map(drop)
 }
 
-/// The watchdogs replace the power switches.
-pub(super) fn protect(cluster: &mut Cluster<'_>) -> Result<()> {
-    edit(cluster, &format!("-e s/fence_ipmilan/fence_cman/ -e 's|</cluster>|{GUARD}&|'"))?;
-    cluster.run(&ALL, "echo i6300esb >/etc/modules-load.d/watchdog.conf; modprobe i6300esb")?;
-    let start = "systemctl start cman-guard && sleep 2 && systemctl is-active cman-guard";
-    cluster.run(&ALL, start).map(drop)
+/// The blocks of commands in one step of the page that sets the guard up.
+pub(super) fn step(number: char) -> Result<Vec<Section>> {
+    let mut sections = page::read("docs/manual/watchdog.md")?;
+    sections.retain(|section| section.title.starts_with(number));
+    ensure!(!sections.is_empty(), "the page has no step {number}");
+    Ok(sections)
+}
+
+/// The watchdogs become the second method. The first one fails after this many seconds.
+pub(super) fn protect(cluster: &mut Cluster<'_>, fails_after: u32) -> Result<()> {
+    step('1')?.iter().try_for_each(|section| cluster.follow(section))?;
+    let additions = ADDITIONS.map(|(text, before)| format!("-e 's|{before}|{text}&|' ")).concat();
+    edit(cluster, &format!("{additions} -e 's| lanplus| fails_after=\\\"{fails_after}\\\"&|'"))?;
+    cluster.run(&ALL, "until cman_tool status | grep -q 'is reset by'; do sleep 1; done").map(drop)
 }
 
 pub(super) fn unprotect(cluster: &mut Cluster<'_>) -> Result<()> {
-    edit(cluster, &format!("-e s/fence_cman/fence_ipmilan/ -e 's|{GUARD}||'"))?;
-    let stop = "systemctl stop cman-guard; rm /etc/modules-load.d/watchdog.conf";
+    let removals = ADDITIONS.map(|(text, _)| format!("-e 's|{text}||' ")).concat();
+    edit(cluster, &format!("{removals} -e 's| fails_after=.[0-9]*.||'"))?;
+    let stop = "while test -e /run/cman-guard/armed; do sleep 1; done; \
+                rm /etc/modules-load.d/watchdog.conf";
     cluster.run(&ALL, stop).map(drop)
 }
 
@@ -54,7 +72,7 @@ enum Failure {
 }
 
 pub(super) fn run(cluster: &mut Cluster<'_>) -> Outcome {
-    protect(cluster)?;
+    protect(cluster, 0)?;
     let explained = cluster.run_on(1, "ccs_tool explain")?;
     let printed = explained.split("counts as reset after ").nth(1);
     let printed = printed.and_then(|rest| rest.split(' ').next()?.parse().ok());

@@ -1,5 +1,5 @@
 //! Pacemaker on two guests, while the third one only votes: an address moves when its guest fails.
-//! The watchdogs of the guests are the only fencing.
+//! The first fence method fails, and the watchdogs of the guests are the second one.
 
 use super::{Outcome, guard};
 use crate::vm::{
@@ -7,7 +7,7 @@ use crate::vm::{
     guest::NETWORKS,
     load::{MOUNT, seconds},
 };
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use cman_e2e::lab::{Lab, Network};
 use std::time::{Duration, Instant};
 
@@ -17,15 +17,15 @@ const VOTER: usize = 3;
 
 const ADDRESS: &str = "10.77.0.50";
 
+const HEALTHY: &str = "until cman_tool check >/dev/null; do sleep 1; done";
+
 /// The guests are slow.
 const MOVE_MAX: Duration = Duration::from_secs(400);
 
-/// The address, the fence agent and their times.
+/// The address, and patient times.
 const RESOURCES: &str = r#"set -e
     until crm_mon -1 | grep -q "partition with quorum"; do sleep 1; done
-    crm_attribute --type crm_config --name stonith-timeout --update 300s
-    cibadmin -C -o resources -X '<primitive id="guard" class="stonith" type="fence_cman">
-      <operations><op id="g0" name="start" interval="0" timeout="200s"/></operations></primitive>'
+    crm_attribute --type op_defaults --name timeout --update 200s
     cibadmin -C -o resources -X '<primitive id="ip" class="ocf" provider="heartbeat" type="IPaddr2">
       <instance_attributes id="ip0"><nvpair id="ip1" name="ip" value="10.77.0.50"/>
         <nvpair id="ip2" name="cidr_netmask" value="24"/></instance_attributes>
@@ -41,12 +41,15 @@ enum Failure {
 }
 
 pub(super) fn run(cluster: &mut Cluster<'_>) -> Outcome {
-    guard::protect(cluster)?;
-    cluster.run_on(VOTER, &format!("umount {MOUNT} && systemctl disable --now dlm"))?;
+    // Both methods together take longer than Pacemaker waits by default.
+    guard::protect(cluster, 30)?;
+    cluster.run_on(VOTER, &format!("umount {MOUNT} && systemctl mask --now dlm"))?;
+    let tested = test_watchdog(cluster)?;
     let only_votes = "votes_only=\\\"1\\\"";
     guard::edit(cluster, &format!("-e 's/nodeid=.{VOTER}./& {only_votes}/'"))?;
     cluster.run(&WORKERS, "systemctl enable --now pacemaker")?;
     cluster.run_for(&[1], RESOURCES, MOVE_MAX)?;
+    guard::step('4')?.iter().try_for_each(|section| cluster.follow(section))?;
     let mut start = Instant::now();
     WORKERS.into_iter().try_for_each(|guest| watch(cluster, guest))?;
     let mut times = Vec::new();
@@ -58,9 +61,23 @@ pub(super) fn run(cluster: &mut Cluster<'_>) -> Outcome {
     }
     cluster.run(&WORKERS, "systemctl disable --now pacemaker")?;
     guard::edit(cluster, "-e 's/ votes_only=.1.//'")?;
-    cluster.run(&[VOTER], &format!("systemctl enable --now dlm && mount {MOUNT}"))?;
+    cluster
+        .run(&[VOTER], &format!("systemctl unmask dlm && systemctl start dlm && mount {MOUNT}"))?;
     guard::unprotect(cluster)?;
-    Ok(format!("the address was never on two guests, and moved after: {}", times.join(", ")))
+    Ok(format!(
+        "{tested} The address was never on two guests, and moved after: {}",
+        times.join(", ")
+    ))
+}
+
+/// Lets the watchdog of the third guest fire. Returns the result.
+fn test_watchdog(cluster: &mut Cluster<'_>) -> Result<String> {
+    let [fire, result] = &guard::step('3')?[..] else { bail!("the test has two blocks") };
+    cluster.guest(VOTER)?.agent()?.start(&fire.typed(""))?;
+    cluster.wait("the watchdog fires", COMMAND_MAX, |it| Ok(it.power.process(VOTER).is_none()))?;
+    cluster.boot(&[VOTER])?;
+    cluster.run_on(VOTER, HEALTHY)?;
+    Ok(cluster.run_on(VOTER, &result.typed(""))?.trim().to_owned())
 }
 
 /// A guest reports all the time while it has the address.
@@ -112,6 +129,6 @@ fn fail(cluster: &mut Cluster<'_>, holder: usize, failure: Failure) -> Result<Du
     let online = format!("until crm_mon -1 | grep -q 'Online:.* {name} '; do sleep 1; done");
     cluster.run_for(&[other], &online, MOVE_MAX)?;
     watch(cluster, holder)?;
-    cluster.run_for(&ALL, "until cman_tool check >/dev/null; do sleep 1; done", COMMAND_MAX)?;
+    cluster.run_for(&ALL, HEALTHY, COMMAND_MAX)?;
     Ok(first - start)
 }
