@@ -18,6 +18,8 @@ pub(crate) struct Absence {
     pub(crate) guard: Option<GuardPromise>,
     /// The last attempt that failed. It stays while another one runs.
     pub(crate) failure: Option<FenceWork>,
+    /// Whether the node was not lost when a client claimed it, so that nobody continues that work.
+    pub(crate) is_optional: bool,
 }
 
 record!(Absence {
@@ -26,6 +28,7 @@ record!(Absence {
     fate: Fate,
     guard: Option<GuardPromise>,
     failure: Option<FenceWork>,
+    is_optional: bool,
 });
 
 impl Item<'_> for Absence {
@@ -74,6 +77,7 @@ impl Absence {
                 fate: self.fate.max(other.fate),
                 guard: self.guard.filter(|_| self.guard == other.guard),
                 failure: self.failure.max(other.failure),
+                is_optional: self.is_optional && other.is_optional,
                 ..self
             },
         }

@@ -43,6 +43,15 @@ pub struct Turn {
     pub round: Duration,
 }
 
+impl Turn {
+    /// The time until the next round that is at least half a round away. Both nodes count rounds
+    /// from the loss, so their turns stay apart however long their devices need.
+    fn rest_of_round(self, elapsed: Duration) -> Duration {
+        let rounds = (elapsed + self.round / 2).as_millis().div_ceil(self.round.as_millis().max(1));
+        self.round.saturating_mul(rounds.try_into().unwrap_or(u32::MAX)).saturating_sub(elapsed)
+    }
+}
+
 /// What the member does now.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Action {
@@ -142,7 +151,7 @@ impl Automatic {
             }
             // The network is back just now. The other node is about to rejoin, or to fence.
             (Phase::Probing(since), Some(turn)) if now.since(since) >= PROBE_TIME_MAX => {
-                (Phase::Ready, turn.round + turn.wait)
+                (Phase::Ready, turn.rest_of_round(now.since(since)) + turn.wait)
             }
             (Phase::Probing(_), Some(turn)) => (Phase::Ready, turn.wait),
             _ if !has_failed => (first_phase, Duration::ZERO),

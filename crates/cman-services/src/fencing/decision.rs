@@ -83,6 +83,12 @@ impl Decision {
         let has_restarted = status.of(self.victim.node).is_some_and(|now| {
             now.standing == Standing::Member && now.incarnation != self.victim.incarnation
         });
-        if has_restarted && !self.is_automatic { Ok(()) } else { self.may_begin(status) }
+        // A daemon that had ended, or was never seen, starts without the help of the agent.
+        let was_silent = !self.victim.is_restarting && self.victim.period != 0;
+        if has_restarted && was_silent && !self.is_automatic {
+            Ok(())
+        } else {
+            self.may_begin(status)
+        }
     }
 }

@@ -84,7 +84,8 @@ impl Replicated {
         if let Some(record) = self.known.records.get_mut(&gone.node) {
             record.fenced = fate == Fate::Fenced;
         }
-        let absence = Absence { period: self.period, last: Some(gone), fate, guard, failure: None };
+        let absence =
+            Absence { period: self.period, last: Some(gone), fate, guard, ..Absence::default() };
         self.known.absent.insert(gone.node, absence);
     }
 
@@ -95,6 +96,10 @@ impl Replicated {
         absent.retain(|node, absence| {
             if absence.claimant().is_some_and(|by| members.get(&by.node) != Some(&by)) {
                 absence.fate = Fate::default();
+            }
+            if absence.is_optional && absence.work().is_some() && absence.claimant().is_none() {
+                absence.fate = Fate::Left;
+                return absence.last.is_some() && !members.contains_key(node);
             }
             !members.contains_key(node) || absence.claimant().is_some() && absence.period == *period
         });
@@ -165,8 +170,12 @@ impl Replicated {
             Some(Fate::Fenced) => Err(FenceError::AlreadyFenced),
             Some(Fate::Open(FenceWork::Running { by })) => Err(FenceError::Running { by: by.node }),
             None | Some(Fate::Left) if if_lost => Err(FenceError::NotLost),
-            _ => {
-                self.absence(node).fate = Fate::Open(FenceWork::Running { by: sender });
+            before => {
+                // Until the cluster has settled, an unknown node may have to be fenced (FR-08).
+                let is_optional = before.map_or(self.known.is_settled, |it| *it == Fate::Left);
+                let absence = self.absence(node);
+                absence.fate = Fate::Open(FenceWork::Running { by: sender });
+                absence.is_optional = is_optional;
                 Ok(())
             }
         }

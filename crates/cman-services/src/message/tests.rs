@@ -23,6 +23,7 @@ fn snapshots() -> Snapshots {
     let coordinator = MemberId { node: node(1), incarnation: Incarnation(2), salt: Salt([3; 16]) };
     let record = FenceRecord { at: 1, agent: "ab".into(), fenced: true };
     let absence = Absence {
+        is_optional: true,
         failure: None,
         period: 4,
         fate: Fate::default(),

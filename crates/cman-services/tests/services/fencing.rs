@@ -4,8 +4,9 @@ use crate::cluster::{Cluster, node_id};
 use bytes::Bytes;
 use cman_services::{
     ClientError, ClientEvent, FenceError, FenceEvent, FenceRequest, FenceStep, FenceWork,
-    fencing::{CLAIM_TIMEOUT, GuardPromise, Mark},
+    fencing::{CLAIM_TIMEOUT, GuardPromise, Mark, Standing},
 };
+use cman_types::NodeSet;
 use core::time::Duration;
 
 fn request(cluster: &mut Cluster, by: u32, of: u32, step: FenceStep) -> Result<(), ClientError> {
@@ -510,4 +511,24 @@ fn all_members_know_the_guard_of_a_lost_node() {
     assert_eq!(result(&mut cluster, 3, 3, guarded(7000)), Ok(()));
     assert_eq!(result(&mut cluster, 3, 3, guarded(0)), Ok(()));
     assert_eq!(known(&cluster, 1), None);
+}
+
+/// FR-07: an administrator who changes their mind does not make the cluster fence a node.
+#[test]
+fn a_claim_that_is_given_up_makes_no_node_lost() {
+    let mut cluster = Cluster::formed(3);
+    cluster.crash(3);
+    cluster.view(&[1, 2]);
+    note(&mut cluster, 1, 3, 1000);
+    cluster.run();
+    for step in [FenceStep::Unfenced, FenceStep::Settle { unknown: NodeSet::default() }] {
+        assert_eq!(result(&mut cluster, 1, 3, step), Ok(()));
+    }
+    for (node, standing) in [(3, Standing::Left), (4, Standing::Unknown)] {
+        for problem in ["", "no answer"] {
+            assert_eq!(result(&mut cluster, 1, node, START), Ok(()));
+            assert_eq!(result(&mut cluster, 1, node, failed(problem)), Ok(()));
+            assert_eq!(cluster.nodes[&2].services.fencing_of(node_id(node)).standing, standing);
+        }
+    }
 }

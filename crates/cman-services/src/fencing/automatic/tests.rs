@@ -233,7 +233,28 @@ fn one_of_two_nodes_skips_a_turn_when_its_devices_were_out_of_reach() {
     let mut run = Run::pair(0);
     run.probes_after(2, true);
     run.probes_after(3, false);
-    run.fences_after(20);
+    run.fences_after(17);
+}
+
+#[test]
+fn slow_devices_do_not_move_the_turns_of_two_nodes() {
+    for (wait, answered_after, turn) in [(0, 14, 40), (10, 4, 30)] {
+        let mut run = Run::pair(wait);
+        let Action::Probe(decision) = run.after(2) else { panic!("no probe") };
+        run.quiet(answered_after);
+        run.automatic.ended(run.now, &decision, false);
+        run.fences_after(turn - answered_after);
+    }
+}
+
+#[test]
+fn a_requested_agent_ends_when_a_daemon_that_had_ended_is_back() {
+    let mut run = Run::new(3);
+    run.set(3, Standing::Lost).is_restarting = true;
+    let decision = Decision::requested(id(3), &run.status).unwrap();
+    run.join(3);
+    run.set(3, Standing::Member).incarnation = 2;
+    assert_eq!(decision.may_continue(&run.status), Err(Revoked::Returned));
 }
 
 #[test]
