@@ -31,7 +31,7 @@ pub(crate) struct Cli {
     /// Print the command that makes this program the fence device of Pacemaker
     #[arg(long, conflicts_with_all = ["unfence", "status", "dry_run", "ack", "node", "automatic"])]
     pub(crate) pacemaker: bool,
-    /// Fence the node although this one has no quorum
+    /// Fence or --ack without quorum; unfence a node that has not returned
     #[arg(long)]
     pub(crate) force: bool,
     /// Show what would be done, and change nothing

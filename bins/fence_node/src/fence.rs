@@ -120,7 +120,13 @@ impl<'a> Work<'a> {
                     let sentence = format!("The fencing of {name} was ended, because {why}.");
                     return Err(Failure::new(sentence, ""));
                 }
-                _ => return Ok(false),
+                _ => {
+                    // Another method or attempt follows, so the power is not switched on again.
+                    for done in &off[..index] {
+                        self.warn(format!("{name} stays off at {}.", done.device.name()));
+                    }
+                    return Ok(false);
+                }
             }
         }
         self.switch_on(method, on, claim, "is fenced, but");

@@ -7,7 +7,7 @@ use crate::{
     record::Fencing,
 };
 use cman_cli::Failure;
-use cman_services::fencing::{Decision, FencingStatus, Standing};
+use cman_services::fencing::{Decision, FencingStatus, NodeFencing, Standing};
 use std::io::{self, IsTerminal};
 
 impl Work<'_> {
@@ -24,8 +24,9 @@ impl Work<'_> {
             match (claim.take(), self.caller) {
                 (Err(Refusal::Needless), Some(_)) => break,
                 (Err(Refusal::Taken), Some(_)) | (Err(Refusal::Busy), _) => {}
+                (Ok(()), Some(_)) if self.is_fenced_since(decision) => break,
                 _ => match self.fence(claim) {
-                    Err(_) if self.report.was_revoked && self.is_fenced() => break,
+                    Err(_) if self.report.was_revoked && self.is_fenced_since(decision) => break,
                     result => return result,
                 },
             }
@@ -37,21 +38,40 @@ impl Work<'_> {
         Ok(())
     }
 
-    fn is_fenced(&self) -> bool {
-        let status = claim::status(&self.cli.run_dir).filter(|status| status.is_synced);
-        status.is_some_and(|it| it.with(Standing::Fenced).any(|it| it.node == self.target.node.id))
+    /// What the members know about the node now.
+    pub(crate) fn state(&self) -> Option<NodeFencing> {
+        let status = claim::status(&self.cli.run_dir).filter(|status| status.is_synced)?;
+        status.of(self.target.node.id).copied()
+    }
+
+    /// Whether another program has fenced the node. A member stays one until its loss is detected.
+    fn is_fenced_since(&self, decision: Option<Decision>) -> bool {
+        let Some((now, decision)) = self.state().zip(decision) else { return false };
+        let before = decision.victim();
+        now.standing == Standing::Fenced
+            || now.is_fenced_member && !before.is_fenced_member && now.period == before.period
     }
 
     /// The nodes that a node without quorum has lost are probably the healthy ones.
     fn check_quorum(&mut self, status: Option<&FencingStatus>) -> Result<(), Failure> {
-        if status.is_none_or(|status| status.quorate) || self.target.is_of_pair || self.cli.force {
+        if status.is_none_or(|status| status.quorate) || self.target.is_of_pair {
             return Ok(());
         }
         let name = &self.target.node.name;
         let sentence =
             format!("This node has no quorum: the others probably go on, and may need {name}.");
+        self.object(
+            sentence,
+            &format!("{name} is not fenced. Use a node with quorum, or add --force."),
+        )
+    }
+
+    /// Refuses a dangerous request that a person has typed. A script gets a warning.
+    pub(crate) fn object(&mut self, sentence: String, advice: &str) -> Result<(), Failure> {
+        if self.cli.force {
+            return Ok(());
+        }
         if io::stdin().is_terminal() {
-            let advice = format!("{name} is not fenced. Use a node with quorum, or add --force.");
             return Err(Failure::new(sentence, advice));
         }
         self.warn(sentence);
@@ -69,6 +89,7 @@ impl Work<'_> {
                 "`fence_node` without --ack fences it.",
             ));
         }
+        self.check_quorum(Some(&status))?;
         let period = state.map(|state| state.period);
         let fencing = Fencing::now(node.id, period, "administrator".to_owned(), run_dir.clone());
         // With a claim the members report an event, also for a node that they have never seen.

@@ -6,7 +6,7 @@ use crate::{
     report::StepReport,
 };
 use cman_cli::Failure;
-use cman_config::{FenceDevice, FenceMethod};
+use cman_config::{FenceDevice, FenceMethod, GUARD_AGENT};
 use std::{fmt::Write, time::Duration};
 
 /// What a device says about a node.
@@ -18,6 +18,8 @@ pub(crate) enum Answer {
     Reachable,
     /// Its agent is not known to have a harmless action.
     NotAsked,
+    /// Its agent fails to describe itself.
+    Undescribed,
     Failed,
 }
 
@@ -61,7 +63,7 @@ impl Work<'_> {
         if self.cli.automatic && !knows_metadata(device.agent()) {
             return Answer::NotAsked;
         }
-        let description = describe(device, self.signals).unwrap_or_default();
+        let Some(description) = describe(device, self.signals) else { return Answer::Undescribed };
         let Some(action) = ["status", "monitor"].into_iter().find(|it| description.has(it)) else {
             return Answer::NotAsked;
         };
@@ -81,11 +83,20 @@ impl Work<'_> {
     fn device_status(&mut self, method: &FenceMethod, device: &FenceDevice) -> bool {
         let agent = device.agent();
         let state = match self.ask(method, device, &mut always) {
+            Answer::On
+                if agent == GUARD_AGENT && self.state().is_some_and(|it| it.guard_ms.is_none()) =>
+            {
+                self.warn(format!(
+                    "{} has no guard, so {agent} would fail.",
+                    self.target.node.name
+                ));
+                return false;
+            }
             Answer::On => Some("on"),
             Answer::Off => Some("off"),
             Answer::Reachable => None,
             Answer::Failed => return false,
-            Answer::NotAsked => {
+            Answer::NotAsked | Answer::Undescribed => {
                 let unknown = format!(
                     "{agent} (device {}) is not asked: `{agent} -o metadata` lists no action \
                      `status`, so it might fence the node instead.",

@@ -7,12 +7,24 @@ use crate::{
     report::StepReport,
 };
 use cman_cli::Failure;
+use cman_services::fencing::Standing;
 use std::time::Duration;
 
 impl Work<'_> {
     /// Unfences the node for an administrator or a program. The members learn of it first, so that
     /// none takes a node with access for fenced (FR-03).
     pub(crate) fn unfence_on_request(&mut self) -> Result<(), Failure> {
+        let gives_access =
+            !self.cli.dry_run && self.target.unfence_devices().is_ok_and(|it| !it.is_empty());
+        if gives_access && self.state().is_some_and(|it| it.standing == Standing::Fenced) {
+            let name = &self.target.node.name;
+            self.object(
+                format!(
+                    "{name} has not returned since it was fenced: its old programs may write again."
+                ),
+                "Restart it first, or add --force.",
+            )?;
+        }
         if !self.cli.dry_run
             && let Ok(mut daemon) = claim::connect(&self.cli.run_dir)
             && let Err(error) = daemon.report_unfencing(self.target.node.id)

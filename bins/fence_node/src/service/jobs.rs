@@ -130,6 +130,8 @@ impl Jobs<'_> {
                 Answer::Off if must_be_on() => {
                     Some(format!("{name} reports it as off, but it runs"))
                 }
+                // After a loss it is worth an attempt all the same.
+                Answer::Undescribed if must_be_on() => Some(format!("`{agent} -o metadata` fails")),
                 _ => None,
             }
         })
