@@ -12,6 +12,8 @@ use std::{
 const LOCKSPACES: &str = "/sys/kernel/dlm";
 /// The kernel keeps only so many bytes of the name of a process.
 const NAME_MAX: usize = 15;
+/// A process with one of these names, and perhaps a version, also has the name of its script.
+const INTERPRETERS: [&str; 8] = ["sh", "bash", "dash", "python", "perl", "ruby", "node", "php"];
 
 /// A process that has not ended.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -21,11 +23,21 @@ struct Process {
     /// In ticks since the boot. It tells a process from a later one with the same number.
     start: u64,
     name: String,
+    script: Option<String>,
 }
 
 impl Process {
     fn read(pid: i32) -> Option<Self> {
-        Self::parse(pid, &String::from_utf8_lossy(&fs::read(format!("/proc/{pid}/stat")).ok()?))
+        let read = |file: &str| {
+            let bytes = fs::read(format!("/proc/{pid}/{file}")).ok()?;
+            Some(String::from_utf8_lossy(&bytes).into_owned())
+        };
+        let mut process = Self::parse(pid, &read("stat")?)?;
+        let program = process.name.trim_end_matches(|it: char| it.is_ascii_digit() || it == '.');
+        if INTERPRETERS.contains(&program) {
+            process.script = read("cmdline").as_deref().and_then(script_in).map(str::to_owned);
+        }
+        Some(process)
     }
 
     /// The name stands in parentheses, and may contain any character.
@@ -35,7 +47,7 @@ impl Process {
         // A process looks like a zombie as soon as its first thread has ended.
         let has_ended = matches!(field(3)?, "Z" | "X") && matches!(field(20)?, "0" | "1");
         let (parent, start) = (field(4)?.parse().ok()?, field(22)?.parse().ok()?);
-        (!has_ended).then(|| Self { pid, parent, start, name: name.to_owned() })
+        (!has_ended).then(|| Self { pid, parent, start, name: name.to_owned(), script: None })
     }
 
     /// `None` if they cannot be listed.
@@ -47,7 +59,7 @@ impl Process {
     }
 
     fn is_named(&self, name: &str) -> bool {
-        name.bytes().take(NAME_MAX).eq(self.name.bytes())
+        name.bytes().take(NAME_MAX).eq(self.name.bytes()) || self.script.as_deref() == Some(name)
     }
 
     fn runs(&self) -> bool {
@@ -60,6 +72,12 @@ impl Process {
             let _refused = kill_process(pid, signal);
         }
     }
+}
+
+/// The file name of the first argument that is no option. A command after `-c` is no script.
+fn script_in(command_line: &str) -> Option<&str> {
+    let mut arguments = command_line.split('\0').skip(1).take_while(|it| *it != "-c");
+    arguments.find(|it| !it.starts_with('-'))?.rsplit('/').next()
 }
 
 /// All that is protected and runs. If the processes cannot be listed, each name may run.
@@ -120,6 +138,11 @@ impl Stopper {
         !self.found.is_empty()
     }
 
+    /// Also ends what an earlier search has found: a program may end before its workers.
+    pub(crate) fn adopt(&mut self, earlier: Self) {
+        self.found.extend(earlier.found);
+    }
+
     /// Asks each protected program once to end. It ends its children in its own order.
     pub(crate) fn terminate(&mut self, names: &[String]) {
         let is_named = |process: &&Process| names.iter().any(|name| process.is_named(name));
@@ -155,6 +178,30 @@ impl Stopper {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::{
+        io::Read,
+        process::{Command, Stdio},
+    };
+
+    #[test]
+    fn the_worker_of_a_script_is_found_after_the_script_has_ended() {
+        let names = [format!("cman-guard-test-{}.sh", std::process::id())];
+        let file = std::env::temp_dir().join(&names[0]);
+        fs::write(&file, "sleep 60 &\necho\nread line\n").unwrap();
+        let mut shell = Command::new("sh");
+        shell.arg("-e").arg(&file).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut shell = shell.spawn().unwrap();
+        shell.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
+        fs::remove_file(file).unwrap();
+        let (mut earlier, mut stopper) = (Stopper::new(false), Stopper::new(false));
+        let has_found_script = earlier.find(&names);
+        // This closes its input.
+        shell.wait().unwrap();
+        stopper.adopt(earlier);
+        let has_found_worker = stopper.find(&[]);
+        stopper.kill();
+        assert_eq!((has_found_script, has_found_worker), (true, true));
+    }
 
     #[test]
     fn processes_are_found_by_name_until_all_threads_have_ended() {

@@ -1,6 +1,9 @@
 //! Talks to the daemon in a thread of its own, so that the watchdog never waits for a reply.
 
-use crate::{Cli, log, programs};
+use crate::{
+    Cli, log,
+    programs::{self, Stopper},
+};
 use cman_client::{Connection, Error, Lease, Socket, ipc::fencing::GuardState};
 use cman_config::GuardConfig;
 use cman_io::{clock, lock::Lock};
@@ -32,6 +35,8 @@ pub(crate) struct Shared {
     pub(crate) is_announced: bool,
     /// Whether the machine is about to be reset.
     pub(crate) resets: bool,
+    /// The latest search for the protected programs and their workers.
+    pub(crate) search: Option<Stopper>,
 }
 
 fn connect(run_dir: &Path) -> Result<Connection, Error> {
@@ -83,6 +88,9 @@ fn report(mut daemon: Connection, cli: &Cli, shared: &Lock<Shared>) -> Result<()
             (shared.promise.clone(), shared.resets, shared.is_announced)
         };
         if let Some(Promise { config, within, driver }) = &promise {
+            let mut search = Stopper::new(cli.service);
+            search.find(&config.programs);
+            shared.lock().search = Some(search);
             let (at_ns, driver) = (clock::now().as_nanos(), driver.clone());
             let programs = programs::running(&config.programs, &cli.marks());
             daemon.report_guard_state(GuardState { at_ns, driver, programs, resets })?;

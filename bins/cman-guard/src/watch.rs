@@ -78,6 +78,8 @@ struct Watch<'a> {
     watchdog: Watchdog,
     guard: Guard,
     stopper: Stopper,
+    /// The last search that ended while this node had quorum.
+    with_quorum: Option<Stopper>,
     page: Option<LeaseReader>,
     /// Whether the promise is withdrawn, so that the watchdog stops as soon as that is safe.
     is_ending: bool,
@@ -114,6 +116,7 @@ impl<'a> Watch<'a> {
             stopper: Stopper::new(process.cli.service),
             config,
             watchdog,
+            with_quorum: None,
             page: None,
             is_ending: false,
             said: String::new(),
@@ -157,6 +160,7 @@ impl<'a> Watch<'a> {
                 }
                 // A device that is busy gets the next tick.
                 if self.watchdog.disarm().is_ok() {
+                    log("the watchdog is given up: nothing resets this machine");
                     return Ok(fs::remove_file(self.process.cli.armed())?);
                 }
             }
@@ -166,10 +170,16 @@ impl<'a> Watch<'a> {
 
     /// Carries out one decision. Returns whether the watchdog was renewed.
     fn act(&mut self) -> bool {
+        let search = self.process.shared.lock().search.take();
         let now = clock::now();
         let (quorate_at, marks) = (self.last_quorum(now), self.process.cli.marks());
-        let remains =
-            || self.stopper.find(&self.config.programs) || !programs::others(&marks).is_empty();
+        if quorate_at == now {
+            self.with_quorum = search.or(self.with_quorum.take());
+        }
+        let remains = || {
+            self.stopper.adopt(self.with_quorum.take().unwrap_or_default());
+            self.stopper.find(&self.config.programs) || !programs::others(&marks).is_empty()
+        };
         let decision = self.guard.decide(now, quorate_at, remains);
         let renewal = decision.renews().then(|| self.watchdog.renew());
         match decision {
@@ -213,6 +223,9 @@ impl<'a> Watch<'a> {
         let wanted = self.process.wanted().filter(|_| !is_signalled);
         if self.is_ending || wanted.as_ref() == Some(&self.config) || !self.is_safe() {
             return;
+        }
+        if let Some(device) = wanted.as_ref().map(|it| &it.watchdog).filter(|it| !it.exists()) {
+            return self.say(format!("{} does not exist: the old settings stay", device.display()));
         }
         match wanted.filter(|wanted| wanted.watchdog == self.config.watchdog) {
             Some(config) => self.reconfigure(config),
