@@ -1,6 +1,7 @@
 //! What `ccs_tool explain` says about fencing: who survives a cut, when the others take over, and
 //! which outage of the network does no harm.
 
+use crate::survival::{Electorate, Fate};
 use cman_config::{Config, FenceDevice, GUARD_AGENT, GuardConfig, NodeConfig, Parsed, shown};
 use cman_quorum::{Timing, guard::Guard};
 use core::time::Duration;
@@ -44,7 +45,9 @@ fn takeover_time(parsed: &Parsed) -> Option<Duration> {
             + guard.map(|it| Guard::resets_within(it.stop_time, it.timeout)).unwrap_or_default()
     };
     let of_node = |node: &NodeConfig| -> Option<Duration> {
-        let devices = fencing.methods(node.id).iter().find_map(|it| it.devices.as_ref().ok())?;
+        let can_work = |it: &FenceDevice| it.agent() != GUARD_AGENT || config.guard.is_some();
+        let mut methods = fencing.methods(node.id).iter().flat_map(|it| &it.devices);
+        let devices = methods.find(|devices| devices.iter().all(can_work))?;
         Some(devices.iter().map(of_device).sum())
     };
     let wait = pair(parsed).map(|(first, second, _)| fencing.pair_wait(second.id, first.id));
@@ -70,8 +73,10 @@ pub(crate) fn takeover(parsed: &Parsed) -> String {
         config.nodes.iter().find(|it| !it.votes_only && fencing.devices(it.id).next().is_none());
     let exception = unfenced
         .map(|it| format!("; a node without a method, such as {}, never is", shown(&it.name)));
+    let is_fragile = Electorate::new(parsed, None).losses_survived(Fate::Continues) == Some(0);
+    let quorum = if is_fragile { ", but only if quorum remains without it" } else { "" };
     format!(
-        "a silent node is fenced after up to {}{agent}{}",
+        "a silent node is fenced after up to {}{agent}{quorum}{}",
         seconds(time),
         exception.unwrap_or_default()
     )
@@ -129,7 +134,6 @@ pub(crate) fn as_json(parsed: &Parsed) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::survival::{Electorate, Fate};
 
     /// A node for each delay.
     fn parse(more: &str, agent: &str, delays: &[u32]) -> Parsed {
@@ -161,6 +165,12 @@ mod tests {
             );
             assert_eq!(Electorate::new(&parsed, None).losses_survived(Fate::Continues), Some(1));
         }
+    }
+
+    #[test]
+    fn no_takeover_is_promised_that_cannot_happen() {
+        assert_eq!(takeover_time(&parse("", "fence_cman", &[0; 3])), None);
+        assert!(takeover(&parse("<guard/>", "fence_cman", &[0; 2])).contains("only if quorum"));
     }
 
     #[test]
