@@ -69,7 +69,8 @@ impl Release {
         fs::create_dir_all(&directory)?;
         let (sources, target) = (directory.join("sources"), directory.join("target"));
         println!("building release {}, which takes some minutes", self.commit);
-        check_out(&self.commit, &sources).context("a shallow clone needs `git fetch --unshallow`")?;
+        check_out(&self.commit, &sources)
+            .context("a shallow clone needs `git fetch --unshallow`")?;
         let built = self.build(&sources, &target);
         let git = ["worktree", "remove", "--force"];
         run("git", &[&git[..], &[text(&sources)?]].concat())?;

@@ -18,14 +18,23 @@ const LOSS_PERCENT: u32 = 30;
 pub(crate) const ON_LOOPBACK: &str =
     "The nodes run on loopback addresses, where they cannot be cut off or lose frames.";
 
-/// The script that kills the daemon of the node with the given number.
-const KILL: &str = "cd \"$(dirname \"$0\")\"\nkill -9 \"$(cat \"node${1:?node}/run/cmand.pid\")\"";
+/// The beginning of a script whose argument is a node, as `2` or `n2`. It sets `n` to the number.
+const NODE: &str = r#"cd "$(dirname "$0")"
+n=${1#n}
+if [ $# != 1 ] || [ ! -f "n$n" ]; then echo "$0: name one of the nodes:" n[0-9]* >&2; exit 2; fi"#;
+
+/// Kills the daemon of a node.
+const KILL: &str = r#"kill -9 "$(cat "node$n/run/cmand.pid")""#;
+
+/// `cman_tool join` would start a daemon with the configuration of this machine.
+const NO_JOIN: &str =
+    r#"if [ "$1" = join ]; then echo "the sandbox starts its daemons itself" >&2; exit 2; fi"#;
 
 /// Prepares the bridge, and writes the scripts.
 pub(crate) fn prepare(cluster: &Cluster) -> Result<()> {
     let lab = cluster.lab();
     for node in cluster.nodes() {
-        let script = format!("exec {}{} \"$@\"", namespaces::entry(), tool(node));
+        let script = format!("{NO_JOIN}\nexec {}{} \"$@\"", namespaces::entry(), tool(node));
         write(lab.directory(), &Lab::name(node.number()), &script)?;
     }
     if lab.has_namespaces() {
@@ -34,7 +43,7 @@ pub(crate) fn prepare(cluster: &Cluster) -> Result<()> {
             write(lab.directory(), name, &script)?;
         }
     }
-    write(lab.directory(), "kill", KILL)
+    write(lab.directory(), "kill", &format!("{NODE}\n{KILL}"))
 }
 
 /// `cman_tool` for this node, in the syntax of a shell.
@@ -45,14 +54,14 @@ fn tool(node: &Node) -> String {
     quoted.collect::<Vec<_>>().join(" ")
 }
 
-/// The scripts that cause and end network faults. Their argument is the number of a node.
+/// The scripts that cause and end network faults.
 fn faults(bridge: &str) -> [(&'static str, String); 3] {
     let nft = format!("{}ip netns exec {bridge} nft", namespaces::entry());
     let drop = |condition: &str| {
         let rule = format!("{nft} add rule bridge faults c");
         format!(
-            "{rule} iifname \"v${{1:?node}}\" {condition} drop\n\
-             {rule} oifname \"v$1\" {condition} drop"
+            "{NODE}\n{rule} iifname \"v$n\" {condition} drop\n\
+             {rule} oifname \"v$n\" {condition} drop"
         )
     };
     [
@@ -87,7 +96,7 @@ pub(crate) fn text(cluster: &Cluster) -> String {
         "In another terminal, as the same user:  cd {directory}\n  \
          ./n1 top          cman_tool on node 1; the other nodes likewise\n  \
          tail node1/log    the log of its daemon\n  \
-         ./kill 1          kill its daemon, which is started again after {restart} s\n\
+         ./kill 1          kill its daemon; one that has ended starts again after {restart} s\n\
          {network_faults}\n\
          Ctrl-C ends the sandbox and leaves nothing behind.",
         directory = cluster.lab().directory().display(),

@@ -74,7 +74,9 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         println!("making a network of {count} nodes");
         Lab::named(&prefix, count, || interrupt.check())?
     } else {
-        println!("{}", guide::ON_LOOPBACK);
+        if options.once {
+            println!("{}", guide::ON_LOOPBACK);
+        }
         Lab::on_loopback(&prefix, count)?
     };
     let mut cluster = create(lab, options, &programs)?;

@@ -58,7 +58,9 @@ fn overview(cluster: &Cluster, interrupt: &Interrupt) -> Result<Option<Overview>
     let mut first = None;
     for node in cluster.nodes() {
         interrupt.check()?;
-        let Ok(overview) = read(node) else { continue };
+        let Ok(mut overview) = read(node) else { continue };
+        // Without root, the alarms about privileges would take the room of the events for ever.
+        overview.status.alarms.retain(|alarm| !alarm.contains("may react late"));
         if overview.status.quorum.quorate {
             return Ok(Some(overview));
         }
