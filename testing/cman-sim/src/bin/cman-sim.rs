@@ -54,7 +54,8 @@ enum Command {
         #[arg(long)]
         json: bool,
     },
-    /// Play a text scenario from any file, and print it with the output of its commands.
+    /// Play a text scenario from any file, and print it with the output of its commands. That
+    /// replaces the output in the file, and is not compared with it.
     Play {
         /// The file, in the format of `testing/cman-sim/scenarios`.
         file: PathBuf,

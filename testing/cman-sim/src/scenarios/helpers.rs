@@ -172,7 +172,8 @@ pub(crate) fn together(world: &World, hosts: &[usize]) -> bool {
 
 /// Waits until these hosts are in a view of exactly themselves.
 pub(crate) fn wait_together(world: &mut World, within: Duration, hosts: &[usize]) -> Check {
-    let what = format!("hosts {hosts:?} in a view of their own");
+    let numbers: Vec<_> = hosts.iter().map(|host| host + 1).collect();
+    let what = format!("hosts {numbers:?} in a view of their own");
     until(world, within, &what, |world| together(world, hosts))
 }
 

@@ -61,7 +61,8 @@ impl Player {
             Command::ShowDelivered => return Ok(delivered(world)),
             command => {
                 if let Err(violation) = act(world, command) {
-                    return Err(format!("broken: {violation}"));
+                    let trace = taken(world).join("\n");
+                    return Err(format!("broken: {violation}\n{trace}").trim_end().to_owned());
                 }
             }
         }
