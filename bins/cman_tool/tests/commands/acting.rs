@@ -343,7 +343,12 @@ fn leaving_while_the_daemon_ends_is_done_when_it_has_ended() {
     let mut process = Process::start(&machine);
     drop(std::os::unix::net::UnixListener::bind(file(&machine, "admin.sock")).unwrap());
     let tool = machine.command("leave --json").stdout(Stdio::piped()).spawn().unwrap();
-    thread::sleep(Duration::from_millis(300));
+    // Nothing answers on the socket, so the tool sleeps only when it waits for the end.
+    let stat = format!("/proc/{}/stat", tool.id());
+    let is_starting = |stat: String| stat.contains(") R ") || stat.contains(") D ");
+    while fs::read_to_string(&stat).is_ok_and(is_starting) {
+        thread::sleep(Duration::from_millis(10));
+    }
     process.end();
     let ran = Ran::new(tool.wait_with_output().unwrap(), machine.dir.path());
     let printed = "{\"done\":true,\"text\":\"The daemon was leaving the cluster already, and has \

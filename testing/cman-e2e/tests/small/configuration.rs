@@ -6,13 +6,13 @@ use cman_e2e::{
     binaries,
     cases::{Scale, Stage, key_rotation},
     cluster::{Cluster, now_ns},
-    command::run,
     conf::Conf,
     figure::check_all,
     lab::Lab,
     load,
     node::Node,
 };
+use rustix::process::{Pid, Signal, kill_process};
 use std::{
     fs,
     io::{BufRead, BufReader},
@@ -361,8 +361,9 @@ impl SlowDisk {
 impl Drop for SlowDisk {
     fn drop(&mut self) {
         // It detaches, and the daemon continues.
-        let ended =
-            run("kill", &[&self.strace.id().to_string()]).and_then(|_| Ok(self.strace.wait()?));
+        let ended = kill_process(Pid::from_child(&self.strace), Signal::TERM)
+            .map_err(Into::into)
+            .and_then(|()| self.strace.wait());
         if let Err(why) = ended {
             eprintln!("strace still runs: {why:#}");
         }

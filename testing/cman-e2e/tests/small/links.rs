@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
-    attempt::{expect_words, printed},
+    attempt::printed,
     binaries,
     cases::{Scale, Stage, links},
     cluster::{Cluster, now_ns},
@@ -62,8 +62,10 @@ fn the_loss_of_a_link_has_no_effect() -> Result<()> {
     stage.cluster.lab().ip(2, &["link", "set", "eth1", "down"])?;
     wait_log(&stage, 2, "link 1 is down")?;
     sleep(Duration::from_secs(2)); // More than a token.
-    let links = printed(&stage.cluster.node(2)?.tool(&["links"])?);
-    expect_words(&links, &["Link 1: 10.78.0.2 port 5405, down"])?;
+    let down = "Link 1: 10.78.0.2 port 5405, down";
+    stage.cluster.wait_until(down, SOON, |cluster| {
+        Ok(printed(&cluster.node(2)?.tool(&["links"])?).contains(down))
+    })?;
     load::finish_alike(vec![sender, receiver], SOON)?;
     let changes = stage.watch.most_changes(&[1, 2, 3], since)?;
     ensure!((changes.views, changes.quorum) == (0, 0), "{}", stage.watch.timeline());

@@ -300,7 +300,8 @@ fn details_are_logged_on_request() -> Result<()> {
     node.tool_prints(&["debug", "-d", "8"])?;
     node.tool_prints(&["debug", "-d", "0"])?;
     // Lines that were already written may still be on their way into the log.
-    sleep(Duration::from_millis(300));
+    let last = "a client set the debug mask to 0";
+    cluster.wait_until(last, SOON, |cluster| Ok(cluster.node(1)?.log().contains(last)))?;
     let before = node.log().matches(words).count();
     node.tool_prints(&["version"])?;
     sleep(Duration::from_millis(300));
