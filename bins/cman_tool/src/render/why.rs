@@ -20,6 +20,9 @@ const SAME_CAUSE_NS: u64 = 60 * 1_000_000_000;
 /// The latest problems that are shown.
 const CAUSES_MAX: usize = 3;
 
+/// How the event of a node begins that leaves in order. No other node is the cause of that.
+const GIVEN_UP: &str = "quorum given up";
+
 const NO_QUORUM: &str = "This node has no quorum, so it cannot tell what the others have done \
                          since it lost them. Ask one of them, too.";
 
@@ -311,7 +314,7 @@ fn lost_quorum(departure: &Departure<'_>) -> Option<String> {
     let during = after.iter().take_while(|it| it.at < next_at);
     let during = during.filter(|it| it.at - left_at < next_at - it.at);
     let changes = before.iter().chain(during).filter_map(|message| match &message.event {
-        Event::Quorum(quorum) => Some((message.at, quorum)),
+        Event::Quorum(quorum) if !quorum.text.starts_with(GIVEN_UP) => Some((message.at, quorum)),
         _ => None,
     });
     let (at, quorum) = changes
@@ -447,6 +450,16 @@ mod tests {
             "n3 has not returned: it joined\\u{1b} too often.",
         ];
         assert_eq!(told(NodeState::Dead, &[records(1, events)]), expected);
+    }
+
+    #[test]
+    fn a_witness_that_leaves_has_not_lost_its_quorum_with_the_node() {
+        let Event::Quorum(lost) = lost_quorum() else { panic!("another event") };
+        let text = "quorum given up: this node leaves the cluster".to_owned();
+        let left = change(3, NodeChange::Left, "silent", "");
+        let events = vec![left.clone(), Event::Quorum(QuorumEvent { text, ..lost })];
+        let story = |events| told(NodeState::Dead, &[records(1, events)]);
+        assert_eq!(story(events), story(vec![left]));
     }
 
     #[test]
