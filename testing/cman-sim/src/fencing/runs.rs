@@ -18,6 +18,10 @@ const ROUNDS: u32 = 2;
 const FAULTS_MAX: u64 = 10;
 /// A node whose port is back needs at most this many tokens to join.
 const JOIN_TOKENS: u32 = 2;
+/// Devices that answer after this time count as having been out of reach.
+const SLOW_PROBE: Duration = Duration::from_secs(3);
+/// How long one of two nodes waits at least after that.
+const HALF_ROUND: Duration = Duration::from_secs(10);
 
 fn up_to(prng: &mut Prng, span: Duration) -> Duration {
     Duration::from_nanos(prng.below(nanos(span)))
@@ -59,17 +63,25 @@ pub(crate) fn outage(machines: &mut Machines, world: &mut World, prng: &mut Prng
     machines.fenced.clear();
     let mut down: Vec<usize> = (0..world.hosts.len()).collect();
     down.iter().for_each(|host| machines.plug(world, *host, false));
-    machines.run(world, token(world) * 3 + up_to(prng, Duration::from_secs(20)))?;
+    let length = token(world) * 3 + up_to(prng, Duration::from_secs(20));
+    machines.run(world, length)?;
     let is_late = machines.is_pair() && prng.below(2) == 0;
     let in_time = machines.settings.after_join.saturating_sub(token(world) * JOIN_TOKENS);
+    let mut gap = Duration::ZERO;
     while !down.is_empty() {
-        machines.run(world, up_to(prng, if is_late { ATTEMPT_MAX } else { in_time }))?;
+        gap = up_to(prng, if is_late { ATTEMPT_MAX } else { in_time });
+        machines.run(world, gap)?;
         machines.plug(world, down.swap_remove(prng.index(down.len())), true);
     }
     machines
         .run_until(world, ATTEMPT_MAX, |it, world| is_whole(world) && it.commands.is_empty())?;
     machines.fenced.dedup();
-    if machines.fenced.len() > usize::from(is_late) {
+    // One of two nodes can tell an outage from a death only by devices that were out of reach, and
+    // then waits half a round (FR-11). Otherwise one node may be fenced, but never both.
+    let is_noticed = length >= token(world) + machines.settings.after_loss + SLOW_PROBE;
+    let rejoin = gap + token(world) * JOIN_TOKENS;
+    let may_lose_one = machines.is_pair() && (!is_noticed || rejoin > HALF_ROUND);
+    if machines.fenced.len() > usize::from(may_lose_one) {
         let nodes: Vec<_> = machines.fenced.iter().map(|host| world.hosts[*host].node).collect();
         world.fail(Violation::new("an outage fences no node", &nodes, "these are off".to_owned()));
     }
