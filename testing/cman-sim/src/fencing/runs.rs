@@ -4,7 +4,7 @@ use cman_node::Command;
 use cman_types::Prng;
 use core::time::Duration;
 
-use super::{ATTEMPT_MAX, Machines, Method, observe};
+use super::{ATTEMPT_MAX, Machines, Method, observe, service::PAIR_WAIT};
 use crate::{
     clock::nanos,
     cluster::Cluster,
@@ -20,8 +20,6 @@ const FAULTS_MAX: u64 = 10;
 const JOIN_TOKENS: u32 = 2;
 /// Devices that answer after this time count as having been out of reach.
 const SLOW_PROBE: Duration = Duration::from_secs(3);
-/// How long one of two nodes waits at least after that.
-const HALF_ROUND: Duration = Duration::from_secs(10);
 
 fn up_to(prng: &mut Prng, span: Duration) -> Duration {
     Duration::from_nanos(prng.below(nanos(span)))
@@ -80,7 +78,7 @@ pub(crate) fn outage(machines: &mut Machines, world: &mut World, prng: &mut Prng
     // then waits half a round (FR-11). Otherwise one node may be fenced, but never both.
     let is_noticed = length >= token(world) + machines.settings.after_loss + SLOW_PROBE;
     let rejoin = gap + token(world) * JOIN_TOKENS;
-    let may_lose_one = machines.is_pair() && (!is_noticed || rejoin > HALF_ROUND);
+    let may_lose_one = machines.is_pair() && (!is_noticed || rejoin > PAIR_WAIT);
     if machines.fenced.len() > usize::from(may_lose_one) {
         let nodes: Vec<_> = machines.fenced.iter().map(|host| world.hosts[*host].node).collect();
         world.fail(Violation::new("an outage fences no node", &nodes, "these are off".to_owned()));

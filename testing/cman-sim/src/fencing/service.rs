@@ -22,7 +22,7 @@ const RETRIES_MAX: Duration = Duration::from_secs(30);
 /// A slow agent ends at most this time after its success, as with `power_wait`.
 const LINGER_MAX: Duration = Duration::from_secs(25);
 /// How much later the second one of two nodes begins.
-const PAIR_WAIT: Duration = Duration::from_secs(10);
+pub(super) const PAIR_WAIT: Duration = Duration::from_secs(10);
 /// The connection of the service itself. Those of attempts follow.
 const SESSION: Session = Session(1_000_000);
 
