@@ -89,6 +89,9 @@ impl Release {
 
     fn build(&self, sources: &Path, target: &Path) -> Result<PathBuf> {
         let (file, optimized) = OPTIMIZED;
+        // Changed sources get the time of the build as their version, which is above that of any
+        // later commit.
+        run("git", &["-C", text(sources)?, "update-index", "--assume-unchanged", file])?;
         let file = sources.join(file);
         let code = fs::read_to_string(&file)?;
         ensure!(code.contains(optimized), "release {} has another `dist`", self.commit);
