@@ -20,7 +20,8 @@ use crate::{
     runner::{Counting, Runner},
 };
 use anyhow::{Result, anyhow, ensure};
-use std::process::ExitCode;
+use rustix::fs::{StatVfsMountFlags, statvfs};
+use std::process::{Command, ExitCode};
 use suites::Selection;
 
 /// Options of `cargo xtask test`.
@@ -128,8 +129,22 @@ fn own_tests(runner: &mut Runner, options: &TestOptions, mut selection: Selectio
         selection.leave_out_root(runner);
     }
     runner.check("C libraries", "cargo xtask capi --tested", || capi::build(PROFILE).map(drop))?;
-    suites::SIDE_BY_SIDE.run(runner, &selection, |tests| Ok(namespaces.wrap(tests)))?;
-    suites::ALONE.run(runner, &selection, |tests| Ok(namespaces.wrap(tests)))
+    let prepare = |mut tests: Command| {
+        tests.envs(directory_in_memory().map(|directory| ("TMPDIR", directory)));
+        Ok(namespaces.wrap(tests))
+    };
+    suites::SIDE_BY_SIDE.run(runner, &selection, prepare)?;
+    suites::ALONE.run(runner, &selection, prepare)
+}
+
+/// Where the daemons of tests keep their files, if the machine has such a place. On a disk that all
+/// tests share, a daemon may wait for the writes of the others for longer than its token.
+fn directory_in_memory() -> Option<&'static str> {
+    const DIRECTORY: &str = "/dev/shm";
+    const FREE_BYTES_MIN: u64 = 2 << 30;
+    let found = statvfs(DIRECTORY).ok()?;
+    let runs_programs = !found.f_flag.contains(StatVfsMountFlags::NOEXEC);
+    (runs_programs && found.f_bavail * found.f_frsize >= FREE_BYTES_MIN).then_some(DIRECTORY)
 }
 
 fn daemons_available() -> Result<Namespaces> {
