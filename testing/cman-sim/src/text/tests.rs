@@ -22,14 +22,24 @@ fn files() -> Vec<(PathBuf, String)> {
 }
 
 /// Sections of the specification whose rules must each have a scenario.
-const SHOWN: [(&str, &[&str]); 2] = [
+const SHOWN: [(&str, &[&str]); 3] = [
     (
-        "membership.md",
+        "view-change.md",
         &[
-            "## 4. View change",
-            "## 5. Without a view",
-            "## 6. Joining and merging",
-            "## 7. Leaving",
+            "## 1. Proposing and answering",
+            "## 2. Recovering and installing",
+            "## 3. When a view or a ballot fails",
+            "## 5. Leaving",
+        ],
+    ),
+    (
+        "admission.md",
+        &[
+            "## 1. Hellos and probes",
+            "## 2. Without a view",
+            "## 3. Joining and merging",
+            "## 4. Giving up a view",
+            "## 5. Protection on merge",
         ],
     ),
     ("order.md", &["## 5. Repair", "## 6. The end of a view"]),
@@ -44,6 +54,7 @@ const EXCEPTIONS: [(&str, &str); 2] = [
 /// The rules of a section of a page.
 fn rules(page: &str, section: &str) -> Vec<String> {
     let text = fs::read_to_string(root().join("docs/spec").join(page)).unwrap();
+    assert!(text.lines().any(|line| line == section), "{page} has no heading {section}");
     let lines = text.lines().skip_while(|line| *line != section).skip(1);
     let lines = lines.take_while(|line| !line.starts_with("## "));
     let number = |line: &str| Some(line.strip_prefix("**R-")?.split(' ').next()?.to_owned());
