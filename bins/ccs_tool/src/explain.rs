@@ -144,15 +144,12 @@ fn partitions(config: &Config, electorate: &Electorate, needed: u32) -> String {
     }
 }
 
-/// A busy machine gives the others more time: at most a quarter of the token.
-const SLOWEST_HUNDREDTHS: u32 = 125;
-
 fn detection(config: &Config) -> String {
     let timing = Timing::new(config.token);
     let removed = format!(
         "a dead node is removed after {}, or up to {} if machines are busy",
         seconds(timing.token),
-        seconds(timing.share(SLOWEST_HUNDREDTHS)),
+        seconds(timing.token + timing.stall_delay_max()),
     );
     if config.two_node {
         return removed;

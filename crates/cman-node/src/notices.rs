@@ -59,7 +59,7 @@ impl Node {
         for sender in self.session_layer.unknown_senders() {
             let (reason, retry_after) = match sender.kind {
                 UnknownSenderKind::NotConfigured => {
-                    (RejectReason::NotConfigured, self.engine.timing().token * 2)
+                    (RejectReason::NotConfigured, self.engine.timing().rejection_retry())
                 }
                 // A node that is in a view keeps its node id.
                 UnknownSenderKind::SameNodeId if self.engine.is_working() => {

@@ -15,6 +15,7 @@ mod path;
 mod size_search;
 
 use crate::link_set::{LinkSet, Links};
+use cman_quorum::Timing;
 use cman_types::{Instant, NodeId};
 use cman_wire::frame::DataProbe;
 use core::time::Duration;
@@ -57,8 +58,6 @@ struct PeerPaths {
     chosen: Option<u8>,
 }
 
-/// Each path is probed so often in a token.
-const INTERVALS: u32 = 32;
 /// A node probes this number of nodes at the usual interval, and more nodes less often.
 const NODES_PER_INTERVAL: u32 = 16;
 /// In each of so many rounds, a multicast is sent too.
@@ -70,7 +69,7 @@ const MEASURED_FOR: Duration = Duration::from_secs(10);
 impl Paths {
     /// Those of a node that has only the first link.
     pub(crate) fn new(token: Duration) -> Self {
-        Self { interval: token / INTERVALS, ..Self::default() }
+        Self { interval: Timing::new(token).path_probe_interval(), ..Self::default() }
     }
 
     /// The links are these from now on. Paths on links that stay keep their state.
@@ -98,7 +97,7 @@ impl Paths {
 
     /// Sets the token, from which the interval of probes is derived: R-200.
     pub(crate) fn set_token(&mut self, token: Duration) {
-        self.interval = token / INTERVALS;
+        self.interval = Timing::new(token).path_probe_interval();
     }
 
     /// When [`Self::tick`] must be called at the latest.

@@ -60,6 +60,7 @@
 //!     room: 1300,
 //!     heartbeat_interval: Duration::from_millis(167),
 //!     token: Duration::from_secs(2),
+//!     lag_timeout: Duration::from_secs(4),
 //!     seed: 1,
 //! };
 //! let mut stream = Stream::open(Instant::ZERO, setup, Queue::new());

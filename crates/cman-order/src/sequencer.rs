@@ -17,6 +17,7 @@ use std::collections::BTreeSet;
 pub(crate) struct Sequencer {
     me: u16,
     token: Duration,
+    lag_timeout: Duration,
     ack_interval: Duration,
     /// Senders with unordered units in order of arrival, and a flag for each member in that list.
     senders_with_units: Vec<u16>,
@@ -51,10 +52,11 @@ struct Progress {
 
 impl Sequencer {
     pub(crate) fn new(now: Instant, setup: &Setup) -> Self {
-        let Setup { me, members, token, heartbeat_interval, .. } = *setup;
+        let Setup { me, members, token, lag_timeout, heartbeat_interval, .. } = *setup;
         Self {
             me,
             token,
+            lag_timeout,
             ack_interval: setup.ack_interval(),
             senders_with_units: Vec::new(),
             is_queued: vec![false; members],
@@ -193,7 +195,7 @@ impl Sequencer {
                 *index != self.me && member.held < end && now - member.progress_at >= limit
             })
         };
-        let limit = if store.is_overfull() { SLOW_AFTER } else { self.token * 2 };
+        let limit = if store.is_overfull() { SLOW_AFTER } else { self.lag_timeout };
         let Some((last, _)) = behind(limit).min_by_key(|(_, member)| member.held) else {
             return Vec::new();
         };

@@ -21,6 +21,8 @@ pub struct Setup {
     pub heartbeat_interval: Duration,
     /// A member that is silent for this time counts as dead.
     pub token: Duration,
+    /// A member that is behind, and makes no progress for this time, lags.
+    pub lag_timeout: Duration,
     /// The seed for random choices.
     pub seed: u64,
 }

@@ -88,10 +88,10 @@ impl Engine {
     pub fn new(now: Instant, cfg: Config) -> Self {
         let timing = cfg.timing;
         // Without multicast, a side that this node does not name is known only from its next hello.
-        let listen = if cfg.multicast { Duration::ZERO } else { timing.share(35) };
+        let listen = if cfg.multicast { Duration::ZERO } else { timing.listen_without_multicast() };
         let mut engine = Self {
             prng: Prng::new(cfg.seed),
-            phase: Phase::Candidate(Candidate::new(now, timing.share(50))),
+            phase: Phase::Candidate(Candidate::new(now, timing.listen_at_start())),
             view: None,
             installed: Installed {
                 count: 0,
@@ -219,7 +219,7 @@ impl Engine {
         if self.is_quorate(now) && !self.cfg.rules.two_node {
             backoff.until(now, node)
         } else {
-            backoff.until_at_most(now, node, self.cfg.timing.token * 5)
+            backoff.until_at_most(now, node, self.cfg.timing.rejoin_delay_without_quorum())
         }
     }
 
@@ -382,7 +382,7 @@ impl Engine {
 
     /// How long an answer may take before the frame is sent again.
     pub(crate) fn resend_after(&self) -> Duration {
-        (self.cfg.timing.token / 20).min(Duration::from_millis(60))
+        self.cfg.timing.resend()
     }
 
     /// Invariants that are cheap to check after each input.

@@ -72,7 +72,7 @@ impl Engine {
         let missing = &test.unheard | &lagging;
         if !test.passed && !self.outweigh_this_node(&missing) {
             // If its port has just opened, the lagging members need this time to show it.
-            (test.passed, test.due) = (true, now + self.cfg.timing.heartbeat_interval * 3);
+            (test.passed, test.due) = (true, now + self.cfg.timing.reception_grace());
         }
         let is_full = self.messages.stream_mut().is_some_and(|stream| stream.is_overfull());
         if test.passed && (now >= test.due || is_full) {
@@ -101,7 +101,7 @@ impl Engine {
 
     fn send_reception_probes(&mut self, now: Instant, test: &mut ReceptionTest) {
         test.probes += 1;
-        test.due = now + self.cfg.timing.heartbeat_interval / 2;
+        test.due = now + self.cfg.timing.reception_probe_interval();
         let probe = DataProbe::both_ways(test.nonce, FULL_SIZE);
         for &id in &test.unheard {
             self.push(To::Member(id), Frame::DataProbe(probe));

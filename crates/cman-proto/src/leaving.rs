@@ -73,7 +73,7 @@ impl Engine {
             return;
         }
         let until =
-            if member == self.me() { now + self.cfg.timing.token * 2 } else { Instant::FAR };
+            if member == self.me() { now + self.cfg.timing.leave_timeout() } else { Instant::FAR };
         self.request(now, Wanted::Departure(Departure { member, remove, kill }), until);
     }
 
@@ -127,7 +127,7 @@ impl Engine {
             return;
         }
         let Some(view) = &self.view else { return };
-        let limit = now.before(self.cfg.timing.share(40));
+        let limit = now.before(self.cfg.timing.overdue());
         let in_contact = |id: &MemberId| {
             let hub = self.hub().and_then(|hub| hub.members.get(id));
             hub.is_some_and(|member| member.last_received >= limit)

@@ -246,6 +246,7 @@ impl Engine {
             room: self.cfg.payload_max,
             heartbeat_interval: self.cfg.timing.heartbeat_interval,
             token: self.cfg.timing.token,
+            lag_timeout: self.cfg.timing.lag_timeout(),
             seed: self.prng.next_u64(),
         };
         let empty = StreamState::Waiting(Queue::default());

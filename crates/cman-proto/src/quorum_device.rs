@@ -163,7 +163,7 @@ impl Engine {
     }
 
     fn wait_before_plan(&mut self, now: Instant, ballot: ViewId, until: Instant) {
-        let again = now + self.cfg.timing.share(50);
+        let again = now + self.cfg.timing.waiting_proposal_interval();
         let Some((_, _, proposer)) = self.proposing(ballot) else { return };
         proposer.excluded_leases.until = Some(until);
         if now >= proposer.resend_at {

@@ -72,7 +72,7 @@ impl Engine {
         let vote_state = VoteState::default();
         let configuration = Configuration { file, agreed: false, attempt, vote_state };
         self.withdraw(|wanted| matches!(wanted, Wanted::Configuration(_)));
-        let until = now + self.config_change_timeout() + self.cfg.timing.token * 2;
+        let until = now + self.config_change_timeout() + self.cfg.timing.config_request_margin();
         self.request(now, Wanted::Configuration(configuration), until);
         self.handle_timeout(now);
         Ok(())
@@ -235,7 +235,7 @@ impl Engine {
         if self.admission.config_conflicts.has_quorum(now, offered_by, self.hello_window()) {
             return false;
         }
-        self.config_updates.adopting_until = now + self.cfg.timing.share(50);
+        self.config_updates.adopting_until = now + self.cfg.timing.adoption_pause();
         now < self.promised_until()
     }
 
@@ -256,12 +256,12 @@ impl Engine {
         self.admission.forget_rejections();
         // Nodes with the earlier configuration take this one for theirs while its last hello
         // counts, and may gain quorum meanwhile. Their next hello shows that.
-        let next_hello = self.cfg.timing.heartbeat_interval * 4;
+        let next_hello = self.cfg.timing.listen_after_adoption();
         self.admission.listens_until = now + self.hello_window() + next_hello;
         self.leave_if_removed(now, &self.durable.vote_state.clone());
         if !self.is_candidate() {
             let why = "it took over the configuration of other nodes";
-            self.become_candidate(now, self.cfg.timing.share(10), why);
+            self.become_candidate(now, self.cfg.timing.listen_after_giving_up(), why);
         }
         self.emit(Event::ConfigAdopted(id));
         self.handle_timeout(now);
@@ -341,7 +341,7 @@ impl Engine {
     pub(crate) fn tick_config_changes(&mut self, now: Instant) {
         if self.coordinates() && !self.is_quorate(now) && self.is_overruled(now) {
             let why = "another node has a preferred configuration";
-            return self.become_candidate(now, self.cfg.timing.share(10), why);
+            return self.become_candidate(now, self.cfg.timing.listen_after_giving_up(), why);
         }
         self.tick_config_proposal(now);
         // Members are not told of a refusal.
@@ -413,7 +413,7 @@ impl Engine {
             };
             self.refuse_proposal(now, by, reason.into());
         } else {
-            let pause = self.cfg.timing.share(50);
+            let pause = self.cfg.timing.config_resend();
             for to in missing {
                 if to != self.me() && self.config_updates.sent.allows(now, (to.node, id), pause) {
                     self.send(to, Frame::Configuration(configuration.clone()));
@@ -453,7 +453,7 @@ impl Engine {
             || own.1.version > theirs.1.version
             || is_same_version && self.is_quorate(now);
         let answers = self.is_candidate() || self.coordinates();
-        let pause = self.cfg.timing.share(25);
+        let pause = self.cfg.timing.config_offer_pause();
         if self.conflicts_with(hello)
             && is_useful
             && answers

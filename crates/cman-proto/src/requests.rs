@@ -57,7 +57,7 @@ impl Engine {
     fn send_request(&mut self, now: Instant, wanted: Wanted) {
         let pause = match wanted {
             // It may fill hundreds of datagrams.
-            Wanted::Configuration(_) => self.cfg.timing.share(50),
+            Wanted::Configuration(_) => self.cfg.timing.config_resend(),
             Wanted::Departure(_) | Wanted::Votes(_) => self.resend_after(),
         };
         for request in self.requests.iter_mut().filter(|request| request.wanted == wanted) {

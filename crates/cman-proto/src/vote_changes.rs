@@ -1,9 +1,7 @@
 //! Votes and expected votes that administrators change while the cluster runs.
 
 use cman_quorum::{BallotVoteChanges, VoteAgreement, VoteChangeError};
-use cman_types::{
-    ConfigId, Instant, MemberId, NodeSet, ViewId, VoteChange, limits::VOTE_CHANGE_TOKENS,
-};
+use cman_types::{ConfigId, Instant, MemberId, NodeSet, ViewId, VoteChange};
 use cman_wire::{Frame, frame::ChangeVotes};
 use core::time::Duration;
 use tracing::debug;
@@ -30,7 +28,7 @@ impl Engine {
     /// How long the coordinator may be busy otherwise: longer than an eviction, and the wait for a
     /// lease that the evicted member may hold.
     pub(crate) fn vote_change_timeout(&self) -> Duration {
-        self.cfg.timing.token * VOTE_CHANGE_TOKENS
+        self.cfg.timing.vote_change_timeout()
     }
 
     /// Counts the votes that the view has and needs.
@@ -176,7 +174,7 @@ impl Engine {
         let (timing, votes) = (&self.cfg.timing, &self.votes);
         let is_certain =
             !votes.count.eligible || (self.is_quorate(now) && votes.count.is_change_complete());
-        let limit = now.before(timing.share(40));
+        let limit = now.before(timing.overdue());
         let late = self.hub().is_some_and(|hub| hub.silent_since(limit).next().is_some());
         is_certain && !late && !self.detection.stall.suspicion_paused(now)
     }

@@ -88,7 +88,7 @@ impl Engine {
         if self.departs_as_grant(&frozen.propose, vote_state) && !self.may_grant(now) {
             return false;
         }
-        let waited = now.since(frozen.planned.unwrap_or(now)) >= self.cfg.timing.share(50);
+        let waited = now.since(frozen.planned.unwrap_or(now)) >= self.cfg.timing.vote_store_wait();
         let next = frozen.propose.configuration.and_then(|id| self.config_updates.stored(id));
         let is_removed = next.is_some_and(|next| !next.is_configured(self.me().node));
         let gives_up_votes = is_removed || frozen.propose.removing.contains(self.me().node);

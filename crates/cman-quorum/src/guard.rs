@@ -89,7 +89,7 @@ impl Guard {
     /// `patience`. The lease covers the beginning, and the nodes need up to a token to meet again.
     #[must_use]
     pub fn outage_within(timing: &Timing, patience: Duration) -> Duration {
-        let covered = timing.lease.saturating_sub(timing.heartbeat_interval * 2);
+        let covered = timing.lease.saturating_sub(timing.lease_age_max());
         (covered + patience).saturating_sub(INTERVAL + timing.token).max(covered / 2)
     }
 

@@ -1,5 +1,6 @@
 //! The timers that follow from the token, and the inequality that the lease rests on.
 
+use cman_types::limits::VOTE_CHANGE_TOKENS;
 use cman_wire::record;
 use core::time::Duration;
 
@@ -70,23 +71,273 @@ impl Timing {
         let ppm = self.clock_error_ppm;
         span * (1_000_000 + ppm) / (1_000_000 - ppm)
     }
+}
 
-    /// The silence after which a node is late, and the path to it in doubt.
-    #[must_use]
-    pub fn late(&self) -> Duration {
-        self.share(30)
-    }
+/// Declares timers as methods of [`Timing`]. Each is a multiple of one of its fields. The test of
+/// `docs/spec/timers.md` gets the list of all, so that none can be missing there.
+macro_rules! timers {
+    ($(
+        $(#[$doc:meta])+
+        $name:ident = $base:ident $(* $times:tt)? $(/ $parts:literal)? $(, at most $ms:literal ms)?;
+    )+) => {
+        impl Timing {$(
+            $(#[$doc])+
+            #[must_use]
+            pub fn $name(&self) -> Duration {
+                (self.$base $(* $times)? $(/ $parts)?) $(.min(Duration::from_millis($ms)))?
+            }
+        )+}
 
-    /// A share of the token in hundredths.
-    #[must_use]
-    pub fn share(&self, hundredths: u32) -> Duration {
-        self.token * hundredths / 100
-    }
+        #[cfg(test)]
+        const METHODS: &[(&str, tests::Timer)] = &[$((stringify!($name), Timing::$name)),+];
+    };
+}
+
+timers! {
+    // Failure detection and quorum
+
+    /// The part of a lease that may be over while heartbeats and replies arrive.
+    lease_age_max = heartbeat_interval * 2;
+    /// The shortest time from the coordinator's heartbeat to a member's reply.
+    reply_delay_min = heartbeat_interval / 2;
+    /// The longest random time that a member adds to that.
+    reply_delay_spread = heartbeat_interval * 3 / 8;
+    /// A lease is low if less than this is left.
+    low_lease = lease / 2;
+    /// The time between heartbeats, and between replies, while a lease is low.
+    urgent_interval = heartbeat_interval / 4;
+    /// The shortest time between two answers to urgent heartbeats or replies.
+    urgent_answer_pause = heartbeat_interval / 8;
+    /// The shortest time between two replies to an acting deputy.
+    deputy_answer_pause = heartbeat_interval / 2;
+    /// The silence after which a node is late, and the path to it in doubt (R-11, R-60r).
+    late = token * 30 / 100;
+    /// The silence after which no ballot is begun that needs the answer of that node (R-70, R-78,
+    ///
+    overdue = token * 40 / 100;
+    /// The silence of the coordinator after which the first deputy acts.
+    deputy_after = token * 33 / 100;
+    /// The further silence before each of the next few deputies acts.
+    deputy_step = token * 4 / 100;
+    /// The further silence before each of the later deputies acts.
+    deputy_step_quick = token * 2 / 100;
+    /// A deputy acts at the latest when so much of its lease is left.
+    deputy_lease_margin = heartbeat_interval / 2;
+    /// If less of the lease is left at an install, the deputies act sooner by the difference
+    ///
+    lease_after_install = token / 2;
+    /// The limit of that difference.
+    deputy_advance_max = token / 4;
+    /// How long after its heartbeat members count a deputy as acting.
+    deputy_timeout = token * 40 / 100;
+    /// How long members wait for the ballot of an acting deputy, once the coordinator is dead
+    ///
+    deputy_proposal_wait = token * 40 / 100;
+    /// An acting deputy proposes the members that replied within this time.
+    deputy_reply_window = token / 2;
+    /// A member that checked in vain whether it must act checks again after this time.
+    recheck_pause = heartbeat_interval / 8;
+    /// A relay request within this time shows that a member which a ballot leaves out is alive
+    ///
+    doubt_window = token / 2;
+    /// How long a node suspects no other one after its own stall.
+    suspicion_pause = heartbeat_interval * 2;
+    /// The most that own stalls add to the silence after which a node is dead.
+    stall_delay_max = token / 4;
+    /// How long a heartbeat shows that multicast, or unicast, passes.
+    multicast_window = heartbeat_interval * 4;
+
+    // View change
+
+    /// How long an answer may take before the frame is sent again.
+    resend = token / 20, at most 60 ms;
+    /// How long members have to answer a proposal.
+    flush_timeout = token / 2;
+    /// The time between the proposals of a ballot that waits for the quorum device.
+    waiting_proposal_interval = token / 2;
+    /// Progress extends the recovery phase if less than this is left of it.
+    recovery_margin = token / 2;
+    /// The longest recovery phase.
+    recovery_timeout_max = token * 4;
+    /// How long a member waits for its disk before it confirms a plan.
+    vote_store_wait = token / 2;
+    /// A member that has waited so long for the decision uses relays, too.
+    install_patience = token * 5 / 100;
+    /// A member gives up a ballot that makes no progress for this time.
+    frozen_timeout = token * 150 / 100;
+    /// How long a node refuses the ballots of a coordinator that fell silent.
+    silent_coordinator_refused = token * 4;
+    /// A candidate refuses them only if the hello of another node is younger than this.
+    other_proposer_window = heartbeat_interval * 4;
+    /// How long a proposer does not admit a node that refused its ballot.
+    refusing_member_delay = token * 4;
+    /// The longest time that a node takes to leave.
+    leave_timeout = token * 2;
+    /// How long a node tries a change of votes.
+    vote_change_timeout = token * VOTE_CHANGE_TOKENS;
+    /// A member lags if it is behind with messages, and makes no progress for this time (R-56o).
+    lag_timeout = token * 2;
+    /// The time between the probes with which the coordinator tests its own data port.
+    reception_probe_interval = heartbeat_interval / 2;
+    /// The time that lagging members get once that test has passed.
+    reception_grace = heartbeat_interval * 3;
+
+    // Admission
+
+    /// The time between the hellos of a coordinator.
+    coordinator_hello_interval = heartbeat_interval * 3;
+    /// A coordinator sends its next hello this soon after that of a preferred one.
+    merge_hello_delay = heartbeat_interval / 4;
+    /// How long a hello counts in a small cluster.
+    hello_valid = heartbeat_interval * 5;
+    /// How long a node that has started listens before it proposes.
+    listen_at_start = token / 2;
+    /// How long a node listens after it lost its view, or gave way to another proposer.
+    listen_after_loss = token / 4;
+    /// How long a node listens after its view or ballot was given up.
+    listen_after_giving_up = token * 10 / 100;
+    /// How long a candidate listens once it receives all configured nodes.
+    listen_when_complete = token * 5 / 100;
+    /// How long a node without multicast takes part in no new quorum after its start.
+    listen_without_multicast = token * 35 / 100;
+    /// How long a node that took over a configuration listens after its last hello has expired
+    ///
+    listen_after_adoption = heartbeat_interval * 4;
+    /// The time between the checks of a candidate whether to propose.
+    candidate_check = heartbeat_interval / 4;
+    /// The longest such time in a large cluster.
+    candidate_check_max = token * 10 / 100;
+    /// A candidate waits this long for each better one.
+    candidate_turn = token / 2;
+    /// A candidate whose probes nobody answers proposes itself alone after this time.
+    alone_after_probes = token * 2;
+    /// How long a candidate waits for a coordinator that receives it.
+    coordinator_wait = token * 3;
+    /// How long a candidate proposes nothing after another node began to admit it.
+    invitation_timeout = token / 2;
+    /// How long a candidate probes the nodes that it would propose.
+    candidate_probe_timeout = token * 15 / 100;
+    /// The time between the probes of a node that asks to join.
+    join_probe_interval = heartbeat_interval / 2;
+    /// How long the answer to such a probe counts.
+    join_probe_valid = heartbeat_interval * 4;
+    /// A join request ends if no hello renews it for this time.
+    join_request_timeout = token / 2;
+    /// How long a coordinator collects join requests for one ballot.
+    join_batch = token * 15 / 100;
+    /// How long a failed test of the data port counts.
+    data_path_failure_valid = token * 4;
+    /// An incarnation that was received within this time is not replaced from another address
+    ///
+    duplicate_window = heartbeat_interval * 3;
+    /// The shortest time between two reactions to the hellos of one node (R-64r, R-125).
+    hello_answer_pause = heartbeat_interval * 2;
+    /// The time that a rejection for the configuration or the wire version asks a node to wait
+    ///
+    rejection_retry = token * 2;
+    /// The longest such time that a node obeys.
+    rejected_max = token * 3;
+    /// A node that has been a candidate for so long ignores the delays of others.
+    rejoin_delay_ignored_after = token * 4;
+    /// The loss of a member within this time of its admission delays its return (R-81h).
+    lost_soon = token * 15;
+    /// The longest delay of a node that is needed for quorum.
+    rejoin_delay_without_quorum = token * 5;
+
+    // Configurations, sessions and paths
+
+    /// The time after which a proposed configuration is sent again.
+    config_resend = token / 2;
+    /// A request for a configuration lasts so much longer than its proposal.
+    config_request_margin = token * 2;
+    /// The shortest time between two offers of a configuration to one node (CF-06).
+    config_offer_pause = token / 4;
+    /// How long a node that waits to take over a configuration grants nothing after an offer
+    /// (CF-06).
+    adoption_pause = token / 2;
+    /// How long a rejection for the configuration is not final (CF-06).
+    config_exchange_timeout = token * 5;
+    /// How long earlier keys are accepted after all nodes have the new one.
+    earlier_keys_kept = token * 3;
+    /// The time between two challenges to an incarnation that has not answered.
+    challenge_interval = token / 20, at most 100 ms;
+    /// How long a hello is kept until its sender has answered a challenge.
+    held_hello_max = token / 4;
+    /// The silence after which the session of a replaced incarnation is dropped.
+    session_timeout = token * 10;
+    /// The time between the probes of one path.
+    path_probe_interval = token / 32;
+    /// How long the last frame of a node shows the state of its path.
+    path_evidence_valid = token / 2;
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    pub(super) type Timer = fn(&Timing) -> Duration;
+
+    const FIELDS: &[(&str, Timer)] = &[
+        ("token", |timing| timing.token),
+        ("heartbeat_interval", |timing| timing.heartbeat_interval),
+        ("lease", |timing| timing.lease),
+        ("stall_bound", |timing| timing.stall_bound),
+    ];
+
+    /// The method, value and default of each row of the specification that names a method.
+    fn specified() -> Vec<[&'static str; 3]> {
+        let row = |line: &'static str| {
+            let cells: Vec<&str> = line.split('|').map(str::trim).collect();
+            let ["", _, method, value, default, _, _, ""] = cells[..] else { return None };
+            Some([method.strip_prefix('`')?.strip_suffix('`')?, value, default])
+        };
+        include_str!("../../../docs/spec/timers.md").lines().filter_map(row).collect()
+    }
+
+    fn milliseconds(text: &str) -> Option<f64> {
+        text.strip_suffix(" ms")?.parse().ok()
+    }
+
+    /// The milliseconds of a value such as `0.4 T`, `B/2; remark` or `T/20; at most 60 ms`.
+    fn evaluate(value: &str, token_ms: f64) -> Option<f64> {
+        let (formula, remark) = value.split_once("; ").unwrap_or((value, ""));
+        let (factor, rest) = formula.split_once(' ').unwrap_or(("1", formula));
+        let (letter, divisor) = rest.split_once('/').unwrap_or((rest, "1"));
+        let base = match letter {
+            "T" => token_ms,
+            "B" => token_ms / 12.0,
+            "L" => token_ms * 0.75,
+            _ => return None,
+        };
+        let limit = remark.strip_prefix("at most ").and_then(milliseconds).unwrap_or(f64::MAX);
+        Some(limit.min(base * factor.parse::<f64>().ok()? / divisor.parse::<f64>().ok()?))
+    }
+
+    #[test]
+    fn the_specification_has_the_value_of_each_timer() {
+        for [name, value, default] in specified() {
+            let timer = FIELDS.iter().chain(METHODS).find(|(known, _)| *known == name);
+            let (_, timer) = timer.unwrap_or_else(|| panic!("`Timing` has no `{name}`"));
+            let actual = |token_ms: u32| {
+                timer(&Timing::new(Duration::from_millis(token_ms.into()))).as_secs_f64() * 1000.0
+            };
+            for token_ms in [200, 1800, 300_000] {
+                let expected = evaluate(value, token_ms.into());
+                let expected = expected.unwrap_or_else(|| panic!("{name}: no formula: {value}"));
+                assert!((actual(token_ms) - expected).abs() < 0.001, "{name} is not {value}");
+            }
+            let is_default = |ms: f64| (actual(1800) - ms).abs() <= 0.5;
+            assert!(milliseconds(default).is_some_and(is_default), "{name} is not {default}");
+        }
+    }
+
+    #[test]
+    fn the_specification_names_each_timer() {
+        let rows = specified();
+        for (name, _) in FIELDS.iter().chain(METHODS) {
+            assert!(rows.iter().any(|row| row[0] == *name), "timers.md lacks `{name}`");
+        }
+    }
 
     #[test]
     fn the_inequality_holds_for_every_token() {

@@ -7,7 +7,7 @@ use crate::{
     events::shutdown_vote::{LeaveRequest, Objections, VoteConflict},
 };
 use cman_ipc::{ErrorCode, Reply};
-use cman_node::Command;
+use cman_node::{Command, Timing};
 use std::{
     fmt::Display,
     future::pending,
@@ -130,7 +130,7 @@ fn decide(
         return false;
     }
     context.events.shutdown.decide_to_leave();
-    let limit = context.configuration.config().token * 2 + LEAVE_TIMEOUT;
+    let limit = Timing::new(context.configuration.config().token).leave_timeout() + LEAVE_TIMEOUT;
     tokio::spawn(leave(context.clone(), request.remove, limit));
     true
 }

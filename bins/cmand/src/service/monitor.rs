@@ -215,7 +215,7 @@ impl StatusMonitor {
                     multicast_blocked: false,
                 },
                 // A silent node does not show that its path has improved.
-                Some(at) if now.since(at) >= status.timing.token / 2 => path.observed,
+                Some(at) if now.since(at) >= status.timing.path_evidence_valid() => path.observed,
                 Some(_) => PathState { relayed: node.relayed, multicast_blocked },
             };
             let watched = node.last_evidence.is_some() || is_probed;

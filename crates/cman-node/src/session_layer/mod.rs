@@ -35,6 +35,7 @@ use crate::{
     output::{Destination, Rejected, Transmit},
 };
 use cman_crypto::Cipher;
+use cman_quorum::Timing;
 use cman_types::{Instant, Member, MemberId, NodeId, Prng};
 use cman_wire::{
     Header, WireError,
@@ -57,9 +58,6 @@ const UNCONFIGURED_MAX: usize = 64;
 
 /// Most queued datagrams of the session layer itself; further ones are dropped.
 const QUEUED_DATAGRAMS_MAX: usize = 8192;
-
-/// Longest time between two challenges to an incarnation that has not answered.
-const CHALLENGE_INTERVAL_MAX: Duration = Duration::from_millis(100);
 
 /// The parameters of a session layer.
 #[derive(Clone, Debug)]
@@ -96,7 +94,7 @@ pub struct ReceivedFrame {
 pub struct SessionLayer {
     me: MemberId,
     cluster: u64,
-    token: Duration,
+    timing: Timing,
     cipher: Box<dyn Cipher>,
     keys: Keys,
     prng: Prng,
@@ -137,7 +135,7 @@ impl SessionLayer {
         Self {
             me: setup.me,
             cluster,
-            token: setup.token,
+            timing: Timing::new(setup.token),
             cipher,
             keys,
             prng,
@@ -180,7 +178,7 @@ impl SessionLayer {
                 break;
             }
             self.due.pop_first();
-            let patience = self.challenge_interval();
+            let patience = self.timing.challenge_interval();
             let session = self.nodes.get_mut(&id.node).and_then(|node| node.get_mut(&id));
             let Some(session) = session else { continue };
             if let Some(nonce) = session.challenge(now, patience, false) {
@@ -300,8 +298,8 @@ impl SessionLayer {
     }
 
     /// Sets the token, from which other times are derived.
-    pub const fn set_token(&mut self, token: Duration) {
-        self.token = token;
+    pub fn set_token(&mut self, token: Duration) {
+        self.timing = Timing::new(token);
     }
 
     /// Marks an incarnation as alive because the view or proposal of a verified node names it
@@ -356,10 +354,6 @@ impl SessionLayer {
         self.drop_counters.counts()
     }
 
-    fn challenge_interval(&self) -> Duration {
-        CHALLENGE_INTERVAL_MAX.min(self.token / 20)
-    }
-
     /// Authenticates and decodes a datagram, with the cheapest checks first.
     fn open_datagram(
         &mut self,
@@ -395,7 +389,7 @@ impl SessionLayer {
         let lane = lane_of(header.lane).ok_or(DropReason::Malformed)?;
         let address = lane.control_address_of(from);
         let known = self.nodes.get_mut(&sender.node).and_then(|node| {
-            node.prune(now, self.token * 10);
+            node.prune(now, self.timing.session_timeout());
             node.get_mut(&sender)
         });
         let plain = if let Some(session) = known {
@@ -438,7 +432,7 @@ impl SessionLayer {
     /// Keeps sessions for a node that is not configured here, if there is space. Only its hellos,
     /// configurations and rejections reach the engine.
     fn add_unconfigured(&mut self, now: Instant, node: NodeId) -> bool {
-        let limit = now.before(self.token * 10);
+        let limit = now.before(self.timing.session_timeout());
         self.nodes.retain(|_, sessions| !sessions.is_silent_unconfigured(limit));
         let unconfigured = self.nodes.values().filter(|sessions| sessions.is_unconfigured());
         let has_space = unconfigured.count() < UNCONFIGURED_MAX;
@@ -455,9 +449,9 @@ impl SessionLayer {
         arrival: Arrival,
         decoded: Decoded<'_>,
     ) -> Result<Vec<ReceivedFrame>, DropReason> {
-        let patience = self.challenge_interval();
+        let patience = self.timing.challenge_interval();
         // An older hello would describe a state that the sender may have left.
-        let hello_age = self.token / 4;
+        let hello_age = self.timing.held_hello_max();
         let Some(node) = self.nodes.get_mut(&sender.node) else { return Ok(Vec::new()) };
         let is_unconfigured = node.is_unconfigured();
         let Some((session, answers)) = node.get_with_answers(&sender) else {

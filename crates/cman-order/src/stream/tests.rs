@@ -31,6 +31,7 @@ pub(crate) fn setup(me: u16, members: usize) -> Setup {
         room: 1300,
         heartbeat_interval,
         token,
+        lag_timeout: token * 2,
         seed: 1,
     }
 }

@@ -50,6 +50,7 @@ impl World {
             room: self.room,
             heartbeat_interval: 167 * MS,
             token: 2000 * MS,
+            lag_timeout: 4000 * MS,
             seed,
         };
         let node = &mut self.nodes[at];

@@ -28,20 +28,20 @@ impl Engine {
     }
 
     pub(crate) fn tick_candidate(&mut self, now: Instant) {
-        let (interval, spacing) = (self.cfg.timing.heartbeat_interval, self.hello_spacing());
+        let (timing, spacing) = (self.cfg.timing, self.hello_spacing());
         let Phase::Candidate(candidate) = &mut self.phase else { return };
         if now >= candidate.next_hello {
-            candidate.next_hello = now + interval * spacing;
+            candidate.next_hello = now + timing.heartbeat_interval * spacing;
             candidate.hellos += 1;
             let count = candidate.hellos;
             self.send_hello(now, count, 3);
         }
         // In a large cluster, hellos come less often and each check takes longer.
-        let pause = (interval / 4 * spacing).min(self.cfg.timing.share(10)).max(interval / 4);
+        let check = timing.candidate_check();
+        let pause = (check * spacing).min(timing.candidate_check_max()).max(check);
         let Phase::Candidate(candidate) = &mut self.phase else { return };
         if now >= candidate.next_check {
-            candidate.next_check =
-                now + if candidate.probing.is_some() { interval / 4 } else { pause };
+            candidate.next_check = now + if candidate.probing.is_some() { check } else { pause };
             self.consider_proposing(now);
         }
     }
@@ -67,16 +67,11 @@ impl Engine {
         }
     }
 
-    /// How long a candidate proposes nothing after another node began to admit it..
-    pub(super) fn invitation_timeout(&self) -> Duration {
-        self.cfg.timing.share(50)
-    }
-
     /// hellos of a working coordinator arrive, which may admit this node. It cannot if this
     /// node's hellos do not reach it, so the wait is shorter then.
     fn waits_for_coordinator(&mut self, now: Instant) -> bool {
         let limit = now.before(self.hello_window() * 2);
-        let (me, token) = (self.me().node, self.cfg.timing.token);
+        let (me, timing) = (self.me().node, self.cfg.timing);
         let mut coordinators = self
             .admission
             .hellos
@@ -87,8 +82,7 @@ impl Engine {
             .peekable();
         let working = coordinators.peek().is_some();
         let reached = coordinators.any(|h| h.hello.receives_from.contains(me));
-        let timeout = if reached { token * 3 } else { token };
-        let invitation = self.invitation_timeout();
+        let timeout = if reached { timing.coordinator_wait() } else { timing.token };
         let Phase::Candidate(candidate) = &mut self.phase else { return false };
         if working {
             if candidate.coordinator_since.is_none() {
@@ -98,7 +92,7 @@ impl Engine {
             return now.since(since) < timeout;
         }
         match candidate.coordinator_since {
-            Some(since) if now.since(since) < invitation => true,
+            Some(since) if now.since(since) < timing.invitation_timeout() => true,
             Some(_) => {
                 candidate.coordinator_since = None;
                 false
@@ -128,13 +122,13 @@ impl Engine {
         }
         let listened = if is_complete {
             let since = candidate.complete_since.unwrap_or(now);
-            now.since(since) >= timing.share(5)
+            now.since(since) >= timing.listen_when_complete()
         } else {
             now.since(candidate.since) >= candidate.listen
         };
-        let turn = timing.share(50) * u32::try_from(better).unwrap_or(u32::MAX).min(64);
+        let turn = timing.candidate_turn() * u32::try_from(better).unwrap_or(u32::MAX).min(64);
         let alone = if others.is_empty() { timing.token } else { Duration::ZERO };
-        let first = if is_complete { timing.share(5) } else { candidate.listen };
+        let first = if is_complete { timing.listen_when_complete() } else { candidate.listen };
         listened
             && now.since(candidate.since) >= first + turn + alone
             && now >= self.admission.listens_until
@@ -144,7 +138,9 @@ impl Engine {
     fn other_candidates(&self, now: Instant) -> BTreeMap<MemberId, Preference> {
         let (limit, me) = (now.before(self.hello_window()), self.me());
         let respects_backoff = match &self.phase {
-            Phase::Candidate(candidate) => now.since(candidate.since) < self.cfg.timing.token * 4,
+            Phase::Candidate(candidate) => {
+                now.since(candidate.since) < self.cfg.timing.rejoin_delay_ignored_after()
+            }
             _ => true,
         };
         let admission = &self.admission;
@@ -212,7 +208,7 @@ impl Engine {
     /// proposes the nodes that answered. A node with a one-way path is not proposed, so
     /// it freezes no other. R-119.
     fn check_probes(&mut self, now: Instant) {
-        let timeout = self.cfg.timing.share(15);
+        let timeout = self.cfg.timing.candidate_probe_timeout();
         let again = now + self.resend_after();
         let Phase::Candidate(candidate) = &mut self.phase else { return };
         let Some(probing) = &mut candidate.probing else { return };
@@ -241,7 +237,7 @@ impl Engine {
             }
         }
         let Phase::Candidate(candidate) = &self.phase else { return };
-        let long_alone = now.since(candidate.since) >= self.cfg.timing.token * 2;
+        let long_alone = now.since(candidate.since) >= self.cfg.timing.alone_after_probes();
         if !none || long_alone {
             self.propose_candidates(now, &answered);
         }

@@ -104,7 +104,7 @@ impl Engine {
 
     /// How long a hello counts: four in a row may be lost. R-120.
     pub(crate) fn hello_window(&self) -> Duration {
-        self.cfg.timing.heartbeat_interval * 5 * self.hello_spacing()
+        self.cfg.timing.hello_valid() * self.hello_spacing()
     }
 
     /// The factor by which pauses between hellos grow in a large cluster. R-120.
@@ -144,7 +144,7 @@ impl Engine {
 
     /// The coordinator sends a hello with every third heartbeat. Joins and merges begin with it.
     pub(crate) fn send_coordinator_hello(&mut self, now: Instant) {
-        let pause = self.cfg.timing.heartbeat_interval * 3;
+        let pause = self.cfg.timing.coordinator_hello_interval();
         let Some(hub) = self.hub_mut() else { return };
         hub.next_hello = now + pause;
         hub.hellos += 1;
@@ -186,7 +186,7 @@ impl Engine {
             }
             Phase::InView | Phase::Frozen(_) if self.is_given_up(&from, &hello) => {
                 let why = "its coordinator or proposer gave up the view";
-                self.become_candidate(now, self.cfg.timing.share(10), why);
+                self.become_candidate(now, self.cfg.timing.listen_after_giving_up(), why);
             }
             Phase::InView => self.on_hello_as_member(now, from, via, hello),
             Phase::Candidate(_) if !compatible => self.warn_incompatible(now, from, &hello),
@@ -198,7 +198,7 @@ impl Engine {
     /// multicasts do not reach it, and it would not wait for this side. Every node answers:
     /// the coordinator may lack its address, and a view change keeps quorum.
     fn answer_conflicting_hello(&mut self, now: Instant, from: MemberId, hello: &Hello) {
-        let pause = self.cfg.timing.heartbeat_interval * 2;
+        let pause = self.cfg.timing.hello_answer_pause();
         if self.conflicts_with(hello)
             && !self.ballot_nodes().contains(from.node)
             && !hello.receives_from.contains(self.me().node)
@@ -222,7 +222,7 @@ impl Engine {
         let named = self.ballot_nodes();
         let unknown = configured.filter(|&node| !known.contains(node) && !named.contains(node));
         let mut unknown: Vec<NodeId> = unknown.collect();
-        let pause = self.cfg.timing.heartbeat_interval * 2;
+        let pause = self.cfg.timing.hello_answer_pause();
         unknown.retain(|&node| self.admission.conflict_answers.allows(now, node, pause));
         if !unknown.is_empty() {
             let hello = Frame::Hello(self.make_hello(now));
@@ -241,7 +241,7 @@ impl Engine {
     fn is_duplicate_node(&self, now: Instant, from: &MemberId) -> bool {
         let known = self.admission.hellos.get(&from.node).filter(|known| known.from != *from);
         let Some(known) = known else { return false };
-        let is_recent = now.since(known.at) < self.cfg.timing.heartbeat_interval * 3;
+        let is_recent = now.since(known.at) < self.cfg.timing.duplicate_window();
         is_recent && self.address_of(&known.from) != self.address_of(from)
     }
 
@@ -266,7 +266,7 @@ impl Engine {
         // not name the coordinator (R-193, CF-04).
         let is_named = !self.conflicts_with(&hello) && self.cfg.is_configured(coordinator.node);
         let is_unheard = !is_named || !hello.receives_from.contains(coordinator.node);
-        let pause = self.cfg.timing.heartbeat_interval * 2;
+        let pause = self.cfg.timing.hello_answer_pause();
         if direct && is_unheard && self.admission.replies.allows(now, from.node, pause) {
             let frame = Box::new(Frame::Hello(hello));
             let relay = Relay { origin: from, target: coordinator, frame };

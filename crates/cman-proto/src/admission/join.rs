@@ -24,7 +24,7 @@ impl Engine {
         }
         let forbidden = self.is_merge_forbidden(now, &from, hello);
         if let Some(until) = self.rejoin_delayed_until(now, from.node).filter(|_| !forbidden) {
-            let pause = self.cfg.timing.heartbeat_interval * 2;
+            let pause = self.cfg.timing.hello_answer_pause();
             if self.admission.replies.allows(now, from.node, pause) {
                 let no_data = self.admission.data_path_failures.contains(now, from.node);
                 let reason =
@@ -62,7 +62,7 @@ impl Engine {
             debug!("does not replace node {} yet: only relays know its old address", from.node);
             return false;
         }
-        let window = self.cfg.timing.heartbeat_interval * 3;
+        let window = self.cfg.timing.duplicate_window();
         let replies = self
             .hub()
             .and_then(|hub| hub.members.get(&known.id))
@@ -93,7 +93,7 @@ impl Engine {
         if newer && !taken.is_empty() {
             if taken.len() * 2 >= view.members.len() {
                 let why = "most members of this view are in a newer one";
-                self.become_candidate(now, self.cfg.timing.share(25), why);
+                self.become_candidate(now, self.cfg.timing.listen_after_loss(), why);
             } else if !self.is_quorate(now) {
                 let mut changes = MembershipChanges::default();
                 for id in &taken {
@@ -118,7 +118,7 @@ impl Engine {
             self.add_join_request(now, from, hello, Joiner::View(None));
         } else {
             debug!("does not admit the view of node {}: it is preferred to this one", from.node);
-            let soon = now + self.cfg.timing.heartbeat_interval / 4;
+            let soon = now + self.cfg.timing.merge_hello_delay();
             if let Some(hub) = self.hub_mut() {
                 hub.next_hello = hub.next_hello.min(soon);
             }
@@ -136,12 +136,13 @@ impl Engine {
         if !self.coordinates() || now < self.admission.join_requests.due() {
             return;
         }
-        let (interval, batch) = (self.cfg.timing.heartbeat_interval, self.cfg.timing.share(15));
+        let timing = self.cfg.timing;
+        let (interval, batch) = (timing.heartbeat_interval, timing.join_batch());
         self.expire_join_requests(now);
-        for probe in self.admission.join_requests.due_probes(now, interval / 2) {
+        for probe in self.admission.join_requests.due_probes(now, timing.join_probe_interval()) {
             self.send_probe(probe.to, probe.nonce, probe.want_members);
         }
-        let joining = self.admission.join_requests.admissible(now, interval * 4);
+        let joining = self.admission.join_requests.admissible(now, timing.join_probe_valid());
         let Some(batch_end) = self.admission.join_requests.schedule(now, interval, batch) else {
             return;
         };
@@ -161,7 +162,8 @@ impl Engine {
     }
 
     fn expire_join_requests(&mut self, now: Instant) {
-        for failed in self.admission.join_requests.expire(now, self.cfg.timing.token) {
+        let timeout = self.cfg.timing.join_request_timeout();
+        for failed in self.admission.join_requests.expire(now, timeout) {
             debug!("does not admit node {}: it did not answer the probes", failed.node);
             self.admission.rejoin_backoff.failed(now, failed.node);
             for node in failed.without_data_path {
@@ -195,7 +197,7 @@ impl Engine {
         now: Instant,
         joining: &BTreeSet<MemberId>,
     ) -> Option<(NodeId, Duration)> {
-        let limit = now.before(self.cfg.timing.share(40));
+        let limit = now.before(self.cfg.timing.overdue());
         let rejoins = |id: &MemberId| joining.iter().any(|other| other.node == id.node);
         let (id, member) = self.hub()?.silent_since(limit).find(|(id, _)| !rejoins(id))?;
         Some((id.node, now.since(member.last_received)))

@@ -108,7 +108,7 @@ impl Engine {
         debug!("does not merge with node {}: programs on both sides carry state", from.node);
         if self.is_quorate(now) {
             let stays = preference(&me, &self.make_hello(now)) > preference(&from, hello);
-            let pause = self.cfg.timing.heartbeat_interval * 2;
+            let pause = self.cfg.timing.hello_answer_pause();
             if stays && self.admission.replies.allows(now, from.node, pause) {
                 let values = (u64::from(me.node.get()), hello.view.map_or(0, |id| id.epoch.0));
                 self.reject(now, from, RejectReason::Disallowed, values, None, Duration::ZERO);
@@ -156,7 +156,7 @@ impl Engine {
             }));
         } else {
             let why = "its view must not merge with the one that has quorum";
-            self.become_candidate(now, self.cfg.timing.share(10), why);
+            self.become_candidate(now, self.cfg.timing.listen_after_giving_up(), why);
         }
     }
 

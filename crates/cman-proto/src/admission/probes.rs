@@ -88,7 +88,7 @@ impl Engine {
 
     /// Hellos of a node arrive, but messages do not pass, so it cannot be admitted. R-127.
     pub(super) fn record_data_path_failure(&mut self, now: Instant, node: NodeId) {
-        let until = now + self.cfg.timing.token * 4;
+        let until = now + self.cfg.timing.data_path_failure_valid();
         self.admission.data_path_failures.add(node, 1, until);
         if self.admission.data_path_failures.contains(now, node) {
             self.notice(now, node, Notice::DataPathFailed(node));
@@ -107,7 +107,7 @@ impl Engine {
     /// than at all of them, so they must continue without this node. R-128.
     pub(crate) fn give_up_without_data_path(&mut self, now: Instant, others: &BTreeSet<MemberId>) {
         self.notice(now, self.me().node, Notice::DataPathLost);
-        let until = now + self.cfg.timing.token * 4;
+        let until = now + self.cfg.timing.data_path_failure_valid();
         others.iter().for_each(|id| self.admission.data_path_failures.add(id.node, 2, until));
         let why = "messages do not pass between it and most members";
         // They go first. This node would take only some of them along.

@@ -118,7 +118,7 @@ impl Engine {
 
     pub(super) fn reject_incompatible(&mut self, now: Instant, from: MemberId, hello: &Hello) {
         if let Some((reason, values)) = self.incompatibility(hello) {
-            self.reject(now, from, reason, values, None, self.cfg.timing.token * 2);
+            self.reject(now, from, reason, values, None, self.cfg.timing.rejection_retry());
         }
     }
 
@@ -222,10 +222,10 @@ impl Engine {
         if reject.reason == RejectReason::NoDataPath {
             return; // Messages do not pass between the two: a wait would change nothing.
         }
-        let pause = reject.retry_after.min(self.cfg.timing.token * 3);
+        let pause = reject.retry_after.min(self.cfg.timing.rejected_max());
         // After that time, the rejecting node may admit this one. This node waits as long as if it
         // were invited already, which is shorter than the time to its next rejection.
-        let until = now + pause + self.invitation_timeout();
+        let until = now + pause + self.cfg.timing.invitation_timeout();
         self.admission.rejected_until = self.admission.rejected_until.max(until);
     }
 
@@ -234,7 +234,7 @@ impl Engine {
     fn release_members(&mut self, now: Instant) {
         if self.coordinates() && self.view.as_ref().is_some_and(|view| view.members.len() > 1) {
             let why = "it is deleted, and a node that its members need refuses it";
-            self.become_candidate(now, self.cfg.timing.share(10), why);
+            self.become_candidate(now, self.cfg.timing.listen_after_giving_up(), why);
         }
     }
 
@@ -254,7 +254,8 @@ impl Engine {
                 *first = (reject.ours, now);
             }
             let since = first.1;
-            self.config_updates.received.is_some() || now.since(since) < self.cfg.timing.token * 5
+            self.config_updates.received.is_some()
+                || now.since(since) < self.cfg.timing.config_exchange_timeout()
         }
     }
 

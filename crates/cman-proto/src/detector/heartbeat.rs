@@ -30,7 +30,7 @@ impl Engine {
         let late = now.before(timing.late());
         let Some(hub) = self.hub_mut() else { return };
         hub.next_heartbeat =
-            now + if urgent { timing.heartbeat_interval / 4 } else { timing.heartbeat_interval };
+            now + if urgent { timing.urgent_interval() } else { timing.heartbeat_interval };
         let needs_unicast =
             |member: &HubMember| member.multicast != Some(true) || member.last_direct < late;
         let by_unicast = hub.members.iter().filter(|(_, member)| needs_unicast(member));

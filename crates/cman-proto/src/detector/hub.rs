@@ -115,7 +115,7 @@ impl Engine {
         let Some(member) = hub.members.get_mut(&from) else { return };
         let lost_multicast = member.record_reply(now, evidence, via, reply, timing.token);
         let answer =
-            reply.urgent && now.since(member.urgent_answered_at) >= timing.heartbeat_interval / 8;
+            reply.urgent && now.since(member.urgent_answered_at) >= timing.urgent_answer_pause();
         if answer {
             member.urgent_answered_at = now;
         }
@@ -168,7 +168,7 @@ impl Engine {
     /// itself alone, which freezes no other node. If it has just begun to act, it first gives them
     /// time to reply. Returns whether it acts. R-151.
     pub(super) fn propose_as_acting_hub(&mut self, now: Instant, silent: Duration) -> bool {
-        let limit = now.before(self.cfg.timing.share(50));
+        let limit = now.before(self.cfg.timing.deputy_reply_window());
         let Some(hub) = self.hub().filter(|hub| hub.acting) else { return false };
         if now.since(hub.since) < self.cfg.timing.heartbeat_interval {
             return true;

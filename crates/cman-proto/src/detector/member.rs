@@ -22,16 +22,10 @@ use crate::{
     },
 };
 
-/// Silence of the coordinator after which the first deputy acts, in hundredths of the token.
-const DEPUTY_AFTER: u32 = 33;
-/// Additional silence before each of the next [`DEPUTIES_SLOW`] deputies acts.
-const DEPUTY_STEP: u32 = 4;
+/// After the first deputy, so many act at intervals of `deputy_step`.
 const DEPUTIES_SLOW: u32 = 3;
-/// Additional silence before each of the [`DEPUTIES_QUICK`] deputies after those acts.
-const DEPUTY_STEP_QUICK: u32 = 2;
+/// After those, so many act at intervals of `deputy_step_quick`.
 const DEPUTIES_QUICK: u32 = 12;
-/// Time that a member waits for an acting deputy to propose, in hundredths of the token.
-const DEPUTY_TIMEOUT: u32 = 40;
 
 impl Engine {
     /// Begins the heartbeats of a new view. A coordinator that was lost may not propose.
@@ -42,7 +36,10 @@ impl Engine {
         lost_coordinator: Option<MemberId>,
     ) {
         let silent = &mut self.detection.silent_hubs;
-        silent.extend(lost_coordinator.map(|id| (id.node, now + self.cfg.timing.token * 4)));
+        silent.extend(
+            lost_coordinator
+                .map(|id| (id.node, now + self.cfg.timing.silent_coordinator_refused())),
+        );
         silent.retain(|&node, _| view.member_of_node(node).is_none());
         let hub = (view.id.coordinator == self.me()).then(|| Hub::new(now, self.me(), view, false));
         let mut monitor = CoordinatorMonitor::new(now, self.me(), view);
@@ -68,15 +65,15 @@ impl Engine {
         if left.is_zero() {
             return Duration::ZERO;
         }
-        timing.share(50).saturating_sub(left).min(timing.share(25))
+        timing.lease_after_install().saturating_sub(left).min(timing.deputy_advance_max())
     }
 
     /// Between 4/8 and 7/8 of a heartbeat interval: replies do not arrive all at once, and they
     /// arrive before the next heartbeat.
     fn random_reply_delay(&mut self) -> Duration {
-        let interval = self.cfg.timing.heartbeat_interval;
-        let spread = u64::try_from((interval * 3 / 8).as_nanos()).unwrap_or(0);
-        interval / 2 + Duration::from_nanos(self.prng.below(spread))
+        let timing = self.cfg.timing;
+        let spread = u64::try_from(timing.reply_delay_spread().as_nanos()).unwrap_or(0);
+        timing.reply_delay_min() + Duration::from_nanos(self.prng.below(spread))
     }
 
     /// When this node must act again as hub or member.
@@ -95,7 +92,7 @@ impl Engine {
         let timing = &self.cfg.timing;
         // A check that has just been made in vain is repeated after a moment. The moment does not
         // start again with each input, because many inputs would put the check off.
-        let soon = self.clock.last_timeout + timing.heartbeat_interval / 8;
+        let soon = self.clock.last_timeout + timing.recheck_pause();
         let relay_at = (monitor.contact + timing.late()).max(monitor.next_relay_request);
         let mut due = monitor.next_reply.min(relay_at);
         if heartbeats.hub.is_none()
@@ -119,13 +116,13 @@ impl Engine {
     fn deputy_turn(&self, now: Instant, monitor: &CoordinatorMonitor) -> Option<Instant> {
         let (timing, rank) = (&self.cfg.timing, monitor.deputy_rank?);
         let slow = rank.min(DEPUTIES_SLOW);
-        let quick = (rank - slow).min(DEPUTIES_QUICK) * DEPUTY_STEP_QUICK;
-        let first = monitor.contact + timing.share(DEPUTY_AFTER);
-        let by_rank = monitor.contact + timing.share(DEPUTY_AFTER + DEPUTY_STEP * slow + quick);
+        let quick = (rank - slow).min(DEPUTIES_QUICK);
+        let first = monitor.contact + timing.deputy_after();
+        let by_rank = first + timing.deputy_step() * slow + timing.deputy_step_quick() * quick;
         if rank > DEPUTIES_SLOW + DEPUTIES_QUICK || !self.is_quorate(now) {
             return Some(by_rank);
         }
-        let by_lease = self.votes.lease.end().before(timing.heartbeat_interval / 2);
+        let by_lease = self.votes.lease.end().before(timing.deputy_lease_margin());
         Some(by_lease.clamp(first, by_rank))
     }
 
@@ -217,13 +214,16 @@ impl Engine {
         if self.propose_as_acting_hub(now, silent) {
             return;
         }
-        let limit = self.detection.stall.silence_limit(now, &timing) + timing.share(DEPUTY_TIMEOUT);
-        if silent < limit && self.other_deputy_acts(now, timing.share(DEPUTY_TIMEOUT)) {
+        let limit =
+            self.detection.stall.silence_limit(now, &timing) + timing.deputy_proposal_wait();
+        if silent < limit && self.other_deputy_acts(now, timing.deputy_timeout()) {
             return debug!("no contact since {silent:?}: waits for the proposal of the deputy");
         }
         self.notice(now, coordinator.node, Notice::CoordinatorLost(coordinator.node));
-        self.detection.silent_hubs.insert(coordinator.node, now + timing.token * 4);
-        self.become_candidate(now, timing.share(25), "the coordinator does not answer");
+        self.detection
+            .silent_hubs
+            .insert(coordinator.node, now + timing.silent_coordinator_refused());
+        self.become_candidate(now, timing.listen_after_loss(), "the coordinator does not answer");
     }
 
     /// The hubs that get replies of this node: the coordinator, and deputies that act for it.
@@ -232,7 +232,7 @@ impl Engine {
         now: Instant,
         coordinator: MemberId,
     ) -> impl Iterator<Item = (MemberId, &HubState)> {
-        let limit = now.before(self.cfg.timing.share(DEPUTY_TIMEOUT));
+        let limit = now.before(self.cfg.timing.deputy_timeout());
         let hubs = self.heartbeats().into_iter().flat_map(|heartbeats| &heartbeats.monitor.hubs);
         hubs.map(|(&id, hub)| (id, hub))
             .filter(move |(id, hub)| *id == coordinator || hub.received >= limit)
@@ -250,7 +250,7 @@ impl Engine {
         self.send_heartbeat_reply(now, coordinator, urgent);
         let Some(heartbeats) = self.heartbeats_mut() else { return };
         heartbeats.monitor.next_reply =
-            now + if urgent { timing.heartbeat_interval / 4 } else { timing.heartbeat_interval };
+            now + if urgent { timing.urgent_interval() } else { timing.heartbeat_interval };
         let others = self.hubs(now, coordinator).map(|(id, _)| id).filter(|&id| id != coordinator);
         for hub in others.collect::<Vec<_>>() {
             self.send_heartbeat_reply(now, hub, urgent);
@@ -275,7 +275,7 @@ impl Engine {
             Some(hub) => (hub.record_reply(now), Some(hub.received), hub.multicast, hub.unicast),
             None => ((0, 0), None, None, None),
         };
-        let lately = |at: Instant| now.since(at) <= timing.heartbeat_interval * 4;
+        let lately = |at: Instant| now.since(at) <= timing.multicast_window();
         let grant = may_grant && received.is_some();
         if let Some(received) = received.filter(|_| grant) {
             self.votes.lease.promise(hub, received, &timing);
@@ -330,13 +330,13 @@ impl Engine {
         let give_up = if self.coordinates() {
             !quorate && self.is_member(&from)
         } else {
-            let timeout = self.cfg.timing.share(DEPUTY_TIMEOUT);
+            let timeout = self.cfg.timing.deputy_timeout();
             let deputy = self.acts_as_hub() || self.other_deputy_acts(now, timeout);
             self.coordinator() == Some(from) && !(quorate && deputy)
         };
         if give_up {
             let why = "a member of this view is in a newer one";
-            self.become_candidate(now, self.cfg.timing.share(25), why);
+            self.become_candidate(now, self.cfg.timing.listen_after_loss(), why);
         } else if self.is_member(&from) {
             debug!("stays in its view: node {} may have continued alone", from.node);
         }
@@ -393,9 +393,9 @@ impl Engine {
         }
         self.stop_acting(now, from, is_coordinator);
         let pause = if heartbeat.urgent || is_first {
-            timing.heartbeat_interval / 8
+            timing.urgent_answer_pause()
         } else {
-            timing.heartbeat_interval / 2
+            timing.deputy_answer_pause()
         };
         let needs_reply = is_first || heartbeat.urgent || !is_coordinator;
         if needs_reply && now.since(replied_at) >= pause {
@@ -475,7 +475,7 @@ impl Engine {
         let stays = few && self.is_quorate(now);
         if (self.is_working() && !stays) || (proposes && gives_up_lease) {
             let why = "members of this view continue in a newer one";
-            self.become_candidate(now, self.cfg.timing.share(25), why);
+            self.become_candidate(now, self.cfg.timing.listen_after_loss(), why);
         }
     }
 }

@@ -94,7 +94,7 @@ impl AdmissionState {
         event: &ViewChange,
         is_first: bool,
         lost: &[MemberId],
-        token: Duration,
+        lost_soon: Duration,
     ) {
         self.merge_protection.enter_view(&event.view.nodes().collect());
         self.join_requests.clear();
@@ -103,7 +103,7 @@ impl AdmissionState {
             self.rejoin_delayed_until = Instant::ZERO;
         }
         let backoff = &mut self.rejoin_backoff;
-        lost.iter().for_each(|&id| backoff.lost(now, id, token));
+        lost.iter().for_each(|&id| backoff.lost(now, id, lost_soon));
         for change in &event.changes {
             if change.reason.is_requested() {
                 backoff.left(change.node);

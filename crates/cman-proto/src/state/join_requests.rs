@@ -135,10 +135,10 @@ impl JoinRequests {
 
     /// Removes requests that were not renewed, and those whose probes were not answered. Returns
     /// the latter.
-    pub(crate) fn expire(&mut self, now: Instant, token: Duration) -> Vec<FailedRequest> {
+    pub(crate) fn expire(&mut self, now: Instant, timeout: Duration) -> Vec<FailedRequest> {
         let mut failed = Vec::new();
         self.requests.retain(|&node, request| {
-            let old = now.since(request.last) >= token / 2;
+            let old = now.since(request.last) >= timeout;
             let unanswered = request.probes > PROBES_MAX * 2;
             if unanswered {
                 let lacking = request.answers.iter().filter(|(_, answers)| answers.lacks_data());

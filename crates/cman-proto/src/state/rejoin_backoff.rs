@@ -78,8 +78,8 @@ impl RejoinBackoff {
         record.failed_attempts = 0;
     }
 
-    /// A silent member was evicted. `token`: the time of silence.
-    pub(crate) fn lost(&mut self, now: Instant, id: MemberId, token: Duration) {
+    /// A silent member was evicted. A loss within `lost_soon` of its admission is a strike.
+    pub(crate) fn lost(&mut self, now: Instant, id: MemberId, lost_soon: Duration) {
         let record = self.0.entry(id.node).or_default();
         if record.newest.is_some_and(|newest| newest > id) {
             return; // It has restarted.
@@ -90,7 +90,7 @@ impl RejoinBackoff {
         }
         record.losses.retain(|&at| now.since(at) < LOSSES_WITHIN);
         record.losses.push(now);
-        let soon = since.is_some_and(|steady| steady < token * 15);
+        let soon = since.is_some_and(|steady| steady < lost_soon);
         if soon {
             record.strikes += 1;
         }
@@ -160,6 +160,7 @@ mod tests {
     use cman_types::{Incarnation, Salt};
 
     const TOKEN: Duration = Duration::from_secs(2);
+    const LOST_SOON: Duration = Duration::from_secs(30);
 
     fn at(seconds: u64) -> Instant {
         Instant::ZERO + Duration::from_secs(seconds)
@@ -182,7 +183,7 @@ mod tests {
             if backoff.until(now, node()).is_none() {
                 backoff.admitted(now, id(1));
                 now += Duration::from_secs(3);
-                backoff.lost(now, id(1), TOKEN);
+                backoff.lost(now, id(1), LOST_SOON);
                 losses.push(now);
             }
             now += Duration::from_secs(1);
@@ -197,7 +198,7 @@ mod tests {
         let mut backoff = RejoinBackoff::default();
         for round in 0..3 {
             let now = at(1000 + round * 60);
-            backoff.lost(now, id(1), TOKEN);
+            backoff.lost(now, id(1), LOST_SOON);
             assert_eq!(backoff.until(now + Duration::from_secs(5), node()), None);
             backoff.admitted(now + Duration::from_secs(10), id(1));
         }
@@ -248,7 +249,7 @@ mod tests {
             backoff.seen(now, id(start));
             assert_eq!(backoff.until(now, node()), None);
             backoff.admitted(now, id(start));
-            backoff.lost(now + Duration::from_secs(10), id(start), TOKEN);
+            backoff.lost(now + Duration::from_secs(10), id(start), LOST_SOON);
         }
         backoff.seen(at(70), id(3));
         assert!(backoff.until(at(70), node()).is_some(), "the same incarnation is delayed");

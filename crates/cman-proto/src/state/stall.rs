@@ -37,7 +37,7 @@ impl StallDetector {
         if late <= timing.heartbeat_interval {
             return None;
         }
-        self.score = (self.delay(now, timing) + late).min(timing.token / 4);
+        self.score = (self.delay(now, timing) + late).min(timing.stall_delay_max());
         self.scored_at = now;
         self.count += 1;
         self.pause_suspicion(now, timing);
@@ -47,7 +47,7 @@ impl StallDetector {
 
     /// This node suspects no other node for two heartbeat intervals.
     pub(crate) fn pause_suspicion(&mut self, now: Instant, timing: &Timing) {
-        self.paused_until = now + timing.heartbeat_interval * 2;
+        self.paused_until = now + timing.suspicion_pause();
     }
 
     /// The sockets are empty: later frames are new.

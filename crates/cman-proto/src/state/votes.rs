@@ -43,7 +43,7 @@ impl VotesState {
     pub(crate) fn expires_soon(&self, now: Instant, end: Instant, timing: &Timing) -> bool {
         self.count.eligible
             && end > Instant::ZERO
-            && end.since(now) < timing.lease / 2
+            && end.since(now) < timing.low_lease()
             && now.since(end) < timing.lease
     }
 }

@@ -52,7 +52,7 @@ impl Engine {
         self.installed.count += 1;
 
         let lost = lost_members(&event, old.as_ref());
-        self.admission.enter_view(now, &event, old.is_none(), &lost, self.cfg.timing.token);
+        self.admission.enter_view(now, &event, old.is_none(), &lost, self.cfg.timing.lost_soon());
         let was_coordinator = old.map(|view| view.id.coordinator);
         self.start_heartbeats(now, &view, was_coordinator.filter(|id| lost.contains(id)));
         // A relay may still deliver a hello of a replaced incarnation. With the address that this

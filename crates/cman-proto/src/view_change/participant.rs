@@ -80,12 +80,12 @@ impl Engine {
             Phase::InView => {
                 let Some(heartbeats) = self.heartbeats() else { return false };
                 let other = self.coordinator().is_some_and(|id| id != proposer);
-                let in_contact = now.since(heartbeats.monitor.contact) < timing.share(40);
+                let in_contact = now.since(heartbeats.monitor.contact) < timing.overdue();
                 other && (in_contact || self.coordinates())
             }
             Phase::Candidate(candidate) => {
-                let is_recent = now.since(candidate.since) < timing.token * 4;
-                let limit = now.before(timing.heartbeat_interval * 4);
+                let is_recent = now.since(candidate.since) < timing.silent_coordinator_refused();
+                let limit = now.before(timing.other_proposer_window());
                 let mut hellos = self.admission.hellos.values();
                 let has_other = hellos.any(|h| h.from != proposer && h.at >= limit);
                 // The members that still wait follow a coordinator that receives them again, so
@@ -137,7 +137,7 @@ impl Engine {
         if proposer == view.id.coordinator {
             let lagging =
                 propose.changes.iter().filter(|it| it.reason == MembershipReason::Lagging);
-            let asking = monitor.troubled_since(now.before(timing.share(50)));
+            let asking = monitor.troubled_since(now.before(timing.doubt_window()));
             let mut living = asking.chain(lagging.map(|change| change.node));
             !self.has_contact(now) || is_common && living.any(|node| !named.contains(node))
         } else {
@@ -429,7 +429,7 @@ impl Engine {
     /// Reports to the proposer that this node holds all messages, or how many it lacks.
     fn send_recovery_status(&mut self, now: Instant) {
         let again = now + self.resend_after();
-        let (missing, patience) = (self.missing(), self.cfg.timing.share(5));
+        let (missing, patience) = (self.missing(), self.cfg.timing.install_patience());
         let Phase::Frozen(frozen) = &mut self.phase else { return };
         let Role::Participant { recovered, resend_at, .. } = &mut frozen.role else { return };
         if now < *resend_at {
@@ -508,14 +508,14 @@ impl Engine {
     }
 
     pub(crate) fn tick_frozen(&mut self, now: Instant) {
-        let limit = self.cfg.timing.share(150);
+        let limit = self.cfg.timing.frozen_timeout();
         let Phase::Frozen(frozen) = &self.phase else { return };
         let stuck = now.since(frozen.progress) >= limit;
         match &frozen.role {
             Role::Proposer(_) => self.tick_proposer(now),
             Role::Participant { .. } if stuck => {
                 let why = "the proposer makes no progress";
-                self.become_candidate(now, self.cfg.timing.share(10), why);
+                self.become_candidate(now, self.cfg.timing.listen_after_giving_up(), why);
             }
             Role::Participant { plan: Some(_), .. } => self.send_recovery_status(now),
             Role::Participant { .. } => {}
@@ -535,7 +535,7 @@ impl Engine {
                 again.map_or(due, |at| due.min(at))
             }
             Role::Participant { resend_at, .. } => {
-                (*resend_at).min(frozen.progress + self.cfg.timing.share(150))
+                (*resend_at).min(frozen.progress + self.cfg.timing.frozen_timeout())
             }
         }
     }

@@ -86,7 +86,7 @@ impl Engine {
             recovered: BTreeSet::new(),
             missing: BTreeMap::new(),
             resend_at: now + self.resend_after(),
-            deadline: now + self.cfg.timing.share(50),
+            deadline: now + self.cfg.timing.flush_timeout(),
             retry_at: None,
             unanswered: None,
             refused: BTreeSet::new(),
@@ -240,7 +240,7 @@ impl Engine {
         if !behind.is_decided && self.excludes_members(view) && self.wait_for_one_lease(now) {
             return true;
         }
-        let deadline = now + self.cfg.timing.share(50);
+        let deadline = now + self.cfg.timing.flush_timeout();
         for (member, install) in orders {
             let epoch = install.view.epoch;
             debug!("node {} has to install view {epoch} first: others have", member.node);
@@ -369,21 +369,22 @@ impl Engine {
     /// A member lacks messages. While their number falls, the member gets more time, up to four
     /// tokens. The plan is sent again, so that the other members wait too.
     fn wait_for_recovery(&mut self, now: Instant, from: MemberId, missing: u32) {
-        let token = self.cfg.timing.token;
+        let timing = self.cfg.timing;
         let Phase::Frozen(Frozen { propose, planned, role: Role::Proposer(proposer), .. }) =
             &mut self.phase
         else {
             return;
         };
         let fewest = proposer.missing.entry(from).or_insert(u32::MAX);
-        let latest = planned.unwrap_or(now) + token * 4;
-        if missing >= *fewest || proposer.deadline >= (now + token / 2).min(latest) {
+        let latest = planned.unwrap_or(now) + timing.recovery_timeout_max();
+        let soon = (now + timing.recovery_margin()).min(latest);
+        if missing >= *fewest || proposer.deadline >= soon {
             *fewest = missing.min(*fewest);
             return;
         }
         *fewest = missing;
         debug!("node {} gets more time: it lacks only {missing} units now", from.node);
-        proposer.deadline = (now + token).min(latest);
+        proposer.deadline = (now + timing.token).min(latest);
         let Some(plan) = proposer.plan.clone() else { return };
         let propose = propose.clone();
         self.multicast_plan(&propose, &plan);

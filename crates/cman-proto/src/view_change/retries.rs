@@ -42,7 +42,7 @@ impl Engine {
                 proposer.leave_out_at.get_or_insert(now + pause / 2);
                 // Hellos show when the other side is gone.
                 if nack.reason != NackReason::QuorumElsewhere {
-                    let delay = self.cfg.timing.token * 4;
+                    let delay = self.cfg.timing.refusing_member_delay();
                     self.admission.rejoin_backoff.pause(now, from.node, delay);
                 }
                 self.propose_without_refusing(now);
@@ -166,7 +166,7 @@ impl Engine {
     fn retry(&mut self, now: Instant) {
         if !self.is_quorate(now) && self.prng.below(2) == 0 {
             let why = "another node proposes, too, and one of them must give way";
-            return self.become_candidate(now, self.cfg.timing.share(25), why);
+            return self.become_candidate(now, self.cfg.timing.listen_after_loss(), why);
         }
         let Some(unanswered) = self.unanswered_retries(now) else { return };
         if now >= unanswered.deadline && !self.detection.stall.suspicion_paused(now) {
@@ -191,7 +191,7 @@ impl Engine {
             members.filter(|id| !proposer.flushes.contains_key(id)).collect();
         Some(match proposer.unanswered.as_ref().filter(|earlier| !earlier.by.is_disjoint(&by)) {
             Some(earlier) => Unanswered { by: &earlier.by & &by, deadline: earlier.deadline },
-            None => Unanswered { by, deadline: now + self.cfg.timing.share(50) },
+            None => Unanswered { by, deadline: now + self.cfg.timing.flush_timeout() },
         })
     }
 

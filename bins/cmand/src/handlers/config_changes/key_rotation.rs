@@ -14,10 +14,6 @@ use cman_node::Command;
 use cman_types::ConfigId;
 use std::{sync::Arc, time::Instant};
 
-/// Earlier keys are accepted for so many tokens after all nodes are members: the last datagrams
-/// that were sealed with them may be on their way.
-const KEY_TOKENS: u32 = 3;
-
 /// Stores the key of a configuration, and accepts datagrams with it. Returns its id.
 pub(super) async fn accept_key(
     context: &Context,
@@ -65,7 +61,7 @@ pub(super) async fn retire_earlier_keys(context: &Context, since: &mut Option<In
         *since = None;
         return;
     }
-    if since.get_or_insert_with(Instant::now).elapsed() < config.token * KEY_TOKENS {
+    if since.get_or_insert_with(Instant::now).elapsed() < status.timing.earlier_keys_kept() {
         return;
     }
     let content = context.configuration.state().content().to_vec();
