@@ -71,20 +71,23 @@ impl Electorate {
         }
         let changes = votes.iter().map(|(&node, &votes)| VoteChange::Votes { node, votes });
         for change in changes.chain([VoteChange::Expected { votes: *expected_votes }]) {
-            if !self.rules.is_in_force(&self.vote_state, change) {
-                self.vote_state = self.rules.apply(&self.vote_state, change);
+            if !self.rules.is_in_force(&self.agreement(members), change) {
+                self.vote_state = self.rules.apply(&self.vote_state, members, change);
             }
         }
         self.had_quorum = *quorate;
         self.present.clone_from(members);
-        // Quorum does not fall when nodes are lost, even if fewer votes are expected than present.
-        self.vote_state = self.rules.count_present(&self.vote_state, members);
         self
     }
 
     fn agreement(&self, members: &NodeSet) -> VoteAgreement {
         let (members, vote_state) = (members.clone(), self.vote_state.clone());
-        VoteAgreement { members, departed: NodeSet::new(), vote_state, had_quorum: self.had_quorum }
+        VoteAgreement {
+            members,
+            vote_state,
+            had_quorum: self.had_quorum,
+            ..VoteAgreement::default()
+        }
     }
 
     /// The votes of these nodes, and what they need, if they lose all others at once.

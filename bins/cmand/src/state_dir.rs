@@ -1,8 +1,8 @@
 //! The state directory: files that survive a restart.
 //!
-//! All problems here are only warnings, because the protocol can do without stored state.
-//! The one error is a lock of another daemon. Nothing is written without the lock. If the start
-//! could not take it, each later write tries again.
+//! All problems here are only warnings, because a node can be a member without stored state (R-01,
+//! The one error is a lock of another daemon. Nothing is written without the lock. If the
+//! start could not take it, each later write tries again.
 
 use crate::locked_directory::{Directory, DirectoryError};
 use cman_io::{
@@ -69,32 +69,23 @@ impl StateDir {
         Ok(found)
     }
 
-    /// Chooses the incarnation of this daemon and writes it to disk. Also returns the state
-    /// of the last one; `None` if there was none. If its state cannot be used, it is empty, and the
-    /// reason is added to `notes`.
+    /// Chooses the incarnation of this daemon, and writes it to disk with the state that it
+    /// inherits.
     pub(crate) fn start_incarnation(
         &mut self,
+        inherited: &StoredState,
         boot_id: &str,
-        notes: &mut Vec<String>,
-    ) -> (Option<StoredState>, Incarnation) {
-        let found = state_file::load(&self.path).unwrap_or_else(|error| {
-            let text = format!("{error}; continuing as a node that lost its state");
-            tracing::warn!("{text}");
-            notes.push(text);
-            Some(StoredState::default())
-        });
-        let last = found.as_ref().map_or(0, |state| state.incarnation.0);
+    ) -> Incarnation {
         let wall_ms = u64::try_from(clock::wall().as_millis()).unwrap_or(u64::MAX);
-        let incarnation = Incarnation(wall_ms.max(last.saturating_add(1)));
-        let boot_id = boot_id.to_owned();
-        let next = StoredState { incarnation, boot_id, ..found.clone().unwrap_or_default() };
+        let incarnation = Incarnation(wall_ms.max(inherited.incarnation.0.saturating_add(1)));
+        let next = StoredState { incarnation, boot_id: boot_id.to_owned(), ..inherited.clone() };
         if let Some(directory) = &mut self.directory {
             directory.track_new_file(STATE_FILE);
             if let Err(error) = state_file::store(&self.path, &next) {
                 self.warn(&error.into());
             }
         }
-        (found, incarnation)
+        incarnation
     }
 
     /// Returns whether the start may write this file. A start that fails removes it if it is new.
@@ -164,44 +155,26 @@ impl StateWriter {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use cman_io::state_file::FirstReleaseVotes;
     use cman_types::Epoch;
-    use rustix::fs::{CWD, Mode, mkfifoat};
     use std::fs;
-
-    /// Starts another incarnation. Returns the found state, the incarnation and notes.
-    fn start(dir: &Path) -> (Option<StoredState>, Incarnation, Vec<String>) {
-        let mut notes = Vec::new();
-        let mut state_dir = StateDir::acquire(dir).unwrap();
-        let (found, incarnation) = state_dir.start_incarnation("b", &mut notes);
-        assert_eq!(state_dir.status().get(), None);
-        state_dir.commit();
-        (found, incarnation, notes)
-    }
 
     #[test]
     fn each_incarnation_is_later_even_if_the_clock_is_not() {
         let dir = tempfile::tempdir().unwrap();
-        let (found, first, _) = start(dir.path());
-        assert_eq!(found, None);
-        let far = Incarnation(first.0 + 1_000_000_000);
-        let committed = StoredState {
+        let mut state_dir = StateDir::acquire(dir.path()).unwrap();
+        let first = state_dir.start_incarnation(&StoredState::default(), "a");
+        let inherited = StoredState {
             epoch_ceiling: Epoch(48),
-            incarnation: far,
+            incarnation: Incarnation(first.0 + 1_000_000_000),
             vote_state: "30/2 removed=4-4".parse().unwrap(),
-            first_release: FirstReleaseVotes { removed: true, raised: Epoch(40) },
-            boot_id: "a".to_owned(),
+            abstains: true,
+            ..StoredState::default()
         };
-        state_file::store(dir.path(), &committed).unwrap();
-        let (found, next, notes) = start(dir.path());
-        assert_eq!(found, Some(committed.clone()));
-        assert_eq!(next, Incarnation(far.0 + 1));
+        let incarnation = state_dir.start_incarnation(&inherited, "b");
+        assert_eq!(incarnation.0, inherited.incarnation.0 + 1);
         let on_disk = state_file::load(dir.path()).unwrap().unwrap();
-        assert_eq!(
-            on_disk,
-            StoredState { incarnation: next, boot_id: "b".to_owned(), ..committed }
-        );
-        assert_eq!(notes, Vec::<String>::new());
+        assert_eq!(on_disk, StoredState { incarnation, boot_id: "b".to_owned(), ..inherited });
+        assert_eq!(state_dir.status().get(), None);
     }
 
     #[test]
@@ -223,7 +196,7 @@ mod tests {
         // A file instead of the directory cannot be locked.
         fs::write(&path, "").unwrap();
         let mut state_dir = StateDir::acquire(&path).unwrap();
-        state_dir.start_incarnation("b", &mut Vec::new());
+        state_dir.start_incarnation(&StoredState::default(), "b");
         assert!(state_dir.status().get().is_some());
         let mut writer = state_dir.writer();
         let state = StoredState { incarnation: Incarnation(7), ..StoredState::default() };
@@ -241,25 +214,6 @@ mod tests {
         let second = StateDir::acquire(&path);
         assert!(matches!(second, Err(LockError::Held { .. })), "{second:?}");
         drop(writer);
-        assert_eq!(start(&path).0, Some(state), "what was written stays");
-    }
-
-    #[test]
-    fn damaged_state_is_a_warning_and_is_replaced() {
-        let dir = tempfile::tempdir().unwrap();
-        fs::write(dir.path().join(STATE_FILE), "garbage").unwrap();
-        let (found, incarnation, notes) = start(dir.path());
-        assert_eq!(found, Some(StoredState::default()), "a daemon has run here");
-        assert_eq!(notes.len(), 1, "{notes:?}");
-        assert_eq!(state_file::load(dir.path()).unwrap().unwrap().incarnation, incarnation);
-    }
-
-    #[test]
-    fn special_file_is_not_used_as_state() {
-        let dir = tempfile::tempdir().unwrap();
-        mkfifoat(CWD, dir.path().join(STATE_FILE), Mode::RUSR | Mode::WUSR).unwrap();
-        let (found, _, notes) = start(dir.path());
-        assert_eq!(found, Some(StoredState::default()));
-        assert!(notes[0].contains("it is a pipe, not a file"), "{notes:?}");
+        assert_eq!(state_file::load(&path).unwrap(), Some(state), "what was written stays");
     }
 }

@@ -15,6 +15,7 @@
 //! | `secrets` | hides secrets in lines that messages show |
 //! | `source`, `text` | the text of the file, its places, and pieces of it for messages |
 //! | `editable` | a file for programs that change it: [`EditableFile`] |
+//! | [`mark`] | the comment that shows that a cluster has written a file |
 //! | `encoding` | decodes the bytes of the file |
 //! | `document`, `lookalikes` | parses the text into a tree of elements, or explains why it is none |
 //! | `schema` | all elements and attributes, and their treatment |
@@ -58,6 +59,7 @@ mod fencing;
 mod further_links;
 mod guard;
 mod lookalikes;
+pub mod mark;
 mod overrides;
 mod own_node;
 mod quorum_device;

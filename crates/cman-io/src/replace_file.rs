@@ -59,8 +59,21 @@ pub fn create(path: &Path, content: &[u8]) -> io::Result<()> {
 /// # Errors
 /// The system refuses.
 pub fn keep(path: &Path) -> io::Result<PathBuf> {
+    keep_with_ending(path, ".old")
+}
+
+/// Keeps a file that this program cannot read, like [`keep`], with the ending `.unreadable`. A
+/// later release may have written it.
+///
+/// # Errors
+/// The system refuses.
+pub fn keep_unreadable(path: &Path) -> io::Result<PathBuf> {
+    keep_with_ending(path, ".unreadable")
+}
+
+fn keep_with_ending(path: &Path, ending: &str) -> io::Result<PathBuf> {
     let mut kept = OsString::from(path);
-    kept.push(".old");
+    kept.push(ending);
     regular_file::if_exists(fs::remove_file(&kept))?;
     // The path may be a symbolic link.
     let found = path.canonicalize()?;

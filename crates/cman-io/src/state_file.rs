@@ -2,21 +2,20 @@
 //!
 //! ```text
 //! # cman state, written by cmand
-//! version 1
+//! version 2
 //! epoch_ceiling 32
 //! incarnation 1763821000123
-//! removed no
-//! raised 0
-//! votes 30/2 removed=4-5 majority=2:1*1-3
+//! votes 30/2 removed=4-5 new= majority=2:1*1-3
+//! abstains no
 //! boot 5b4e0c5e-4f7a-4a53-9a52-d1b6a3b0a7a1
 //! checksum 5d3f0c1a
 //! ```
 //!
-//! `removed` and `raised` come from a file of the first release, and stay until `votes` replaces
-//! them.
+//! The checksum is the CRC-32 of all lines before it. Any change of the content needs a new
+//! version, because a node must not vote by a state that it has read in part (R-208).
 //!
-//! The checksum is the CRC-32 of all lines before it. A file that is unreadable or was restored
-//! from a backup only causes a warning: the protocol is safe without it.
+//! Version 1 has no `abstains`. Its first files have `removed` and `raised` instead of `votes`, and
+//! no `boot`.
 
 use crate::{regular_file, replace_file};
 use cman_types::{Epoch, Incarnation, VoteState};
@@ -30,8 +29,11 @@ use std::{
 /// The name of the file in the state directory.
 pub const STATE_FILE: &str = "state";
 
+/// The version of the format that is written, and the highest that is read.
+const VERSION: u32 = 2;
+
 /// Longer than any valid file: each of 4096 nodes may have other votes.
-const FILE_BYTES_MAX: u64 = 1 << 20;
+const FILE_BYTES_MAX: u64 = 1 << 22;
 const TITLE: &str = "# cman state, written by cmand";
 
 /// The stored state.
@@ -43,8 +45,10 @@ pub struct StoredState {
     pub incarnation: Incarnation,
     /// How votes were counted last.
     pub vote_state: VoteState,
-    /// What a daemon of the first release stored instead.
+    /// What a daemon of the first release stored instead. It is only read.
     pub first_release: FirstReleaseVotes,
+    /// Whether the node has no vote, because it may have lost a newer vote state.
+    pub abstains: bool,
     /// The boot of the machine in which it was written; empty if a former release wrote it.
     pub boot_id: String,
 }
@@ -72,7 +76,15 @@ pub enum StateError {
         /// The error of the system.
         source: io::Error,
     },
-    /// The file is damaged or of an unknown version.
+    /// The file has a format that this program does not know.
+    #[error("{} has the format {version} of a later release", .path.display())]
+    Newer {
+        /// The file.
+        path: PathBuf,
+        /// The version of its format.
+        version: u32,
+    },
+    /// The file is damaged.
     #[error("{} is damaged: {what}", .path.display())]
     Damaged {
         /// The file.
@@ -99,6 +111,9 @@ pub fn load(dir: &Path) -> Result<Option<StoredState>, StateError> {
         }
         Err(source) => return Err(StateError::Io { action: "read", path, source }),
     }
+    if let Some(version) = field(&text, "version").filter(|&version| version > VERSION) {
+        return Err(StateError::Newer { path, version });
+    }
     match StoredState::parse(&text) {
         Ok(state) => Ok(Some(state)),
         Err(what) => Err(StateError::Damaged { path, what }),
@@ -106,28 +121,29 @@ pub fn load(dir: &Path) -> Result<Option<StoredState>, StateError> {
 }
 
 /// Writes the state so that a crash at any moment leaves the old or the new file. Waits for the
-/// disk.
+/// disk. A file that cannot be read is kept with the ending `.unreadable`.
 ///
 /// # Errors
 /// Fails when the file system refuses. The old state remains, or in rare cases the new one, and no
 /// other file.
 pub fn store(dir: &Path, state: &StoredState) -> Result<(), StateError> {
     let path = dir.join(STATE_FILE);
-    replace_file::write(&path, state.to_text().as_bytes(), 0o600).map_err(|source| StateError::Io {
-        action: "write",
-        path,
-        source,
-    })
+    let write = || {
+        if load(dir).is_err() && path.is_file() {
+            replace_file::keep_unreadable(&path)?;
+        }
+        replace_file::write(&path, state.to_text().as_bytes(), 0o600)
+    };
+    write().map_err(|source| StateError::Io { action: "write", path, source })
 }
 
 impl StoredState {
     fn to_text(&self) -> String {
-        let Self { epoch_ceiling, incarnation, vote_state, first_release, boot_id } = self;
-        let FirstReleaseVotes { removed, raised } = first_release;
-        let removed = if *removed { "yes" } else { "no" };
+        let Self { epoch_ceiling, incarnation, vote_state, abstains, boot_id, .. } = self;
+        let abstains = if *abstains { "yes" } else { "no" };
         let mut text = format!(
-            "{TITLE}\nversion 1\nepoch_ceiling {epoch_ceiling}\nincarnation {incarnation}\n\
-             removed {removed}\nraised {raised}\nvotes {vote_state}\nboot {boot_id}\n"
+            "{TITLE}\nversion {VERSION}\nepoch_ceiling {epoch_ceiling}\n\
+             incarnation {incarnation}\nvotes {vote_state}\nabstains {abstains}\nboot {boot_id}\n"
         );
         let checksum = crc32fast::hash(text.as_bytes());
         // Writing to a string cannot fail.
@@ -141,13 +157,12 @@ impl StoredState {
         if expected != Ok(crc32fast::hash(body.as_bytes())) {
             return Err("the checksum does not match");
         }
-        if field::<u32>(body, "version") != Some(1) {
-            return Err("its version is unknown to this program");
-        }
-        let removed = match field::<String>(body, "removed").as_deref() {
-            Some("yes") => true,
-            Some("no") => false,
-            _ => return Err("`removed` is neither yes nor no"),
+        let (removed, abstains) = match field(body, "version") {
+            Some(1) => (flag(body, "removed").ok_or("`removed` is neither yes nor no")?, false),
+            Some(VERSION) => {
+                (false, flag(body, "abstains").ok_or("`abstains` is neither yes nor no")?)
+            }
+            _ => return Err("it has no `version` that is possible"),
         };
         Ok(Self {
             epoch_ceiling: epoch(body, "epoch_ceiling")
@@ -158,6 +173,7 @@ impl StoredState {
                 removed,
                 raised: epoch(body, "raised").unwrap_or_default(),
             },
+            abstains,
             boot_id: field(body, "boot").unwrap_or_default(),
         })
     }
@@ -167,6 +183,14 @@ impl StoredState {
 fn vote_state(body: &str) -> Result<VoteState, &'static str> {
     let line = body.lines().find_map(|line| line.strip_prefix("votes "));
     line.map_or(Ok(VoteState::default()), str::parse).map_err(|_| "`votes` cannot be read")
+}
+
+fn flag(body: &str, name: &str) -> Option<bool> {
+    match field::<String>(body, name)?.as_str() {
+        "yes" => Some(true),
+        "no" => Some(false),
+        _ => None,
+    }
 }
 
 /// A valid node never reaches such an epoch.
@@ -190,24 +214,48 @@ mod tests {
             epoch_ceiling: Epoch(48),
             incarnation: Incarnation(1_763_821_000_123),
             vote_state: "30/2 removed=4-5 majority=2:1*1-3".parse().unwrap(),
-            first_release: FirstReleaseVotes { removed: true, raised: Epoch(40) },
+            first_release: FirstReleaseVotes::default(),
+            abstains: true,
             boot_id: "5b4e0c5e".to_owned(),
         }
     }
 
-    /// As the first release wrote it.
+    fn with_checksum(lines: &str) -> String {
+        let body = format!("{TITLE}\n{lines}");
+        format!("{body}checksum {:08x}\n", crc32fast::hash(body.as_bytes()))
+    }
+
     #[test]
-    fn a_file_of_the_first_release_is_read() {
-        let body = "# cman state, written by cmand\nversion 1\nepoch_ceiling 32\nincarnation 7\n\
-                    removed yes\nraised 9\n";
-        let text = format!("{body}checksum {:08x}\n", crc32fast::hash(body.as_bytes()));
+    fn the_files_of_all_releases_are_read() {
+        let parsed = |lines: &str| StoredState::parse(&with_checksum(lines)).unwrap();
+        let first = "version 1\nepoch_ceiling 32\nincarnation 7\nremoved yes\nraised 9\n";
         let (epoch_ceiling, incarnation) = (Epoch(32), Incarnation(7));
+        let plain = StoredState { epoch_ceiling, incarnation, ..StoredState::default() };
         let first_release = FirstReleaseVotes { removed: true, raised: Epoch(9) };
-        let vote_state = VoteState::default();
-        let boot_id = String::new();
-        let expected =
-            StoredState { epoch_ceiling, incarnation, vote_state, first_release, boot_id };
-        assert_eq!(StoredState::parse(&text), Ok(expected));
+        assert_eq!(parsed(first), StoredState { first_release, ..plain.clone() });
+
+        let votes = "30/2 removed=4-5 new= votes=1:3 expected=5/7 majority=3:1*2-3:3*1-1";
+        let vote_state = votes.parse().unwrap();
+        let with_votes = StoredState { vote_state, boot_id: "b".to_owned(), ..plain };
+        let numbers = "epoch_ceiling 32\nincarnation 7";
+        let grown = format!("version 1\n{numbers}\nremoved no\nraised 0\nvotes {votes}\nboot b\n");
+        assert_eq!(parsed(&grown), with_votes);
+
+        let second = format!("version 2\n{numbers}\nvotes {votes}\nabstains no\nboot b\n");
+        assert_eq!(parsed(&second), with_votes);
+        assert_eq!(with_votes.to_text(), with_checksum(&second), "release 0.2.0 reads this");
+    }
+
+    /// R-208.
+    #[test]
+    fn a_file_of_a_later_release_is_kept() {
+        let dir = tempfile::tempdir().unwrap();
+        let later = with_checksum("version 99\nvotes as they are written then\n");
+        std::fs::write(dir.path().join(STATE_FILE), &later).unwrap();
+        assert!(matches!(load(dir.path()), Err(StateError::Newer { version: 99, .. })));
+        store(dir.path(), &state()).unwrap();
+        store(dir.path(), &state()).unwrap();
+        assert_eq!(std::fs::read_to_string(dir.path().join("state.unreadable")).unwrap(), later);
     }
 
     #[test]

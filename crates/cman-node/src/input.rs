@@ -114,6 +114,8 @@ pub struct Setup {
     pub promised_until: Instant,
     /// How votes were counted when the last incarnation ended.
     pub vote_state: VoteState,
+    /// Whether the node may have lost a newer vote state: see [`FoundState`](crate::FoundState).
+    pub abstains: bool,
     /// Whether to report every delivery and transition as an event: for checkers.
     pub observe: bool,
 }
@@ -141,6 +143,7 @@ impl Setup {
             wall_seconds: 1,
             promised_until: Instant::ZERO,
             vote_state: VoteState::default(),
+            abstains: false,
             observe: false,
         }
     }

@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 
 pub mod client_requests;
+mod found_state;
 pub mod input;
 mod link_set;
 pub mod node;
@@ -32,6 +33,7 @@ pub use cman_services::{
     GroupRequest, PortError, PortEvent, PortRequest, PortSet, Process, Session,
 };
 pub use cman_wire::frame::ConfigFile;
+pub use found_state::{ConfigSource, FoundState, StateFile};
 pub use input::{Command, CommandError, Lane, NodeConfig, Setup, WIRE_VERSIONS};
 pub use link_set::{LinkSet, Links};
 pub use node::Node;

@@ -342,8 +342,8 @@ impl Node {
             EngineEvent::VoteChangeDone { ticket, result } => {
                 self.report_vote_change(ticket, result)
             }
-            EngineEvent::Store { epoch_ceiling, vote_state } => {
-                self.events.push_back(Event::Store(Store { epoch_ceiling, vote_state }));
+            EngineEvent::Store { epoch_ceiling, vote_state, abstains } => {
+                self.events.push_back(Event::Store(Store { epoch_ceiling, vote_state, abstains }));
                 self.update_session_peers(now);
             }
             EngineEvent::Fatal(fatal) => self.events.push_back(fatal_event(fatal, self.me.node)),
@@ -391,6 +391,7 @@ fn config_of(setup: &Setup, me: MemberId, seed: u64) -> Config {
         promised_until: setup.promised_until,
         multicast: setup.config.multicast,
         vote_state: setup.vote_state.clone(),
+        abstains: setup.abstains,
         payload_max: session_layer::PAYLOAD_MAX - cman_wire::DATA_HEAD,
         seed,
     }

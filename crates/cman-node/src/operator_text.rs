@@ -180,6 +180,15 @@ pub(crate) fn why(quorum_status: &QuorumStatus<'_>) -> String {
         "waiting for all nodes to be seen once (wait_for_all), or for `cman_tool expected -e` if \
          some will not come"
             .to_owned()
+    } else if !quorum_status.votes.abstaining.is_empty() {
+        let nodes: Vec<String> =
+            quorum_status.votes.abstaining.iter().map(|id| id.to_string()).collect();
+        let subject = if nodes.len() == 1 { "node" } else { "nodes" };
+        format!(
+            "{count}; members without stored state have no vote ({subject} {}): waiting for more \
+             nodes, or for `cman_tool expected -e` if the others are certainly off",
+            nodes.join(", ")
+        )
     } else if present < needed {
         count
     } else if quorum_status.votes.eligible {

@@ -235,6 +235,8 @@ pub struct Store {
     pub epoch_ceiling: Epoch,
     /// How votes are counted.
     pub vote_state: VoteState,
+    /// Whether this node may have lost a newer vote state.
+    pub abstains: bool,
 }
 
 /// The state of a node.
@@ -354,6 +356,10 @@ pub struct Status {
     pub waiting_for_all: bool,
     /// Whether quorum also needs a majority by the votes before their last change.
     pub earlier_votes_count: bool,
+    /// Whether this node has no vote, because it may have lost its state.
+    pub abstains: bool,
+    /// Whether the view rests on a declaration that the other nodes are off.
+    pub has_declaration: bool,
     /// Whether clients of this node carry state that must not be merged.
     pub dirty: bool,
     /// Why the node may act or not, as a clause.

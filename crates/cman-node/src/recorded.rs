@@ -29,6 +29,7 @@ record!(Setup {
     wall_seconds: u64,
     promised_until: Instant,
     vote_state: VoteState,
+    abstains: bool,
     observe: bool,
 });
 record!(NodeConfig {

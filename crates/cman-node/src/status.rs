@@ -49,6 +49,8 @@ impl Node {
             needed: votes.needed,
             waiting_for_all: votes.waiting_for_all,
             earlier_votes_count: !votes.is_change_complete(),
+            abstains: engine.abstains(),
+            has_declaration: engine.has_declaration(),
             dirty: engine.is_dirty(),
             why_quorate: operator_text::why(&self.quorum_status(quorate)),
             removed: engine.removed_nodes().iter().collect(),
@@ -81,6 +83,12 @@ impl Node {
     #[must_use]
     pub fn is_working(&self) -> bool {
         self.engine.is_working()
+    }
+
+    /// Whether the node has no vote, because it may have lost its state. For checkers.
+    #[must_use]
+    pub fn abstains(&self) -> bool {
+        self.engine.abstains()
     }
 
     /// Whether the node may promise to support no other view. A hub then counts its own promise

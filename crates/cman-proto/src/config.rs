@@ -28,6 +28,8 @@ pub struct Config {
     pub multicast: bool,
     /// The vote state that a former incarnation stored.
     pub vote_state: VoteState,
+    /// Whether the node may have lost a newer one.
+    pub abstains: bool,
     /// Largest payload of a data frame, in bytes.
     pub payload_max: usize,
     /// Seed of all random numbers.
@@ -49,6 +51,7 @@ impl Config {
             promised_until: Instant::ZERO,
             multicast: true,
             vote_state: VoteState::default(),
+            abstains: false,
             payload_max: 1300,
             seed,
         }

@@ -101,7 +101,7 @@ impl Engine {
             },
             ballots: BallotState::default(),
             votes: VotesState::new(cfg.promised_until, cfg.rules.clone()),
-            durable: DurableState::new(cfg.epoch_floor, cfg.vote_state.clone()),
+            durable: DurableState::new(cfg.epoch_floor, cfg.vote_state.clone(), cfg.abstains),
             admission: AdmissionState::new(now + listen),
             config_updates: ConfigUpdates::default(),
             detection: DetectionState::default(),
@@ -375,9 +375,8 @@ impl Engine {
 
     /// Requests that the durable state is stored.
     pub(crate) fn store(&mut self) {
-        let epoch_ceiling = self.durable.epoch_ceiling;
-        let vote_state = self.durable.vote_state.clone();
-        self.emit(Event::Store { epoch_ceiling, vote_state });
+        let DurableState { epoch_ceiling, abstains, ref vote_state, .. } = self.durable;
+        self.emit(Event::Store { epoch_ceiling, vote_state: vote_state.clone(), abstains });
     }
 
     /// How long an answer may take before the frame is sent again.

@@ -81,6 +81,8 @@ pub enum Event {
         epoch_ceiling: Epoch,
         /// How votes are counted.
         vote_state: VoteState,
+        /// Whether this node may have lost a newer vote state.
+        abstains: bool,
     },
     /// A ballot with these members is under way. The quorum device should vote for it, or not.
     DeviceAsked {

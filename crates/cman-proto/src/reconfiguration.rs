@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 use cman_quorum::{ClusterConfig, VoteChangeError};
-use cman_types::{ConfigId, Instant, MemberId, NodeId, ViewId, VoteState};
+use cman_types::{ConfigId, Instant, MemberId, NodeId, ViewId};
 use cman_wire::{
     Frame,
     frame::{ConfigFile, Configuration, ConfigurationReply, Hello},
@@ -69,8 +69,7 @@ impl Engine {
         }
         self.config_updates.requests += 1;
         let attempt = self.config_updates.requests;
-        let vote_state = VoteState::default();
-        let configuration = Configuration { file, agreed: false, attempt, vote_state };
+        let configuration = Configuration { file, attempt, ..Configuration::default() };
         self.withdraw(|wanted| matches!(wanted, Wanted::Configuration(_)));
         let until = now + self.config_change_timeout() + self.cfg.timing.config_request_margin();
         self.request(now, Wanted::Configuration(configuration), until);
@@ -82,11 +81,11 @@ impl Engine {
     /// whether it is still wanted.
     pub fn config_stored(&mut self, now: Instant, cluster: ClusterConfig) -> bool {
         let Some(received) = self.take_received(cluster.id) else { return false };
-        let ReceivedConfig { configuration: Configuration { file, agreed, attempt, .. }, adopts } =
-            received;
+        let ReceivedConfig { configuration, adopts } = received;
+        let Configuration { file, agreed, attempt, abstains, .. } = configuration;
         self.config_updates.stored = Some(StoredConfig { cluster, content: file.content, agreed });
         if adopts {
-            self.adopt_config(now);
+            self.adopt_config(now, abstains);
         } else {
             self.reply_to_proposal(now, file.id, attempt, None);
         }
@@ -159,7 +158,7 @@ impl Engine {
         from: MemberId,
         configuration: Configuration,
     ) {
-        let Configuration { ref file, agreed, attempt, ref vote_state } = configuration;
+        let Configuration { ref file, agreed, attempt, ref vote_state, abstains } = configuration;
         let id = file.id;
         if id == self.cfg.id {
             return;
@@ -183,6 +182,7 @@ impl Engine {
             // Others may act by votes that the configuration alone does not show. This is on its
             // way to the disk before the configuration.
             self.learn_vote_state(vote_state);
+            self.set_abstains(self.durable.abstains || abstains);
             self.receive_config(configuration, true);
         } else {
             debug!("does not take over version {}: it is not preferred, or unusable", id.version);
@@ -240,8 +240,8 @@ impl Engine {
     }
 
     /// Switches to the stored configuration of other nodes. This node gives up a view without
-    /// quorum for it.
-    fn adopt_config(&mut self, now: Instant) {
+    /// quorum for it. `abstains`: the sender could not tell how votes count by it.
+    fn adopt_config(&mut self, now: Instant, abstains: bool) {
         let Some(stored) = &self.config_updates.stored else { return };
         let (own, next) = (&self.cfg, (stored.agreed, stored.cluster.id.version));
         if self.is_quorate(now) || self.has_ended() || next < (own.agreed, own.id.version) {
@@ -252,6 +252,7 @@ impl Engine {
         // Its last view counts by the earlier configuration, and must not get quorum again.
         self.give_up_lease();
         self.cfg.agreed = agreed;
+        self.set_abstains(self.durable.abstains || abstains);
         self.config_updates.adopting_until = now;
         self.admission.forget_rejections();
         // Nodes with the earlier configuration take this one for theirs while its last hello
@@ -460,8 +461,9 @@ impl Engine {
             && self.config_updates.sent.allows(now, (from.node, own.1), pause)
         {
             let file = ConfigFile { id: own.1, content: self.cfg.content.clone() };
-            let vote_state = self.durable.vote_state.clone();
-            let configuration = Configuration { file, agreed: own.0, attempt: 0, vote_state };
+            let (vote_state, abstains) = (self.durable.vote_state.clone(), self.durable.abstains);
+            let configuration =
+                Configuration { file, agreed: own.0, attempt: 0, vote_state, abstains };
             self.send(from, Frame::Configuration(configuration));
         }
     }
@@ -481,9 +483,8 @@ mod tests {
 
     fn receive(engine: &mut Engine, (version, adopts): Need) {
         let file = ConfigFile { id: id(version), content: Bytes::new() };
-        let vote_state = VoteState::default();
-        engine
-            .receive_config(Configuration { file, agreed: adopts, attempt: 0, vote_state }, adopts);
+        let configuration = Configuration { file, agreed: adopts, ..Configuration::default() };
+        engine.receive_config(configuration, adopts);
     }
 
     fn requests(engine: &mut Engine) -> Vec<Need> {

@@ -67,7 +67,7 @@ impl Engine {
         };
         let eligible = self.votes.count.eligible;
         let has_new_view = self.installed.count > request.views_before;
-        let in_force = self.cfg.rules.is_in_force(&agreement.vote_state, request.change);
+        let in_force = self.cfg.rules.is_in_force(agreement, request.change);
         if has_new_view && in_force {
             return Some(Ok(()));
         }
@@ -127,8 +127,8 @@ impl Engine {
     /// the request is repeated. R-155.
     fn start_vote_change(&mut self, now: Instant, requested: VoteChange) {
         let Some(agreement) = self.current_agreement() else { return };
-        let in_force = self.votes.count.eligible
-            && self.cfg.rules.is_in_force(&agreement.vote_state, requested);
+        let in_force =
+            self.votes.count.eligible && self.cfg.rules.is_in_force(agreement, requested);
         let refused = self.check_vote_change(now, agreement, requested).is_err();
         if in_force || refused {
             debug!("does not change votes: in force already: {in_force}, refused: {refused}");

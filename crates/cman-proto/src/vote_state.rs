@@ -1,4 +1,5 @@
-//! The vote state that this node stores, and when a change of it is complete.
+//! The vote state that this node stores, and when a change of it is complete,
+//! and whether this node abstains for lack of it.
 
 use cman_quorum::VoteAgreement;
 use cman_types::{Instant, NodeId, NodeSet, View, VoteState};
@@ -12,6 +13,25 @@ impl Engine {
     pub fn removed_voters(&self) -> impl Iterator<Item = NodeId> + '_ {
         let voters = self.durable.vote_state.voters();
         voters.filter(|&node| !self.cfg.is_configured(node))
+    }
+
+    /// Whether this node has no vote, because it may have lost its state.
+    #[must_use]
+    pub fn abstains(&self) -> bool {
+        self.durable.abstains || self.votes.agreement.abstaining.contains(self.me().node)
+    }
+
+    /// Whether the last view rests on a declaration that the other nodes are off.
+    #[must_use]
+    pub const fn has_declaration(&self) -> bool {
+        self.votes.agreement.vote_state.declaration.is_some()
+    }
+
+    /// Stores whether this node may have lost a vote state.
+    pub(crate) fn set_abstains(&mut self, abstains: bool) {
+        if core::mem::replace(&mut self.durable.abstains, abstains) != abstains {
+            self.store();
+        }
     }
 
     /// Whether a node belongs to the cluster: it is configured, or its votes may be needed.
@@ -47,15 +67,19 @@ impl Engine {
         let (vote_state, had_quorum) = (plan.vote_state.clone(), plan.had_quorum);
         self.learn_vote_state(&vote_state);
         self.votes.rules = self.cfg.rules.with_overrides(&vote_state.overrides);
+        let (departed, abstaining) = (departed.clone(), plan.abstaining.clone());
         self.votes.agreement =
-            VoteAgreement { members, departed: departed.clone(), vote_state, had_quorum };
+            VoteAgreement { members, departed, vote_state, abstaining, had_quorum };
     }
 
     /// Counts the votes of a new view. The lease runs on if its members can have quorum. Nothing
     /// follows from a view of another configuration, because this node cannot count its votes.
     pub(crate) fn install_votes(&mut self, now: Instant, has_other_config: bool) {
-        let VoteAgreement { members, vote_state, .. } = &self.votes.agreement;
+        let VoteAgreement { members, vote_state, abstaining, .. } = &self.votes.agreement;
         let all_here = !has_other_config && self.cfg.rules.covers_all_leases(vote_state, members);
+        if !has_other_config && !abstaining.contains(self.me().node) {
+            self.set_abstains(false);
+        }
         self.votes.has_given_up = has_other_config;
         self.count_votes(now);
         let eligible = self.votes.count.eligible;
@@ -67,9 +91,9 @@ impl Engine {
     /// Stores a vote state if it is newer than the present one. A removed node keeps the last one
     /// that names it: the others may crash before they store theirs, and need its vote again.
     pub(crate) fn learn_vote_state(&mut self, vote_state: &VoteState) {
-        let is_newer = vote_state.is_newer_than(&self.durable.vote_state);
-        if is_newer && self.belongs(vote_state, self.me().node) {
-            self.durable.vote_state = vote_state.clone();
+        let merged = self.durable.vote_state.merged(vote_state);
+        if merged != self.durable.vote_state && self.belongs(&merged, self.me().node) {
+            self.durable.vote_state = merged;
             self.store();
         }
     }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`majority`] | what a majority is, also with a tie-breaker |
 //! | [`votes`] | how many votes a view has and needs: a pure function |
+//! | [`reports`] | what the members of a ballot know about votes, and who abstains |
 //! | [`agreement`] | the vote state that the members of a ballot agree on |
 //! | [`vote_change`] | votes that an administrator changes while the cluster runs |
 //! | [`cluster_config`] | what all members have in common |
@@ -24,6 +25,7 @@ pub mod device;
 pub mod guard;
 pub mod lease;
 pub mod majority;
+pub mod reports;
 #[cfg(test)]
 mod test_support;
 pub mod timing;
@@ -35,6 +37,7 @@ pub use cluster_config::ClusterConfig;
 pub use device::{DeviceError, DeviceWatch};
 pub use guard::{Guard, Reset, ResetWait};
 pub use lease::{GrantTable, MemberLease};
+pub use reports::{KnownVotes, VoteReport};
 pub use timing::Timing;
 pub use vote_change::VoteChangeError;
 pub use votes::{ViewVotes, VoteAgreement, VoteRules};

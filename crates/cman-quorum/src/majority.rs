@@ -10,29 +10,32 @@ use core::cmp::Ordering;
 use crate::votes::VoteRules;
 
 impl VoteRules {
-    /// How votes are counted in this vote state, when `present` votes of these are here.
-    pub(crate) fn majority(&self, vote_state: &VoteState, present: u32) -> Majority {
+    /// How votes are counted in this vote state.
+    pub(crate) fn majority(&self, vote_state: &VoteState) -> Majority {
         let rules = self.with_overrides(&vote_state.overrides);
-        let removed = &vote_state.removed;
-        let counts = |&(node, _): &(NodeId, u32)| !removed.contains(node);
-        let votes = rules.votes.iter().map(|(&node, &votes)| (node, votes)).filter(counts);
+        let without_votes = vote_state.removed.iter().chain(vote_state.overrides.uncounted.iter());
+        let without_votes: NodeSet = without_votes.collect();
+        let counted = || rules.votes.keys().copied().filter(|&node| !without_votes.contains(node));
         if rules.two_node {
-            return Majority::new(1, votes);
+            return Majority::new(1, counted().map(|node| (node, rules.votes_of(node))));
         }
-        let present_max = vote_state.overrides.present_max;
-        let present_max = present_max.saturating_sub(rules.sum(removed.iter()));
-        let expected = rules.expected_without(removed);
-        let counted = expected.max(present).max(present_max);
-        let tie_breaker = rules.tie_breaker(removed).filter(|_| {
-            // If nodes had more votes than are expected, other nodes could have a majority beside
-            // half of the expected votes.
-            let of_nodes = rules.total().saturating_sub(rules.sum(removed.iter()));
-            counted.is_multiple_of(2) && counted == expected && counted >= of_nodes
-        });
+        // With fewer expected votes than the counted nodes have, two parts could be majorities.
+        let expected = rules.expected_without(&vote_state.removed).max(rules.sum(counted()));
+        let tie_breaker = rules.tie_breaker(&without_votes).filter(|_| expected.is_multiple_of(2));
         // The tie-breaker counts as one vote more, so half of the votes suffices with it.
-        let extra = |node| u32::from(tie_breaker == Some(node));
-        let votes = votes.map(|(node, votes)| (node, votes.saturating_add(extra(node))));
-        Majority::new(counted / 2 + 1, votes)
+        let votes = |node| rules.votes_of(node).saturating_add((tie_breaker == Some(node)).into());
+        Majority::new(expected / 2 + 1, counted().map(|node| (node, votes(node))))
+    }
+
+    /// All ways to count votes that a quorum must satisfy in this vote state.
+    pub(crate) fn majorities(&self, vote_state: &VoteState) -> impl Iterator<Item = Majority> {
+        vote_state.majorities.iter().cloned().chain([self.majority(vote_state)])
+    }
+
+    /// Whether these nodes are a majority in each of these ways, without a quorum device.
+    #[must_use]
+    pub fn is_majority(&self, vote_state: &VoteState, nodes: &NodeSet) -> bool {
+        self.majorities(vote_state).all(|majority| majority.is_reached(nodes, 0))
     }
 
     /// The node that breaks a tie: the preferred one of those whose votes are expected.
@@ -120,14 +123,15 @@ mod tests {
         }
     }
 
-    ///
+    ///
     #[test]
-    fn no_tie_is_broken_while_fewer_votes_are_expected_than_nodes_have() {
+    fn a_node_that_was_absent_when_fewer_votes_were_expected_breaks_no_tie() {
         let rules = with_tie_breakers(4, &[1]);
-        let lowered = rules.apply(&VoteState::default(), VoteChange::Expected { votes: 2 });
+        let two = VoteChange::Expected { votes: 2 };
+        let lowered = rules.apply(&VoteState::default(), &set(&[3, 4]), two);
         let quorate = |members: &[u32]| rules.evaluate(&agreed(members, &lowered), 0).eligible;
-        assert!(quorate(&[3, 4]), "the administrator declared the others dead");
-        assert!(!quorate(&[1]), "half of the expected votes, beside which 3 and 4 may act");
+        assert!(quorate(&[3, 4]));
+        assert!(!quorate(&[1]) && !quorate(&[1, 2]) && !quorate(&[1, 3]));
     }
 
     #[test]

@@ -122,60 +122,47 @@ impl VoteRules {
 
     /// The configured expected votes, for nodes that have `total` votes together.
     fn configured_expected(&self, total: u32) -> u32 {
-        // `expected_votes` may be configured one lower than the total. If the total is even, the
-        // majority is the same.
         if total > self.total() { self.expected_votes.max(total) } else { self.expected_votes }
     }
 
-    /// The vote state when these members are present. If they have more votes than expected, that
-    /// is the number that counts from now on.
+    /// Whether the votes of a view are already those that the change requests.
     #[must_use]
-    pub fn count_present(&self, vote_state: &VoteState, members: &NodeSet) -> VoteState {
-        let mut state = vote_state.clone();
-        let rules = self.with_overrides(&state.overrides);
-        let present = rules.sum(members.iter());
-        if present > rules.expected_without(&state.removed) && !self.two_node {
-            let with_removed = present.saturating_add(rules.sum(state.removed.iter()));
-            let present_max = &mut state.overrides.present_max;
-            *present_max = with_removed.max(*present_max);
-        }
-        state
-    }
-
-    /// Whether the votes are already those that the change requests.
-    #[must_use]
-    pub fn is_in_force(&self, vote_state: &VoteState, change: VoteChange) -> bool {
+    pub fn is_in_force(&self, agreement: &VoteAgreement, change: VoteChange) -> bool {
+        let VoteAgreement { members, vote_state, abstaining, .. } = agreement;
         let rules = self.with_overrides(&vote_state.overrides);
         match change {
             VoteChange::Votes { node, votes } => rules.votes_of(node) == votes,
-            VoteChange::Expected { votes } => rules.expected_without(&vote_state.removed) == votes,
+            VoteChange::Expected { votes } => {
+                let requested = self.majority(&self.apply(vote_state, members, change));
+                rules.expected_without(&vote_state.removed) == votes
+                    && self.majority(vote_state) == requested
+                    && abstaining.is_empty()
+            }
         }
     }
 
-    /// The vote state with the change applied. The requested expected votes exclude removed nodes.
+    /// The vote state after these members have made the change. The requested expected votes
+    /// exclude removed nodes.
     #[must_use]
-    pub fn apply(&self, vote_state: &VoteState, change: VoteChange) -> VoteState {
-        let mut vote_state = vote_state.clone();
+    pub fn apply(&self, before: &VoteState, members: &NodeSet, change: VoteChange) -> VoteState {
+        let mut vote_state = before.clone();
         let overrides = &mut vote_state.overrides;
         match change {
+            VoteChange::Votes { node, votes } if self.votes_of(node) == votes => {
+                overrides.votes.remove(&node);
+            }
             VoteChange::Votes { node, votes } => {
-                let before = self.with_overrides(overrides).votes_of(node);
-                if self.votes_of(node) == votes {
-                    overrides.votes.remove(&node);
-                } else {
-                    overrides.votes.insert(node, votes);
-                }
-                if overrides.present_max != 0 {
-                    // The same nodes are present, with the new votes.
-                    overrides.present_max =
-                        overrides.present_max.saturating_add(votes).saturating_sub(before);
-                }
+                overrides.votes.insert(node, votes);
             }
             VoteChange::Expected { votes } => {
                 let rules = self.with_overrides(overrides);
-                let votes = votes.saturating_add(rules.sum(vote_state.removed.iter()));
+                let nodes =
+                    self.votes.keys().copied().collect::<NodeSet>().without(&before.removed);
+                let lowers_quorum = votes / 2 < rules.sum(nodes.iter()) / 2 && !self.two_node;
+                overrides.uncounted =
+                    if lowers_quorum { nodes.without(members) } else { NodeSet::new() };
+                let votes = votes.saturating_add(rules.sum(before.removed.iter()));
                 overrides.expected = Some(ExpectedVotes { votes, total: rules.total() });
-                overrides.present_max = 0;
             }
         }
         vote_state
@@ -185,11 +172,13 @@ impl VoteRules {
     /// already, or if the device cannot count, as with `two_node`.
     #[must_use]
     pub fn expecting_device(&self, vote_state: &VoteState, device: u32) -> Option<VoteChange> {
-        let counts = |state| self.majority(state, 0).device_votes(device) == device;
+        let counts = |state| self.majority(state).device_votes(device) == device;
         let rules = self.with_overrides(&vote_state.overrides);
         let of_nodes = rules.total().saturating_sub(rules.sum(vote_state.removed.iter()));
         let change = VoteChange::Expected { votes: of_nodes.saturating_add(device) };
-        (!counts(vote_state) && counts(&self.apply(vote_state, change))).then_some(change)
+        // It lowers nothing, so the members do not matter.
+        let after = self.apply(vote_state, &NodeSet::new(), change);
+        (!counts(vote_state) && counts(&after)).then_some(change)
     }
 
     /// Checks whether a view may make the change. Quorum devices do not count, because all
@@ -217,9 +206,10 @@ impl VoteRules {
                 return Err(VoteChangeError::NotQuorate);
             }
         }
-        let vote_state = self.apply(&agreement.vote_state, change);
-        let after = self.evaluate(&VoteAgreement { vote_state, ..agreement.clone() }, 0);
-        let ViewVotes { needed, present, .. } = after;
+        let vote_state = self.apply(&agreement.vote_state, &agreement.members, change);
+        // The ballot admits the members that abstain.
+        let after = VoteAgreement { vote_state, abstaining: NodeSet::new(), ..agreement.clone() };
+        let ViewVotes { needed, present, .. } = self.evaluate(&after, 0);
         if needed > present {
             Err(VoteChangeError::TooHigh { needed, present })
         } else if needed < present / 2 {

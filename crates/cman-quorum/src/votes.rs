@@ -31,7 +31,7 @@ record!(VoteRules {
 /// What a view has and needs.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct ViewVotes {
-    /// Votes of all members, and those of this node's quorum device that count.
+    /// Votes of the members that do not abstain, and those of this node's quorum device that count.
     pub present: u32,
     /// Votes of this node's quorum device. [`Majority::device_votes`] limits them.
     pub device: u32,
@@ -42,6 +42,8 @@ pub struct ViewVotes {
     /// What the grants must reach, all of it. The first one is the present way to count votes. The
     /// others are earlier ones, as long as a change is not complete.
     pub majorities: Vec<Majority>,
+    /// Members whose votes do not count, because they may have lost their state.
+    pub abstaining: NodeSet,
     /// Whether the first quorum still waits for all nodes.
     pub waiting_for_all: bool,
     /// Whether the view can have quorum. It has quorum once enough members granted a lease.
@@ -52,7 +54,8 @@ impl ViewVotes {
     /// Whether these nodes, with so many votes of a quorum device, are a majority by each count.
     #[must_use]
     pub fn is_majority(&self, nodes: &NodeSet, device: u32) -> bool {
-        self.majorities.iter().all(|majority| majority.is_reached(nodes, device))
+        let voting = nodes.without(&self.abstaining);
+        self.majorities.iter().all(|majority| majority.is_reached(&voting, device))
     }
 
     /// Whether all members count votes in the present way only.
@@ -72,6 +75,8 @@ pub struct VoteAgreement {
     pub departed: NodeSet,
     /// The newest vote state of any member.
     pub vote_state: VoteState,
+    /// Members whose votes do not count, because they may have lost their state.
+    pub abstaining: NodeSet,
     /// Whether a member was in a view that could have quorum since it started.
     pub had_quorum: bool,
 }
@@ -123,32 +128,32 @@ impl VoteRules {
     /// this node.
     #[must_use]
     pub fn evaluate(&self, agreement: &VoteAgreement, device: u32) -> ViewVotes {
-        let VoteAgreement { members, departed, vote_state, had_quorum } = agreement;
+        let VoteAgreement { members, departed, vote_state, abstaining, had_quorum } = agreement;
         let rules = self.with_overrides(&vote_state.overrides);
-        let removed = &vote_state.removed;
-        let counted = members.iter().filter(|&node| !removed.contains(node));
-        let of_nodes = rules.sum(counted);
-        let current = self.majority(vote_state, of_nodes);
+        let (removed, voting) = (&vote_state.removed, members.without(abstaining));
+        let current = self.majority(vote_state);
+        let of_nodes = rules.sum(voting.iter().filter(|&node| current.votes_of(node) > 0));
         let of_device = current.device_votes(device);
         // A tie-breaker lowers the number only for those who would not reach it otherwise.
-        let extra = current.sum(members).saturating_sub(of_nodes);
+        let extra = current.sum(&voting).saturating_sub(of_nodes);
         let is_tie = of_nodes.saturating_add(of_device) < current.needed;
         let needed = current.needed.saturating_sub(if is_tie { extra } else { 0 });
         let earlier = vote_state.majorities.iter().filter(|count| **count != current).cloned();
         let majorities: Vec<Majority> = core::iter::once(current.clone()).chain(earlier).collect();
         let gave_up_votes = departed.iter().filter(|&node| current.votes_of(node) == 0);
-        let agreeing: NodeSet = members.iter().chain(gave_up_votes).collect();
+        let agreeing = members.iter().chain(gave_up_votes).collect::<NodeSet>().without(abstaining);
         let reaches = |majority: &Majority| majority.is_reached(&agreeing, device);
         let all_here =
             self.votes.keys().all(|&node| members.contains(node) || removed.contains(node));
         let waiting_for_all = self.wait_for_all && !had_quorum && !all_here;
         ViewVotes {
-            present: rules.sum(members.iter()).saturating_add(of_device),
+            present: rules.sum(voting.iter()).saturating_add(of_device),
             device,
             expected: rules.expected_without(removed),
             needed,
             eligible: majorities.iter().all(reaches) && !waiting_for_all,
             majorities,
+            abstaining: abstaining.clone(),
             waiting_for_all,
         }
     }
@@ -190,12 +195,25 @@ mod tests {
     ///
     #[test]
     fn an_earlier_majority_is_needed_as_well() {
-        let earlier = rules(3).majority(&VoteState::default(), 0);
+        let earlier = rules(3).majority(&VoteState::default());
         let vote_state = VoteState { majorities: vec![earlier], ..VoteState::default() };
         let eligible =
             |members: &[u32]| rules(7).evaluate(&agreed(members, &vote_state), 0).eligible;
         assert!(!eligible(&[4, 5, 6, 7]) && !eligible(&[1, 2, 3]) && !eligible(&[3, 4, 5, 6, 7]));
         assert!(eligible(&[2, 3, 4, 5]));
+    }
+
+    ///
+    #[test]
+    fn members_that_abstain_do_not_count() {
+        let agreement = |members| VoteAgreement {
+            abstaining: set(&[3]),
+            ..agreed(members, &VoteState::default())
+        };
+        let votes = rules(5).evaluate(&agreement(&[1, 2, 3]), 0);
+        assert_eq!((votes.present, votes.eligible), (2, false));
+        assert!(!votes.is_majority(&set(&[1, 2, 3]), 0));
+        assert!(rules(5).evaluate(&agreement(&[1, 2, 3, 4]), 0).eligible);
     }
 
     ///

@@ -315,6 +315,7 @@ pub(crate) mod tests {
             wall_seconds: 9,
             promised_until: Instant::from_nanos(1_000_000),
             vote_state: "7/2 removed=2-3,9-9".parse().unwrap(),
+            abstains: true,
             config_content: "<cluster/>".into(),
             config_agreed: true,
             observe: false,

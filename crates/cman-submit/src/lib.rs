@@ -9,7 +9,7 @@ use cman_client::{
     Connection, Error, Socket,
     ipc::{ErrorCode, Event, event::ConfigEvent, nodes::NodeState},
 };
-use cman_config::{Diagnostic, Diagnostics, Parsed, Severity};
+use cman_config::{Diagnostic, Diagnostics, Parsed, Severity, mark::is_same_file};
 use cman_edit::EditableFile;
 use cman_io::{
     lock_file::{LockError, LockFile},
@@ -166,11 +166,14 @@ impl Cluster {
         Connection::open(&self.run_dir, Socket::Admin, self.program)?.configuration()
     }
 
-    /// The configuration in force, and whether the file has it. While a change is made, only one of
-    /// them is new for a moment.
+    /// The configuration in force, and whether the file has it; then with the mark that the file
+    /// may have. While a change is made, only one of them is new for a moment.
     fn compared_with_file(&self, mut in_force: Vec<u8>) -> (Vec<u8>, bool) {
         let end = Instant::now() + FILE_TIMEOUT;
-        while !read(&self.file).is_ok_and(|file| file == in_force) {
+        loop {
+            if let Some(file) = read(&self.file).ok().filter(|file| is_same_file(file, &in_force)) {
+                return (file, true);
+            }
             if Instant::now() >= end {
                 return (in_force, false);
             }
@@ -179,7 +182,6 @@ impl Cluster {
             let _lock = self.lock();
             in_force = self.in_force().unwrap_or(in_force);
         }
-        (in_force, true)
     }
 
     /// The file that holds the configuration on this node.
@@ -197,7 +199,7 @@ impl Cluster {
     pub fn submit(&self, old: Option<&[u8]>, new: &[u8]) -> Result<Submitted, SubmitError> {
         let _lock = self.lock()?;
         self.submit_locked(old, new).map_err(|error| {
-            let is_overtaken = self.in_force().is_ok_and(|present| Some(&*present) != old);
+            let is_overtaken = self.in_force().is_ok_and(|present| !is_same(Some(&present), old));
             SubmitError { is_overtaken: is_overtaken || error.is_overtaken, ..error }
         })
     }
@@ -234,7 +236,7 @@ impl Cluster {
             Some(Err(error)) if !is_unsupported(&error) => return Err(error.into()),
             _ => found.clone(),
         };
-        if present.as_deref() != old {
+        if !is_same(present.as_deref(), old) {
             return Err(SubmitError::new(
                 "the configuration was changed in the meantime; begin again with the present one",
             ));
@@ -342,6 +344,11 @@ fn encryption_ended(old: Option<&[u8]>, new: &[u8]) -> Option<String> {
     })
 }
 
+/// Whether both files are the same, or both are missing.
+fn is_same(one: Option<&[u8]>, other: Option<&[u8]>) -> bool {
+    one.zip(other).map_or(one == other, |(one, other)| is_same_file(one, other))
+}
+
 /// Whether another configuration of this version is in force.
 fn is_overtaken(daemon: &mut Connection, version: u64, new: &[u8]) -> bool {
     daemon.configuration().is_ok_and(|in_force| {
@@ -367,7 +374,7 @@ impl<'a> ReplacedFile<'a> {
         new: &[u8],
     ) -> io::Result<Self> {
         let is_new = found.as_deref() == Some(new);
-        let is_known = found.is_none() || is_new || found.as_deref() == old;
+        let is_known = found.is_none() || is_new || is_same(found.as_deref(), old);
         let kept = if is_known { None } else { Some(replace_file::keep(path)?) };
         if !is_new {
             replace_file::replace(path, found.as_deref(), new)?;

@@ -54,4 +54,6 @@ pub use span::Span;
 pub use time::Instant;
 pub use view::{Epoch, View, ViewId};
 pub use vote_options::VoteOptions;
-pub use vote_state::{ExpectedVotes, VoteChange, VoteOverrides, VoteState, VoteVersion};
+pub use vote_state::{
+    Declaration, ExpectedVotes, VoteChange, VoteOverrides, VoteState, VoteVersion,
+};

@@ -14,6 +14,15 @@ impl NodeSet {
         Self(Vec::new())
     }
 
+    /// The nodes that are not among the others.
+    #[must_use]
+    pub fn without(&self, others: &Self) -> Self {
+        if others.is_empty() {
+            return self.clone();
+        }
+        self.iter().filter(|&node| !others.contains(node)).collect()
+    }
+
     /// Adds a node; true if it was not in the set.
     pub fn insert(&mut self, node: NodeId) -> bool {
         let id = node.get();

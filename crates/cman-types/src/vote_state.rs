@@ -27,6 +27,19 @@ pub struct VoteState {
     /// How votes are counted. A quorum is a majority in each of these ways: more than one while a
     /// change is not complete. Empty if nothing was ever changed.
     pub majorities: Vec<Majority>,
+    /// The declaration on which this state rests, if no majority has agreed to it.
+    pub declaration: Option<Box<Declaration>>,
+}
+
+/// An administrator declared that the absent nodes are off, by setting the expected votes without
+/// quorum. That holds while an incarnation runs that installed a view with it.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct Declaration {
+    /// The ballot that made it.
+    pub ballot: VoteVersion,
+    /// The state that counts again when it has ended; that state has no declaration. `None` if it
+    /// is unknown: a member had no state, or the configuration has changed since.
+    pub before: Option<VoteState>,
 }
 
 /// Most majorities in a vote state. While there are so many, nothing else changes.
@@ -60,6 +73,31 @@ impl VoteState {
         (self.version, Reverse(needed(self))) > (other.version, Reverse(needed(other)))
     }
 
+    /// The newer of two states. If that rests on a declaration, the other one may still know more
+    /// about the time before.
+    #[must_use]
+    pub fn merged(&self, other: &Self) -> Self {
+        let (newer, older) = if other.is_newer_than(self) { (other, self) } else { (self, other) };
+        let mut merged = newer.clone();
+        if let Some(declaration) = &mut merged.declaration {
+            let both = declaration.before.as_ref().zip(older.without_declaration());
+            declaration.before = both.map(|(before, rival)| before.merged(rival));
+        }
+        merged
+    }
+
+    /// The state that counts when no declaration holds; `None` if it is unknown.
+    #[must_use]
+    pub fn without_declaration(&self) -> Option<&Self> {
+        self.declaration.as_ref().map_or(Some(self), |declaration| declaration.before.as_ref())
+    }
+
+    /// The ballot that made the declaration on which this state rests.
+    #[must_use]
+    pub fn declared_in(&self) -> Option<VoteVersion> {
+        self.declaration.as_ref().map(|declaration| declaration.ballot)
+    }
+
     /// The nodes whose votes a quorum may need. While a change is not complete, these are also
     /// nodes that the next configuration does not name.
     pub fn voters(&self) -> impl Iterator<Item = NodeId> + '_ {
@@ -91,9 +129,9 @@ pub struct VoteOverrides {
     pub votes: BTreeMap<NodeId, u32>,
     /// Expected votes, instead of the configured ones.
     pub expected: Option<ExpectedVotes>,
-    /// The most votes that were ever present beyond the expected ones, with those of removed nodes;
-    /// 0 if that never happened. It keeps quorum from falling when nodes leave the view.
-    pub present_max: u32,
+    /// Nodes that were absent when the expected votes were lowered. They have no votes until they
+    /// join a majority; otherwise two parts could each reach the lower number.
+    pub uncounted: NodeSet,
 }
 
 /// Expected votes that an administrator set.

@@ -18,7 +18,7 @@ use crate::{
 use bytes::Bytes;
 use cman_types::{
     ConfigId, Epoch, Majority, Member, MemberId, NodeId, NodeSet, View, ViewId, VoteChange,
-    VoteState, limits::NODES_MAX, vote_state::MAJORITIES_MAX,
+    VoteState, VoteVersion, limits::NODES_MAX, vote_state::MAJORITIES_MAX,
 };
 use core::{net::SocketAddr, time::Duration};
 
@@ -142,10 +142,14 @@ record!(FlushReply {
     pending: Vec<ViewId>,
     epoch_seen: Epoch,
     vote_state: VoteState,
+    abstains: bool,
+    declaration: Option<VoteVersion>,
     had_quorum: bool,
     dirty: bool,
     given_leases: Vec<(NodeId, Duration)>,
     promises: Vec<(NodeId, Duration)>,
+    grants_after: Duration,
+    acts_early: bool,
     member_index: u16,
     holdings: Holdings,
 });
@@ -160,6 +164,7 @@ record!(ViewEnd {
 });
 record!(Plan {
     vote_state: VoteState,
+    abstaining: NodeSet,
     had_quorum: bool,
     lineages: Vec<ViewEnd>,
 });
@@ -172,7 +177,13 @@ record!(Leave { view: ViewId, member: MemberId, remove: bool, kill: Option<Kill>
 record!(Stopped { ballot: ViewId, view_epoch: Epoch });
 record!(ChangeVotes { view: ViewId, change: VoteChange });
 record!(ConfigFile { id: ConfigId, content: Bytes });
-record!(Configuration { file: ConfigFile, agreed: bool, attempt: u64, vote_state: VoteState });
+record!(Configuration {
+    file: ConfigFile,
+    agreed: bool,
+    attempt: u64,
+    vote_state: VoteState,
+    abstains: bool,
+});
 record!(ConfigurationReply { id: ConfigId, attempt: u64, by: NodeId, refusal: Option<Bytes> });
 record!(Challenge { nonce: u64 });
 record!(ChallengeResponse { nonce: u64 });

@@ -5,6 +5,7 @@
 use bytes::Bytes;
 use cman_types::{
     ConfigId, Epoch, Member, MemberId, NodeId, NodeSet, View, ViewId, VoteChange, VoteState,
+    VoteVersion,
 };
 use core::time::Duration;
 
@@ -580,6 +581,10 @@ pub struct FlushReply {
     pub epoch_seen: Epoch,
     /// The newest vote state that the sender has stored.
     pub vote_state: VoteState,
+    /// Whether the sender may have lost a newer one.
+    pub abstains: bool,
+    /// The declaration on which the view `origin` rests.
+    pub declaration: Option<VoteVersion>,
     /// Whether the sender was in a view that could be quorate since it started.
     pub had_quorum: bool,
     /// Whether it carries state that must not be merged (R-80m).
@@ -589,6 +594,12 @@ pub struct FlushReply {
     pub given_leases: Vec<(NodeId, Duration)>,
     /// The remaining time of the sender's promises to each hub.
     pub promises: Vec<(NodeId, Duration)>,
+    /// How long any node outside the ballot may have a lease by a promise of a former incarnation
+    /// of the sender.
+    pub grants_after: Duration,
+    /// Whether the sender may bring a lease or the vote of a device into the new view, and so may
+    /// act there before a majority of the members has granted.
+    pub acts_early: bool,
     /// The sender's index in the member list of `origin`; 0 if there is none.
     pub member_index: u16,
     /// The messages that the sender holds of `origin`.
@@ -649,6 +660,8 @@ pub struct ViewEnd {
 pub struct Plan {
     /// The state of the votes in the new view.
     pub vote_state: VoteState,
+    /// The members that have no vote in the new view.
+    pub abstaining: NodeSet,
     /// Whether a member took part in quorum ([`FlushReply::had_quorum`]).
     pub had_quorum: bool,
     /// One entry for each previous view.
@@ -739,7 +752,7 @@ pub struct ConfigFile {
 }
 
 /// A configuration: that of the sender, or one that is proposed. CF-02, CF-06.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Configuration {
     /// The configuration.
     pub file: ConfigFile,
@@ -749,6 +762,8 @@ pub struct Configuration {
     pub attempt: u64,
     /// How its members count votes: a node that takes over the configuration needs this, too.
     pub vote_state: VoteState,
+    /// Whether the sender may have lost a newer vote state.
+    pub abstains: bool,
 }
 
 /// The reply to a proposed [`Configuration`]: of a member to the coordinator, or of the coordinator

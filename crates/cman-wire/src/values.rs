@@ -8,8 +8,8 @@ use crate::{
     record,
 };
 use cman_types::{
-    BarrierName, ConfigId, Epoch, ExpectedVotes, GroupName, Incarnation, Majority, Member,
-    MemberId, NodeId, NodeSet, Salt, View, ViewId, VoteChange, VoteOverrides, VoteState,
+    BarrierName, ConfigId, Declaration, Epoch, ExpectedVotes, GroupName, Incarnation, Majority,
+    Member, MemberId, NodeId, NodeSet, Salt, View, ViewId, VoteChange, VoteOverrides, VoteState,
     VoteVersion, limits::NODES_MAX,
 };
 use core::{
@@ -26,23 +26,64 @@ record!(Member { id: MemberId, address: SocketAddr });
 record!(ViewId { epoch: Epoch, coordinator: MemberId });
 record!(View { id: ViewId, members: Vec<Member> });
 record!(VoteVersion { epoch: Epoch, proposer: Option<NodeId> });
-record!(VoteState {
-    version: VoteVersion,
-    removed: NodeSet,
-    never_joined: NodeSet,
-    overrides: VoteOverrides,
-    majorities: Vec<Majority>,
-    deleted: NodeSet,
-});
 record!(VoteOverrides {
     votes: BTreeMap<NodeId, u32>,
     expected: Option<ExpectedVotes>,
-    present_max: u32,
+    uncounted: NodeSet,
 });
 record!(ExpectedVotes { votes: u32, total: u32 });
 record!(Majority { needed: u32, nodes: BTreeMap<u32, NodeSet> });
 choice!(VoteChange { 0 = Expected { votes }, 1 = Votes { node, votes } });
 record!(ConfigId { version: u64, hash: u64 });
+
+/// The votes, then optionally the declaration: its ballot, and optionally the votes before it.
+/// These have no declaration, so nothing nests any deeper.
+impl Field<'_> for VoteState {
+    const SIZE_MIN: usize = VoteVersion::SIZE_MIN
+        + 3 * NodeSet::SIZE_MIN
+        + VoteOverrides::SIZE_MIN
+        + Vec::<Majority>::SIZE_MIN
+        + bool::SIZE_MIN;
+
+    fn write(&self, out: &mut Vec<u8>) {
+        write_votes(self, out);
+        self.declared_in().write(out);
+        if let Some(declaration) = &self.declaration {
+            declaration.before.is_some().write(out);
+            declaration.before.iter().for_each(|before| write_votes(before, out));
+        }
+    }
+
+    fn read(input: &mut Reader<'_>) -> Result<Self, WireError> {
+        let mut state = read_votes(input)?;
+        if let Some(ballot) = Field::read(input)? {
+            let before = bool::read(input)?.then(|| read_votes(input)).transpose()?;
+            state.declaration = Some(Box::new(Declaration { ballot, before }));
+        }
+        Ok(state)
+    }
+}
+
+fn write_votes(state: &VoteState, out: &mut Vec<u8>) {
+    state.version.write(out);
+    state.removed.write(out);
+    state.never_joined.write(out);
+    state.overrides.write(out);
+    state.majorities.write(out);
+    state.deleted.write(out);
+}
+
+fn read_votes(input: &mut Reader<'_>) -> Result<VoteState, WireError> {
+    Ok(VoteState {
+        version: Field::read(input)?,
+        removed: Field::read(input)?,
+        never_joined: Field::read(input)?,
+        overrides: Field::read(input)?,
+        majorities: Field::read(input)?,
+        deleted: Field::read(input)?,
+        declaration: None,
+    })
+}
 
 impl Item<'_> for Member {
     const LIST: &'static str = "members";

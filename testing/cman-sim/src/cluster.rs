@@ -210,6 +210,7 @@ impl Cluster {
             wall_seconds: running.wall_seconds,
             promised_until: running.promised_until,
             vote_state: running.vote_state.clone(),
+            abstains: false,
             config_content: "".into(),
             config_agreed: true,
             observe: true,

@@ -87,6 +87,9 @@ places! {
     GivenUpElsewhere, 2, "votes given up to a quorum that others missed";
     ReturnsAtOnce, 5, "removed nodes back within a lease";
     AddedAtOnce, 3, "clusters whose configuration doubled their nodes";
+    NeverStarted, 1, "clusters that grew while some of their nodes had never run";
+    LostAfterRemoval, 1, "majorities that gave up their votes and lost their state";
+    Declarations, 1, "truthful declarations that the absent nodes are off";
     TwoQuorums, 1, "two sides with quorum that met again and again";
     DeviceTakeovers, 1, "crashes after which the rest needed the quorum device";
     Undecided, 5, "views without a sleeper whose coordinator crashed";

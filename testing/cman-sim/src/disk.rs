@@ -1,6 +1,6 @@
 //! A node's state directory: what survives a restart, and how it can fail.
 
-use cman_node::Store;
+use cman_node::{StateFile, Store};
 use cman_types::{Epoch, Incarnation, VoteState};
 use core::time::Duration;
 
@@ -13,6 +13,8 @@ pub struct StoredState {
     pub incarnation: Incarnation,
     /// How votes were counted.
     pub vote_state: VoteState,
+    /// Whether the node has no vote.
+    pub abstains: bool,
 }
 
 /// How the disk behaves now.
@@ -41,6 +43,8 @@ pub enum StateIntegrity {
 #[derive(Debug)]
 pub struct Disk {
     content: Option<StoredState>,
+    /// Whether there is a file that cannot be read.
+    is_damaged: bool,
     /// Older contents, for rolling back; bounded.
     history: Vec<StoredState>,
     mode: DiskMode,
@@ -64,6 +68,7 @@ impl Default for Disk {
     fn default() -> Self {
         Self {
             content: None,
+            is_damaged: false,
             history: Vec::new(),
             mode: DiskMode::Works(USUAL_LATENCY),
             integrity: StateIntegrity::Intact,
@@ -80,6 +85,16 @@ impl Disk {
     #[must_use]
     pub fn content(&self) -> Option<&StoredState> {
         self.content.as_ref()
+    }
+
+    /// The condition in which a starting node finds its state.
+    #[must_use]
+    pub const fn state_file(&self) -> StateFile {
+        match &self.content {
+            Some(state) => StateFile::Read { abstains: state.abstains },
+            None if self.is_damaged => StateFile::Unreadable,
+            None => StateFile::Missing,
+        }
     }
 
     /// Whether a starting node finds the state of its predecessor. A disk that failed in between
@@ -124,8 +139,9 @@ impl Disk {
     }
 
     /// A starting node writes its incarnation, before its first datagram.
-    pub fn store_incarnation(&mut self, incarnation: Incarnation) {
-        let content = StoredState { incarnation, ..self.content.clone().unwrap_or_default() };
+    pub fn store_incarnation(&mut self, incarnation: Incarnation, abstains: bool) {
+        let content =
+            StoredState { incarnation, abstains, ..self.content.clone().unwrap_or_default() };
         self.replace(content);
         self.integrity = StateIntegrity::Intact;
         self.write_failed = false;
@@ -135,9 +151,9 @@ impl Disk {
     /// A write of the running node takes effect.
     pub fn write(&mut self, store: Store) {
         let incarnation = self.content.as_ref().map(|state| state.incarnation).unwrap_or_default();
-        let Store { epoch_ceiling, vote_state } = store;
+        let Store { epoch_ceiling, vote_state, abstains } = store;
         let epoch_ceiling = Some(epoch_ceiling);
-        self.replace(StoredState { epoch_ceiling, incarnation, vote_state });
+        self.replace(StoredState { epoch_ceiling, incarnation, vote_state, abstains });
     }
 
     fn replace(&mut self, content: StoredState) {
@@ -149,8 +165,15 @@ impl Disk {
         }
     }
 
-    /// The state directory is emptied.
+    /// The state file becomes unreadable.
+    pub fn damage(&mut self) {
+        self.lose();
+        self.is_damaged = true;
+    }
+
+    /// The state file is deleted.
     pub fn lose(&mut self) {
+        self.is_damaged = false;
         if self.content.take().is_some() {
             self.integrity = StateIntegrity::Lost;
         }
@@ -174,19 +197,19 @@ mod tests {
     use super::*;
 
     fn store(epoch: u64) -> Store {
-        Store { epoch_ceiling: Epoch(epoch), vote_state: VoteState::default() }
+        Store { epoch_ceiling: Epoch(epoch), vote_state: VoteState::default(), abstains: false }
     }
 
     #[test]
     fn rolling_back_finds_an_older_content() {
         let mut disk = Disk::default();
-        disk.store_incarnation(Incarnation(1));
+        disk.store_incarnation(Incarnation(1), false);
         disk.write(store(16));
         disk.write(store(32));
         disk.roll_back(1);
         assert_eq!(disk.content().unwrap().epoch_ceiling, Some(Epoch(16)));
         assert_eq!(disk.integrity(), StateIntegrity::RolledBack);
-        disk.store_incarnation(Incarnation(2));
+        disk.store_incarnation(Incarnation(2), false);
         assert_eq!(disk.integrity(), StateIntegrity::Intact);
         assert_eq!(disk.content().unwrap().incarnation, Incarnation(2));
     }
@@ -196,7 +219,7 @@ mod tests {
         let mut disk = Disk::default();
         disk.lose();
         assert_eq!(disk.integrity(), StateIntegrity::Intact, "there was nothing to lose");
-        disk.store_incarnation(Incarnation(1));
+        disk.store_incarnation(Incarnation(1), false);
         disk.lose();
         assert_eq!((disk.content(), disk.integrity()), (None, StateIntegrity::Lost));
     }

@@ -72,8 +72,7 @@ kinds! {
 }
 
 impl FaultKind {
-    /// Whether it changes votes. At most one such kind is drawn for a run, because they contradict
-    /// each other.
+    /// Whether it changes votes. Few runs draw such a kind, because fewer checks apply afterwards.
     #[must_use]
     pub const fn is_of_votes(self) -> bool {
         matches!(self, Self::Votes | Self::Expected)
@@ -248,11 +247,12 @@ impl Faults {
     /// A dead node will start again; until then its disk and wall clock may suffer.
     fn restart_later(&mut self, world: &mut World, dead: usize) {
         let host = &mut world.hosts[dead];
-        // The guarantees exclude nodes that lose a changed vote state.
-        let keeps = world.votes.may_differ(&host.cluster);
         match self.prng.below(8) {
-            _ if keeps => {}
-            0 => host.disk.lose(),
+            // Without an agreed configuration, a node could not tell that it has lost something.
+            0 if host.config_agreed && self.one_in(2) => host.disk.lose(),
+            0 => host.disk.damage(),
+            // The guarantees exclude an older copy of a changed vote state.
+            _ if world.votes.may_differ(&host.cluster) => {}
             1 => host.disk.roll_back(1 + usize::try_from(self.prng.below(12)).unwrap_or(0)),
             2 => host.disk.roll_back(1),
             _ => {}
@@ -391,8 +391,7 @@ impl Faults {
     }
 
     /// Requires quorum, and one change at a time, so that the request matches the current vote
-    /// rules. Expected votes are never lowered below the sum of all votes: then the guarantees
-    /// would not apply.
+    /// rules. Without quorum, lower expected votes would declare that the other nodes are off.
     fn change_votes(&mut self, world: &mut World, kind: FaultKind) -> Option<()> {
         let mut acting = world.living();
         acting.retain(|&host| world.hosts[host].claims_quorum(world.now));
@@ -414,7 +413,10 @@ impl Faults {
             let host = &world.hosts[by];
             let status = host.running.as_ref()?.node.status(host.clock.local(world.now));
             let of_nodes: u32 = status.nodes.iter().map(|node| node.votes).sum();
-            VoteChange::Expected { votes: cluster.expected_votes().max(of_nodes) + more }
+            let of_members = status.votes.max(1);
+            let lowers = self.one_in(2) && cluster.device_votes == 0;
+            let votes = if lowers { of_members } else { cluster.expected_votes().max(of_nodes) };
+            VoteChange::Expected { votes: votes + more }
         };
         world.command(by, Command::ChangeVotes { ticket: 1, change }).ok()
     }

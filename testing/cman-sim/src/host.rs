@@ -223,6 +223,8 @@ pub struct Host {
     pub file: Option<Rc<Cluster>>,
     /// Whether its node had quorum with its configuration.
     pub config_agreed: bool,
+    /// Whether a cluster has written the operator's file.
+    pub file_is_marked: bool,
     /// A stored configuration that its node may switch to.
     pub next_config: Option<NextConfig>,
     /// The configuration that its node has switched to, until it is on disk.
@@ -286,6 +288,7 @@ impl Host {
             cluster,
             file: None,
             config_agreed: false,
+            file_is_marked: false,
             next_config: None,
             unwritten_config: None,
             keys: vec![Some(0)],

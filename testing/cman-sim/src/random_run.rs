@@ -11,7 +11,7 @@
 //! 6. Nodes crash in the quiet cluster: the survivors detect it within token + 300 ms (several:
 //!    500 ms), and a majority never loses quorum.
 
-use cman_types::{Instant, MemberId, NodeId, Prng, VoteOptions};
+use cman_types::{Instant, MemberId, NodeId, Prng, View, VoteOptions};
 use core::time::Duration;
 
 use crate::{
@@ -246,10 +246,10 @@ fn draw_kinds(prng: &mut Prng, only: Option<FaultKind>) -> Vec<FaultKind> {
         let at = usize::try_from(prng.below(left.len() as u64)).unwrap_or(0);
         kinds.push(left.swap_remove(at));
     }
-    // At most one of the two: expected votes are not lowered below the votes that nodes were given.
     match prng.clone().below(8) {
         0 => kinds.push(FaultKind::Votes),
         1 => kinds.push(FaultKind::Expected),
+        2 => kinds.extend([FaultKind::Votes, FaultKind::Expected]),
         _ => {}
     }
     kinds
@@ -282,9 +282,13 @@ pub fn run(order: &RunOptions) -> Outcome {
 
 fn run_phases(world: &mut World, prng: &mut Prng, order: &RunOptions) -> Check {
     let only = order.only;
-    start_all(world, prng);
-    let token = world.cluster().token;
-    if prng.below(2) == 0 {
+    let (token, forms_first) = (world.cluster().token, prng.below(2) == 0);
+    let has_schedule = only.is_none() && prng.below(4) != 0;
+    // Some nodes never start before the faults have ended.
+    let is_whole = forms_first || has_schedule || order.schedule.is_some();
+    let missing = if is_whole { 0 } else { prng.below(world.hosts.len().div_ceil(2) as u64) };
+    start_all_but(world, prng, usize::try_from(missing).unwrap_or(0));
+    if forms_first {
         first_quorum(world)?;
     }
     if let Some(schedule) = order.schedule {
@@ -292,7 +296,7 @@ fn run_phases(world: &mut World, prng: &mut Prng, order: &RunOptions) -> Check {
         heal(world, prng)?;
         return remain_whole(world, liveness_bound(token));
     }
-    if only.is_none() && prng.below(4) != 0 {
+    if has_schedule {
         schedules::run_one(world, prng)?;
     }
     let mut dirty_clients = DirtyClients::draw(order.seed);
@@ -333,14 +337,14 @@ fn check_deliveries(world: &mut World) -> Check {
     }
 }
 
-fn start_all(world: &mut World, prng: &mut Prng) {
+fn start_all_but(world: &mut World, prng: &mut Prng, missing: usize) {
     let token = nanos(world.cluster().token);
     let within = match prng.below(3) {
         0 => 0,
         1 => token / 10,
         _ => token * 2,
     };
-    for host in 0..world.hosts.len() {
+    for host in schedules::shuffled(world, prng).into_iter().skip(missing) {
         let after = Duration::from_nanos(prng.below(within + 1));
         world.later(after, Action::Start(host));
     }
@@ -448,7 +452,12 @@ pub fn is_whole(world: &World) -> bool {
         return false;
     };
     let cluster = &world.hosts[0].cluster;
-    let must_act = world.votes.must_suffice(cluster, view);
+    // A view of all nodes admits those that abstain.
+    let mut voting = View::clone(view);
+    voting
+        .members
+        .retain(|member| living.len() == cluster.len() || !world.abstains(member.id.node));
+    let must_act = world.votes.must_suffice(cluster, &voting);
     view.members.len() == living.len()
         && living.iter().all(|&index| {
             let host = &world.hosts[index];
@@ -573,9 +582,10 @@ fn crash_in_quiet_cluster(world: &mut World, prng: &mut Prng) -> Check {
     crash_and_time(world, &victims)
 }
 
-/// The member ids of the nodes on these hosts.
+/// The member ids of the nodes on these hosts that vote.
 fn survivors_of(world: &World, hosts: &[usize]) -> Vec<MemberId> {
-    hosts.iter().filter_map(|&host| world.hosts[host].me()).collect()
+    let ids = hosts.iter().filter_map(|&host| world.hosts[host].me());
+    ids.filter(|id| !world.abstains(id.node)).collect()
 }
 
 /// Crashes these hosts of a quiet cluster. The survivors must detect it in time, with one view

@@ -214,7 +214,11 @@ fn wait_for_machine(common: &Common, args: &Invite) -> Result<(), Failure> {
 /// Reads the configuration in force, and its key.
 fn read_files(cluster: &Cluster, keyfile: Option<&Path>) -> Result<ClusterFiles, Failure> {
     let present = cluster.configuration()?.config;
-    let bytes = Zeroizing::new(present.bytes().to_vec());
+    // The first nodes are invited to found the cluster. Later ones must not.
+    let is_founded = cluster.membership().is_some_and(|membership| membership.quorate);
+    let bytes = present.bytes();
+    let bytes =
+        Zeroizing::new(if is_founded { cman_config::mark::marked(bytes) } else { bytes.to_vec() });
     let Parsed { config, .. } = cman_config::parse(present.name(), &bytes)?;
     let mut files = ClusterFiles { config: bytes, key: Zeroizing::default() };
     if config.encryption {

@@ -7,6 +7,7 @@ use crate::{
 use cman_client::ipc::{
     ClassicRequest, Message, NodesReply, Reply, Request, StatusReply, reply::FileChunk,
 };
+use cman_config::mark::marked;
 use cman_invitation::Invitation;
 use cman_io::interface::interfaces;
 use std::{
@@ -127,7 +128,9 @@ fn a_new_node_is_added_and_receives_the_files_once() {
         [("cluster.conf", "new/cluster.conf", 0o640), ("key", "new/key", 0o600)]
     {
         let stored = file(&new, stored);
-        assert_eq!(fs::read(file(&member.machine, name)).unwrap(), fs::read(&stored).unwrap());
+        // the member has quorum, so the configuration gets the mark of a cluster.
+        let sent = marked(&fs::read(file(&member.machine, name)).unwrap());
+        assert_eq!(sent, fs::read(&stored).unwrap());
         assert_eq!(stored.metadata().unwrap().permissions().mode() & 0o777, mode);
     }
     assert!(fs::read_to_string(file(&new, "new/cluster.conf")).unwrap().contains("nodeid=\"4\""));
@@ -211,7 +214,7 @@ fn a_configuration_of_another_cluster_is_only_replaced_by_force() {
     }
     // The line was not used up.
     new.run(&format!("{} --force", accept(&new, &line))).done();
-    assert_eq!(fs::read_to_string(&path).unwrap(), member.config());
+    assert_eq!(fs::read(&path).unwrap(), marked(member.config().as_bytes()));
     assert_eq!(fs::read_to_string(file(&new, "new/cluster.conf.old")).unwrap(), "<cluster");
 }
 

@@ -61,7 +61,7 @@ pub(crate) fn status(context: &Context, snapshot: &Snapshot) -> StatusReply {
             .chain(context.configuration.alarm())
             .chain(health.other_family.get(*at))
             .chain(health.wrong_key.get(*at))
-            .chain(voting::alarm(*at, status))
+            .chain(voting::alarms(*at, status, &config))
             .chain(quorum_device::alarm(status, &config))
             .chain(fencing_alarms::all(context, status, &config))
             .collect(),

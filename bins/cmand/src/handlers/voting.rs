@@ -1,6 +1,7 @@
 //! Requests that change the votes of nodes, or the expected votes.
 
 use crate::{client_queue::error_replies::error_reply, context::Context, engine::EngineError};
+use cman_config::Config;
 use cman_ipc::{ErrorCode, Reply};
 use cman_node::{Status, VoteChangeError};
 use cman_types::{Instant, VoteChange};
@@ -10,9 +11,48 @@ use tokio::time::sleep;
 /// The pause before a request that failed during the start is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The text for an operator if a change of votes stays incomplete, which usually takes one round of
-/// heartbeats. A node without quorum gives this reason anyway.
-pub(super) fn alarm(now: Instant, status: &Status) -> Option<String> {
+/// What the operator has to know about how votes count.
+pub(super) fn alarms(
+    now: Instant,
+    status: &Status,
+    config: &Config,
+) -> impl Iterator<Item = String> + use<> {
+    let alarms = [abstention(status), declaration(status, config), incomplete_change(now, status)];
+    alarms.into_iter().flatten()
+}
+
+/// R-208.
+fn abstention(status: &Status) -> Option<String> {
+    let members =
+        status.nodes.iter().filter(|node| node.member.is_some() || node.id == status.me.node);
+    let here = members.fold(0, |sum: u32, node| sum.saturating_add(node.votes)).max(1);
+    status.abstains.then(|| {
+        format!(
+            "this node has no vote, because it has no stored state of the cluster; it gets its \
+             vote when it joins a majority of other nodes, or when all nodes run; if the absent \
+             nodes are certainly off, run `cman_tool expected -e {here}`"
+        )
+    })
+}
+
+/// R-209.
+fn declaration(status: &Status, config: &Config) -> Option<String> {
+    let is_absent = |id| status.view.as_ref().is_none_or(|view| view.member_of_node(id).is_none());
+    let absent = config.nodes.iter().filter(|node| is_absent(node.id)).map(|node| &*node.name);
+    status.has_declaration.then(|| {
+        format!(
+            "quorum rests on the declaration that the absent nodes are off ({}); if they run \
+             without reaching this node, two sides act; it ends when enough of them have joined, \
+             or when all members have stopped; remove nodes that are gone for good with \
+             `ccs_tool delnode`",
+            absent.collect::<Vec<_>>().join(", ")
+        )
+    })
+}
+
+/// A change of votes stays incomplete, which usually takes one round of heartbeats. A node without
+/// quorum gives this reason anyway.
+fn incomplete_change(now: Instant, status: &Status) -> Option<String> {
     let has_lasted = status.installed_at.is_some_and(|at| now.since(at) > status.timing.token);
     (status.quorate && status.earlier_votes_count && has_lasted).then(|| {
         "too few nodes have stored the last change of votes, so the earlier votes count as well, \

@@ -14,7 +14,7 @@ use crate::{
 };
 use cman_config::{Config, NodeConfig, Overrides};
 use cman_types::NodeId;
-use std::io;
+use std::{io, path::PathBuf};
 
 /// What the files and the command line determine.
 pub(super) struct InitialConfig {
@@ -30,6 +30,8 @@ pub(super) struct InitialConfig {
     /// The id of this node in the configuration, which the command line may override.
     pub(super) configured_id: NodeId,
     pub(super) keys: ClusterKeys,
+    /// The agreed configuration, if it exists and cannot be used.
+    pub(super) unreadable: Option<PathBuf>,
 }
 
 /// Reads the files. It changes none.
@@ -45,6 +47,7 @@ pub(super) fn read(args: &Args) -> Result<InitialConfig, StartError> {
         let parsed = cman_config::parse(&storage.agreed_path().to_string_lossy(), &content);
         Some((parsed.inspect_err(|problems| tracing::warn!("{problems}")).ok()?, content))
     });
+    let unreadable = Some(storage.agreed_path()).filter(|path| agreed.is_none() && path.exists());
     let file = read_config(args, &storage, agreed.as_ref())?;
     let own_node = find_own_node(args, &file, agreed.as_ref())?;
     let selection = select(file, agreed, |config| config.node(own_node.id).is_some());
@@ -69,7 +72,16 @@ pub(super) fn read(args: &Args) -> Result<InitialConfig, StartError> {
         tracing::warn!("{ENCRYPTION_IS_OFF}");
     }
     let keys = ClusterKeys::read(args.keyfile.clone(), &config, newer.as_ref(), &earlier)?;
-    Ok(InitialConfig { selection, config, newer, earlier, own_node, configured_id, keys })
+    Ok(InitialConfig {
+        selection,
+        config,
+        newer,
+        earlier,
+        own_node,
+        configured_id,
+        keys,
+        unreadable,
+    })
 }
 
 /// Reads the operator's file. If it cannot be used, the node begins with what its cluster agreed

@@ -9,6 +9,7 @@
 //! | [`own_node`] | which configured node this machine is, and its address |
 //! | [`startup_lock`] | prevents a second start while the first one resolves names |
 //! | [`run_dir`] | the locked directory with the sockets for clients |
+//! | [`inherited_state`] | the state of the last daemon, and whether the node may vote by it |
 //! | [`earlier_promises`] | until when promises of former incarnations hold |
 //! | [`legacy_socket_links`] | how the old C library finds the sockets |
 //! | [`first_sockets`] | the UDP sockets with which a node starts |
@@ -18,6 +19,7 @@ pub(crate) mod args;
 pub(crate) mod daemonize;
 mod earlier_promises;
 mod first_sockets;
+mod inherited_state;
 mod initial_config;
 pub(crate) mod legacy_socket_links;
 pub(crate) mod node_setup;

@@ -19,6 +19,7 @@ use crate::{
         args::Args,
         daemonize::ParentProcess,
         first_sockets::{self, FirstSockets},
+        inherited_state,
         initial_config::{self, InitialConfig},
         own_node,
         run_dir::RunDir,
@@ -28,7 +29,7 @@ use crate::{
     state_dir::StateDir,
 };
 use cman_io::{clock, lease_page::LeaseWriter, state_file::StoredState};
-use cman_types::{Incarnation, VoteState};
+use cman_types::Incarnation;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::{fmt::Display, io, time::Duration};
 
@@ -45,8 +46,8 @@ pub(crate) struct Prepared {
     pub(crate) dirty_flag: DirtyFlag,
     pub(crate) lease: LeaseWriter,
     pub(crate) sockets: FirstSockets,
-    /// The state of the last incarnation, if it can be used.
-    pub(crate) found_state: Option<StoredState>,
+    /// The state of the last incarnation; empty if there is none that can be used.
+    pub(crate) state: StoredState,
     pub(crate) incarnation: Incarnation,
     /// This boot of the machine.
     pub(crate) boot_id: String,
@@ -61,8 +62,16 @@ pub(crate) fn prepare(
     parent: ParentProcess,
 ) -> Result<(RunDir, StateDir, Prepared), StartError> {
     allow_descriptors()?;
-    let InitialConfig { selection, config, newer, earlier, own_node, configured_id, keys } =
-        initial_config::read(args)?;
+    let InitialConfig {
+        selection,
+        config,
+        newer,
+        earlier,
+        own_node,
+        configured_id,
+        keys,
+        unreadable,
+    } = initial_config::read(args)?;
     RunDir::check(&args.run_dir)?;
     let startup_lock = startup_lock::acquire(&args.run_dir)?;
     let mut startup = StartupInfo {
@@ -93,13 +102,9 @@ pub(crate) fn prepare(
     let boot_id = clock::boot_id()?;
     startup.longest_token =
         raise_longest_token(args, &mut state_dir, startup.config.token, earlier_token);
-    let (mut found_state, incarnation) =
-        state_dir.start_incarnation(&boot_id, &mut startup.warnings);
-    if selection.is_other_cluster
-        && let Some(state) = &mut found_state
-    {
-        state.vote_state = VoteState::default();
-    }
+    let state =
+        inherited_state::read(&args.state_dir, &selection, unreadable.as_deref(), &mut startup);
+    let incarnation = state_dir.start_incarnation(&state, &boot_id);
     let prepared = Prepared {
         startup,
         selection,
@@ -107,7 +112,7 @@ pub(crate) fn prepare(
         dirty_flag,
         lease,
         sockets,
-        found_state,
+        state,
         incarnation,
         boot_id,
     };

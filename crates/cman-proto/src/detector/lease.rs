@@ -57,13 +57,16 @@ impl Engine {
         })
     }
 
-    /// Whether this node may grant: no promise of a former incarnation holds any more, no
-    /// other side has quorum by another configuration, and it takes over none (CF-06).
+    /// Whether this node may grant: it does not abstain, no promise of a former incarnation
+    /// holds any more, no other side has quorum by another configuration, and it
+    /// takes over none (CF-06).
     #[must_use]
     pub fn may_grant(&self, now: Instant) -> bool {
         let gives_way =
             || self.is_refused_by_quorum(now) || now < self.config_updates.adopting_until;
-        self.votes.lease.may_grant(now) && (self.is_quorate(now) || !gives_way())
+        !self.votes.agreement.abstaining.contains(self.me().node)
+            && self.votes.lease.may_grant(now)
+            && (self.is_quorate(now) || !gives_way())
     }
 
     /// Whether this node asks the hubs to renew its lease at once.

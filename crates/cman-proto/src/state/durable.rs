@@ -16,17 +16,20 @@ pub(crate) struct DurableState {
     pub epoch_ceiling: Epoch,
     /// The newest vote state that this node has received or made.
     pub vote_state: VoteState,
+    /// Whether this node may have lost a newer one, and so has no vote.
+    pub abstains: bool,
     /// The state file certainly holds this version of it, or a later one.
     pub votes_stored: VoteVersion,
 }
 
 impl DurableState {
-    pub(crate) const fn new(epoch_floor: Epoch, vote_state: VoteState) -> Self {
+    pub(crate) const fn new(epoch_floor: Epoch, vote_state: VoteState, abstains: bool) -> Self {
         Self {
             epoch_seen: epoch_floor,
             epoch_ceiling: epoch_floor,
             votes_stored: vote_state.version,
             vote_state,
+            abstains,
         }
     }
 

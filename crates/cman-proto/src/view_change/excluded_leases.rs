@@ -14,6 +14,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 use tracing::debug;
 
+use super::plan::known_votes;
 use crate::{
     engine::Engine,
     state::{
@@ -34,6 +35,7 @@ impl Engine {
         let (ballot, since) = (propose.ballot, *since);
         let (leases, excluded) = (&proposer.excluded_leases, self.excluded_holders());
         let until = self.excluded_leases_end(now, excluded.is_empty());
+        let until = until.max(self.former_promise_end(now));
         let is_due = leases.until.is_none() || now >= proposer.resend_at;
         let resend_at = now + self.resend_after();
         let Some((_, _, proposer)) = self.proposing(ballot) else { return false };
@@ -72,27 +74,33 @@ impl Engine {
         self.left_out(propose).filter(|id| !released.contains(id)).collect()
     }
 
-    /// How long excluded members may have a lease by promises that nobody remembers: those of a
-    /// former incarnation of this node, of a newcomer, or by an earlier count.
-    pub(super) fn unknown_promise_left(&self, now: Instant, propose: &Propose) -> Duration {
-        // A lease that runs on over the install may still begin while the heartbeats go on. Without
-        // one, the next view has no quorum before the newcomers grant, and they wait.
+    /// Whether this node may act in the next view before a majority of its members has granted
+    /// there: by a lease that runs on over the install, which may still begin while the heartbeats
+    /// go on, or by the vote of its device.
+    pub(super) fn may_act_early(&self) -> bool {
         let may_have_lease = self.votes.count.eligible && self.heartbeats().is_some();
-        let counts_early = may_have_lease || self.votes.device.possible_votes() > 0;
-        let own = self.votes.lease.unknown_promise_left(now);
-        if counts_early && self.leaves_out_members(propose) && self.needs_newcomers(propose) {
-            own.max(self.cfg.timing.lease)
-        } else {
-            own
-        }
+        may_have_lease || self.votes.device.possible_votes() > 0
     }
 
-    /// Whether a ballot has members that are not in this node's view, and is no majority without
-    /// them. So the voters of an excluded hub may all have restarted.
-    fn needs_newcomers(&self, propose: &Propose) -> bool {
-        let members = propose.members.iter().map(|member| member.id);
-        let known: NodeSet = members.filter(|id| self.is_member(id)).map(|id| id.node).collect();
-        known.len() < propose.members.len() && !self.votes.count.is_majority(&known, 0)
+    /// When the next promise of a former incarnation ends for which this node's ballot has to wait
+    /// . Any node outside of the ballot may have a lease by it.
+    fn former_promise_end(&self, now: Instant) -> Option<Instant> {
+        let Phase::Frozen(Frozen { role: Role::Proposer(proposer), .. }) = &self.phase else {
+            return None;
+        };
+        let running = proposer.flushes.iter().filter_map(|(id, reply)| {
+            let since = proposer.excluded_leases.replied_at.get(id)?;
+            let end = *since + self.cfg.timing.lengthened(reply.grants_after);
+            (end > now).then_some((id.node, end))
+        });
+        let (promising, ends): (NodeSet, Vec<Instant>) = running.unzip();
+        // Otherwise the view has no quorum before these members grant, and they wait.
+        let acts_early = proposer.flushes.values().any(|reply| reply.acts_early);
+        let end = ends.into_iter().min().filter(|_| acts_early)?;
+        let (rules, known) = (&self.cfg.rules, known_votes(&proposer.flushes));
+        // Each lease rests on a member of this majority, which has reported its promises by name.
+        let is_reported = rules.is_majority(&known.newest, &known.voting().without(&promising));
+        (!is_reported && !rules.covers_all_leases(&known.newest, &known.nodes)).then_some(end)
     }
 
     /// Asks them to give up their leases.

@@ -247,9 +247,9 @@ impl Engine {
         let lost = |id: &MemberId| !propose.stopped.contains(id) && !named.contains(id.node);
         let known = self.votes.lease.promises_left(now).map(|(hub, left)| (hub.node, left));
         let mut promises: BTreeMap<NodeId, Duration> = known.collect();
-        let unknown = self.unknown_promise_left(now, propose);
+        let unknown = self.votes.lease.unknown_promise_left(now);
         if !unknown.is_zero() {
-            // Any node outside of the ballot may have a lease.
+            // Any member of this node's view may have a lease by them.
             let outside = self.view.iter().flat_map(|view| view.nodes());
             for node in outside.filter(|&node| !named.contains(node)) {
                 let left = promises.entry(node).or_default();
@@ -268,10 +268,14 @@ impl Engine {
                 .collect(),
             epoch_seen: self.durable.epoch_seen,
             vote_state: self.durable.vote_state.clone(),
+            abstains: self.durable.abstains,
+            declaration: self.votes.agreement.vote_state.declared_in(),
             had_quorum: self.votes.agreement.had_quorum,
             dirty: self.admission.merge_protection.dirty,
             given_leases: self.votes.grants.outstanding_leases(now, lost),
             promises: promises.into_iter().collect(),
+            grants_after: self.votes.lease.wait_until().since(now),
+            acts_early: self.may_act_early(),
             member_index,
             holdings,
         }

@@ -1,7 +1,7 @@
 //! Pure functions of the replies to a proposal: which members must install an earlier view first,
 //! and how the last views end.
 
-use cman_quorum::{BallotVoteChanges, VoteRules};
+use cman_quorum::{BallotVoteChanges, KnownVotes, VoteReport, VoteRules};
 use cman_types::{Member, MemberId, NodeId, NodeSet, ViewId, VoteChange};
 use cman_wire::{
     FRAME_BODY_MAX, Frame, codec,
@@ -87,14 +87,24 @@ pub(super) fn build_plan(
     changes: &BallotVoteChanges,
     flushes: &BTreeMap<MemberId, FlushReply>,
 ) -> Plan {
-    let reports = flushes.iter().map(|(member, flush)| (member.node, &flush.vote_state)).collect();
+    let (vote_state, abstaining) = rules.agree(ballot.into(), known_votes(flushes), changes);
     // An administrator who sets the expected votes declares that no other node has quorum.
     let declared = matches!(changes.vote_change, Some(VoteChange::Expected { .. }));
     Plan {
-        vote_state: rules.agree(ballot.into(), &reports, changes),
+        vote_state,
+        abstaining,
         had_quorum: declared || flushes.values().any(|flush| flush.had_quorum),
         lineages: view_ends(flushes),
     }
+}
+
+/// What the members know about votes.
+pub(super) fn known_votes(flushes: &BTreeMap<MemberId, FlushReply>) -> KnownVotes {
+    let reports = flushes.iter().map(|(member, flush)| {
+        let &FlushReply { ref vote_state, abstains, declaration, .. } = flush;
+        (member.node, VoteReport { vote_state, abstains, declaration })
+    });
+    KnownVotes::of(&reports.collect())
 }
 
 /// How each of the members' last views ends.

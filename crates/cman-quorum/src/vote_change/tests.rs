@@ -19,11 +19,11 @@ fn count(rules: &VoteRules, members: &[u32], vote_state: &VoteState) -> (u32, u3
 #[test]
 fn more_votes_of_a_node_are_expected_too() {
     let rules = rules(3);
-    let vote_state = rules.apply(&VoteState::default(), votes(1, 3));
+    let vote_state = rules.apply(&VoteState::default(), &set(&[1, 2, 3]), votes(1, 3));
     assert_eq!(count(&rules, &[1, 2, 3], &vote_state), (5, 5, 3, true));
     assert_eq!(count(&rules, &[1], &vote_state), (3, 5, 3, true));
     assert_eq!(count(&rules, &[2, 3], &vote_state), (2, 5, 3, false), "never both");
-    let back = rules.apply(&vote_state, votes(1, 1));
+    let back = rules.apply(&vote_state, &set(&[1, 2, 3]), votes(1, 1));
     assert_eq!(back, VoteState::default());
 }
 
@@ -33,7 +33,7 @@ fn fewer_votes_of_a_node_lower_nothing() {
     let mut rules = rules(3);
     rules.votes.insert(n(1), 3);
     rules.expected_votes = 5;
-    let vote_state = rules.apply(&VoteState::default(), votes(1, 1));
+    let vote_state = rules.apply(&VoteState::default(), &set(&[1, 2, 3]), votes(1, 1));
     assert_eq!(count(&rules, &[1, 2, 3], &vote_state), (3, 5, 3, true));
     assert_eq!(count(&rules, &[2, 3], &vote_state), (2, 5, 3, false));
 }
@@ -42,11 +42,11 @@ fn fewer_votes_of_a_node_lower_nothing() {
 #[test]
 fn expected_votes_count_as_requested() {
     let rules = rules(5);
-    let vote_state = rules.apply(&VoteState::default(), expected(3));
+    let vote_state = rules.apply(&VoteState::default(), &set(&[1, 2, 3]), expected(3));
     assert_eq!(count(&rules, &[1, 2], &vote_state), (2, 3, 2, true));
-    let more = rules.apply(&vote_state, votes(1, 2));
+    let more = rules.apply(&vote_state, &set(&[1, 2, 3]), votes(1, 2));
     assert_eq!(count(&rules, &[1, 2, 3], &more), (4, 4, 3, true), "later votes are added");
-    let raised = rules.apply(&VoteState::default(), expected(7));
+    let raised = rules.apply(&VoteState::default(), &set(&[1, 2, 3]), expected(7));
     assert_eq!(count(&rules, &[1, 2, 3], &raised), (3, 7, 4, false));
 }
 
@@ -54,15 +54,15 @@ fn expected_votes_count_as_requested() {
 #[test]
 fn nodes_that_leave_the_view_do_not_lower_quorum() {
     let rules = rules(5);
-    let lowered = rules.apply(&VoteState::default(), expected(2));
-    let vote_state = rules.count_present(&lowered, &set(&[1, 2, 3, 4, 5]));
-    assert_eq!(vote_state.overrides.present_max, 5);
+    let all = set(&[1, 2, 3, 4, 5]);
+    let vote_state = rules.apply(&VoteState::default(), &all, expected(2));
     assert_eq!(count(&rules, &[1, 2, 3], &vote_state), (3, 2, 3, true));
     assert_eq!(count(&rules, &[1, 2], &vote_state), (2, 2, 3, false));
-    let heavier = rules.apply(&vote_state, votes(1, 2));
+    let heavier = rules.apply(&vote_state, &all, votes(1, 2));
     assert_eq!(count(&rules, &[1, 2], &heavier), (3, 3, 4, false), "nor by other votes");
-    let asked = rules.apply(&vote_state, expected(3));
-    assert_eq!(count(&rules, &[1, 2], &asked), (2, 3, 2, true), "unless it is requested again");
+    assert!(!rules.is_in_force(&agreed(&[1, 2, 3], &vote_state), expected(2)));
+    let asked = rules.apply(&vote_state, &set(&[1, 2, 3]), expected(2));
+    assert_eq!(count(&rules, &[1, 2], &asked), (2, 2, 2, true), "unless it is requested again");
     let left = VoteState { removed: set(&[4, 5]), ..vote_state };
     assert_eq!(count(&rules, &[1, 2], &left), (2, 1, 2, true), "or leaves with its votes");
 }
@@ -72,9 +72,9 @@ fn nodes_that_leave_the_view_do_not_lower_quorum() {
 fn requested_expected_votes_exclude_removed_nodes() {
     let rules = rules(5);
     let vote_state = VoteState { removed: set(&[4, 5]), ..VoteState::default() };
-    assert!(rules.is_in_force(&vote_state, expected(3)));
-    let vote_state = rules.apply(&vote_state, expected(2));
-    assert!(rules.is_in_force(&vote_state, expected(2)));
+    assert!(rules.is_in_force(&agreed(&[1, 2, 3], &vote_state), expected(3)));
+    let vote_state = rules.apply(&vote_state, &set(&[1, 2, 3]), expected(2));
+    assert!(rules.is_in_force(&agreed(&[1, 2, 3], &vote_state), expected(2)));
     assert_eq!(count(&rules, &[1, 2], &vote_state), (2, 2, 2, true));
     let back = VoteState { removed: set(&[5]), ..vote_state };
     assert_eq!(count(&rules, &[1, 2, 3, 4], &back).1, 3, "one that comes back is expected");

@@ -109,6 +109,7 @@ fn small_ranges_do_not_become_a_mountain() {
     let lineage = ViewEnd { origin: None, members: all, stable: 0, sequence: Vec::new() };
     let plan = |count| Plan {
         vote_state: VoteState::default(),
+        abstaining: Default::default(),
         had_quorum: false,
         lineages: vec![lineage.clone(); count],
     };

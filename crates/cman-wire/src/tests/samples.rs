@@ -9,8 +9,8 @@ use crate::frame::{
     ViewSuperseded,
 };
 use cman_types::{
-    ConfigId, Epoch, ExpectedVotes, Incarnation, Majority, Member, MemberId, NodeId, NodeSet, Salt,
-    View, ViewId, VoteChange, VoteOverrides, VoteState, VoteVersion,
+    ConfigId, Declaration, Epoch, ExpectedVotes, Incarnation, Majority, Member, MemberId, NodeId,
+    NodeSet, Salt, View, ViewId, VoteChange, VoteOverrides, VoteState, VoteVersion,
 };
 use core::{
     net::{Ipv6Addr, SocketAddr},
@@ -51,12 +51,14 @@ fn basis() -> VoteState {
     let overrides = VoteOverrides {
         votes: [(node(1), 3), (node(2), 2)].into(),
         expected: Some(ExpectedVotes { votes: 4, total: 5 }),
-        present_max: 6,
+        uncounted: nodes(&[4]),
     };
     let version = VoteVersion { epoch: Epoch(16), proposer: Some(node(2)) };
     let majorities = vec![Majority::new(2, [(node(1), 1), (node(2), 1), (node(3), 2)].into_iter())];
     let (removed, never_joined, deleted) = (nodes(&[8, 9]), nodes(&[9]), nodes(&[6]));
-    VoteState { version, removed, never_joined, deleted, overrides, majorities }
+    let before = Some(VoteState { removed: nodes(&[8]), ..VoteState::default() });
+    let declaration = Some(Box::new(Declaration { ballot: version, before }));
+    VoteState { version, removed, never_joined, deleted, overrides, majorities, declaration }
 }
 
 const fn ms(count: u64) -> Duration {
@@ -167,10 +169,14 @@ fn flush() -> Frame {
         pending: vec![view_id(16)],
         epoch_seen: Epoch(18),
         vote_state: basis(),
+        abstains: true,
+        declaration: basis().declared_in(),
         had_quorum: true,
         dirty: true,
         given_leases: vec![(node(3), ms(700))],
         promises: vec![(node(2), ms(900))],
+        grants_after: ms(800),
+        acts_early: true,
         member_index: 1,
         holdings: Holdings {
             delivered: 5,
@@ -188,7 +194,12 @@ fn recover() -> Frame {
         stable: 5,
         sequence: vec![ordered()],
     };
-    let plan = Plan { vote_state: basis(), had_quorum: true, lineages: vec![lineage] };
+    let plan = Plan {
+        vote_state: basis(),
+        abstaining: nodes(&[2]),
+        had_quorum: true,
+        lineages: vec![lineage],
+    };
     Frame::RecoveryPlan(RecoveryPlan { ballot: view_id(18), plan })
 }
 
@@ -259,6 +270,7 @@ pub(super) fn all() -> Vec<Frame> {
             agreed: true,
             attempt: 2,
             vote_state: Default::default(),
+            abstains: true,
         }),
     ]
 }

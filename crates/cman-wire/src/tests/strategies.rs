@@ -9,8 +9,8 @@ use crate::frame::{
     ViewSuperseded,
 };
 use cman_types::{
-    ConfigId, Epoch, ExpectedVotes, Incarnation, Majority, Member, MemberId, NodeId, NodeSet, Salt,
-    View, ViewId, VoteChange, VoteOverrides, VoteState, VoteVersion,
+    ConfigId, Declaration, Epoch, ExpectedVotes, Incarnation, Majority, Member, MemberId, NodeId,
+    NodeSet, Salt, View, ViewId, VoteChange, VoteOverrides, VoteState, VoteVersion,
 };
 use core::{
     net::{IpAddr, SocketAddr},
@@ -76,10 +76,10 @@ prop_compose! {
     fn overrides()(
         votes in vec((node(), any::<u32>()), 0..5),
         expected: Option<(u32, u32)>,
-        present_max: u32,
+        uncounted in nodes(),
     ) -> VoteOverrides {
         let expected = expected.map(|(votes, total)| ExpectedVotes { votes, total });
-        VoteOverrides { votes: votes.into_iter().collect(), expected, present_max }
+        VoteOverrides { votes: votes.into_iter().collect(), expected, uncounted }
     }
 }
 
@@ -97,7 +97,7 @@ prop_compose! {
 }
 
 prop_compose! {
-    fn vote_state()(
+    fn undeclared_votes()(
         epoch in epoch(),
         proposer in option::of(node()),
         removed in nodes(),
@@ -106,8 +106,18 @@ prop_compose! {
         overrides in overrides(),
         majorities in vec(majority(), 0..4),
     ) -> VoteState {
-        let version = VoteVersion { epoch, proposer };
-        VoteState { version, removed, never_joined, deleted, overrides, majorities }
+        let (version, declaration) = (VoteVersion { epoch, proposer }, None);
+        VoteState { version, removed, never_joined, deleted, overrides, majorities, declaration }
+    }
+}
+
+prop_compose! {
+    fn vote_state()(
+        state in undeclared_votes(),
+        before in option::of(option::of(undeclared_votes())),
+    ) -> VoteState {
+        let declaration = before.map(|before| Declaration { ballot: state.version, before });
+        VoteState { declaration: declaration.map(Box::new), ..state }
     }
 }
 
@@ -322,7 +332,7 @@ prop_compose! {
         pending in vec(view_id(), 0..5),
         epoch_seen in epoch(),
         vote_state in vote_state(),
-        flags: [bool; 2],
+        (flags, grants_after) in (any::<[bool; 4]>(), duration()),
         given_leases in leases(),
         promises in leases(),
         member_index: u16,
@@ -332,10 +342,11 @@ prop_compose! {
         records in vec(order_record(), 0..9),
     ) -> Frame {
         let holdings = Holdings { delivered, stable, units, records };
-        let [had_quorum, dirty] = flags;
+        let [had_quorum, dirty, abstains, acts_early] = flags;
+        let declaration = vote_state.declared_in();
         Frame::FlushReply(Box::new(FlushReply {
             ballot, origin, pending, epoch_seen, vote_state, had_quorum, dirty, given_leases,
-            promises, member_index, holdings,
+            promises, member_index, holdings, abstains, declaration, grants_after, acts_early,
         }))
     }
 }
@@ -355,10 +366,11 @@ prop_compose! {
     fn recovery_plan()(
         ballot in view_id(),
         vote_state in vote_state(),
+        abstaining in nodes(),
         had_quorum: bool,
         lineages in vec(view_end(), 0..5),
     ) -> Frame {
-        let plan = Plan { vote_state, had_quorum, lineages };
+        let plan = Plan { vote_state, abstaining, had_quorum, lineages };
         Frame::RecoveryPlan(RecoveryPlan { ballot, plan })
     }
 }
@@ -407,11 +419,11 @@ fn small() -> impl Strategy<Value = Frame> {
             .prop_map(|(ballot, view_epoch)| Frame::Stopped(Stopped { ballot, view_epoch })),
         (view_id(), vote_change())
             .prop_map(|(view, change)| Frame::ChangeVotes(ChangeVotes { view, change })),
-        (config_id(), any::<bool>(), any::<u64>(), vec(any::<u8>(), 0..50)).prop_map(
-            |(id, agreed, attempt, content)| {
+        (config_id(), any::<[bool; 2]>(), any::<u64>(), vec(any::<u8>(), 0..50)).prop_map(
+            |(id, [agreed, abstains], attempt, content)| {
                 let file = ConfigFile { id, content: content.into() };
                 let vote_state = Default::default();
-                Frame::Configuration(Configuration { file, agreed, attempt, vote_state })
+                Frame::Configuration(Configuration { file, agreed, attempt, vote_state, abstains })
             }
         ),
         (config_id(), any::<u64>(), node(), option::of(vec(any::<u8>(), 0..50))).prop_map(

@@ -1,6 +1,9 @@
 //! Nodes with their knowledge of votes, and their views.
 
-use cman_quorum::{BallotVoteChanges, GrantTable, Timing, ViewVotes, VoteAgreement, VoteRules};
+use cman_quorum::{
+    BallotVoteChanges, GrantTable, KnownVotes, Timing, ViewVotes, VoteAgreement, VoteReport,
+    VoteRules,
+};
 use cman_types::{
     Epoch, Instant, NodeId, NodeSet, VoteChange, VoteOptions, VoteState, VoteVersion,
 };
@@ -175,9 +178,11 @@ impl Cluster {
     fn ballot(&mut self, nodes: &[usize], stored: &[usize], changes: &BallotVoteChanges) {
         self.newest.0 += 1;
         let epoch = self.newest;
-        let reports = nodes.iter().map(|&at| (node_id(at), &self.nodes[at].vote_state)).collect();
+        let report = |vote_state| VoteReport { vote_state, abstains: false, declaration: None };
+        let reports = nodes.iter().map(|&at| (node_id(at), report(&self.nodes[at].vote_state)));
         let version = VoteVersion { epoch, proposer: None };
-        let vote_state = self.rules.agree(version, &reports, changes);
+        let known = KnownVotes::of(&reports.collect());
+        let (vote_state, abstaining) = self.rules.agree(version, known, changes);
         let ids: NodeSet = nodes.iter().copied().map(node_id).collect();
         let all: Vec<NodeId> = (0..self.nodes.len()).map(node_id).collect();
         let is_decided = stored == nodes;
@@ -195,7 +200,8 @@ impl Cluster {
             let counted = if vote_state.version == version { departing } else { &NodeSet::new() };
             let vote_state = self.rules.after_departure(&vote_state, counted);
             let departed = departing.clone();
-            let agreement = VoteAgreement { members, departed, vote_state, had_quorum: true };
+            let agreement =
+                VoteAgreement { members, departed, vote_state, abstaining, had_quorum: true };
             let votes = self.rules.evaluate(&agreement, 0);
             self.views.insert(epoch, View { agreement, votes, granted: NodeSet::new() });
         }

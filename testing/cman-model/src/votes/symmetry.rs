@@ -69,7 +69,7 @@ impl Cluster {
         });
         // Nodes that break ties are not equivalent.
         let preference = self.rules.options.tie_breakers.iter().position(|&node| node == id);
-        let votes = (self.rules.votes_of(id), vote_state.overrides.present_max, preference);
+        let votes = (self.rules.votes_of(id), preference);
         (*up, rank(ranks, vote_state.version.epoch), votes, views)
     }
 

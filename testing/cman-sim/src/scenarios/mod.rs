@@ -4,6 +4,7 @@
 mod any_instant;
 mod bad_member;
 mod barriers;
+mod carried_lease;
 mod copied_files;
 mod deaths;
 mod dirty;
@@ -112,6 +113,7 @@ pub fn all() -> Vec<Scenario> {
         multicast::all(),
         stalls::all(),
         restarts::all(),
+        carried_lease::all(),
         quorum::all(),
         quorum_device::all(),
         quorum_options::all(),

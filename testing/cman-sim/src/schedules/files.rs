@@ -40,9 +40,7 @@ fn mixed_files(world: &mut World, prng: &mut Prng) -> Applicable {
     world.configurations_change = false;
     // A new cluster is installed on the same machines.
     for host in all {
-        world.hosts[host].cluster = Rc::clone(&original);
-        world.hosts[host].file = None;
-        world.hosts[host].disk.lose();
+        world.reinstall(host, &original);
         world.hosts[host].observed = true;
         world.start(host);
     }

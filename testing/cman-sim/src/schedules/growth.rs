@@ -85,6 +85,7 @@ fn added_at_once(world: &mut World, prng: &mut Prng) -> Applicable {
             // It stands for a new machine, which has no other file.
             let host = &mut world.hosts[host];
             (host.cluster, host.config_agreed) = (Rc::clone(&doubled), false);
+            host.file_is_marked = true;
         }
         join(world, prng, &stay, &gone)?;
         Ok(true)
@@ -93,7 +94,7 @@ fn added_at_once(world: &mut World, prng: &mut Prng) -> Applicable {
 
 /// These nodes end one after the other, and their votes are expected no longer. Returns whether the
 /// others have quorum then.
-fn remove_votes(world: &mut World, stay: &[usize], gone: &[usize]) -> Applicable {
+pub(super) fn remove_votes(world: &mut World, stay: &[usize], gone: &[usize]) -> Applicable {
     let within = token(world) * 4;
     for &host in gone {
         if let Some(window) = world.cluster().vote_options.last_man_standing {
@@ -111,7 +112,7 @@ fn remove_votes(world: &mut World, stay: &[usize], gone: &[usize]) -> Applicable
 }
 
 /// An administrator proposes a configuration, and the members switch to it.
-fn switch(world: &mut World, members: &[usize], cluster: &Rc<Cluster>) -> Check {
+pub(super) fn switch(world: &mut World, members: &[usize], cluster: &Rc<Cluster>) -> Check {
     propose(world, members[0], cluster)?;
     until(world, token(world) * 4, "all members switch", |world| {
         members

@@ -5,6 +5,7 @@
 //! seeds. Most seeds therefore begin with one of these schedules, and continue with random faults.
 
 mod config_updates;
+mod declarations;
 pub(crate) mod files;
 mod growth;
 pub(crate) mod members;
@@ -13,6 +14,7 @@ mod non_members;
 mod promises;
 mod proposers;
 mod removed;
+mod stateless;
 mod ties;
 mod undecided;
 
@@ -45,7 +47,7 @@ pub struct Schedule {
 }
 
 /// All schedules.
-pub const ALL: [Schedule; 29] = [
+pub const ALL: [Schedule; 32] = [
     promises::FORGOTTEN,
     promises::CUT_OFF,
     promises::RIVAL_DEPUTIES,
@@ -75,6 +77,9 @@ pub const ALL: [Schedule; 29] = [
     messages::FULL_QUEUE,
     files::MIXED_FILES,
     config_updates::CONFIG_UPDATES,
+    stateless::NEVER_STARTED,
+    stateless::LOST_STATE,
+    declarations::DECLARED,
 ];
 
 /// Schedules that few clusters can play. They have three chances in the draw instead of one.
@@ -136,7 +141,7 @@ fn wait_for(
 }
 
 /// All hosts, in an order that chance decides.
-fn shuffled(world: &World, prng: &mut Prng) -> Vec<usize> {
+pub(crate) fn shuffled(world: &World, prng: &mut Prng) -> Vec<usize> {
     let mut left: Vec<usize> = (0..world.hosts.len()).collect();
     let mut all = Vec::new();
     while !left.is_empty() {

@@ -61,7 +61,22 @@ impl World {
         let keys = self.hosts.iter().find(uses_it).map(|host| host.keys.clone());
         let host = &mut self.hosts[index];
         host.keys = keys.unwrap_or_else(|| host.keys.clone());
-        host.file = Some(Rc::clone(file));
+        (host.file, host.file_is_marked) = (Some(Rc::clone(file)), false);
+    }
+
+    /// The same with a file that the cluster has written.
+    pub fn copy_marked_config(&mut self, index: usize, file: &Rc<Cluster>) {
+        self.copy_config(index, file);
+        self.hosts[index].file_is_marked = true;
+    }
+
+    /// The node of a host is stopped, and the machine is installed anew with a hand-made file.
+    pub fn reinstall(&mut self, index: usize, file: &Rc<Cluster>) {
+        self.crash(index);
+        let host = &mut self.hosts[index];
+        host.disk.lose();
+        (host.cluster, host.file) = (Rc::clone(file), None);
+        (host.config_agreed, host.file_is_marked) = (false, false);
     }
 
     /// The node counts votes by what its cluster agreed on. If there is nothing, or if that does

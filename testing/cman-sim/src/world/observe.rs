@@ -1,7 +1,7 @@
 //! Passes the events of nodes to the checkers.
 
 use cman_node::{Event, Rejection, Status, ViewEvent};
-use cman_types::{NodeId, ViewId};
+use cman_types::{MemberId, NodeId, ViewId};
 use cman_wire::frame::{MembershipReason, RejectReason};
 use std::{collections::VecDeque, rc::Rc};
 
@@ -223,7 +223,10 @@ impl World {
         let recent = self.now.saturating_sub(2 * nanos(cluster.heartbeat_interval()));
         let lost = self.lost_quorum.iter().rev().take_while(|(at, _)| *at >= recent);
         let lost: Vec<usize> = lost.map(|&(_, host)| host).collect();
-        let suffice = |members: &[_]| self.votes.suffice(cluster, members);
+        let suffice = |members: &[MemberId]| {
+            let voting = members.iter().copied().filter(|id| !self.abstains(id.node));
+            self.votes.suffice(cluster, &voting.collect::<Vec<_>>())
+        };
         connected_majority::check(self.now, &self.hosts, &self.losses, index, &lost, suffice)
     }
 

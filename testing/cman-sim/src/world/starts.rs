@@ -1,13 +1,17 @@
 //! Starts of nodes.
 
-use cman_node::{Command, Links, Node, Setup};
-use cman_types::{Incarnation, MemberId, Prng, Salt};
+use cman_node::{Command, ConfigSource, FoundState, Links, Node, Setup};
+use cman_types::{Incarnation, MemberId, NodeId, Prng, Salt};
 use std::{collections::BTreeMap, rc::Rc, sync::Arc};
 
 use super::{WALL_BEGIN_MS, World, clients::Clients};
 use crate::{
-    cipher::SimCipher, cluster::NodeStart, coverage::CoveragePoint, disk::StateIntegrity,
-    frame_inspector::LongFrames, host::RunningNode,
+    cipher::SimCipher,
+    cluster::NodeStart,
+    coverage::CoveragePoint,
+    disk::StateIntegrity,
+    frame_inspector::LongFrames,
+    host::{Host, RunningNode},
 };
 
 impl World {
@@ -29,7 +33,8 @@ impl World {
         let memory = host.disk.integrity();
         let salt = Salt(u128_of(&mut self.prng).to_be_bytes());
         let me = MemberId { node: host.node, incarnation, salt };
-        host.disk.store_incarnation(incarnation);
+        let abstains = found_state(host).abstains();
+        host.disk.store_incarnation(incarnation, abstains);
         host.begin();
         let birth = NodeStart {
             incarnation,
@@ -45,6 +50,7 @@ impl World {
         let setup = Setup {
             config_content,
             config_agreed: host.config_agreed,
+            abstains,
             ..host.cluster.setup(host.node, index, keys, &birth)
         };
         let cipher = SimCipher { key: host.cluster.key, ledger: Arc::clone(&self.ledger) };
@@ -79,6 +85,13 @@ impl World {
         let removed = birth.vote_state.removed.contains(me.node);
         self.note_start(index, me, memory, (clock_back, removed));
         self.settle(index);
+    }
+
+    /// Whether a node runs, and has no vote for lack of state.
+    #[must_use]
+    pub fn abstains(&self, node: NodeId) -> bool {
+        let mut running = self.hosts.iter().filter_map(|host| host.running.as_ref());
+        running.any(|running| running.me.node == node && running.node.abstains())
     }
 
     fn note_start(
@@ -119,6 +132,15 @@ impl World {
         self.history.begin(me, self.now);
         self.log(index, || format!("starts as {me:?}, state {memory:?}"));
     }
+}
+
+const fn found_state(host: &Host) -> FoundState {
+    let config = match (host.config_agreed, host.file_is_marked) {
+        (true, _) => ConfigSource::Agreed,
+        (false, true) => ConfigSource::WrittenByCluster,
+        (false, false) => ConfigSource::HandMade,
+    };
+    FoundState { state: host.disk.state_file(), config }
 }
 
 fn u128_of(prng: &mut Prng) -> u128 {

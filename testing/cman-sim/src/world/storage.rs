@@ -77,7 +77,11 @@ mod tests {
 
     #[test]
     fn a_slow_write_does_not_replace_a_later_one() {
-        let store = |epoch| Store { epoch_ceiling: Epoch(epoch), vote_state: VoteState::default() };
+        let store = |epoch| Store {
+            epoch_ceiling: Epoch(epoch),
+            vote_state: VoteState::default(),
+            abstains: false,
+        };
         let mut world = World::new(Cluster::plain(2), Options::quiet(1));
         world.set_disk_mode(0, DiskMode::Works(Duration::from_secs(5)));
         world.write(0, store(16));

@@ -31,6 +31,7 @@ impl NodeDriver {
                     incarnation: self.incarnation,
                     vote_state: store.vote_state,
                     first_release: FirstReleaseVotes::default(),
+                    abstains: store.abstains,
                     boot_id: self.boot_id.clone(),
                 }),
                 Event::LastWill(LastWill { bytes, to }) => {

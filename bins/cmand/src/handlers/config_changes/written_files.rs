@@ -6,6 +6,7 @@ use crate::{
     configuration::{ActiveConfig, difference_text::difference_text, longest_token::LongestToken},
     context::Context,
 };
+use cman_config::mark;
 use cman_io::{regular_file, replace_file};
 use std::{io, path::Path, time::Instant};
 
@@ -23,6 +24,9 @@ pub(super) async fn write_files(context: &Context, switch: Option<&ActiveConfig>
     // What the cluster never agreed on may contain a change that an operator wants to repeat.
     let known = switch.filter(|active| active.earlier_agreed);
     write_operators_file(context, known.map(|active| active.earlier_content.clone())).await;
+    if switch.is_some() && context.configuration.state().is_agreed() {
+        mark_operators_file(context).await;
+    }
     context.write_corosync_file().await;
 }
 
@@ -60,9 +64,13 @@ async fn write_operators_file(context: &Context, earlier: Option<Vec<u8>>) {
     let path = context.configuration.path().to_owned();
     let version = context.configuration.version();
     let content = context.configuration.state().content().to_vec();
+    let is_agreed = context.configuration.state().is_agreed();
     let written = in_thread({
         let path = path.clone();
-        move || write_unless_newer(&path, version, &content, earlier.as_deref())
+        move || {
+            let content = if is_agreed { mark::marked(&content) } else { content };
+            write_unless_newer(&path, version, &content, earlier.as_deref())
+        }
     });
     let problem = written.await.err().map(|error| {
         format!(
@@ -75,6 +83,23 @@ async fn write_operators_file(context: &Context, earlier: Option<Vec<u8>>) {
     context.configuration.state().set_file_problem(problem);
 }
 
+/// The file from which a change came is the one that operators copy to new nodes, so it gets the
+/// mark like those that the daemon has replaced.
+async fn mark_operators_file(context: &Context) {
+    let path = context.configuration.path().to_owned();
+    let content = context.configuration.state().content().to_vec();
+    let marked = in_thread(move || {
+        let marked = mark::marked(&content);
+        let needs_mark = marked != content && regular_file::read(&path, u64::MAX)? == content;
+        if needs_mark { replace_file::replace(&path, Some(&content), &marked) } else { Ok(()) }
+    });
+    // A file that is right and read-only is no alarm.
+    if let Err(error) = marked.await {
+        let path = context.configuration.path().display();
+        tracing::info!("{path} is not marked as a file of a running cluster: {error}");
+    }
+}
+
 fn write_unless_newer(
     path: &Path,
     version: u64,
@@ -84,14 +109,14 @@ fn write_unless_newer(
     let Some(found) = regular_file::if_exists(regular_file::read(path, u64::MAX))? else {
         return replace_file::replace(path, None, content);
     };
-    if found == content {
+    if mark::is_same_file(&found, content) {
         return Ok(());
     }
     let found_version = cman_config::parse("", &found).map(|found| found.config.config_version);
     if found_version.as_ref().is_ok_and(|found| *found > version) {
         return Ok(());
     }
-    if earlier != Some(&found) {
+    if !earlier.is_some_and(|earlier| mark::is_same_file(earlier, &found)) {
         keep_replaced(path, version, &found, content)?;
     }
     replace_file::replace(path, Some(&found), content)

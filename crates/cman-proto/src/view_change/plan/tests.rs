@@ -34,6 +34,7 @@ fn lineage(number: u32) -> ViewEnd {
 fn plan(lineages: u32) -> Plan {
     Plan {
         vote_state: VoteState::default(),
+        abstaining: Default::default(),
         had_quorum: false,
         lineages: (1..=lineages).map(lineage).collect(),
     }

@@ -1,0 +1,108 @@
+//! Nodes without state start behind a cut, where they would be a majority by their file.
+
+use cman_types::Prng;
+use std::rc::Rc;
+
+use super::{
+    Applicable, Schedule,
+    config_updates::with_other_configurations,
+    growth::{remove_votes, switch},
+    removed::{act_soon, has_equal_votes},
+    shuffled,
+};
+use crate::{
+    cluster::Cluster,
+    coverage::CoveragePoint,
+    random_run::liveness_bound,
+    scenarios::helpers::{all_claim, expect, heal, others, split, token, until},
+    violation::Check,
+    world::World,
+};
+
+/// A configuration adds nodes while one of the first ones has never started.
+pub(super) const NEVER_STARTED: Schedule = Schedule {
+    name: "never-started",
+    text: "new nodes and some that never ran start behind a cut, with the file of the cluster",
+    cluster: || Cluster::plain(5),
+    coverage: CoveragePoint::NeverStarted,
+    run: never_started,
+};
+
+/// Nodes forget that they have given up their votes.
+pub(super) const LOST_STATE: Schedule = Schedule {
+    name: "state-lost-after-removal",
+    text: "most nodes give up their votes, lose their state, and start behind a cut",
+    cluster: || Cluster::plain(3),
+    coverage: CoveragePoint::LostAfterRemoval,
+    run: lost_state,
+};
+
+fn never_started(world: &mut World, prng: &mut Prng) -> Applicable {
+    let cluster = world.cluster();
+    let is_plain = cluster.device_votes == 0 && cluster.vote_options.tie_breakers.is_empty();
+    if world.hosts.len() < 5 || !is_plain || !has_equal_votes(world) || cluster.wait_for_all {
+        return Ok(false);
+    }
+    world.heal();
+    // The first file names just over half of all nodes, and just over half of these run.
+    let mut running = shuffled(world, prng);
+    let named = running[..running.len() / 2 + 1].to_vec();
+    running.truncate(named.len() / 2 + 1);
+    let hosts = Some(world.hosts.iter().map(|host| host.node).collect());
+    let grown = Rc::new(Cluster { hosts, config_version: 2, ..(*cluster).clone() });
+    let mut first = Cluster { config_version: 1, ..(*grown).clone() };
+    first.votes.retain(|(node, _)| named.iter().any(|&host| world.hosts[host].node == *node));
+    let first = Rc::new(first);
+    with_other_configurations(world, prng, |world, prng| {
+        (0..world.hosts.len()).for_each(|host| world.reinstall(host, &first));
+        world.run_for(token(world))?;
+        running.iter().for_each(|&host| world.start(host));
+        until(world, token(world) * 8, "the first nodes act", |world| all_claim(world, &running))?;
+        switch(world, &running, &grown)?;
+        let stateless = others(world, &running);
+        for &host in &stateless {
+            // A node that keeps the first file takes over the newer one from the others.
+            if !named.contains(&host) || prng.chance(500_000) {
+                world.copy_marked_config(host, &grown);
+            }
+        }
+        start_behind_a_cut(world, &stateless)?;
+        world.heal();
+        let (all, within) = (others(world, &[]), liveness_bound(token(world)));
+        until(world, within, "all nodes act", |world| all_claim(world, &all))?;
+        Ok(true)
+    })
+}
+
+fn lost_state(world: &mut World, prng: &mut Prng) -> Applicable {
+    if world.hosts.len() < 3 || !has_equal_votes(world) || world.cluster().device_votes > 0 {
+        return Ok(false);
+    }
+    heal(world)?;
+    let mut stay = shuffled(world, prng);
+    let is_founded = act_soon(world, &stay)?;
+    let gone = stay.split_off((stay.len() - 1) / 2);
+    if !is_founded || !remove_votes(world, &stay, &gone)? {
+        return Ok(false);
+    }
+    for &host in &gone {
+        let disk = &mut world.hosts[host].disk;
+        if prng.chance(500_000) { disk.lose() } else { disk.damage() }
+    }
+    // The second start finds the state that the first one has written.
+    for _ in 0..2 {
+        gone.iter().for_each(|&host| world.crash(host));
+        start_behind_a_cut(world, &gone)?;
+    }
+    heal(world)?;
+    Ok(true)
+}
+
+/// These nodes find each other, and none of them gets quorum.
+fn start_behind_a_cut(world: &mut World, hosts: &[usize]) -> Check {
+    split(world, hosts);
+    hosts.iter().for_each(|&host| world.start(host));
+    world.run_for(token(world) * 5)?;
+    let acts = hosts.iter().any(|&host| world.hosts[host].claims_quorum(world.now));
+    expect(world, !acts, "nodes without state have no quorum")
+}
