@@ -28,6 +28,7 @@ mod invitation;
 mod lab;
 mod leave;
 mod links;
+mod missing_state;
 mod monitoring;
 mod multicast;
 mod names;
