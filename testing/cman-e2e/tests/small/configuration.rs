@@ -154,7 +154,8 @@ fn a_starting_node_brings_or_gets_the_newer_configuration() -> Result<()> {
     stage.cluster.wait_formed(&[1, 2, 3, 4], SOON)?;
     wait_version(&stage, &[1, 2, 3, 4], 3)?;
     stage.cluster.wait_until("the file of node 3", SOON, |cluster| {
-        Ok(fs::read_to_string(cluster.node(3)?.config())? == conf(3, 5).to_xml())
+        let file = fs::read_to_string(cluster.node(3)?.config())?;
+        Ok(file.starts_with(conf(3, 5).to_xml().trim_end()) && file.contains("written by cmand"))
     })?;
     let changes = stage.watch.most_changes(&[1, 2], since)?;
     ensure!(changes.quorum == 0, "{changes:?}\n{}", stage.watch.timeline());

@@ -67,7 +67,8 @@ fn new_nodes_do_not_found_a_second_cluster_with_the_file_of_the_first() -> Resul
         let mut command = cluster.lab().command(1, first.program("ccs_tool"));
         command.env("CMAN_CONFIG", first.config()).env("CMAN_RUN_DIR", first.run_dir());
         let output = bounded(command.args(["addnode", name]), SOON)?;
-        ensure!(output.status.success() && output.stderr.is_empty(), "{}", printed(&output));
+        let printed = printed(&output);
+        ensure!(output.status.success() && !printed.contains("is not the conf"), "{printed}");
     }
     for number in [3, 4, 5] {
         fs::copy(first.config(), cluster.node(number)?.config())?;

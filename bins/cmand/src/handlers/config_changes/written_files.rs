@@ -24,9 +24,6 @@ pub(super) async fn write_files(context: &Context, switch: Option<&ActiveConfig>
     // What the cluster never agreed on may contain a change that an operator wants to repeat.
     let known = switch.filter(|active| active.earlier_agreed);
     write_operators_file(context, known.map(|active| active.earlier_content.clone())).await;
-    if switch.is_some() && context.configuration.state().is_agreed() {
-        mark_operators_file(context).await;
-    }
     context.write_corosync_file().await;
 }
 
@@ -42,7 +39,7 @@ pub(super) async fn lower_longest_token(context: &Context, longest_token: &mut L
 /// `earlier`: the version before it.
 async fn store_agreed(context: &Context, earlier: Option<u64>) {
     let storage = context.configuration.storage().clone();
-    let content = context.configuration.state().content().to_vec();
+    let content = context.configuration.state().file_content();
     let stored = in_thread(move || match earlier {
         None if storage.agreed().as_ref() == Some(&content) => Ok(()),
         _ => storage.store_agreed(&content, earlier),
@@ -63,14 +60,10 @@ async fn store_agreed(context: &Context, earlier: Option<u64>) {
 async fn write_operators_file(context: &Context, earlier: Option<Vec<u8>>) {
     let path = context.configuration.path().to_owned();
     let version = context.configuration.version();
-    let content = context.configuration.state().content().to_vec();
-    let is_agreed = context.configuration.state().is_agreed();
+    let content = context.configuration.state().file_content();
     let written = in_thread({
         let path = path.clone();
-        move || {
-            let content = if is_agreed { mark::marked(&content) } else { content };
-            write_unless_newer(&path, version, &content, earlier.as_deref())
-        }
+        move || write_unless_newer(&path, version, &content, earlier.as_deref())
     });
     let problem = written.await.err().map(|error| {
         format!(
@@ -83,23 +76,6 @@ async fn write_operators_file(context: &Context, earlier: Option<Vec<u8>>) {
     context.configuration.state().set_file_problem(problem);
 }
 
-/// The file from which a change came is the one that operators copy to new nodes, so it gets the
-/// mark like those that the daemon has replaced.
-async fn mark_operators_file(context: &Context) {
-    let path = context.configuration.path().to_owned();
-    let content = context.configuration.state().content().to_vec();
-    let marked = in_thread(move || {
-        let marked = mark::marked(&content);
-        let needs_mark = marked != content && regular_file::read(&path, u64::MAX)? == content;
-        if needs_mark { replace_file::replace(&path, Some(&content), &marked) } else { Ok(()) }
-    });
-    // A file that is right and read-only is no alarm.
-    if let Err(error) = marked.await {
-        let path = context.configuration.path().display();
-        tracing::info!("{path} is not marked as a file of a running cluster: {error}");
-    }
-}
-
 fn write_unless_newer(
     path: &Path,
     version: u64,
@@ -110,6 +86,14 @@ fn write_unless_newer(
         return replace_file::replace(path, None, content);
     };
     if mark::is_same_file(&found, content) {
+        // Operators copy the file from which a change came, too. If it is read-only, it is still
+        // right, so that is no alarm.
+        if mark::is_marked(content)
+            && found != content
+            && let Err(error) = replace_file::replace(path, Some(&found), content)
+        {
+            tracing::info!("{} is not marked as a file of a cluster: {error}", path.display());
+        }
         return Ok(());
     }
     let found_version = cman_config::parse("", &found).map(|found| found.config.config_version);
