@@ -285,8 +285,8 @@ fn run_phases(world: &mut World, prng: &mut Prng, order: &RunOptions) -> Check {
     let (token, forms_first) = (world.cluster().token, prng.below(2) == 0);
     let has_schedule = only.is_none() && prng.below(4) != 0;
     // Some nodes never start before the faults have ended.
-    let is_whole = forms_first || has_schedule || order.schedule.is_some();
-    let missing = if is_whole { 0 } else { prng.below(world.hosts.len().div_ceil(2) as u64) };
+    let needs_all = forms_first || has_schedule || order.schedule.is_some() || only.is_some();
+    let missing = if needs_all { 0 } else { prng.below(world.hosts.len().div_ceil(2) as u64) };
     start_all_but(world, prng, usize::try_from(missing).unwrap_or(0));
     if forms_first {
         first_quorum(world)?;
