@@ -56,6 +56,11 @@ pub use groups::Groups;
 pub use lease::Lease;
 pub use split_connection::{EventConnection, RequestConnection};
 
+/// Compiles the examples of the manual.
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/manual/rust-client.md")]
+struct Manual;
+
 /// The former name of [`EventConnection`].
 #[deprecated(since = "0.1.0", note = "renamed to EventConnection")]
 pub type EventLine = EventConnection;
