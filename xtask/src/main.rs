@@ -14,16 +14,19 @@
 //! | [`mutants`] | `mutants`: checks that the simulator detects each deliberate fault |
 //! | [`sandbox`] | `sandbox`: a cluster on this machine |
 //! | [`capi`] | `capi`: the C libraries |
+//! | [`book`] | `book`: the manual as a web site |
 //! | [`dist`] | `dist`: the Debian package |
 //! | [`machines`] | `machines`: machines with systemd and the package |
 //! | [`vm`] | `vm`: the lock manager of the kernel and GFS2, in virtual machines |
 //! | [`mod@bench`] | `bench`: compares cman with corosync |
 //! | [`namespaces`] | network namespaces for users without root |
 //! | [`packages`] | installs the programs that a task needs |
+//! | [`tools`] | builds the tools of the Rust ecosystem that a task needs |
 //! | [`repository`] | paths and commands in the repository |
 #![forbid(unsafe_code)]
 
 mod bench;
+mod book;
 mod capi;
 mod dist;
 mod machines;
@@ -41,6 +44,7 @@ mod spec;
 mod stages;
 mod test_counts;
 mod tidy;
+mod tools;
 mod vm;
 
 use anyhow::Result;
@@ -61,7 +65,7 @@ enum Task {
     Check(stages::CheckOptions),
     /// Run the tests of cman, with real daemons
     Test(stages::TestOptions),
-    /// Run all lints: format, tidy, clippy and rustdoc
+    /// Run all lints: format, tidy, clippy, rustdoc and the book
     Lint,
     /// Check the rules of the house that no compiler checks
     Tidy,
@@ -80,6 +84,8 @@ enum Task {
     Spec(spec::Options),
     /// Build the C libraries, and check what they export and need
     Capi(capi::Options),
+    /// Build the manual as a web site, in target/book
+    Book,
     /// Build the Debian package
     Dist,
     /// Run Debian machines with systemd and the package of this checkout
@@ -114,6 +120,7 @@ fn run(task: &Task) -> Result<ExitCode> {
         Task::ReleaseChecks => release_checks::run(),
         Task::Spec(options) => spec::run(options),
         Task::Capi(options) => capi::run(options),
+        Task::Book => book::run(),
         Task::Dist => dist::run(),
         Task::Bench(options) => bench::run(options),
         Task::Machines(options) => machines::run(options),

@@ -1,7 +1,7 @@
-//! Formatting, tidy, clippy and rustdoc.
+//! Formatting, tidy, clippy, rustdoc and the book.
 
 use crate::{
-    packages,
+    book, packages,
     repository::{PROFILE, cargo_with},
     runner::{Counting, Runner},
     tidy,
@@ -26,6 +26,7 @@ pub(super) fn all(runner: &mut Runner) -> Result<()> {
     rustdoc.args(["--no-deps", "--document-private-items"]);
     rustdoc.env("RUSTDOCFLAGS", "--deny warnings --allow rustdoc::private_intra_doc_links");
     runner.command("documentation", Counting::One, rustdoc)?;
+    runner.check("book", "cargo xtask book", book::run)?;
     if !packages::installed("cargo-deny") {
         runner.leave_out("the licences of dependencies", "cargo-deny is not installed");
         return Ok(());

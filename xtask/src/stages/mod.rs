@@ -2,7 +2,7 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | [`lints`] | formatting, tidy, clippy and rustdoc |
+//! | [`lints`] | formatting, tidy, clippy, rustdoc and the book |
 //! | [`nextest`] | the test runner, and its report |
 //! | [`suites`] | the groups of tests, and what they need |
 //! | [`simulations`] | seeds of the simulator, and the model |

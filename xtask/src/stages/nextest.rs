@@ -1,47 +1,32 @@
 //! The test runner nextest, and its report. Its settings are in `.config/nextest.toml`.
 
 use crate::{
-    capi, packages,
+    capi,
     repository::{self, PROFILE, cargo_with},
     runner::in_terminal,
     test_counts::TestResult,
+    tools::Tool,
 };
 use anyhow::{Context, Result, ensure};
 use roxmltree::{Document, Node};
 use std::{
     fs,
-    path::PathBuf,
     process::{Command, Stdio},
 };
 
-const PROGRAM: &str = "cargo-nextest";
-/// The version that is built on a machine without nextest.
-const VERSION: &str = "0.9.143";
-
-fn tools() -> PathBuf {
-    repository::target().join("tools")
-}
-
-fn program() -> PathBuf {
-    if packages::installed(PROGRAM) { PROGRAM.into() } else { tools().join("bin").join(PROGRAM) }
-}
+const NEXTEST: Tool =
+    Tool { name: "cargo-nextest", accepted: "cargo-nextest", version: "0.9.143", options: &[] };
 
 /// Builds nextest in the target directory, unless the machine has it.
 pub(crate) fn ensure() -> Result<()> {
     // Nextest needs the manifests of all dependencies, and may run without a network.
     in_terminal(&mut cargo_with(&["fetch", "--quiet"]))?;
-    if packages::installed(PROGRAM) || program().exists() {
-        return Ok(());
-    }
-    println!("building the test runner {PROGRAM} once, which takes some minutes");
-    let mut install = cargo_with(&["install", "--locked", "--debug", PROGRAM]);
-    install.args(["--version", VERSION, "--root"]).arg(tools());
-    in_terminal(install.env("CARGO_PROFILE_DEV_DEBUG", "false"))
+    NEXTEST.ensure()
 }
 
 /// The command that runs all tests of the workspace.
 pub(crate) fn command() -> Command {
-    let mut tests = Command::new(program());
+    let mut tests = NEXTEST.command();
     tests.args(["nextest", "run", "--cargo-quiet", "--cargo-profile", PROFILE]);
     tests.args(repository::TESTED).current_dir(repository::root());
     tests.env("CMAN_BIN_DIR", repository::target().join(PROFILE));

@@ -5,7 +5,7 @@
 //! | [`dependencies`] | which crate may use which |
 //! | [`layers`] | which module of the daemon may use which |
 //! | [`sources`] | lengths, words and openings of source files |
-//! | [`documents`] | links between documents |
+//! | [`documents`] | links between documents, and the pages of the book |
 //!
 //! And those of [`crate::spec`]: what is cited is specified, and what is specified is cited.
 
@@ -76,15 +76,19 @@ fn findings() -> Result<Vec<Finding>> {
     findings.extend(layers::check()?);
     findings.extend(spec::check()?);
     let files = repository::files()?;
+    let mut documents = documents::Documents::new();
     for file in &files {
         let name = file.to_string_lossy();
         let path = repository::root().join(file);
         let read = || fs::read_to_string(&path).with_context(|| format!("cannot read {name}"));
         match file.extension().and_then(|extension| extension.to_str()) {
             Some("rs") => findings.extend(sources::check(&name, &read()?)),
-            Some("md") => findings.extend(documents::check(&name, &read()?)),
+            Some("md") => {
+                documents.insert(file.clone(), documents::Document::parse(&read()?));
+            }
             _ => {}
         }
     }
+    findings.extend(documents::check(&documents, &files));
     Ok(findings)
 }
