@@ -1,6 +1,7 @@
 //! Requests and their replies.
 
 mod fencing;
+mod quorum_device;
 
 use crate::{error::Error, events::Events, wire::Wire};
 use cman_ipc::{

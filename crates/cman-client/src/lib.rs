@@ -48,6 +48,7 @@ pub mod split_connection;
 mod tests;
 mod wire;
 
+pub use cman_io::clock::now as boot_time;
 pub use cman_ipc as ipc;
 pub use connection::{Connection, MemberRecords, Socket};
 pub use error::Error;

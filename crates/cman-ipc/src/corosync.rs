@@ -46,6 +46,16 @@ messages! {
             /// Whether it votes for this ring.
             votes: bool,
         } = 0x0067 => POLL_DEVICE,
+        /// The quorum device of this node voted for this ring at an earlier time, from which the
+        /// vote lasts -> as [`PollDevice`](Self::PollDevice); `TimedOut` if that vote has ended
+        /// or is older than the last poll.
+        PollDeviceDated {
+            /// The ring of the last [`CorosyncEvent::Nodes`].
+            ring: Ring,
+            /// When the vote was confirmed, by `CLOCK_BOOTTIME`. A time in the future counts as
+            /// now.
+            confirmed_at_ns: u64,
+        } = 0x0068 => POLL_DEVICE_DATED,
         /// Vote on a shutdown of this node that another client requests -> `Done`. The client
         /// receives [`Notice::TryShutdown`](crate::Notice::TryShutdown) and answers with
         /// [`ShutdownReply`](crate::ClassicRequest::ShutdownReply). A client that ends this agrees.
@@ -272,6 +282,7 @@ impl CorosyncRequest {
                 | Self::KeyAdd { .. }
                 | Self::KillBecause { .. }
                 | Self::PollDevice { .. }
+                | Self::PollDeviceDated { .. }
                 | Self::ShareMemory
         )
     }

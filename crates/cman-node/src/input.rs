@@ -200,6 +200,14 @@ pub enum Command {
         /// members are.
         ring: Option<ViewId>,
     },
+    /// Report that the quorum device votes for a ring, as its program confirmed at an earlier time.
+    /// The vote lasts from that time on.
+    DevicePollDated {
+        /// The ring, as in [`DevicePoll`](Self::DevicePoll).
+        ring: ViewId,
+        /// When the vote was confirmed. A time in the future counts as now.
+        confirmed_at: Instant,
+    },
     /// Clients of this node carry state that must not be merged. This lasts until the node ends
     /// (R-80m).
     SetDirty,

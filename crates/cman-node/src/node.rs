@@ -196,6 +196,9 @@ impl Node {
             Command::DeviceUpdate { name, votes } => Ok(self.update_device(now, name, votes)?),
             Command::DeviceUnregister => Ok(self.device.unregister()?),
             Command::DevicePoll { available, ring } => Ok(self.poll_device(now, available, ring)?),
+            Command::DevicePollDated { ring, confirmed_at } => {
+                Ok(self.poll_device_dated(now, ring, confirmed_at)?)
+            }
             Command::SetDirty => self.engine.set_dirty(now).map_err(CommandError::Refused),
             Command::ProposeConfig(file) => {
                 self.engine.request_config(now, file).map_err(CommandError::Refused)

@@ -74,10 +74,25 @@ impl Node {
         ring: Option<ViewId>,
     ) -> Result<(), DeviceError> {
         self.device.poll(now, available)?;
-        let scope = ring.map_or(DeviceScope::Node, DeviceScope::Ring);
+        self.apply_poll(now, ring.map_or(DeviceScope::Node, DeviceScope::Ring));
+        Ok(())
+    }
+
+    /// The date decides only when the vote ends. The wait before a new vote counts begins now.
+    pub(crate) fn poll_device_dated(
+        &mut self,
+        now: Instant,
+        ring: ViewId,
+        confirmed_at: Instant,
+    ) -> Result<(), DeviceError> {
+        self.device.poll_dated(now, confirmed_at)?;
+        self.apply_poll(now, DeviceScope::Ring(ring));
+        Ok(())
+    }
+
+    fn apply_poll(&mut self, now: Instant, scope: DeviceScope) {
         self.engine.set_device_votes(now, self.device.votes(), Some(scope));
         self.report_device(now, "as its program reported");
-        Ok(())
     }
 
     /// A view with other members is installed. If it does not keep the vote of the view before, the

@@ -58,4 +58,5 @@ choice!(Command {
     14 = MeasurePaths,
     15 = Announce { value },
     17 = Resolved { node, address },
+    18 = DevicePollDated { ring, confirmed_at },
 });

@@ -12,6 +12,8 @@ pub struct DeviceWatch {
     /// The longest pause between two polls.
     period: Duration,
     device: Option<Device>,
+    /// The date of the newest poll.
+    polled_at: Instant,
 }
 
 /// A registered quorum device.
@@ -46,6 +48,8 @@ pub enum DeviceError {
     Alive,
     /// An option of the configuration excludes quorum devices.
     Excluded,
+    /// The vote was confirmed before an earlier poll, or so long ago that it has ended.
+    Outdated,
 }
 
 impl fmt::Display for DeviceError {
@@ -56,6 +60,10 @@ impl fmt::Display for DeviceError {
             Self::Missing => "this node has no quorum device",
             Self::Alive => "the quorum device is alive; it must be polled as unavailable first",
             Self::Excluded => "`auto_tie_breaker` and `last_man_standing` exclude quorum devices",
+            Self::Outdated => {
+                "the vote of the quorum device was confirmed before its last poll or the end of \
+                 its last vote, or more than twice `quorum_dev_poll` ago"
+            }
         })
     }
 }
@@ -66,7 +74,7 @@ impl DeviceWatch {
     /// A watch without a device. A device must be polled at least once in `period`.
     #[must_use]
     pub const fn new(period: Duration) -> Self {
-        Self { period, device: None }
+        Self { period, device: None, polled_at: Instant::ZERO }
     }
 
     /// Changes the longest pause between two polls.
@@ -148,7 +156,23 @@ impl DeviceWatch {
     pub fn poll(&mut self, now: Instant, available: bool) -> Result<(), DeviceError> {
         let device = self.device.as_mut().ok_or(DeviceError::Missing)?;
         device.expires_at = available.then_some(now + self.period * 2);
+        self.polled_at = now;
         Ok(())
+    }
+
+    /// The program reports a vote that was confirmed at an earlier time. It counts as a poll at
+    /// that time, so a program that hangs before it reports does not prolong the vote.
+    ///
+    /// # Errors
+    /// No device is registered, or the vote has ended already, or a newer poll is known. That poll
+    /// may have withdrawn the vote, or given it to another ring.
+    pub fn poll_dated(&mut self, now: Instant, confirmed_at: Instant) -> Result<(), DeviceError> {
+        let date = confirmed_at.min(now);
+        let is_outdated = date < self.polled_at || date + self.period * 2 <= now;
+        if is_outdated && self.device.is_some() {
+            return Err(DeviceError::Outdated);
+        }
+        self.poll(date, true)
     }
 
     /// Returns whether the device has just expired.
@@ -199,6 +223,44 @@ mod tests {
         }
         watch.poll(at(100), false).unwrap();
         assert_eq!(watch.votes(), 0, "unavailable at once");
+    }
+
+    /// R-172.
+    #[test]
+    fn a_dated_vote_ends_two_periods_after_its_date() {
+        let mut watch = watch();
+        watch.poll_dated(at(15), at(0)).unwrap();
+        assert_eq!((watch.votes(), watch.due()), (2, at(20)));
+        watch.poll_dated(at(19), at(0)).unwrap();
+        assert!(watch.tick(at(20)), "a repetition does not prolong it");
+        assert_eq!(watch.poll_dated(at(20), at(0)), Err(DeviceError::Outdated));
+        assert_eq!(watch.votes(), 0);
+    }
+
+    /// R-172.
+    #[test]
+    fn a_date_in_the_future_counts_as_now() {
+        let mut watch = watch();
+        watch.poll_dated(at(5), Instant::FAR).unwrap();
+        assert_eq!(watch.due(), at(25));
+        watch.poll_dated(at(7), at(6)).unwrap();
+        assert_eq!(watch.due(), at(26), "it does not outdate later polls");
+    }
+
+    /// R-172.
+    #[test]
+    fn an_older_date_neither_shortens_nor_revives_a_vote() {
+        let mut watch = watch();
+        watch.poll(at(5), true).unwrap();
+        assert_eq!(watch.poll_dated(at(6), at(4)), Err(DeviceError::Outdated));
+        assert_eq!((watch.votes(), watch.due()), (2, at(25)));
+        watch.poll(at(8), false).unwrap();
+        assert_eq!(watch.poll_dated(at(9), at(7)), Err(DeviceError::Outdated));
+        watch.unregister().unwrap();
+        assert_eq!(watch.poll_dated(at(9), at(7)), Err(DeviceError::Missing));
+        watch.register(b"disk".to_vec(), 2).unwrap();
+        assert_eq!(watch.poll_dated(at(9), at(7)), Err(DeviceError::Outdated));
+        assert_eq!(watch.votes(), 0);
     }
 
     /// R-172.

@@ -362,6 +362,7 @@ pub(crate) mod tests {
             Command::DeviceUnregister,
             Command::DevicePoll { available: true, ring: None },
             Command::DevicePoll { available: true, ring: Some(ring) },
+            Command::DevicePollDated { ring, confirmed_at: Instant::from_nanos(77) },
             Command::ProposeConfig(ConfigFile { id, content: "abc".into() }),
             Command::AcceptConfig(config),
             Command::RefuseConfig { id, reason: "no".into() },

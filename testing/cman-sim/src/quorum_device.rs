@@ -3,10 +3,11 @@
 //!
 //! Its server reaches hosts also while the network between them is cut. It may vote for any ring,
 //! change its decision at any time, and waits for no node to give up an earlier vote. A program
-//! that loses the server repeats its last answer until it notices that.
+//! that loses the server repeats its last answer until it notices that. In half of the runs the
+//! programs date their votes, and then they may take any time to notice it.
 
 use cman_node::Command;
-use cman_types::{NodeId, Prng, ViewId};
+use cman_types::{Instant, NodeId, Prng, ViewId};
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,6 +34,8 @@ pub struct QuorumDevice {
     /// Whether it answers only when all programs that it reaches report one ring. The real server
     /// does so if nodes have crashed in a quiet network.
     pub is_patient: bool,
+    /// Whether the programs report when the server confirmed a vote.
+    pub is_dated: bool,
 }
 
 /// The program of the device on one node.
@@ -42,6 +45,8 @@ struct Program {
     ring: ViewId,
     /// The answer of the server for that ring.
     answer: Option<bool>,
+    /// When it last reached the server, by the clock of its host.
+    confirmed_at: Instant,
     /// If it has lost the server: when it notices that, and when it is connected again.
     lost: Option<(Real, Real)>,
 }
@@ -51,13 +56,14 @@ impl QuorumDevice {
     #[must_use]
     pub fn new(votes: u32, seed: u64) -> Self {
         let (prng, programs) = (Prng::new(seed ^ 0x6465_7669_6365), BTreeMap::new());
-        Self { votes, prng, chosen: None, decides_at: 0, programs, is_patient: false }
+        let is_dated = Prng::new(seed ^ 0x0064_6174_6564).below(2) == 0;
+        Self { votes, prng, chosen: None, decides_at: 0, programs, is_patient: false, is_dated }
     }
 
     /// A node reports its ring, or the one that a ballot would begin.
     pub fn report(&mut self, node: NodeId, ring: ViewId) {
-        let program =
-            self.programs.entry(node).or_insert(Program { ring, answer: None, lost: None });
+        let started = Program { ring, answer: None, confirmed_at: Instant::ZERO, lost: None };
+        let program = self.programs.entry(node).or_insert(started);
         if program.ring != ring {
             (program.ring, program.answer) = (ring, None);
         }
@@ -77,9 +83,10 @@ impl QuorumDevice {
 
     /// One program in four loses the server, for up to a few tokens.
     pub fn disconnect_some(&mut self, now: Real, token: Duration) {
+        let noticed_within = if self.is_dated { PERIOD * 6 + token * 2 } else { NOTICED_WITHIN };
         for node in self.programs.keys().copied().collect::<Vec<_>>() {
             if self.prng.below(4) == 0 {
-                let noticed_at = now + self.prng.below(nanos(NOTICED_WITHIN));
+                let noticed_at = now + self.prng.below(nanos(noticed_within));
                 let back_at = noticed_at + self.prng.below(nanos(token * 3));
                 self.disconnect(node, noticed_at, back_at);
             }
@@ -105,10 +112,13 @@ impl QuorumDevice {
         }
     }
 
-    /// What the program of a node reports now: a ring, and whether it has the vote. It reports
-    /// nothing while it waits for the server.
-    fn answer(&mut self, now: Real, node: NodeId) -> Option<(ViewId, bool)> {
+    /// The poll that the program of a node sends now, which is `local` on its clock. It sends none
+    /// while it waits for the server.
+    fn next_poll(&mut self, now: Real, local: Instant, node: NodeId) -> Option<Command> {
         let program = self.programs.get_mut(&node)?;
+        if program.lost.is_none() {
+            program.confirmed_at = local;
+        }
         match program.lost {
             None if self.chosen.is_none() => {}
             None => program.answer = Some(self.chosen == Some(program.ring)),
@@ -118,7 +128,11 @@ impl QuorumDevice {
                 program.lost.take_if(|_| now >= back_at);
             }
         }
-        Some((program.ring, program.answer?))
+        let Program { ring, confirmed_at, .. } = *program;
+        Some(match program.answer? {
+            true if self.is_dated => Command::DevicePollDated { ring, confirmed_at },
+            available => Command::DevicePoll { available, ring: Some(ring) },
+        })
     }
 }
 
@@ -127,12 +141,14 @@ pub fn poll(world: &mut World, index: usize) {
     let host = &world.hosts[index];
     let Some(device) = &mut world.quorum_device else { return };
     device.decide(world.now, host.cluster.token);
-    let Some((ring, available)) = device.answer(world.now, host.node) else { return };
+    let Some(poll) = device.next_poll(world.now, host.clock.local(world.now), host.node) else {
+        return;
+    };
+    let available = !matches!(poll, Command::DevicePoll { available: false, .. });
     let register = Command::DeviceRegister { name: b"disk".to_vec(), votes: device.votes };
     // A stalled node answers nothing.
     _ = world.command(index, register);
-    let polled = world.command(index, Command::DevicePoll { available, ring: Some(ring) });
-    if polled.is_ok() && available {
+    if world.command(index, poll).is_ok() && available {
         world.coverage.count_one(CoveragePoint::DeviceVotes);
     }
 }

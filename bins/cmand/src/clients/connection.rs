@@ -321,7 +321,10 @@ impl ClientConnection {
             drop(session);
             return self.reader.wait(reply).await;
         }
-        self.polls_device |= matches!(request, CorosyncRequest::PollDevice { .. });
+        self.polls_device |= matches!(
+            request,
+            CorosyncRequest::PollDevice { .. } | CorosyncRequest::PollDeviceDated { .. }
+        );
         let reply = corosync::handle(&self.context, &self.events, request).await;
         // The client may look for an event of its request as soon as it has the reply. If it does
         // not read, earlier events wait for it, and only the first reply waits for them.

@@ -13,7 +13,8 @@ use crate::{
 };
 use cman_ipc::{CorosyncRequest, ErrorCode, Message, Reply, Request, corosync::device_key};
 use cman_keymap::KeyError;
-use cman_types::VoteChange;
+use cman_node::Command;
+use cman_types::{Instant, VoteChange};
 use std::sync::Arc;
 
 /// A client changes the votes that the cluster expects by writing them to this key.
@@ -55,7 +56,13 @@ pub(crate) async fn handle(
             Ok(Reply::Done)
         }
         CorosyncRequest::PollDevice { ring, votes } => {
-            return quorum_device::poll_for_ring(context, events, &ring, votes).await;
+            let poll = |ring| Command::DevicePoll { available: votes, ring: Some(ring) };
+            return quorum_device::poll_for_ring(context, events, &ring, poll).await;
+        }
+        CorosyncRequest::PollDeviceDated { ring, confirmed_at_ns } => {
+            let confirmed_at = Instant::from_nanos(confirmed_at_ns);
+            let poll = |ring| Command::DevicePollDated { ring, confirmed_at };
+            return quorum_device::poll_for_ring(context, events, &ring, poll).await;
         }
         CorosyncRequest::KeyGet { key } => keys.get(&key).map(Reply::Key),
         CorosyncRequest::KeySet { key, value } => {

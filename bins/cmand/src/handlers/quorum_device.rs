@@ -17,6 +17,7 @@ use cman_ipc::{
     corosync::Ring,
 };
 use cman_node::{Command, CommandError, DeviceError, Status};
+use cman_types::ViewId;
 
 const REGISTER_FIRST: &str = "register it first";
 
@@ -39,6 +40,7 @@ fn device_error_reply(error: DeviceError) -> Reply {
         DeviceError::Excluded => (ErrorCode::NotPermitted, "remove the option from cluster.conf"),
         DeviceError::Name => (ErrorCode::Invalid, ""),
         DeviceError::Missing => (ErrorCode::Invalid, REGISTER_FIRST),
+        DeviceError::Outdated => (ErrorCode::TimedOut, "confirm the vote again"),
     };
     error_reply(code, error, advice)
 }
@@ -84,12 +86,13 @@ pub(super) fn alarm(status: &Status, config: &Config) -> Option<String> {
     Some(text.to_owned())
 }
 
-/// The program of the device reports whether it votes for this node in this ring.
+/// The program of the device reports whether it votes for this node in this ring. `poll` makes
+/// the command for the view with which the ring begins.
 pub(super) async fn poll_for_ring(
     context: &Context,
     program: &ClientQueue,
     ring: &Ring,
-    available: bool,
+    poll: impl FnOnce(ViewId) -> Command,
 ) -> Result<Reply, EngineError> {
     let Some(ballot) = context.events.rings.device_ballot(ring) else {
         let text = "the members have just changed";
@@ -101,7 +104,7 @@ pub(super) async fn poll_for_ring(
         let pause = context.configuration.config().device_poll / 4;
         context.events.rings.repeat_quorum(program, clock::now(), pause);
     }
-    run(context, Command::DevicePoll { available, ring: Some(ballot) }).await
+    run(context, poll(ballot)).await
 }
 
 /// The program of the device has ended, so no client receives the reply.

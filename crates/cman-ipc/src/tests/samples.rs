@@ -144,6 +144,7 @@ fn corosync() -> Vec<CorosyncRequest> {
         CorosyncRequest::WatchRings,
         CorosyncRequest::RingGet,
         CorosyncRequest::PollDevice { ring: Ring::default(), votes: true },
+        CorosyncRequest::PollDeviceDated { ring: Ring::default(), confirmed_at_ns: u64::MAX },
         CorosyncRequest::TrackQuorum { nodes: true, votes: false, current: true, changes: false },
         CorosyncRequest::VoteOnShutdown { on: true },
         CorosyncRequest::KeyGet { key: key() },

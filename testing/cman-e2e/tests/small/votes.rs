@@ -2,12 +2,13 @@
 
 use anyhow::{Context, Result, bail, ensure};
 use cman_client::{
-    Error, Socket,
-    ipc::{ClassicRequest, ErrorCode, Reply, Request},
+    Connection, Error, Socket, boot_time,
+    ipc::{ClassicRequest, CorosyncRequest, ErrorCode, Reply, Request},
     split_connection::RequestConnection,
 };
 use cman_e2e::{attempt::expect_words, binaries, cluster::Cluster, conf::Conf};
-use std::{thread::sleep, time::Duration};
+use cman_types::Instant;
+use std::{fmt::Debug, thread::sleep, time::Duration};
 
 /// How long anything may take here.
 const SOON: Duration = Duration::from_secs(30);
@@ -98,7 +99,7 @@ fn request(cluster: &Cluster, number: usize, request: ClassicRequest) -> Result<
 }
 
 /// The code of a refusal.
-fn code(answer: Result<Reply, Error>) -> Result<ErrorCode> {
+fn code<T: Debug>(answer: Result<T, Error>) -> Result<ErrorCode> {
     match answer {
         Err(Error::Refused(refusal)) => Ok(refusal.code),
         other => bail!("no refusal: {other:?}"),
@@ -157,6 +158,63 @@ fn device_keeps_one_of_two_nodes_quorate_while_polled() -> Result<()> {
     )?;
     request(&cluster, 1, ClassicRequest::DeviceUnregister)?;
     ensure!(code(request(&cluster, 1, ClassicRequest::DeviceGet))? == ErrorCode::NotFound, "gone");
+    Ok(())
+}
+
+/// The node has quorum only with the device.
+#[test]
+fn a_dated_vote_ends_although_its_program_repeats_it() -> Result<()> {
+    let mut conf = Conf::new(2).token(TOKEN_MS);
+    "expected_votes=\"3\" quorum_dev_poll=\"1000\"".clone_into(&mut conf.cman);
+    let mut cluster = binaries::cluster(&conf)?;
+    cluster.node_mut(1)?.start()?;
+    let run_dir = cluster.node(1)?.run_dir();
+    let register = ClassicRequest::DeviceRegister { name: "witness".into(), votes: 1 };
+    cluster.wait_until("a device", SOON, |cluster| {
+        Ok(request(cluster, 1, register.clone())? == Reply::Done)
+    })?;
+    let rings = RequestConnection::open(&run_dir, Socket::Public, "test")?;
+    let ring = || match rings.request(Request::Corosync(CorosyncRequest::RingGet))? {
+        Reply::Ring(ring) => Ok(ring),
+        other => bail!("no ring: {other:?}"),
+    };
+    let mut program = Connection::open(&run_dir, Socket::Admin, "test")?;
+    let mut confirmed_at = boot_time();
+    cluster.wait_until("quorum with the device", SOON, |cluster| {
+        confirmed_at = boot_time();
+        program.confirm_device_vote(&ring()?, confirmed_at)?;
+        quorate(cluster, 1)
+    })?;
+    let ring = ring()?;
+    let mut reader = Connection::open(&run_dir, Socket::Public, "test")?;
+    ensure!(code(reader.confirm_device_vote(&ring, boot_time()))? == ErrorCode::NotPermitted);
+
+    cluster.wait_until("the end of the vote", SOON, |_| {
+        Ok(code(program.confirm_device_vote(&ring, confirmed_at))? == ErrorCode::TimedOut)
+    })?;
+    ensure!(boot_time() >= confirmed_at + POLL * 2, "the vote ended early");
+    ensure!(!quorate(&cluster, 1)?, "quorate by an old vote\n{}", cluster.log_tails());
+
+    let is_alive = |daemon: &mut Connection| -> Result<bool> {
+        Ok(daemon.quorum_device()?.context("no device")?.alive)
+    };
+    program.confirm_device_vote(&ring, Instant::from_nanos(u64::MAX))?;
+    cluster
+        .wait_until("the end of a vote from the future", SOON, |_| Ok(!is_alive(&mut reader)?))?;
+
+    let before = boot_time();
+    program.withdraw_device_vote(&ring)?;
+    ensure!(code(program.confirm_device_vote(&ring, before))? == ErrorCode::TimedOut);
+    ensure!(!is_alive(&mut reader)?, "a withdrawn vote returned");
+
+    // The vote ends with the connection, like a withdrawal.
+    let mut second = Connection::open(&run_dir, Socket::Admin, "test")?;
+    second.confirm_device_vote(&ring, boot_time())?;
+    drop(second);
+    let reported = "as its program reported";
+    cluster.wait_until("the withdrawal", SOON, |cluster| {
+        Ok(cluster.node(1)?.log().contains(reported))
+    })?;
     Ok(())
 }
 

@@ -55,6 +55,12 @@ fn with_faults() -> Vec<Scenario> {
             |world, _| pulled_cable(world),
         ),
         Scenario::new(
+            "device-of-a-hanging-program",
+            "a program repeats a dated vote that the other part has got since: its node stops first",
+            with_device(2, 1, true),
+            |world, _| hanging_program(world),
+        ),
+        Scenario::new(
             "device-of-a-sleeper",
             "a node wakes up after the other one went on with the device: its vote has expired",
             with_device(2, 1, true),
@@ -208,6 +214,20 @@ fn pulled_cable(world: &mut World) -> Check {
         heal(world)?;
     }
     Ok(())
+}
+
+fn hanging_program(world: &mut World) -> Check {
+    world.quorum_device.iter_mut().for_each(|device| device.is_dated = true);
+    let within = token(world) * 8;
+    settle_against(world, &[], Duration::ZERO)?;
+    split(world, &[0]);
+    let acts_alone = |world: &World, host| together(world, &[host]) && all_claim(world, &[host]);
+    until(world, within * 40, "one part acts", |world| acts_alone(world, 0) || acts_alone(world, 1))?;
+    let hanging = usize::from(acts_alone(world, 1));
+    lose_server(world, hanging, within * 2);
+    // The checkers notice if both parts act.
+    until(world, within, "the other part acts", |world| acts_alone(world, 1 - hanging))?;
+    heal(world)
 }
 
 fn sleeper(world: &mut World) -> Check {
