@@ -77,9 +77,13 @@ impl DeviceWatch {
         Self { period, device: None, polled_at: Instant::ZERO }
     }
 
-    /// Changes the longest pause between two polls.
-    pub const fn set_period(&mut self, period: Duration) {
+    /// Changes the longest pause between two polls. A shorter one also ends the present vote
+    /// earlier, because other nodes wait only for that long from now on.
+    pub fn set_period(&mut self, period: Duration) {
         self.period = period;
+        if let Some(Device { expires_at: Some(at), .. }) = &mut self.device {
+            *at = (self.polled_at + period * 2).min(*at);
+        }
     }
 
     /// The registered device.
@@ -261,6 +265,17 @@ mod tests {
         watch.register(b"disk".to_vec(), 2).unwrap();
         assert_eq!(watch.poll_dated(at(9), at(7)), Err(DeviceError::Outdated));
         assert_eq!(watch.votes(), 0);
+    }
+
+    ///
+    #[test]
+    fn a_new_period_only_shortens_the_present_vote() {
+        let mut watch = watch();
+        watch.poll(at(0), true).unwrap();
+        watch.set_period(PERIOD * 2);
+        assert_eq!(watch.due(), at(20));
+        watch.set_period(PERIOD / 2);
+        assert_eq!(watch.due(), at(10));
     }
 
     ///

@@ -3,9 +3,10 @@
 use super::{
     Scenario,
     helpers::{
-        all_claim, coordinator, deputy, expect, heal, kept_quorum, leave, lose_frames, settle,
-        split, status, together, token, until, wait_together,
+        all_claim, coordinator, deputy, expect, heal, kept_quorum, leave, lose_frames, propose,
+        settle, split, status, together, token, until, wait_together,
     },
+    missed_switches::version,
 };
 use crate::{
     clock::{Real, nanos},
@@ -17,6 +18,7 @@ use crate::{
 use cman_node::Command;
 use cman_types::VoteChange;
 use core::time::Duration;
+use std::rc::Rc;
 
 pub(super) fn all() -> Vec<Scenario> {
     with_faults().into_iter().chain(with_departures()).collect()
@@ -56,9 +58,15 @@ fn with_faults() -> Vec<Scenario> {
         ),
         Scenario::new(
             "device-of-a-hanging-program",
-            "a program repeats a dated vote that the other part has got since: its node stops first",
+            "a program repeats a dated vote that the other part has now: its node stops first",
             with_device(2, 1, true),
             |world, _| hanging_program(world),
+        ),
+        Scenario::new(
+            "device-and-a-shorter-poll",
+            "a program hangs, and a configuration shortens the poll: its vote ends earlier, too",
+            with_slow_device(2),
+            |world, _| shorter_poll(world),
         ),
         Scenario::new(
             "device-of-a-sleeper",
@@ -222,11 +230,34 @@ fn hanging_program(world: &mut World) -> Check {
     settle_against(world, &[], Duration::ZERO)?;
     split(world, &[0]);
     let acts_alone = |world: &World, host| together(world, &[host]) && all_claim(world, &[host]);
-    until(world, within * 40, "one part acts", |world| acts_alone(world, 0) || acts_alone(world, 1))?;
+    until(world, within * 40, "one part acts", |world| {
+        acts_alone(world, 0) || acts_alone(world, 1)
+    })?;
     let hanging = usize::from(acts_alone(world, 1));
     lose_server(world, hanging, within * 2);
     // The checkers notice if both parts act.
     until(world, within, "the other part acts", |world| acts_alone(world, 1 - hanging))?;
+    heal(world)
+}
+
+/// The other part waits only for the new period.
+fn shorter_poll(world: &mut World) -> Check {
+    world.quorum_device.iter_mut().for_each(|device| device.is_dated = true);
+    let within = token(world) * 8;
+    settle_against(world, &[0], within * 2)?;
+    // By the new period its polls are outdated, so they have no effect.
+    world.run_for(PERIOD * 2)?;
+    let next = Cluster { config_version: 2, device_poll: PERIOD, ..(*world.cluster()).clone() };
+    propose(world, 0, &Rc::new(next))?;
+    until(world, token(world), "both switch", |world| {
+        [0, 1].iter().all(|&host| version(world, host) == Some(2))
+    })?;
+    world.run_for(token(world) / 4)?;
+    split(world, &[0]);
+    // The checkers notice if both parts act.
+    until(world, within, "the other part acts", |world| {
+        together(world, &[1]) && all_claim(world, &[1])
+    })?;
     heal(world)
 }
 
