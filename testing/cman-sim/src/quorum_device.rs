@@ -152,3 +152,14 @@ pub fn poll(world: &mut World, index: usize) {
         world.coverage.count_one(CoveragePoint::DeviceVotes);
     }
 }
+
+/// Whether the program repeats this command all the time. The log shows only its effects.
+#[must_use]
+pub const fn is_periodic(command: &Command) -> bool {
+    matches!(
+        command,
+        Command::DeviceRegister { .. }
+            | Command::DevicePoll { .. }
+            | Command::DevicePollDated { .. }
+    )
+}

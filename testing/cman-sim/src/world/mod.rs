@@ -591,7 +591,9 @@ impl World {
                 .filter_map(|host| host.running.as_mut())
                 .for_each(|running| running.stop_expected = true);
         }
-        self.log(index, || format!("executes {command:?}: {result:?}"));
+        if !quorum_device::is_periodic(&command) {
+            self.log(index, || format!("executes {command:?}: {result:?}"));
+        }
         self.settle(index);
         result
     }
