@@ -156,7 +156,9 @@ impl Cluster {
     pub fn config_id(&self, key: Option<u8>) -> ConfigId {
         let Self { votes, two_node, wait_for_all, vote_options, token, multicast, .. } = self;
         let content = (votes, two_node, wait_for_all, vote_options, token, multicast, key);
-        ConfigId { version: self.config_version, hash: fnv_1a(format!("{content:?}").as_bytes()) }
+        let of_device = u64::from(self.device_votes) << (u8::from(self.device_configured) * 32);
+        let hash = fnv_1a(format!("{content:?}").as_bytes()) ^ of_device;
+        ConfigId { version: self.config_version, hash }
     }
 
     /// The configuration as the node `me` uses it. Names of some nodes resolve only there.

@@ -109,6 +109,7 @@ places! {
     LostCauses, 12, "messages lost with their sender and the coordinator";
     MixedFiles, 12, "clusters whose nodes had different files";
     ConfigUpdates, 12, "clusters whose configuration changed under faults";
+    ConfigUpdatesWithDevice, 1, "such clusters with a quorum device";
     DeviceVotes, 1_000, "polls with the vote of a quorum device";
     Marked, 200, "nodes whose clients began to carry state";
     Disallowed, 20, "nodes with state that were away, and ended";

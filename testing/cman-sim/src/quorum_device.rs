@@ -26,7 +26,6 @@ const NOTICED_WITHIN: Duration = Duration::from_millis(800);
 /// The server, and the programs on all nodes.
 #[derive(Debug)]
 pub struct QuorumDevice {
-    votes: u32,
     prng: Prng,
     chosen: Option<ViewId>,
     decides_at: Real,
@@ -52,12 +51,12 @@ struct Program {
 }
 
 impl QuorumDevice {
-    /// A device with votes.
+    /// A device that has not voted yet. Each program takes its votes from the file of its host.
     #[must_use]
-    pub fn new(votes: u32, seed: u64) -> Self {
+    pub fn new(seed: u64) -> Self {
         let (prng, programs) = (Prng::new(seed ^ 0x6465_7669_6365), BTreeMap::new());
         let is_dated = Prng::new(seed ^ 0x0064_6174_6564).below(2) == 0;
-        Self { votes, prng, chosen: None, decides_at: 0, programs, is_patient: false, is_dated }
+        Self { prng, chosen: None, decides_at: 0, programs, is_patient: false, is_dated }
     }
 
     /// A node reports its ring, or the one that a ballot would begin.
@@ -145,7 +144,8 @@ pub fn poll(world: &mut World, index: usize) {
         return;
     };
     let available = !matches!(poll, Command::DevicePoll { available: false, .. });
-    let register = Command::DeviceRegister { name: b"disk".to_vec(), votes: device.votes };
+    let register =
+        Command::DeviceRegister { name: b"disk".to_vec(), votes: host.cluster.device_votes };
     // A stalled node answers nothing.
     _ = world.command(index, register);
     if world.command(index, poll).is_ok() && available {

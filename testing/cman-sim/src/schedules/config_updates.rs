@@ -16,6 +16,7 @@ use crate::{
     coverage::CoveragePoint,
     disk::{DiskMode, StateIntegrity, USUAL_LATENCY},
     host::{Host, StopReason},
+    quorum_device::{PERIOD, QuorumDevice},
     random_run::liveness_bound,
     scenarios::helpers::{others, split},
     violation::{Check, Violation},
@@ -32,13 +33,21 @@ pub(super) const CONFIG_UPDATES: Schedule = Schedule {
     run: config_updates,
 };
 
+/// R-172, CF-05: the same where the device decides which part acts, by either count.
+pub(super) const CONFIG_UPDATES_WITH_DEVICE: Schedule = Schedule {
+    name: "config-updates-with-device",
+    text: "configurations change under the same faults, and a quorum device votes for any part",
+    cluster: || Cluster { device_votes: 1, device_poll: PERIOD, ..Cluster::plain(4) },
+    coverage: CoveragePoint::ConfigUpdatesWithDevice,
+    run: |world, prng| Ok(world.quorum_device.is_some() && config_updates(world, prng)?),
+};
+
 /// The least number of events.
 const STEPS: u64 = 15;
 
 fn config_updates(world: &mut World, prng: &mut Prng) -> Applicable {
     let original = world.cluster();
-    // The quorum device serves only hosts that the checkers observe.
-    if original.len() < 3 || original.two_node || original.device_votes > 0 {
+    if original.len() < 3 || original.two_node {
         return Ok(false);
     }
     with_other_configurations(world, prng, |world, prng| {
@@ -66,6 +75,10 @@ pub(super) fn with_other_configurations(
     for host in all {
         world.hosts[host].cluster = Rc::clone(&original);
         world.hosts[host].file = None;
+        if original.device_votes > 0 {
+            // The stored state may expect the votes that another file gave to the device.
+            world.reinstall(host, &original);
+        }
         world.hosts[host].keys = vec![Some(0)];
         world.hosts[host].observed = true;
         world.start(host);
@@ -103,6 +116,9 @@ struct Faults {
 impl Faults {
     fn inject_one(&mut self, world: &mut World, prng: &mut Prng) -> Check {
         let host = world.draw_host();
+        if let Some(device) = &mut world.quorum_device {
+            device.disconnect_some(world.now, self.original.token);
+        }
         match prng.below(12) {
             0..=2 => {
                 // Two administrators may change something at the same time.
@@ -204,6 +220,7 @@ impl Faults {
 
     fn end(&mut self, world: &mut World) {
         self.cuts.drain(..).for_each(|paths| world.mend(&paths));
+        world.quorum_device.iter_mut().for_each(QuorumDevice::heal);
         (0..world.hosts.len())
             .for_each(|host| world.set_disk_mode(host, DiskMode::Works(USUAL_LATENCY)));
     }

@@ -51,7 +51,8 @@ fn stop_all(world: &mut World, hosts: &[usize]) {
     hosts.iter().for_each(|&host| world.crash(host));
 }
 
-/// A file with some of the nodes, other votes, or two-node mode.
+/// A file with some of the nodes, other votes, or two-node mode. If the cluster has a quorum
+/// device, the file may give it other votes, or not name it.
 pub(super) fn draw_file(prng: &mut Prng, original: &Cluster, version: u64) -> Cluster {
     let mut file = Cluster { config_version: version, ..original.clone() };
     file.hosts = Some(original.votes.iter().map(|(node, _)| *node).collect());
@@ -68,6 +69,10 @@ pub(super) fn draw_file(prng: &mut Prng, original: &Cluster, version: u64) -> Cl
         file.votes.iter_mut().for_each(|(_, votes)| *votes = 1);
     }
     file.wait_for_all = file.two_node;
+    if file.device_votes > 0 && prng.below(2) == 0 {
+        file.device_votes = 1 + u32::try_from(prng.below(file.len() as u64)).unwrap_or(0);
+        file.device_configured = prng.below(4) != 0;
+    }
     file
 }
 

@@ -47,7 +47,7 @@ pub struct Schedule {
 }
 
 /// All schedules.
-pub const ALL: [Schedule; 32] = [
+pub const ALL: [Schedule; 33] = [
     promises::FORGOTTEN,
     promises::CUT_OFF,
     promises::RIVAL_DEPUTIES,
@@ -77,13 +77,14 @@ pub const ALL: [Schedule; 32] = [
     messages::FULL_QUEUE,
     files::MIXED_FILES,
     config_updates::CONFIG_UPDATES,
+    config_updates::CONFIG_UPDATES_WITH_DEVICE,
     stateless::NEVER_STARTED,
     stateless::LOST_STATE,
     declarations::DECLARED,
 ];
 
 /// Schedules that few clusters can play. They have three chances in the draw instead of one.
-const RARELY_POSSIBLE: [Schedule; 8] = [
+const RARELY_POSSIBLE: [Schedule; 9] = [
     removed::OLDER_BASIS,
     removed::HALVES,
     growth::BACK_AT_ONCE,
@@ -92,6 +93,7 @@ const RARELY_POSSIBLE: [Schedule; 8] = [
     proposers::NEARLY_DEAF,
     proposers::UNFETCHED,
     members::HEAVY_SLEEPER,
+    config_updates::CONFIG_UPDATES_WITH_DEVICE,
 ];
 
 /// The schedules as scenarios: `schedule-NAME`, each in a suitable cluster.

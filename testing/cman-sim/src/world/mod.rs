@@ -247,7 +247,7 @@ impl World {
     pub fn with_hosts(hosts: Vec<Host>, mut prng: Prng, options: Options) -> Self {
         decisions::collect(options.log || options.live);
         let count = hosts.len();
-        let device = hosts.first().map(|host| host.cluster.device_votes).filter(|&it| it > 0);
+        let has_device = hosts.first().is_some_and(|host| host.cluster.device_votes > 0);
         let network = Network::new(count, options.quality, Prng::new(prng.next_u64()));
         let mut world = Self {
             now: 0,
@@ -255,7 +255,7 @@ impl World {
             prng,
             history: History::default(),
             votes: Votes::default(),
-            quorum_device: device.map(|votes| QuorumDevice::new(votes, options.seed)),
+            quorum_device: has_device.then(|| QuorumDevice::new(options.seed)),
             changing_votes: BTreeSet::new(),
             messages: Messages::default(),
             groups: Groups::default(),
