@@ -607,8 +607,7 @@ pub fn crash_and_time(world: &mut World, victims: &[usize]) -> Check {
     let late = world.options.timer_lateness + Duration::from_millis(more);
     let bound = (cluster.token + stalls) * 101 / 100 + late;
     world.run_for(bound)?;
-    if cluster.device_votes > 0 && !world.votes.suffice(&cluster, &survivors_of(world, &survivors))
-    {
+    if cluster.device_votes > 0 && !world.is_majority(&cluster, &survivors_of(world, &survivors)) {
         // The view waits for the vote of the device.
         world.run_for(cluster.token * 3 / 2 + quorum_device::PERIOD * 5 / 2)?;
     }
@@ -625,7 +624,7 @@ pub fn crash_and_time(world: &mut World, victims: &[usize]) -> Check {
         let what = format!("{} views for {} survivors", world.installed.len(), survivors.len());
         world.fail(Violation::new("one view for a crash", &nodes, what));
     }
-    let majority = world.votes.suffice(&cluster, &survivors_of(world, &survivors));
+    let majority = world.is_majority(&cluster, &survivors_of(world, &survivors));
     let majority = majority && !cluster.two_node;
     if majority && claimed && !world.lost_quorum.is_empty() {
         let what = format!("quorum lost at {:?}", world.lost_quorum);

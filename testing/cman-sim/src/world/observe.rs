@@ -9,9 +9,10 @@ use super::World;
 use crate::{
     checkers::{
         agreement, confirmed, connected_majority, decided, freshness, incarnations, lease, lineage,
-        memory, messages::Phase, nonces, protection, quorum_exclusion,
+        memory, messages::Phase, nonces, protection, quorum_exclusion, votes::VoteCount,
     },
     clock::nanos,
+    cluster::Cluster,
     coverage::CoveragePoint,
     host::{LeasePage, StopReason},
     violation::{Check, Violation},
@@ -223,11 +224,18 @@ impl World {
         let recent = self.now.saturating_sub(2 * nanos(cluster.heartbeat_interval()));
         let lost = self.lost_quorum.iter().rev().take_while(|(at, _)| *at >= recent);
         let lost: Vec<usize> = lost.map(|&(_, host)| host).collect();
-        let suffice = |members: &[MemberId]| {
-            let voting = members.iter().copied().filter(|id| !self.abstains(id.node));
-            self.votes.suffice(cluster, &voting.collect::<Vec<_>>())
-        };
+        let suffice = |members: &[_]| self.is_majority(cluster, members);
         connected_majority::check(self.now, &self.hosts, &self.losses, index, &lost, suffice)
+    }
+
+    /// Whether these running nodes are a majority for certain.
+    #[must_use]
+    pub fn is_majority(&self, cluster: &Cluster, members: &[MemberId]) -> bool {
+        let voting: Vec<_> = members.iter().copied().filter(|id| !self.abstains(id.node)).collect();
+        self.votes.suffice(cluster, &voting, |member| {
+            let host = self.hosts.iter().find(|host| host.me() == Some(*member))?;
+            VoteCount::of(host.running.as_ref()?.node.status(host.clock.local(self.now)))
+        })
     }
 
     /// A node ends because it carries state and was away.
