@@ -261,7 +261,7 @@ pub struct Host {
     pub promised_until: Instant,
     /// Until when it claimed quorum, at any time.
     pub claimed_until: Real,
-    /// Nodes of other clusters that had quorum while it had quorum.
+    /// Nodes of other clusters that have had quorum beside it, both without a pause.
     pub other_clusters: BTreeSet<MemberId>,
     /// The last node stopped because it was disallowed.
     pub disallowed: bool,

@@ -3,11 +3,12 @@
 //! The check runs whenever a lease grows or moves to another view; between such moments leases only
 //! end. What counts is the published page of a host, so a lease outlives its daemon until the next
 //! start clears the page. Two sides whose files name no node of each other, without multicast,
-//! never exchange a datagram: they are two clusters. They remain that while their members run, also
-//! if one of them changes its file, or a node joins that both name. Nor can a side know of one with
-//! another file that crashed before it started.
+//! never exchange a datagram: they are two clusters. They remain that only while both keep quorum
+//! and stay apart, also if one of them changes its file, or a node joins that both name. Nor can a
+//! side know of one with another file that crashed before it started.
 
-use cman_types::MemberId;
+use cman_types::{MemberId, View};
+use std::{collections::BTreeMap, rc::Rc};
 
 use crate::{
     clock::Real,
@@ -45,15 +46,18 @@ fn check_some(now: Real, hosts: &[Host], host: usize, counts: impl Fn(&Host) -> 
             other.lease_page.view.as_ref().map(|view| view.id) == at_home.map(|view| view.id);
         if at_home.is_none() || !together {
             pair(mine, other).or_else(|found| {
-                let are_known = knows(hosts, mine, other) || knows(hosts, other, mine);
-                if are_known || are_two_clusters(hosts, mine, other) { Ok(()) } else { Err(found) }
+                if is_excused(hosts, mine, other) { Ok(()) } else { Err(found) }
             })?;
         }
     }
     Ok(())
 }
 
-/// Whether members of both views belonged to two clusters when both had quorum.
+fn is_excused(hosts: &[Host], mine: &Host, other: &Host) -> bool {
+    knows(hosts, mine, other) || knows(hosts, other, mine) || are_two_clusters(hosts, mine, other)
+}
+
+/// Whether a member of each view belonged to two clusters, and both have had quorum ever since.
 fn knows(hosts: &[Host], host: &Host, other: &Host) -> bool {
     let (Some(own), Some(other)) = (&host.lease_page.view, &other.lease_page.view) else {
         return false;
@@ -69,8 +73,27 @@ pub fn other_clusters(now: Real, hosts: &[Host], host: usize) -> Vec<MemberId> {
         return Vec::new();
     };
     let others = hosts.iter().filter(|other| other.node != mine.node && other.claims_quorum(now));
-    let others = others.filter(|other| are_two_clusters(hosts, mine, other));
+    let others =
+        others.filter(|other| pair(mine, other).is_err() && is_excused(hosts, mine, other));
     others.filter_map(|other| other.lease_page.me).collect()
+}
+
+/// Two nodes count as two clusters no longer when one of them is without quorum, or has the other
+/// in its view. This must run before a page changes, so that no gap between two leases is missed.
+pub fn forget_ended_pairs(now: Real, hosts: &mut [Host]) {
+    if hosts.iter().all(|host| host.other_clusters.is_empty()) {
+        return;
+    }
+    let acting = hosts.iter().filter(|host| host.claims_quorum(now));
+    let views: BTreeMap<MemberId, Rc<View>> =
+        acting.filter_map(|host| host.lease_page.me.zip(host.lease_page.view.clone())).collect();
+    let acts_without = |a: &MemberId, b| views.get(a).is_some_and(|view| !view.contains(&b));
+    for host in hosts {
+        let me = host.lease_page.me;
+        host.other_clusters.retain(|other| {
+            me.is_some_and(|me| acts_without(&me, *other) && acts_without(other, me))
+        });
+    }
 }
 
 fn are_two_clusters(hosts: &[Host], mine: &Host, other: &Host) -> bool {
@@ -145,7 +168,6 @@ mod tests {
         testing::{member, view},
         world::{Options, World},
     };
-    use std::rc::Rc;
 
     fn host(id: u32, epoch: u64, members: &[u32], until: Real) -> Host {
         let me = member(id);
@@ -183,6 +205,34 @@ mod tests {
         assert_eq!(check(50, &hosts, 0), Ok(()));
         hosts[1].cluster = file(2, 5);
         assert!(check(50, &hosts, 0).is_err());
+    }
+
+    /// Nodes 1 and 4 were two clusters. Now all have the same file, and node 2 has joined node 1.
+    fn former_clusters() -> [Host; 3] {
+        let mut hosts = [host(1, 7, &[1, 2], 100), host(2, 7, &[1, 2], 200), host(4, 6, &[4], 200)];
+        hosts[0].other_clusters.insert(member(4));
+        hosts
+    }
+
+    #[test]
+    fn two_clusters_are_excused_while_both_keep_quorum() {
+        let mut hosts = former_clusters();
+        forget_ended_pairs(50, &mut hosts);
+        assert_eq!((check(50, &hosts, 1), check(50, &hosts, 2)), (Ok(()), Ok(())));
+        assert_eq!(other_clusters(50, &hosts, 1), [member(4)], "the new member inherits that");
+        hosts[2].lease_page.until = 60;
+        forget_ended_pairs(60, &mut hosts);
+        hosts[2].lease_page.until = 200;
+        assert!(check(60, &hosts, 2).is_err(), "it gave way, and acts again");
+    }
+
+    #[test]
+    fn two_clusters_that_have_met_are_one() {
+        let mut hosts = former_clusters();
+        hosts[2].lease_page.view = Some(Rc::new(view(8, &[1, 2, 4])));
+        forget_ended_pairs(50, &mut hosts);
+        hosts[2].lease_page.view = Some(Rc::new(view(9, &[4])));
+        assert!(check(50, &hosts, 2).is_err());
     }
 
     #[test]

@@ -264,6 +264,9 @@ impl World {
 
     /// Copies the lease deadline of a node to the published page of its host.
     pub(super) fn publish(&mut self, index: usize) {
+        if self.configurations_change {
+            quorum_exclusion::forget_ended_pairs(self.now, &mut self.hosts);
+        }
         let host = &mut self.hosts[index];
         let Some(running) = &host.running else {
             return;
