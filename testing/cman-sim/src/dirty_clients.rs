@@ -127,8 +127,10 @@ fn is_separated_by_state(world: &World) -> bool {
         let carries = hosts
             .iter()
             .any(|&host| world.hosts[host].running.as_ref().is_some_and(|running| running.dirty));
+        let mut voting = view.as_ref().clone();
+        voting.members.retain(|member| !world.abstains(member.id.node));
         let stuck = carries
-            && !world.votes.must_suffice(&cluster, view)
+            && !world.votes.must_suffice(&cluster, &voting)
             && !hosts.iter().any(|&host| world.hosts[host].claims_quorum(world.now));
         view.members.len() == hosts.len() && hosts.iter().all(works) && (!several || stuck)
     })
