@@ -150,6 +150,7 @@ fn start(
         record_outputs: args.record.is_some(),
         incarnation: prepared.incarnation,
         boot_id: prepared.boot_id,
+        cluster: prepared.state.cluster,
         local_addresses,
         waker: engine.waker.clone(),
         timer: Timer::new()?,

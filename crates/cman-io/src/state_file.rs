@@ -3,6 +3,7 @@
 //! ```text
 //! # cman state, written by cmand
 //! version 2
+//! cluster 9999721509958787115
 //! epoch_ceiling 32
 //! incarnation 1763821000123
 //! votes 30/2 removed=4-5 new= majority=2:1*1-3
@@ -14,8 +15,8 @@
 //! The checksum is the CRC-32 of all lines before it. Any change of the content needs a new
 //! version, because a node must not vote by a state that it has read in part (R-208).
 //!
-//! Version 1 has no `abstains`. Its first files have `removed` and `raised` instead of `votes`, and
-//! no `boot`.
+//! Version 1 has neither `cluster` nor `abstains`. Its first files have `removed` and `raised`
+//! instead of `votes`, and no `boot`.
 
 use crate::{regular_file, replace_file};
 use cman_types::{Epoch, Incarnation, VoteState};
@@ -39,6 +40,8 @@ const TITLE: &str = "# cman state, written by cmand";
 /// The stored state.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct StoredState {
+    /// The hash of the name of the cluster to which the votes belong; 0 if that is unknown.
+    pub cluster: u64,
     /// This node has used no epoch above this one.
     pub epoch_ceiling: Epoch,
     /// The incarnation of the latest start.
@@ -139,10 +142,10 @@ pub fn store(dir: &Path, state: &StoredState) -> Result<(), StateError> {
 
 impl StoredState {
     fn to_text(&self) -> String {
-        let Self { epoch_ceiling, incarnation, vote_state, abstains, boot_id, .. } = self;
+        let Self { cluster, epoch_ceiling, incarnation, vote_state, abstains, boot_id, .. } = self;
         let abstains = if *abstains { "yes" } else { "no" };
         let mut text = format!(
-            "{TITLE}\nversion {VERSION}\nepoch_ceiling {epoch_ceiling}\n\
+            "{TITLE}\nversion {VERSION}\ncluster {cluster}\nepoch_ceiling {epoch_ceiling}\n\
              incarnation {incarnation}\nvotes {vote_state}\nabstains {abstains}\nboot {boot_id}\n"
         );
         let checksum = crc32fast::hash(text.as_bytes());
@@ -165,6 +168,7 @@ impl StoredState {
             _ => return Err("it has no `version` that is possible"),
         };
         Ok(Self {
+            cluster: field(body, "cluster").unwrap_or_default(),
             epoch_ceiling: epoch(body, "epoch_ceiling")
                 .ok_or("it has no `epoch_ceiling` that is possible")?,
             incarnation: Incarnation(field(body, "incarnation").ok_or("it has no `incarnation`")?),
@@ -211,6 +215,7 @@ mod tests {
 
     fn state() -> StoredState {
         StoredState {
+            cluster: 5,
             epoch_ceiling: Epoch(48),
             incarnation: Incarnation(1_763_821_000_123),
             vote_state: "30/2 removed=4-5 majority=2:1*1-3".parse().unwrap(),
@@ -241,7 +246,9 @@ mod tests {
         let grown = format!("version 1\n{numbers}\nremoved no\nraised 0\nvotes {votes}\nboot b\n");
         assert_eq!(parsed(&grown), with_votes);
 
-        let second = format!("version 2\n{numbers}\nvotes {votes}\nabstains no\nboot b\n");
+        let second =
+            format!("version 2\ncluster 5\n{numbers}\nvotes {votes}\nabstains no\nboot b\n");
+        let with_votes = StoredState { cluster: 5, ..with_votes };
         assert_eq!(parsed(&second), with_votes);
         assert_eq!(with_votes.to_text(), with_checksum(&second), "release 0.2.0 reads this");
     }

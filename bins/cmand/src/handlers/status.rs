@@ -54,14 +54,12 @@ pub(crate) fn status(context: &Context, snapshot: &Snapshot) -> StatusReply {
             .chain(failed_paths)
             .chain(context.announcements.separated(status, &config))
             .collect(),
-        alarms: health
-            .alarms(&first_link)
-            .into_iter()
+        alarms: voting::alarms(*at, status, &config)
+            .chain(health.alarms(&first_link))
             .chain((!config.encryption).then(|| ENCRYPTION_IS_OFF.to_owned()))
             .chain(context.configuration.alarm())
             .chain(health.other_family.get(*at))
             .chain(health.wrong_key.get(*at))
-            .chain(voting::alarms(*at, status, &config))
             .chain(quorum_device::alarm(status, &config))
             .chain(fencing_alarms::all(context, status, &config))
             .collect(),

@@ -95,6 +95,9 @@ pub(crate) async fn request_startup_votes(context: Arc<Context>) {
 /// Requests one change. Returns whether it is finished. While earlier changes are pending, every
 /// refusal is temporary.
 async fn request_once(context: &Context, change: VoteChange, earlier_pending: bool) -> bool {
+    if waits_for_quorum(context, change).await {
+        return false;
+    }
     let description = describe(context, change);
     match context.engine.change_votes(change).await {
         Ok(Ok(())) => {
@@ -117,6 +120,15 @@ async fn request_once(context: &Context, change: VoteChange, earlier_pending: bo
         Err(EngineError::Busy | EngineError::Stalled) => return false,
     }
     true
+}
+
+/// Without quorum, setting the expected votes declares that the absent nodes are off. An
+/// option that expects the votes of all nodes does not mean that.
+async fn waits_for_quorum(context: &Context, change: VoteChange) -> bool {
+    let config = context.configuration.config();
+    let of_nodes = config.nodes.iter().fold(0, |sum: u32, node| sum.saturating_add(node.votes));
+    matches!(change, VoteChange::Expected { votes } if votes >= of_nodes)
+        && context.engine.status().await.is_ok_and(|snapshot| !snapshot.status.quorate)
 }
 
 /// Whether the refusal may disappear while the node joins.

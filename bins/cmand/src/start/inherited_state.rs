@@ -7,7 +7,7 @@ use cman_io::{
     state_file::{self, FirstReleaseVotes, StoredState},
 };
 use cman_node::{ConfigSource, FoundState, StateFile};
-use cman_types::{Epoch, Majority, NodeId, VoteState, VoteVersion};
+use cman_types::{Epoch, Majority, NodeId, VoteState, VoteVersion, hash::fnv_1a};
 use std::path::Path;
 
 /// Reads the state. What is missing or cannot be used is empty, and an unreadable file becomes a
@@ -26,11 +26,16 @@ pub(super) fn read(
         let _kept = replace_file::keep_unreadable(path);
         problems.push(format!("{} cannot be used", path.display()));
     }
-    let file = match &found {
+    let cluster = fnv_1a(startup.config.cluster_name.as_bytes());
+    let state = found.ok().flatten();
+    let is_ours = match state.as_ref().map(|state| state.cluster) {
+        None => false,
+        Some(0) => !selection.is_other_cluster,
+        Some(stored) => stored == cluster,
+    };
+    let file = match &state {
         _ if !problems.is_empty() => StateFile::Unreadable,
-        Ok(Some(state)) if !selection.is_other_cluster => {
-            StateFile::Read { abstains: state.abstains }
-        }
+        Some(state) if is_ours => StateFile::Read { abstains: state.abstains },
         _ => StateFile::Missing,
     };
     for problem in problems {
@@ -41,11 +46,11 @@ pub(super) fn read(
         tracing::warn!("{text}");
         startup.warnings.push(text);
     }
-    let mut state = found.ok().flatten().unwrap_or_default();
-    state.vote_state = if selection.is_other_cluster {
-        VoteState::default()
-    } else {
+    let mut state = StoredState { cluster, ..state.unwrap_or_default() };
+    state.vote_state = if is_ours {
         vote_state(&state, &startup.config, startup.own_node.id)
+    } else {
+        VoteState::default()
     };
     state.abstains = FoundState { state: file, config: source(selection) }.abstains();
     report(&state);

@@ -117,6 +117,28 @@ fn a_state_of_a_later_release_is_kept_and_gives_no_vote() -> Result<()> {
     cluster.wait_formed(&[2, 3], SOON).map(drop)
 }
 
+/// the start with another file has replaced the state that knew of the removal.
+#[test]
+fn a_start_in_another_cluster_does_not_bring_back_a_vote() -> Result<()> {
+    let mut cluster = formed(3)?;
+    let ours = Conf::new(3).token(TOKEN_MS);
+    for number in [3, 2] {
+        let node = cluster.node_mut(number)?;
+        node.tool_prints(&["leave", "remove"])?;
+        node.wait_exit(SOON)?;
+        node.configure(&Conf { cluster: "beta".into(), ..ours.clone() })?;
+        node.start()?;
+        wait_for_view(&cluster, &[number])?;
+        cluster.node_mut(number)?.stop(SOON)?;
+        cluster.node(number)?.configure(&ours)?;
+    }
+    partition(&mut cluster, &[&[1], &[2, 3]])?;
+    // A request that lowers nothing declares nothing.
+    cluster.node_mut(2)?.arguments.extend(["--expected-votes".into(), "3".into()]);
+    start(&mut cluster, &[2, 3])?;
+    expect_view_without_quorum(&cluster, &[2, 3])
+}
+
 ///
 #[test]
 fn a_declaration_is_an_alarm_and_ends_with_the_daemon_that_made_it() -> Result<()> {

@@ -56,6 +56,8 @@ pub(crate) struct NodeDriver {
     pub(crate) incarnation: Incarnation,
     /// This boot of the machine.
     pub(crate) boot_id: String,
+    /// The hash of the cluster's name, for the state file.
+    pub(crate) cluster: u64,
     /// All addresses of this machine. Multicasts reach a peer on this machine only by loopback.
     pub(crate) local_addresses: Vec<IpAddr>,
     pub(crate) waker: Waker,

@@ -27,6 +27,7 @@ impl NodeDriver {
                     return Some(votes_kept.map_or(Outcome::Left, Outcome::LeftWithVotes));
                 }
                 Event::Store(store) => self.disk.submit(StoredState {
+                    cluster: self.cluster,
                     epoch_ceiling: store.epoch_ceiling,
                     incarnation: self.incarnation,
                     vote_state: store.vote_state,
