@@ -208,14 +208,17 @@ impl Engine {
     }
 
     /// Whether this node, which has no quorum, takes over the configuration of another (CF-06).
-    /// While others have quorum with its own, only a node with quorum takes it away from them.
+    /// While others have quorum with its own, only a node with quorum takes it away from them. Nor
+    /// does a node that abstains go back without one: all nodes of the older version could admit it
+    /// beside those that were added since.
     fn is_preferred(&self, now: Instant, of: NodeId, agreed: bool, id: ConfigId) -> bool {
         let own = self.config_rank();
         let is_same_version = (agreed, id.version) == (own.0, own.1.version);
         if self.admission.config_conflicts.has_quorum(now, of, self.hello_window()) {
             (agreed, id) > own || is_same_version
         } else {
-            (agreed, id) > own && !self.is_config_of_quorum(now)
+            let goes_back = self.durable.abstains && id.version < own.1.version;
+            (agreed, id) > own && !goes_back && !self.is_config_of_quorum(now)
         }
     }
 

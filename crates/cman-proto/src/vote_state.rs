@@ -93,6 +93,9 @@ impl Engine {
     pub(crate) fn learn_vote_state(&mut self, vote_state: &VoteState) {
         let merged = self.durable.vote_state.merged(vote_state);
         if merged != self.durable.vote_state && self.belongs(&merged, self.me().node) {
+            // The declaration was the only record that this node has lost its state.
+            let is_lost = self.durable.vote_state.without_declaration().is_none();
+            self.durable.abstains |= is_lost && merged.declaration.is_none();
             self.durable.vote_state = merged;
             self.store();
         }

@@ -109,6 +109,9 @@ impl VoteRules {
         changes: &BallotVoteChanges,
     ) {
         let Some(declaration) = &mut next.declaration else { return };
+        let configured = changes.next_rules.as_ref().unwrap_or(self).votes.keys().copied();
+        let (configured, members): (NodeSet, _) =
+            (configured.collect(), known.nodes.without(&changes.departing));
         let before = declaration.before.as_ref();
         let joint =
             before.and_then(|before| self.reached_majorities(before, known)).map(|earlier| {
@@ -118,7 +121,10 @@ impl VoteRules {
             });
         if let Some(joint) = joint.filter(|joint| joint.len() < MAJORITIES_MAX) {
             (next.majorities, next.declaration) = (joint, None);
-        } else if changes.next_rules.as_ref().unwrap_or(self).covers_all_nodes(&known.nodes) {
+        } else if configured.without(&members).is_empty() {
+            // Any node may be a majority by a state that the others do not know.
+            let all = u32::try_from(configured.len()).unwrap_or(u32::MAX);
+            add(&mut next.majorities, Majority::new(all, configured.iter().map(|node| (node, 1))));
             next.declaration = None;
         } else if changes.next_rules.is_some() || !known.abstaining.is_empty() {
             declaration.before = None;

@@ -45,6 +45,13 @@ impl KnownVotes {
                 known.newest = known.newest.merged(state);
             }
         }
+        if known.newest.declaration.is_none() {
+            // An outdated state may outrank a declaration, whose epoch no majority has seen.
+            let is_lost =
+                |report: &VoteReport<'_>| report.vote_state.without_declaration().is_none();
+            let lost = reports.iter().filter(|(_, report)| is_lost(report));
+            known.abstaining.extend(lost.map(|(&node, _)| node));
+        }
         known
     }
 

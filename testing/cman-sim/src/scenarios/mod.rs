@@ -16,6 +16,7 @@ pub(crate) mod helpers;
 mod large;
 mod links;
 mod load;
+mod lost_knowledge;
 mod message_helpers;
 mod missed_ends;
 mod missed_switches;
@@ -114,6 +115,7 @@ pub fn all() -> Vec<Scenario> {
         stalls::all(),
         restarts::all(),
         carried_lease::all(),
+        lost_knowledge::all(),
         quorum::all(),
         quorum_device::all(),
         quorum_options::all(),

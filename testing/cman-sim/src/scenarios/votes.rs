@@ -116,7 +116,6 @@ fn expected_lowered(world: &mut World) -> Check {
     wait_together(world, within, &left)?;
     let claims_quorum = left.iter().any(|&host| world.hosts[host].claims_quorum(world.now));
     expect(world, !claims_quorum, "two of five do not act")?;
-    world.votes.administrator_overrode = true;
     change_votes(world, 0, VoteChange::Expected { votes: 2 })?;
     until(world, within, "two nodes have quorum", |world| all_claim(world, &left))?;
     let shown = left.map(|host| status(world, host).map(|status| status.expected_votes));
@@ -307,7 +306,6 @@ fn lone_starter(world: &mut World) -> Check {
     world.run_for(within)?;
     let claims_quorum = world.hosts[0].claims_quorum(world.now);
     expect(world, !claims_quorum, "it waits for the other")?;
-    world.votes.administrator_overrode = true;
     change_votes(world, 0, VoteChange::Expected { votes: 1 })?;
     until(world, within, "it goes on alone", |world| all_claim(world, &[0]))
 }
