@@ -31,6 +31,9 @@ pub(crate) fn evidence(change: &Change) -> String {
         MembershipReason::Restarted => {
             format!("a restarted daemon of node {node} answers at the same address")
         }
+        MembershipReason::Other(number) => {
+            format!("for reason {number} of a later release; see the log of node {reporter}")
+        }
         MembershipReason::Ended => "its daemon ended without leaving".to_owned(),
         MembershipReason::Parted => {
             format!("in another view or unreachable, detected by node {reporter}")
@@ -67,6 +70,8 @@ fn clause(change: &Change, is_member: bool, is_configured: bool) -> String {
         MembershipReason::Restarted => "restarted",
         MembershipReason::Parted => "parted",
         MembershipReason::Lagging | MembershipReason::Ended => "was evicted",
+        MembershipReason::Other(_) if is_member => "joined",
+        MembershipReason::Other(_) => "is no member any more",
     };
     format!("node {node} {verb} ({})", evidence(change))
 }
@@ -252,6 +257,10 @@ pub(crate) fn rejection(rejection: &Rejection, me: NodeId, rejoin_delay: Duratio
         RejectReason::WireVersion => format!(
             "{subject}: {rejected} supports wire versions up to {theirs}, the cluster up to \
              {ours}, and they have none in common; bring both to neighbouring releases"
+        ),
+        RejectReason::Other(number) => format!(
+            "{subject} for reason {number} of a later release; see the log of node {by}, or \
+             upgrade this node"
         ),
         RejectReason::NoDataPath => format!(
             "{subject} for {}: messages do not pass between them; open the data port in the \

@@ -53,7 +53,7 @@ record!(HeartbeatReply {
 });
 record!(RelayRequest { view: ViewId, hub: NodeId });
 record!(RelayOffer { view: ViewId, hub: NodeId });
-choice!(HelloKind { 0 = Candidate, 1 = Coordinator, 2 = Member });
+choice!(HelloKind { 0 = Candidate, 1 = Coordinator, 2 = Member } else Other);
 record!(Hello {
     kind: HelloKind,
     wire_min: u8,
@@ -86,7 +86,7 @@ choice!(RejectReason {
     6 = RejoinDelayed,
     7 = Disallowed,
     8 = NoDataPath,
-});
+} else Other);
 record!(Reject {
     target: MemberId,
     reason: RejectReason,
@@ -108,7 +108,7 @@ choice!(MembershipReason {
     8 = Parted,
     9 = Lagging,
     10 = Ended,
-});
+} else Other);
 record!(Change {
     node: NodeId,
     reason: MembershipReason,
@@ -153,7 +153,12 @@ record!(FlushReply {
     member_index: u16,
     holdings: Holdings,
 });
-choice!(NackReason { 0 = Superseded, 1 = ProposerDelayed, 2 = NotAddressed, 3 = QuorumElsewhere });
+choice!(NackReason {
+    0 = Superseded,
+    1 = ProposerDelayed,
+    2 = NotAddressed,
+    3 = QuorumElsewhere,
+} else Other);
 record!(Nack { ballot: ViewId, epoch_seen: Epoch, reason: NackReason });
 record!(InstallPending { ballot: ViewId, view: ViewId, holders: NodeSet });
 record!(ViewEnd {

@@ -84,12 +84,19 @@ macro_rules! record {
 }
 
 /// Declares the layout of an enum: the number of the variant in one byte, then its fields in the
-/// order given here.
+/// order given here. An unknown number is an error, unless `else Variant` follows: that variant
+/// then holds the number.
 #[macro_export]
 macro_rules! choice {
+    (@unknown $type:ty, $number:ident) => {
+        Err($crate::error::WireError::Value(stringify!($type)))
+    };
+    (@unknown $type:ty, $number:ident, $other:ident) => {
+        Ok(Self::$other($number))
+    };
     ($type:ty { $(
         $number:literal = $variant:ident $(($($item:ident),+))? $({ $($field:ident),+ })?
-    ),+ $(,)? }) => {
+    ),+ $(,)? } $(else $other:ident)?) => {
         impl<'a> $crate::field::Field<'a> for $type {
             const SIZE_MIN: usize = 1;
 
@@ -101,7 +108,7 @@ macro_rules! choice {
                         $($($crate::field::Field::write($item, out);)+)?
                         $($($crate::field::Field::write($field, out);)+)?
                     }
-                )+}
+                )+ $(Self::$other(number) => out.push(*number),)?}
             }
 
             #[inline]
@@ -114,7 +121,7 @@ macro_rules! choice {
                         $($(let $field = $crate::field::Field::read(input)?;)+)?
                         Ok(Self::$variant $(($($item),+))? $({ $($field),+ })?)
                     })+
-                    _ => Err($crate::error::WireError::Value(stringify!($type))),
+                    _number => $crate::choice!(@unknown $type, _number $(, $other)?),
                 }
             }
         }

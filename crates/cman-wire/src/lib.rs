@@ -25,6 +25,7 @@ mod order_records;
 mod part;
 pub mod parts;
 pub mod reader;
+mod reasons;
 mod recorded;
 #[cfg(test)]
 mod tests;

@@ -36,6 +36,7 @@ pub(crate) const fn reason_name(reason: MembershipReason) -> &'static str {
         MembershipReason::Lagging => "lagging",
         MembershipReason::Left => "left",
         MembershipReason::Merged => "merged",
+        MembershipReason::Other(_) => "other",
         MembershipReason::Parted => "parted",
         MembershipReason::Removed => "removed",
         MembershipReason::Restarted => "restarted",
@@ -55,6 +56,7 @@ pub(crate) const fn rejection_name(reason: RejectReason) -> &'static str {
         RejectReason::RejoinDelayed | RejectReason::NoDataPath => "held_off",
         RejectReason::Disallowed => "disallowed",
         RejectReason::ConfigDiffers => "config_differs",
+        RejectReason::Other(_) => "other",
     }
 }
 

@@ -154,7 +154,8 @@ impl Engine {
 
     pub(crate) fn on_hello(&mut self, now: Instant, from: MemberId, via: Via, hello: Hello) {
         self.observe_epoch(hello.epoch_seen);
-        if hello.kind == HelloKind::Member && !self.conflicts_with(&hello) {
+        let is_member = matches!(hello.kind, HelloKind::Member | HelloKind::Other(_));
+        if is_member && !self.conflicts_with(&hello) {
             return; // It neither looks for a view, nor offers one.
         }
         self.record_config_conflict(now, from.node, &hello);

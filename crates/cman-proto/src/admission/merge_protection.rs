@@ -59,7 +59,7 @@ impl Engine {
             .filter(|h| self.is_merge_forbidden(now, &h.from, &h.hello));
         let nodes = forbidden.flat_map(|h| match h.hello.kind {
             HelloKind::Coordinator => h.hello.members.iter().collect(),
-            HelloKind::Candidate | HelloKind::Member => vec![h.from.node],
+            HelloKind::Candidate | HelloKind::Member | HelloKind::Other(_) => vec![h.from.node],
         });
         let is_ours = |node| self.view.as_ref().is_some_and(|v| v.member_of_node(node).is_some());
         nodes.filter(|&node| !is_ours(node)).collect()

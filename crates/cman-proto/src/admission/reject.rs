@@ -168,7 +168,9 @@ impl Engine {
                 | RejectReason::ConfigNewer
                 | RejectReason::ConfigDiffers
         );
-        if reject.quorate && of_config {
+        // A reason of a later release may mean that the two count votes differently.
+        let is_unknown = matches!(reject.reason, RejectReason::Other(_));
+        if reject.quorate && (of_config || is_unknown) {
             let (by, own, version) = (from.node, self.cfg.id, reject.ours);
             debug!("helps to form no quorum: node {by} has one by version {version}");
             self.admission.config_refusal = Some(ConfigRefusal { by, own, version, at: now });
@@ -214,7 +216,7 @@ impl Engine {
         let duplicate = reject.reason == RejectReason::DuplicateNode;
         let temporary =
             reject.reason.is_delay() || !was_removed && self.is_config_exchanged(now, reject);
-        if !temporary && (reject.quorate || duplicate) {
+        if !temporary && !is_unknown && (reject.quorate || duplicate) {
             self.end_fatally(Fatal::Rejected(rejection));
             return;
         }
@@ -272,8 +274,8 @@ mod tests {
     use super::*;
     use crate::test_engine::{TOKEN, started};
 
-    /// Whether a node with version 1 helps to form no quorum after this rejection.
-    fn is_held_back(reason: RejectReason, ours: u64, theirs: u64) -> bool {
+    /// A node with version 1, just after this rejection by a node with quorum.
+    fn rejected(reason: RejectReason, ours: u64, theirs: u64) -> (Instant, Engine) {
         let now = Instant::ZERO + TOKEN;
         let (mut engine, other) = (started(now, 1, 3), started(now, 2, 3));
         let (target, retry_after) = (engine.me(), TOKEN);
@@ -287,7 +289,22 @@ mod tests {
             quorate: true,
         };
         engine.on_reject(now, other.me(), &reject);
+        (now, engine)
+    }
+
+    /// Whether it helps to form no quorum then.
+    fn is_held_back(reason: RejectReason, ours: u64, theirs: u64) -> bool {
+        let (now, engine) = rejected(reason, ours, theirs);
         engine.leaves_quorum_to_others(now)
+    }
+
+    ///
+    #[test]
+    fn an_unknown_reason_holds_a_node_back_and_does_not_end_it() {
+        let (now, engine) = rejected(RejectReason::Other(200), 0, 0);
+        assert!(engine.leaves_quorum_to_others(now) && engine.is_candidate());
+        assert!(engine.admission.rejected_until > now + TOKEN);
+        assert!(rejected(RejectReason::WireVersion, 0, 0).1.has_ended());
     }
 
     ///

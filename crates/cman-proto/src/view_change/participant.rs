@@ -162,7 +162,7 @@ impl Engine {
         let Some(ReceivedHello { hello, at, .. }) = received else { return false };
         let is_apart = match hello.kind {
             HelloKind::Coordinator => hello.view != self.view.as_ref().map(|view| view.id),
-            HelloKind::Candidate | HelloKind::Member => !self.is_working(),
+            HelloKind::Candidate | HelloKind::Member | HelloKind::Other(_) => !self.is_working(),
         };
         hello.quorate && is_apart && now.since(*at) <= self.hello_window()
     }

@@ -37,7 +37,8 @@ impl Engine {
             }
             NackReason::ProposerDelayed
             | NackReason::NotAddressed
-            | NackReason::QuorumElsewhere => {
+            | NackReason::QuorumElsewhere
+            | NackReason::Other(_) => {
                 proposer.refused.insert(named);
                 proposer.leave_out_at.get_or_insert(now + pause / 2);
                 // Hellos show when the other side is gone.

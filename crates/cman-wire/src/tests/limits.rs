@@ -2,12 +2,15 @@
 
 use super::samples::{heartbeat, member_id, node, propose};
 use crate::{
-    FRAME_BODY_MAX, Frame, WIRE_VERSION, WireError,
+    FRAME_BODY_MAX, Field, Frame, WIRE_VERSION, WireError,
     codec::{self, decode_long},
-    frame::{Change, MembershipReason, Plan, RecoveryPlan, ViewEnd},
+    field::read_all,
+    frame::{
+        Change, HelloKind, MembershipReason, NackReason, Plan, RecoveryPlan, RejectReason, ViewEnd,
+    },
     frame_limits::FRAME_HEAD,
 };
-use cman_types::{Member, NodeSet, VoteState, limits::NODES_MAX};
+use cman_types::{Member, NodeSet, VoteChange, VoteState, limits::NODES_MAX};
 use core::{
     net::{Ipv6Addr, SocketAddr},
     time::Duration,
@@ -142,7 +145,21 @@ fn flags_and_choices_have_only_the_values_they_have() {
     let mut bytes = start.clone();
     bytes[44] = 2;
     assert_eq!(decode_long(WIRE_VERSION, 1, &bytes), Err(WireError::Value("a flag")));
-    let mut bytes = vec![9];
-    bytes.extend_from_slice(&[0; 100]);
-    assert_eq!(decode_long(WIRE_VERSION, 6, &bytes), Err(WireError::Value("HelloKind")));
+    // A change of votes must be carried out, so an unknown one cannot be read as another.
+    assert_eq!(read_all::<VoteChange>(&[9, 0, 0, 0, 1]), Err(WireError::Value("VoteChange")));
+}
+
+///
+#[test]
+fn an_unknown_reason_is_read_as_other_and_written_unchanged() {
+    fn check<T: for<'a> Field<'a> + PartialEq + core::fmt::Debug>(other: T) {
+        let mut bytes = Vec::new();
+        other.write(&mut bytes);
+        assert_eq!(bytes, [200]);
+        assert_eq!(read_all(&bytes), Ok(other));
+    }
+    check(RejectReason::Other(200));
+    check(NackReason::Other(200));
+    check(MembershipReason::Other(200));
+    check(HelloKind::Other(200));
 }

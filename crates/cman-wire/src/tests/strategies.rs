@@ -140,6 +140,7 @@ fn reason() -> impl Strategy<Value = MembershipReason> {
         Restarted,
         Parted,
         Ended,
+        MembershipReason::Other(200),
     ])
 }
 
@@ -187,6 +188,7 @@ prop_compose! {
             HelloKind::Candidate,
             HelloKind::Coordinator,
             HelloKind::Member,
+            HelloKind::Other(200),
         ]),
         wire: (u8, u8),
         cluster: (u16, u64, u64),
@@ -233,6 +235,7 @@ prop_compose! {
             RejectReason::Disallowed,
             RejectReason::ConfigDiffers,
             RejectReason::NoDataPath,
+            RejectReason::Other(200),
         ]),
         ours: u64,
         theirs: u64,
@@ -382,6 +385,7 @@ fn small() -> impl Strategy<Value = Frame> {
         NackReason::ProposerDelayed,
         NackReason::QuorumElsewhere,
         NackReason::NotAddressed,
+        NackReason::Other(200),
     ]);
     prop_oneof![
         (view_id(), node()).prop_map(|(view, hub)| Frame::RelayRequest(RelayRequest { view, hub })),
