@@ -5,7 +5,7 @@ use cman_quorum::{ClusterConfig, DeviceError};
 use cman_types::{
     ConfigId, Epoch, Incarnation, Instant, NodeId, Salt, ViewId, VoteChange, VoteState,
 };
-use cman_wire::{WIRE_VERSION, frame::ConfigFile};
+use cman_wire::{WIRE_VERSIONS, frame::ConfigFile};
 use core::{fmt, net::SocketAddr};
 use std::collections::BTreeSet;
 
@@ -148,9 +148,6 @@ impl Setup {
         }
     }
 }
-
-/// The lowest and the highest supported wire version.
-pub const WIRE_VERSIONS: (u8, u8) = (11, WIRE_VERSION);
 
 /// A command of an administrator or client.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -32,9 +32,9 @@ pub use cman_services::{
     FenceRequest, FenceStep, FenceWork, GroupError, GroupEvent, GroupMessage, GroupName,
     GroupRequest, PortError, PortEvent, PortRequest, PortSet, Process, Session,
 };
-pub use cman_wire::frame::ConfigFile;
+pub use cman_wire::{WIRE_VERSIONS, frame::ConfigFile};
 pub use found_state::{ConfigSource, FoundState, StateFile};
-pub use input::{Command, CommandError, Lane, NodeConfig, Setup, WIRE_VERSIONS};
+pub use input::{Command, CommandError, Lane, NodeConfig, Setup};
 pub use link_set::{LinkSet, Links};
 pub use node::Node;
 pub use output::{

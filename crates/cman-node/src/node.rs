@@ -82,6 +82,7 @@ impl Node {
             peers: setup.config.nodes().collect(),
             token: setup.config.cluster.timing.token,
             keys: setup.keys.clone(),
+            wire_versions: setup.wire_versions,
         };
         let token = setup.config.cluster.timing.token;
         let mut node = Self {

@@ -255,8 +255,9 @@ pub(crate) fn rejection(rejection: &Rejection, me: NodeId, rejoin_delay: Duratio
              receives the cluster's; if it cannot use it, its log says why"
         ),
         RejectReason::WireVersion => format!(
-            "{subject}: {rejected} supports wire versions up to {theirs}, the cluster up to \
-             {ours}, and they have none in common; bring both to neighbouring releases"
+            "{subject}: {rejected} supports wire versions up to {theirs}, node {by} up to {ours}, \
+             and they have none in common; stop all nodes of the older release once, upgrade \
+             them, and start them again"
         ),
         RejectReason::Other(number) => format!(
             "{subject} for reason {number} of a later release; see the log of node {by}, or \
@@ -447,7 +448,6 @@ mod tests {
         };
         let change = ViewChange {
             view: View { id, members },
-            wire_version: 1,
             transitional: Vec::new(),
             joined: Vec::new(),
             left: Vec::new(),

@@ -8,8 +8,8 @@ use tracing::debug;
 
 use crate::{input::Lane, node::Node, output::Destination};
 
-/// The lane, the destination and the only node that may open the datagram.
-type Route = (Lane, Destination, Option<NodeId>);
+/// The lane, the destination, the only node that may open the datagram, and its wire version.
+type Route = (Lane, Destination, Option<NodeId>, u8);
 
 /// Frames by route, sorted. Usually there are none, or all have the same route.
 #[derive(Default)]
@@ -45,7 +45,8 @@ impl Node {
             To::All | To::Peer(_) => None,
         };
         let lane = if frame.uses_data_lane() { Lane::Data } else { Lane::Control };
-        let mut put = |to, frame| batches.put((lane, to, receiver), frame);
+        let version = self.engine.wire_version_for(to);
+        let mut put = |to, frame| batches.put((lane, to, receiver, version), frame);
         match to {
             To::All if self.setup.config.multicast => put(Destination::Multicast, frame),
             To::All => {
@@ -65,7 +66,8 @@ impl Node {
             To::Peer(node) => {
                 // Without multicast, the same frame for all already goes to these addresses.
                 for address in self.setup.config.addresses_of(node) {
-                    batches.put_once((lane, Destination::Unicast(address), receiver), &frame);
+                    let route = (lane, Destination::Unicast(address), receiver, version);
+                    batches.put_once(route, &frame);
                 }
             }
         }
@@ -73,8 +75,8 @@ impl Node {
 
     /// Seals the frames into datagrams, and chooses their links.
     pub(crate) fn seal(&mut self, batches: Batches) {
-        for ((lane, to, receiver), frames) in batches.0 {
-            let mut sealed = self.session_layer.seal(to, receiver, lane, &frames);
+        for ((lane, to, receiver, version), frames) in batches.0 {
+            let mut sealed = self.session_layer.seal_in(version, to, receiver, lane, &frames);
             // Probes of the data port travel on all links, like everything on the control port.
             let is_message = lane == Lane::Data && !matches!(to, Destination::DataPort(_));
             if is_message {

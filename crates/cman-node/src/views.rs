@@ -16,7 +16,6 @@ const WILL_RECEIVERS_MAX: usize = 16;
 impl Node {
     pub(crate) fn on_view(&mut self, now: Instant, change: ViewChange) {
         check_view(&change, &self.me);
-        self.session_layer.set_wire_version(change.wire_version);
         self.update_joined_at(now, &change);
         self.update_sessions(&change.view);
         self.update_session_peers(now);

@@ -126,8 +126,6 @@ pub struct Deliver {
 pub struct ViewChange {
     /// The view.
     pub view: View,
-    /// Its wire version.
-    pub wire_version: u8,
     /// Members that came with this node from its previous view, itself included.
     pub transitional: Vec<NodeId>,
     /// Members that came from elsewhere.

@@ -8,6 +8,7 @@
 //! | `state` | the state of the engine, with the logic that needs no other part of it |
 //! | [`engine`] | [`engine::Engine`]: the state as a whole, read access, shared functions |
 //! | `vote_state` | how votes are counted, and what is stored about it |
+//! | `wire_versions` | nodes of different releases: which version a view and a datagram have |
 //! | `detector` | heartbeats, relays, the lease |
 //! | `admission` | hellos, probes, join requests, rejections |
 //! | `view_change` | propose, flush, recover, install |
@@ -49,6 +50,7 @@ mod test_engine;
 mod view_change;
 mod vote_changes;
 mod vote_state;
+mod wire_versions;
 
 pub use config::Config;
 pub use engine::Engine;

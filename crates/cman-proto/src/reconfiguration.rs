@@ -461,6 +461,7 @@ impl Engine {
         if self.conflicts_with(hello)
             && is_useful
             && answers
+            && self.shares_wire_version(hello)
             && self.config_updates.sent.allows(now, (from.node, own.1), pause)
         {
             let file = ConfigFile { id: own.1, content: self.cfg.content.clone() };

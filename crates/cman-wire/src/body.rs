@@ -21,6 +21,7 @@ use cman_types::{
     VoteState, VoteVersion, limits::NODES_MAX, vote_state::MAJORITIES_MAX,
 };
 use core::{net::SocketAddr, time::Duration};
+use std::collections::BTreeMap;
 
 /// Most ranges of units, or runs, in one frame; the size of a message bounds them before this does.
 const UNITS_MAX: usize = 1 << 17;
@@ -74,7 +75,7 @@ record!(Hello {
     grants_after: Appended<Duration>,
 });
 record!(Probe { nonce: u64, epoch_seen: Epoch, want_members: bool });
-record!(ProbeAck { nonce: u64, epoch_seen: Epoch, view: Option<View> });
+record!(ProbeAck { nonce: u64, epoch_seen: Epoch, view: Option<View>, wire_max: Appended<u8> });
 
 choice!(RejectReason {
     0 = DuplicateNode,
@@ -119,6 +120,7 @@ record!(Change {
 record!(Propose {
     ballot: ViewId,
     wire_version: u8,
+    wire_max: BTreeMap<u8, NodeSet>,
     config: ConfigId,
     quorate: bool,
     members: Vec<Member>,
@@ -250,7 +252,7 @@ items! {
     (u16, u64, u64): "units", UNITS_MAX;
     Run: "runs", UNITS_MAX;
     u32: "votes", NODES_MAX;
-    NodeSet: "nodes by votes", NODES_MAX;
+    NodeSet: "sets of nodes", NODES_MAX;
     Majority: "majorities", MAJORITIES_MAX;
     NodeId: "nodes", NODES_MAX;
     (NodeId, SocketAddr): "addresses", usize::MAX;

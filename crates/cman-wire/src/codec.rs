@@ -4,6 +4,8 @@
 //! unknown kinds can be skipped. A frame too long for a datagram is sent in parts: see
 //! [`crate::parts`].
 
+use cman_types::MemberId;
+
 use crate::{
     error::WireError,
     field::Field,
@@ -19,7 +21,11 @@ use crate::{
 };
 
 /// The wire version that this module writes, and the highest that it reads.
-pub const WIRE_VERSION: u8 = 11;
+pub const WIRE_VERSION: u8 = 12;
+
+/// The lowest and the highest wire version of this release. The lowest is that of release 0.2.0,
+/// with which each later release forms a cluster.
+pub const WIRE_VERSIONS: (u8, u8) = (12, WIRE_VERSION);
 
 /// Bytes of a datagram that a [`Data`] frame takes besides its payload.
 pub const DATA_HEAD: usize = FRAME_HEAD + <Data as Field<'_>>::SIZE_MIN;
@@ -86,10 +92,14 @@ pub struct Decoded<'a> {
     pub parts: Vec<Part<'a>>,
 }
 
-/// Whether nodes exchange this frame before they agree on a wire version. Every version can read
-/// the beginning of these bodies as version 1 wrote them; of `Configuration`, as version 10 did.
-const fn is_greeting(kind: u8) -> bool {
-    matches!(kind, 6..=9 | 22 | 23 | 29 | 30)
+/// The kind of [`Relay`].
+const RELAY: u8 = 5;
+
+/// Whether this is a greeting, or a relay of one. Nodes exchange greetings before they know each
+/// other's versions, so their bodies begin alike in every version.
+fn is_greeting(kind: u8, body: &[u8]) -> bool {
+    let inner = if kind == RELAY { body.get(2 * MemberId::SIZE_MIN) } else { Some(&kind) };
+    matches!(inner, Some(6..=9 | 22 | 23 | 29))
 }
 
 /// Appends a frame (kind, length, body) to `out`. The length is wrong if the body does not fit a
@@ -104,58 +114,78 @@ pub fn encode(frame: &Frame, out: &mut Vec<u8>) {
     }
 }
 
-/// Decodes an opened datagram of this wire version. Frames of unknown kinds are skipped. With a
-/// newer version than ours only greetings are read.
+/// Decodes the frames of one wire version for one receiver.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Decoder {
+    /// Whether the receiver supports that version. If not, it reads only greetings.
+    is_supported: bool,
+}
+
+impl Decoder {
+    /// For a receiver with this lowest and highest version, and a datagram of `wire_version`.
+    #[must_use]
+    pub const fn new((lowest, highest): (u8, u8), wire_version: u8) -> Self {
+        Self { is_supported: lowest <= wire_version && wire_version <= highest }
+    }
+
+    /// Decodes an opened datagram. Frames that the receiver cannot read are skipped.
+    ///
+    /// # Errors
+    /// The datagram is malformed, and nothing of it is used.
+    pub fn datagram(self, bytes: &[u8]) -> Result<Decoded<'_>, WireError> {
+        let mut input = Reader::new(bytes);
+        // Nearly all datagrams have one frame, and more capacity would cost more than the frame.
+        let mut decoded = Decoded { frames: Vec::with_capacity(1), parts: Vec::new() };
+        while !input.rest().is_empty() {
+            let kind = input.byte()?;
+            let length = u16::read(&mut input)?;
+            let body = input.take(usize::from(length))?;
+            if kind != part::KIND {
+                decoded.frames.extend(self.frame(kind, body)?);
+                continue;
+            }
+            let part = Part::read(body)?;
+            // Only the whole body shows what a relay carries.
+            if self.is_supported || part.kind == RELAY || is_greeting(part.kind, &[]) {
+                decoded.parts.push(part);
+            }
+        }
+        Ok(decoded)
+    }
+
+    /// Decodes the whole body of a frame; `None` if the receiver cannot read this kind.
+    ///
+    /// # Errors
+    /// The body is malformed.
+    #[inline]
+    pub fn frame(self, kind: u8, body: &[u8]) -> Result<Option<Frame>, WireError> {
+        let is_greeting = is_greeting(kind, body);
+        if !self.is_supported && !is_greeting {
+            return Ok(None);
+        }
+        let mut input = Reader::new(body);
+        match read_body(kind, &mut input) {
+            // A later release may have appended fields.
+            Ok(frame) if is_greeting => Ok(Some(frame)),
+            Ok(frame) => input.finish().map(|()| Some(frame)),
+            Err(WireError::UnknownKind(_)) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+/// Decodes an opened datagram of this wire version, as a node of this release does.
 ///
 /// # Errors
 /// The datagram is malformed, and nothing of it is used.
 pub fn decode(wire_version: u8, bytes: &[u8]) -> Result<Decoded<'_>, WireError> {
-    let newer = wire_version > WIRE_VERSION;
-    let mut input = Reader::new(bytes);
-    // Nearly all datagrams have one frame, and more capacity would cost more than the frame.
-    let mut decoded = Decoded { frames: Vec::with_capacity(1), parts: Vec::new() };
-    while !input.rest().is_empty() {
-        let kind = input.byte()?;
-        let length = u16::read(&mut input)?;
-        let body = input.take(usize::from(length))?;
-        if newer && !is_greeting(kind) {
-            continue;
-        }
-        if kind == part::KIND {
-            decoded.parts.push(Part::read(body)?);
-            continue;
-        }
-        match decode_body(kind, body, newer) {
-            Ok(frame) => decoded.frames.push(frame),
-            Err(WireError::UnknownKind(_)) => {}
-            Err(error) => return Err(error),
-        }
-    }
-    Ok(decoded)
+    Decoder::new(WIRE_VERSIONS, wire_version).datagram(bytes)
 }
 
-/// Decodes a frame that was sent in parts; `None` if its kind is unknown.
+/// The same for a frame that was sent in parts; `None` if it is skipped.
 ///
 /// # Errors
 /// The body is malformed.
 pub fn decode_long(wire_version: u8, kind: u8, body: &[u8]) -> Result<Option<Frame>, WireError> {
-    let newer = wire_version > WIRE_VERSION;
-    if newer && !is_greeting(kind) {
-        return Ok(None);
-    }
-    match decode_body(kind, body, newer) {
-        Ok(frame) => Ok(Some(frame)),
-        Err(WireError::UnknownKind(_)) => Ok(None),
-        Err(error) => Err(error),
-    }
-}
-
-/// Decodes a body. `longer` allows bytes that a newer version appended.
-fn decode_body(kind: u8, body: &[u8], longer: bool) -> Result<Frame, WireError> {
-    let mut input = Reader::new(body);
-    let frame = read_body(kind, &mut input)?;
-    if !longer {
-        input.finish()?;
-    }
-    Ok(frame)
+    Decoder::new(WIRE_VERSIONS, wire_version).frame(kind, body)
 }

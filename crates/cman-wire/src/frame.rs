@@ -8,6 +8,7 @@ use cman_types::{
     VoteVersion,
 };
 use core::time::Duration;
+use std::collections::BTreeMap;
 
 pub use crate::reasons::{MembershipReason, NackReason, RejectReason};
 
@@ -386,6 +387,8 @@ pub struct ProbeAck {
     pub epoch_seen: Epoch,
     /// The view that the sender coordinates, if the probe requested it.
     pub view: Option<View>,
+    /// The highest wire version that the sender supports.
+    pub wire_max: Appended<u8>,
 }
 
 /// Tests a path that messages use. R-200.
@@ -441,8 +444,10 @@ pub struct Change {
 pub struct Propose {
     /// The id of the ballot, which becomes that of the view.
     pub ballot: ViewId,
-    /// The wire version of the view: the highest that all proposed members support.
+    /// The wire version of the view: the highest that all members support that stay.
     pub wire_version: u8,
+    /// The proposed members by the highest wire version that they support.
+    pub wire_max: BTreeMap<u8, NodeSet>,
     /// The proposer's configuration, which all members have (CF-08).
     pub config: ConfigId,
     /// Whether the proposer has quorum.

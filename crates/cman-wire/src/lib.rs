@@ -31,7 +31,7 @@ mod recorded;
 mod tests;
 mod values;
 
-pub use codec::{DATA_HEAD, Decoded, WIRE_VERSION};
+pub use codec::{DATA_HEAD, Decoded, Decoder, WIRE_VERSION, WIRE_VERSIONS};
 pub use data_probe::FULL_SIZE;
 pub use error::WireError;
 pub use field::Field;

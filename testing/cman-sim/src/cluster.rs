@@ -50,8 +50,6 @@ pub struct Cluster {
     pub passive: bool,
     /// Nodes whose names do not resolve on the others.
     pub unresolved: Vec<NodeId>,
-    /// Nodes that announce the next wire version as well.
-    pub newer: Vec<NodeId>,
 }
 
 impl Cluster {
@@ -76,7 +74,6 @@ impl Cluster {
             links: 1,
             passive: false,
             unresolved: Vec::new(),
-            newer: Vec::new(),
         }
     }
 
@@ -197,7 +194,6 @@ impl Cluster {
         keys: Vec<Option<u8>>,
         running: &NodeStart,
     ) -> Setup {
-        let (oldest, newest) = WIRE_VERSIONS;
         Setup {
             me,
             incarnation: running.incarnation,
@@ -207,7 +203,7 @@ impl Cluster {
             cluster_name: self.name.clone(),
             cluster_id: 7,
             config: self.node_config(me, keys.first().copied().flatten()),
-            wire_versions: (oldest, newest + u8::from(self.newer.contains(&me))),
+            wire_versions: WIRE_VERSIONS,
             epoch_ceiling: running.epoch_ceiling,
             wall_seconds: running.wall_seconds,
             promised_until: running.promised_until,

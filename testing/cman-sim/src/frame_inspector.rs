@@ -2,7 +2,7 @@
 
 use cman_types::{MemberId, NodeId, ViewId};
 use cman_wire::{
-    codec,
+    WIRE_VERSION, codec,
     frame::{FlushReply, Frame, NackReason, ViewEnd},
     header::Header,
     parts::Assembly,
@@ -153,7 +153,8 @@ pub fn inspect(bytes: &[u8]) -> DatagramContent {
         return content;
     };
     content.sender = Some(header.sender);
-    let Ok(decoded) = codec::decode(header.wire_version, plain) else {
+    // All simulated releases have the same layouts.
+    let Ok(decoded) = codec::decode(WIRE_VERSION, plain) else {
         return content;
     };
     for frame in &decoded.frames {
@@ -183,18 +184,13 @@ impl LongFrames {
     /// Returns the frame that a sealed datagram completes, as if it were a datagram of its own.
     pub fn add(&mut self, bytes: &[u8]) -> Option<DatagramContent> {
         let (header, plain) = open(bytes)?;
-        self.add_plain(header.sender, header.wire_version, plain)
+        self.add_plain(header.sender, plain)
     }
 
-    fn add_plain(
-        &mut self,
-        sender: MemberId,
-        version: u8,
-        plain: &[u8],
-    ) -> Option<DatagramContent> {
-        let parts = codec::decode(version, plain).ok()?.parts;
+    fn add_plain(&mut self, sender: MemberId, plain: &[u8]) -> Option<DatagramContent> {
+        let parts = codec::decode(WIRE_VERSION, plain).ok()?.parts;
         let (kind, body) = parts.iter().find_map(|part| self.0.add(part).ok()?)?;
-        let frame = codec::decode_long(version, kind, &body).ok()??;
+        let frame = codec::decode_long(WIRE_VERSION, kind, &body).ok()??;
         let mut content = DatagramContent { sender: Some(sender), ..DatagramContent::default() };
         inspect_frame(&mut content, &frame, sender);
         Some(content)
@@ -272,7 +268,7 @@ mod tests {
     use super::*;
     use crate::testing::{member, node, view};
     use cman_types::{Epoch, VoteState};
-    use cman_wire::{WIRE_VERSION, frame::Holdings, parts::Packer};
+    use cman_wire::{frame::Holdings, parts::Packer};
     use core::time::Duration;
 
     /// Seed 17984485284141: a node was taken to have answered after it was marked as dirty.
@@ -297,9 +293,7 @@ mod tests {
         });
         let (mut long_frames, mut seen) = (LongFrames::default(), Vec::new());
         Packer::new(1000).pack(&[Frame::FlushReply(reply.clone())], |plain| {
-            seen.push(
-                long_frames.add_plain(member(2), WIRE_VERSION, plain).and_then(|it| it.flush),
-            );
+            seen.push(long_frames.add_plain(member(2), plain).and_then(|it| it.flush));
         });
         assert_eq!(seen, [None, None, Some(reply)]);
     }

@@ -12,6 +12,7 @@
 //! | [`frame_inspector`], [`view_ends`] | decoded datagrams; lost messages at the end of views |
 //! | [`history`], [`checkers`] | past events, and the invariants |
 //! | [`faults`], [`triggers`] | faults drawn at random, and faults at certain frames |
+//! | [`releases`] | hosts with different wire versions |
 //! | `fencing` | machines that fence lost nodes by themselves |
 //! | [`random_run`], [`permanent_faults`] | runs drawn from a seed; runs with a fault that never ends |
 //! | [`scenarios`], [`scale`] | runs by name; traffic of large clusters |
@@ -45,6 +46,7 @@ pub mod permanent_faults;
 pub mod queue;
 pub mod quorum_device;
 pub mod random_run;
+pub mod releases;
 pub mod replay;
 pub mod runner;
 pub mod scale;

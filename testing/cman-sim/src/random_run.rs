@@ -24,6 +24,7 @@ use crate::{
     host::StopReason,
     network::Quality,
     quorum_device,
+    releases::Releases,
     scenarios::helpers::{all_claim, coordinator, others, until, wait_together},
     schedules::{self, Schedule},
     violation::{Check, Violation},
@@ -265,6 +266,7 @@ pub fn run(order: &RunOptions) -> Outcome {
     draw_device(order.seed, &mut cluster);
     let options = draw_options(&mut prng, order, &cluster);
     let mut world = World::new(cluster, options);
+    world.releases = Releases::draw(order.seed);
     // Half of the machines know that no promise of an earlier daemon holds.
     for host in world.hosts.iter_mut().filter(|_| prng.below(2) == 0) {
         host.promised_until = Instant::ZERO;

@@ -3,7 +3,7 @@
 
 use super::{SessionLayer, drop_counters::DropReason};
 use cman_types::MemberId;
-use cman_wire::{Header, WIRE_VERSION, header::HEADER_SIZE};
+use cman_wire::{Header, header::HEADER_SIZE};
 
 /// The number in the header and in the derivation of keys. No socket belongs to this lane.
 pub(super) const LANE: u8 = 2;
@@ -16,7 +16,7 @@ impl SessionLayer {
     /// Seals the last will of this incarnation with the present key of the cluster.
     pub fn last_will(&self) -> Vec<u8> {
         let header = Header {
-            wire_version: WIRE_VERSION,
+            wire_version: self.wire_versions.0,
             lane: LANE,
             key: self.keys.current(),
             cluster: self.cluster,
@@ -36,8 +36,9 @@ impl SessionLayer {
         self.ended.take()
     }
 
-    /// Opens the last will of another incarnation. Its content is empty: only that incarnation can
-    /// have sealed it. It proves nothing about the address from which it comes.
+    /// Opens the last will of another incarnation. Only that incarnation can have sealed it, so its
+    /// wire version and content do not matter. It proves nothing about the address from which it
+    /// comes.
     pub(super) fn open_last_will(
         &mut self,
         header: &Header,

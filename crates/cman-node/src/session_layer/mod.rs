@@ -39,7 +39,7 @@ use cman_quorum::Timing;
 use cman_types::{Instant, Member, MemberId, NodeId, Prng};
 use cman_wire::{
     Header, WireError,
-    codec::{self, Decoded},
+    codec::{Decoded, Decoder},
     frame::{Challenge, ChallengeResponse, Frame},
     header::HEADER_SIZE,
     name_hash,
@@ -72,6 +72,8 @@ pub struct SessionLayerConfig {
     pub token: Duration,
     /// The keys that are accepted; this node seals with the first one.
     pub keys: Vec<Option<u8>>,
+    /// The lowest and the highest wire version of this node.
+    pub wire_versions: (u8, u8),
 }
 
 /// A frame of a verified incarnation.
@@ -95,6 +97,7 @@ pub struct SessionLayer {
     me: MemberId,
     cluster: u64,
     timing: Timing,
+    wire_versions: (u8, u8),
     cipher: Box<dyn Cipher>,
     keys: Keys,
     prng: Prng,
@@ -120,7 +123,7 @@ struct Arrival {
     lane: Lane,
     multicast: bool,
     counter: u64,
-    wire_version: u8,
+    decoder: Decoder,
 }
 
 impl SessionLayer {
@@ -136,6 +139,7 @@ impl SessionLayer {
             me: setup.me,
             cluster,
             timing: Timing::new(setup.token),
+            wire_versions: setup.wire_versions,
             cipher,
             keys,
             prng,
@@ -219,10 +223,22 @@ impl SessionLayer {
         self.unknown_senders.poll_notice(now)
     }
 
-    /// Seals frames into datagrams, in the given order. Only `receiver` can open them; all nodes
-    /// can if it is `None`.
+    /// Seals frames in the lowest wire version, for receivers whose versions are unknown.
     pub fn seal(
         &mut self,
+        to: Destination,
+        receiver: Option<NodeId>,
+        lane: Lane,
+        frames: &[Frame],
+    ) -> Vec<Transmit> {
+        self.seal_in(self.wire_versions.0, to, receiver, lane, frames)
+    }
+
+    /// Seals frames into datagrams, in the given order. Only `receiver` can open them; all nodes
+    /// can if it is `None`.
+    pub fn seal_in(
+        &mut self,
+        wire_version: u8,
         to: Destination,
         receiver: Option<NodeId>,
         lane: Lane,
@@ -237,17 +253,10 @@ impl SessionLayer {
         let is_known = |node| self.nodes.get(&node).is_some_and(|node| !node.is_silent());
         let key = self.keys.of_receiver(receiver, is_known);
         outgoing.set_key(key, self.cipher.as_ref());
-        outgoing.seal(receiver, frames, |bytes| {
+        outgoing.seal(wire_version, receiver, frames, |bytes| {
             datagrams.push(Transmit { to, lane, links: LinkSet::ALL, bytes });
         });
         datagrams
-    }
-
-    /// Sets the wire version of outgoing frames.
-    pub fn set_wire_version(&mut self, version: u8) {
-        for outgoing in &mut self.outgoing {
-            outgoing.set_wire_version(version);
-        }
     }
 
     /// Datagrams that were sealed with this key of the cluster are accepted, too.
@@ -421,11 +430,11 @@ impl SessionLayer {
             plain
         };
         self.keys.on_received(sender.node, header.key);
-        let wire_version = header.wire_version;
-        let decoded = codec::decode(wire_version, plain).map_err(|_| DropReason::Malformed)?;
+        let decoder = Decoder::new(self.wire_versions, header.wire_version);
+        let decoded = decoder.datagram(plain).map_err(|_| DropReason::Malformed)?;
         // The copies for nodes that multicasts do not reach count as such.
         let multicast = multicast || header.receiver.is_none();
-        let arrival = Arrival { now, link, address, lane, multicast, counter, wire_version };
+        let arrival = Arrival { now, link, address, lane, multicast, counter, decoder };
         self.handle_frames(sender, arrival, decoded)
     }
 
@@ -476,7 +485,7 @@ impl SessionLayer {
             }
         }
         for part in &decoded.parts {
-            if let Some(frame) = session.assemble(arrival.lane, arrival.wire_version, part)? {
+            if let Some(frame) = session.assemble(arrival.lane, arrival.decoder, part)? {
                 session.accept_frame(self.me, arrival, frame, &mut received);
             }
         }

@@ -44,11 +44,6 @@ impl OutgoingLane {
         }
     }
 
-    ///
-    pub(super) const fn set_wire_version(&mut self, version: u8) {
-        self.header.wire_version = version;
-    }
-
     /// Seals with another key of the cluster from now on. The counter goes on.
     pub(super) fn set_key(&mut self, key: Option<u8>, cipher: &dyn Cipher) {
         if self.header.key != key {
@@ -60,12 +55,13 @@ impl OutgoingLane {
     /// Calls `send` with each sealed datagram.
     pub(super) fn seal(
         &mut self,
+        wire_version: u8,
         receiver: Option<NodeId>,
         frames: &[Frame],
         mut send: impl FnMut(Vec<u8>),
     ) {
         let Self { header, clear, seal, packer } = self;
-        header.receiver = receiver;
+        (header.wire_version, header.receiver) = (wire_version, receiver);
         let left_out = packer.pack(frames, |plain| {
             send(seal_one(header, clear, seal.as_ref(), plain));
         });

@@ -4,7 +4,7 @@ use super::{Arrival, ReceivedFrame, drop_counters::DropReason};
 use crate::input::Lane;
 use cman_crypto::{Cipher, ReplayWindow, Seal};
 use cman_types::{Incarnation, Instant, Member, MemberId};
-use cman_wire::{Assembly, Frame, Header, Part, codec};
+use cman_wire::{Assembly, Decoder, Frame, Header, Part};
 use core::{net::SocketAddr, time::Duration};
 
 /// Most incarnations of one node that have a session.
@@ -242,7 +242,7 @@ impl PeerSession {
     pub(super) fn assemble(
         &mut self,
         lane: Lane,
-        wire_version: u8,
+        decoder: Decoder,
         part: &Part<'_>,
     ) -> Result<Option<Frame>, DropReason> {
         if !self.is_verified() {
@@ -251,7 +251,7 @@ impl PeerSession {
         let Some(incoming) = self.lane_mut(lane) else { return Ok(None) };
         let whole = incoming.assembly.add(part).map_err(|_| DropReason::Malformed)?;
         let Some((kind, body)) = whole else { return Ok(None) };
-        codec::decode_long(wire_version, kind, &body).map_err(|_| DropReason::Malformed)
+        decoder.frame(kind, &body).map_err(|_| DropReason::Malformed)
     }
 }
 

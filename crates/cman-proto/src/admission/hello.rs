@@ -154,6 +154,7 @@ impl Engine {
 
     pub(crate) fn on_hello(&mut self, now: Instant, from: MemberId, via: Via, hello: Hello) {
         self.observe_epoch(hello.epoch_seen);
+        self.record_wire_versions(now, from, &hello);
         let is_member = matches!(hello.kind, HelloKind::Member | HelloKind::Other(_));
         if is_member && !self.conflicts_with(&hello) {
             return; // It neither looks for a view, nor offers one.

@@ -23,7 +23,7 @@
 //!
 //! 1. A node is proposed only after it has answered a probe, or is a member already. So a path in
 //!    one direction freezes no view.
-//! 2. The members of a ballot have one configuration, and a wire version in common.
+//! 2. The members of a ballot have one configuration, and a wire version in common.
 //! 3. A rejection ends a node only if its sender has quorum, or the node is a duplicate.
 //! 4. Partitions that both carry state never become one view (INV-STATE).
 

@@ -4,7 +4,7 @@
 use cman_types::{Instant, MemberId, NodeId};
 use cman_wire::{
     FULL_SIZE, Frame,
-    frame::{DataProbe, Probe, ProbeAck},
+    frame::{Appended, DataProbe, Probe, ProbeAck},
 };
 use std::collections::BTreeSet;
 
@@ -34,7 +34,8 @@ impl Engine {
             self.wait_for_admission(now);
         }
         let view = self.view.clone().filter(|_| probe.want_members && self.coordinates());
-        let ack = ProbeAck { nonce: probe.nonce, epoch_seen: self.durable.epoch_seen, view };
+        let (epoch_seen, wire_max) = (self.durable.epoch_seen, Appended(self.cfg.wire.1));
+        let ack = ProbeAck { nonce: probe.nonce, epoch_seen, view, wire_max };
         self.send(from, Frame::ProbeAck(ack));
     }
 
@@ -47,6 +48,7 @@ impl Engine {
 
     pub(crate) fn on_probe_ack(&mut self, now: Instant, from: MemberId, ack: &ProbeAck) {
         self.observe_epoch(ack.epoch_seen);
+        self.learn_wire_max(from, ack.wire_max.0);
         if let Some(mut view) = ack.view.clone() {
             // The other view may still hold deleted nodes, whose answers are dropped here (CF-04).
             view.members.retain(|member| self.takes_part(member.id.node));

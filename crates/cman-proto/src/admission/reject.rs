@@ -30,9 +30,8 @@ impl Engine {
     /// What differs, with this node's value and the sender's.
     fn incompatibility(&self, hello: &Hello) -> Option<(RejectReason, (u64, u64))> {
         let cfg = &self.cfg;
-        let overlap = hello.wire_min <= cfg.wire.1 && hello.wire_max >= cfg.wire.0;
         let versions = (cfg.id.version, hello.config.version);
-        if !overlap {
+        if !self.shares_wire_version(hello) {
             let wire = (u64::from(cfg.wire.1), u64::from(hello.wire_max));
             Some((RejectReason::WireVersion, wire))
         } else if hello.config == cfg.id {
@@ -64,7 +63,9 @@ impl Engine {
     /// configuration may have it. R-193.
     pub(crate) fn leaves_quorum_to_others(&self, now: Instant) -> bool {
         !self.is_quorate(now)
-            && (self.is_refused_by_quorum(now) || self.blocking_config(now).is_some())
+            && (self.is_refused_by_quorum(now)
+                || self.blocking_config(now).is_some()
+                || self.yields_to_other_release(now))
     }
 
     /// Tells the operator why no quorum forms here.
@@ -104,12 +105,13 @@ impl Engine {
         self.admission.config_refusal.is_some_and(is_present)
     }
 
-    /// Whether this node gives way to one with a preferred configuration, whose hellos it receives.
-    ///
+    /// Whether this node gives way to one with a preferred configuration, whose hellos it receives
+    /// or to one without a common wire version.
     #[must_use]
     pub fn is_overruled(&self, now: Instant) -> bool {
         let conflicts = &self.admission.config_conflicts;
         conflicts.overrule(now, self.config_rank(), self.is_quorate(now), self.hello_window())
+            || self.yields_to_other_release(now)
     }
 
     pub(crate) const fn config_rank(&self) -> ConfigRank {
@@ -117,12 +119,15 @@ impl Engine {
     }
 
     pub(super) fn reject_incompatible(&mut self, now: Instant, from: MemberId, hello: &Hello) {
-        if let Some((reason, values)) = self.incompatibility(hello) {
+        if !self.shares_wire_version(hello) && !self.is_quorate(now) {
+            // A rejected node proposes nothing, and the majority may have its release.
+            self.warn_incompatible(now, from, hello);
+        } else if let Some((reason, values)) = self.incompatibility(hello) {
             self.reject(now, from, reason, values, None, self.cfg.timing.rejection_retry());
         }
     }
 
-    /// Two candidates are incompatible: neither rejects the other, both warn.
+    /// Two nodes are incompatible: neither rejects the other, both warn.
     pub(super) fn warn_incompatible(&mut self, now: Instant, from: MemberId, hello: &Hello) {
         if let Some((reason, (ours, theirs))) = self.incompatibility(hello) {
             let by = self.me().node;
@@ -221,8 +226,8 @@ impl Engine {
             return;
         }
         self.notice(now, from.node, Notice::Rejected(rejection));
-        if reject.reason == RejectReason::NoDataPath {
-            return; // Messages do not pass between the two: a wait would change nothing.
+        if matches!(reject.reason, RejectReason::NoDataPath | RejectReason::WireVersion) {
+            return; // The two cannot be in one view: a wait would change nothing.
         }
         let pause = reject.retry_after.min(self.cfg.timing.rejected_max());
         // After that time, the rejecting node may admit this one. This node waits as long as if it

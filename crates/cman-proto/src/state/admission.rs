@@ -19,6 +19,10 @@ pub(crate) struct AdmissionState {
     pub hellos: BTreeMap<NodeId, ReceivedHello>,
     /// The newest hello that this node sent.
     pub own_hello: Option<Hello>,
+    /// The highest wire version of each incarnation, from its greetings or a proposal.
+    pub wire_max: BTreeMap<MemberId, u8>,
+    /// Until then nodes without a common wire version may have quorum.
+    pub other_release_until: Instant,
     pub join_requests: JoinRequests,
     /// Nodes outside the view that were answered lately, or whose hello was forwarded.
     pub replies: Throttle<NodeId>,
@@ -74,6 +78,8 @@ impl AdmissionState {
             config_conflicts: ConfigConflicts::default(),
             hellos: BTreeMap::new(),
             own_hello: None,
+            wire_max: BTreeMap::new(),
+            other_release_until: Instant::ZERO,
             join_requests: JoinRequests::default(),
             replies: Throttle::default(),
             conflict_answers: Throttle::default(),

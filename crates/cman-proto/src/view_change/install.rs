@@ -60,6 +60,8 @@ impl Engine {
         let is_replaced =
             |id: &MemberId| view.member_of_node(id.node).is_some_and(|it| it.id != *id);
         self.addresses.retain(|id, _| !is_replaced(id));
+        self.admission.wire_max.retain(|id, _| !is_replaced(id));
+        self.learn_wire_versions(propose);
         self.view = Some(view);
         self.phase = Phase::InView;
         self.repeat_requests(now);
@@ -154,7 +156,6 @@ fn describe(
     }
     ViewChange {
         view: view.clone(),
-        wire_version: propose.wire_version,
         transitional: lineage.iter().map(|id| id.node).collect(),
         joined,
         left: left.iter().collect(),

@@ -35,7 +35,7 @@ impl Engine {
         self.observe_epoch(ballot.epoch);
         let me = self.me();
         let Some(named) = propose.members.iter().find(|m| m.id.node == me.node) else { return };
-        let supported = (self.cfg.wire.0..=self.cfg.wire.1).contains(&propose.wire_version);
+        let supported = self.supports_version_of(&propose);
         // The proposer may know this node by a hello from before it switched to another
         // configuration.
         let counts_alike = propose.config == self.cfg.id;
@@ -188,7 +188,7 @@ impl Engine {
         self.admission.merge_protection.end_ballot();
         self.freeze_stream();
         self.observe_epoch(propose.ballot.epoch);
-        self.learn_addresses(&propose);
+        self.learn_members(&propose);
         self.emit(Event::VerifiedMembers(propose.members.clone()));
         let answer = Box::new(self.make_flush_reply(now, &propose));
         self.drop_lease_if_departing(&propose);
@@ -209,10 +209,11 @@ impl Engine {
         self.send(from, Frame::FlushReply(answer));
     }
 
-    fn learn_addresses(&mut self, propose: &Propose) {
+    fn learn_members(&mut self, propose: &Propose) {
         for member in propose.members.iter().filter(|member| member.address.port() != 0) {
             self.addresses.entry(member.id).or_insert(member.address);
         }
+        self.learn_wire_versions(propose);
     }
 
     /// A plan exists only when nobody outside of the new view holds a lease. So a leaving
@@ -326,7 +327,7 @@ impl Engine {
         self.install(now, &propose, &plan, Duration::ZERO, Duration::ZERO);
         if let Phase::Frozen(frozen) = &frozen {
             // It may name later incarnations, which the install has taken for replaced.
-            self.learn_addresses(&frozen.propose);
+            self.learn_members(&frozen.propose);
             if !frozen.propose.names(&install.view.coordinator) {
                 self.start_without_contact(now);
             }

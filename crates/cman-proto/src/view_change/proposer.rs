@@ -1,6 +1,6 @@
 //! The proposer of a view, R-80m.
 
-use cman_types::{Instant, Member, MemberId, ViewId};
+use cman_types::{Instant, MemberId, ViewId};
 use cman_wire::{
     Frame,
     frame::{FlushReply, Install, InstallPending, MembershipReason, Plan, Propose, RecoveryStatus},
@@ -65,7 +65,8 @@ impl Engine {
         self.freeze_stream();
         let propose = Propose {
             ballot,
-            wire_version: self.common_wire_version(&draft.members),
+            wire_version: self.common_wire_version(&draft.members, &draft.departing),
+            wire_max: self.by_wire_max(&draft.members),
             config: self.cfg.id,
             quorate: self.is_quorate(now),
             members: draft.members,
@@ -107,16 +108,6 @@ impl Engine {
             role: Role::Proposer(Box::new(proposer)),
         });
         self.advance(now);
-    }
-
-    /// The highest wire version that all members support, by their hellos. R-190.
-    fn common_wire_version(&self, members: &[Member]) -> u8 {
-        let own = self.installed.wire_version;
-        let supported = |member: &Member| {
-            let hello = self.admission.hellos.get(&member.id.node);
-            hello.filter(|hello| hello.from == member.id).map_or(own, |h| h.hello.wire_max)
-        };
-        members.iter().map(supported).min().unwrap_or(own).min(self.cfg.wire.1)
     }
 
     /// Sends a frame to all members of a ballot: by multicast, by unicast to those outside the

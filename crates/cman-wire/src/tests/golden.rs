@@ -1,7 +1,7 @@
 //! The bytes of each kind of frame, so that the format cannot change unnoticed.
 //!
-//! A change is a new wire version. While no version has been released:
-//! `REWRITE=1 cargo test -p cman-wire golden` rewrites the file, for review.
+//! A change is a new wire version. `REWRITE=1 cargo test -p cman-wire golden` rewrites the file,
+//! for review. The datagrams of releases are in `testing/releases`, and never change.
 
 use super::samples;
 use crate::{Frame, WIRE_VERSION, codec};
@@ -20,7 +20,7 @@ fn line(frame: &Frame) -> String {
     format!("{} {hex}\n", name(frame))
 }
 
-fn bytes_of(hex: &str) -> Vec<u8> {
+pub(super) fn bytes_of(hex: &str) -> Vec<u8> {
     let digits: Vec<u32> = hex.chars().filter_map(|digit| digit.to_digit(16)).collect();
     let byte = |pair: &[u32]| u8::try_from(pair[0] * 16 + pair[1]).unwrap();
     digits.chunks_exact(2).map(byte).collect()

@@ -67,7 +67,7 @@ fn one_member_too_many() {
 fn members_out_of_order() {
     let sorted = body(&Frame::Propose(propose()));
     // Both members get the same node id.
-    let at = 36 + 1 + 16 + 1 + 4;
+    let at = 36 + 1 + (4 + 2 * 13) + 16 + 1 + 4;
     let mut bytes = sorted.clone();
     assert_eq!(bytes[at..at + 4], [0, 0, 0, 1]);
     bytes[at + 3] = 2;

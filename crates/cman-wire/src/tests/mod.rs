@@ -7,3 +7,4 @@ mod parts;
 mod round_trip;
 mod samples;
 mod strategies;
+mod versions;

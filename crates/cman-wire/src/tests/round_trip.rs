@@ -8,11 +8,16 @@ use crate::{
 };
 use proptest::{collection::vec, prelude::*};
 
-/// A padded probe is followed by arbitrary bytes that fill its datagram, and a hello of an earlier
-/// release lacks the last fields.
+/// A greeting may be followed by arbitrary bytes, and may lack its last fields.
 fn is_exact(frame: &Frame) -> bool {
     match frame {
-        Frame::DataProbe(_) | Frame::Hello(_) => false,
+        Frame::Hello(_)
+        | Frame::Probe(_)
+        | Frame::ProbeAck(_)
+        | Frame::DataProbe(_)
+        | Frame::Reject(_)
+        | Frame::Challenge(_)
+        | Frame::ChallengeResponse(_) => false,
         Frame::Relay(relay) => is_exact(&relay.frame),
         _ => true,
     }
@@ -120,22 +125,6 @@ fn unknown_frames_are_skipped() {
     bytes.extend(encode(&last));
     let decoded = decode(WIRE_VERSION, &bytes).unwrap();
     assert_eq!(decoded.frames, [first, last]);
-}
-
-///
-#[test]
-fn of_a_newer_version_only_greetings_are_read_and_they_may_be_longer() {
-    let mut bytes = Vec::new();
-    for frame in samples::all() {
-        let start = bytes.len();
-        codec::encode(&frame, &mut bytes);
-        bytes.extend_from_slice(b"new");
-        bytes[start + 2] += 3;
-    }
-    let decoded = decode(WIRE_VERSION + 1, &bytes).unwrap();
-    let kinds: Vec<u8> = decoded.frames.iter().map(codec::kind).collect();
-    assert_eq!(kinds, [6, 7, 8, 9, 22, 23, 29, 30]);
-    assert_eq!(decode(WIRE_VERSION, &bytes), Err(WireError::Trailing));
 }
 
 #[test]

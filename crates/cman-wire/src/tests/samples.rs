@@ -1,4 +1,5 @@
-//! One filled-in frame of each kind, always the same.
+//! One filled-in frame of each kind, always the same. The test of the datagrams that releases have
+//! stored uses them too (`cman-node/tests/stored_datagrams.rs`).
 
 use crate::frame::{
     Ack, Appended, Challenge, ChallengeResponse, Change, ChangeVotes, ConfigFile, Configuration,
@@ -141,7 +142,8 @@ pub(super) fn propose() -> Propose {
     };
     Propose {
         ballot: view_id(18),
-        wire_version: 1,
+        wire_version: 13,
+        wire_max: [(12, nodes(&[2])), (13, nodes(&[1]))].into(),
         config: ConfigId { version: 4, hash: 77 },
         quorate: true,
         members: members(),
@@ -231,6 +233,7 @@ pub(super) fn all() -> Vec<Frame> {
             nonce: 99,
             epoch_seen: Epoch(18),
             view: Some(View { id: view, members: members() }),
+            wire_max: Appended(13),
         }),
         refuse(),
         Frame::Propose(propose()),

@@ -266,6 +266,7 @@ prop_compose! {
     fn propose()(
         ballot in view_id(),
         wire_version: u8,
+        wire_max in btree_map(any::<u8>(), nodes(), 0..3),
         config in config_id(),
         quorate: bool,
         members in members(),
@@ -278,7 +279,7 @@ prop_compose! {
         let (departing, removing) = sets;
         Frame::Propose(Propose {
             ballot, wire_version, config, quorate, members, departing, removing, stopped,
-            vote_change, configuration, changes,
+            vote_change, configuration, changes, wire_max,
         })
     }
 }
@@ -393,9 +394,11 @@ fn small() -> impl Strategy<Value = Frame> {
         (any::<u64>(), epoch(), any::<bool>()).prop_map(|(nonce, epoch_seen, want_members)| {
             Frame::Probe(Probe { nonce, epoch_seen, want_members })
         }),
-        (any::<u64>(), epoch(), option::of(view())).prop_map(|(nonce, epoch_seen, view)| {
-            Frame::ProbeAck(ProbeAck { nonce, epoch_seen, view })
-        }),
+        (any::<u64>(), epoch(), option::of(view()), any::<u8>()).prop_map(
+            |(nonce, epoch_seen, view, wire_max)| {
+                Frame::ProbeAck(ProbeAck { nonce, epoch_seen, view, wire_max: Appended(wire_max) })
+            }
+        ),
         (any::<u64>(), any::<bool>(), any::<u16>(), 0..1300u16).prop_map(
             |(nonce, is_reply, reply_size, padding)| {
                 Frame::DataProbe(DataProbe { nonce, is_reply, reply_size, padding })

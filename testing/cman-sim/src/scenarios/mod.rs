@@ -30,6 +30,7 @@ pub(crate) mod proposers;
 mod quorum;
 mod quorum_device;
 mod quorum_options;
+mod releases;
 mod restarts;
 mod stale_members;
 mod stalls;
@@ -116,6 +117,7 @@ pub fn all() -> Vec<Scenario> {
         restarts::all(),
         carried_lease::all(),
         lost_knowledge::all(),
+        releases::all(),
         quorum::all(),
         quorum_device::all(),
         quorum_options::all(),

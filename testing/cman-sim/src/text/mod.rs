@@ -8,7 +8,7 @@
 //! |---|---|
 //! | `nodes N [seed S]` | a cluster of N nodes, started, whole and quiet; the seed decides chance |
 //! | `hosts N` | the same, with no node started |
-//! | `newer N` | from its next start on, the node also announces the next wire version |
+//! | `newer N` | from its next start on, the node also supports the next wire version |
 //! | `config N V` | from its next start on, the node has this version of the configuration |
 //! | `start N ..`, `crash N ..` | starts daemons; kills them |
 //! | `stall N SPAN` | the node processes nothing for this time |

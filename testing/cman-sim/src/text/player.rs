@@ -10,6 +10,7 @@ use crate::{
     checkers::messages::Phase,
     cluster::Cluster,
     host::Host,
+    releases::Release,
     scenarios::helpers,
     violation::Check,
     world::{Options, World, script::Script},
@@ -123,9 +124,9 @@ fn hosts(command: &Command) -> Vec<usize> {
 
 fn act(world: &mut World, command: &Command) -> Check {
     match command {
-        Command::Newer(host) => configure(world, *host, |cluster, node| cluster.newer.push(node)),
+        Command::Newer(host) => world.releases.install(*host, Release::Next),
         Command::Config { host, version } => {
-            configure(world, *host, |cluster, _| cluster.config_version = *version);
+            configure(world, *host, |cluster| cluster.config_version = *version);
             // The checkers ignore hosts of other clusters.
             world.hosts[*host].observed = false;
         }
@@ -164,9 +165,8 @@ fn act(world: &mut World, command: &Command) -> Check {
 }
 
 /// The host has another configuration from its next start on.
-fn configure(world: &mut World, host: usize, change: impl FnOnce(&mut Cluster, NodeId)) {
-    let host = &mut world.hosts[host];
-    change(Rc::make_mut(&mut host.cluster), host.node);
+fn configure(world: &mut World, host: usize, change: impl FnOnce(&mut Cluster)) {
+    change(Rc::make_mut(&mut world.hosts[host].cluster));
 }
 
 fn order(world: &mut World, host: usize, order: RunOptions) {

@@ -56,6 +56,7 @@ use crate::{
     network::{Network, Quality},
     queue::{Due, Queue},
     quorum_device::{self, QuorumDevice},
+    releases::Releases,
     triggers::Triggers,
     view_ends::ViewEnds,
     violation::{Check, Violation},
@@ -168,6 +169,8 @@ pub struct World {
     pub prng: Prng,
     /// Everything that happened so far.
     pub history: History,
+    /// The releases that the hosts run.
+    pub releases: Releases,
     /// The truth about votes.
     pub votes: Votes,
     /// Hosts on which an administrator waits for a change of votes.
@@ -254,6 +257,7 @@ impl World {
             network,
             prng,
             history: History::default(),
+            releases: Releases::default(),
             votes: Votes::default(),
             quorum_device: has_device.then(|| QuorumDevice::new(options.seed)),
             changing_votes: BTreeSet::new(),

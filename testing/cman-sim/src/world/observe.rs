@@ -327,6 +327,7 @@ impl World {
         let status = running.node.status(host.clock.local(self.now));
         let check = freshness::check(host, &status)
             .and_then(|()| self.consistent(index, &status))
+            .and_then(|()| self.releases.check(host.node, &status))
             .and_then(|()| {
                 running.node.stream_stats().map_or(Ok(()), |s| memory::check(host.node, &s))
             })

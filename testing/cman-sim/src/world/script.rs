@@ -2,7 +2,7 @@
 
 use cman_node::{Destination, Transmit};
 use cman_types::{NodeId, ViewId};
-use cman_wire::{Frame, codec};
+use cman_wire::{Frame, WIRE_VERSION, codec};
 use std::{
     collections::{BTreeMap, BTreeSet},
     rc::Rc,
@@ -48,8 +48,8 @@ impl Script {
 
 /// The frames in a sealed datagram of the simulator.
 fn frames(bytes: &[u8]) -> Vec<Frame> {
-    let Some((header, plain)) = open(bytes) else { return Vec::new() };
-    codec::decode(header.wire_version, plain).map(|decoded| decoded.frames).unwrap_or_default()
+    let Some((_, plain)) = open(bytes) else { return Vec::new() };
+    codec::decode(WIRE_VERSION, plain).map(|decoded| decoded.frames).unwrap_or_default()
 }
 
 impl World {

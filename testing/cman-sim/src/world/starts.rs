@@ -47,7 +47,10 @@ impl World {
                 .min(host.clock.local(self.now) + host.cluster.lease()),
             vote_state: content.map(|content| content.vote_state.clone()).unwrap_or_default(),
         };
+        let (release, is_other_release) = self.releases.start(index, me);
+        self.coverage.add(CoveragePoint::OtherReleases, is_other_release.into());
         let setup = Setup {
+            wire_versions: release.wire_versions(),
             config_content,
             config_agreed: host.config_agreed,
             abstains,

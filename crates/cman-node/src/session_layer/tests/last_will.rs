@@ -25,3 +25,13 @@ fn the_address_of_the_sender_stays() {
     open(&mut a, at(1), "10.0.0.2:40000".parse().unwrap(), &b.last_will());
     assert_eq!(a.address_of(&b.me), Some(address(2)));
 }
+
+#[test]
+fn a_last_will_counts_in_every_wire_version() {
+    let (mut a, mut b) = verified_pair();
+    for version in [a.wire_versions.0 - 1, a.wire_versions.1 + 1] {
+        b.wire_versions = (version, version);
+        open(&mut a, at(1), address(2), &b.last_will());
+        assert_eq!(a.poll_ended(), Some(b.me));
+    }
+}

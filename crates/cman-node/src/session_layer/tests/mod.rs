@@ -30,7 +30,8 @@ fn session_layer_with(me: MemberId, name: &str, key: &str, seed: u64) -> Session
     let peers = (1..=4).map(|id| NodeId::new(id).unwrap()).collect();
     let (cluster_name, token) = (name.to_owned(), Duration::from_secs(2));
     let keys = vec![None];
-    let setup = SessionLayerConfig { me, cluster_name, peers, token, keys };
+    let wire_versions = cman_wire::WIRE_VERSIONS;
+    let setup = SessionLayerConfig { me, cluster_name, peers, token, keys, wire_versions };
     SessionLayer::new(setup, Box::new(Plain::new(key)), Prng::new(seed))
 }
 

@@ -148,6 +148,7 @@ fn long_frames_and_full_datagrams_pass() {
     let propose = Frame::Propose(Propose {
         ballot: view(a.me),
         wire_version: 1,
+        wire_max: Default::default(),
         config: Default::default(),
         quorate: false,
         members,
@@ -416,11 +417,17 @@ fn parts_of_unverified_incarnations_are_not_kept() {
     assert_eq!(open(&mut b, at(0), address(1), &sent[0]), [], "the rest was not kept");
 }
 
+///
 #[test]
-fn the_wire_version_can_be_changed() {
-    let (mut a, mut b) = verified_pair();
-    a.set_wire_version(cman_wire::WIRE_VERSION + 1);
-    let sent = send(&mut a, &[relay_request(member(1, 10)), hello(4)]);
-    let received = open(&mut b, at(1), address(1), &sent[0]);
-    assert_eq!(frames(&received), [&hello(4)], "only hellos of a newer version are decoded");
+fn nodes_without_a_common_wire_version_exchange_only_greetings() {
+    let (mut a, mut b) = (session_layer(member(1, 10)), session_layer(member(2, 20)));
+    a.wire_versions = (b.wire_versions.1 + 1, b.wire_versions.1 + 2);
+    open(&mut b, at(0), address(1), &send(&mut a, &[hello(0)])[0]);
+    exchange(at(0), &mut a, &mut b);
+    let probe = Frame::DataProbe(cman_wire::frame::DataProbe::both_ways(7, 1000));
+    let sent = [relay_request(a.me), hello(4), probe];
+    let at_b = open(&mut b, at(1), address(1), &send(&mut a, &sent)[0]);
+    let at_a = open(&mut a, at(1), address(2), &send(&mut b, &sent)[0]);
+    assert_eq!([frames(&at_a), frames(&at_b)], [[&sent[1], &sent[2]]; 2]);
+    assert_eq!(a.rejected().malformed + b.rejected().malformed, 0);
 }
