@@ -1,0 +1,214 @@
+//! The datagrams of release 0.2.0. Each later release must open them, read the same values, and
+//! write them byte for byte in that wire version.
+//!
+//! `STORE_DATAGRAMS=1 cargo xtask test stored_datagrams` writes the files, and refuses once
+//! `releases.toml` names the release.
+#![cfg(test)]
+
+// `samples` belongs to the wire crate, and finds the frames as `crate::frame`.
+use cman_wire::frame;
+
+#[path = "../../cman-wire/src/tests/samples.rs"]
+mod samples;
+
+use cman_crypto::{Cipher, ClusterCipher, ClusterKey};
+use cman_node::{
+    Destination, Lane, Rejected, WIRE_VERSIONS,
+    session_layer::{SessionLayer, SessionLayerConfig},
+};
+use cman_types::{Instant, Member, Prng};
+use cman_wire::{Frame, HEADER_SIZE, Header, codec};
+use core::time::Duration;
+use data_encoding::HEXLOWER;
+use frame::{
+    Change, Configuration, DataProbe, Hello, HelloKind, MembershipReason, Nack, NackReason,
+    Propose, Reject, RejectReason, Relay,
+};
+use std::{collections::BTreeMap, env, fs, path::PathBuf};
+
+const RELEASE: &str = "0.2.0";
+const WIRE_VERSION: u8 = 12;
+const CLUSTER: &str = "alpha";
+const KEY_ID: u8 = 7;
+const LAST_WILL: &str = "LastWill";
+
+/// The files, and the id of the key that sealed their datagrams.
+const FILES: [(&str, Option<u8>); 2] =
+    [("datagrams-encrypted.txt", Some(KEY_ID)), ("datagrams-plain.txt", None)];
+
+type Datagrams = Vec<Vec<u8>>;
+
+fn repository() -> PathBuf {
+    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../..")
+}
+
+fn path_of(file: &str) -> PathBuf {
+    repository().join("testing/releases").join(RELEASE).join(file)
+}
+
+fn cipher() -> ClusterCipher {
+    ClusterCipher::new(CLUSTER, &[ClusterKey::from_random([0x5a; 32]).with_id(KEY_ID)])
+}
+
+/// Node 1 sends the datagrams, and node 2 receives them.
+fn sender() -> Member {
+    samples::members()[0]
+}
+
+fn session_layer(node: u32, key: Option<u8>, wire_versions: (u8, u8)) -> SessionLayer {
+    let setup = SessionLayerConfig {
+        me: samples::member_id(node),
+        cluster_name: CLUSTER.to_owned(),
+        peers: vec![samples::node(1), samples::node(2)],
+        token: Duration::from_secs(2),
+        keys: vec![key],
+        wire_versions,
+    };
+    let mut layer = SessionLayer::new(setup, Box::new(cipher()), Prng::new(1));
+    samples::members().iter().for_each(|member| layer.mark_verified(Instant::ZERO, member));
+    layer
+}
+
+/// The same frame with each value of its reason or role, so that their numbers are stored too.
+fn variants(frame: &Frame) -> Vec<Frame> {
+    use MembershipReason::*;
+    use NackReason::*;
+    use RejectReason::*;
+    match frame {
+        Frame::Hello(hello) => [HelloKind::Candidate, HelloKind::Coordinator, HelloKind::Member]
+            .map(|kind| Frame::Hello(Hello { kind, ..hello.clone() }))
+            .into(),
+        Frame::Nack(nack) => [Superseded, ProposerDelayed, NotAddressed, QuorumElsewhere]
+            .map(|reason| Frame::Nack(Nack { reason, ..nack.clone() }))
+            .into(),
+        Frame::Reject(reject) => [DuplicateNode, NotConfigured, ConfigOlder, ConfigNewer]
+            .into_iter()
+            .chain([ConfigDiffers, WireVersion, RejoinDelayed, Disallowed, NoDataPath])
+            .map(|reason| Frame::Reject(Reject { reason, ..reject.clone() }))
+            .collect(),
+        Frame::Propose(propose) => {
+            let reasons = [Joined, Merged, Silent, Unresponsive, Left, Removed, Killed, Restarted];
+            let reasons = reasons.into_iter().chain([Parted, Lagging, Ended]);
+            let changes = reasons.map(|reason| Change { reason, ..propose.changes[0].clone() });
+            vec![Frame::Propose(Propose { changes: changes.collect(), ..propose.clone() })]
+        }
+        _ => Vec::new(),
+    }
+}
+
+/// Frames that are sealed together, by the name under which they are stored.
+fn cases() -> BTreeMap<String, Vec<Frame>> {
+    let mut cases = BTreeMap::new();
+    for frame in samples::all() {
+        let name: String = format!("{frame:?}").chars().take_while(|&it| it != '(').collect();
+        let other = match &frame {
+            Frame::Configuration(short) => {
+                let content: Vec<u8> = (0..=250).cycle().take(3000).collect();
+                let file = frame::ConfigFile { content: content.into(), ..short.file.clone() };
+                let long = Configuration { file, ..short.clone() };
+                ("in-parts", vec![Frame::Configuration(long)])
+            }
+            Frame::DataProbe(_) => ("padded", vec![Frame::DataProbe(DataProbe::both_ways(9, 200))]),
+            Frame::Probe(_) => {
+                let (origin, target) = (samples::member_id(3), samples::member_id(2));
+                let relay = Relay { origin, target, frame: Box::new(frame.clone()) };
+                ("relayed", vec![Frame::Relay(relay)])
+            }
+            _ => ("variants", variants(&frame)),
+        };
+        cases.insert(format!("{name}-{}", other.0), other.1);
+        cases.insert(name, vec![frame]);
+    }
+    cases.retain(|_, frames| !frames.is_empty());
+    cases
+}
+
+/// What this build sends in the wire version of the release.
+fn sealed(key: Option<u8>) -> BTreeMap<String, Datagrams> {
+    let new_sender = || session_layer(1, key, (WIRE_VERSION, WIRE_VERSION));
+    let seal = |(name, frames): (String, Vec<Frame>)| {
+        let lane = if frames[0].uses_data_lane() { Lane::Data } else { Lane::Control };
+        let is_for_all = matches!(frames[0], Frame::Heartbeat(_) | Frame::Hello(_));
+        let receiver = (!is_for_all).then(|| samples::node(2));
+        let to = Destination::Multicast;
+        let sent = new_sender().seal_in(WIRE_VERSION, to, receiver, lane, &frames);
+        (name, sent.into_iter().map(|transmit| transmit.bytes).collect())
+    };
+    let will = (LAST_WILL.to_owned(), vec![new_sender().last_will()]);
+    cases().into_iter().map(seal).chain([will]).collect()
+}
+
+/// Each line has the name of a case and one datagram in hexadecimal.
+fn stored(file: &str) -> BTreeMap<String, Datagrams> {
+    let mut cases: BTreeMap<String, Datagrams> = BTreeMap::new();
+    for line in fs::read_to_string(path_of(file)).unwrap().lines() {
+        let (name, hex) = line.split_once(' ').unwrap();
+        cases.entry(name.to_owned()).or_default().push(HEXLOWER.decode(hex.as_bytes()).unwrap());
+    }
+    cases
+}
+
+fn is_released(releases: &str) -> bool {
+    let entry = format!("version=\"{RELEASE}\"");
+    releases.lines().any(|line| line.replace(' ', "").starts_with(&entry))
+}
+
+fn store(file: &str, key: Option<u8>) {
+    let releases = fs::read_to_string(repository().join("releases.toml")).unwrap();
+    assert!(!is_released(&releases), "{RELEASE} is released, so its datagrams never change");
+    let mut text = String::new();
+    for (name, datagrams) in sealed(key) {
+        text.extend(datagrams.iter().map(|bytes| format!("{name} {}\n", HEXLOWER.encode(bytes))));
+    }
+    fs::write(path_of(file), text).unwrap();
+}
+
+/// The frames that a node of this build passes on from these datagrams, and its session layer.
+fn received(key: Option<u8>, datagrams: &Datagrams) -> (Vec<Frame>, SessionLayer) {
+    let mut receiver = session_layer(2, key, WIRE_VERSIONS);
+    let mut open = |bytes: &Vec<u8>| {
+        receiver.open(Instant::ZERO, 0, sender().address, false, &mut bytes.clone())
+    };
+    let frames = datagrams.iter().flat_map(&mut open).map(|received| received.frame).collect();
+    assert_eq!(receiver.rejected(), Rejected::default());
+    (frames, receiver)
+}
+
+/// The session layer keeps challenges and their responses to itself, so these are opened here.
+fn opened(datagram: &[u8]) -> Vec<Frame> {
+    let (header, sealed) = Header::parse(datagram).unwrap();
+    let (seal, mut sealed) = (cipher().derive(header.key, &header.sender, 0), sealed.to_vec());
+    let plain = seal.open(header.counter, &datagram[..HEADER_SIZE], &mut sealed).unwrap();
+    codec::decode(header.wire_version, plain).unwrap().frames
+}
+
+#[test]
+fn stored_datagrams_are_read_and_written_alike() {
+    for (file, key) in FILES {
+        if env::var_os("STORE_DATAGRAMS").is_some() {
+            store(file, key);
+        }
+        let (stored, sealed, cases) = (stored(file), sealed(key), cases());
+        assert!(stored.contains_key(LAST_WILL) && stored["Configuration-in-parts"].len() > 2);
+        assert_eq!(
+            stored.keys().filter(|name| !name.contains('-')).count(),
+            30,
+            "29 kinds, a will"
+        );
+        for (name, datagrams) in &stored {
+            let (frames, mut receiver) = received(key, datagrams);
+            match name.as_str() {
+                LAST_WILL => assert_eq!(receiver.poll_ended(), Some(sender().id)),
+                "Challenge" | "ChallengeResponse" => assert_eq!(opened(&datagrams[0]), cases[name]),
+                _ => assert_eq!(frames, cases[name], "{file}: {name} is read differently"),
+            }
+            assert!(sealed[name] == *datagrams, "{file}: {name} is written differently");
+        }
+    }
+}
+
+#[test]
+fn stored_datagrams_are_final_once_the_release_is_entered() {
+    assert!(is_released("[[release]]\nversion = \"0.2.0\"\ncommit = \"1\"\n"));
+    assert!(!is_released("# version = \"0.2.0\" comes next\n[[release]]\nversion = \"0.1.0\"\n"));
+}
