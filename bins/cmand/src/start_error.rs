@@ -124,6 +124,7 @@ impl StartError {
     /// Whether the node must not join, or has no cluster, so that another start would fail as well.
     pub(crate) const fn must_not_join(&self) -> bool {
         matches!(self, Self::Dirty { .. } | Self::DirtyDamaged { .. } | Self::CorosyncFile { .. })
+            || matches!(self, Self::ConfigFile(ConfigFileError::LevelUnknown { .. }))
     }
 }
 

@@ -79,6 +79,7 @@ codes! {
     UnusableNodeAddress "CM0209" Error "A node named by an address that others cannot reach.",
     ValueReplaced "CM0210" Warning "A value that is replaced by one that can be used.",
     UnusualClusterName "CM0211" Warning "A cluster name that some programs cannot use.",
+    LevelUnknown "CM0212" Error "A feature level that this release does not support.",
     RepeatedNodeId "CM0301" Error "Two nodes with one node id.",
     RepeatedNodeName "CM0302" Error "Two nodes with one name.",
     TooManyNodes "CM0303" Error "More nodes than a cluster can have.",

@@ -100,5 +100,7 @@ mod tests {
         let listed = read("<guard timeout=\"10\" programs=\"/usr/sbin/db, nginx;a\"/>").unwrap();
         assert_eq!(listed.programs, ["db", "nginx", "a"]);
         assert_ne!(listed.digest(), guard.digest());
+        // Members compare it, so it is the same in each release.
+        assert_eq!(listed.digest(), cman_types::hash::fnv_1a(b"/dev/watchdog 10 2 db nginx a"));
     }
 }

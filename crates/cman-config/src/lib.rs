@@ -19,6 +19,8 @@
 //! | `encoding` | decodes the bytes of the file |
 //! | `document`, `lookalikes` | parses the text into a tree of elements, or explains why it is none |
 //! | `schema` | all elements and attributes, and their treatment |
+//! | `feature_level` | the level of a file, and the settings that need one |
+//! | `content_hash` | the hash by which nodes compare their files |
 //! | `unused` | reports elements and attributes without effect |
 //! | `value` | one attribute: numbers, switches, addresses, with ranges |
 //! | `elements` | reads one `clusternode`, and `cman` |
@@ -49,12 +51,14 @@
 
 mod code;
 mod config;
+mod content_hash;
 mod diagnostic;
 mod document;
 mod editable;
 mod elements;
 mod encoding;
 mod excerpt;
+mod feature_level;
 mod fencing;
 mod further_links;
 mod guard;
@@ -87,6 +91,7 @@ pub use config::{
 pub use diagnostic::{Diagnostic, Diagnostics};
 pub use document::FILE_SIZE_MAX;
 pub use editable::EditableFile;
+pub use feature_level::LEVEL_ATTRIBUTE;
 pub use fencing::{
     AutomaticFencing, FENCE_DELAY_MAX, FenceDevice, FenceMethod, FenceOption, Fencing, GUARD_AGENT,
     NodeFencing, Uses,
@@ -101,8 +106,10 @@ pub use template::{escape, template};
 pub use text::shown;
 pub use value::{attribute, written_name};
 
+use content_hash::content_hash;
 use diagnostic::Findings;
 use encoding::Decoded;
+use feature_level::Levels;
 
 /// A configuration, and the problems of its file that the author should know.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -123,14 +130,19 @@ pub struct Parsed {
 ///
 /// # Errors
 /// All the problems of the file together, in the order of the file, warnings included. Only a file
-/// that is not XML at all is reported with the first problem alone.
+/// that is not XML at all, or has an unknown feature level, is reported with that problem alone.
 pub fn parse(file_name: &str, bytes: &[u8]) -> Result<Parsed, Diagnostics> {
-    parse_or_first_problem(file_name, bytes)
+    parse_with(Levels::SUPPORTED, file_name, bytes)
+}
+
+fn parse_with(levels: Levels, file_name: &str, bytes: &[u8]) -> Result<Parsed, Diagnostics> {
+    parse_or_first_problem(levels, file_name, bytes)
         .unwrap_or_else(|problem| Err(Diagnostics::of_one(file_name, *problem)))
 }
 
 /// The outer error is a problem that prevents all further checks.
 fn parse_or_first_problem(
+    levels: Levels,
     file_name: &str,
     bytes: &[u8],
 ) -> Result<Result<Parsed, Diagnostics>, Box<Diagnostic>> {
@@ -144,11 +156,21 @@ fn parse_or_first_problem(
     let markup = document::markup(&source, &mut findings);
     let document = document::document(&source, &markup, &mut findings)?;
     let root = document.root_element();
-    let read = read::config(root, &mut findings);
+    let Some(level) = levels.read(root, &mut findings) else {
+        return Ok(Err(findings.into_diagnostics(file_name)));
+    };
+    let read = match levels.without_later_settings(root, level, &mut findings) {
+        None => read::config(root, level, &mut findings),
+        Some(markup) => {
+            // What this could report is reported already.
+            let document = document::document(&source, &markup, &mut Findings::new(&source))?;
+            read::config(document.root_element(), level, &mut findings)
+        }
+    };
     let diagnostics = findings.into_diagnostics(file_name);
     Ok(match read {
         Some((config, fencing, disk_votes)) if !diagnostics.has_errors() => {
-            let content_hash = read::content_hash(root);
+            let content_hash = content_hash(root);
             Ok(Parsed { config, fencing, disk_votes, warnings: diagnostics, content_hash })
         }
         _ => Err(diagnostics),

@@ -23,7 +23,7 @@ use crate::{
     value::{self, Number, child, children, duration},
     votes,
 };
-use cman_types::hash::fnv_1a;
+use cman_types::FeatureLevel;
 use core::time::Duration;
 use roxmltree::Node;
 
@@ -31,6 +31,7 @@ use roxmltree::Node;
 /// is missing or unreadable.
 pub(crate) fn config(
     root: Node<'_, '_>,
+    feature_level: FeatureLevel,
     findings: &mut Findings<'_>,
 ) -> Option<(Config, Fencing, u32)> {
     if !value::is_named(root, "cluster") {
@@ -66,6 +67,7 @@ pub(crate) fn config(
     let is_fenced = fencing.automatic.is_some() && fencing.covers(&nodes);
     let config = Config {
         config_version: config_version?,
+        feature_level,
         cluster_id: cman.cluster_id.unwrap_or_else(|| cluster_id_of(name)),
         cluster_name: usable_name(name).to_owned(),
         nodes,
@@ -92,19 +94,6 @@ pub(crate) fn config(
         guard: guard::read(root, findings),
     };
     Some((config, fencing, quorum.disk_votes))
-}
-
-/// Comments, blanks between elements and the order of attributes do not count.
-pub(crate) fn content_hash(root: Node<'_, '_>) -> u64 {
-    let elements = root.descendants().filter(Node::is_element).map(|element| {
-        let mut attributes: Vec<_> = element.attributes().map(|a| (a.name(), a.value())).collect();
-        attributes.sort_unstable();
-        // These two give each element its place in the tree.
-        let has_child = element.first_element_child().is_some();
-        let has_sibling = element.next_sibling_element().is_some();
-        format!("{} {attributes:?} {has_child} {has_sibling}\n", element.tag_name().name())
-    });
-    fnv_1a(elements.collect::<String>().as_bytes())
 }
 
 fn wrong_root(root: Node<'_, '_>, findings: &mut Findings<'_>) {
@@ -192,28 +181,4 @@ fn nodes<'a, 'input>(
         findings.report(Code::MissingElement, span, message, help);
     }
     nodes
-}
-
-#[cfg(test)]
-mod tests {
-    use crate::parse;
-
-    fn content_hash(before: &str, after: &str) -> u64 {
-        let text = format!(
-            "<cluster name=\"a\" config_version=\"1\">{before}<clusternodes><clusternode \
-             name=\"n1\" nodeid=\"1\"/></clusternodes>{after}</cluster>"
-        );
-        parse("cluster.conf", text.as_bytes()).unwrap().content_hash
-    }
-
-    #[test]
-    fn content_hash_shows_changes_of_unused_elements() {
-        let plain = content_hash("", "");
-        assert_eq!(plain, content_hash("\n  <!-- nodes -->", "\n"));
-        let services = ["<rm/>", "<rm><vm/></rm>", "<rm><vm name=\"a\"/></rm>"];
-        let hashes = services.map(|services| content_hash("", services));
-        let moved = content_hash("<rm><vm/></rm>", "");
-        let all: std::collections::BTreeSet<_> = hashes.into_iter().chain([plain, moved]).collect();
-        assert_eq!(all.len(), 5);
-    }
 }

@@ -1,7 +1,8 @@
 //! All elements and attributes, and their treatment.
 //!
 //! One table, so that the reader, the messages about unknown names and the manual cannot disagree:
-//! everything except [`Fate::Read`] has no effect, and is reported.
+//! everything except [`Fate::Read`] has no effect, and is reported. A new name also needs a level:
+//! see [`feature_level`](crate::feature_level).
 
 /// The treatment of an element or attribute.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -98,6 +99,7 @@ pub(crate) static CLUSTER: Element = Element {
     attributes: &[
         ("name", Read),
         ("config_version", Read),
+        ("feature_level", Read),
         ("alias", NoEffect("remove it; `name` is the only name of the cluster")),
     ],
     children: &[

@@ -180,7 +180,8 @@ impl Walk<'_, '_> {
     }
 
     fn stray_text(&mut self, node: Node<'_, '_>, schema: &'static Element) {
-        let raw = self.findings.text(node.range());
+        // Unlike the file, the document has blanks in place of settings of a higher level.
+        let raw = node.document().input_text().get(node.range()).unwrap_or("");
         let text = raw.trim();
         if text.is_empty() {
             return;

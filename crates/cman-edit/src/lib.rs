@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `nodes` | adds and removes nodes, and gives them ids |
 //! | `fence_devices` | adds and removes fence devices |
+//! | `feature_level` | raises the feature level |
 //! | `votes` | keeps the expected votes in line with the nodes |
 //! | `draft` | collects the pieces to replace, and raises the version |
 //! | `element` | new elements, and the sections of `corosync.conf` |
@@ -38,6 +39,7 @@ mod corosync;
 mod draft;
 mod element;
 mod error;
+mod feature_level;
 mod fence_devices;
 pub mod find;
 mod layout;
@@ -53,5 +55,6 @@ pub use corosync::{
 };
 pub use draft::{Edited, NumberedNode, raise_version};
 pub use error::EditError;
+pub use feature_level::require_level;
 pub use fence_devices::{AUTOMATIC_FENCING, NEW_JOIN_DELAY, add_fence_device, remove_fence_device};
 pub use nodes::{FenceUse, NewNode, add_node, add_node_ids, keep_removed_ids, remove_node};

@@ -6,7 +6,7 @@ use cman_services::{
     BarrierName, BarrierRegistration, ClientError, ClientRequest, FenceRecord, FenceWork,
     GroupName, Output, PortSet, Process, Session, ViewInfo,
 };
-use cman_types::{ConfigId, Instant, NodeId};
+use cman_types::{ConfigId, FeatureLevel, Instant, NodeId};
 use cman_wire::frame::{Change, MembershipReason};
 use tracing::debug;
 
@@ -172,6 +172,12 @@ impl Node {
         self.services.is_syncing()
     }
 
+    /// The feature level by which the services work in the view (G-26).
+    #[must_use]
+    pub const fn feature_level(&self) -> FeatureLevel {
+        self.services.feature_level()
+    }
+
     /// Statistics of the message stream of the view; `None` before the first view.
     #[must_use]
     pub fn stream_stats(&self) -> Option<StreamStats> {
@@ -194,7 +200,11 @@ impl Node {
         let departed: Vec<NodeId> =
             change.changes.iter().filter(in_order).map(|change| change.node).collect();
         let ViewChange { view, transitional, .. } = change;
-        self.services.on_view(now, &ViewInfo { view, transitional, departed: &departed });
+        // This node enters the configuration of a switch only after the view (G-26).
+        let next = self.next_config.as_ref();
+        let next = next.filter(|next| Some(next.cluster.id) == change.configuration);
+        let level = next.unwrap_or(&self.setup.config).cluster.feature_level;
+        self.services.on_view(now, &ViewInfo { view, transitional, departed: &departed, level });
         // Groups report their lost members before the view event.
         self.poll_services(now);
     }

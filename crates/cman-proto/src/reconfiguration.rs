@@ -385,7 +385,7 @@ impl Engine {
     }
 
     /// Sends the proposal to members that have not stored it, and starts the switch when all have
-    /// (CF-02, CF-03).
+    /// (CF-02, CF-03, CF-11).
     fn tick_config_proposal(&mut self, now: Instant) {
         if !self.coordinates() {
             // During a view change it waits. Another coordinator receives the request again.
@@ -399,6 +399,10 @@ impl Engine {
         let next = self.config_updates.stored(id);
         if let Some(Err(error)) = next.map(|next| self.check_config_switch(now, next)) {
             return self.refuse_proposal(now, self.me().node, error.to_string().into());
+        }
+        let nodes = self.view.iter().flat_map(|view| view.nodes()).collect();
+        if let Some(Err((by, reason))) = next.map(|next| self.cfg.check_level(next, &nodes)) {
+            return self.refuse_proposal(now, by.unwrap_or(self.me().node), reason.into());
         }
         let configuration = proposal.configuration.clone();
         let members = self.view.iter().flat_map(|view| view.ids());

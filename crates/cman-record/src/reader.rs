@@ -257,6 +257,11 @@ mod tests {
             match result {
                 Err(ReadError::Truncated { end, .. }) => assert_eq!(end, size as u64),
                 Err(ReadError::Foreign) => assert!(size < MAGIC.len()),
+                // A cut between two chunks leaves a shorter recording.
+                Ok(()) => match read(&good[..=size]).1 {
+                    Err(ReadError::Truncated { begin, .. }) => assert_eq!(begin, size as u64),
+                    other => panic!("{other:?} after {size}"),
+                },
                 other => panic!("{other:?} at {size}"),
             }
         }
@@ -266,8 +271,8 @@ mod tests {
     fn other_files_are_refused() {
         let error = |bytes: &[u8]| read(bytes).1.unwrap_err().to_string();
         assert!(error(b"PNG and so on").contains("not a recording"));
-        assert!(error(b"CMANREC1\x01").contains("has format 1, this program reads format 6"));
-        assert!(error(b"CMANREC7\x01").contains("has format 7"));
+        assert!(error(b"CMANREC1\x01").contains("has format 1, this program reads format 7"));
+        assert!(error(b"CMANREC9\x01").contains("has format 9"));
     }
 
     #[test]

@@ -294,6 +294,7 @@ pub(crate) mod tests {
             timing: Timing::new(Duration::from_secs(2)),
             device_poll: Duration::from_secs(10),
             key: Some(1),
+            feature_level: cman_types::FeatureLevel(2),
         };
         let addresses = [(two, "10.0.0.2:5405".parse().unwrap())].into();
         NodeConfig { cluster, port: 5405, multicast: true, addresses }

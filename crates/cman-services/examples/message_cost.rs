@@ -24,8 +24,9 @@ fn cost(size: usize) -> Result<u64, Box<dyn Error>> {
     let id = ViewId { epoch: Epoch(1), coordinator: me };
     let members = vec![Member { id: me, address: ([127, 0, 0, 1], 5405).into() }];
     let view = View { id, members };
-    services
-        .on_view(Instant::ZERO, &ViewInfo { view: &view, transitional: &[node], departed: &[] });
+    let level = cman_types::FeatureLevel::FIRST;
+    let info = ViewInfo { view: &view, transitional: &[node], departed: &[], level };
+    services.on_view(Instant::ZERO, &info);
     let group = GroupName::new(b"a group")?;
     for number in 0..64 {
         let group = GroupName::new(format!("group {number}").as_bytes())?;

@@ -19,9 +19,10 @@
 //! | [`groups`] | closed process groups |
 //! | [`ports`] | bound ports, and messages to ports |
 //!
-//! To add a service: add a variant to each type in [`client`] and to `message::Message`, append a
-//! field to `message::Snapshots` (as `cman_wire::frame::Appended`, because older releases do not
-//! send it), and call the service wherever [`Services`] calls all others.
+//! To add a service: add a variant to each type in [`client`] and to `message::Message`, a field
+//! with a new tag to `message::Snapshots`, and call the service wherever [`Services`] calls all
+//! others. Earlier releases ignore both, so the service needs a new feature level, and refuses its
+//! clients below it: see [`Services::feature_level`].
 //!
 //! Invariants: (1) members that stayed together since a sync have the same state after the same
 //! deliveries; (2) groups, ports and barriers contain only nodes that are members of the view:
@@ -30,7 +31,7 @@
 //! ```
 //! use cman_services::{GroupName, GroupRequest, Output, Services, Session, ViewInfo};
 //! use cman_types::{
-//!     Epoch, Incarnation, Instant, Member, MemberId, NodeId, Salt, View, ViewId,
+//!     Epoch, FeatureLevel, Incarnation, Instant, Member, MemberId, NodeId, Salt, View, ViewId,
 //! };
 //!
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -41,7 +42,8 @@
 //! // In a view of this node alone there is nothing to synchronize.
 //! let id = ViewId { epoch: Epoch(1), coordinator: me };
 //! let view = View { id, members: vec![Member { id: me, address: "127.0.0.1:5405".parse()? }] };
-//! let info = ViewInfo { view: &view, transitional: &[node], departed: &[] };
+//! let level = FeatureLevel::FIRST;
+//! let info = ViewInfo { view: &view, transitional: &[node], departed: &[], level };
 //! services.on_view(Instant::ZERO, &info);
 //! assert_eq!(services.poll(), Some(Output::Synced { view: id }));
 //!

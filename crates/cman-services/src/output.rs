@@ -2,7 +2,7 @@
 
 use crate::{client::ClientEvent, groups::GroupEvent, message::Message};
 use bytes::Bytes;
-use cman_types::{NodeId, NodeSet, View, ViewId};
+use cman_types::{FeatureLevel, NodeId, NodeSet, View, ViewId};
 use cman_wire::{field::Item, record};
 use std::{collections::VecDeque, sync::Arc};
 
@@ -33,6 +33,8 @@ pub struct ViewInfo<'a> {
     pub transitional: &'a [NodeId],
     /// The nodes that left in order, or are not configured any more.
     pub departed: &'a [NodeId],
+    /// The feature level of the view's configuration (G-26).
+    pub level: FeatureLevel,
 }
 
 /// The actions for the caller, in this order.

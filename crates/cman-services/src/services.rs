@@ -12,7 +12,7 @@ use crate::{
     sync::{Sync, SyncRound},
 };
 use bytes::Bytes;
-use cman_types::{Instant, MemberId};
+use cman_types::{FeatureLevel, Instant, MemberId};
 use cman_wire::field::{Rest, read_all};
 use core::time::Duration;
 
@@ -29,6 +29,7 @@ pub struct Services {
     pub(crate) groups: Groups,
     pub(crate) ports: Ports,
     pub(crate) sync: Sync,
+    level: FeatureLevel,
     out: Outbox,
 }
 
@@ -44,6 +45,7 @@ impl Services {
             groups: Groups::new(me.node),
             ports: Ports::new(me.node),
             sync: Sync::new(me, sync_time_max),
+            level: FeatureLevel::FIRST,
             out: Outbox::default(),
         }
     }
@@ -66,6 +68,7 @@ impl Services {
         self.barriers.on_view(&kept, any_lost, &mut self.out);
         self.fencing.on_view(info, kept.len() < info.view.members.len());
         self.announcements.on_nodes_lost(&kept, &mut self.out);
+        self.level = info.level;
         let view = info.view.id;
         if self.sync.start(now, view) {
             let snapshots = Snapshots {
@@ -84,8 +87,8 @@ impl Services {
         debug_assert!(self.stale_entries().next().is_none(), "groups list members of the view");
     }
 
-    /// Handles a message that was delivered in order in the current view. Malformed ones are
-    /// ignored (G-08); the sender of malformed snapshots runs into the deadline (G-24).
+    /// Handles a message that was delivered in order in the current view. Malformed and unknown
+    /// ones are ignored (G-08). The sender of malformed snapshots runs into the deadline (G-24).
     pub fn on_deliver(&mut self, sender: MemberId, payload: Bytes) {
         let Ok(message) = read_all(&payload) else { return };
         let (node, out) = (sender.node, &mut self.out);
@@ -173,6 +176,12 @@ impl Services {
     #[must_use]
     pub const fn is_syncing(&self) -> bool {
         self.sync.round.is_some()
+    }
+
+    /// The feature level of the view. A service sends only what belongs to it (G-26).
+    #[must_use]
+    pub const fn feature_level(&self) -> FeatureLevel {
+        self.level
     }
 
     /// The size of the messages that wait for the end of a sync, in bytes.

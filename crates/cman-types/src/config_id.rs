@@ -6,6 +6,7 @@
 pub struct ConfigId {
     /// The version that its author gave it.
     pub version: u64,
-    /// A hash of its content, and of the cluster's key that belongs to it.
+    /// A hash of its content, of the rules that follow from it, and of the cluster's key
+    /// that belongs to it (CF-08).
     pub hash: u64,
 }

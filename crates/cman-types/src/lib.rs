@@ -11,6 +11,7 @@
 //! | [`group`] | named sets of processes |
 //! | [`barrier`] | named places where nodes wait for each other |
 //! | [`config_id`] | the identity of a configuration |
+//! | [`feature_level`] | which features a cluster may use |
 //! | [`vote_state`] | what members agree on to count votes |
 //! | [`majority`] | a way to count votes |
 //! | [`vote_text`] | the vote state as text |
@@ -27,6 +28,7 @@
 pub mod address;
 pub mod barrier;
 pub mod config_id;
+pub mod feature_level;
 pub mod group;
 pub mod hash;
 pub mod limits;
@@ -45,6 +47,7 @@ pub mod vote_text;
 
 pub use barrier::BarrierName;
 pub use config_id::ConfigId;
+pub use feature_level::FeatureLevel;
 pub use group::{GroupName, Process};
 pub use majority::Majority;
 pub use node::{Incarnation, Member, MemberId, NodeId, Salt};

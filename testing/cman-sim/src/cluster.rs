@@ -181,6 +181,7 @@ impl Cluster {
             timing: Timing::new(self.token),
             device_poll: self.device_poll,
             key,
+            feature_level: cman_types::FeatureLevel::FIRST,
         };
         NodeConfig { cluster, port: PORT, multicast: self.multicast, addresses }
     }

@@ -5,13 +5,14 @@
 
 use super::{
     envelope,
+    identity::identity,
     key_file::{self, KeyFileError, find_key, path_of},
 };
 use cman_config::{Config, Parsed};
 use cman_crypto::{ClusterCipher, ClusterKey, KeyFile};
 use cman_io::lock::Lock;
 use cman_node::ConfigFile;
-use cman_types::{ConfigId, hash::fnv_1a};
+use cman_types::ConfigId;
 use std::{
     fs, io,
     path::{Path, PathBuf},
@@ -363,13 +364,6 @@ impl ClusterKeys {
         self.cipher.set_keys(&needed);
         file.as_ref().map_or(Ok(()), |file| key_file::write(path, file))
     }
-}
-
-/// The identity of a configuration. It covers what the command line overrides about votes.
-/// `key_check`: [`ClusterKey::check_text`] of its key.
-fn identity(Parsed { config, content_hash, .. }: &Parsed, key_check: Option<&str>) -> ConfigId {
-    let text = format!("{content_hash} {} {}", config.two_node, key_check.unwrap_or("no key"));
-    ConfigId { version: config.config_version, hash: fnv_1a(text.as_bytes()) }
 }
 
 /// The keys that a newer file needs. Without them the node reaches only members without encryption.

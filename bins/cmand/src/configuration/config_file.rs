@@ -1,7 +1,7 @@
 //! Reads the configuration file.
 
 use crate::configuration::selection::ReadFile;
-use cman_config::{Diagnostics, Severity};
+use cman_config::{Code, Diagnostics, Severity};
 use cman_io::regular_file;
 use std::{
     io,
@@ -15,7 +15,16 @@ pub(crate) enum ConfigFileError {
     Read { path: PathBuf, source: io::Error },
     #[error("the configuration cannot be used:\n{0}")]
     Invalid(Diagnostics),
+    /// The file may be what the cluster agreed on, so no other file can stand in for it (CF-10).
+    #[error("{}: {problem}; {LEVEL_ADVICE}", .path.display())]
+    LevelUnknown { path: PathBuf, problem: String },
 }
+
+const LEVEL_ADVICE: &str = concat!(
+    "this node runs release ",
+    env!("CARGO_PKG_VERSION"),
+    ": upgrade cman on it to a release with that level"
+);
 
 fn advice(error: &io::Error) -> &'static str {
     match error.kind() {
@@ -40,6 +49,21 @@ impl ConfigFileError {
         };
         (text, &first.help)
     }
+
+    /// Why this node refuses a configuration that it has received, as a clause.
+    pub(crate) fn refusal(&self) -> String {
+        match self {
+            Self::LevelUnknown { problem, .. } => format!("{problem}; {LEVEL_ADVICE}"),
+            _ => self.first_problem().0,
+        }
+    }
+
+    fn of_problems(path: &Path, problems: Diagnostics) -> Self {
+        match problems.iter().find(|problem| problem.code == Code::LevelUnknown) {
+            Some(it) => Self::LevelUnknown { path: path.to_owned(), problem: it.message.clone() },
+            None => Self::Invalid(problems),
+        }
+    }
 }
 
 /// Reads a configuration file.
@@ -59,7 +83,7 @@ pub(crate) fn read_config_file(path: &Path) -> Result<ReadFile, ConfigFileError>
 /// It cannot be used.
 pub(crate) fn parse_content(path: &Path, content: Vec<u8>) -> Result<ReadFile, ConfigFileError> {
     let parsed = cman_config::parse(&path.to_string_lossy(), &content);
-    Ok((parsed.map_err(ConfigFileError::Invalid)?, content))
+    Ok((parsed.map_err(|problems| ConfigFileError::of_problems(path, problems))?, content))
 }
 
 #[cfg(test)]
@@ -74,5 +98,15 @@ mod tests {
         mkfifoat(CWD, &pipe, Mode::RUSR | Mode::WUSR).unwrap();
         let text = read_config_file(&pipe).unwrap_err().to_string();
         assert!(text.contains("it is a pipe, not a file; choose another with --config"), "{text}");
+    }
+
+    /// CF-10
+    #[test]
+    fn the_refusal_of_an_unknown_level_names_the_level_the_release_and_the_remedy() {
+        let text = b"<cluster name=\"a\" config_version=\"2\" feature_level=\"999\"/>";
+        let refusal = parse_content(Path::new("file"), text.into()).unwrap_err().refusal();
+        for words in ["feature level 999", env!("CARGO_PKG_VERSION"), "upgrade cman"] {
+            assert!(refusal.contains(words), "{refusal}");
+        }
     }
 }

@@ -18,6 +18,20 @@ pub(crate) fn node_config(
     own_node: NodeId,
     own: IpAddr,
 ) -> NodeConfig {
+    let address = |node: &cman_config::NodeConfig| {
+        let ip = if node.id == own_node { Some(own) } else { node.host().parse().ok() };
+        Some((node.id, SocketAddr::new(ip?, config.port)))
+    };
+    NodeConfig {
+        cluster: cluster_config(config, id, key),
+        port: config.port,
+        multicast: config.multicast_group(own).is_some(),
+        addresses: config.nodes.iter().filter_map(address).collect(),
+    }
+}
+
+/// What all members have in common.
+pub(super) fn cluster_config(config: &Config, id: ConfigId, key: Option<u8>) -> ClusterConfig {
     let (expected_votes, two_node) = config.quorum_rule();
     let rules = VoteRules {
         votes: config.nodes.iter().map(|node| (node.id, node.votes)).collect(),
@@ -26,22 +40,8 @@ pub(crate) fn node_config(
         wait_for_all: config.wait_for_all,
         options: config.vote_options(),
     };
-    let address = |node: &cman_config::NodeConfig| {
-        let ip = if node.id == own_node { Some(own) } else { node.host().parse().ok() };
-        Some((node.id, SocketAddr::new(ip?, config.port)))
-    };
-    NodeConfig {
-        cluster: ClusterConfig {
-            id,
-            rules,
-            timing: Timing::new(config.token),
-            device_poll: config.device_poll,
-            key,
-        },
-        port: config.port,
-        multicast: config.multicast_group(own).is_some(),
-        addresses: config.nodes.iter().filter_map(address).collect(),
-    }
+    let Config { token, device_poll, feature_level, .. } = *config;
+    ClusterConfig { id, rules, timing: Timing::new(token), device_poll, key, feature_level }
 }
 
 /// The sockets that a configuration needs.

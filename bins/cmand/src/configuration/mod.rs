@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`config_file`] | reading the operator's file |
 //! | [`for_node`] | what the node and its sockets need of a configuration |
+//! | [`identity`] | the id of a configuration |
 //! | [`restart_reasons`] | changes that need a restart |
 //! | [`difference_text`] | what is different in two configurations, for the log |
 //! | [`cluster_keys`], [`key_file`] | the cluster's keys on this node, and their file |
@@ -19,6 +20,7 @@ pub(crate) mod config_file;
 pub(crate) mod difference_text;
 mod envelope;
 pub(crate) mod for_node;
+mod identity;
 mod in_force;
 pub(crate) mod key_file;
 pub(crate) mod longest_token;

@@ -6,6 +6,7 @@ use crate::{
         ConfigFileError,
         cluster_keys::{ClusterKeys, ENCRYPTION_IS_OFF},
         config_file::read_config_file,
+        parse_content,
         selection::{ReadFile, Selection, select},
         storage::ConfigStorage,
     },
@@ -43,10 +44,7 @@ pub(super) fn read(args: &Args) -> Result<InitialConfig, StartError> {
         return Err(StartError::NoConfiguration);
     }
     let storage = ConfigStorage::new(&args.state_dir);
-    let agreed = storage.agreed().and_then(|content| {
-        let parsed = cman_config::parse(&storage.agreed_path().to_string_lossy(), &content);
-        Some((parsed.inspect_err(|problems| tracing::warn!("{problems}")).ok()?, content))
-    });
+    let agreed = read_agreed(&storage)?;
     let unreadable = Some(storage.agreed_path()).filter(|path| agreed.is_none() && path.exists());
     let file = read_config(args, &storage, agreed.as_ref())?;
     let own_node = find_own_node(args, &file, agreed.as_ref())?;
@@ -82,6 +80,19 @@ pub(super) fn read(args: &Args) -> Result<InitialConfig, StartError> {
         keys,
         unreadable,
     })
+}
+
+/// Reads what the cluster agreed on. The node starts without it if it is damaged, but not if it has
+/// an unknown feature level: an older file may count votes in another way (CF-10).
+fn read_agreed(storage: &ConfigStorage) -> Result<Option<ReadFile>, ConfigFileError> {
+    let Some(content) = storage.agreed() else { return Ok(None) };
+    match parse_content(&storage.agreed_path(), content) {
+        Err(ConfigFileError::Invalid(problems)) => {
+            tracing::warn!("{problems}");
+            Ok(None)
+        }
+        agreed => agreed.map(Some),
+    }
 }
 
 /// Reads the operator's file. If it cannot be used, the node begins with what its cluster agreed

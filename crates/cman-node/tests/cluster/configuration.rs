@@ -3,7 +3,7 @@
 use super::{Bus, TOKEN, node_id};
 use bytes::Bytes;
 use cman_node::{ClusterConfig, Command, ConfigFile, Event, NodeConfig};
-use cman_types::{ConfigId, NodeId, hash::fnv_1a};
+use cman_types::{ConfigId, FeatureLevel, NodeId, hash::fnv_1a};
 use core::{ops::RangeInclusive, time::Duration};
 use std::collections::BTreeMap;
 
@@ -15,6 +15,7 @@ pub(super) fn file(version: u64, token: Duration, nodes: impl Iterator<Item = u3
 
 pub(super) fn parse(content: &[u8]) -> Box<NodeConfig> {
     let text = core::str::from_utf8(content).unwrap();
+    let (text, level) = text.split_once(" level ").unwrap_or((text, "1"));
     let mut numbers = text.split(' ').map(|number| number.parse::<u32>().unwrap());
     let (version, token) = (numbers.next().unwrap(), numbers.next().unwrap());
     let votes: BTreeMap<NodeId, u32> = numbers.map(|id| (node_id(id), 1)).collect();
@@ -22,11 +23,12 @@ pub(super) fn parse(content: &[u8]) -> Box<NodeConfig> {
     cluster.id = ConfigId { version: version.into(), hash: fnv_1a(content) };
     cluster.rules.expected_votes = u32::try_from(votes.len()).unwrap();
     cluster.rules.votes = votes;
+    cluster.feature_level = FeatureLevel(level.parse().unwrap());
     Box::new(NodeConfig::plain(cluster))
 }
 
 /// A configuration as it is sent.
-fn sealed(content: Bytes) -> ConfigFile {
+pub(super) fn sealed(content: Bytes) -> ConfigFile {
     ConfigFile { id: parse(&content).cluster.id, content }
 }
 
@@ -38,10 +40,13 @@ impl Bus {
         }
         let refuse =
             |reason: &str| Command::RefuseConfig { id: file.id, reason: reason.to_owned() };
+        let is_later = || parse(&file.content).cluster.feature_level > FeatureLevel::FIRST;
         let command = if self.disk_full == Some(id) {
             refuse("its disk is full")
         } else if self.configs_damaged {
             refuse("it does not open")
+        } else if self.old_release == Some(id) && is_later() {
+            refuse("it does not support the level")
         } else {
             let mut config = parse(&file.content);
             config.cluster.key = self.key;
@@ -55,7 +60,7 @@ impl Bus {
         self.send_command(id, Command::ProposeConfig(file)).unwrap();
     }
 
-    fn switched(&self, version: u64) -> Vec<u32> {
+    pub(super) fn switched(&self, version: u64) -> Vec<u32> {
         let switched = |event: &Event| match event {
             Event::ConfigSwitched { id, .. } => id.version == version,
             _ => false,

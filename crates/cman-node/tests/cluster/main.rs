@@ -4,6 +4,7 @@
 
 mod configuration;
 mod damaged_member;
+mod feature_level;
 
 use cman_crypto::Plain;
 use cman_node::{
@@ -46,6 +47,8 @@ struct Bus {
     disk_hangs: Option<u32>,
     /// Configurations are sealed, so a damaged one does not open.
     configs_damaged: bool,
+    /// This node has a release that supports only the first feature level.
+    old_release: Option<u32>,
     /// The last view of each node whose state transfer has ended.
     synced: BTreeMap<u32, ViewId>,
     /// The nodes that have left, and whether their votes are still expected.
@@ -66,6 +69,7 @@ impl Bus {
             disk_full: None,
             disk_hangs: None,
             configs_damaged: false,
+            old_release: None,
             synced: BTreeMap::new(),
             left: BTreeMap::new(),
         };

@@ -197,7 +197,9 @@ fn damaged_memory_heals() {
         [&[node_id(1), node_id(2)], &[node_id(1), node_id(2)], &[node_id(3)]];
     let mut snapshots = Vec::new();
     for (services, transitional) in nodes.iter_mut().zip(along) {
-        services.on_view(cluster.now, &ViewInfo { view: &view, transitional, departed: &[] });
+        let level = services.feature_level();
+        services
+            .on_view(cluster.now, &ViewInfo { view: &view, transitional, departed: &[], level });
         while let Some(out) = services.poll() {
             let Output::Multicast { payload, .. } = out else { panic!("{out:?}") };
             snapshots.push(payload);

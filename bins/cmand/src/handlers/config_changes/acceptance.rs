@@ -51,7 +51,7 @@ async fn try_store(
     let (key, content) = context.keys.open(&content).ok_or("it is sealed with another key")?;
     let path = context.configuration.path().to_owned();
     let parsed = in_thread(move || parse_content(&path, content)).await;
-    let (mut parsed, content) = parsed.map_err(|error| error.first_problem().0)?;
+    let (mut parsed, content) = parsed.map_err(|error| error.refusal())?;
     parsed.config = overridden(context, parsed.config)?;
     let cluster = &context.startup.config.cluster_name;
     let found = &parsed.config.cluster_name;
@@ -62,8 +62,11 @@ async fn try_store(
         ));
     }
     if key.identify(&parsed) != id {
-        let advice = "give `cmand` the same options on all nodes";
-        return Err(format!("its sender counts votes in another way: {advice}"));
+        return Err(format!(
+            "its sender derives other votes or times from the same text: give `cmand` the same \
+             options on all nodes, and the same release (this node has {})",
+            env!("CARGO_PKG_VERSION")
+        ));
     }
     let own_id = context.startup.own_node.id;
     let is_removed = parsed.config.node(own_id).is_none();

@@ -203,7 +203,8 @@ impl Cluster {
             node.stream = Some(at);
             node.delivered = 0;
             let (transitional, departed) = (&*along(id), &*departed);
-            node.services.on_view(now, &ViewInfo { view: &view, transitional, departed });
+            let level = cman_types::FeatureLevel::FIRST;
+            node.services.on_view(now, &ViewInfo { view: &view, transitional, departed, level });
             self.drain(*id, Tag::View(at), None);
         }
     }

@@ -1,0 +1,62 @@
+//! The id of a configuration (CF-08). Nodes form a cluster only if they compute the same one.
+
+use super::for_node::cluster_config;
+use cman_config::Parsed;
+use cman_types::{ConfigId, hash::fnv_1a};
+
+/// The id covers the text, the rules that this node derives from it with its defaults and its
+/// command line, and the key. `key_check`: [`check_text`](cman_crypto::ClusterKey::check_text) of
+/// that key.
+pub(super) fn identity(parsed: &Parsed, key_check: Option<&str>) -> ConfigId {
+    let version = parsed.config.config_version;
+    let rules = cluster_config(&parsed.config, ConfigId { version, hash: 0 }, None).rules_digest();
+    let (content, key) = (parsed.content_hash, key_check.unwrap_or(""));
+    let bytes = [&content.to_be_bytes(), &rules.to_be_bytes(), key.as_bytes()].concat();
+    ConfigId { version, hash: fnv_1a(&bytes) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use cman_crypto::ClusterKey;
+    use std::time::Duration;
+
+    fn parse(text: &str) -> Parsed {
+        cman_config::parse("cluster.conf", text.as_bytes()).unwrap()
+    }
+
+    /// A file that leaves everything to the defaults.
+    fn plain() -> Parsed {
+        parse(
+            "<cluster name=\"alpha\" config_version=\"4\"><clusternodes>\
+             <clusternode name=\"n1\" nodeid=\"1\"/><clusternode name=\"n2\" nodeid=\"2\"/>\
+             <clusternode name=\"n3\" nodeid=\"3\"/></clusternodes></cluster>",
+        )
+    }
+
+    /// CF-08: with other values, this release forms no cluster with release 0.2.0.
+    #[test]
+    fn the_id_of_a_configuration_never_changes() {
+        assert_eq!(identity(&plain(), None), ConfigId { version: 4, hash: 0xda7b_badb_65f7_b8f1 });
+        let key = ClusterKey::from_random([7; 32]).check_text();
+        assert_eq!(identity(&plain(), Some(&key)).hash, 0x0fe4_ebfe_0953_60a5);
+    }
+
+    /// CF-08: these files rely on the defaults of the options, which are part of the feature level.
+    #[test]
+    fn the_configurations_of_release_0_2_0_keep_their_ids() {
+        let stored = include_str!("../../../../testing/releases/0.2.0/configuration-ids.txt");
+        let lines = stored.lines().filter(|line| !line.starts_with('#'));
+        let (hashes, texts): (Vec<_>, Vec<_>) = lines.map(|it| it.split_once(' ').unwrap()).unzip();
+        let hash = |text: &&str| format!("{:016x}", identity(&parse(text), None).hash);
+        assert_eq!(texts.iter().map(hash).collect::<Vec<_>>(), hashes);
+    }
+
+    /// CF-08
+    #[test]
+    fn the_same_text_with_another_default_has_another_id() {
+        let mut later = plain();
+        later.config.token += Duration::from_millis(200);
+        assert_ne!(identity(&later, None), identity(&plain(), None));
+    }
+}

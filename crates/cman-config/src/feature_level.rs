@@ -1,0 +1,216 @@
+//! The feature level of a file, and the settings that need a level (CF-10).
+//!
+//! An earlier release ignores a setting that it does not know. So a release that knows the setting
+//! must ignore it too, until the level of the file keeps earlier releases out. Such settings are
+//! removed from the text before any reader sees it, so that no reader can forget the level.
+
+use crate::{
+    code::Code,
+    diagnostic::Findings,
+    value::{self, Number},
+};
+use cman_types::FeatureLevel;
+use core::ops::Range;
+use roxmltree::Node;
+
+/// The attribute of `<cluster>` that names the level.
+pub const LEVEL_ATTRIBUTE: &str = "feature_level";
+
+/// The levels that a release supports.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Levels {
+    pub(crate) highest: FeatureLevel,
+    /// All elements and attributes that were added after the first level.
+    pub(crate) settings: &'static [LaterSetting],
+}
+
+/// An element or attribute that counts only from a level on.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LaterSetting {
+    /// Its place below `<cluster>`, such as `witness` or `clusternodes/clusternode/@site`.
+    pub(crate) path: &'static str,
+    pub(crate) level: FeatureLevel,
+}
+
+impl Levels {
+    /// Those of this release.
+    pub(crate) const SUPPORTED: Self = Self { highest: FeatureLevel::HIGHEST, settings: &[] };
+
+    /// The level of a file. `None`, and reported, if it is not supported: then the meaning of the
+    /// rest is unknown.
+    pub(crate) fn read(
+        self,
+        root: Node<'_, '_>,
+        findings: &mut Findings<'_>,
+    ) -> Option<FeatureLevel> {
+        let help = "leave it out: the command that needs a higher level writes it";
+        let given = Number::new(1..=u16::MAX, help).of(root, LEVEL_ATTRIBUTE, findings);
+        let (level, highest) = (given.map_or(FeatureLevel::FIRST, FeatureLevel), self.highest);
+        if level <= highest {
+            return Some(level);
+        }
+        let message = format!(
+            "the configuration has feature level {level}, and this release of cman supports \
+             levels up to {highest}"
+        );
+        let help = "install the release of cman that the other nodes have";
+        findings.report(Code::LevelUnknown, value::span_of(root, LEVEL_ATTRIBUTE), message, help);
+        None
+    }
+
+    /// The text of the document with blanks in place of the settings that need more than `level`,
+    /// each of which is reported. `None` if it has none.
+    pub(crate) fn without_later_settings(
+        self,
+        root: Node<'_, '_>,
+        level: FeatureLevel,
+        findings: &mut Findings<'_>,
+    ) -> Option<String> {
+        let mut text = None;
+        for setting in self.settings.iter().filter(|setting| setting.level > level) {
+            for place in setting.places(root) {
+                setting.report(place.clone(), level, findings);
+                let text = text.get_or_insert_with(|| root.document().input_text().to_owned());
+                text.replace_range(place.clone(), &" ".repeat(place.len()));
+            }
+        }
+        text
+    }
+}
+
+impl LaterSetting {
+    /// Where the document has this setting.
+    fn places(&self, root: Node<'_, '_>) -> Vec<Range<usize>> {
+        let mut elements = vec![root];
+        for step in self.path.split('/') {
+            if let Some(name) = step.strip_prefix('@') {
+                let found = elements.iter().filter_map(|&it| value::attribute(it, name));
+                return found.map(|attribute| attribute.range()).collect();
+            }
+            elements = elements.iter().flat_map(|&it| value::children(it, step)).collect();
+        }
+        elements.iter().map(Node::range).collect()
+    }
+
+    fn report(&self, place: Range<usize>, level: FeatureLevel, findings: &mut Findings<'_>) {
+        let Self { path, level: needed } = self;
+        let code = if path.contains('@') { Code::UnknownAttribute } else { Code::UnknownElement };
+        let message = format!(
+            "`{path}` needs feature level {needed}, and has no effect in this file of level {level}"
+        );
+        let help = format!(
+            "write {LEVEL_ATTRIBUTE}=\"{needed}\" in `<cluster>` when all nodes support that level"
+        );
+        findings.report(code, place, message, help);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        Diagnostics, Parsed, parse_with,
+        schema::{CLUSTER, Child, Element, Fate},
+    };
+    use std::collections::BTreeSet;
+
+    /// A release in which the guard and the votes of nodes are new.
+    const LATER: Levels = Levels {
+        highest: FeatureLevel(3),
+        settings: &[
+            LaterSetting { path: "guard", level: FeatureLevel(2) },
+            LaterSetting { path: "clusternodes/clusternode/@votes", level: FeatureLevel(3) },
+        ],
+    };
+
+    const FIRST: Levels = Levels { highest: FeatureLevel::FIRST, settings: &[] };
+
+    fn parse(levels: Levels, level: &str, inside: &str) -> Result<Parsed, Diagnostics> {
+        let text = format!(
+            "<cluster name=\"a\" config_version=\"1\" {level}>{inside}<clusternodes>\
+             <clusternode name=\"n1\" nodeid=\"1\" votes=\"2\"/>\
+             <clusternode name=\"n2\" votes=\"3\" nodeid=\"2\"/></clusternodes></cluster>"
+        );
+        parse_with(levels, "cluster.conf", text.as_bytes())
+    }
+
+    fn codes(problems: &Diagnostics) -> Vec<Code> {
+        problems.iter().map(|problem| problem.code).collect()
+    }
+
+    /// CF-10
+    #[test]
+    fn a_setting_counts_only_from_its_level_on() {
+        let read = |level| {
+            let Parsed { config, warnings, .. } = parse(LATER, level, "<guard/>").unwrap();
+            (config.feature_level.0, config.guard.is_some(), config.expected_votes, warnings.len())
+        };
+        assert_eq!(read(""), (1, false, 2, 3));
+        assert_eq!(read("feature_level=\"1\""), (1, false, 2, 3));
+        assert_eq!(read("feature_level=\"2\""), (2, true, 2, 2));
+        assert_eq!(read("feature_level=\"3\""), (3, true, 5, 0));
+    }
+
+    /// CF-10: the file may have come into force when no node knew the element.
+    #[test]
+    fn below_its_level_a_setting_is_only_a_warning_whatever_it_contains() {
+        let guard = "<guard timeout=\"größer\">text</guard>";
+        let parsed = parse(LATER, "", guard).unwrap();
+        assert_eq!(codes(&parsed.warnings)[0], Code::UnknownElement);
+        assert!(parsed.warnings.to_string().contains("`guard` needs feature level 2"));
+        assert!(parse(LATER, "feature_level=\"2\"", guard).is_err());
+    }
+
+    /// CF-08, CF-10
+    #[test]
+    fn releases_with_and_without_a_setting_read_a_file_of_the_first_level_alike() {
+        const WITNESS: Levels = Levels {
+            highest: FeatureLevel(2),
+            settings: &[LaterSetting { path: "witness", level: FeatureLevel(2) }],
+        };
+        let [old, new] =
+            [FIRST, WITNESS].map(|it| parse(it, "", "<witness votes=\"2\"/>").unwrap());
+        assert_eq!((&old.config, old.content_hash), (&new.config, new.content_hash));
+        assert_eq!([codes(&old.warnings), codes(&new.warnings)], [[Code::UnknownElement]; 2]);
+    }
+
+    /// CF-10
+    #[test]
+    fn an_unknown_level_is_the_only_problem_that_is_reported() {
+        let refused = parse(FIRST, "feature_level=\"2\"", "<witness/><cman port=\"x\"/>");
+        assert_eq!(codes(&refused.unwrap_err()), [Code::LevelUnknown]);
+        for bad in ["0", "-1", "x", "65536"] {
+            assert!(parse(LATER, &format!("feature_level=\"{bad}\""), "").is_err(), "{bad}");
+        }
+    }
+
+    /// The paths of all settings within an element that have an effect.
+    fn settings(prefix: &str, element: &Element) -> Vec<String> {
+        let attributes = element.attributes.iter().filter(|(_, fate)| *fate == Fate::Read);
+        let mut paths: Vec<_> = attributes.map(|(name, _)| format!("{prefix}@{name}")).collect();
+        for child in element.children {
+            let path = format!("{prefix}{}", child.name());
+            match child {
+                Child::Known(known) => paths.extend(settings(&format!("{path}/"), known)),
+                Child::Closed(_, Fate::Read) => {}
+                Child::Closed(..) => continue,
+            }
+            paths.push(path);
+        }
+        paths
+    }
+
+    /// CF-10: a new setting belongs into [`Levels::SUPPORTED`], never into the stored list.
+    #[test]
+    fn each_setting_that_release_0_2_0_ignores_needs_a_level() {
+        let is_later = |path: &String| {
+            let mut later = Levels::SUPPORTED.settings.iter();
+            later.any(|it| format!("{path}/").starts_with(&format!("{}/", it.path)))
+        };
+        let mut first = settings("", &CLUSTER);
+        first.retain(|path| !is_later(path));
+        let stored = include_str!("../../../testing/releases/0.2.0/settings.txt");
+        let stored: BTreeSet<_> = stored.lines().filter(|line| !line.starts_with('#')).collect();
+        assert_eq!(first.iter().map(String::as_str).collect::<BTreeSet<_>>(), stored);
+    }
+}

@@ -1,0 +1,77 @@
+//! Raises the feature level of a file (CF-10).
+
+use crate::{
+    draft::{Draft, Edited},
+    error::EditError,
+    find,
+};
+use cman_config::{EditableFile, LEVEL_ATTRIBUTE};
+use cman_types::FeatureLevel;
+use roxmltree::Node;
+
+impl Draft<'_> {
+    /// Raises the level of the file unless it is high enough. A change that adds a setting calls
+    /// this, so that the setting and its level come into force together or not at all.
+    pub(crate) fn require_level(&mut self, root: Node<'_, '_>, level: FeatureLevel) {
+        let present = find::number(root, LEVEL_ATTRIBUTE).unwrap_or(FeatureLevel::FIRST.0.into());
+        if present < level.0.into() {
+            self.set(root, LEVEL_ATTRIBUTE, level);
+            self.notes.push(format!(
+                "The feature level rises to {level}: no node can go back to a release without it."
+            ));
+        }
+    }
+}
+
+/// Raises the feature level of a file, for a feature that has no setting. A file whose level is
+/// high enough stays as it is.
+///
+/// # Errors
+/// The file is no XML, or its version cannot be raised.
+pub fn require_level(file: &EditableFile, level: FeatureLevel) -> Result<Edited, EditError> {
+    let document = file.document()?;
+    let root = document.root_element();
+    let mut draft = Draft::new(file);
+    draft.require_level(root, level);
+    draft.finish(root)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::element::Element;
+
+    fn file(attributes: &str) -> EditableFile {
+        let text = format!("<cluster name=\"a\" {attributes}><!-- b --></cluster>");
+        EditableFile::read("cluster.conf", text.as_bytes()).unwrap()
+    }
+
+    /// CF-10
+    #[test]
+    fn the_level_rises_only_if_it_is_too_low() {
+        let (none, second) = ("config_version=\"4\"", "config_version=\"5\" feature_level=\"2\"");
+        for (before, needed, after) in [
+            (none, 1, none),
+            (none, 2, second),
+            (second, 1, second),
+            (second, 2, second),
+            (second, 3, "config_version=\"6\" feature_level=\"3\""),
+        ] {
+            let edited = require_level(&file(before), FeatureLevel(needed)).unwrap();
+            assert_eq!(edited.bytes, file(after).bytes(), "{before}, level {needed}");
+            assert_eq!(edited.notes.len(), usize::from(before != after));
+        }
+    }
+
+    #[test]
+    fn a_setting_and_its_level_are_one_version() {
+        let file = file("config_version=\"4\"");
+        let document = file.document().unwrap();
+        let (root, mut draft) = (document.root_element(), Draft::new(&file));
+        draft.insert(root, &Element::new("witness"));
+        draft.require_level(root, FeatureLevel(2));
+        let text = String::from_utf8(draft.finish(root).unwrap().bytes).unwrap();
+        assert!(text.contains("config_version=\"5\" feature_level=\"2\""), "{text}");
+        assert!(text.contains("<witness/>"), "{text}");
+    }
+}

@@ -1,0 +1,22 @@
+//! The feature level of a configuration (CF-10).
+
+use core::fmt;
+
+/// Which features a cluster may use. Each level includes those below it. A release that adds a
+/// feature which earlier releases must not ignore adds a level.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct FeatureLevel(pub u16);
+
+impl FeatureLevel {
+    /// The level of release 0.2.0, and of a configuration that names none.
+    pub const FIRST: Self = Self(1);
+
+    /// The highest level that this release supports.
+    pub const HIGHEST: Self = Self(1);
+}
+
+impl fmt::Display for FeatureLevel {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
