@@ -1,6 +1,8 @@
 //! The messages that members multicast: "Encoding" on the page of each service in `docs/spec`.
 
 #[cfg(test)]
+mod release_tests;
+#[cfg(test)]
 mod tests;
 
 use crate::{
@@ -12,9 +14,10 @@ use crate::{
 use bytes::Bytes;
 use cman_types::{BarrierName, GroupName, NodeId, ViewId};
 use cman_wire::{
-    Field, choice,
+    Field, Reader, WireError, choice,
     field::{Item, Name, Rest, Varint},
     record,
+    tagged::{Tagged, write_tagged},
 };
 use std::collections::BTreeMap;
 
@@ -28,8 +31,7 @@ pub(crate) const MEMBERSHIPS_MAX: usize = 16_384;
 /// A message: an operation of a service, or the state of its sender.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Message<'a> {
-    /// The second part contains the snapshots of services that only later releases have (G-21).
-    Snapshots(Box<Snapshots>, Rest<'a>),
+    Snapshots(Box<Snapshots>),
     Group(GroupOperation<'a>),
     Port(PortOperation<'a>),
     Barrier(BarrierOperation),
@@ -38,7 +40,7 @@ pub(crate) enum Message<'a> {
 }
 
 choice!(Message<'a> {
-    0 = Snapshots(snapshots, later),
+    0 = Snapshots(snapshots),
     1 = Group(operation),
     2 = Port(operation),
     3 = Barrier(operation),
@@ -117,17 +119,37 @@ pub(crate) struct Snapshots {
     pub(crate) announcement: Bytes,
 }
 
-record!(
-    Snapshots {
-        view: ViewId,
-        barriers: NodeRegistrations,
-        fencing: fencing::Snapshot,
-        groups: Vec<Membership>,
-        ports: PortSet,
-        announcement: Bytes,
-    },
-    |snapshots| snapshots.announcement.len() <= VALUE_MAX
-);
+/// The view, then the snapshot of each service, tagged with the first byte of its operations. A
+/// service that the sender's release does not have is empty (G-27).
+impl<'a> Field<'a> for Snapshots {
+    const SIZE_MIN: usize = ViewId::SIZE_MIN;
+
+    fn write(&self, out: &mut Vec<u8>) {
+        let Self { view, barriers, fencing, groups, ports, announcement } = self;
+        view.write(out);
+        write_tagged(1, groups, out);
+        write_tagged(2, ports, out);
+        write_tagged(3, barriers, out);
+        write_tagged(4, fencing, out);
+        write_tagged(6, &Rest(announcement), out);
+    }
+
+    fn read(input: &mut Reader<'a>) -> Result<Self, WireError> {
+        let (view, services) = (ViewId::read(input)?, Tagged::read(input)?);
+        let Rest(announcement) = services.get(6)?.unwrap_or(Rest(&[]));
+        if announcement.len() > VALUE_MAX {
+            return Err(WireError::Value("Snapshots"));
+        }
+        Ok(Self {
+            view,
+            groups: services.get(1)?.unwrap_or_default(),
+            ports: services.get(2)?.unwrap_or_default(),
+            barriers: services.get(3)?.unwrap_or_default(),
+            fencing: services.get(4)?.unwrap_or_default(),
+            announcement: Bytes::copy_from_slice(announcement),
+        })
+    }
+}
 
 /// A process of the node that sends its snapshot.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]

@@ -13,7 +13,7 @@ use crate::{
 };
 use bytes::Bytes;
 use cman_types::{FeatureLevel, Instant, MemberId};
-use cman_wire::field::{Rest, read_all};
+use cman_wire::field::read_all;
 use core::time::Duration;
 
 /// The replicated services of one incarnation of a node. Call `on_*`, then [`Self::poll`] until it
@@ -79,7 +79,7 @@ impl Services {
                 ports: self.ports.snapshot(),
                 announcement: self.announcements.own.clone(),
             };
-            self.out.multicast(&Message::Snapshots(Box::new(snapshots), Rest(&[])));
+            self.out.multicast(&Message::Snapshots(Box::new(snapshots)));
         } else {
             self.barriers.on_all_synced(kept.len(), &mut self.out);
             self.out.push(Output::Synced { view });
@@ -93,7 +93,7 @@ impl Services {
         let Ok(message) = read_all(&payload) else { return };
         let (node, out) = (sender.node, &mut self.out);
         match message {
-            Message::Snapshots(snapshots, _) => self.on_snapshots(sender, *snapshots),
+            Message::Snapshots(snapshots) => self.on_snapshots(sender, *snapshots),
             _ if self.sync.round.is_some() => self.sync.hold(sender, payload),
             _ if !self.sync.is_synced(&sender) => {}
             Message::Announcement(it) => self.announcements.set(node, payload.slice_ref(it.0), out),

@@ -7,6 +7,7 @@
 //! | [`codec`] | encodes and decodes frames |
 //! | [`parts`] | splits long frames, packs short ones together |
 //! | [`field`] | how values look as bytes: each type declares its fields once |
+//! | [`tagged`] | values with tags and lengths, for messages that grow |
 //!
 //! The layout is described in `docs/spec/wire.md`. Whatever bytes arrive, decoding neither
 //! panics nor allocates more than a small multiple of what was received.
@@ -27,6 +28,7 @@ pub mod parts;
 pub mod reader;
 mod reasons;
 mod recorded;
+pub mod tagged;
 #[cfg(test)]
 mod tests;
 mod values;

@@ -9,12 +9,13 @@ use crate::{
 };
 use bytes::Bytes;
 use cman_io::{clock, lock::Lock};
-use cman_ipc::{Decoder, Message, Reply, encode};
+use cman_ipc::{DecodeError, Decoder, Message, Reply, encode};
 use cman_services::PortRequest;
 use cman_types::NodeId;
 use cman_wire::{
-    choice,
+    Reader, WireError,
     field::{Field, Rest, read_all},
+    tagged::{Tagged, write_tagged},
 };
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::{
@@ -35,16 +36,45 @@ const PART_BYTES_MAX: usize = 32 << 10;
 const ANSWERS_MAX: usize = 64;
 
 /// A message between daemons.
-#[derive(Debug)]
+#[derive(PartialEq, Eq, Debug)]
 enum DaemonMessage<'a> {
     Request { number: u64, bytes_max: u32 },
     Part { number: u64, last: bool, events: Rest<'a> },
 }
 
-choice!(DaemonMessage<'a> {
-    1 = Request { number, bytes_max },
-    2 = Part { number, last, events },
-});
+/// The kind in one byte, then tagged values (`docs/spec/ports.md`).
+impl<'a> Field<'a> for DaemonMessage<'a> {
+    const SIZE_MIN: usize = 1;
+
+    fn write(&self, out: &mut Vec<u8>) {
+        match self {
+            Self::Request { number, bytes_max } => {
+                out.push(1);
+                write_tagged(1, number, out);
+                write_tagged(2, bytes_max, out);
+            }
+            Self::Part { number, last, events } => {
+                out.push(2);
+                write_tagged(1, number, out);
+                write_tagged(2, last, out);
+                write_tagged(3, events, out);
+            }
+        }
+    }
+
+    fn read(input: &mut Reader<'a>) -> Result<Self, WireError> {
+        let (kind, values) = (input.byte()?, Tagged::read(input)?);
+        match kind {
+            1 => Ok(Self::Request { number: values.required(1)?, bytes_max: values.required(2)? }),
+            2 => Ok(Self::Part {
+                number: values.required(1)?,
+                last: values.required(2)?,
+                events: values.required(3)?,
+            }),
+            _ => Err(WireError::UnknownKind(kind)),
+        }
+    }
+}
 
 #[derive(Debug)]
 pub(crate) struct MemberEvents {
@@ -193,8 +223,12 @@ fn parts(events: &[Bytes], bytes_max: usize) -> Vec<(Vec<u8>, bool)> {
 fn frames(events: &[u8]) -> Vec<Bytes> {
     let mut decoder = Decoder::new();
     decoder.feed(events);
-    let messages = std::iter::from_fn(|| decoder.next_message().ok().flatten());
-    let events = messages.filter(|message| matches!(message, Message::Event(_)));
+    let messages = std::iter::from_fn(|| match decoder.next_message() {
+        Ok(None) | Err(DecodeError::TooLong { .. }) => None,
+        // The decoder continues after a body that it cannot read.
+        message => Some(message.ok().flatten()),
+    });
+    let events = messages.flatten().filter(|message| matches!(message, Message::Event(_)));
     events.filter_map(|event| encode(&event).ok().map(Bytes::from)).collect()
 }
 
@@ -254,5 +288,41 @@ mod tests {
         assert_eq!(frames(&whole), [port.clone(), end(5)]);
         assert_eq!(frames(&whole[..whole.len() - 1]), [port]);
         assert_eq!(frames(&[0xff; 64]), [""; 0]);
+    }
+
+    #[test]
+    fn an_event_of_a_later_release_costs_only_itself() {
+        let changed = |at: usize| {
+            let mut frame = end(5).to_vec();
+            frame[at] ^= 0x08;
+            frame
+        };
+        // Another kind, another version of the protocol, and a longer body.
+        let mut longer = [&*end(5), &[0]].concat();
+        longer[0] += 1;
+        for later in [changed(5), changed(6), longer] {
+            assert_eq!(frames(&[&*end(1), &*later, &*end(2)].concat()), [end(1), end(2)]);
+        }
+    }
+
+    /// PT-17
+    #[test]
+    fn the_messages_of_release_0_2_0_are_read_and_written_alike() {
+        let stored = include_str!("../../../../testing/releases/0.2.0/daemon-messages.txt");
+        let stored: Vec<_> = stored.lines().filter(|line| !line.starts_with('#')).collect();
+        let events = end(3);
+        let messages = [
+            DaemonMessage::Request { number: 7, bytes_max: 1 << 20 },
+            DaemonMessage::Part { number: 7, last: true, events: Rest(&events) },
+        ];
+        assert_eq!(stored.len(), messages.len());
+        for (line, message) in stored.into_iter().zip(messages) {
+            let mut bytes = Vec::new();
+            message.write(&mut bytes);
+            assert_eq!(data_encoding::HEXLOWER.encode(&bytes), line);
+            assert_eq!(read_all(&bytes).as_ref(), Ok(&message));
+            bytes.extend(b"\x09\0\0\0\x05later");
+            assert_eq!(read_all(&bytes), Ok(message), "an unknown value is skipped");
+        }
     }
 }

@@ -84,7 +84,8 @@ impl Absence {
     }
 }
 
-/// What became of an absent node. Of two reports about the same loss, the greater one counts.
+/// What became of an absent node. Of two reports about the same loss, the greater one counts. So
+/// the order of the variants and fields here and in [`FenceWork`] is the same in all releases.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) enum Fate {
     /// It has to be fenced.

@@ -50,7 +50,7 @@ fn snapshots() -> Snapshots {
 fn with_snapshots(change: impl Fn(&mut Snapshots)) -> Bytes {
     let mut snapshots = snapshots();
     change(&mut snapshots);
-    Message::Snapshots(Box::new(snapshots), Rest(&[])).to_bytes()
+    Message::Snapshots(Box::new(snapshots)).to_bytes()
 }
 
 /// The last section of each page in `docs/spec` that describes a service.
@@ -94,11 +94,23 @@ fn bytes_are_as_specified() {
     }
 }
 
+/// G-27
 #[test]
-fn snapshots_come_back_with_what_later_releases_append() {
-    let bytes = [&*with_snapshots(|_| {}), b"later"].concat();
-    let message = Message::Snapshots(Box::new(snapshots()), Rest(b"later"));
-    assert_eq!(read_all(&bytes), Ok(message));
+fn snapshots_of_unknown_services_are_skipped() {
+    let known = with_snapshots(|_| {});
+    let (before, announcement) = known.split_at(known.len() - b"\x06\0\0\0\x05value".len());
+    let bytes = [before, b"\x05\0\0\0\x02ab", announcement, b"\x07\0\0\0\x05later"].concat();
+    assert_eq!(read_all(&bytes), Ok(Message::Snapshots(Box::new(snapshots()))));
+}
+
+/// G-27
+#[test]
+fn a_missing_snapshot_is_empty() {
+    let mut bytes = vec![0];
+    snapshots().view.write(&mut bytes);
+    let Ok(Message::Snapshots(found)) = read_all(&bytes) else { panic!("{bytes:?}") };
+    assert!(found.groups.is_empty() && found.barriers.is_empty() && found.announcement.is_empty());
+    assert_eq!((found.ports, found.fencing), (PortSet::default(), Snapshot::default()));
 }
 
 #[test]
@@ -153,8 +165,8 @@ fn snapshots_are_bounded() {
 
 proptest! {
     #[test]
-    fn a_message_has_one_encoding(
-        service in 0_u8..7,
+    fn an_operation_has_one_encoding(
+        service in 1_u8..7,
         kind in 0_u8..8,
         rest in vec(any::<u8>(), 0..40),
     ) {

@@ -339,14 +339,10 @@ fn a_standing_stream_is_nobodys_fault() {
 
 /// A snapshot for the same view that lists only these processes, all in the group `g`.
 fn listing(snapshot: &Bytes, pids: &[u8]) -> Bytes {
-    // Four counts: barriers, records, absent nodes and guards; and whether the cluster is settled.
-    let barriers_and_fencing = [0; 17];
     let count = [0, 0, 0, u8::try_from(pids.len()).unwrap()];
     let groups = pids.iter().flat_map(|pid| [1, b'g', 0, 0, 0, *pid]).collect::<Vec<_>>();
-    let port_0 = [&[1][..], &[0; 31]].concat();
-    let announcement = [0; 4];
-    let head = &snapshot[..HEAD];
-    [head, &barriers_and_fencing, &count, &groups, &port_0, &announcement].concat().into()
+    let tag_and_length = [1, 0, 0, 0, u8::try_from(count.len() + groups.len()).unwrap()];
+    [&snapshot[..HEAD], &tag_and_length, &count, &groups].concat().into()
 }
 
 /// G-24: a malformed snapshot counts as missing.

@@ -1,0 +1,142 @@
+//! The messages of release 0.2.0, which each later release must read and write alike (G-27).
+
+use super::*;
+use crate::{
+    barriers::BarrierRegistration,
+    fencing::{Absence, Fate, FenceRecord, FenceStep, FenceWork, GuardPromise, Mark, Presence},
+};
+use cman_types::{Epoch, Incarnation, MemberId, Salt};
+use cman_wire::field::read_all;
+
+/// Each line has the name of a sample, and its bytes in hexadecimal. The file never changes.
+const STORED: &str = include_str!("../../../../testing/releases/0.2.0/service-messages.txt");
+
+const GUARD: Option<GuardPromise> = Some(GuardPromise { within_ms: 7000, settings: Some(9) });
+
+fn node(id: u32) -> NodeId {
+    NodeId::new(id).unwrap()
+}
+
+fn member(id: u32) -> MemberId {
+    MemberId { node: node(id), incarnation: Incarnation(2), salt: Salt([3; 16]) }
+}
+
+/// All fates, in the order in which they prevail when members combine their reports (FR-05).
+fn fates() -> [Fate; 8] {
+    let failed = |by, problem| FenceWork::Failed { by: node(by), problem: Bytes::from(problem) };
+    [
+        Fate::Open(FenceWork::Requested),
+        Fate::Open(failed(1, "b")),
+        Fate::Open(failed(2, "a")),
+        Fate::Open(failed(2, "b")),
+        Fate::Open(FenceWork::Running {
+            by: MemberId { incarnation: Incarnation(3), ..member(1) },
+        }),
+        Fate::Open(FenceWork::Running { by: member(2) }),
+        Fate::Fenced,
+        Fate::Left,
+    ]
+}
+
+fn fencing_snapshot() -> fencing::Snapshot {
+    let failure = Some(FenceWork::Failed { by: node(3), problem: "no answer".into() });
+    let absence = |fate| Absence {
+        period: 4,
+        last: Some(member(8)),
+        fate,
+        guard: GUARD,
+        failure: failure.clone(),
+        is_optional: true,
+    };
+    let presence = |mark| Presence { mark, guard: GUARD, service: Some("no agent".into()) };
+    let marks = [None, Some(Mark::Fenced), Some(Mark::Survived)];
+    fencing::Snapshot {
+        records: [(node(7), FenceRecord { at: 1, agent: "apc".into(), fenced: true })].into(),
+        absent: (10..).map(node).zip(fates().map(absence)).collect(),
+        present: (1..).map(node).zip(marks.map(presence)).collect(),
+        is_settled: true,
+    }
+}
+
+fn snapshots() -> Vec<(&'static str, Message<'static>)> {
+    let empty = Snapshots {
+        view: ViewId { epoch: Epoch(4), coordinator: member(1) },
+        barriers: NodeRegistrations::new(),
+        fencing: fencing::Snapshot::default(),
+        groups: Vec::new(),
+        ports: PortSet::default(),
+        announcement: Bytes::new(),
+    };
+    let registration = BarrierRegistration { nodes: 2, enabled: true, waiting: false };
+    let membership = |name: &[u8], pid| Membership { group: GroupName::new(name).unwrap(), pid };
+    let mut full = Snapshots {
+        barriers: [(BarrierName::new(b"a").unwrap(), registration)].into(),
+        fencing: fencing_snapshot(),
+        // Receivers refuse another order.
+        groups: vec![membership(b"a", 9), membership(b"ab", 1), membership(b"b", 2)],
+        announcement: "value".into(),
+        ..empty.clone()
+    };
+    full.ports.set(11, true);
+    vec![
+        ("snapshot-empty", Message::Snapshots(Box::new(empty))),
+        ("snapshot-full", Message::Snapshots(Box::new(full))),
+    ]
+}
+
+fn operations() -> Vec<(&'static str, Message<'static>)> {
+    let (group, pid, payload) = (Name(b"ab"), 4711, Rest(b"text"));
+    let text = GroupOperation::Message { group, pid, number: Varint(300), payload };
+    let to = |to| Message::Port(PortOperation::Message { to, port: 11, from: 12, payload });
+    let name = || BarrierName::new(b"ab").unwrap();
+    let barrier = |op| Message::Barrier(BarrierOperation { number: 7, name: name(), op });
+    let request = |step| FenceRequest { node: node(8), step };
+    let fence = |step| Message::Fence(FenceOperation { number: 7, request: request(step) });
+    vec![
+        ("group-join", Message::Group(GroupOperation::Join { group, pid })),
+        ("group-leave", Message::Group(GroupOperation::Leave { group, pid })),
+        ("group-died", Message::Group(GroupOperation::Died { group, pid })),
+        ("group-message", Message::Group(text)),
+        ("port-open", Message::Port(PortOperation::Open { port: 11 })),
+        ("port-close", Message::Port(PortOperation::Close { port: 11 })),
+        ("port-to-all", to(None)),
+        ("port-to-one", to(Some(node(3)))),
+        ("barrier-register", barrier(RegistrationOp::Register { nodes: 2, enable: true })),
+        ("barrier-enable", barrier(RegistrationOp::Enable)),
+        ("barrier-wait", barrier(RegistrationOp::Wait)),
+        ("barrier-stop-waiting", barrier(RegistrationOp::StopWaiting)),
+        ("barrier-unregister", barrier(RegistrationOp::Unregister)),
+        ("barrier-set-nodes", barrier(RegistrationOp::SetNodes(3))),
+        ("fence-done", fence(FenceStep::Done { at: 1, agent: "apc".into(), period: Some(4) })),
+        ("fence-start", fence(FenceStep::Start { if_lost: true })),
+        ("fence-failed", fence(FenceStep::Failed { problem: "no answer".into() })),
+        (
+            "fence-settle",
+            fence(FenceStep::Settle { unknown: [2, 3, 7].map(node).into_iter().collect() }),
+        ),
+        ("fence-guarded", fence(FenceStep::Guarded { guard: GUARD })),
+        ("fence-checked", fence(FenceStep::Checked { service: Some("no agent".into()) })),
+        ("fence-survived", fence(FenceStep::Survived)),
+        ("fence-unfenced", fence(FenceStep::Unfenced)),
+        ("announcement", Message::Announcement(Rest(b"value"))),
+    ]
+}
+
+#[test]
+fn the_messages_of_release_0_2_0_are_read_and_written_alike() {
+    let mut written = Vec::new();
+    for (name, message) in [snapshots(), operations()].concat() {
+        let bytes = message.to_bytes();
+        let digits: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+        written.push(format!("{name} {digits}"));
+        assert_eq!(read_all(&bytes), Ok(message));
+    }
+    let stored: Vec<_> = STORED.lines().filter(|line| !line.starts_with('#')).collect();
+    assert_eq!(written, stored);
+}
+
+/// FR-05: members of different releases must come to the same record.
+#[test]
+fn fates_keep_their_order() {
+    assert!(fates().is_sorted_by(|a, b| a < b));
+}
