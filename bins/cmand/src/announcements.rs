@@ -1,56 +1,74 @@
-//! What each daemon makes known to the others (AN-01): its quorum device, and which nodes it cannot
-//! reach on which links. So every node can show which others cannot reach each other.
+//! What each daemon makes known to the others (AN-01): its release, its quorum device, and which
+//! nodes it cannot reach on which links. So every node can show which others cannot reach each
+//! other.
 
 use crate::{engine::EngineHandle, key_map::DeviceState};
 use cman_config::Config;
 use cman_io::lock::Lock;
-use cman_ipc::status::PathTrouble;
+use cman_ipc::{nodes::NodeRelease, status::PathTrouble};
 use cman_node::{self as node, Command};
 use cman_types::NodeId;
+use cman_wire::{
+    Reader,
+    field::{Item, Rest},
+    record,
+    tagged::{Tagged, write_tagged},
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Most failed paths that a node announces. The others are shown on the node itself.
 const PATHS_MAX: usize = 256;
 
-/// The number of a link that carries no datagrams between a node and this one.
-type FailedPath = (NodeId, u8);
+/// The tags of the values in an announcement (AN-02).
+const RELEASE: u8 = 1;
+const DEVICE: u8 = 2;
+const FAILED_PATHS: u8 = 3;
+
+/// A link that carries no datagrams between a node and the one that announces it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct FailedPath {
+    node: NodeId,
+    link: u8,
+}
+
+record!(FailedPath { node: NodeId, link: u8 });
+
+impl Item<'_> for FailedPath {
+    const LIST: &'static str = "failed paths";
+    const COUNT_MAX: usize = PATHS_MAX;
+}
 
 /// What one node announces.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Announcement {
+    release: Option<String>,
     pub(crate) device: Option<DeviceState>,
     pub(crate) failed_paths: BTreeSet<FailedPath>,
 }
 
 impl Announcement {
-    /// The length of the device's state (2 bytes), the state, then for each failed path the node
-    /// (4) and the link (1). Nothing if there is nothing to announce.
     fn encode(&self) -> Vec<u8> {
-        if *self == Self::default() {
-            return Vec::new();
+        let mut bytes = Vec::new();
+        if let Some(release) = &self.release {
+            write_tagged(RELEASE, release, &mut bytes);
         }
-        let device = self.device.as_ref().map(DeviceState::encode).unwrap_or_default();
-        let mut bytes = u16::try_from(device.len()).unwrap_or(u16::MAX).to_be_bytes().to_vec();
-        bytes.extend(device);
-        for (node, link) in self.failed_paths.iter().take(PATHS_MAX) {
-            bytes.extend(node.get().to_be_bytes());
-            bytes.push(*link);
+        if let Some(device) = &self.device {
+            write_tagged(DEVICE, &Rest(&device.encode()), &mut bytes);
+        }
+        let paths: Vec<_> = self.failed_paths.iter().copied().take(PATHS_MAX).collect();
+        if !paths.is_empty() {
+            write_tagged(FAILED_PATHS, &paths, &mut bytes);
         }
         bytes
     }
 
-    /// Leaves out what it cannot read.
+    /// Leaves out what it cannot read, and what only later releases know.
     pub(crate) fn decode(bytes: &[u8]) -> Self {
-        let Some((&length, rest)) = bytes.split_first_chunk() else { return Self::default() };
-        let length = usize::from(u16::from_be_bytes(length));
-        let Some((device, paths)) = rest.split_at_checked(length) else { return Self::default() };
-        let path = |&[a, b, c, d, link]: &[u8; 5]| {
-            Some((NodeId::new(u32::from_be_bytes([a, b, c, d]))?, link))
-        };
-        let (paths, _) = paths.as_chunks();
+        let values = Tagged::read(&mut Reader::new(bytes)).unwrap_or_default();
         Self {
-            device: DeviceState::decode(device),
-            failed_paths: paths.iter().filter_map(path).collect(),
+            release: values.required(RELEASE).ok(),
+            device: values.required(DEVICE).ok().and_then(|Rest(it)| DeviceState::decode(it)),
+            failed_paths: values.required(FAILED_PATHS).unwrap_or_default(),
         }
     }
 }
@@ -75,6 +93,7 @@ impl Announcements {
         let value = {
             let mut all = self.0.lock();
             let announcement = all.entry(own).or_default();
+            announcement.release.get_or_insert_with(|| env!("CARGO_PKG_VERSION").to_owned());
             change(announcement);
             announcement.encode().into()
         };
@@ -83,12 +102,20 @@ impl Announcements {
         }
     }
 
+    /// The releases of this node and of the members that have announced theirs.
+    pub(crate) fn releases(&self) -> Vec<NodeRelease> {
+        let release = |(&node, announcement): (&NodeId, &Announcement)| {
+            Some(NodeRelease { node, release: announcement.release.clone()? })
+        };
+        self.0.lock().iter().filter_map(release).collect()
+    }
+
     /// The members that cannot reach each other. Of the paths of this node only those are included
     /// of which its status says nothing else.
     pub(crate) fn separated(&self, status: &node::Status, config: &Config) -> Vec<PathTrouble> {
         let mut links: BTreeMap<(NodeId, NodeId), BTreeSet<u8>> = BTreeMap::new();
         for (&from, announcement) in &*self.0.lock() {
-            for &(to, link) in &announcement.failed_paths {
+            for &FailedPath { node: to, link } in &announcement.failed_paths {
                 links.entry((from.min(to), from.max(to))).or_default().insert(link);
             }
         }
@@ -119,7 +146,7 @@ pub(crate) fn failed_paths(status: &node::Status) -> BTreeSet<FailedPath> {
         let down = node.paths.iter().filter(|path| path.is_down()).map(|path| path.link);
         // The paths of the only link are not probed.
         let only = (node.relayed && node.paths.is_empty()).then_some(0);
-        down.chain(only).map(|link| (node.id, link))
+        down.chain(only).map(|link| FailedPath { node: node.id, link })
     });
     failed.collect()
 }
@@ -134,20 +161,46 @@ mod tests {
     }
 
     fn failed(paths: &[(u32, u8)]) -> Announcement {
-        let failed_paths = paths.iter().map(|&(node, link)| (id(node), link)).collect();
-        Announcement { device: None, failed_paths }
+        let paths = paths.iter().map(|&(node, link)| FailedPath { node: id(node), link });
+        Announcement { failed_paths: paths.collect(), ..Announcement::default() }
+    }
+
+    fn full() -> Announcement {
+        let device =
+            DeviceState { name: b"disk".to_vec(), votes: 2, flags: 1, extra_info: vec![7] };
+        let paths = failed(&[(2, 0), (70_000, 7)]);
+        Announcement { release: Some("0.2.0".into()), device: Some(device), ..paths }
+    }
+
+    /// AN-02
+    #[test]
+    fn the_announcement_of_release_0_2_0_is_read_and_written_alike() {
+        let stored = include_str!("../../../testing/releases/0.2.0/announcement.txt");
+        let digits: String = stored.lines().filter(|line| !line.starts_with('#')).collect();
+        let bytes = data_encoding::HEXLOWER.decode(digits.as_bytes()).unwrap();
+        assert_eq!(Announcement::decode(&bytes), full());
+        assert_eq!(full().encode(), bytes);
+    }
+
+    /// AN-02
+    #[test]
+    fn unknown_and_damaged_values_cost_only_themselves() {
+        let later = [&*full().encode(), b"\x09\0\0\0\x05later"].concat();
+        assert_eq!(Announcement::decode(&later), full());
+        let damaged = [b"\x02\0\0\0\x01x", &*failed(&[(2, 0)]).encode()].concat();
+        assert_eq!(Announcement::decode(&damaged), failed(&[(2, 0)]));
+        for nothing in [&[][..], &[9, 9, 1]] {
+            assert_eq!(Announcement::decode(nothing), Announcement::default());
+        }
     }
 
     #[test]
-    fn announcements_arrive_whole() {
-        let device =
-            DeviceState { name: b"disk".to_vec(), votes: 2, flags: 1, extra_info: vec![7] };
-        let both = Announcement { device: Some(device), ..failed(&[(2, 0), (3, 1)]) };
-        for announcement in [Announcement::default(), failed(&[(70_000, 7)]), both] {
-            assert_eq!(Announcement::decode(&announcement.encode()), announcement);
-        }
-        assert_eq!(Announcement::default().encode(), [0; 0]);
-        assert_eq!(Announcement::decode(&[9, 9, 1]), Announcement::default(), "damaged");
+    fn the_release_of_a_lost_node_is_unknown() {
+        let all = Announcements::default();
+        all.set(id(2), full());
+        all.set(id(3), full());
+        all.set(id(3), Announcement::decode(&[]));
+        assert_eq!(all.releases(), [NodeRelease { node: id(2), release: "0.2.0".into() }]);
     }
 
     #[test]

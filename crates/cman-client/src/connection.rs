@@ -8,6 +8,7 @@ use cman_ipc::{
     Channel, ClassicRequest, ErrorCode, EventMessage, ListedGroup, Message, NetworkPathsReply,
     NodesReply, Reply, Request, StatusReply, Welcome,
     classic::DeviceStatus,
+    nodes::NodeRelease,
     paths,
     reply::{DaemonMetrics, VersionReply},
 };
@@ -181,6 +182,17 @@ impl Connection {
     pub fn daemon_metrics(&mut self) -> Result<DaemonMetrics, Error> {
         match self.request(Request::DaemonMetrics)? {
             Reply::DaemonMetrics(counters) => Ok(counters),
+            _ => Err(Error::Unexpected),
+        }
+    }
+
+    /// The releases of the members. That of a member that has just joined may be missing.
+    ///
+    /// # Errors
+    /// When there is no such answer. An older daemon replies with [`ErrorCode::Unsupported`].
+    pub fn releases(&mut self) -> Result<Vec<NodeRelease>, Error> {
+        match self.request(Request::Releases)? {
+            Reply::Releases(releases) => Ok(releases),
             _ => Err(Error::Unexpected),
         }
     }

@@ -11,7 +11,7 @@ use crate::{
     },
     fencing::{FencingStatus, GuardState},
     network_paths::NetworkPathsReply,
-    nodes::NodesReply,
+    nodes::{NodeRelease, NodesReply},
     reply::{DaemonMetrics, FileChunk, LogsChunk, MemberEvents, VersionReply},
     status::StatusReply,
 };
@@ -164,7 +164,7 @@ serialized! {
     KeyChange KeyEntry KeyValue Ring
     ConfigEvent FencingEvent LinkEvent NodeEvent PortEvent QuorumEvent ShutdownEvent ViewEvent
     ErrorReply FileChunk LogsChunk MemberEvents DaemonMetrics NetworkPathsReply NodesReply
-    StatusReply VersionReply
+    NodeRelease StatusReply VersionReply
 }
 
 impl<T: Field> Field for Box<T> {

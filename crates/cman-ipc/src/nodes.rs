@@ -12,6 +12,16 @@ pub struct NodesReply {
     pub nodes: Vec<NodeStatus>,
 }
 
+/// The release that the daemon of a node runs.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct NodeRelease {
+    /// The node.
+    #[serde(with = "ids::node")]
+    pub node: NodeId,
+    /// Its release, such as `0.2.0`.
+    pub release: String,
+}
+
 /// One configured node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct NodeStatus {

@@ -9,7 +9,7 @@ use crate::{
     group::ListedGroup,
     ids, kind,
     network_paths::NetworkPathsReply,
-    nodes::NodesReply,
+    nodes::{NodeRelease, NodesReply},
     status::StatusReply,
 };
 use cman_types::{NodeId, Process};
@@ -56,6 +56,8 @@ messages! {
         Nodes(nodes: NodesReply) = kind::REPLY | kind::NODES,
         /// A part of the flight recorder.
         Recorder(chunk: FileChunk) = kind::REPLY | kind::RECORDER,
+        /// The releases of the members that have announced theirs, ascending by node.
+        Releases(releases: Vec<NodeRelease>) = kind::REPLY | kind::RELEASES,
         /// The current ring.
         Ring(ring: Ring) = kind::REPLY | kind::WATCH_RINGS,
         /// The state of this node and its cluster.

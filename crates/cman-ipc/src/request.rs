@@ -71,6 +71,8 @@ messages! {
         PastEvents = 0x0016 => PAST_EVENTS,
         /// The flight recorder -> `Recorder`, in chunks. Admin socket only.
         Recorder = 0x0015 => RECORDER,
+        /// The releases of the members -> `Releases`.
+        Releases = 0x001b => RELEASES,
         /// The state of this node and its cluster -> `Status`.
         Status = 0x0010 => STATUS,
         /// Subscribe to events; the current view and quorum come first -> `Done`, then events.
@@ -115,6 +117,7 @@ impl Request {
                 | Self::NetworkPaths
                 | Self::Nodes
                 | Self::PastEvents
+                | Self::Releases
                 | Self::Status
                 | Self::Subscribe
                 | Self::Version

@@ -10,11 +10,12 @@ use cman_client::{
     ipc::{
         Event, EventMessage, ListedGroup, NetworkPath, NodeStatus, StatusReply,
         event::NodeChange,
-        nodes::NodeState,
+        nodes::{NodeRelease, NodeState},
         status::{Flag, RESET_ALARM, State},
     },
 };
-use std::cmp::Reverse;
+use cman_types::NodeId;
+use std::{cmp::Reverse, collections::BTreeMap};
 
 /// The events that fit a terminal of 24 lines beside a small cluster.
 const SHOWN_EVENTS_MAX: usize = 8;
@@ -61,6 +62,8 @@ pub struct Overview {
     pub paths: Vec<NetworkPath>,
     /// The groups of programs in the whole cluster. Users who may only monitor do not get them.
     pub groups: Option<Vec<ListedGroup>>,
+    /// The releases of the members, as far as they are known.
+    pub releases: Vec<NodeRelease>,
 }
 
 impl Overview {
@@ -75,7 +78,16 @@ impl Overview {
         // An older daemon does not measure its paths.
         let paths = daemon.network_paths().unwrap_or_default().paths;
         let groups = daemon.groups().ok();
-        Ok(Self { status, nodes, events, paths, groups })
+        let releases = daemon.releases().unwrap_or_default();
+        Ok(Self { status, nodes, events, paths, groups, releases })
+    }
+
+    /// The release of each member while they differ, as during an upgrade. Otherwise it is empty.
+    #[must_use]
+    pub fn mixed_releases(&self) -> BTreeMap<NodeId, String> {
+        let is_mixed = self.releases.windows(2).any(|pair| pair[0].release != pair[1].release);
+        let shown = self.releases.iter().filter(|_| is_mixed);
+        shown.map(|it| (it.node, escape_control(&it.release))).collect()
     }
 
     /// The lines of the last events, oldest first. Those of nodes have what is new in a view.

@@ -15,6 +15,9 @@ const RED: &str = "\x1b[31m";
 const GREEN: &str = "\x1b[32m";
 const YELLOW: &str = "\x1b[33m";
 
+/// The heading of a column.
+const RELEASE: &str = "RELEASE";
+
 /// The size of a terminal.
 #[derive(Clone, Copy, Debug)]
 pub struct Terminal {
@@ -111,7 +114,14 @@ fn nodes(
 ) -> Vec<String> {
     let Overview { nodes, status, .. } = overview;
     let width = nodes.iter().map(|node| node.name.len()).max().unwrap_or(0).max(4);
-    let heading = format!("  {:width$}  STATE       SINCE                REASON", "NODE");
+    let releases = overview.mixed_releases();
+    // The column exists only while the releases differ.
+    let release_width = releases.values().map(|it| it.len().max(RELEASE.len()) + 2).max();
+    let column =
+        |text: &str| release_width.map(|width| format!("{text:width$}")).unwrap_or_default();
+    let release = column(RELEASE);
+    let heading = format!("  {:width$}  STATE       {release}SINCE                REASON", "NODE");
+    let before_reason = width + release.len() + 37;
     let mut lines = vec![paint(&heading, BOLD)];
     // A terminal has room for those that need attention.
     let room = terminal.map_or(usize::MAX, |it| it.lines / 3).max(1);
@@ -126,12 +136,13 @@ fn nodes(
         let since = since.map(time::local).unwrap_or_default();
         let why = why.unwrap_or_default();
         let why = match terminal {
-            Some(terminal) => shorten(&why, terminal.columns.saturating_sub(width + 37)),
+            Some(terminal) => shorten(&why, terminal.columns.saturating_sub(before_reason)),
             None => why,
         };
         let state = format!("{:10}", words(overview, node));
         let state = if node.state == NodeState::Member { state } else { paint(&state, RED) };
-        let line = format!("{own} {:width$}  {state}  {since:19}  {why}", node.name);
+        let release = column(releases.get(&node.id).map_or("", String::as_str));
+        let line = format!("{own} {:width$}  {state}  {release}{since:19}  {why}", node.name);
         lines.push(line.trim_end().to_owned());
     }
     if hidden > 0 {
@@ -184,12 +195,16 @@ struct NodeJson<'a> {
     state_text: &'static str,
     since: Option<String>,
     reason: Option<String>,
+    /// Only while the releases of the members differ.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    release: Option<String>,
 }
 
 impl<'a> Json<'a> {
     /// Selects and words what programs get.
     #[must_use]
     pub fn new(overview: &'a Overview) -> Self {
+        let releases = overview.mixed_releases();
         let node = |node: &'a NodeStatus| {
             let (since, reason) = overview.since(node);
             NodeJson {
@@ -199,6 +214,7 @@ impl<'a> Json<'a> {
                 state_text: words(overview, node),
                 since: since.map(time::rfc3339_ms),
                 reason,
+                release: releases.get(&node.id).cloned(),
             }
         };
         Self {
@@ -225,6 +241,7 @@ mod tests {
         ipc::{
             Event, EventMessage, ListedGroup,
             event::{NodeChange, NodeEvent},
+            nodes::NodeRelease,
         },
     };
     use cman_types::{GroupName, NodeId, Process};
@@ -244,7 +261,7 @@ mod tests {
         });
         let status = member_status(nodes[0].id);
         let events = vec![EventMessage { at: 1, monotonic_ns: 1, event }; events];
-        Overview { status, nodes, events, paths: Vec::new(), groups: None }
+        Overview { status, nodes, events, paths: Vec::new(), groups: None, releases: Vec::new() }
     }
 
     #[test]
@@ -294,5 +311,31 @@ mod tests {
         let text = text(&overview(64, 1, 1), None);
         assert_eq!(text.matches("  member").count(), 63);
         assert_eq!(text.matches("detected by a node with a long name").count(), 2, "{text}");
+    }
+
+    #[test]
+    fn releases_are_shown_while_they_differ() {
+        let mut overview = overview(3, 1, 0);
+        let mut shown = |releases: [&str; 2]| {
+            let nodes = overview.nodes.iter().zip(releases);
+            let of =
+                |(node, it): (&NodeStatus, &str)| NodeRelease { node: node.id, release: it.into() };
+            overview.releases = nodes.map(of).collect();
+            let json: Vec<_> =
+                Json::new(&overview).nodes.into_iter().map(|it| it.release).collect();
+            (text(&overview, None), json)
+        };
+        let (text, json) = shown(["0.2.0", "0.2.0"]);
+        assert!(!text.contains("RELEASE") && !text.contains("0.2.0"), "{text}");
+        assert_eq!(json, [None, None, None]);
+        let (text, json) = shown(["0.2.0", "0.10.0-rc1"]);
+        for line in [
+            "  NODE  STATE       RELEASE     SINCE",
+            "* n1    member      0.2.0",
+            "  n2    member      0.10.0-rc1",
+        ] {
+            assert!(text.contains(line), "{text}");
+        }
+        assert_eq!(json, [Some("0.2.0".into()), Some("0.10.0-rc1".into()), None]);
     }
 }

@@ -73,6 +73,7 @@ async fn replies(context: &Context, request: Request) -> Result<Vec<Reply>, Engi
         Request::NetworkPaths => {
             Reply::NetworkPaths(status::network_paths(&measured_paths(context).await?))
         }
+        Request::Releases => Reply::Releases(context.announcements.releases()),
         Request::Status => {
             Reply::Status(Box::new(status::status(context, &engine.status().await?)))
         }

@@ -34,7 +34,7 @@ impl DeviceState {
         .concat()
     }
 
-    /// `None` without a device, or if a later release announces it in another way.
+    /// `None` if the bytes are cut.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let (votes, rest) = bytes.split_first_chunk()?;
         let (flags, rest) = rest.split_first_chunk()?;
