@@ -30,6 +30,7 @@
 //! | [`start_error`] | why a daemon does not start |
 //! | [`configuration`] | the configuration in force, its successors, and the cluster's keys |
 //! | [`state_dir`] | the directory whose files survive a restart |
+//! | [`file_format`] | the format version of files in that directory |
 //! | [`locked_directory`] | a directory that only this daemon uses |
 //! | [`client_access`] | where clients connect, what they may do, and how many there may be |
 //! | [`blocking`] | runs work that may block beside the service thread |
@@ -53,6 +54,7 @@ mod daemon;
 mod dirty_flag;
 mod engine;
 mod events;
+mod file_format;
 mod handlers;
 mod health;
 mod key_map;

@@ -7,6 +7,7 @@
 //! | `cluster.conf.N` | version N, which was in force before |
 //! | `token` | the [longest token](super::longest_token), in milliseconds |
 
+use crate::file_format::FileFormat;
 use cman_io::{regular_file, replace_file};
 use std::{
     fs, io,
@@ -17,6 +18,7 @@ use std::{
 const AGREED: &str = "cluster.conf";
 const NEXT: &str = "cluster.conf.next";
 pub(crate) const TOKEN_FILE: &str = "token";
+const TOKEN_FORMAT: FileFormat = FileFormat { head: "cman-token-", version: 2 };
 /// Configurations may hold passwords of fence devices.
 const MODE: u32 = 0o600;
 /// How many earlier versions are kept.
@@ -57,16 +59,16 @@ impl ConfigStorage {
     /// The longest token by which a promise of this node may hold, if it is known.
     pub(crate) fn longest_token(&self) -> Option<Duration> {
         let content = self.read(TOKEN_FILE)?;
-        let milliseconds = String::from_utf8_lossy(&content).trim().parse().inspect_err(|_| {
-            let path = self.0.join(TOKEN_FILE);
+        let path = self.0.join(TOKEN_FILE);
+        let content = TOKEN_FORMAT.body(&path, &content)?;
+        let milliseconds = String::from_utf8_lossy(content).trim().parse().inspect_err(|_| {
             tracing::warn!("{} is not a number; continuing without it", path.display());
         });
         Some(Duration::from_millis(milliseconds.ok()?).min(cman_config::TOKEN_MAX))
     }
 
     pub(crate) fn store_longest_token(&self, token: Duration) -> io::Result<()> {
-        let content = format!("{}\n", token.as_millis());
-        replace_file::write(&self.0.join(TOKEN_FILE), content.as_bytes(), MODE)
+        TOKEN_FORMAT.write(&self.0.join(TOKEN_FILE), &format!("{}\n", token.as_millis()))
     }
 
     /// This configuration is in force. `earlier`: the version before it.
@@ -136,6 +138,23 @@ mod tests {
             fs::write(dir.path().join(TOKEN_FILE), content).unwrap();
             assert_eq!(storage.longest_token(), expected.map(Duration::from_secs), "{content}");
         }
+    }
+
+    #[test]
+    fn the_token_files_of_all_releases_are_read_and_a_later_one_is_kept() {
+        let dir = tempfile::tempdir().unwrap();
+        let (storage, path) = (ConfigStorage::new(dir.path()), dir.path().join(TOKEN_FILE));
+        let token = Duration::from_millis(700);
+        let present = include_str!("../../../../testing/releases/0.2.0/token");
+        for stored in [include_str!("../../../../testing/releases/0.1.0/token"), present] {
+            fs::write(&path, stored).unwrap();
+            assert_eq!(storage.longest_token(), Some(token));
+        }
+        fs::write(&path, "cman-token-3\n9\n").unwrap();
+        assert_eq!(storage.longest_token(), None);
+        storage.store_longest_token(token).unwrap();
+        assert_eq!(fs::read_to_string(&path).unwrap(), present);
+        assert_eq!(storage.read("token.unreadable").unwrap(), b"cman-token-3\n9\n");
     }
 
     /// What the daemon does for each new version, until it is killed.

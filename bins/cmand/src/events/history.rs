@@ -1,13 +1,14 @@
 //! The latest events, in memory and on disk, so that they survive restarts.
 //!
-//! Each line of the file has the CRC-32 of an encoded event, and the event in Base64. A damaged
-//! line is ignored. The whole file is replaced after events, because it is small and events are
-//! rare. Its time of modification shows until when the daemon ran, to within a minute.
+//! After its [format](crate::file_format), each line of the file has the CRC-32 of an encoded
+//! event, and the event in Base64. A damaged line is ignored. The whole file is replaced after
+//! events, because it is small and events are rare. Its time of modification shows until when the
+//! daemon ran, to within a minute.
 
 use super::recent_events::RecentEvents;
-use crate::log::rate_limit::RateLimitedLog;
+use crate::{file_format::FileFormat, log::rate_limit::RateLimitedLog};
 use bytes::Bytes;
-use cman_io::{clock, lock::Lock, regular_file, replace_file};
+use cman_io::{clock, lock::Lock, regular_file};
 use cman_ipc::{
     Decoder, Message, encode,
     event::{Event, EventMessage, ShutdownEvent},
@@ -27,7 +28,7 @@ use tokio::{
 };
 
 const FILE: &str = "history";
-const MODE: u32 = 0o600;
+const FORMAT: FileFormat = FileFormat { head: "cman-history-", version: 2 };
 /// More than the events in memory take as text.
 const FILE_BYTES_MAX: u64 = 4 << 20;
 /// Events within this time are written together.
@@ -99,7 +100,7 @@ impl History {
         let write = move || {
             let _one_at_a_time = writing.lock();
             let lines: String = events.iter().map(|event| line(event)).collect();
-            replace_file::write(&path, lines.as_bytes(), MODE)
+            FORMAT.write(&path, &lines)
         };
         spawn_blocking(write).await.unwrap_or_else(|error| Err(io::Error::other(error)))
     }
@@ -119,7 +120,7 @@ fn load(path: &Path) -> Vec<Bytes> {
         }
         Vec::new()
     });
-    let lines = content.split(|byte| *byte == b'\n');
+    let lines = FORMAT.body(path, &content).unwrap_or_default().split(|byte| *byte == b'\n');
     let mut events: Vec<Bytes> = lines.filter_map(event_of_line).collect();
     let end = events.last().and_then(|last| unrecorded_end(path, last));
     events.extend(end);
@@ -183,7 +184,8 @@ mod tests {
         assert_eq!(stored(), events);
         let path = dir.path().join(FILE);
         let mut content = fs::read(&path).unwrap();
-        let second = content.iter().position(|byte| *byte == b'\n').unwrap() + 1;
+        let second: usize =
+            content.split_inclusive(|it| *it == b'\n').take(2).map(<[u8]>::len).sum();
         content[second + 20] ^= 1;
         content.truncate(content.len() - 5);
         content.extend(b"\n\xff\xfe\nnonsense\n");
@@ -215,5 +217,32 @@ mod tests {
         assert!(u128::from(end.at) > before.duration_since(UNIX_EPOCH).unwrap().as_nanos());
         history.store().await.unwrap();
         assert_eq!(History::new(Some(dir.path())).latest(), events, "its end is known now");
+    }
+
+    #[tokio::test(flavor = "current_thread")]
+    async fn the_files_of_all_releases_open_whole() {
+        for stored in [
+            include_str!("../../../../testing/releases/0.1.0/history"),
+            include_str!("../../../../testing/releases/0.2.0/history"),
+        ] {
+            let dir = tempfile::tempdir().unwrap();
+            let path = dir.path().join(FILE);
+            fs::write(&path, stored).unwrap();
+            History::new(Some(dir.path())).store().await.unwrap();
+            let events = stored.trim_start_matches("cman-history-2\n");
+            assert_eq!(fs::read_to_string(&path).unwrap(), format!("cman-history-2\n{events}"));
+        }
+    }
+
+    #[tokio::test(flavor = "current_thread")]
+    async fn a_file_of_a_later_release_is_kept() {
+        let dir = tempfile::tempdir().unwrap();
+        let later = format!("cman-history-3\n{}", line(&event("later")));
+        fs::write(dir.path().join(FILE), &later).unwrap();
+        let history = History::new(Some(dir.path()));
+        history.add(event("own"));
+        history.store().await.unwrap();
+        assert_eq!(History::new(Some(dir.path())).latest(), [event("own")]);
+        assert_eq!(fs::read_to_string(dir.path().join("history.unreadable")).unwrap(), later);
     }
 }

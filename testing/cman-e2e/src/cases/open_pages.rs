@@ -42,8 +42,9 @@ pub fn open_pages(scale: &Scale, nodes: usize) -> Result<Vec<Figure>> {
     node.stop(SOON)?;
     let history = node.state_dir().join("history");
     let lines = fs::read_to_string(&history)?;
-    let full: Vec<_> = lines.lines().cycle().take(HISTORY_LINES).collect();
-    fs::write(&history, full.join("\n") + "\n")?;
+    let (format, events) = lines.split_once('\n').context("the history is empty")?;
+    let full: Vec<_> = events.lines().cycle().take(HISTORY_LINES).collect();
+    fs::write(&history, format!("{format}\n{}\n", full.join("\n")))?;
     stage.restore(&[shown])?;
 
     let node = stage.cluster.node(shown)?;

@@ -84,7 +84,8 @@ fn boot_after_lowered_token(damage: fn(&Path) -> Result<()>) -> Result<()> {
     cluster.wait_formed(&[1, 2], SOON)?;
     ensure!(!cluster.node(3)?.status()?.quorum.quorate, "two sides have quorum");
     let token = cluster.node(1)?.state_dir().join("token");
-    cluster.wait_until("the lower token", SOON, |_| Ok(fs::read(&token)? == b"500\n")).map(drop)
+    let is_lowered = |_: &Cluster| Ok(fs::read(&token)?.ends_with(b"\n500\n"));
+    cluster.wait_until("the lower token", SOON, is_lowered).map(drop)
 }
 
 /// Five members: a node is added, the coordinator removed, and the token, the port and the

@@ -17,6 +17,7 @@ mod disk;
 mod edits;
 mod events;
 mod failure;
+mod feature_level;
 mod fencing;
 mod fencing_edges;
 mod firewall;

@@ -1,0 +1,106 @@
+//! Files of a later release: a node refuses their feature level, and keeps what it cannot read.
+
+use anyhow::{Result, ensure};
+use cman_e2e::{
+    attempt::{bounded, expect_words, printed},
+    binaries,
+    cases::Scale,
+    cluster::Cluster,
+    conf::Conf,
+};
+use std::{fs, time::Duration};
+
+/// Bound for steps that take no time of their own.
+const SOON: Duration = Duration::from_secs(30);
+
+/// The exit status after which the service manager does not start the daemon again.
+const REFUSED: i32 = 3;
+
+/// A file of version 2 for two nodes.
+fn with_level(level: u16) -> String {
+    let text = Conf { version: 2, ..Scale::short().conf(2) }.to_xml();
+    text.replace("<cluster ", &format!("<cluster feature_level=\"{level}\" "))
+}
+
+fn formed() -> Result<Cluster> {
+    let mut cluster = binaries::cluster(&Scale::short().conf(2))?;
+    cluster.start_all()?;
+    cluster.wait_formed(&[1, 2], SOON)?;
+    let agreed = cluster.node(2)?.state_dir().join("cluster.conf");
+    cluster.wait_until("the agreed file is stored", SOON, |_| Ok(agreed.exists()))?;
+    Ok(cluster)
+}
+
+/// CF-10: each of the two files would stand in for the other one if that were only damaged.
+#[test]
+fn a_node_does_not_start_while_one_of_its_files_has_an_unknown_level() -> Result<()> {
+    let mut cluster = formed()?;
+    let node = cluster.node_mut(2)?;
+    node.stop(SOON)?;
+    for file in [node.state_dir().join("cluster.conf"), node.config()] {
+        let (before, logged) = (fs::read(&file)?, node.log().len());
+        fs::write(&file, with_level(999))?;
+        node.start()?;
+        let status = node.wait_exit(SOON)?;
+        ensure!(status.code() == Some(REFUSED), "{status}: {}", node.log());
+        let words = [&*file.to_string_lossy(), "feature level 999", "upgrade cman"];
+        expect_words(&node.log().split_off(logged), &words)?;
+        ensure!(fs::read_to_string(&file)? == with_level(999), "the file was replaced");
+        fs::write(&file, before)?;
+    }
+    node.start()?;
+    cluster.wait_formed(&[1, 2], SOON).map(drop)
+}
+
+/// CF-10
+#[test]
+fn only_a_known_level_is_proposed() -> Result<()> {
+    let cluster = formed()?;
+    let node = cluster.node(1)?;
+    node.configure_text(&with_level(999))?;
+    let refused = bounded(node.tool_command().args(["version", "-r"]), SOON)?;
+    ensure!(!refused.status.success(), "{}", printed(&refused));
+    expect_words(&printed(&refused), &["version 1 stays", "feature level 999", "upgrade cman"])?;
+    // Unknown elements stay warnings.
+    node.configure_text(&with_level(1).replace("</cluster>", "<later votes=\"2\"/></cluster>"))?;
+    node.tool_prints(&["version", "-r"])?;
+    let status = node.status()?;
+    ensure!((status.config_version, status.quorum.expected_votes) == (2, 2), "{status:?}");
+    Ok(())
+}
+
+#[test]
+fn a_node_that_goes_back_keeps_the_files_of_the_later_release() -> Result<()> {
+    let mut cluster = formed()?;
+    let node = cluster.node_mut(2)?;
+    node.stop(SOON)?;
+    let (directory, names) = (node.state_dir(), ["history", "token"]);
+    let later = |name| format!("cman-{name}-99\nlater\n");
+    names.iter().try_for_each(|name| fs::write(directory.join(name), later(name)))?;
+    node.start()?;
+    cluster.wait_formed(&[1, 2], SOON)?;
+    cluster.node_mut(2)?.stop(SOON)?;
+    for name in &names {
+        let kept = directory.join(format!("{name}.unreadable"));
+        ensure!(fs::read_to_string(&kept)? == later(name), "{name} was not kept");
+        expect_words(&cluster.node(2)?.log(), &[&kept.to_string_lossy()])?;
+    }
+    Ok(())
+}
+
+/// AN-02
+#[test]
+fn a_node_knows_the_releases_of_the_members() -> Result<()> {
+    let mut cluster = formed()?;
+    let know = |count: usize| {
+        move |cluster: &Cluster| {
+            let run_dir = cluster.node(1)?.run_dir();
+            let known =
+                cman_client::Connection::open_to_read(&run_dir, "test", SOON)?.releases()?;
+            Ok(known.iter().map(|it| &*it.release).eq(vec![env!("CARGO_PKG_VERSION"); count]))
+        }
+    };
+    cluster.wait_until("both releases are known", SOON, know(2))?;
+    cluster.node_mut(2)?.stop(SOON)?;
+    cluster.wait_until("only the own release is known", SOON, know(1)).map(drop)
+}
