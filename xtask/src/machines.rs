@@ -12,9 +12,12 @@ use crate::{
 use anyhow::{Context, Result, bail, ensure};
 use cman_e2e::{
     lab::Lab,
-    machines::{BASE, Machines, PACKAGE},
+    machines::{BASE, Machines, PACKAGE, RELEASE, STOP_RELEASE, STOP_WIRE_VERSIONS},
 };
-use std::{path::PathBuf, process::Command};
+use std::{
+    path::{Path, PathBuf},
+    process::Command,
+};
 
 /// The programs that run machines.
 pub(crate) const NEEDS: &[packages::Need] = &[
@@ -119,8 +122,12 @@ enum Action {
     Down,
     /// Run the tests of the installed package whose names contain one of these words, or all
     Test { words: Vec<String> },
-    /// Upgrade a cluster from the last release, which is built first
-    Upgrade,
+    /// Upgrade a cluster from the last release, and one from 0.1.0. Both are built first
+    Upgrade {
+        /// Only upgrade node by node, and from this package
+        #[arg(long, value_name = "PACKAGE")]
+        from: Option<PathBuf>,
+    },
     /// Make the file system with which machines begin
     #[command(hide = true)]
     Base,
@@ -147,7 +154,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     match &options.action {
         Action::Up { count, plain, include } => up(&prefix, usize::from(*count), *plain, include),
         Action::Test { words } => test(words),
-        Action::Upgrade => upgrade(),
+        Action::Upgrade { from } => upgrade(from.as_deref()),
         Action::Base => base(&[]).map(drop),
         Action::Down => {
             drop(find(&prefix)?);
@@ -226,23 +233,31 @@ pub(crate) fn prepare(tests: &mut Command) -> Result<()> {
 
 /// Runs tests on machines.
 fn test(words: &[String]) -> Result<()> {
-    in_terminal(tests("binary(machines) - test(last_release)")?.args(words))
+    in_terminal(tests("binary(machines) - test(/^upgrade::from_/)")?.args(words))
 }
 
-/// Runs the test that needs the last release.
-fn upgrade() -> Result<()> {
-    let mut tests = tests("binary(machines) & test(last_release)")?;
-    add_release(&mut tests)?;
-    in_terminal(&mut tests)
-}
-
-/// Builds the package of the last release, and tells the tests where it is.
-pub(crate) fn add_release(tests: &mut Command) -> Result<()> {
-    let release = releases::last()?;
-    tests.env("CMAN_RELEASE_PACKAGE", release.package()?);
-    if release.wire_version == releases::wire_version()? {
-        tests.env("CMAN_RELEASE_IS_COMPATIBLE", "1");
+/// Runs the tests that need the packages of releases, or only that from a given package.
+fn upgrade(from: Option<&Path>) -> Result<()> {
+    if let Some(package) = from {
+        let package = package.canonicalize().context("--from names no file")?;
+        let mut tests = tests("binary(machines) & test(/^upgrade::from_the_last/)")?;
+        return in_terminal(tests.env(RELEASE, package));
     }
+    let mut tests = tests("binary(machines) & test(/^upgrade::from_/)")?;
+    add_release(&mut tests)?;
+    let release = releases::last_before_mixing()?;
+    let versions = format!("{} {}", release.wire_version, releases::wire_version()?);
+    in_terminal(tests.env(STOP_RELEASE, release.package()?).env(STOP_WIRE_VERSIONS, versions))
+}
+
+/// Builds the package of the last release, and tells the tests where it is. Until there is a
+/// release that mixes with later ones, the package of this checkout takes its place.
+pub(crate) fn add_release(tests: &mut Command) -> Result<()> {
+    let package = match releases::last_that_mixes()? {
+        Some(release) => release.package()?,
+        None => dist::build(&dist::TESTED)?,
+    };
+    tests.env(RELEASE, package);
     Ok(())
 }
 

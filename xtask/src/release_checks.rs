@@ -1,4 +1,4 @@
-//! `release-checks`: all simulations and models at the length that a release needs.
+//! `release-checks`: all simulations and models at the length that a release needs, and upgrades.
 //!
 //! It runs a list of commands that can also be typed one by one. `cargo xtask test --all` runs the
 //! same commands for a much shorter time.
@@ -24,6 +24,7 @@ const COMMANDS: &[&[&str]] = &[
     &["model"],
     &["mutants"],
     &["mutants", "--model"],
+    &["machines", "upgrade"],
 ];
 
 /// The result of one command.

@@ -1,4 +1,4 @@
-//! The releases in `releases.toml`, and the package of the last one.
+//! The releases in `releases.toml`, and their packages.
 
 use crate::{repository, runner::in_terminal};
 use anyhow::{Context, Result, ensure};
@@ -17,37 +17,42 @@ const FILE: &str = "releases.toml";
 const OPTIMIZED: (&str, &str) = ("xtask/src/dist/mod.rs", "build(&RELEASE)");
 const TESTED: &str = "build(&TESTED)";
 
+/// Nodes of the releases with this version form no cluster with later ones.
+const BEFORE_MIXING: &str = "0.1.0";
+
 #[derive(Debug, Deserialize)]
 struct Releases {
+    #[cfg(test)]
+    checkout: tests::Checkout,
     release: Vec<Release>,
 }
 
 /// A version that people use.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Release {
+    version: String,
     commit: String,
     /// The version of the datagrams between nodes.
     pub(crate) wire_version: u8,
     /// The formats of what it stored.
     #[cfg(test)]
-    formats: Formats,
+    formats: tests::Formats,
 }
 
-/// Each has a version.
-#[cfg(test)]
-#[derive(Debug, Deserialize)]
-struct Formats {
-    state: u8,
-    key: u8,
-    lease: u8,
-}
-
-/// The last release.
-pub(crate) fn last() -> Result<Release> {
+fn read() -> Result<Releases> {
     let text = fs::read_to_string(repository::root().join(FILE))?;
-    let mut releases: Releases =
-        basic_toml::from_str(&text).with_context(|| format!("{FILE} cannot be read"))?;
-    releases.release.pop().with_context(|| format!("{FILE} names no release"))
+    basic_toml::from_str(&text).with_context(|| format!("{FILE} cannot be read"))
+}
+
+/// The last release whose nodes can be upgraded one by one, if there is one.
+pub(crate) fn last_that_mixes() -> Result<Option<Release>> {
+    Ok(read()?.release.pop().filter(|release| release.version != BEFORE_MIXING))
+}
+
+/// The last release whose upgrade needs a stop of all nodes.
+pub(crate) fn last_before_mixing() -> Result<Release> {
+    let found = read()?.release.into_iter().rfind(|release| release.version == BEFORE_MIXING);
+    found.with_context(|| format!("{FILE} names no release {BEFORE_MIXING}"))
 }
 
 /// The version of the datagrams in these sources.
@@ -68,7 +73,7 @@ impl Release {
         let package = self.path();
         fs::create_dir_all(&directory)?;
         let (sources, target) = (directory.join("sources"), directory.join("target"));
-        println!("building release {}, which takes some minutes", self.commit);
+        println!("building release {} ({}), which takes some minutes", self.version, self.commit);
         check_out(&self.commit, &sources)
             .context("a shallow clone needs `git fetch --unshallow`")?;
         let built = self.build(&sources, &target);
@@ -128,23 +133,67 @@ fn text(path: &Path) -> Result<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::collections::BTreeMap;
 
-    #[test]
-    fn the_wire_version_never_falls() {
-        assert!(last().unwrap().wire_version <= wire_version().unwrap());
+    /// The version of each stored format.
+    pub(super) type Formats = BTreeMap<String, u32>;
+
+    #[derive(Debug, Deserialize)]
+    pub(super) struct Checkout {
+        formats: Formats,
     }
 
-    /// A program that writes a new format has to read the old one, too.
+    /// Each format, the file that writes it, and the code just before its version there.
+    const WRITERS: &[(&str, &str, &str)] = &[
+        ("state", "crates/cman-io/src/state_file.rs", "const VERSION: u32 = "),
+        ("history", "bins/cmand/src/events/history.rs", "head: \"cman-history-\", version: "),
+        ("token", "bins/cmand/src/configuration/storage.rs", "head: \"cman-token-\", version: "),
+        ("key", "crates/cman-crypto/src/key.rs", "b\"cman-key-"),
+        ("lease", "crates/cman-io/src/lease_page.rs", "const VERSION: u32 = "),
+        ("dirty", "bins/cmand/src/dirty_flag.rs", "const HEAD: &str = \"cman-dirty-"),
+        ("feature_level", "crates/cman-types/src/feature_level.rs", "const HIGHEST: Self = Self("),
+    ];
+
+    fn code_of(file: &str) -> String {
+        fs::read_to_string(repository::root().join(file)).unwrap()
+    }
+
     #[test]
-    fn the_formats_are_those_of_the_last_release() {
-        let Formats { state, key, lease } = last().unwrap().formats;
-        for (file, text) in [
-            ("crates/cman-io/src/state_file.rs", format!("{{TITLE}}\\nversion {state}\\n")),
-            ("crates/cman-crypto/src/key.rs", format!("b\"cman-key-{key}\"")),
-            ("crates/cman-io/src/lease_page.rs", format!("const VERSION: u32 = {lease};")),
-        ] {
-            let code = fs::read_to_string(repository::root().join(file)).unwrap();
-            assert!(code.contains(&text), "{file} has no {text}");
+    fn the_formats_of_the_checkout_are_those_of_the_code() {
+        let written = WRITERS.iter().map(|&(format, file, before)| {
+            let code = code_of(file);
+            let (_, rest) =
+                code.split_once(before).unwrap_or_else(|| panic!("{file}: no {before}"));
+            let digits: String = rest.chars().take_while(char::is_ascii_digit).collect();
+            (format.to_owned(), digits.parse().unwrap())
+        });
+        // A program that writes a new format has to read the earlier ones, too.
+        assert_eq!(written.collect::<Formats>(), read().unwrap().checkout.formats);
+    }
+
+    #[test]
+    fn no_version_falls_and_no_format_is_dropped() {
+        let Releases { checkout, release } = read().unwrap();
+        let formats = release.iter().map(|it| &it.formats).chain([&checkout.formats]);
+        for (earlier, later) in formats.clone().zip(formats.skip(1)) {
+            let is_kept = |(format, version)| later.get(format) >= Some(version);
+            assert!(earlier.iter().all(is_kept), "{earlier:?} before {later:?}");
         }
+        let wire = release.iter().map(|it| it.wire_version).chain([wire_version().unwrap()]);
+        assert!(wire.is_sorted());
+        let versions = release.iter().map(|it| &*it.version).chain([env!("CARGO_PKG_VERSION")]);
+        let numbers = |version: &str| -> Vec<u32> {
+            version.split(['.', '-']).map_while(|number| number.parse().ok()).collect()
+        };
+        assert!(versions.map(numbers).is_sorted());
+    }
+
+    /// These sources may become a release, whose package later ones build in this way.
+    #[test]
+    fn the_package_of_these_sources_can_be_built_for_tests() {
+        let (file, optimized) = OPTIMIZED;
+        let code = code_of(file);
+        assert!(code.contains(optimized) && code.contains("const TESTED: Build"), "{file}");
+        assert!(code.contains("directory: \"dist-tested\""), "{file}");
     }
 }

@@ -21,6 +21,15 @@ pub const BASE: &str = "CMAN_MACHINES_BASE";
 /// The variable that names the package under test.
 pub const PACKAGE: &str = "CMAN_PACKAGE";
 
+/// The variable that names the package of the last release.
+pub const RELEASE: &str = "CMAN_RELEASE_PACKAGE";
+
+/// The variable that names the package of a release whose upgrade needs a stop of all nodes.
+pub const STOP_RELEASE: &str = "CMAN_STOP_RELEASE_PACKAGE";
+
+/// The variable with the wire versions of that release and of the package under test.
+pub const STOP_WIRE_VERSIONS: &str = "CMAN_STOP_WIRE_VERSIONS";
+
 /// The time in which a machine boots, while others do the same.
 const BOOT_MAX: Duration = Duration::from_secs(90);
 
@@ -232,14 +241,22 @@ impl Machines {
         })
     }
 
+    /// The path by which this process reaches a file of a machine, until that machine ends.
+    ///
+    /// # Errors
+    /// Fails when the machine is off.
+    pub fn path(&self, machine: usize, file: &str) -> Result<PathBuf> {
+        let root = format!("/proc/{}/root", self.running(machine)?.as_raw_nonzero());
+        Ok(Path::new(&root).join(file.trim_start_matches('/')))
+    }
+
     /// Copies a file into a directory of a machine that runs.
     ///
     /// # Errors
     /// Fails when the machine is off, or has no such directory.
     pub fn copy(&self, machine: usize, file: &Path, directory: &str) -> Result<()> {
         let name = file.file_name().context("the file has no name")?;
-        let root = format!("/proc/{}/root", self.running(machine)?.as_raw_nonzero());
-        let to = Path::new(&root).join(directory.trim_start_matches('/')).join(name);
+        let to = self.path(machine, directory)?.join(name);
         fs::copy(file, &to)
             .with_context(|| format!("cannot copy {} to {}", file.display(), to.display()))?;
         Ok(())

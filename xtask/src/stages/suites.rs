@@ -47,7 +47,8 @@ pub(super) const ALONE: Suite = Suite {
 
 pub(super) const OTHER_PROGRAMS: Suite = Suite {
     name: "the package on machines, and the programs of others",
-    filter: "binary(machines) | test(/^other_programs::/)",
+    // The upgrade from 0.1.0 would need a second release to be built: `machines upgrade` runs it.
+    filter: "(binary(machines) - test(/^upgrade::from_0_1_0/)) | test(/^other_programs::/)",
     threads: "6",
     again: FURTHER,
 };

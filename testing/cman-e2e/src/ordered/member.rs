@@ -78,10 +78,18 @@ impl Member {
     /// # Errors
     /// When there cannot be a group of this name.
     pub fn start(node: &Node, group: &str, load: Load, seed: u64) -> Result<Self> {
+        Self::start_in(node.run_dir(), group, load, seed)
+    }
+
+    /// The same with the daemon that has this run directory.
+    ///
+    /// # Errors
+    /// When there cannot be a group of this name.
+    pub fn start_in(run_dir: PathBuf, group: &str, load: Load, seed: u64) -> Result<Self> {
         let shared = Arc::new(SharedState::default());
         shared.sending.store(true, Ordering::Relaxed);
         let mut worker = Worker {
-            run_dir: node.run_dir(),
+            run_dir,
             group: GroupName::new(group.as_bytes())?,
             load,
             random: Prng::new(seed),

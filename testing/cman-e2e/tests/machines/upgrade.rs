@@ -1,91 +1,239 @@
-//! A cluster receives another version of the package.
+//! A cluster receives another version of the package (`docs/manual/releases.md`). The tests whose
+//! names begin with `from_` need the package of a release: `cargo xtask machines upgrade`.
 
 use crate::{SOON, cluster, configure, daemon, wait_for_members};
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     conf::Conf,
-    machines::{Machines, PACKAGE, from_environment},
+    machines::{Machines, PACKAGE, RELEASE, STOP_RELEASE, STOP_WIRE_VERSIONS, from_environment},
+    ordered::{Load, Member, check},
 };
-
-/// Names the package of the last release.
-const RELEASE: &str = "CMAN_RELEASE_PACKAGE";
-
-/// Is set if nodes of that release and of this one can be in one cluster.
-const IS_COMPATIBLE: &str = "CMAN_RELEASE_IS_COMPATIBLE";
+use std::{path::Path, thread::sleep, time::Duration};
 
 /// Makes the same package with a higher version.
 const NEWER: &str = "dpkg-deb --raw-extract cmand_*.deb newer && rm cmand_*.deb && \
     sed -i 's/^Version: .*/&.newer/' newer/DEBIAN/control && \
     dpkg-deb -Znone --build newer cmand_newer.deb";
 
-/// Upgrades one node after the other, while the others watch and use the cluster.
-fn upgrade_node_by_node(machines: &Machines) -> Result<()> {
-    let watch = "cman_tool events --json >events 2>&1 & echo $! >pids; \
-        cman_bench receive --group upgrade --seconds 600 >/dev/null 2>&1 & echo $! >>pids";
-    for upgraded in [3, 2, 1] {
-        let others: Vec<_> = machines.all().into_iter().filter(|m| *m != upgraded).collect();
-        machines.run_on(&others, watch)?;
-        let before = daemon(machines, upgraded)?;
-        machines.run(upgraded, "apt-get install --yes ./cmand_*.deb")?;
-        ensure!(daemon(machines, upgraded)? == before, "the installation restarted the daemon");
-        machines.run(upgraded, "systemctl restart cman")?;
-        wait_for_members(machines, 3)?;
-        machines.run_on(&others, "kill $(cat pids) && ! grep '\"quorate\": *false' events")?;
-    }
-    Ok(())
+/// What must be the same after an upgrade.
+const KEPT: &str = "cat /etc/cluster/cman.key; ccs_tool query /cluster/@config_version; \
+    cman_tool nodes -F id,name,votes; cman_tool status | grep -E '^(Cluster|Node|Config) [NIV]'";
+
+/// Messages of all lengths, from each machine.
+const LOAD: Load = Load { rate: 50, size: None };
+
+/// Runs a step that concerns one machine, and waits until all are members again. The other machines
+/// must have no quorum event meanwhile.
+fn unnoticed(
+    machines: &mut Machines,
+    concerned: usize,
+    step: impl FnOnce(&mut Machines) -> Result<()>,
+) -> Result<()> {
+    let others: Vec<_> = machines.all().into_iter().filter(|other| *other != concerned).collect();
+    machines
+        .run_on(&others, "rm -f events; cman_tool events --json >events 2>&1 & echo $! >pid")?;
+    machines.wait("the events begin with the present quorum", SOON, || {
+        Ok(machines.run_on(&others, "grep '\"quorate\": *true' events").is_ok())
+    })?;
+    step(machines)?;
+    wait_for_members(machines, 3)?;
+    machines.run_on(&others, "kill $(cat pid) && ! grep '\"quorate\": *false' events").map(drop)
 }
 
 #[test]
 fn nodes_are_upgraded_one_after_the_other_while_programs_run() -> Result<()> {
-    let machines = cluster(3)?;
+    let mut machines = cluster(3)?;
     machines.run_on(&machines.all(), NEWER)?;
-    upgrade_node_by_node(&machines)?;
+    let programs = Programs::start(&machines)?;
+    for upgraded in [3, 2, 1] {
+        unnoticed(&mut machines, upgraded, |machines| {
+            let before = daemon(machines, upgraded)?;
+            machines.run(upgraded, "apt-get install --yes ./cmand_*.deb")?;
+            ensure!(daemon(machines, upgraded)? == before, "the installation restarted the daemon");
+            machines.run(upgraded, "systemctl restart cman").map(drop)
+        })?;
+    }
+    programs.check(&machines)?;
     let versions = machines.run_on(&machines.all(), "dpkg-query --show cmand")?;
     ensure!(versions.iter().all(|version| version.contains("newer")), "{versions:?}");
     Ok(())
 }
 
-/// What must be the same after an upgrade.
-const KEPT: &str = "cat /etc/cluster/cman.key; ccs_tool query /cluster/@config_version; \
-    cman_tool nodes -F id,name,votes; cman_tool status | grep -E '^(Cluster|Node|Config) [NIV]'";
+#[test]
+fn from_the_last_release_node_by_node_and_one_step_back() -> Result<()> {
+    let (old, new) = (from_environment(RELEASE)?, from_environment(PACKAGE)?);
+    let mut machines = cluster_of_release(&old)?;
+    let before = Before::record(&machines)?;
+    let programs = Programs::start(&machines)?;
+    let replace = |machines: &mut Machines, machine, package: &Path| {
+        unnoticed(machines, machine, |machines| {
+            machines.install(&[machine], package)?;
+            machines.run(machine, "systemctl restart cman").map(drop)
+        })?;
+        programs.wait_for_messages(machines)
+    };
+    replace(&mut machines, 3, &new)?;
+    // Each release loses the other one, and adopts its snapshots again.
+    for lost in [1, 3] {
+        cut_off_for_a_while(&mut machines, lost)?;
+        programs.wait_for_messages(&machines)?;
+    }
+    replace(&mut machines, 2, &new)?;
+    ensure!(machines.run_on(&machines.all(), KEPT)? == before.kept, "the mixed cluster differs");
+    // The release starts with what the checkout has stored.
+    replace(&mut machines, 3, &old)?;
+    replace(&mut machines, 3, &new)?;
+    replace(&mut machines, 1, &new)?;
+    programs.check(&machines)?;
+    before.continues(&machines)
+}
+
+/// Both releases must check, store and switch to what the other one proposes.
+#[test]
+fn from_the_last_release_a_mixed_cluster_changes_its_configuration_and_key() -> Result<()> {
+    let machines = cluster_of_release(&from_environment(RELEASE)?)?;
+    machines.install(&[3], &from_environment(PACKAGE)?)?;
+    machines.run(3, "systemctl restart cman")?;
+    wait_for_members(&machines, 3)?;
+    for (proposer, other) in [(1, 3), (3, 1)] {
+        machines.run(proposer, &format!("ccs_tool addfence of{proposer} fence_apc ip=10.0.9.1"))?;
+        let arrived = format!("grep -q of{proposer} /etc/cluster/cluster.conf");
+        machines.wait("the change arrives", SOON, || Ok(machines.run(other, &arrived).is_ok()))?;
+    }
+    machines.run(3, "cman_tool key rotate")?;
+    wait_for_members(&machines, 3)
+}
 
 #[test]
-fn a_cluster_of_the_last_release_continues() -> Result<()> {
-    let machines = Machines::boot_new(3)?;
-    let all = machines.all();
-    machines.install(&all, &from_environment(RELEASE)?)?;
-    configure(&machines, &Conf::new(3))?;
+fn from_0_1_0_after_a_stop_of_all_nodes() -> Result<()> {
+    let machines = cluster_of_release(&from_environment(STOP_RELEASE)?)?;
+    let (all, new) = (machines.all(), from_environment(PACKAGE)?);
+    let before = Before::record(&machines)?;
+
+    machines.install(&[3], &new)?;
+    machines.run(3, "systemctl restart cman")?;
+    let versions = std::env::var(STOP_WIRE_VERSIONS)?;
+    let log = "journalctl --output=cat \
+        _SYSTEMD_INVOCATION_ID=$(systemctl show --property=InvocationID --value cman)";
+    let is_advice = |line: &str| {
+        let words: Vec<_> = line.split(|c: char| !c.is_alphanumeric()).collect();
+        versions.split(' ').chain(["stop"]).all(|word| words.contains(&word))
+    };
+    let advised = machines.wait("the upgraded node advises a stop of all nodes", SOON, || {
+        Ok(machines.run(3, log)?.lines().any(is_advice))
+    });
+    advised.with_context(|| machines.run(3, log).unwrap_or_default())?;
+    wait_for_members(&machines, 2)?;
+    machines.run(3, "! cman_tool wait --quorum --timeout 1")?;
+
+    machines.run_on(&all, "systemctl stop cman")?;
+    machines.install(&[1, 2], &new)?;
     machines.run_on(&all, "systemctl start cman")?;
     wait_for_members(&machines, 3)?;
-    // The cluster holds the configuration, and remembers votes.
+    machines.run_on(&all, "! ls /var/lib/cman/*.unreadable")?;
+    before.continues(&machines)
+}
+
+/// Three members with this package. The cluster holds the configuration, and remembers votes.
+fn cluster_of_release(package: &Path) -> Result<Machines> {
+    let machines = Machines::boot_new(3)?;
+    machines.install(&machines.all(), package)?;
+    configure(&machines, &Conf::new(3))?;
+    machines.run_on(&machines.all(), "systemctl start cman")?;
+    wait_for_members(&machines, 3)?;
     machines.run(1, "ccs_tool addfence apc fence_apc ip=10.0.9.1")?;
     machines.run(1, "for node in n1 n2 n3; do cman_tool votes -v 2 -n $node; done")?;
-    // Programs of the release, with its libraries.
-    machines.run_on(&all, "mkdir old && cp /usr/sbin/c*_* /usr/lib/*/libcman.so.3 old")?;
-    let kept = machines.run_on(&all, KEPT)?;
-    let generation = generation(&machines)?;
+    Ok(machines)
+}
 
-    let package = from_environment(PACKAGE)?;
-    for &machine in &all {
-        machines.copy(machine, &package, "root")?;
-    }
-    if std::env::var_os(IS_COMPATIBLE).is_some() {
-        upgrade_node_by_node(&machines)?;
-    } else {
-        machines.run_on(&all, "systemctl stop cman")?;
-        machines.run_on(&all, "apt-get install --yes ./cmand_*.deb")?;
-        machines.run_on(&all, "systemctl start cman")?;
-        wait_for_members(&machines, 3)?;
-    }
-    let now = machines.run_on(&all, KEPT)?;
-    ensure!(now == kept, "the upgrade changed {kept:?} to {now:?}");
-    ensure!(self::generation(&machines)? > generation, "a generation was used twice");
-    machines.run_on(&all, "old/cman_tool status && old/cman_tool nodes && old/ccs_tool lsnode")?;
-    machines.run(1, "old/cman_bench send --group g --size 10 --count 100")?;
-    machines.run(1, "old/ccs_tool delfence apc")?;
-    machines.wait("the change of an old program arrives", SOON, || {
-        Ok(machines.run(2, "! grep -q fence_apc /etc/cluster/cluster.conf").is_ok())
+/// Separates a machine from the others until both sides have noticed it.
+fn cut_off_for_a_while(machines: &mut Machines, lost: usize) -> Result<()> {
+    let others: Vec<_> = machines.all().into_iter().filter(|other| *other != lost).collect();
+    let has_members = |count| format!("test $(cman_tool nodes | grep -c ' M ') = {count}");
+    unnoticed(machines, lost, |machines| {
+        machines.lab_mut().partition(&[&[lost], &others])?;
+        machines.wait("both sides have a view of their own", SOON, || {
+            let is_alone = machines.run(lost, &has_members(1)).is_ok();
+            Ok(is_alone && machines.run_on(&others, &has_members(2)).is_ok())
+        })?;
+        machines.lab_mut().heal()
     })
+}
+
+/// A member of one group on each machine. They send all the time, and record what they receive.
+struct Programs(Vec<Member>);
+
+impl Programs {
+    fn start(machines: &Machines) -> Result<Self> {
+        let start = |(machine, seed)| {
+            Member::start_in(machines.path(machine, "/run/cman")?, "upgrade", LOAD, seed)
+        };
+        let programs = Self(machines.all().into_iter().zip(1..).map(start).collect::<Result<_>>()?);
+        programs.wait_for_messages(machines)?;
+        Ok(programs)
+    }
+
+    fn seen(&self) -> Vec<usize> {
+        self.0.iter().map(Member::seen).collect()
+    }
+
+    /// Waits until all are in the group, and each has received a hundred further messages.
+    fn wait_for_messages(&self, machines: &Machines) -> Result<()> {
+        let is_whole = |member: &Member| member.group_size() == self.0.len();
+        machines.wait("all programs are in the group", SOON, || Ok(self.0.iter().all(is_whole)))?;
+        let before = self.seen();
+        machines.wait("messages flow", SOON, || {
+            Ok(self.seen().iter().zip(&before).all(|(now, before)| *now >= before + 100))
+        })
+    }
+
+    /// Ends the programs. No message was lost or repeated, and all have the same order.
+    fn check(self, machines: &Machines) -> Result<()> {
+        self.wait_for_messages(machines)?;
+        self.0.iter().for_each(|member| member.send(false));
+        machines.wait("all messages have arrived", SOON, || {
+            let before = self.seen();
+            sleep(Duration::from_secs(1));
+            Ok(self.0.iter().all(Member::is_quiet) && self.seen() == before)
+        })?;
+        self.0.iter().for_each(Member::end);
+        // The connections last until all have ended, so that none receives a departure.
+        let ended = self.0.into_iter().map(Member::finish).collect::<Result<Vec<_>>>()?;
+        let sessions: Vec<_> = ended.into_iter().flat_map(|(sessions, _)| sessions).collect();
+        let checked = check(&sessions)?;
+        ensure!(checked.pairs > 0, "no order was compared: {checked:?}");
+        Ok(())
+    }
+}
+
+/// A cluster before its upgrade.
+struct Before {
+    kept: Vec<String>,
+    generation: u64,
+}
+
+impl Before {
+    /// Also keeps the programs of the release.
+    fn record(machines: &Machines) -> Result<Self> {
+        let all = machines.all();
+        machines.run_on(&all, "mkdir old && cp /usr/sbin/c*_* /usr/lib/*/libcman.so.3 old")?;
+        Ok(Self { kept: machines.run_on(&all, KEPT)?, generation: generation(machines)? })
+    }
+
+    /// The upgraded cluster has the same key, configuration and votes, and serves old programs.
+    fn continues(&self, machines: &Machines) -> Result<()> {
+        let all = machines.all();
+        let now = machines.run_on(&all, KEPT)?;
+        ensure!(now == self.kept, "the upgrade changed {:?} to {now:?}", self.kept);
+        ensure!(generation(machines)? > self.generation, "a generation was used twice");
+        let read = "old/cman_tool status && old/cman_tool nodes && old/ccs_tool lsnode";
+        machines.run_on(&all, read)?;
+        machines.run(1, "old/cman_bench send --group g --size 10 --count 100")?;
+        machines.run(1, "old/ccs_tool delfence apc")?;
+        machines.wait("the change of an old program arrives", SOON, || {
+            Ok(machines.run(2, "! grep -q fence_apc /etc/cluster/cluster.conf").is_ok())
+        })
+    }
 }
 
 fn generation(machines: &Machines) -> Result<u64> {
