@@ -42,14 +42,12 @@ fn build() -> Result<()> {
     // The directory of the profile `dev` is called `debug`.
     let name = if name == "debug" { "dev" } else { name };
     let output = Command::new(cargo)
-        .args(["build", "--quiet", "--package", "cmand", "--package", "cman_tool"])
+        .args(["build", "--quiet", "--package", "cmand", "--package", "cman"])
         .args([
             "--package",
             "cman_bench",
             "--package",
             "cman-sim",
-            "--package",
-            "fence_node",
             "--package",
             "cman-guard",
             "--package",

@@ -39,7 +39,7 @@ impl Programs {
         let beside = own.ancestors().skip(1).take(2).find(|d| d.join("cmand").is_file());
         let directory = beside.context(
             "cmand is not beside this program: build it with \
-             `cargo build -p cmand -p cman_tool`, or set CMAN_BIN_DIR to where it is",
+             `cargo build -p cmand -p cman`, or set CMAN_BIN_DIR to where it is",
         )?;
         Self::in_directory(directory)
     }

@@ -47,7 +47,7 @@ fn build_ours(interrupt: &Interrupt) -> Result<node::Programs> {
     }
     println!("building cmand, cman_tool and cman_bench");
     let mut cargo = repository::cargo();
-    cargo.args(["build", "--release", "-p", "cmand", "-p", "cman_tool", "-p", "cman_bench"]);
+    cargo.args(["build", "--release", "-p", "cmand", "-p", "cman", "-p", "cman_bench"]);
     ensure!(interrupt.run(&mut cargo)?.success(), "the build failed");
     node::Programs::in_directory(&repository::target().join("release"))
 }

@@ -33,8 +33,6 @@ const FILES: &[(&str, &str, u32)] = &[
     ("cmand", "usr/sbin/cmand", 0o755),
     ("cman_tool", "usr/sbin/cman_tool", 0o755),
     ("cman_bench", "usr/sbin/cman_bench", 0o755),
-    ("ccs_tool", "usr/sbin/ccs_tool", 0o755),
-    ("fence_node", "usr/sbin/fence_node", 0o755),
     ("cman-guard", "usr/sbin/cman-guard", 0o755),
     ("cman-web", "usr/sbin/cman-web", 0o755),
     ("packaging/cman-run", "usr/bin/cman-run", 0o755),
@@ -67,8 +65,12 @@ const FILES: &[(&str, &str, u32)] = &[
 const CONFIGURATION: &[&str] = &["/etc/needrestart/conf.d/cman.conf"];
 
 /// Other names of programs: the link, and what it leads to.
-const LINKS: &[(&str, &str)] =
-    &[("usr/sbin/ccs_config_validate", "ccs_tool"), ("usr/sbin/fence_cman", "cman-guard")];
+const LINKS: &[(&str, &str)] = &[
+    ("usr/sbin/ccs_config_validate", "cman_tool"),
+    ("usr/sbin/ccs_tool", "cman_tool"),
+    ("usr/sbin/fence_node", "cman_tool"),
+    ("usr/sbin/fence_cman", "cman-guard"),
+];
 
 /// The programs that print completion scripts, with the option for that.
 const COMPLETED: &[(&str, &str)] =
@@ -159,12 +161,17 @@ pub(crate) fn build(how: &Build) -> Result<PathBuf> {
 
 fn build_programs(how: &Build) -> Result<()> {
     let programs = FILES.iter().map(|(from, ..)| *from).filter(|from| !from.contains(['/', '.']));
-    let (mut cargo, option) = if how.programs == repository::PROFILE {
-        (repository::build(&[]), "--bin")
+    let mut cargo = if how.programs == repository::PROFILE {
+        repository::build(&[])
     } else {
-        (repository::cargo_with(&["build", "--profile", how.programs]), "--package")
+        let mut cargo = repository::cargo_with(&["build", "--profile", how.programs]);
+        // Without the other packages, no feature for tests is built in.
+        cargo.args(
+            programs.clone().flat_map(|program| ["--package", program.trim_end_matches("_tool")]),
+        );
+        cargo
     };
-    cargo.args(programs.flat_map(|program| [option, program]));
+    cargo.args(programs.flat_map(|program| ["--bin", program]));
     let status = cargo.status().context("cannot run cargo")?;
     ensure!(status.success(), "the programs do not build");
     Ok(())
@@ -189,7 +196,8 @@ fn fill(tree: &Path, programs: &Path) -> Result<()> {
     }
     for (program, request) in COMPLETED {
         for (shell, to) in COMPLETIONS {
-            let script = run_command(text_of(&programs.join(program))?, &[request, shell])?;
+            let installed = tree.join("usr/sbin").join(program);
+            let script = run_command(text_of(&installed)?, &[request, shell])?;
             let to = tree.join(to.replace('@', program));
             fs::create_dir_all(to.parent().unwrap_or(tree))?;
             fs::write(&to, script).with_context(|| format!("cannot write {}", to.display()))?;

@@ -88,7 +88,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
 /// Crates that a crate must not use, even indirectly.
 const NEVER: &[(&str, &[&str])] = &[
     ("cman-io", &["cman-proto", "cman-node"]),
-    ("cman_tool", &["cman-proto", "cman-node"]),
+    ("cman", &["cman-proto", "cman-node"]),
     ("libcman", &["cman-proto", "cman-node"]),
     ("libcorosync", &["cman-proto", "cman-node"]),
     ("cman-sim", &["cman-io", "tokio"]),

@@ -1,0 +1,161 @@
+//! `cman_tool accept`.
+
+use super::{join, keygen::directory_of};
+use crate::cluster::{
+    cli::{Accept, Common, Join},
+    invitation::{ClusterFiles, client},
+    legacy_options::LegacyOptions,
+    progress::Progress,
+};
+use cman_cli::Failure;
+use cman_config::{CONFIG_FILE, KEY_FILE, first_label};
+use cman_invitation::line::{Invitation, LINE_BYTES_MAX};
+use cman_io::{
+    regular_file, replace_file,
+    resolve::{ResolveError, own_interface},
+};
+use rustix::fs::{Access, access};
+use std::{
+    fs,
+    io::{self, ErrorKind, Read},
+    path::{Path, PathBuf},
+    time::Duration,
+};
+use zeroize::Zeroizing;
+
+/// The time limit for the address of the node on this machine. The daemon waits longer.
+const OWN_NAME_TIMEOUT: Duration = Duration::from_secs(5);
+/// Configurations may hold passwords of fence devices.
+const CONFIG_MODE: u32 = 0o640;
+/// The daemon accepts no other mode.
+const KEY_MODE: u32 = 0o600;
+
+/// Fetches the files of the cluster from the member that sent the invitation, and joins.
+pub(super) fn run(common: &Common, args: &Accept) -> Result<(), Failure> {
+    let invitation = Invitation::parse(&read_line(&args.line)?).map_err(Failure::of)?;
+    // Everything that can fail here comes first, because the invitation works only once.
+    join::refuse_second(common)?;
+    let config = args.join.config.as_deref().unwrap_or(CONFIG_FILE.as_ref());
+    check_place(config, &invitation, args.force)?;
+    let progress = Progress::new(common.json);
+    progress.set_message(format!("Looking for the address of {} on this machine", invitation.node));
+    check_machine(&invitation.node)?;
+    progress.set_message(format!("Fetching the configuration from {}", invitation.address.ip()));
+    let files = client::fetch(&invitation)?;
+    drop(progress);
+    let stored = store(args, config, &files)?;
+    if args.no_join {
+        return common.done(&stored);
+    }
+    common.tell(&stored);
+    let join = Join {
+        options: args.join.clone(),
+        name: vec![invitation.node],
+        force_clean: false,
+        legacy: LegacyOptions::default(),
+    };
+    join::run(common, &join)
+}
+
+/// The line of the command line, or the first one of standard input.
+fn read_line(line: &str) -> Result<String, Failure> {
+    if line != "-" {
+        return Ok(line.to_owned());
+    }
+    let mut text = String::new();
+    let limit = u64::try_from(LINE_BYTES_MAX).unwrap_or(u64::MAX);
+    io::stdin().lock().take(limit).read_to_string(&mut text).map_err(|error| {
+        Failure::new(format!("Cannot read the line from standard input: {error}."), "")
+    })?;
+    Ok(text)
+}
+
+/// Checks that the configuration can be written, and replaces none of another cluster.
+fn check_place(path: &Path, invitation: &Invitation, force: bool) -> Result<(), Failure> {
+    let directory = directory_of(path);
+    let writable = fs::create_dir_all(directory)
+        .and_then(|()| access(directory, Access::WRITE_OK).map_err(Into::into));
+    writable.map_err(|error| {
+        Failure::new(
+            format!("Cannot write into {}: {error}.", directory.display()),
+            "Run this as root, or name another file with --config.",
+        )
+    })?;
+    let cluster = match regular_file::read(path, u64::MAX) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        Err(_) => None,
+        Ok(bytes) => cman_config::parse("", &bytes).ok().map(|parsed| parsed.config.cluster_name),
+    };
+    if force || cluster.as_ref() == Some(&invitation.cluster) {
+        return Ok(());
+    }
+    let (path, invited) = (path.display(), &invitation.cluster);
+    let present = match cluster {
+        Some(cluster) => {
+            format!("is that of cluster {cluster}, and the invitation is to {invited}")
+        }
+        None => "exists and cannot be used".to_owned(),
+    };
+    Err(Failure::new(
+        format!("{path} {present}."),
+        format!("With --force it is replaced, and kept as {path}.old."),
+    ))
+}
+
+/// Checks that the daemon will find the address of the node on this machine.
+fn check_machine(node: &str) -> Result<(), Failure> {
+    let Err(error) = own_interface(node, None, OWN_NAME_TIMEOUT, |_| ()) else { return Ok(()) };
+    let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    let is_host = first_label(&host).eq_ignore_ascii_case(first_label(node));
+    let (sentence, advice) = match error {
+        // The configuration gives the node another address than its name has.
+        ResolveError::NotHere { .. } if is_host => return Ok(()),
+        ResolveError::NotHere { addresses, .. } => {
+            let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();
+            let addresses = addresses.join(", ");
+            (
+                format!(
+                    "This invitation is for {node} with the address {addresses}, which this \
+                     machine does not have."
+                ),
+                format!(
+                    "Use the line on {node}. For this machine, make another one on a member: \
+                     cman_tool invite NODENAME."
+                ),
+            )
+        }
+        error => (
+            format!("This machine cannot join as {node}: {error}."),
+            "The invitation can still be used.".to_owned(),
+        ),
+    };
+    Err(Failure::new(sentence, advice))
+}
+
+/// Writes the files where the daemon reads them, the configuration last.
+fn store(args: &Accept, path: &Path, files: &ClusterFiles) -> Result<String, Failure> {
+    let parsed = cman_config::parse(&path.to_string_lossy(), &files.config)?;
+    let mut stored = format!("Stored {}", path.display());
+    if !files.key.is_empty() {
+        let key = args.join.keyfile.clone().or(parsed.config.keyfile);
+        let key = key.unwrap_or_else(|| PathBuf::from(KEY_FILE));
+        replace(&key, &files.key, KEY_MODE)?;
+        stored = format!("{stored} and {}", key.display());
+    }
+    replace(path, &files.config, CONFIG_MODE)?;
+    Ok(format!("{stored}."))
+}
+
+/// Writes a file. Another one in its place is kept, with the ending `.old`.
+fn replace(path: &Path, content: &[u8], mode: u32) -> Result<(), Failure> {
+    let keep = || match regular_file::read(path, u64::MAX).map(Zeroizing::new) {
+        Ok(old) if *old != content => replace_file::keep(path).map(drop),
+        Ok(_) | Err(_) => Ok(()),
+    };
+    keep().and_then(|()| replace_file::write(path, content, mode)).map_err(|error| {
+        Failure::new(
+            format!("Cannot write {}: {error}.", path.display()),
+            "Remove the reason, and make a new invitation on a member: this one is used up.",
+        )
+    })
+}

@@ -1,0 +1,13 @@
+//! `cman_tool debug`.
+
+use crate::cluster::cli::Common;
+use cman_cli::Failure;
+
+/// Enables or disables debug messages in the daemon's log.
+pub(super) fn run(common: &Common, mask: u32) -> Result<(), Failure> {
+    common.connect_admin()?.set_debug(mask)?;
+    common.done(match mask {
+        0 => "The daemon logs what it was started to log.",
+        _ => "The daemon logs details of these parts.",
+    })
+}

@@ -1,0 +1,239 @@
+//! `cman_tool invite`.
+//!
+//! The command starts this program again in the background, which waits for the new machine. Then
+//! it adds the node, and prints the line that it received from there. So nothing is added if the
+//! machine could not join. Only the process in the background has the secret.
+
+use crate::cluster::{
+    cli::{Common, Invite},
+    invitation::{ClusterFiles, KEY_BYTES_MAX, server},
+    output,
+};
+use cman_cli::Failure;
+use cman_client::ipc::nodes::NodeState;
+use cman_config::{KEY_FILE, Parsed};
+use cman_crypto::KeyFile;
+use cman_edit::{EditableFile, Edited, NewNode, NumberedNode};
+use cman_invitation::{Invitation, Secret};
+use cman_io::{clock, inherited_fds, regular_file, resolve::addresses_of};
+use cman_overview::time;
+use cman_submit::Cluster;
+use serde_json::{Value, json};
+use std::{
+    env,
+    io::{self, BufRead, BufReader, ErrorKind, Read},
+    os::unix::process::CommandExt,
+    path::{Path, absolute},
+    process::{Child, Command, Stdio},
+    time::Duration,
+};
+use zeroize::Zeroizing;
+
+/// More than the process in the background prints.
+const OFFER_BYTES_MAX: u64 = 64 << 10;
+/// The time limit for the name service.
+const NAME_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// What the process in the background prints.
+struct Offer {
+    line: String,
+    expires_at: String,
+}
+
+/// Adds a node unless it exists, and prints an invitation for it.
+pub(super) fn run(common: &Common, args: &Invite) -> Result<(), Failure> {
+    if args.detached {
+        return wait_for_machine(common, args);
+    }
+    let (_, old) = present_configuration(common, &args.node)?;
+    let (node, edited) = find_or_add(&old, &args.node)?;
+    let (offer, mut server) = start_server(common, args, &node.name)?;
+    let added = if edited.is_some() { add(common, args) } else { Ok(node) };
+    let node = added.inspect_err(|_| {
+        // Nobody has the line.
+        let _ended = server.kill().and_then(|()| server.wait());
+    })?;
+    let NumberedNode { id, name } = &node;
+    let Offer { line, expires_at } = &offer;
+    if common.json {
+        return output::json_line(&json!({
+            "line": line,
+            "node_id": id,
+            "node_name": name,
+            "expires_at": expires_at,
+        }));
+    }
+    let end = clock::wall().as_secs().saturating_add(args.valid_for.as_secs());
+    output::message(&format!(
+        "{name} has node id {id}. Until {}, run `cman_tool accept` there with this line, which \
+         works once:",
+        time::local(end.saturating_mul(1_000_000_000)),
+    ));
+    output::text(&format!("{line}\n"))
+}
+
+/// The configuration in force, unless the node is a member.
+fn present_configuration(common: &Common, name: &str) -> Result<(Cluster, EditableFile), Failure> {
+    let mut daemon = common.connect_admin()?;
+    let mut nodes = daemon.nodes()?.nodes.into_iter();
+    if nodes.any(|node| node.name.eq_ignore_ascii_case(name) && node.state == NodeState::Member) {
+        return Err(Failure::new(
+            format!("{name} is a member already."),
+            "To replace that machine, stop it first.",
+        ));
+    }
+    common.configuration(&mut daemon)
+}
+
+/// The other nodes find the new one by this name.
+fn warn_if_unresolved(host: &str) {
+    if let Err(error) = addresses_of(host, NAME_TIMEOUT) {
+        output::message(&format!("cman_tool: warning: {error}"));
+    }
+}
+
+/// The node, and the configuration that has it if the present one does not.
+fn find_or_add(old: &EditableFile, name: &str) -> Result<(NumberedNode, Option<Edited>), Failure> {
+    let Parsed { config, .. } = cman_config::parse(old.name(), old.bytes())?;
+    // It was added by an earlier invitation, or by `ccs_tool addnode` with more options.
+    if let Some(node) = config.nodes.iter().find(|node| node.name.eq_ignore_ascii_case(name)) {
+        warn_if_unresolved(node.host());
+        return Ok((NumberedNode { id: node.id.get(), name: node.name.clone() }, None));
+    }
+    warn_if_unresolved(name);
+    let edited = cman_edit::add_node(old, &NewNode { name, ..NewNode::default() })
+        .map_err(|error| Failure::new(error.to_string(), ""))?;
+    cman_config::parse(old.name(), &edited.bytes)?;
+    let added = edited.nodes.first().cloned();
+    let added = added.ok_or_else(|| Failure::new(format!("{name} was not added."), ""))?;
+    Ok((added, Some(edited)))
+}
+
+/// Adds the node on top of all changes that come first.
+fn add(common: &Common, args: &Invite) -> Result<NumberedNode, Failure> {
+    let add = || {
+        let (cluster, old) = present_configuration(common, &args.node)?;
+        let (node, edited) = find_or_add(&old, &args.node)?;
+        if let Some(edited) = edited {
+            submit(&cluster, &old, &edited)?;
+        }
+        Ok(node)
+    };
+    cman_submit::repeat_overtaken(add, |failure: &Failure| failure.is_overtaken)
+}
+
+/// Adds the node to the configuration of the cluster, as `ccs_tool addnode` does.
+fn submit(cluster: &Cluster, old: &EditableFile, edited: &Edited) -> Result<(), Failure> {
+    let submitted = cluster.submit(Some(old.bytes()), &edited.bytes)?;
+    edited.notes.iter().chain(&submitted.messages).for_each(|text| output::message(text));
+    let parse = |bytes| cman_config::parse(old.name(), bytes);
+    if let (Ok(before), Ok(after)) = (parse(old.bytes()), parse(&edited.bytes)) {
+        for problem in cman_submit::new_problems(&before.warnings, &after.warnings) {
+            let (message, help) = (&problem.message, &problem.help);
+            output::message(&format!("cman_tool: warning: {message}\n  help: {help}"));
+        }
+    }
+    Ok(())
+}
+
+/// Starts the process that waits for the new machine, and returns what it offers.
+fn start_server(common: &Common, args: &Invite, name: &str) -> Result<(Offer, Child), Failure> {
+    let failed = |error: io::Error| {
+        Failure::new(format!("Cannot start a process that waits for the node: {error}."), "")
+    };
+    // Otherwise a script that reads from a descriptor of this process would wait for the other one.
+    // On an old kernel only the standard ones are closed.
+    let _old_kernel = inherited_fds::keep_from_children();
+    let mut command = Command::new(env::current_exe().map_err(failed)?);
+    command.arg0("cman_tool").args(["invite", "--detached", "--json", "--run-dir"]);
+    command.arg(absolute(&common.run_dir).map_err(failed)?);
+    command.arg("--valid-for").arg(format!("{}s", args.valid_for.as_secs()));
+    if let Some(address) = args.address {
+        command.arg("--address").arg(address.to_string());
+    }
+    if let Some(keyfile) = &args.keyfile {
+        command.arg("--keyfile").arg(absolute(keyfile).map_err(failed)?);
+    }
+    command.arg("--").arg(name);
+    // The directory of the operator may be on a file system that is to be unmounted.
+    command.current_dir("/");
+    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
+    let mut server = command.spawn().map_err(failed)?;
+    let mut printed = String::new();
+    if let Some(stdout) = server.stdout.take() {
+        let mut stdout = BufReader::new(stdout.take(OFFER_BYTES_MAX));
+        stdout.read_line(&mut printed).map_err(failed)?;
+    }
+    let printed: Value = serde_json::from_str(&printed).unwrap_or_default();
+    let text = |key| printed.get(key).and_then(Value::as_str).unwrap_or_default();
+    if !text("line").is_empty() {
+        let offer = Offer { line: text("line").into(), expires_at: text("expires_at").into() };
+        return Ok((offer, server));
+    }
+    server.wait().map_err(failed)?;
+    Err(match text("error") {
+        "" => failed(ErrorKind::UnexpectedEof.into()),
+        sentence => Failure::new(sentence, text("advice")),
+    })
+}
+
+/// Prints an offer, and waits for the new machine in the background.
+fn wait_for_machine(common: &Common, args: &Invite) -> Result<(), Failure> {
+    // The end of the session of the operator must not end this process. It fails only for a process
+    // that leads a group, which does not end with a session either.
+    let _leader = rustix::process::setsid();
+    let status = common.connect()?.status()?;
+    let link = status.links.first().ok_or_else(|| {
+        Failure::new("The daemon has no link to other nodes.", "See `cman_tool status`.")
+    })?;
+    let cluster = common.cluster(&status);
+    let read = || read_files(&cluster, args.keyfile.as_deref());
+    // What prevents this is reported before the node is added.
+    read()?;
+    let address = args.address.unwrap_or(link.address);
+    let cannot_listen = |error| {
+        Failure::new(
+            format!("Cannot wait for the new node on {address}, TCP port {}: {error}.", link.port),
+            "Name an address of this machine with --address, or wait until other invitations have \
+             expired.",
+        )
+    };
+    let listener = server::listen(address, link.port).map_err(cannot_listen)?;
+    let invitation = Invitation {
+        address: listener.local_addr().map_err(cannot_listen)?,
+        cluster: status.cluster.clone(),
+        node: args.node.clone(),
+        expires: clock::wall().as_secs().saturating_add(args.valid_for.as_secs()),
+        secret: Secret::random().map_err(Failure::of)?,
+    };
+    let expires_at = time::rfc3339_ms(invitation.expires.saturating_mul(1_000_000_000));
+    output::json_line(&json!({ "line": invitation.to_line(), "expires_at": expires_at }))?;
+    server::serve(&listener, &invitation, &|| read().ok(), args.valid_for);
+    Ok(())
+}
+
+/// Reads the configuration in force, and its key.
+fn read_files(cluster: &Cluster, keyfile: Option<&Path>) -> Result<ClusterFiles, Failure> {
+    let present = cluster.configuration()?.config;
+    // The first nodes are invited to found the cluster. Later ones must not (R-208).
+    let is_founded = cluster.membership().is_some_and(|membership| membership.quorate);
+    let bytes = present.bytes();
+    let bytes =
+        Zeroizing::new(if is_founded { cman_config::mark::marked(bytes) } else { bytes.to_vec() });
+    let Parsed { config, .. } = cman_config::parse(present.name(), &bytes)?;
+    let mut files = ClusterFiles { config: bytes, key: Zeroizing::default() };
+    if config.encryption {
+        let path = keyfile.or(config.keyfile.as_deref()).unwrap_or(KEY_FILE.as_ref());
+        let unusable = |error: &dyn ToString| {
+            let (path, error) = (path.display(), error.to_string());
+            Failure::new(
+                format!("Cannot use the cluster key {path}: {error}."),
+                "Run this as root. If the daemon uses another file, name that with --keyfile.",
+            )
+        };
+        let limit = u64::try_from(KEY_BYTES_MAX).unwrap_or(u64::MAX);
+        files.key = Zeroizing::new(regular_file::read(path, limit).map_err(|e| unusable(&e))?);
+        KeyFile::parse(&files.key).map_err(|error| unusable(&error))?;
+    }
+    Ok(files)
+}

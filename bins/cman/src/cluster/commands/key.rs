@@ -1,0 +1,136 @@
+//! `cman_tool key rotate`.
+
+use super::{PROGRAM, keygen};
+use crate::cluster::{
+    cli::{Common, RotateKey},
+    deadline::Deadline,
+    output,
+};
+use cman_cli::Failure;
+use cman_client::{
+    RequestConnection, Socket,
+    ipc::{
+        CorosyncRequest, Reply, Request,
+        corosync::KEY_FILE as KEY_FILE_KEY,
+        nodes::{NodeState, NodeStatus},
+    },
+};
+use cman_config::{Config, KEY_FILE, Parsed};
+use cman_crypto::KeyFile;
+use std::{
+    fs::{self, Metadata},
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+const DAY_S: u64 = 24 * 60 * 60;
+/// How long the daemon may take to store the new key after all members have switched.
+const TAKEN_MAX_S: u64 = 5;
+const OTHER_FILE: &str =
+    "If the daemon has another key file, name it with -k, or with CMAN_KEYFILE.";
+
+/// The time since the key was stored. If a clock was set back, it is 0.
+fn age_in_days(key: &Metadata) -> u64 {
+    key.modified().ok().and_then(|at| at.elapsed().ok()).map_or(0, |age| age.as_secs() / DAY_S)
+}
+
+/// The key file of the daemon; `None` if an earlier release does not tell.
+fn used_file(common: &Common) -> Option<PathBuf> {
+    let daemon = RequestConnection::open(&common.run_dir, Socket::Admin, PROGRAM).ok()?;
+    let request = CorosyncRequest::KeyGet { key: KEY_FILE_KEY.to_owned() };
+    let Ok(Reply::Key(value)) = daemon.request(Request::Corosync(request)) else { return None };
+    let path = value.bytes.strip_suffix(b"\0").unwrap_or(&value.bytes);
+    Some(String::from_utf8(path.to_vec()).ok()?.into())
+}
+
+/// Whether two paths lead to one file.
+fn is_same(one: &Path, other: &Path) -> bool {
+    one == other
+        || fs::canonicalize(one).ok().is_some_and(|it| fs::canonicalize(other).ok() == Some(it))
+}
+
+/// The key file, if the one that the command line names is that of the daemon.
+fn key_file(common: &Common, named: Option<&Path>, config: &Config) -> Result<PathBuf, Failure> {
+    match (used_file(common), named) {
+        (Some(used), Some(named)) if !is_same(&used, named) => Err(Failure::new(
+            format!("The key file of the daemon is {}, not {}.", used.display(), named.display()),
+            "Leave out -k, and CMAN_KEYFILE.",
+        )),
+        (Some(used), _) => Ok(used),
+        (None, named) => {
+            Ok(named.or(config.keyfile.as_deref()).unwrap_or(KEY_FILE.as_ref()).to_owned())
+        }
+    }
+}
+
+/// Rotations that were interrupted may have left keys.
+fn remove_leftovers(present: &Path) {
+    let name = present.file_name().unwrap_or_default().to_string_lossy();
+    let directory = present.parent().and_then(|parent| fs::read_dir(parent).ok());
+    for entry in directory.into_iter().flatten().flatten() {
+        if KeyFile::is_next(&entry.file_name().to_string_lossy(), &name) {
+            let _gone = fs::remove_file(entry.path());
+        }
+    }
+}
+
+/// The daemon takes the next key away when it switches. Returns whether it did.
+fn is_taken(next: &Path) -> bool {
+    Deadline::after(Some(TAKEN_MAX_S)).wait_until(Duration::from_millis(20), || !next.exists())
+}
+
+/// Writes a new key beside the present one, and raises the version of the configuration. The daemon
+/// proposes both together, and all members switch at once.
+pub(super) fn rotate(common: &Common, args: &RotateKey) -> Result<(), Failure> {
+    cman_submit::repeat_overtaken(|| rotate_once(common, args), |failure| failure.is_overtaken)
+}
+
+fn rotate_once(common: &Common, args: &RotateKey) -> Result<(), Failure> {
+    let mut daemon = common.connect_admin()?;
+    let (cluster, old) = common.configuration(&mut daemon)?;
+    let Parsed { config, .. } = cman_config::parse(old.name(), old.bytes())?;
+    if !config.encryption {
+        return Err(Failure::new(
+            "The cluster does not encrypt, so it has no key.",
+            "Remove encryption=\"off\" from cluster.conf first.",
+        ));
+    }
+    let is_absent = |node: &NodeStatus| node.state != NodeState::Member;
+    if config.two_node && daemon.nodes()?.nodes.iter().any(is_absent) {
+        return Err(Failure::new(
+            "With two_node, the key changes only while both nodes are members.",
+            "Otherwise the other node could change it as well, and they would not find each other.",
+        ));
+    }
+    let present = key_file(common, args.keyfile.as_deref(), &config)?;
+    let stored = fs::metadata(&present).map_err(|error| {
+        Failure::new(format!("There is no key in {}: {error}.", present.display()), OTHER_FILE)
+    })?;
+    if let Some(days) = args.older_than.filter(|days| age_in_days(&stored) < u64::from(*days)) {
+        let text = format!("The key is not {days} days old, and stays.");
+        output::message(&text);
+        return common.done(&text);
+    }
+    remove_leftovers(&present);
+    let edited =
+        cman_edit::raise_version(&old).map_err(|error| Failure::new(error.to_string(), ""))?;
+    let next = KeyFile::next_path(&present, &edited.bytes);
+    keygen::create(&next)?;
+    let submitted = cluster.submit(Some(old.bytes()), &edited.bytes);
+    if submitted.is_err() {
+        let _none = fs::remove_file(&next);
+    }
+    for message in submitted?.messages {
+        output::message(&message);
+    }
+    if !is_taken(&next) {
+        let _none = fs::remove_file(&next);
+        let text =
+            format!("The key has not changed: the daemon does not use {}.", present.display());
+        return Err(Failure::new(text, OTHER_FILE));
+    }
+    let text =
+        "All members use a new key. The one before is accepted until all nodes have the new one.";
+    common.tell(text);
+    common.done(text)
+}

@@ -1,0 +1,49 @@
+//! `cman_tool kill`.
+
+use crate::cluster::{cli::Common, output};
+use cman_cli::Failure;
+use cman_client::ipc::{NodesReply, StatusReply, nodes::NodeState};
+use cman_types::NodeId;
+
+/// Removes nodes from the cluster. If one name is unknown, it removes none.
+pub(super) fn run(common: &Common, names: &[String]) -> Result<(), Failure> {
+    let mut daemon = common.connect_admin()?;
+    let nodes = daemon.nodes()?;
+    let ids: Vec<NodeId> = names.iter().map(|name| find(&nodes, name)).collect::<Result<_, _>>()?;
+    let status = daemon.status()?;
+    for &id in &ids {
+        daemon.kill(id)?;
+    }
+    if let Some(warning) = lost_quorum(&status, &nodes, &ids) {
+        output::message(&warning);
+    }
+    common.done(&format!("The cluster is removing {}.", names.join(", ")))
+}
+
+/// The text for an operator who removes so many members that the others lose quorum.
+fn lost_quorum(status: &StatusReply, nodes: &NodesReply, killed: &[NodeId]) -> Option<String> {
+    let is_lost = |id, state| killed.contains(&id) && state == NodeState::Member;
+    let lost = nodes.nodes.iter().filter(|node| is_lost(node.id, node.state));
+    let lost: u32 = lost.map(|node| node.votes).sum();
+    let quorum = &status.quorum;
+    let (left, needed) = (quorum.votes.saturating_sub(lost), quorum.needed);
+    (quorum.quorate && lost > 0 && left < needed).then(|| {
+        format!(
+            "The rest of the cluster loses quorum: it has {left} of {needed} votes that are needed."
+        )
+    })
+}
+
+/// Finds a node by its name, or by its id.
+pub(super) fn find(nodes: &NodesReply, name: &str) -> Result<NodeId, Failure> {
+    let nodes = &nodes.nodes;
+    let by_name = nodes.iter().find(|node| node.name == name);
+    let by_id = || nodes.iter().find(|node| node.id.to_string() == name);
+    by_name.or_else(by_id).map(|node| node.id).ok_or_else(|| {
+        let known: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
+        Failure::new(
+            format!("There is no node {name} in the configuration of this cluster."),
+            format!("It has {}.", known.join(", ")),
+        )
+    })
+}

@@ -1,0 +1,16 @@
+//! `cman_tool links`.
+
+use crate::cluster::{cli::Common, output, render};
+use cman_cli::Failure;
+
+/// Shows the links of this node, and the paths to the other members over each link.
+pub(super) fn run(common: &Common) -> Result<(), Failure> {
+    let mut connection = common.connect()?;
+    let status = connection.status()?;
+    // A daemon of an earlier release does not know them.
+    let paths = connection.network_paths().unwrap_or_default().paths;
+    if common.json {
+        return output::json_line(&render::json::links(&status, &paths));
+    }
+    output::text(&render::long::links(&status, &paths))
+}

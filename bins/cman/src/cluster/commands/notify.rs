@@ -1,0 +1,179 @@
+//! `cman_tool notify`: runs programs at events.
+
+use crate::cluster::{
+    cli::{Common, Notify},
+    output, render,
+};
+use cman_cli::Failure;
+use cman_client::{
+    Connection, Error,
+    ipc::{Event, EventMessage, event::ShutdownEvent},
+};
+use cman_io::clock;
+use rustix::{
+    fs::{MemfdFlags, memfd_create},
+    process::{Pid, Signal, kill_process_group},
+};
+use std::{
+    fs::{self, File},
+    io::{self, Seek, Write},
+    os::unix::{fs::PermissionsExt, process::CommandExt},
+    path::{Path, PathBuf},
+    process::{Child, Command, Stdio},
+    sync::mpsc::{self, SyncSender},
+    thread,
+    time::{Duration, Instant},
+};
+
+/// How often a running program is looked at.
+const INTERVAL: Duration = Duration::from_millis(20);
+/// Events that wait for slow programs. Later ones are lost.
+const WAITING_EVENTS_MAX: usize = 1000;
+/// The pause before the daemon is looked for again.
+const RECONNECT_PAUSE: Duration = Duration::from_millis(200);
+
+/// How long a program waits for the state transfer of a new view.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// An event, the word for it, and whether the node has quorum after it.
+type Notification = (EventMessage, &'static str, bool);
+
+/// Runs all programs of the directories for each event, one after the other. Waits for the daemon
+/// whenever none runs.
+pub(super) fn run(common: &Common, args: &Notify) -> Result<(), Failure> {
+    let (queue, queued) = mpsc::sync_channel(WAITING_EVENTS_MAX);
+    thread::scope(|scope| {
+        // The daemon drops a client that does not read its events, and programs may be slow.
+        let reader = scope.spawn(move || {
+            loop {
+                match common.connect().and_then(|daemon| follow(daemon, &queue)) {
+                    Err(error @ Error::Forbidden { .. }) => return Err(error.into()),
+                    _ => thread::sleep(RECONNECT_PAUSE),
+                }
+            }
+        });
+        queued.into_iter().for_each(|notification| notify(common, args, &notification));
+        reader.join().unwrap_or(Ok(()))
+    })
+}
+
+/// Queues the events of one daemon. The last one is its end, also if it could not report that.
+fn follow(mut daemon: Connection, queue: &SyncSender<Notification>) -> Result<(), Error> {
+    // The present view comes before the present quorum.
+    let mut is_quorate = daemon.status()?.quorum.quorate;
+    let mut events = daemon.subscribe()?;
+    loop {
+        let message = events.next_within(None).ok().flatten().unwrap_or_else(lost_daemon);
+        let is_end = matches!(message.event, Event::Shutdown(_));
+        if let Event::Quorum(change) = &message.event {
+            is_quorate = change.quorate;
+        }
+        if let Some(reason) = reason(&message.event)
+            && queue.try_send((message, reason, is_quorate && !is_end)).is_err()
+        {
+            output::message("cman_tool: the programs are too slow, so an event is lost");
+        }
+        if is_end {
+            return Ok(());
+        }
+    }
+}
+
+fn lost_daemon() -> EventMessage {
+    let text = "the connection to the daemon has ended".to_owned();
+    let at = u64::try_from(clock::wall().as_nanos()).unwrap_or(u64::MAX);
+    let event = Event::Shutdown(ShutdownEvent { text });
+    EventMessage { at, monotonic_ns: clock::now().as_nanos(), event }
+}
+
+fn notify(common: &Common, args: &Notify, (event, reason, is_quorate): &Notification) {
+    let input = format!("{}\n", render::json::event(event));
+    for program in args.directory.iter().flat_map(|it| programs(it)) {
+        let mut command = Command::new(&program);
+        command.env("CMAN_NOTIFICATION", reason);
+        command.env("CMAN_NOTIFICATION_QUORUM", if *is_quorate { "1" } else { "0" });
+        let is_fenced = *is_quorate && is_safe(common);
+        command.env("CMAN_NOTIFICATION_FENCED", if is_fenced { "1" } else { "0" });
+        if let Err(problem) = execute(&mut command, &input, Duration::from_secs(args.timeout)) {
+            output::message(&format!("cman_tool: {}: {problem}", program.display()));
+        }
+    }
+}
+
+/// Whether this node has quorum now, and no fencing is open. The end of a state transfer is no
+/// event, so this waits a moment for it.
+fn is_safe(common: &Common) -> bool {
+    let Ok(mut daemon) = common.connect() else { return false };
+    let start = Instant::now();
+    while let Ok(status) = daemon.fencing_status() {
+        if status.is_synced || start.elapsed() > SYNC_TIMEOUT {
+            return status.is_safe();
+        }
+        thread::sleep(INTERVAL);
+    }
+    false
+}
+
+/// The words of the notification daemon of 2009. `None` for events that do not concern the cluster.
+const fn reason(event: &Event) -> Option<&'static str> {
+    match event {
+        Event::View(_) | Event::Quorum(_) | Event::Node(_) | Event::Fencing(_) => {
+            Some("CMAN_REASON_STATECHANGE")
+        }
+        Event::Config(_) => Some("CMAN_REASON_CONFIG_UPDATE"),
+        Event::Shutdown(_) => Some("CMAN_REASON_TRY_SHUTDOWN"),
+        _ => None,
+    }
+}
+
+/// The executable files of a directory in the order of their names, without copies of editors and
+/// package managers.
+fn programs(directory: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    let mut programs: Vec<PathBuf> = entries.map(|entry| entry.path()).collect();
+    programs.retain(|path| {
+        let name = path.file_name().map(|name| name.to_string_lossy()).unwrap_or_default();
+        let stem = name.strip_suffix(".sh").unwrap_or(&name);
+        let is_plain = stem.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'_'));
+        let is_executable = fs::metadata(path)
+            .is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0);
+        is_plain && is_executable
+    });
+    programs.sort();
+    programs
+}
+
+/// Runs a program to its end, or ends it and everything that it started.
+fn execute(command: &mut Command, input: &str, limit: Duration) -> Result<(), String> {
+    let input = file_with(input).map_err(|error| format!("has no input: {error}"))?;
+    let started = command.stdin(input).stdout(Stdio::null()).process_group(0).spawn();
+    let mut child = started.map_err(|error| format!("cannot be started: {error}"))?;
+    match wait(&mut child, limit).map_err(|error| error.to_string())? {
+        Some(status) if status.success() => Ok(()),
+        Some(status) => Err(format!("failed ({status})")),
+        None => Err(format!("ended because it took longer than {} s", limit.as_secs())),
+    }
+}
+
+/// A file in memory. A pipe would block if the program does not read a long event.
+fn file_with(text: &str) -> io::Result<File> {
+    let mut file = File::from(memfd_create("event", MemfdFlags::CLOEXEC)?);
+    file.write_all(text.as_bytes())?;
+    file.rewind()?;
+    Ok(file)
+}
+
+fn wait(child: &mut Child, limit: Duration) -> io::Result<Option<std::process::ExitStatus>> {
+    let start = Instant::now();
+    while start.elapsed() < limit {
+        if let Some(status) = child.try_wait()? {
+            return Ok(Some(status));
+        }
+        thread::sleep(INTERVAL);
+    }
+    if let Some(group) = Pid::from_raw(child.id().cast_signed()) {
+        kill_process_group(group, Signal::KILL)?;
+    }
+    child.wait()?;
+    Ok(None)
+}

@@ -1,0 +1,188 @@
+//! `cman_tool report`.
+
+use crate::cluster::{
+    cli::{Common, Report},
+    output,
+    render::{self, classic::Widths},
+    report::{archive, redact::redact, system},
+};
+use cman_cli::{FAILED, Failure};
+use cman_client::{
+    Error,
+    ipc::{EventMessage, StatusReply},
+};
+use cman_io::regular_file;
+use cman_overview::events;
+use jiff::Timestamp;
+use serde_json::{Value, json};
+use std::{
+    io::{self, ErrorKind},
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+/// The largest part of the configuration that is included, in bytes.
+const CONFIG_MAX: u64 = 16 << 20;
+/// The time to wait for events. Those about the current state arrive at once.
+const LISTEN: Duration = Duration::from_millis(300);
+
+/// Writes the archive. Missing parts are listed in it, because the daemon may be dead. The command
+/// fails when there is no status.
+pub(super) fn run(common: &Common, args: &Report) -> Result<(), Failure> {
+    let mut parts = Parts::default();
+    let status = parts.daemon(common);
+    parts.configuration(&config_file(args, status.as_ref()));
+    parts.add("system.txt", system::facts());
+    parts.add_list_of_problems();
+
+    let now = Timestamp::now();
+    let node = status.as_ref().map_or("unknown", |status| status.node_name.as_str());
+    let directory = directory(node, now);
+    let path = args.output.clone().unwrap_or_else(|| format!("{directory}.tar.gz").into());
+    let seconds = u64::try_from(now.as_second()).unwrap_or_default();
+    archive::write(&path, &directory, seconds, &parts.files)
+        .map_err(|error| refused(&path, &error))?;
+    print_result(common, &path, &parts.problems)?;
+    if status.is_some() { Ok(()) } else { Err(Failure::silent(FAILED)) }
+}
+
+/// The path of the configuration: the running daemon knows it best.
+fn config_file(args: &Report, status: Option<&StatusReply>) -> PathBuf {
+    status.map_or_else(|| args.config.clone(), |status| status.daemon.config_file.clone().into())
+}
+
+/// The name of the archive. Characters that are unsafe in a path are replaced.
+fn directory(node: &str, now: Timestamp) -> String {
+    let safe = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
+    let node: String = node.chars().map(|c| if safe(c) { c } else { '_' }).collect();
+    format!("cman-report-{node}-{}", now.strftime("%Y%m%dT%H%M%SZ"))
+}
+
+/// The files of the archive.
+#[derive(Debug, Default)]
+struct Parts {
+    files: Vec<(&'static str, Vec<u8>)>,
+    problems: Vec<String>,
+}
+
+impl Parts {
+    fn add(&mut self, name: &'static str, content: impl Into<Vec<u8>>) {
+        self.files.push((name, content.into()));
+    }
+
+    fn add_json(&mut self, name: &'static str, object: &Value) {
+        self.add(name, format!("{object:#}"));
+    }
+
+    fn add_lines(&mut self, name: &'static str, events: &[EventMessage]) {
+        let lines: String = events.iter().map(events::line).collect();
+        self.add(name, lines);
+    }
+
+    fn problem(&mut self, name: &str, error: &dyn std::fmt::Display) {
+        self.problems.push(format!("{name}: {error}"));
+    }
+
+    /// Returns the answer, or records the problem and returns `None`.
+    fn keep_or_note<T>(&mut self, name: &str, answer: Result<T, Error>) -> Option<T> {
+        answer.map_err(|error| self.problem(name, &error)).ok()
+    }
+
+    /// Everything that the daemon provides.
+    fn daemon(&mut self, common: &Common) -> Option<StatusReply> {
+        let mut daemon = self.keep_or_note("daemon", common.connect())?;
+        let status = self.keep_or_note("status", daemon.status());
+        if let Some(status) = &status {
+            self.add_json("status.json", &render::json::status(status));
+            self.add("status.txt", render::classic::status(status) + &render::long::status(status));
+        }
+        if let Some(nodes) = self.keep_or_note("nodes", daemon.nodes()) {
+            let device = self.keep_or_note("quorum device", daemon.quorum_device()).flatten();
+            let device = device.as_ref();
+            self.add_json("nodes.json", &render::json::nodes(&nodes, device));
+            let widths = Widths::fitting(&nodes);
+            let fencings =
+                self.keep_or_note("fencing", super::nodes::fencings(&mut daemon, &nodes));
+            let fencings = fencings.unwrap_or_default();
+            let text = render::classic::nodes(&nodes, device, widths, Some(&[]), Some(&fencings));
+            self.add("nodes.txt", text);
+        }
+        if let Some(version) = self.keep_or_note("version", daemon.version()) {
+            self.add_json("version.json", &render::json::version(&version));
+        }
+        if let Some(lines) = self.keep_or_note("logs", daemon.logs()) {
+            self.add("log.txt", lines.join("\n") + "\n");
+        }
+        if let Some(events) = self.keep_or_note("events", daemon.past_events()) {
+            self.add_lines("events.txt", &events);
+            let lines = events.iter().map(|event| format!("{}\n", render::json::event(event)));
+            self.add("events.jsonl", lines.collect::<String>());
+        }
+        if let Some(events) = self.keep_or_note("present", present(common)) {
+            self.add_lines("present.txt", &events);
+        }
+        let recorder = common.connect_admin().and_then(|mut admin| admin.recorder());
+        if let Some(recorder) = self.keep_or_note("recorder", recorder) {
+            self.add("recorder.bin", recorder);
+        }
+        status
+    }
+
+    /// The configuration without its secrets. The key file is never read.
+    fn configuration(&mut self, path: &Path) {
+        match regular_file::read(path, CONFIG_MAX) {
+            Ok(bytes) => self.add("cluster.conf", redact(&String::from_utf8_lossy(&bytes))),
+            Err(error) => self.problem(&path.display().to_string(), &error),
+        }
+    }
+
+    fn add_list_of_problems(&mut self) {
+        if !self.problems.is_empty() {
+            let list = self.problems.join("\n") + "\n";
+            self.add("problems.txt", list);
+        }
+    }
+}
+
+/// The events that every new subscriber receives, and those of the next moment.
+fn present(common: &Common) -> Result<Vec<EventMessage>, Error> {
+    let mut stream = common.connect()?.subscribe()?;
+    let mut events = Vec::new();
+    loop {
+        match stream.next_within(Some(LISTEN)) {
+            Ok(Some(event)) if events.len() < 1000 => events.push(event),
+            Ok(_) | Err(Error::TimedOut { .. }) => return Ok(events),
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+fn refused(path: &Path, error: &io::Error) -> Failure {
+    let shown = path.display();
+    let sentence = match error.kind() {
+        ErrorKind::AlreadyExists => format!("{shown} exists; reports do not overwrite files."),
+        _ => format!("Cannot write the report to {shown}: {error}."),
+    };
+    Failure::new(sentence, "Name another file with --output.")
+}
+
+fn print_result(common: &Common, path: &Path, problems: &[String]) -> Result<(), Failure> {
+    if common.json {
+        return output::json_line(&json!({ "file": path.to_string_lossy(), "problems": problems }));
+    }
+    for problem in problems {
+        output::message(&format!("cman_tool: left out: {problem}"));
+    }
+    output::text(&format!("{}\n", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_never_leaves_its_directory() {
+        let name = directory("../a b/ü", Timestamp::UNIX_EPOCH);
+        assert_eq!(name, "cman-report-.._a_b__-19700101T000000Z");
+    }
+}

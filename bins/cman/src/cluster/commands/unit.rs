@@ -1,0 +1,59 @@
+//! The systemd unit of the daemon. A daemon that was started beside it would not restart after a
+//! crash, and `systemctl stop` would not end it.
+
+use crate::cluster::cli::{Common, Join};
+use cman_cli::Failure;
+use cman_client::ipc::paths::RUN_DIR;
+use cman_config::first_label;
+use rustix::system::uname;
+use std::{
+    path::Path,
+    process::{Command, Stdio},
+};
+
+/// The name of the unit.
+const UNIT: &str = "cman.service";
+/// Exists while systemd is the service manager.
+const SYSTEMD: &str = "/run/systemd/system";
+
+/// The command that starts the daemon by its unit. `None` if there is no unit, or if the unit would
+/// start another daemon than the one that these options describe.
+pub(super) fn start_command(common: &Common, args: &Join) -> Option<Command> {
+    let options = &args.options;
+    let changed = [&options.config, &options.state_dir, &options.keyfile];
+    let is_usual = common.run_dir == Path::new(RUN_DIR)
+        && changed.into_iter().all(Option::is_none)
+        && args.name.iter().all(|name| is_host_name(name))
+        && !args.force_clean
+        && args.legacy.daemon_options().is_empty();
+    if !is_usual || !Path::new(SYSTEMD).exists() || show("LoadState")? != "loaded" {
+        return None;
+    }
+    let mut command = Command::new("systemctl");
+    command.args(["--quiet", "start", UNIT]);
+    Some(command)
+}
+
+/// Why the unit has not started.
+pub(super) fn failure() -> Failure {
+    let reason = show("StatusText").filter(|text| !text.is_empty());
+    let advice = "`systemctl status cman` shows more. systemd tries again every few seconds.";
+    match reason {
+        Some(reason) => Failure::new(format!("The cluster daemon did not start: {reason}"), advice),
+        None => Failure::new("The cluster daemon did not start.", advice),
+    }
+}
+
+/// The daemon takes the node of this name by default, with or without the domain.
+fn is_host_name(name: &str) -> bool {
+    let host = uname().nodename().to_string_lossy().into_owned();
+    first_label(name) == first_label(&host)
+}
+
+/// A property of the unit.
+fn show(property: &str) -> Option<String> {
+    let mut command = Command::new("systemctl");
+    command.args(["show", "--value", "--property", property, UNIT]).stderr(Stdio::null());
+    let output = command.output().ok().filter(|output| output.status.success())?;
+    Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+}

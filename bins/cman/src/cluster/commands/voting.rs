@@ -1,0 +1,76 @@
+//! `cman_tool votes` and `cman_tool expected`.
+
+use super::kill::find;
+use crate::cluster::{
+    cli::{Common, Votes},
+    deadline::Deadline,
+    output,
+};
+use cman_cli::Failure;
+use cman_client::{Connection, connection::REPLY_TIMEOUT};
+use cman_types::limits::VOTE_CHANGE_TOKENS;
+use std::time::Duration;
+
+/// A new number of votes changes the quorum within a few heartbeats; in seconds.
+const QUORUM_FOLLOWS_WITHIN: u64 = 1;
+/// The interval between two requests for the status.
+const INTERVAL: Duration = Duration::from_millis(50);
+
+/// Changes the votes of a node. Returns when they count.
+pub(super) fn votes(common: &Common, args: &Votes) -> Result<(), Failure> {
+    let name = match args.name.as_slice() {
+        [] => None,
+        [name] => Some(name),
+        _ => {
+            return Err(Failure::new(
+                "Votes are given to one node at a time.",
+                "Run `cman_tool votes` once for each node.",
+            ));
+        }
+    };
+    let mut daemon = connect(common)?;
+    let node = match name {
+        Some(name) => Some(find(&daemon.nodes()?, name)?),
+        None => None,
+    };
+    daemon.set_votes(node, args.votes)?;
+    let whose = name.map_or("This node", String::as_str);
+    common.done(&format!("{whose} has {} votes.", args.votes))
+}
+
+/// Changes the expected votes. Returns when they count. Operators use it to regain quorum, so it
+/// also reports why there is none.
+pub(super) fn expected(common: &Common, votes: u32) -> Result<(), Failure> {
+    let mut daemon = connect(common)?;
+    daemon.set_expected_votes(votes)?;
+    if let Some(why) = why_inquorate(&mut daemon) {
+        output::message(&format!("cman_tool: This node still has no quorum: {why}."));
+    }
+    common.done(&format!("The cluster expects {votes} votes."))
+}
+
+/// Connects to the daemon, and waits for each reply as long as a change may take.
+fn connect(common: &Common) -> Result<Connection, Failure> {
+    let mut daemon = common.connect_admin()?;
+    let token = Duration::from_millis(daemon.status()?.promise.token_ms);
+    let change = token.saturating_mul(VOTE_CHANGE_TOKENS);
+    daemon.set_reply_timeout(REPLY_TIMEOUT.saturating_add(change));
+    Ok(daemon)
+}
+
+/// The reason why this node has no quorum; `None` if it has, or gets it soon.
+fn why_inquorate(daemon: &mut Connection) -> Option<String> {
+    let deadline = Deadline::after(Some(QUORUM_FOLLOWS_WITHIN));
+    loop {
+        daemon.set_reply_timeout(deadline.patience());
+        let quorum = daemon.status().ok()?.quorum;
+        if quorum.quorate {
+            return None;
+        }
+        if deadline.has_passed() {
+            // The daemon may give no reason.
+            return Some(quorum.why).filter(|why| !why.is_empty());
+        }
+        deadline.sleep(INTERVAL);
+    }
+}

@@ -1,0 +1,167 @@
+//! `cman_tool wait`, and the waiting part of `cman_tool join`.
+
+use super::exit_reason::ExitReason;
+use crate::cluster::{
+    cli::{Common, Wait},
+    deadline::{Deadline, timed_out},
+    progress::Progress,
+};
+use cman_cli::Failure;
+use cman_client::{
+    Connection, Error,
+    ipc::{StatusReply, nodes::NodeState, status::State},
+};
+use cman_overview::troubles;
+use cman_types::NodeId;
+use std::time::Duration;
+
+/// The interval between two requests for the status.
+const INTERVAL: Duration = Duration::from_millis(50);
+
+/// The condition to wait for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Goal {
+    /// This node is a member.
+    Membership,
+    /// This node is a member and has quorum.
+    Quorum,
+    /// This node has quorum, and no fencing is open.
+    Fenced,
+}
+
+pub(super) fn run(common: &Common, args: &Wait) -> Result<(), Failure> {
+    let goal = match args {
+        Wait { fenced: true, .. } => Goal::Fenced,
+        Wait { quorum: true, .. } => Goal::Quorum,
+        _ => Goal::Membership,
+    };
+    let progress = Progress::new(common.json);
+    let exit_reason = ExitReason::watch(common);
+    until(common, goal, Deadline::after(args.timeout), &progress, &exit_reason)?;
+    common.done(goal.reached())
+}
+
+/// Waits for a goal. Fails with exit code 2 when the time limit has passed.
+pub(super) fn until(
+    common: &Common,
+    goal: Goal,
+    deadline: Deadline,
+    progress: &Progress,
+    exit_reason: &ExitReason,
+) -> Result<(), Failure> {
+    let lost = |error| connection_lost(error, deadline, exit_reason);
+    let mut daemon = common.open_to_read(deadline.patience()).map_err(lost)?;
+    loop {
+        daemon.set_reply_timeout(deadline.patience());
+        let status = daemon.status().map_err(lost)?;
+        let waiting = match goal.is_reached(&status)? {
+            false => Some(goal.waiting(&status, &missing(&mut daemon, status.node))),
+            true if goal == Goal::Fenced => open_fencing(&mut daemon).map_err(lost)?,
+            true => None,
+        };
+        let Some(waiting) = waiting else { return Ok(()) };
+        if deadline.has_passed() {
+            let advice = "`cman_tool status` and `cman_tool nodes` show more; the daemon's log \
+                          says why nodes are missing.";
+            return Err(timed_out(format!("Timed out. {waiting}."), advice));
+        }
+        progress.set_message(waiting);
+        deadline.sleep(INTERVAL);
+    }
+}
+
+/// Describes the fencing that programs have to wait for, if there is one.
+fn open_fencing(daemon: &mut Connection) -> Result<Option<String>, Error> {
+    let status = daemon.fencing_status()?;
+    if status.is_safe() {
+        return Ok(None);
+    }
+    let mut nodes = daemon.nodes()?.nodes.into_iter();
+    let awaited = nodes.find(|node| status.of(node.id).is_some_and(|it| it.is_awaited));
+    Ok(Some(match awaited {
+        None => "Waiting for the state of the other members".to_owned(),
+        Some(own) if own.id == status.node => {
+            "Waiting until cman-fence.service has unfenced this node".to_owned()
+        }
+        Some(node) => format!(
+            "Waiting until {0} is fenced; if it is certainly off, run `fence_node --ack {0}`",
+            node.name
+        ),
+    }))
+}
+
+/// Why a member has no quorum, as a clause.
+pub(super) fn why_inquorate(status: &StatusReply, missing: &[String]) -> String {
+    let quorum = &status.quorum;
+    // The daemon may give no reason.
+    let why = match quorum.why.as_str() {
+        "" => format!("votes here: {}, needed: {}", quorum.votes, quorum.needed),
+        why => why.to_owned(),
+    };
+    why + &absent(missing)
+}
+
+fn absent(missing: &[String]) -> String {
+    match missing {
+        [] => String::new(),
+        names => format!("; not there: {}", names.join(", ")),
+    }
+}
+
+impl Goal {
+    /// Returns whether membership and quorum suffice for the goal. Fails if they never will.
+    fn is_reached(self, status: &StatusReply) -> Result<bool, Failure> {
+        match status.state {
+            State::Leaving | State::Left => Err(Failure::new(
+                "The daemon is leaving the cluster.",
+                "Start it again with `cman_tool join` when it has ended.",
+            )),
+            State::Disallowed => Err(Failure::new(
+                "The other nodes do not admit this one, because it carries state of its own.",
+                "Restart this machine, or end everything that uses the cluster on it, and join \
+                 again.",
+            )),
+            State::Starting | State::Joining => Ok(false),
+            State::Member => Ok(self == Self::Membership || status.quorum.quorate),
+        }
+    }
+
+    /// Describes what is missing.
+    fn waiting(self, status: &StatusReply, missing: &[String]) -> String {
+        if let Some(held) = status.hold_downs.iter().find(|held| held.node == status.node) {
+            return format!("Waiting for membership: {}", troubles::hold_down(held));
+        }
+        if status.state != State::Member {
+            return format!("Waiting for membership, {} now{}", status.state, absent(missing));
+        }
+        format!("Waiting for quorum: {}", why_inquorate(status, missing))
+    }
+
+    /// The message when the goal is reached.
+    pub(super) const fn reached(self) -> &'static str {
+        match self {
+            Self::Membership => "This node is a member.",
+            Self::Quorum => "This node is a member and quorate.",
+            Self::Fenced => "This node is quorate, and no fencing is open.",
+        }
+    }
+}
+
+/// The names of the configured nodes that are not members. Empty if the daemon does not answer,
+/// because this is only additional information.
+pub(super) fn missing(daemon: &mut Connection, own: NodeId) -> Vec<String> {
+    let nodes = daemon.nodes().map(|reply| reply.nodes).unwrap_or_default();
+    let others = nodes.into_iter().filter(|node| node.id != own);
+    let missing = others.filter(|node| node.state != NodeState::Member);
+    missing.map(|node| node.name).collect()
+}
+
+fn connection_lost(error: Error, deadline: Deadline, exit_reason: &ExitReason) -> Failure {
+    match error {
+        Error::Closed => exit_reason.failure("The cluster daemon ended."),
+        Error::TimedOut { .. } if deadline.has_passed() => {
+            timed_out(error.to_string(), error.advice())
+        }
+        error => error.into(),
+    }
+}

@@ -1,0 +1,141 @@
+//! Changes a configuration: reads it, changes it, checks the result, writes it, and reports.
+
+use crate::config::{
+    answer::Answer,
+    check,
+    cli::{AddNode, Files, Named},
+    files,
+};
+use cman_cli::Failure;
+use cman_edit::{EditError, EditableFile, Edited, FenceUse, NewNode};
+use cman_submit::{Cluster, Submitted};
+use serde_json::{Value, json};
+
+/// `ccs_tool addnode`.
+pub(crate) fn add_node(cluster: &Cluster, args: &AddNode) -> Result<Answer, Failure> {
+    let fence = args.fence.as_ref().map(|device| FenceUse { device, options: &args.options });
+    let (id, votes, altname) = (args.nodeid, args.votes, args.altname.as_deref());
+    let votes_only = args.votes_only;
+    let node = NewNode { name: &args.name, id, votes, votes_only, altname, fence };
+    run(cluster, &args.files, |file| cman_edit::add_node(file, &node))
+}
+
+/// `ccs_tool delnode`.
+pub(crate) fn remove_node(cluster: &Cluster, args: &Named, force: bool) -> Result<Answer, Failure> {
+    let remove = || run(cluster, &args.files, |file| cman_edit::remove_node(file, &args.name));
+    // The node itself refuses if programs there need the cluster, or if it does not answer.
+    let refused_there = format!(": {}: ", args.name);
+    match remove() {
+        Err(refusal) if force && refusal.to_string().contains(&refused_there) => {
+            cluster.end_node(&args.name)?;
+            remove()
+        }
+        result => result,
+    }
+}
+
+/// Makes a change, on top of all changes that come first.
+pub(crate) fn run(
+    cluster: &Cluster,
+    files: &Files,
+    change: impl Fn(&EditableFile) -> Result<Edited, EditError>,
+) -> Result<Answer, Failure> {
+    let make = || {
+        let old = read(cluster, files)?;
+        finish(cluster, files, &old, &change(&old)?)
+    };
+    cman_submit::repeat_overtaken(make, |failure| failure.is_overtaken)
+}
+
+/// Reads the configuration to change.
+pub(crate) fn read(cluster: &Cluster, files: &Files) -> Result<EditableFile, Failure> {
+    let of_this_node = files.quietly.then(|| cluster.file());
+    files::named_or_present(cluster, files.input.file.as_deref().or(of_this_node))
+}
+
+/// Checks the changed configuration, and writes it where it belongs.
+///
+/// # Errors
+/// It cannot be used while the old one can, or it cannot be written, or the cluster refuses it.
+/// Nothing has changed then.
+pub(crate) fn finish(
+    cluster: &Cluster,
+    files: &Files,
+    old: &EditableFile,
+    edited: &Edited,
+) -> Result<Answer, Failure> {
+    if files.output.is_none() && edited.bytes == old.bytes() {
+        let answer = Answer::new("", json!({ "changed": false, "schema": 1 }));
+        return Ok(Answer { messages: vec!["Nothing was changed.".to_owned()], ..answer });
+    }
+    let before = cman_config::parse(old.name(), old.bytes());
+    let after = cman_config::parse(old.name(), &edited.bytes);
+    if let (Ok(_), Err(problems)) = (&before, &after) {
+        let file = old.name();
+        return Err(Failure::of(format!(
+            "the result could not be used:\n{problems}{file} is as before."
+        )));
+    }
+    let new = cman_submit::new_problems(check::problems(&before), check::problems(&after));
+    let written = write(cluster, files, old, &edited.bytes)?;
+    let nodes = edited.nodes.iter();
+    let numbered = nodes.clone().map(|node| format!("Node {} now has id {}", node.name, node.id));
+    let mut messages: Vec<String> = numbered.chain(edited.notes.iter().cloned()).collect();
+    if let Some(Submitted { in_force, messages: more }) = &written.submitted {
+        let is_in_force = format!("Version {} is in force.", edited.config_version);
+        messages.extend(in_force.then_some(is_in_force).into_iter().chain(more.iter().cloned()));
+    }
+    if after.is_err() {
+        messages.push(format!("{} cannot be used yet; see `ccs_tool check`.", old.name()));
+    }
+    let json = json!({
+        "schema": 1,
+        "file": written.file,
+        "config_version": edited.config_version,
+        "in_force": written.submitted.map(|submitted| submitted.in_force),
+        "nodes": nodes.map(|node| json!({ "id": node.id, "name": node.name })).collect::<Value>(),
+        "messages": messages,
+        "diagnostics": new.iter().copied().map(check::problem_json).collect::<Value>(),
+        "document": written.document.as_ref().map(EditableFile::text),
+    });
+    messages.extend(new.into_iter().map(check::problem_text));
+    let text = written.document.as_ref().map(EditableFile::bytes).unwrap_or_default();
+    Ok(Answer { messages, ..Answer::new(text, json) })
+}
+
+/// Where a changed configuration went.
+struct Written {
+    /// The name of the file.
+    file: String,
+    /// The answer of the cluster, if the change was sent to it.
+    submitted: Option<Submitted>,
+    /// The configuration, if it goes to standard output.
+    document: Option<EditableFile>,
+}
+
+fn write(
+    cluster: &Cluster,
+    files: &Files,
+    old: &EditableFile,
+    new: &[u8],
+) -> Result<Written, Failure> {
+    let input = files.input.file.as_deref();
+    let output = files.output.as_deref().or(input);
+    let mut written = Written { file: old.name().to_owned(), submitted: None, document: None };
+    match output {
+        Some(path) if !files::is_standard(path) => {
+            // A file that is read and written must not have changed in the meantime.
+            files::write(path, (output == input).then(|| old.bytes()), new)?;
+            written.file = path.display().to_string();
+        }
+        Some(_) => written.document = Some(EditableFile::read(old.name(), new)?),
+        None if files.quietly => files::write(cluster.file(), Some(old.bytes()), new)?,
+        None => written.submitted = Some(cluster.submit(Some(old.bytes()), new)?),
+    }
+    if files.submit && output.is_some() {
+        let present = cluster.configuration().ok();
+        let present = present.as_ref().map(|present| present.config.bytes());
+        written.submitted = Some(cluster.submit(present, new)?);
+    }
+    Ok(written)
+}

@@ -1,0 +1,92 @@
+//! `ccs_tool check`: validates a file without a daemon.
+
+use crate::config::{answer::Answer, files};
+use cman_cli::Failure;
+use cman_config::{Diagnostic, Diagnostics, Parsed, Severity};
+use serde_json::{Value, json};
+use std::path::Path;
+
+/// The result of a check: the configuration if the file can be used, and all problems.
+pub(crate) type Outcome = Result<Parsed, Diagnostics>;
+
+/// Lists all problems of a file, and whether it can be used.
+pub(crate) fn run(file: &Path) -> Result<Answer, Failure> {
+    let outcome = read(file)?;
+    let config = outcome.as_ref().ok().map(|parsed| &parsed.config);
+    let problems = problems(&outcome);
+    let json = json!({
+        "schema": 1,
+        "file": problems.file_name(),
+        "valid": config.is_some(),
+        "cluster": config.map(|config| &config.cluster_name),
+        "config_version": config.map(|config| config.config_version),
+        "nodes": config.map(|config| config.nodes.len()),
+        "expected_votes": config.map(|config| config.expected_votes),
+        "diagnostics": problems.iter().map(problem_json).collect::<Value>(),
+        "omitted": problems.omitted(),
+    });
+    Ok(Answer::new(text(&outcome), json).with_verdict(outcome.is_ok()))
+}
+
+/// Reads and validates a file.
+pub(crate) fn read(path: &Path) -> Result<Outcome, Failure> {
+    let (name, bytes) = files::read(path)?;
+    Ok(cman_config::parse(&name, &bytes))
+}
+
+/// All problems, and then whether the file can be used.
+fn text(outcome: &Outcome) -> String {
+    let problems = problems(outcome);
+    let verdict = match outcome {
+        Ok(Parsed { config, .. }) => format!(
+            "can be used: cluster {}, version {}, {}, {} expected",
+            config.cluster_name,
+            config.config_version,
+            counted(config.nodes.len(), "node"),
+            counted(usize::try_from(config.expected_votes).unwrap_or(usize::MAX), "vote"),
+        ),
+        Err(_) => "cannot be used".to_owned(),
+    };
+    let counts = [Severity::Error, Severity::Warning, Severity::Note].map(|severity| {
+        let count = problems.iter().filter(|problem| problem.severity == severity).count();
+        (count > 0).then(|| counted(count, &severity.to_string()))
+    });
+    let counts = counts.into_iter().flatten().collect::<Vec<_>>().join(", ");
+    let counts = if counts.is_empty() { counts } else { format!(" ({counts})") };
+    format!("{problems}{}: {verdict}{counts}\n", problems.file_name())
+}
+
+/// A number with its noun.
+pub(crate) fn counted(count: usize, noun: &str) -> String {
+    let plural = if count == 1 { "" } else { "s" };
+    format!("{count} {noun}{plural}")
+}
+
+/// The problems of a file, whether or not it can be used.
+pub(crate) const fn problems(outcome: &Outcome) -> &Diagnostics {
+    match outcome {
+        Ok(parsed) => &parsed.warnings,
+        Err(problems) => problems,
+    }
+}
+
+/// A problem without its place, for operators who did not write the file.
+pub(crate) fn problem_text(problem: &Diagnostic) -> String {
+    let Diagnostic { severity, code, message, help, .. } = problem;
+    format!("{severity}[{code}]: {message}\n  help: {help}")
+}
+
+pub(crate) fn problem_json(problem: &Diagnostic) -> Value {
+    // The file as a whole has no place.
+    let place = |value: usize| Some(value).filter(|&value| value > 0);
+    json!({
+        "code": problem.code.as_str(),
+        "severity": problem.severity.to_string(),
+        "message": problem.message,
+        "help": problem.help,
+        "line": place(problem.line),
+        "column": place(problem.column),
+        "length": place(problem.length),
+        "text": problem.text,
+    })
+}

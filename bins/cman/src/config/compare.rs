@@ -1,0 +1,41 @@
+//! `ccs_tool diff`: what is different in two configurations.
+
+use crate::config::{answer::Answer, cli::Diff, files};
+use cman_cli::Failure;
+use cman_edit::Difference;
+use cman_submit::Cluster;
+use serde_json::{Value, json};
+
+/// Lists all differences. The exit status is 0 if there is none.
+///
+/// # Errors
+/// A configuration cannot be read.
+pub(crate) fn run(cluster: &Cluster, args: &Diff) -> Result<Answer, Failure> {
+    let (old, new) = match &args.second {
+        Some(second) => (files::editable(&args.first)?, files::editable(second)?),
+        None => (cluster.configuration()?.config, files::editable(&args.first)?),
+    };
+    let differences = cman_edit::differences(&old, &new)?;
+    let difference = |it: &Difference| json!({ "path": it.path, "old": it.old, "new": it.new });
+    let json = json!({
+        "schema": 1,
+        "old": old.name(),
+        "new": new.name(),
+        "same": differences.is_empty(),
+        "differences": differences.iter().map(difference).collect::<Value>(),
+    });
+    let text: String = differences.iter().map(line).collect();
+    Ok(Answer::new(text, json).with_verdict(differences.is_empty()))
+}
+
+/// One line: `+` is new, `-` is gone, `~` has another value.
+fn line(difference: &Difference) -> String {
+    let path = &difference.path;
+    let value =
+        |value: &str| if value.is_empty() { String::new() } else { format!(" \"{value}\"") };
+    match (&difference.old, &difference.new) {
+        (Some(old), Some(new)) => format!("~ {path} \"{old}\" -> \"{new}\"\n"),
+        (Some(old), None) => format!("- {path}{}\n", value(old)),
+        (None, new) => format!("+ {path}{}\n", value(new.as_deref().unwrap_or(""))),
+    }
+}

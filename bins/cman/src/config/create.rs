@@ -1,0 +1,89 @@
+//! `ccs_tool create`: a new configuration.
+
+use crate::config::{answer::Answer, check, cli::Create, files};
+use cman_cli::Failure;
+use cman_config::{Severity, escape};
+use cman_edit::{AUTOMATIC_FENCING, NEW_JOIN_DELAY};
+use cman_io::{
+    replace_file,
+    resolve::{ResolveError, own_interface},
+};
+use serde_json::{Value, json};
+use std::{fmt::Write, fs, io::ErrorKind, time::Duration};
+
+/// Two nodes cannot know which of them is alive.
+const TWO_NODES: &str = "Best add a third small machine that only votes (`ccs_tool addnode \
+                         --votes-only`, 8 MB of memory), else a quorum device, else use `two_node` \
+                         with a power switch: see cman-two-nodes(7).";
+
+/// Writes a new configuration.
+///
+/// # Errors
+/// The file exists or cannot be written, or the configuration could not be used.
+pub(crate) fn run(args: &Create) -> Result<Answer, Failure> {
+    let text = text(args);
+    let file = args.file.display().to_string();
+    // Without nodes it cannot be used yet, and says so.
+    let parsed = cman_config::parse(&file, text.as_bytes());
+    if let (false, Err(problems)) = (args.nodes.is_empty(), &parsed) {
+        return Err(Failure::of(problems));
+    }
+    if files::is_standard(&args.file) {
+        return Ok(Answer::text(text));
+    }
+    replace_file::create(&args.file, text.as_bytes()).map_err(|error| match error.kind() {
+        ErrorKind::AlreadyExists => Failure::of(format!(
+            "{file} already exists; change it with `ccs_tool edit`, or move it away first"
+        )),
+        _ => files::cannot_write(&args.file, &error),
+    })?;
+    let warnings = check::problems(&parsed).iter();
+    let warnings = warnings.filter(|problem| problem.severity == Severity::Warning);
+    let json = json!({
+        "schema": 1,
+        "file": file,
+        "config_version": 1,
+        "nodes": args.nodes.len(),
+        "diagnostics": warnings.clone().map(check::problem_json).collect::<Value>(),
+    });
+    let mut messages: Vec<String> = warnings.map(check::problem_text).collect();
+    messages.extend(own_address_problem(&args.nodes).map(|problem| format!("warning: {problem}")));
+    messages.extend((args.nodes.len() == 2).then(|| TWO_NODES.to_owned()));
+    messages.push(AUTOMATIC_FENCING.to_owned());
+    messages.push(match args.nodes.len() {
+        0 => format!("{file} has no nodes yet; add them with `ccs_tool addnode`."),
+        _ => format!("Wrote {file}. Next: cman_tool keygen"),
+    });
+    Ok(Answer { messages, ..Answer::new("", json) })
+}
+
+/// Why the daemon could not start on this machine, if one of the nodes has its name. Debian's
+/// installer gives each machine an address that others do not reach.
+fn own_address_problem(nodes: &[String]) -> Option<ResolveError> {
+    let host = fs::read_to_string("/proc/sys/kernel/hostname").ok()?;
+    let node = nodes.iter().find(|node| *node == host.trim())?;
+    let problem = own_interface(node, None, Duration::ZERO, |_| ()).err()?;
+    matches!(problem, ResolveError::Loopback { .. }).then_some(problem)
+}
+
+fn text(args: &Create) -> String {
+    let name = escape(&args.name);
+    let mut text =
+        format!("<?xml version=\"1.0\"?>\n<cluster name=\"{name}\" config_version=\"1\">\n");
+    if args.two_node {
+        text.push_str("  <cman two_node=\"1\" expected_votes=\"1\"/>\n");
+    }
+    if args.nodes.is_empty() {
+        text.push_str("  <clusternodes/>\n");
+    } else {
+        text.push_str("  <clusternodes>\n");
+        for (name, id) in args.nodes.iter().zip(1..) {
+            let name = escape(name);
+            // Writing to a string cannot fail.
+            let _ = writeln!(text, "    <clusternode name=\"{name}\" nodeid=\"{id}\"/>");
+        }
+        text.push_str("  </clusternodes>\n");
+    }
+    let daemon = format!("<fence_daemon automatic=\"1\" post_join_delay=\"{NEW_JOIN_DELAY}\"/>");
+    format!("{text}  {daemon}\n  <fencedevices/>\n</cluster>\n")
+}

@@ -1,0 +1,118 @@
+//! `ccs_tool edit` and `ccs_tool update`: a configuration that an operator wrote.
+
+use crate::config::{answer::Answer, change, cli::Files, files};
+use cman_cli::Failure;
+use cman_edit::{EditableFile, Edited};
+use cman_io::replace_file;
+use cman_submit::Cluster;
+use serde_json::json;
+use std::{env, fs, path::Path, process::Command};
+
+/// The editor, unless the environment names another one.
+const EDITOR: &str = "vi";
+
+/// Lets the operator change the configuration in an editor. The text has the next version already.
+///
+/// # Errors
+/// The editor fails, or the result cannot be used. Then the configuration is as before, and the
+/// text of the operator is kept.
+pub(crate) fn edit(cluster: &Cluster, files: &Files) -> Result<Answer, Failure> {
+    let old = change::read(cluster, files)?;
+    // The operator may want to correct a file that is no XML.
+    let raised = cman_edit::raise_version(&old).map(|edited| edited.bytes);
+    let text = raised.unwrap_or_else(|_| old.bytes().to_vec());
+    let draft = env::temp_dir().join(format!("cluster.conf.{}.draft", std::process::id()));
+    replace_file::create(&draft, &text).map_err(|error| files::cannot_write(&draft, &error))?;
+    let result = run_editor(&draft).and_then(|()| {
+        let new = files::editable(&draft)?;
+        let bytes = if new.bytes() == text {
+            old.bytes().to_vec()
+        } else {
+            // What is no XML is reported below.
+            let completed = cman_edit::keep_removed_ids(&old, &new).ok().flatten();
+            completed.unwrap_or_else(|| new.bytes().to_vec())
+        };
+        let config_version = version_of(&bytes);
+        // What cannot be used has another problem.
+        if config_version > 0 && bytes != old.bytes() {
+            check_version(&new, config_version, version_of(old.bytes()))?;
+        }
+        let edited = Edited { bytes, config_version, nodes: Vec::new(), notes: Vec::new() };
+        change::finish(cluster, files, &old, &edited)
+    });
+    // Only a text that would be lost otherwise is kept.
+    if result.is_ok() || fs::read(&draft).is_ok_and(|new| new == text) {
+        let _gone = fs::remove_file(&draft);
+        return result;
+    }
+    result.map_err(|failure| {
+        let draft = draft.display();
+        let Files { input, output, quietly, .. } = files;
+        let is_for_cluster = input.file.is_none() && output.is_none() && !quietly;
+        let advice = format!(": correct it, and run `ccs_tool update {draft}`");
+        let advice = if is_for_cluster { advice } else { String::new() };
+        Failure::of(format!("{failure}\nYour text is in {draft}{advice}."))
+    })
+}
+
+/// The version of a file; 0 if it cannot be used.
+fn version_of(bytes: &[u8]) -> u64 {
+    cman_config::parse("", bytes).map_or(0, |parsed| parsed.config.config_version)
+}
+
+/// Runs the editor as other programs do: by the shell, because `EDITOR` may have options.
+fn run_editor(draft: &Path) -> Result<(), Failure> {
+    let mut named = ["VISUAL", "EDITOR"].iter().filter_map(env::var_os);
+    let editor = named.find(|name| !name.is_empty()).unwrap_or_else(|| EDITOR.into());
+    let mut script = editor.clone();
+    script.push(" \"$1\"");
+    let status = Command::new("/bin/sh").arg("-c").arg(script).arg("sh").arg(draft).status();
+    let editor = editor.display();
+    match status {
+        Ok(status) if status.success() => Ok(()),
+        Ok(status) => Err(Failure::of(format!(
+            "the editor `{editor}` failed ({status}); name another one in EDITOR"
+        ))),
+        Err(error) => Err(Failure::of(format!("cannot run the editor `{editor}`: {error}"))),
+    }
+}
+
+/// A changed file needs a higher version than the present one.
+fn check_version(new: &EditableFile, version: u64, present: u64) -> Result<(), Failure> {
+    if version > present {
+        return Ok(());
+    }
+    let (name, next) = (new.name(), present.saturating_add(1));
+    Err(Failure::of(format!(
+        "{name} has version {version}, and the present configuration has version {present}.\nIt \
+         may lack newer changes: see `ccs_tool diff {name}`. Then write config_version=\"{next}\"."
+    )))
+}
+
+/// Makes a file the configuration of the cluster.
+///
+/// # Errors
+/// It cannot be used or is not newer, or the cluster refuses it. Nothing has changed then.
+pub(crate) fn update(cluster: &Cluster, file: &Path) -> Result<Answer, Failure> {
+    let new = files::editable(file)?;
+    let parsed = cman_config::parse(new.name(), new.bytes())?;
+    let version = parsed.config.config_version;
+    let old = match cluster.configuration() {
+        Err(_) if !cluster.file().exists() => None,
+        found => Some(found?.config),
+    };
+    let old = old.as_ref().map(EditableFile::bytes);
+    let present = old.map_or(0, version_of);
+    if old != Some(new.bytes()) {
+        check_version(&new, version, present)?;
+    }
+    let submitted = cluster.submit(old, new.bytes())?;
+    let json = json!({
+        "config_version": version,
+        "file": cluster.file().display().to_string(),
+        "in_force": submitted.in_force,
+        "messages": submitted.messages,
+        "schema": 1,
+    });
+    Ok(Answer { messages: submitted.messages, ..Answer::new("", json) })
+}

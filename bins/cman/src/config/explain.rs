@@ -1,0 +1,312 @@
+//! `ccs_tool explain`: which losses and partitions the cluster survives, and how long detection
+//! takes.
+
+use crate::config::{
+    answer::Answer,
+    check::counted,
+    cli::Explain,
+    explain_fencing, files,
+    survival::{Electorate, Fate},
+};
+use cman_cli::Failure;
+use cman_config::{Config, GuardConfig, Parsed, shown};
+use cman_quorum::{Timing, guard::Guard};
+use cman_submit::Cluster;
+use cman_types::{NodeId, NodeSet};
+use core::time::Duration;
+use serde_json::{Value, json};
+
+/// Explains the cluster, or answers whether it survives what the options name. The exit status is 0
+/// if it does.
+///
+/// # Errors
+/// The configuration cannot be used, or an option names an unknown node.
+pub(crate) fn run(cluster: &Cluster, args: &Explain, json: bool) -> Result<Answer, Failure> {
+    let file = files::named_or_present(cluster, args.file.as_deref())?;
+    let parsed = cman_config::parse(file.name(), file.bytes())?;
+    let running = if args.file.is_none() { cluster.membership() } else { None };
+    let electorate = Electorate::new(&parsed, running.as_ref());
+    let config = &parsed.config;
+    let question = Question::new(&parsed, args, &electorate)?;
+    // Only one form is made: counting the losses that thousands of nodes survive takes seconds.
+    let answer = match &question {
+        _ if json => Answer::new("", as_json(file.name(), &parsed, &electorate, question.as_ref())),
+        Some(question) => Answer::text(question.text(config, &electorate)),
+        None => Answer::text(summary(&parsed, &electorate, running.is_some())),
+    };
+    Ok(answer.with_verdict(question.is_none_or(|question| question.survives())))
+}
+
+/// What the cluster survives in general.
+fn summary(parsed: &Parsed, electorate: &Electorate, is_running: bool) -> String {
+    let config = &parsed.config;
+    let all = electorate.votes(&electorate.present, 0);
+    let (nodes, needed) = (config.nodes.len(), all.needed);
+    let mut text = format!(
+        "{}, version {}: {} with {}, quorum takes {needed}\n",
+        shown(&config.cluster_name),
+        config.config_version,
+        counted(nodes, "node"),
+        votes_of(all.present),
+    );
+    let absent: NodeSet = config
+        .nodes
+        .iter()
+        .map(|node| node.id)
+        .filter(|&id| !electorate.present.contains(id))
+        .collect();
+    if is_running && !absent.is_empty() {
+        text.push_str(&format!("Absent now: {}\n", names(config, &absent)));
+    }
+    text.push_str(&format!("Losses:     {}\n", losses(config, electorate)));
+    let partitions =
+        explain_fencing::survivor(parsed).unwrap_or_else(|| partitions(config, electorate, needed));
+    text.push_str(&format!("Partitions: {partitions}\n"));
+    text.push_str(&format!("Detection:  {}\n", detection(config)));
+    text.extend(
+        config.guard.as_ref().map(|guard| format!("Guard:      {}\n", reset(config, guard))),
+    );
+    text.push_str(&format!("Takeover:   {}\n", explain_fencing::takeover(parsed)));
+    text.push_str(&format!("Outage:     {}\n", explain_fencing::outage(parsed)));
+    text
+}
+
+/// When the others may take over from a node that only its guard fences.
+fn reset(config: &Config, guard: &GuardConfig) -> String {
+    let within = Guard::resets_within(guard.stop_time, guard.timeout);
+    let margin = within.saturating_sub(guard.stop_time + guard.timeout);
+    format!(
+        "a silent node counts as reset after {:.1} s: {} until its lease has ended and it is \
+         removed, {} for programs to stop, {} of the watchdog, {:.1} s for clocks and the reset",
+        (config.token + within).as_secs_f64(),
+        seconds(config.token),
+        seconds(guard.stop_time),
+        seconds(guard.timeout),
+        margin.as_secs_f64(),
+    )
+}
+
+fn votes_of(votes: u32) -> String {
+    counted(usize::try_from(votes).unwrap_or(usize::MAX), "vote")
+}
+
+fn losses(config: &Config, electorate: &Electorate) -> String {
+    let heaviest = names(config, &electorate.heaviest().into_iter().collect());
+    let may_fail = |fate| match electorate.losses_survived(fate) {
+        None => "the cluster has no quorum as it is".to_owned(),
+        Some(0) => format!("the loss of one node, such as {heaviest}, stops the cluster"),
+        Some(1) if config.survivor_acts => {
+            "any 1 node may fail, if the other one can fence it".to_owned()
+        }
+        Some(1) if config.two_node => {
+            "one node continues alone, without knowing whether the other one has stopped".to_owned()
+        }
+        Some(1) => "any 1 node may fail".to_owned(),
+        Some(losses) => format!("any {losses} nodes may fail"),
+    };
+    let without_disk = may_fail(Fate::Continues);
+    if electorate.disk_votes == 0 {
+        return without_disk;
+    }
+    format!("{} while the quorum disk works; without it {without_disk}", may_fail(Fate::NeedsDisk))
+}
+
+fn partitions(config: &Config, electorate: &Electorate, needed: u32) -> String {
+    if config.two_node {
+        return "each of the two nodes continues alone: it must make sure that the other one has \
+                stopped (fencing)"
+            .to_owned();
+    }
+    let disk = match electorate.disk_votes {
+        0 => String::new(),
+        votes => format!("; the quorum disk lends {} to one part", votes_of(votes)),
+    };
+    let tie = match electorate.tie_breaker() {
+        None => String::new(),
+        Some(node) => {
+            format!(
+                "; of two halves the one with {} continues",
+                names(config, &[node].into_iter().collect())
+            )
+        }
+    };
+    let rule = format!(
+        "a part with at least {} continues, every other one stops{tie}{disk}",
+        votes_of(needed)
+    );
+    match electorate.stalemate() {
+        Some((left, right)) => format!(
+            "{rule}. No part continues after a split such as {} / {}",
+            names(config, &left),
+            names(config, &right)
+        ),
+        None => rule,
+    }
+}
+
+fn detection(config: &Config) -> String {
+    let timing = Timing::new(config.token);
+    let removed = format!(
+        "a dead node is removed after {}, or up to {} if machines are busy",
+        seconds(timing.token),
+        seconds(timing.token + timing.stall_delay_max()),
+    );
+    if config.two_node {
+        return removed;
+    }
+    let lease = seconds(timing.lease);
+    format!("{removed}; a node that is cut off stops before, after {lease}")
+}
+
+fn seconds(time: Duration) -> String {
+    format!("{} s", time.as_secs_f64())
+}
+
+/// The most nodes that a sentence lists.
+const LISTED_MAX: usize = 8;
+
+fn names(config: &Config, nodes: &NodeSet) -> String {
+    let name =
+        |id: NodeId| config.node(id).map_or_else(|| id.to_string(), |node| shown(&node.name));
+    let listed: Vec<String> = nodes.iter().take(LISTED_MAX).map(name).collect();
+    match nodes.len().saturating_sub(LISTED_MAX) {
+        0 => listed.join(", "),
+        more => format!("{} and {more} more", listed.join(", ")),
+    }
+}
+
+/// What the options ask: whether one of these parts continues.
+#[derive(Clone, Debug)]
+struct Question {
+    lost: NodeSet,
+    parts: Vec<(NodeSet, Fate)>,
+}
+
+impl Question {
+    /// `None` if the options ask nothing.
+    fn new(
+        parsed: &Parsed,
+        args: &Explain,
+        electorate: &Electorate,
+    ) -> Result<Option<Self>, Failure> {
+        let config = &parsed.config;
+        let named = |names: &mut dyn Iterator<Item = &str>| {
+            let names = names.map(str::trim).filter(|name| !name.is_empty());
+            names.map(|name| node(config, name)).collect::<Result<NodeSet, Failure>>()
+        };
+        if args.without.is_empty() && args.split.is_none() {
+            return Ok(None);
+        }
+        let lost = named(&mut args.without.iter().map(String::as_str))?;
+        let mut rest: NodeSet =
+            electorate.present.iter().filter(|&node| !lost.contains(node)).collect();
+        let mut parts = Vec::new();
+        for part in args.split.iter().flat_map(|split| split.split('/')) {
+            let mut present = NodeSet::new();
+            for node in named(&mut part.split(','))?.iter() {
+                // A node that is lost, absent or in another part already is not there.
+                if rest.remove(node) {
+                    present.insert(node);
+                }
+            }
+            parts.push(present);
+        }
+        parts.push(rest);
+        parts.retain(|part| !part.is_empty());
+        let loser =
+            explain_fencing::pair(parsed).filter(|_| parts.len() > 1).map(|(_, it, _)| it.id);
+        let fate = |part: &NodeSet| {
+            if loser.is_some_and(|it| part.contains(it)) {
+                Fate::Stops
+            } else {
+                electorate.fate(part)
+            }
+        };
+        let parts = parts.into_iter().map(|part| (part.clone(), fate(&part))).collect();
+        Ok(Some(Self { lost, parts }))
+    }
+
+    fn survives(&self) -> bool {
+        self.parts.iter().any(|(_, fate)| *fate > Fate::Stops)
+    }
+
+    fn text(&self, config: &Config, electorate: &Electorate) -> String {
+        let name = shown(&config.cluster_name);
+        let answer = if self.survives() { "survives" } else { "does not survive" };
+        let what = match (self.lost.is_empty(), self.parts.len()) {
+            (true, _) => "this partition".to_owned(),
+            (false, 0 | 1) => format!("the loss of {}", names(config, &self.lost)),
+            (false, _) => format!("the loss of {} with this partition", names(config, &self.lost)),
+        };
+        let mut text = format!("{name} {answer} {what}.\n");
+        for (part, fate) in &self.parts {
+            let votes = electorate.votes(part, 0);
+            let fate = match fate {
+                Fate::Continues if config.survivor_acts && !votes.eligible => {
+                    "continues when it has fenced the other node"
+                }
+                Fate::Continues => "continues",
+                Fate::NeedsDisk => "continues if it has the quorum disk",
+                Fate::Stops => "stops",
+            };
+            text.push_str(&format!(
+                "{}: {fate}, with {} of the {} that quorum takes\n",
+                names(config, part),
+                votes_of(votes.present),
+                votes.needed
+            ));
+        }
+        let continuing = self.parts.iter().filter(|(_, fate)| *fate == Fate::Continues).count();
+        if continuing > 1 {
+            text.push_str("More than one part continues: fencing has to decide between them.\n");
+        }
+        text
+    }
+}
+
+/// The node with this name or id.
+fn node(config: &Config, name: &str) -> Result<NodeId, Failure> {
+    let id = name.parse().ok().and_then(NodeId::new);
+    let is_meant = |name_of: &str| name_of.eq_ignore_ascii_case(name);
+    let by_name = config.nodes.iter().find(|node| is_meant(&node.name));
+    let found = by_name.or_else(|| config.node(id?)).map(|node| node.id);
+    found.ok_or_else(|| {
+        let all = names(config, &config.nodes.iter().map(|node| node.id).collect());
+        Failure::of(format!("there is no node {}; there are {all}", shown(name)))
+    })
+}
+
+fn as_json(
+    file: &str,
+    parsed: &Parsed,
+    electorate: &Electorate,
+    question: Option<&Question>,
+) -> Value {
+    let config = &parsed.config;
+    let ids = |nodes: &NodeSet| nodes.iter().map(NodeId::get).collect::<Value>();
+    let all = electorate.votes(&electorate.present, 0);
+    let parts = question.into_iter().flat_map(|question| &question.parts);
+    let parts = parts.map(|(part, fate)| {
+        json!({
+            "members": ids(part),
+            "votes": electorate.votes(part, 0).present,
+            "quorate": *fate == Fate::Continues,
+            "quorate_with_disk": *fate >= Fate::NeedsDisk,
+        })
+    });
+    json!({
+        "schema": 1,
+        "file": file,
+        "cluster": config.cluster_name,
+        "config_version": config.config_version,
+        "members": ids(&electorate.present),
+        "votes": all.present,
+        "needed": all.needed,
+        "losses_survived": electorate.losses_survived(Fate::Continues),
+        "losses_survived_with_disk": electorate.losses_survived(Fate::NeedsDisk),
+        "token_ms": config.token.as_millis(),
+        "fencing": explain_fencing::as_json(parsed),
+        "survives": question.map(Question::survives),
+        "parts": parts.collect::<Value>(),
+    })
+}

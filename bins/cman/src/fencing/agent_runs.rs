@@ -1,0 +1,141 @@
+//! Runs an agent for a device, and reports it. All requests use this.
+
+use crate::fencing::{
+    agent::{Outcome, Run, Supervisor, is_installed, missing},
+    cli::Cli,
+    description::Description,
+    messages::Messages,
+    printed::Printed,
+    report::{Report, StepReport},
+    signals::Signals,
+    target::Target,
+    time_limit::{LIMIT_MIN, limit_of},
+};
+use cman_cli::fence_agent::ONLY_ABSENT_ENV;
+use cman_client::ipc::paths::RUN_DIR_ENV;
+use cman_config::{FenceDevice, FenceMethod};
+use std::{
+    fmt::Write,
+    io::ErrorKind,
+    os::unix::process::parent_id,
+    time::{Duration, Instant},
+};
+
+/// How long an agent may take to describe itself.
+const DESCRIPTION_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Everything that work on a node needs.
+#[derive(Debug)]
+pub(crate) struct Work<'a> {
+    pub(crate) cli: &'a Cli,
+    pub(crate) target: &'a Target,
+    pub(crate) signals: &'a Signals,
+    pub(crate) messages: &'a Messages,
+    /// The process that has started this one as its agent, and waits for the result.
+    pub(crate) caller: Option<u32>,
+    pub(crate) report: Report,
+}
+
+impl Work<'_> {
+    /// Adds a step to the report, and does not run it.
+    pub(crate) fn plan(&mut self, step: StepReport) {
+        if !is_installed(&step.agent) {
+            self.warn(missing(&step.agent));
+        }
+        self.report.text.push_str(&step.plan_line());
+        self.report.steps.push(step);
+    }
+
+    /// The devices of a method; `None`, and reported, if it cannot be used.
+    pub(crate) fn devices<'m>(&mut self, method: &'m FenceMethod) -> Option<&'m [FenceDevice]> {
+        let name = &method.name;
+        let warn = |reason| self.warn(format!("Method {name} cannot be used: {reason}."));
+        method.devices.as_deref().map_err(warn).ok()
+    }
+
+    /// Runs an agent, and adds the step to the report.
+    pub(crate) fn run(
+        &mut self,
+        mut step: StepReport,
+        device: &FenceDevice,
+        supervisor: &mut dyn Supervisor,
+    ) -> Outcome {
+        let mut variables = vec![(RUN_DIR_ENV, self.cli.run_dir.as_os_str())];
+        variables.extend(supervisor.is_victim_absent().then_some((ONLY_ABSENT_ENV, "1".as_ref())));
+        let input = input(device, &self.target.node.name, step.action.as_deref());
+        let run = Run {
+            program: device.agent(),
+            arguments: &[],
+            variables: &variables,
+            input: &input,
+            with_errors: true,
+            limit: self.cli.timeout.map_or(LIMIT_MIN, Duration::from_secs),
+        };
+        let start = Instant::now();
+        // Most agents end long before their description would matter.
+        let longer = || match self.cli.timeout {
+            Some(_) => run.limit,
+            None => limit_of(device, describe(device, self.signals).as_ref()),
+        };
+        let mut supervisor = |moment| match self.caller {
+            Some(caller) if caller != parent_id() => {
+                Err("the calling program has ended".to_owned())
+            }
+            _ => supervisor.check(moment),
+        };
+        let (outcome, printed) = run.execute_within(self.signals, &mut supervisor, longer);
+        step.end(&outcome, without_secrets(&printed, device), start.elapsed());
+        let is_answer = step.action.as_deref() == Some("status")
+            && matches!(&outcome, Outcome::Ended(status) if status.code() == Some(2));
+        if (!outcome.is_success() && !is_answer) || self.cli.verbose || self.cli.automatic {
+            self.messages.write(&step.message());
+        }
+        if matches!(&outcome, Outcome::NotStarted(error) if error.kind() == ErrorKind::NotFound) {
+            self.messages.write(&missing(device.agent()));
+        }
+        self.report.steps.push(step);
+        outcome
+    }
+
+    /// Reports a problem that does not prevent the work.
+    pub(crate) fn warn(&mut self, text: String) {
+        self.messages.write(&text);
+        self.report.warnings.push(text);
+    }
+}
+
+/// Makes an agent describe itself. Without options it can do nothing else.
+pub(crate) fn describe(device: &FenceDevice, signals: &Signals) -> Option<Description> {
+    let run = Run {
+        program: device.agent(),
+        arguments: &["-o", "metadata"],
+        variables: &[],
+        input: "",
+        with_errors: false,
+        limit: DESCRIPTION_TIMEOUT,
+    };
+    let (outcome, printed) = run.execute(signals);
+    Description::read(&printed.all()).filter(|_| outcome.is_success())
+}
+
+/// The input of an agent: an option on each line.
+fn input(device: &FenceDevice, node: &str, action: Option<&str>) -> String {
+    let mut input = String::new();
+    // Writing to a string cannot fail.
+    for option in device.options() {
+        let _ = writeln!(input, "{}={}", option.name, option.value);
+    }
+    if device.options().all(|option| option.name != "nodename") {
+        let _ = writeln!(input, "nodename={node}");
+    }
+    if let Some(action) = action {
+        let _ = writeln!(input, "action={action}");
+    }
+    input
+}
+
+fn without_secrets(printed: &Printed, device: &FenceDevice) -> String {
+    let secrets = device.options().filter(|option| option.is_secret());
+    let secrets: Vec<&str> = secrets.map(|option| option.value.as_str()).collect();
+    printed.text(&secrets)
+}

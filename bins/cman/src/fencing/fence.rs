@@ -1,0 +1,210 @@
+//! Fences a node by its methods, or shows how.
+
+use crate::fencing::{
+    agent::{CHECK_INTERVAL, Moment, Outcome, Supervisor},
+    agent_runs::{Work, describe},
+    claim::Claim,
+    plan::{self, Step},
+    record::Fencing,
+    report::StepReport,
+};
+use cman_cli::Failure;
+use cman_config::{FenceDevice, FenceMethod};
+use std::{collections::BTreeMap, fs, path::Path, time::Instant};
+
+/// The default actions of the agents that have described themselves, by their names.
+type UsualActions = BTreeMap<String, Option<String>>;
+
+impl<'a> Work<'a> {
+    /// Fences the node by the first method that succeeds, and reports it to all members.
+    pub(crate) fn fence(&mut self, mut claim: Claim) -> Result<(), Failure> {
+        let target = self.target;
+        let name = &target.node.name;
+        let method = self.first_success(&mut claim).inspect_err(|_| {
+            if !self.report.was_revoked {
+                claim.report_failure(&self.report.last_problem());
+            }
+        })?;
+        let agents = agents_of(method);
+        self.report.text = format!("{name} was fenced by {agents} (method {}).\n", method.name);
+        self.report.method = Some(method.name.clone());
+        let fencing =
+            Fencing::now(target.node.id, claim.period(), agents, self.cli.run_dir.clone());
+        if self.caller.is_some() {
+            self.report.claim = claim.held;
+            self.report.unrecorded = Some(fencing);
+        } else {
+            self.record(&fencing);
+        }
+        Ok(())
+    }
+
+    /// Tries the methods in their order, and returns the first one that succeeds.
+    fn first_success(&mut self, claim: &mut Claim) -> Result<&'a FenceMethod, Failure> {
+        let (target, mut usual) = (self.target, UsualActions::new());
+        for method in target.methods()? {
+            let devices = match &method.devices {
+                Ok(devices) => devices,
+                Err(reason) => {
+                    let (method, name) = (&method.name, &target.node.name);
+                    self.warn(format!("Method {method} of {name} cannot be used: {reason}."));
+                    continue;
+                }
+            };
+            let steps = self.steps(devices, &mut usual);
+            if self.try_method(method, &steps, claim)? {
+                return Ok(method);
+            }
+        }
+        Err(self.not_fenced())
+    }
+
+    /// Shows how the node would be fenced. Only descriptions are requested from agents.
+    pub(crate) fn plan_fence(&mut self) -> Result<(), Failure> {
+        let (target, mut usual) = (self.target, UsualActions::new());
+        for method in target.methods()? {
+            self.report.text.push_str(&format!("method {}:\n", method.name));
+            let Some(devices) = self.devices(method) else { continue };
+            for step in self.steps(devices, &mut usual) {
+                self.plan(planned(method, &step));
+            }
+        }
+        Ok(())
+    }
+
+    /// The steps of a method. Each agent describes itself once at most.
+    fn steps(&mut self, devices: &'a [FenceDevice], usual: &mut UsualActions) -> Vec<Step<'a>> {
+        plan::steps(devices, |device| {
+            let known = usual.entry(device.agent().to_owned());
+            known.or_insert_with(|| self.usual_action(device)).clone()
+        })
+    }
+
+    /// The default action of the agent of this device.
+    fn usual_action(&mut self, device: &FenceDevice) -> Option<String> {
+        let usual = describe(device, self.signals).and_then(|description| description.usual);
+        if usual.is_none() {
+            let agent = device.agent();
+            self.warn(format!(
+                "`{agent} -o metadata` contains no default action: the agent switches off, \
+                 and not on again."
+            ));
+        }
+        usual
+    }
+
+    /// Runs the steps of a method. Returns whether the node is fenced.
+    fn try_method(
+        &mut self,
+        method: &FenceMethod,
+        steps: &[Step<'_>],
+        claim: &mut Claim,
+    ) -> Result<bool, Failure> {
+        let name = &self.target.node.name;
+        let (off, on) = steps.split_at(steps.partition_point(|step| step.must_succeed));
+        for (index, step) in off.iter().enumerate() {
+            self.wait_for_delay(step, claim)?;
+            match self.run(planned(method, step), step.device, claim) {
+                outcome if outcome.is_success() => {}
+                Outcome::Interrupted => {
+                    let sentence =
+                        format!("Interrupted: it is not known whether {name} is fenced.");
+                    return Err(Failure::new(sentence, "Fence it again."));
+                }
+                Outcome::Revoked(why) => {
+                    self.report.was_revoked = true;
+                    // A healthy machine must not be left with one of its power supplies.
+                    if index > 0 {
+                        self.switch_on(method, on, claim, "is not fenced, but has a device that");
+                    }
+                    let sentence = format!("The fencing of {name} was ended, because {why}.");
+                    return Err(Failure::new(sentence, ""));
+                }
+                _ => {
+                    // Another method or attempt follows, so the power is not switched on again.
+                    for done in &off[..index] {
+                        self.warn(format!("{name} stays off at {}.", done.device.name()));
+                    }
+                    return Ok(false);
+                }
+            }
+        }
+        self.switch_on(method, on, claim, "is fenced, but");
+        Ok(true)
+    }
+
+    /// Waits for the delay of a step, or until the decision no longer holds.
+    fn wait_for_delay(&self, step: &Step<'_>, claim: &mut Claim) -> Result<(), Failure> {
+        let end = Instant::now() + step.delay;
+        while Instant::now() < end && claim.check(Moment::Before).is_ok() {
+            if self.signals.interrupt(CHECK_INTERVAL).unwrap_or_default() {
+                let sentence = format!("Interrupted before {} was fenced.", self.target.node.name);
+                return Err(Failure::new(sentence, ""));
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs the steps that give a node its power back, whether the decision holds or not.
+    fn switch_on(
+        &mut self,
+        method: &FenceMethod,
+        steps: &[Step<'_>],
+        claim: &mut Claim,
+        state: &str,
+    ) {
+        let mut renewing = |moment| claim.check(moment).or(Ok(()));
+        for step in steps {
+            if !self.run(planned(method, step), step.device, &mut renewing).is_success() {
+                let (name, device) = (&self.target.node.name, step.device.name());
+                self.warn(format!("{name} {state} stays off: switch it on at {device}."));
+            }
+        }
+    }
+
+    fn not_fenced(&self) -> Failure {
+        let (name, id) = (&self.target.node.name, self.target.node.id.get());
+        let acknowledge = format!(
+            " If {name} is certainly off, `dlm_tool fence_ack {id}` lets the lock manager continue \
+             without it."
+        );
+        Failure::new(
+            format!("{name} is not fenced: no method succeeded."),
+            format!(
+                "Solve the problems that are reported; `fence_node --status {name}` tries the \
+                 devices and fences nothing.{}",
+                if has_lockspace() { acknowledge } else { String::new() }
+            ),
+        )
+    }
+
+    /// Reports the fencing to the daemon. The node is fenced also if this fails.
+    fn record(&mut self, fencing: &Fencing) {
+        match fencing.record() {
+            Ok(()) => self.report.recorded = true,
+            Err(problem) => self.warn(problem),
+        }
+    }
+}
+
+fn planned(method: &FenceMethod, step: &Step<'_>) -> StepReport {
+    StepReport::planned(Some(&method.name), step.device, step.action.as_deref(), step.delay)
+}
+
+/// Whether the lock manager of the kernel has a lockspace here, so that it waits for the fencing.
+fn has_lockspace() -> bool {
+    fs::read_dir("/sys/kernel/dlm").is_ok_and(|mut lockspaces| lockspaces.next().is_some())
+}
+
+/// The names of the agents of a method, each once and without its directory.
+fn agents_of(method: &FenceMethod) -> String {
+    let mut names: Vec<&str> = Vec::new();
+    for device in method.devices.iter().flatten() {
+        let agent = device.agent();
+        let name = Path::new(agent).file_name().and_then(|name| name.to_str()).unwrap_or(agent);
+        if !names.contains(&name) {
+            names.push(name);
+        }
+    }
+    names.join(", ")
+}

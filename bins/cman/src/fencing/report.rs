@@ -1,0 +1,165 @@
+//! The result of a request, as text and as JSON. The keys are documented in fence_node(8) and stay.
+
+use crate::fencing::{agent::Outcome, record::Fencing};
+use cman_cli::Failure;
+use cman_client::Connection;
+use cman_config::{FenceDevice, NodeConfig};
+use serde::Serialize;
+use std::{fmt::Write, time::Duration};
+
+/// The whole result.
+#[derive(Default, Debug, Serialize)]
+pub(crate) struct Report {
+    schema: u32,
+    node: String,
+    node_id: u32,
+    /// `fence`, `unfence` or `status`.
+    pub(crate) request: &'static str,
+    dry_run: bool,
+    pub(crate) done: bool,
+    /// The method that succeeded.
+    pub(crate) method: Option<String>,
+    /// Whether all members have stored the fencing.
+    pub(crate) recorded: bool,
+    /// What is still to be reported to them.
+    #[serde(skip)]
+    pub(crate) unrecorded: Option<Fencing>,
+    /// Keeps other programs from fencing the node until then.
+    #[serde(skip)]
+    pub(crate) claim: Option<Connection>,
+    /// Whether it ended because the decision no longer held.
+    #[serde(skip)]
+    pub(crate) was_revoked: bool,
+    pub(crate) steps: Vec<StepReport>,
+    /// Problems that did not prevent the request.
+    pub(crate) warnings: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    advice: Option<String>,
+    /// The result as text, for standard output.
+    #[serde(skip)]
+    pub(crate) text: String,
+}
+
+impl Report {
+    pub(crate) fn new(node: &NodeConfig, dry_run: bool) -> Self {
+        let (node, node_id) = (node.name.clone(), node.id.get());
+        Self { schema: 1, node, node_id, dry_run, ..Self::default() }
+    }
+
+    /// The device that failed last, with the last line of its agent.
+    pub(crate) fn last_problem(&self) -> String {
+        let described = |step: &StepReport| {
+            let problem = step.problem.as_deref()?;
+            let line = step.output.lines().map(str::trim).rfind(|line| !line.is_empty());
+            Some(format!("{}: {}", step.device, line.unwrap_or(problem).trim_end_matches('.')))
+        };
+        self.steps
+            .iter()
+            .rev()
+            .find_map(described)
+            .unwrap_or_else(|| "no method can be used".into())
+    }
+
+    /// Whether the devices were asked, and all say that the node is off.
+    pub(crate) fn is_off(&self) -> bool {
+        self.done && !self.steps.is_empty() && self.steps.iter().all(|it| it.state == Some("off"))
+    }
+
+    /// Adds the reason why it is not done.
+    pub(crate) fn fail(&mut self, failure: &Failure) {
+        self.error = Some(failure.sentence.clone());
+        self.advice = Some(failure.advice.clone()).filter(|advice| !advice.is_empty());
+    }
+}
+
+/// One run of an agent, or one that is planned.
+#[derive(Default, Debug, Serialize)]
+pub(crate) struct StepReport {
+    /// Absent when a node is unfenced.
+    pub(crate) method: Option<String>,
+    pub(crate) device: String,
+    pub(crate) agent: String,
+    /// `null` for what is usual for the device.
+    pub(crate) action: Option<String>,
+    /// The seconds to wait before.
+    pub(crate) delay: u64,
+    /// The options of the agent, without secrets.
+    pub(crate) options: Vec<String>,
+    /// `null` if it is only planned.
+    pub(crate) done: Option<bool>,
+    /// `on` or `off`, if that was the question.
+    pub(crate) state: Option<&'static str>,
+    /// Why it is not done.
+    pub(crate) problem: Option<String>,
+    /// The last output of the agent, without secrets.
+    pub(crate) output: String,
+    pub(crate) milliseconds: u64,
+}
+
+impl StepReport {
+    /// A step that is planned.
+    pub(crate) fn planned(
+        method: Option<&str>,
+        device: &FenceDevice,
+        action: Option<&str>,
+        delay: Duration,
+    ) -> Self {
+        let options = device.options();
+        let options = options.map(|option| format!("{}={}", option.name, option.shown_value()));
+        Self {
+            method: method.map(str::to_owned),
+            device: device.name().to_owned(),
+            agent: device.agent().to_owned(),
+            action: action.map(str::to_owned),
+            delay: delay.as_secs(),
+            options: options.collect(),
+            ..Self::default()
+        }
+    }
+
+    /// Adds how it ended.
+    pub(crate) fn end(&mut self, outcome: &Outcome, output: String, took: Duration) {
+        self.done = Some(outcome.is_success());
+        self.problem = (!outcome.is_success()).then(|| outcome.to_string());
+        self.output = output;
+        self.milliseconds = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
+    }
+
+    /// The agent with its device and its action.
+    pub(crate) fn name(&self) -> String {
+        let Self { agent, device, action, .. } = self;
+        match action {
+            Some(action) => format!("{agent} (device {device}, action {action})"),
+            None => format!("{agent} (device {device})"),
+        }
+    }
+
+    /// The line about a step that is planned.
+    pub(crate) fn plan_line(&self) -> String {
+        let mut line = String::from("  ");
+        if self.delay > 0 {
+            // Writing to a string cannot fail.
+            let _ = write!(line, "after {} s: ", self.delay);
+        }
+        line + format!("{} {}", self.name(), self.options.join(" ")).trim_end() + "\n"
+    }
+
+    /// The message about a step that has ended.
+    pub(crate) fn message(&self) -> String {
+        let seconds = Duration::from_millis(self.milliseconds).as_secs_f64();
+        let name = self.name();
+        let mut text = match &self.problem {
+            Some(problem) => format!("{name} failed after {seconds:.1} s: {problem}."),
+            None => format!("{name} succeeded after {seconds:.1} s."),
+        };
+        if !self.output.is_empty() {
+            text.push_str(" It printed:");
+            for line in self.output.lines() {
+                let _ = write!(text, "\n    {line}");
+            }
+        }
+        text
+    }
+}

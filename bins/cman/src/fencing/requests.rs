@@ -1,0 +1,103 @@
+//! An administrator or a program wants a node fenced, or declares it off.
+
+use crate::fencing::{
+    agent::CHECK_INTERVAL,
+    agent_runs::Work,
+    claim::{self, Claim, Refusal},
+    record::Fencing,
+};
+use cman_cli::Failure;
+use cman_services::fencing::{Decision, FencingStatus, NodeFencing, Standing};
+use std::io::{self, IsTerminal};
+
+impl Work<'_> {
+    /// Fences the node. An agent waits for another program that is doing that; an administrator
+    /// does not.
+    pub(crate) fn fence_on_request(&mut self) -> Result<(), Failure> {
+        let (node, name) = (self.target.node.id, &self.target.node.name);
+        self.target.methods()?;
+        let status = claim::status(&self.cli.run_dir);
+        self.check_quorum(status.as_ref())?;
+        let decision = status.and_then(|status| Decision::requested(node, &status));
+        let mut claim = Claim::new(&self.cli.run_dir, node, decision);
+        loop {
+            match (claim.take(), self.caller) {
+                (Err(Refusal::Needless), Some(_)) => break,
+                (Err(Refusal::Taken), Some(_)) | (Err(Refusal::Busy), _) => {}
+                (Ok(()), Some(_)) if self.is_fenced_since(decision) => break,
+                _ => match self.fence(claim) {
+                    Err(_) if self.report.was_revoked && self.is_fenced_since(decision) => break,
+                    result => return result,
+                },
+            }
+            if self.signals.interrupt(CHECK_INTERVAL).unwrap_or_default() {
+                return Err(Failure::new(format!("Interrupted before {name} was fenced."), ""));
+            }
+        }
+        self.report.text = format!("{name} is fenced already.\n");
+        Ok(())
+    }
+
+    /// What the members know about the node now.
+    pub(crate) fn state(&self) -> Option<NodeFencing> {
+        let status = claim::status(&self.cli.run_dir).filter(|status| status.is_synced)?;
+        status.of(self.target.node.id).copied()
+    }
+
+    /// Whether another program has fenced the node. A member stays one until its loss is detected.
+    fn is_fenced_since(&self, decision: Option<Decision>) -> bool {
+        let Some((now, decision)) = self.state().zip(decision) else { return false };
+        let before = decision.victim();
+        now.standing == Standing::Fenced
+            || now.is_fenced_member && !before.is_fenced_member && now.period == before.period
+    }
+
+    /// The nodes that a node without quorum has lost are probably the healthy ones.
+    fn check_quorum(&mut self, status: Option<&FencingStatus>) -> Result<(), Failure> {
+        if status.is_none_or(|status| status.quorate) || self.target.is_of_pair {
+            return Ok(());
+        }
+        let name = &self.target.node.name;
+        let sentence =
+            format!("This node has no quorum: the others probably go on, and may need {name}.");
+        self.object(
+            sentence,
+            &format!("{name} is not fenced. Use a node with quorum, or add --force."),
+        )
+    }
+
+    /// Refuses a dangerous request that a person has typed. A script gets a warning.
+    pub(crate) fn object(&mut self, sentence: String, advice: &str) -> Result<(), Failure> {
+        if self.cli.force {
+            return Ok(());
+        }
+        if io::stdin().is_terminal() {
+            return Err(Failure::new(sentence, advice));
+        }
+        self.warn(sentence);
+        Ok(())
+    }
+
+    /// Records that an administrator has switched the node off.
+    pub(crate) fn acknowledge(&mut self) -> Result<(), Failure> {
+        let (node, run_dir) = (&self.target.node, &self.cli.run_dir);
+        let status = claim::connect(run_dir)?.fencing_status()?;
+        let state = status.of(node.id);
+        if node.id == status.node || state.is_some_and(|state| state.standing == Standing::Member) {
+            return Err(Failure::new(
+                format!("{} is a member of the cluster, so it is not off.", node.name),
+                "`fence_node` without --ack fences it.",
+            ));
+        }
+        self.check_quorum(Some(&status))?;
+        let period = state.map(|state| state.period);
+        let fencing = Fencing::now(node.id, period, "administrator".to_owned(), run_dir.clone());
+        // With a claim the members report an event, also for a node that they have never seen.
+        let mut claim = Claim::new(run_dir, node.id, None);
+        let _taken = claim.take();
+        fencing.record().map_err(|problem| Failure::new(problem, ""))?;
+        self.report.recorded = true;
+        self.report.text = format!("All members take {} for switched off.\n", node.name);
+        Ok(())
+    }
+}

@@ -1,0 +1,156 @@
+//! The configuration, and the node that is meant.
+
+use crate::fencing::{claim, cli::Cli};
+use cman_cli::Failure;
+use cman_config::{
+    CONFIG_FILE, Config, FILE_SIZE_MAX, FenceDevice, FenceMethod, NodeConfig, OwnNode, Parsed, Uses,
+};
+use cman_io::regular_file;
+use std::path::Path;
+
+/// A node of the configuration, and how it is fenced.
+#[derive(Debug)]
+pub(crate) struct Target {
+    pub(crate) node: NodeConfig,
+    /// Whether the cluster has `two_node`, whose nodes fence without quorum.
+    pub(crate) is_of_pair: bool,
+    methods: Vec<FenceMethod>,
+    unfence: Uses,
+}
+
+/// Whether a number stands for the node with this name or with this id, if there are both.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Prefer {
+    Name,
+    Id,
+}
+
+impl Target {
+    /// Finds the node in the configuration.
+    ///
+    /// # Errors
+    /// When the file cannot be used, or does not have the node.
+    pub(crate) fn find(cli: &Cli, prefer: Prefer) -> Result<Self, Failure> {
+        let parsed = read(cli)?;
+        let node = match &cli.node {
+            Some(name) => node(&parsed.config, name, prefer)?,
+            None if cli.unfence => own_node(&parsed.config)?,
+            None => {
+                return Err(Failure::new(
+                    "No node is named.",
+                    "Write `fence_node NODE`; `fence_node --help` shows all options.",
+                ));
+            }
+        };
+        Ok(Self::of(&parsed, node))
+    }
+
+    /// A node of this configuration.
+    pub(crate) fn of(parsed: &Parsed, node: &NodeConfig) -> Self {
+        let (methods, unfence) = parsed.fencing.of(node.id).map_or_else(
+            || (Vec::new(), Ok(Vec::new())),
+            |found| (found.methods.clone(), found.unfence.clone()),
+        );
+        Self { node: node.clone(), is_of_pair: parsed.config.two_node, methods, unfence }
+    }
+
+    /// The ways to fence the node, at least one.
+    ///
+    /// # Errors
+    /// When there is none.
+    pub(crate) fn methods(&self) -> Result<&[FenceMethod], Failure> {
+        if self.methods.is_empty() {
+            let name = &self.node.name;
+            return Err(Failure::new(
+                format!("{name} cannot be fenced: the configuration has no method for it."),
+                "Add a `fence` element to its `clusternode`; cluster.conf(5) has an example.",
+            ));
+        }
+        Ok(&self.methods)
+    }
+
+    /// The devices that give the node access again; may be none.
+    ///
+    /// # Errors
+    /// When one of them cannot be used.
+    pub(crate) fn unfence_devices(&self) -> Result<&[FenceDevice], Failure> {
+        self.unfence.as_deref().map_err(|reason| {
+            let sentence = format!("{} cannot be unfenced: {reason}.", self.node.name);
+            Failure::new(sentence, "Correct its `unfence` element; `ccs_tool check` shows it.")
+        })
+    }
+}
+
+/// The configuration that is used.
+pub(crate) fn read(cli: &Cli) -> Result<Parsed, Failure> {
+    let path = cli.config.as_deref().unwrap_or(Path::new(CONFIG_FILE));
+    let name = path.to_string_lossy();
+    let in_force = if cli.config.is_none() { in_force(&cli.run_dir) } else { None };
+    let bytes = in_force.map_or_else(|| read_file(path), Ok)?;
+    cman_config::parse(&name, &bytes).map_err(|problems| {
+        let sentence =
+            format!("The configuration has errors, and no node can be fenced:\n{problems}");
+        Failure::new(sentence.trim_end(), "")
+    })
+}
+
+/// The configuration of the running daemon. The file may be older, if it cannot be written, or it
+/// may contain changes that the cluster has not accepted.
+fn in_force(run_dir: &Path) -> Option<Vec<u8>> {
+    claim::connect(run_dir).ok()?.configuration().ok()
+}
+
+fn read_file(path: &Path) -> Result<Vec<u8>, Failure> {
+    let limit = u64::try_from(FILE_SIZE_MAX).unwrap_or(u64::MAX).saturating_add(1);
+    regular_file::read(path, limit).map_err(|error| {
+        let sentence = format!("Cannot read {}: {error}.", path.to_string_lossy().escape_debug());
+        Failure::new(sentence, "Name the configuration with --config or CMAN_CONFIG.")
+    })
+}
+
+fn node<'c>(config: &'c Config, name: &str, prefer: Prefer) -> Result<&'c NodeConfig, Failure> {
+    let by_id = || config.nodes.iter().find(|node| node.id.get().to_string() == name);
+    if let Some(node) = by_id().filter(|_| prefer == Prefer::Id) {
+        return Ok(node);
+    }
+    let nodes = match config.node_of_host(name) {
+        OwnNode::Is(node) => return Ok(node),
+        OwnNode::OneOf(nodes) => nodes,
+        OwnNode::Unknown => match by_id() {
+            Some(node) => return Ok(node),
+            None => config.nodes.iter().collect(),
+        },
+    };
+    let names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
+    Err(Failure::new(
+        format!("It is not clear which node {} is.", name.escape_debug()),
+        format!("Name one of {}.", names.join(", ")),
+    ))
+}
+
+fn own_node(config: &Config) -> Result<&NodeConfig, Failure> {
+    let system = rustix::system::uname();
+    let host = system.nodename().to_string_lossy();
+    node(config, &host, Prefer::Name).map_err(|failure| {
+        Failure::new(
+            format!("No node is named, and the configuration has none for host {host}."),
+            failure.advice,
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_are_names_or_ids() {
+        let text = cman_config::template("a", &[(1, "2"), (2, "n2.lab"), (3, "n3")], None);
+        let config = cman_config::parse("cluster.conf", text.as_bytes()).unwrap().config;
+        let id = |name, prefer| node(&config, name, prefer).map(|node| node.id.get());
+        assert_eq!((id("2", Prefer::Name), id("2", Prefer::Id)), (Ok(1), Ok(2)));
+        assert_eq!((id("3", Prefer::Name), id("n2", Prefer::Id)), (Ok(3), Ok(2)));
+        let failure = id("n4", Prefer::Name).unwrap_err();
+        assert!(failure.sentence.contains("n4") && failure.advice.contains("2, n2.lab, n3"));
+    }
+}

@@ -1,0 +1,74 @@
+//! How long an agent may take.
+
+use crate::fencing::description::Description;
+use cman_config::FenceDevice;
+use std::time::Duration;
+
+/// Every agent may take so long.
+pub(crate) const LIMIT_MIN: Duration = Duration::from_secs(60);
+/// The highest limit that options can lead to.
+const LIMIT_MAX: Duration = Duration::from_secs(3600);
+/// An agent that gives up by itself reports why, so it gets some more time.
+const RESERVE_SECONDS: u64 = 10;
+
+/// The limit for the agent of this device: twice the times that it allows itself, because a restart
+/// is two actions. They are the defaults in its description, unless the device has its own.
+pub(crate) fn limit_of(device: &FenceDevice, description: Option<&Description>) -> Duration {
+    let own = device.options().map(|option| (option.name.as_str(), option.value.as_str()));
+    let own: Vec<_> = own.filter(|(name, _)| is_time(name)).collect();
+    let is_own = |name: &str| own.iter().any(|(own, _)| same_name(own, name));
+    let defaults = description.into_iter().flat_map(|description| &description.defaults);
+    let defaults = defaults.map(|(name, value)| (name.as_str(), value.as_str()));
+    let defaults = defaults.filter(|(name, _)| is_time(name) && !is_own(name));
+    let times = own.iter().copied().chain(defaults).map(|(_, value)| seconds(value));
+    let allowed = times.fold(0, u64::saturating_add).saturating_mul(2);
+    Duration::from_secs(allowed.saturating_add(RESERVE_SECONDS)).clamp(LIMIT_MIN, LIMIT_MAX)
+}
+
+/// Options such as `power_timeout` and `power_wait`.
+fn is_time(option: &str) -> bool {
+    let last = option.rsplit(['_', '-']).next();
+    // It is a switch.
+    matches!(last, Some("timeout" | "wait")) && !option.starts_with("disable")
+}
+
+/// Agents accept both spellings.
+fn same_name(one: &str, other: &str) -> bool {
+    one.replace('-', "_") == other.replace('-', "_")
+}
+
+fn seconds(value: &str) -> u64 {
+    let value = value.trim();
+    value.strip_suffix('s').unwrap_or(value).parse().unwrap_or(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The limit for a device with these options, whose agent has these defaults.
+    fn limit(options: &str, defaults: &[(&str, &str)]) -> u64 {
+        let text = format!(
+            "<cluster name=\"a\" config_version=\"1\"><clusternodes><clusternode name=\"n\" \
+             nodeid=\"1\"><fence><method><device name=\"f\"/></method></fence></clusternode>\
+             </clusternodes><fencedevices><fencedevice name=\"f\" agent=\"fence_x\" {options}/>\
+             </fencedevices></cluster>"
+        );
+        let parsed = cman_config::parse("cluster.conf", text.as_bytes()).unwrap();
+        let node = parsed.fencing.of(parsed.config.nodes[0].id).unwrap();
+        let devices = node.methods[0].devices.as_ref().unwrap();
+        let defaults = defaults.iter().map(|(name, value)| ((*name).into(), (*value).into()));
+        let description = Description { defaults: defaults.collect(), ..Description::default() };
+        limit_of(&devices[0], Some(&description)).as_secs()
+    }
+
+    #[test]
+    fn an_agent_may_take_as_long_as_it_says() {
+        let cloud = [("power_timeout", "30"), ("shell_timeout", "500"), ("port", "900")];
+        assert_eq!(limit("", &cloud), 2 * 530 + 10);
+        assert_eq!(limit("shell-timeout=\"20s\"", &cloud), 2 * 50 + 10);
+        assert_eq!(limit("power_wait=\"120\"", &[]), 2 * 120 + 10);
+        assert_eq!(limit("timeout=\"x\"", &[("disable_timeout", "600")]), 60);
+        assert_eq!(limit("power_wait=\"999999999999\"", &cloud), 3600);
+    }
+}

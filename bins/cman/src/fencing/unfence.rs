@@ -1,0 +1,65 @@
+//! Gives a node access again after it was fenced.
+
+use crate::fencing::{
+    agent::{Supervisor, always},
+    agent_runs::Work,
+    claim,
+    report::StepReport,
+};
+use cman_cli::Failure;
+use cman_services::fencing::Standing;
+use std::time::Duration;
+
+impl Work<'_> {
+    /// Unfences the node for an administrator or a program. The members learn of it first, so that
+    /// none takes a node with access for fenced (FR-03).
+    pub(crate) fn unfence_on_request(&mut self) -> Result<(), Failure> {
+        let gives_access =
+            !self.cli.dry_run && self.target.unfence_devices().is_ok_and(|it| !it.is_empty());
+        if gives_access && self.state().is_some_and(|it| it.standing == Standing::Fenced) {
+            let name = &self.target.node.name;
+            self.object(
+                format!(
+                    "{name} has not returned since it was fenced: its old programs may write again."
+                ),
+                "Restart it first, or add --force.",
+            )?;
+        }
+        if !self.cli.dry_run
+            && let Ok(mut daemon) = claim::connect(&self.cli.run_dir)
+            && let Err(error) = daemon.report_unfencing(self.target.node.id)
+        {
+            self.warn(format!("The unfencing is not recorded. {error}"));
+        }
+        self.unfence(&mut always)
+    }
+
+    /// Gives the node access again. All devices are tried, even if one fails.
+    pub(crate) fn unfence(&mut self, supervisor: &mut dyn Supervisor) -> Result<(), Failure> {
+        let target = self.target;
+        let name = &target.node.name;
+        let devices = target.unfence_devices()?;
+        let mut failed = Vec::new();
+        for device in devices {
+            let action = device.action().unwrap_or("on");
+            let planned = StepReport::planned(None, device, Some(action), Duration::ZERO);
+            if self.cli.dry_run {
+                self.plan(planned);
+            } else if !self.run(planned, device, supervisor).is_success() {
+                failed.push(device.name());
+            }
+        }
+        if self.cli.dry_run {
+            return Ok(());
+        }
+        if !failed.is_empty() {
+            let sentence = format!("{name} is not unfenced at {}.", failed.join(", "));
+            return Err(Failure::new(sentence, "Solve the problems that are reported."));
+        }
+        self.report.text = match devices.len() {
+            0 => format!("{name} needs no unfencing: the configuration has none for it.\n"),
+            _ => format!("{name} was unfenced.\n"),
+        };
+        Ok(())
+    }
+}

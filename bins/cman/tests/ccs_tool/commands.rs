@@ -1,0 +1,374 @@
+//! The commands that change and show a configuration, as operators use them.
+
+use cman_client::{
+    fake_daemon::FakeDaemon,
+    ipc::{ClassicRequest, ErrorCode, ErrorReply, Message, Reply, Request, reply::FileChunk},
+};
+use serde_json::{Value, json};
+use std::{
+    fs,
+    path::Path,
+    process::{Command, Output, Stdio},
+    sync::Mutex,
+};
+use tempfile::TempDir;
+
+/// A directory with a configuration of three nodes, which `CMAN_CONFIG` names.
+struct Lab(TempDir);
+
+struct Ran {
+    status: i32,
+    out: String,
+    err: String,
+}
+
+impl Lab {
+    fn empty() -> Self {
+        Self(tempfile::tempdir().unwrap())
+    }
+
+    fn new() -> Self {
+        let lab = Self::empty();
+        lab.done(&["create", "lab", "n1", "n2", "n3"]);
+        lab
+    }
+
+    fn path(&self) -> &Path {
+        self.0.path()
+    }
+
+    fn config(&self) -> String {
+        fs::read_to_string(self.path().join("cluster.conf")).unwrap()
+    }
+
+    fn files(&self) -> usize {
+        let names = fs::read_dir(self.path()).unwrap().map(|entry| entry.unwrap().file_name());
+        // The lock belongs to the run directory.
+        names.filter(|name| name != "submit.lock").count()
+    }
+
+    fn run_with(&self, args: &[&str], editor: &str) -> Ran {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_ccs_tool"));
+        command.args(args).current_dir(self.path()).stdin(Stdio::null());
+        command.env("CMAN_CONFIG", "cluster.conf").env("CMAN_RUN_DIR", self.path());
+        command.env("EDITOR", editor).env_remove("VISUAL").env("TMPDIR", self.path());
+        let Output { status, stdout, stderr } = command.output().unwrap();
+        let text = |bytes| String::from_utf8(bytes).unwrap();
+        Ran { status: status.code().unwrap(), out: text(stdout), err: text(stderr) }
+    }
+
+    fn run(&self, args: &[&str]) -> Ran {
+        self.run_with(args, "false")
+    }
+
+    /// Runs a command that must succeed, and returns its output.
+    fn done(&self, args: &[&str]) -> String {
+        let Ran { status, out, err } = self.run(args);
+        assert_eq!(status, 0, "{args:?}: {err}");
+        out
+    }
+
+    fn json(&self, args: &[&str]) -> Value {
+        serde_json::from_str(&self.run(&[args, &["--json"]].concat()).out).unwrap()
+    }
+}
+
+#[test]
+fn a_cluster_is_built_as_in_2009() {
+    let lab = Lab::empty();
+    let created = lab.run(&["create", "MyCluster"]);
+    assert!(created.err.contains("has no nodes yet"), "{}", created.err);
+    lab.done(&["addfence", "apc", "fence_apc", "ipaddr=apc.example", "passwd=secret"]);
+    lab.done(&["addnode", "node1", "-n", "1", "-f", "apc", "port=1"]);
+    lab.done(&["addnode", "-n", "2", "-v", "3", "-f", "apc", "node2", "port=2"]);
+    let expected = "
+Cluster name: MyCluster, config_version: 4
+
+Nodename                        Votes Nodeid Fencetype
+node1                              1    1    apc
+  Fence properties:  port=1
+node2                              3    2    apc
+  Fence properties:  port=2
+";
+    assert_eq!(lab.done(&["lsnode", "-v"]), expected);
+    let expected = "\
+Name             Agent
+apc              fence_apc
+  Properties:  ipaddr=apc.example passwd=***
+";
+    assert_eq!(lab.done(&["lsfence", "-v"]), expected);
+    assert_eq!(lab.run(&["create", "other"]).status, 1, "it exists");
+    lab.done(&["check"]);
+}
+
+#[test]
+fn a_refused_result_leaves_the_file_as_it_was() {
+    let lab = Lab::new();
+    let before = lab.config();
+    for (args, reason) in [
+        (&["addnode", "bad name"][..], "CM0205"),
+        (&["addnode", "n2"], "already exists"),
+        (&["delnode", "n9"], "there are n1, n2, n3"),
+        (&["addnode", "n4", "-f", "apc"], "fence device apc does not exist"),
+        (&["addnode", "n4", "port=1"], "--fence_type"),
+    ] {
+        let ran = lab.run(args);
+        assert_eq!((ran.status, ran.out.as_str()), (1, ""), "{args:?}");
+        assert!(ran.err.contains(reason), "{}", ran.err);
+    }
+    lab.done(&["delnode", "n1"]);
+    lab.done(&["delnode", "n2"]);
+    assert!(lab.run(&["delnode", "n3"]).err.contains("CM0103"), "the last node");
+    assert_ne!(lab.config(), before);
+    assert_eq!(lab.files(), 1);
+}
+
+#[test]
+fn the_result_can_go_elsewhere() {
+    let lab = Lab::new();
+    let before = lab.config();
+    let printed = lab.done(&["addnode", "n4", "-o", "-"]);
+    assert!(printed.starts_with("<?xml") && printed.contains("name=\"n4\" nodeid=\"4\""));
+    lab.done(&["addnode", "n4", "-o", "new.conf"]);
+    assert_eq!(fs::read_to_string(lab.path().join("new.conf")).unwrap(), printed);
+    assert_eq!(lab.config(), before);
+    let report = lab.json(&["delnode", "n4", "-c", "new.conf"]);
+    assert_eq!(
+        (&report["file"], &report["config_version"], &report["in_force"]),
+        (&json!("new.conf"), &json!(3), &Value::Null)
+    );
+    let report = lab.json(&["addnode", "n4"]);
+    assert_eq!(
+        (&report["in_force"], &report["nodes"]),
+        (&json!(false), &json!([{"id": 4, "name": "n4"}]))
+    );
+}
+
+#[test]
+fn an_editor_changes_the_configuration() {
+    let lab = Lab::new();
+    let unchanged = lab.run_with(&["edit"], "true");
+    assert_eq!((unchanged.status, unchanged.err.trim()), (0, "Nothing was changed."));
+    let changed = lab.run_with(&["edit"], "sed -i s/n3/n5/");
+    assert_eq!(changed.status, 0, "{}", changed.err);
+    assert!(lab.config().contains("config_version=\"2\"") && lab.config().contains("n5"));
+    let before = lab.config();
+    assert!(lab.run_with(&["edit"], "false").err.contains("editor `false` failed"));
+    assert_eq!(lab.files(), 1);
+    let refused = lab.run_with(&["edit"], "sed -i s/nodeid=.2./nodeid=\\\"1\\\"/");
+    assert!(refused.err.contains("CM0301") && refused.err.contains("draft"), "{}", refused.err);
+    assert_eq!((refused.status, lab.config(), lab.files()), (1, before.clone(), 2));
+    // The advice works as it is printed.
+    let advice = refused.err.split('`').nth(1).unwrap();
+    let (update, draft) = advice.rsplit_once(' ').unwrap();
+    assert_eq!(update, "ccs_tool update");
+    let text = fs::read_to_string(draft).unwrap();
+    fs::write(draft, text.replacen("nodeid=\"1\"", "nodeid=\"7\"", 1)).unwrap();
+    lab.done(&["update", draft]);
+    assert!(lab.config().contains("config_version=\"3\"") && lab.config().contains("\"7\""));
+    fs::write(lab.path().join("old.conf"), before).unwrap();
+    let old = lab.run_with(&["edit"], "cp old.conf");
+    assert!(old.err.contains("has version 2, and the present"), "{}", old.err);
+}
+
+#[test]
+fn a_node_that_was_removed_in_an_editor_keeps_its_id() {
+    let lab = Lab::new();
+    assert_eq!(lab.run_with(&["edit"], "sed -i /n3/d").status, 0);
+    lab.done(&["addnode", "n4"]);
+    assert!(lab.config().contains("name=\"n4\" nodeid=\"4\""), "{}", lab.config());
+    assert!(lab.config().contains("config_version=\"3\""), "{}", lab.config());
+}
+
+#[test]
+fn a_change_without_effect_raises_no_version() {
+    let lab = Lab::new();
+    let before = lab.config();
+    let nothing = lab.run(&["addnodeids"]);
+    assert_eq!((nothing.status, nothing.err.trim()), (0, "Nothing was changed."));
+    assert_eq!(lab.json(&["addnodeids"])["changed"], json!(false));
+    assert_eq!(lab.config(), before);
+    lab.done(&["addnodeids", "-m", "239.192.7.7"]);
+    assert!(lab.config().contains("config_version=\"2\""));
+    assert_eq!(lab.run(&["addnodeids", "-m", "239.192.7.7"]).err.trim(), "Nothing was changed.");
+}
+
+#[test]
+fn a_name_that_is_too_long_is_reported_at_once() {
+    let lab = Lab::empty();
+    let created = lab.run(&["create", "a-name-with-31-characters-in-it", "n1"]);
+    assert_eq!(created.status, 0);
+    assert!(created.err.contains("warning[") && created.err.contains("16"), "{}", created.err);
+}
+
+/// A daemon that accepts or refuses each new version. It begins with the present file.
+fn daemon(lab: &Lab, accepts: bool) -> FakeDaemon {
+    let in_force = Mutex::new(lab.config());
+    let file = lab.path().join("cluster.conf");
+    let answer = move |request| {
+        vec![Message::Reply(match request {
+            Request::Configuration => {
+                let bytes = in_force.lock().unwrap().clone().into_bytes();
+                Reply::Configuration(FileChunk { bytes, last: true })
+            }
+            Request::Classic(ClassicRequest::SetConfigVersion { .. }) if accepts => {
+                *in_force.lock().unwrap() = fs::read_to_string(&file).unwrap();
+                Reply::Done
+            }
+            Request::Classic(ClassicRequest::SetConfigVersion { .. }) => {
+                let (text, advice) = ("node n2 has no space left".to_owned(), String::new());
+                Reply::Error(ErrorReply { code: ErrorCode::Invalid, text, advice })
+            }
+            _ => Reply::Done,
+        })]
+    };
+    FakeDaemon::start(lab.path(), answer).unwrap()
+}
+
+/// A file that was edited by hand, or an old one that was restored, changes and hides nothing.
+#[test]
+fn commands_begin_with_the_configuration_in_force() {
+    let lab = Lab::new();
+    let old = lab.config();
+    let refusing = daemon(&lab, false);
+    let local = old.replace("config_version=\"1\"", "config_version=\"9\"").replace("n3", "n7");
+    fs::write(lab.path().join("cluster.conf"), &local).unwrap();
+    let refused = lab.run(&["addnode", "n4"]);
+    assert!(refused.err.contains("is as before"), "{}", refused.err);
+    assert_eq!((lab.config(), lab.files()), (local.clone(), 3), "with two sockets");
+    drop(refusing);
+    fs::write(lab.path().join("cluster.conf"), &old).unwrap();
+    let _accepting = daemon(&lab, true);
+    fs::write(lab.path().join("cluster.conf"), &local).unwrap();
+    for args in [&["lsnode"][..], &["query", "//clusternode/@name"], &["explain"]] {
+        let shown = lab.run(args);
+        let has_node = !shown.out.contains("n7") && !shown.out.contains("version 9");
+        assert!(has_node && shown.err.contains("not the configuration in force"), "{}", shown.out);
+    }
+    let differ = lab.run(&["diff", "cluster.conf"]).out;
+    assert!(differ.contains("config_version \"1\" -> \"9\""), "{differ}");
+    let added = lab.run(&["addnode", "n4"]);
+    assert!(added.err.contains("is kept as cluster.conf.old"), "{}", added.err);
+    assert_eq!(lab.done(&["query", "//@config_version", "//@name"]), "2\nlab\nn1\nn2\nn3\nn4\n");
+    assert_eq!(fs::read_to_string(lab.path().join("cluster.conf.old")).unwrap(), local);
+    assert_eq!(lab.run(&["lsnode"]).err, "");
+    assert_eq!(lab.run(&["delnode", "n4"]).err, "Version 3 is in force.\n");
+}
+
+#[test]
+fn the_cluster_accepts_or_refuses_a_new_version() {
+    let lab = Lab::new();
+    fs::write(
+        lab.path().join("new.conf"),
+        lab.config().replace("version=\"1\"?", "version=\"1.0\"?"),
+    )
+    .unwrap();
+    let old = lab.run(&["update", "new.conf"]);
+    assert_eq!(old.status, 0, "the same content: {}", old.err);
+    let newer = lab.config().replace("config_version=\"1\"", "config_version=\"7\"");
+    fs::write(lab.path().join("new.conf"), &newer).unwrap();
+    let refusing = daemon(&lab, false);
+    let before = lab.config();
+    for args in [&["update", "new.conf"][..], &["addnode", "n4"]] {
+        let refused = lab.run(args);
+        assert_eq!((refused.status, lab.config()), (1, before.clone()), "{args:?}");
+        assert!(refused.err.contains("no space left") && refused.err.contains("is as before"));
+    }
+    drop(refusing);
+    let _accepting = daemon(&lab, true);
+    assert_eq!(lab.json(&["update", "new.conf"])["in_force"], json!(true));
+    assert_eq!(lab.config(), newer);
+    let older = lab.config().replace("config_version=\"7\"", "config_version=\"6\"");
+    fs::write(lab.path().join("new.conf"), older).unwrap();
+    assert!(lab.run(&["update", "new.conf"]).err.contains("write config_version=\"8\""));
+}
+
+/// During an upgrade, the tool may be newer than the daemon.
+#[test]
+fn a_daemon_that_does_not_show_its_configuration_can_be_used() {
+    let lab = Lab::new();
+    let answer = |request| match request {
+        Request::Configuration => {
+            let (text, advice) = ("unknown request".to_owned(), String::new());
+            let error = ErrorReply { code: ErrorCode::Unsupported, text, advice };
+            vec![Message::Reply(Reply::Error(error))]
+        }
+        _ => vec![Message::Reply(Reply::Done)],
+    };
+    let _daemon = FakeDaemon::start(lab.path(), answer).unwrap();
+    let added = lab.run(&["addnode", "n4"]);
+    assert_eq!(added.status, 0, "{}", added.err);
+    assert!(added.err.contains("may differ from the configuration in force"), "{}", added.err);
+    assert!(lab.config().contains("n4"));
+}
+
+#[test]
+fn differences_and_parts_are_printed() {
+    let lab = Lab::new();
+    fs::write(lab.path().join("old.conf"), lab.config()).unwrap();
+    assert_eq!(lab.done(&["diff", "old.conf", "cluster.conf"]), "");
+    lab.done(&["delnode", "n3"]);
+    let differ = lab.run(&["diff", "old.conf", "cluster.conf"]);
+    let node = "/cluster/clusternodes/clusternode[@name=\"n3\"]";
+    let expected = format!(
+        "~ /cluster/@config_version \"1\" -> \"2\"\n\
+         - {node}/@name \"n3\"\n- {node}/@nodeid \"3\"\n\
+         + /cluster/clusternodes/@highest_nodeid \"3\"\n"
+    );
+    assert_eq!((differ.status, differ.out), (1, expected));
+    assert_eq!(lab.json(&["diff", "old.conf"])["same"], json!(false));
+    for (expression, value) in [
+        ("/cluster/@config_version", "2\n"),
+        ("//clusternode/@name", "n1\nn2\n"),
+        ("//clusternode[@nodeid=1]/@*", "name=n1\nnodeid=1\n"),
+        ("//clusternode[2]", "<clusternode name=\"n2\" nodeid=\"2\"/>\n"),
+        ("count(//clusternode)", "2\n"),
+    ] {
+        assert_eq!(lab.done(&["query", expression]), value, "{expression}");
+    }
+    let nested = format!("{}1{}", "(".repeat(490), ")".repeat(490));
+    assert_eq!(lab.done(&["query", &nested]), "1\n");
+    for wrong in ["//nothing", "//[", "", &"(".repeat(999)] {
+        let ran = lab.run(&["query", wrong]);
+        assert!(ran.status == 1 && ran.err.contains("XPath expression"), "{wrong}: {}", ran.err);
+    }
+}
+
+#[test]
+fn losses_and_partitions_are_explained() {
+    let lab = Lab::new();
+    let text = lab.done(&["explain"]);
+    assert!(text.contains("any 1 node may fail") && text.contains("removed after 1.8 s"), "{text}");
+    let answer = |args: &[&str]| {
+        let ran = lab.run(&[&["explain"], args].concat());
+        (ran.status, ran.out.lines().next().unwrap_or_default().to_owned())
+    };
+    assert_eq!(answer(&["--without", "n2"]), (0, "lab survives the loss of n2.".into()));
+    assert_eq!(
+        answer(&["--without", "n2,3"]),
+        (1, "lab does not survive the loss of n2, n3.".into())
+    );
+    assert_eq!(answer(&["--split", "n1,n2/n3"]).0, 0);
+    assert_eq!(answer(&["--split", "n1/n2"]).0, 1);
+    assert!(lab.run(&["explain", "--without", "n7"]).err.contains("there are n1, n2, n3"));
+    let report = lab.json(&["explain", "--split", "n3"]);
+    assert_eq!((&report["losses_survived"], &report["survives"]), (&json!(1), &json!(true)));
+    assert_eq!(report["parts"][1]["members"], json!([1, 2]));
+    let pair = Lab::empty();
+    pair.done(&["create", "-2", "pair", "n1", "n2"]);
+    let text = pair.done(&["explain"]);
+    assert!(text.contains("continues alone") && !text.contains("cut off stops"), "{text}");
+}
+
+#[test]
+fn corosync_conf_is_converted_in_both_directions() {
+    let lab = Lab::new();
+    let there = lab.run(&["convert", "-o", "corosync.conf"]);
+    assert_eq!((there.status, there.out.as_str()), (0, ""));
+    assert!(there.err.contains("transport=\"udp\" is replaced by knet"), "{}", there.err);
+    let back = lab.done(&["convert", "corosync.conf"]);
+    assert!(back.contains("<clusternode name=\"n3\" nodeid=\"3\"/>"), "{back}");
+    fs::write(lab.path().join("half.conf"), "totem {\n  cluster_name: x\n}\n").unwrap();
+    let half = lab.run(&["convert", "half.conf"]);
+    assert!(half.status == 0 && half.err.contains("cannot be used yet"), "{}", half.err);
+}

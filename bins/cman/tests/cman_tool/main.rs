@@ -1,0 +1,21 @@
+//! Runs the tool with a fake daemon and checks its output byte by byte.
+//!
+//! The expected texts are in `tests/texts`. `REWRITE=1 cargo test -p cman` writes them again;
+//! check the difference.
+
+#[cfg(test)]
+mod acting;
+#[cfg(test)]
+mod inviting;
+#[cfg(test)]
+mod joining;
+#[cfg(test)]
+mod reading;
+#[cfg(test)]
+mod replies;
+#[cfg(test)]
+mod report;
+#[cfg(test)]
+mod support;
+#[cfg(test)]
+mod usage;
