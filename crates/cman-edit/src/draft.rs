@@ -74,6 +74,25 @@ impl<'f> Draft<'f> {
         self.replace(at..at, new + closing);
     }
 
+    /// Adds an element in front of `next`.
+    pub(crate) fn insert_before(&mut self, next: Node<'_, '_>, element: &Element) {
+        let (start, (separator, text)) = (next.range().start, self.in_place_of(next, element));
+        self.replace(start..start, text + &separator);
+    }
+
+    /// Replaces an element by another one.
+    pub(crate) fn exchange(&mut self, old: Node<'_, '_>, new: &Element) {
+        self.replace(old.range(), self.in_place_of(old, new).1);
+    }
+
+    /// The separator before `old`, and the text of `new` with the indentation of `old`.
+    fn in_place_of(&self, old: Node<'_, '_>, new: &Element) -> (String, String) {
+        let unit = layout::indentation(self.file.text(), old.document().root_element());
+        let separator = layout::separator_before(self.file.text(), old);
+        let text = new.text(&separator, &unit).split_off(separator.len());
+        (separator, text)
+    }
+
     /// Adds an element to a list within the root, and the list if there is none.
     pub(crate) fn insert_into_list(
         &mut self,
@@ -164,7 +183,7 @@ impl<'f> Draft<'f> {
     }
 
     /// The version after the present one. A file without a version, or with 0, has version 1.
-    fn next_version(&self, root: Node<'_, '_>) -> Result<u64, Diagnostics> {
+    pub(crate) fn next_version(&self, root: Node<'_, '_>) -> Result<u64, Diagnostics> {
         let Some(found) = find::attribute(root, "config_version") else { return Ok(1) };
         let version = found.value().trim().parse::<u64>().ok();
         version.and_then(|version| version.max(1).checked_add(1)).ok_or_else(|| {

@@ -7,8 +7,9 @@ use crate::{
     find, nodes,
 };
 use cman_config::{EditableFile, shown};
+use roxmltree::Node;
 
-const LIST: &str = "fencedevices";
+pub(crate) const LIST: &str = "fencedevices";
 
 /// The `post_join_delay` of a new cluster. Servers that get power together may boot minutes apart.
 pub const NEW_JOIN_DELAY: &str = "180";
@@ -39,13 +40,24 @@ pub fn add_fence_device(
         .with("agent", agent)
         .with_options(options)?;
     let mut draft = Draft::new(file);
-    if devices.is_empty() && find::child(root, "fence_daemon").is_none() {
-        let daemon = Element::new("fence_daemon").with("automatic", "1");
-        draft.insert(root, &daemon.with("post_join_delay", NEW_JOIN_DELAY));
-        draft.notes.push(AUTOMATIC_FENCING.to_owned());
-    }
-    draft.insert_into_list(root, LIST, element);
+    insert_device(&mut draft, root, element);
     draft.finish(root)
+}
+
+/// Adds the element of a device, and with the first one automatic fencing.
+pub(crate) fn insert_device(draft: &mut Draft<'_>, root: Node<'_, '_>, device: Element) {
+    let is_first = find::listed(root, LIST, "fencedevice").is_empty();
+    if is_first && find::child(root, "fence_daemon").is_none() {
+        switch_automatic_on(draft, root);
+    }
+    draft.insert_into_list(root, LIST, device);
+}
+
+/// Adds the element `fence_daemon` of a new cluster.
+pub(crate) fn switch_automatic_on(draft: &mut Draft<'_>, root: Node<'_, '_>) {
+    let daemon = Element::new("fence_daemon").with("automatic", "1");
+    draft.insert(root, &daemon.with("post_join_delay", NEW_JOIN_DELAY));
+    draft.notes.push(AUTOMATIC_FENCING.to_owned());
 }
 
 /// Removes a fence device. Nodes may still refer to it: [`cman_config::parse`] reports that.

@@ -9,6 +9,8 @@
 //! | `nodes` | adds and removes nodes, and gives them ids |
 //! | `fence_devices` | adds and removes fence devices |
 //! | `feature_level` | raises the feature level |
+//! | `fence_methods` | gives nodes fence methods or the guard, and removes them |
+//! | `replacement` | a whole file that replaces the present one |
 //! | `votes` | keeps the expected votes in line with the nodes |
 //! | `draft` | collects the pieces to replace, and raises the version |
 //! | `element` | new elements, and the sections of `corosync.conf` |
@@ -41,10 +43,12 @@ mod element;
 mod error;
 mod feature_level;
 mod fence_devices;
+mod fence_methods;
 pub mod find;
 mod layout;
 mod nodes;
 mod path;
+mod replacement;
 mod votes;
 
 pub use cman_config::EditableFile;
@@ -57,4 +61,8 @@ pub use draft::{Edited, NumberedNode, raise_version};
 pub use error::EditError;
 pub use feature_level::require_level;
 pub use fence_devices::{AUTOMATIC_FENCING, NEW_JOIN_DELAY, add_fence_device, remove_fence_device};
+pub use fence_methods::{
+    NewMethod, add_fence_method, add_guard, remove_fence_methods, remove_guard,
+};
 pub use nodes::{FenceUse, NewNode, add_node, add_node_ids, keep_removed_ids, remove_node};
+pub use replacement::{changed_settings, succeed};

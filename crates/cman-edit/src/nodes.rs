@@ -38,7 +38,7 @@ pub struct FenceUse<'a> {
 }
 
 /// The attribute of `clusternodes` that keeps the id of a removed node from being given again.
-const HIGHEST_ID: &str = "highest_nodeid";
+pub(crate) const HIGHEST_ID: &str = "highest_nodeid";
 
 /// Adds a node.
 ///
@@ -100,7 +100,7 @@ pub fn remove_node(file: &EditableFile, name: &str) -> Result<Edited, EditError>
     let document = file.document()?;
     let root = document.root_element();
     let nodes = nodes_of(root);
-    let node = named(&nodes, name).ok_or_else(|| unknown("node", name, file, &nodes))?;
+    let node = find_node(file, root, name)?;
     let mut draft = Draft::new(file);
     remove(&mut draft, node);
     votes::follow_removed(&mut draft, root, &nodes, votes::votes_of(node));
@@ -175,15 +175,25 @@ pub fn add_node_ids(
 }
 
 /// The highest id that any node has or had.
-fn highest_id(root: Node<'_, '_>) -> u32 {
+pub(crate) fn highest_id(root: Node<'_, '_>) -> u32 {
     let ids = nodes_of(root).into_iter().filter_map(|node| find::number(node, "nodeid"));
     let before = find::child(root, "clusternodes").and_then(|list| find::number(list, HIGHEST_ID));
     ids.chain(before).max().unwrap_or(0)
 }
 
 /// The elements of all nodes.
-fn nodes_of<'a, 'input>(root: Node<'a, 'input>) -> Vec<Node<'a, 'input>> {
+pub(crate) fn nodes_of<'a, 'input>(root: Node<'a, 'input>) -> Vec<Node<'a, 'input>> {
     find::listed(root, "clusternodes", "clusternode")
+}
+
+/// The element of a node that must exist.
+pub(crate) fn find_node<'a, 'input>(
+    file: &EditableFile,
+    root: Node<'a, 'input>,
+    name: &str,
+) -> Result<Node<'a, 'input>, EditError> {
+    let nodes = nodes_of(root);
+    named(&nodes, name).ok_or_else(|| unknown("node", name, file, &nodes))
 }
 
 /// The node with this name. Capitals do not count.

@@ -1,0 +1,91 @@
+//! A whole file that replaces the present one.
+
+use crate::{
+    compare::{Difference, differences},
+    draft::{Draft, Edited},
+    error::EditError,
+    find,
+    nodes::{HIGHEST_ID, highest_id},
+};
+use cman_config::{EditableFile, mark};
+
+/// Attributes that the tools maintain. The author of a file cannot know their present values.
+const MAINTAINED: [&str; 2] = ["/cluster/@config_version", "/cluster/clusternodes/@highest_nodeid"];
+
+/// The settings that `new` changes.
+///
+/// # Errors
+/// A file is no XML.
+pub fn changed_settings(
+    present: &EditableFile,
+    new: &EditableFile,
+) -> Result<Vec<Difference>, EditError> {
+    let mut changed = differences(present, new)?;
+    changed.retain(|difference| !MAINTAINED.contains(&difference.path.as_str()));
+    Ok(changed)
+}
+
+/// Makes `new` the successor of `present`: it gets a higher version, and no later node gets the id
+/// of one that was removed. The result depends only on the two files, so nodes that do this
+/// separately write the same bytes.
+///
+/// # Errors
+/// A file is no XML, or its version cannot be raised.
+pub fn succeed(present: &EditableFile, new: &EditableFile) -> Result<Edited, EditError> {
+    let (before, after) = (present.document()?, new.document()?);
+    let (before, root) = (before.root_element(), after.root_element());
+    let own = find::value(root, "config_version").and_then(|it| it.trim().parse().ok());
+    let config_version = Draft::new(present).next_version(before)?.max(own.unwrap_or(0));
+    let mut draft = Draft::new(new);
+    draft.set(root, "config_version", config_version);
+    if let Some(list) = find::child(root, "clusternodes")
+        && highest_id(before) > highest_id(root)
+    {
+        draft.set(list, HIGHEST_ID, highest_id(before));
+    }
+    let bytes = draft.content()?;
+    // R-208: without the mark, a node that has lost its state could found the cluster again.
+    let bytes = if mark::is_marked(present.bytes()) { mark::marked(&bytes) } else { bytes };
+    Ok(Edited { bytes, config_version, nodes: Vec::new(), notes: Vec::new() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn file(version: u64, list: &str, nodes: u32) -> EditableFile {
+        let nodes = (1..=nodes).map(|id| format!("<clusternode name='n{id}' nodeid='{id}'/>"));
+        let text = format!(
+            "<cluster name='a' config_version='{version}'><clusternodes{list}>{}</clusternodes>\
+             </cluster>",
+            nodes.collect::<String>()
+        );
+        EditableFile::read("cluster.conf", text.as_bytes()).unwrap()
+    }
+
+    #[test]
+    fn what_the_tools_maintain_is_no_change() {
+        let present = file(9, " highest_nodeid='5'", 3);
+        assert_eq!(changed_settings(&present, &file(1, "", 3)).unwrap(), []);
+        assert_eq!(changed_settings(&present, &file(1, "", 2)).unwrap().len(), 2);
+    }
+
+    /// R-208
+    #[test]
+    fn the_mark_of_a_running_cluster_is_no_change_and_stays() {
+        let marked = EditableFile::read("", &mark::marked(file(9, "", 3).bytes())).unwrap();
+        assert_eq!(changed_settings(&marked, &file(1, "", 3)).unwrap(), []);
+        assert!(mark::is_marked(&succeed(&marked, &file(1, "", 4)).unwrap().bytes));
+    }
+
+    #[test]
+    fn a_successor_has_a_higher_version_and_keeps_the_ids_of_removed_nodes() {
+        let successor = |present, new| {
+            String::from_utf8(succeed(&present, &new).unwrap().bytes).unwrap().replace('"', "'")
+        };
+        let kept = " highest_nodeid='5'";
+        assert_eq!(successor(file(9, kept, 3), file(1, "", 4)), file(10, kept, 4).text());
+        assert_eq!(successor(file(9, "", 5), file(20, "", 4)), file(20, kept, 4).text());
+        assert_eq!(successor(file(9, kept, 3), file(9, "", 6)), file(10, "", 6).text());
+    }
+}
