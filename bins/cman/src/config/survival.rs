@@ -138,7 +138,9 @@ impl Electorate {
         let nodes = self.by_votes();
         let survives =
             |lost: &usize| self.fate(&nodes.iter().skip(*lost).copied().collect()) >= fate;
-        (0..nodes.len()).take_while(survives).last()
+        // Fewer nodes never have a better fate, so a binary search finds the limit.
+        let losses: Vec<usize> = (0..nodes.len()).collect();
+        losses.partition_point(survives).checked_sub(1)
     }
 
     /// Two parts of equal weight, neither of which would continue, if there are such parts.
