@@ -53,7 +53,11 @@ struct Departure<'a> {
 
 impl Story<'_> {
     pub(crate) fn sentences(&self) -> Vec<String> {
+        let is_absent = self.node.state != NodeState::Member;
+        let has_returned = |it: &Departure<'_>| it.after.iter().any(|next| self.is_arrival(next));
         let mut sentences = match self.departure() {
+            // The last recorded departure does not explain why the node is absent now.
+            last if is_absent && last.as_ref().is_none_or(has_returned) => self.absent_at_start(),
             Some(departure) => match self.unseen_end(&departure) {
                 Some(end) => vec![end],
                 None => self.tell(&departure),
@@ -203,6 +207,35 @@ impl Story<'_> {
         own.and_then(|member| member.events.as_deref()).unwrap_or_default()
     }
 
+    /// The node is absent, and no member saw it go: it ended together with them, or has never
+    /// joined.
+    fn absent_at_start(&self) -> Vec<String> {
+        let witness = self.members.iter().find(|member| member.node != self.node.id);
+        let Some(witness) = witness else { return self.nothing_known() };
+        let events = witness.events.as_deref().unwrap_or_default();
+        let arrival = events.iter().rposition(|message| self.is_arrival(message));
+        let (_, after) = events.split_at(arrival.unwrap_or(0));
+        let end = after.iter().find_map(|message| match &message.event {
+            Event::Shutdown(end) if arrival.is_some() => Some((message.at, &end.text)),
+            _ => None,
+        });
+        let (name, witness) = (&self.node.name, history::name(witness.node, self.nodes));
+        let cause = match end {
+            Some((at, text)) => vec![
+                format!("{name} has been absent since {witness} started again."),
+                format!(
+                    "{name} was still a member when the daemon of {witness} ended at {}: {text}.",
+                    time::local(at)
+                ),
+                format!(
+                    "No member recorded a departure of {name}, as after a power cut of all nodes."
+                ),
+            ],
+            None => self.nothing_known().into_iter().chain([self.absence(after)]).collect(),
+        };
+        cause.into_iter().chain(self.fencing(after, None)).collect()
+    }
+
     /// No other member has recorded a departure. A node does not see its own one, only that the
     /// others are gone, or the end of its daemon.
     fn nothing_known(&self) -> Vec<String> {
@@ -290,6 +323,11 @@ impl Story<'_> {
         });
         match refusal {
             Some(refusal) => format!("{name} has not returned: {}.", refusal.text),
+            None if self.node.state == NodeState::NeverSeen
+                && !after.iter().any(|it| self.change(it).is_some()) =>
+            {
+                format!("{name} has not joined.")
+            }
             None => format!("{name} has not returned."),
         }
     }
@@ -552,6 +590,27 @@ mod tests {
         let own = records(3, vec![view(), view(), end, view()]);
         let expected = "The daemon of n3 ended at it was killed. No other member recorded that.";
         assert_eq!(told(NodeState::Member, &[others, own]), [expected]);
+    }
+
+    #[test]
+    fn an_earlier_stop_does_not_explain_an_absence_after_a_power_cut() {
+        let events = vec![
+            change(3, NodeChange::Left, "left", ""),
+            change(3, NodeChange::Returned, "joined", ""),
+            Event::Shutdown(ShutdownEvent { text: "it lost power".to_owned() }),
+            view(),
+            fencing("n1 could not fence n3"),
+        ];
+        let expected = [
+            "n3 has been absent since n1 started again.",
+            "n3 was still a member when the daemon of n1 ended at it lost power.",
+            "No member recorded a departure of n3, as after a power cut of all nodes.",
+            "Fencing at n1 could not fence n3.",
+        ];
+        assert_eq!(told(NodeState::NeverSeen, &[records(1, events.clone())]), expected);
+        assert_eq!(told(NodeState::NeverSeen, &[records(1, events[1..].to_vec())]), expected);
+        let never = told(NodeState::NeverSeen, &[records(1, events[2..].to_vec())]);
+        assert!(never[0].contains("no departure") && never[2] == expected[3], "{never:?}");
     }
 
     #[test]
