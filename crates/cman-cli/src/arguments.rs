@@ -1,6 +1,6 @@
 //! Command lines.
 
-use clap::{Arg, Parser, builder::Resettable};
+use clap::{Arg, Command, Parser, builder::Resettable};
 use clap_complete::Shell;
 use std::ffi::OsString;
 
@@ -9,9 +9,12 @@ use std::ffi::OsString;
 /// # Errors
 /// The options are invalid, or the user requests help: see [`usage`].
 pub fn read<T: Parser>(args: &[OsString]) -> Result<T, clap::Error> {
-    let command = T::command().mut_args(unless_empty);
-    let command = command.mut_subcommands(|command| command.mut_args(unless_empty));
+    let command = without_empty_variables(T::command());
     T::from_arg_matches(&command.try_get_matches_from(args)?)
+}
+
+fn without_empty_variables(command: Command) -> Command {
+    command.mut_args(unless_empty).mut_subcommands(without_empty_variables)
 }
 
 /// An empty variable of the environment counts as none: scripts set all of them.

@@ -1,5 +1,6 @@
 //! Why a tool ends before its work is done.
 
+use crate::spelling::respelled;
 use cman_client::{Error, ipc::paths};
 use cman_config::Diagnostics;
 use cman_edit::EditError;
@@ -53,9 +54,10 @@ impl Failure {
     /// The object that `--json` prints.
     #[must_use]
     pub fn json(&self) -> Value {
+        let error = respelled(&self.sentence);
         match self.advice.as_str() {
-            "" => json!({ "error": self.sentence }),
-            advice => json!({ "error": self.sentence, "advice": advice }),
+            "" => json!({ "error": error }),
+            advice => json!({ "error": error, "advice": respelled(advice) }),
         }
     }
 }

@@ -271,7 +271,7 @@ impl Cluster {
                 }))
             }
             Err(error) => Err(SubmitError::new(format!(
-                "{}\n{file} has version {version}; request it with `cman_tool version -r`.\n{}",
+                "{}\n{file} has version {version}; request it with `cman config apply {file}`.\n{}",
                 with_advice(&error),
                 replaced.notice().unwrap_or_default()
             ))),
@@ -385,7 +385,7 @@ impl<'a> ReplacedFile<'a> {
     /// What the operator has to know about the earlier content.
     fn notice(&self) -> Option<String> {
         let (path, kept) = (self.path.display(), self.kept.as_ref()?.display());
-        Some(format!("The earlier {path} is kept as {kept}: see `ccs_tool diff {kept}`."))
+        Some(format!("The earlier {path} is kept as {kept}: see `cman config diff {kept}`."))
     }
 
     fn restore(self, new: &[u8]) -> io::Result<()> {

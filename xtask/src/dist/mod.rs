@@ -31,7 +31,7 @@ use std::{
 /// release build if it has no directory), the destination, and the mode.
 const FILES: &[(&str, &str, u32)] = &[
     ("cmand", "usr/sbin/cmand", 0o755),
-    ("cman_tool", "usr/sbin/cman_tool", 0o755),
+    ("cman", "usr/sbin/cman", 0o755),
     ("cman_bench", "usr/sbin/cman_bench", 0o755),
     ("cman-guard", "usr/sbin/cman-guard", 0o755),
     ("cman-web", "usr/sbin/cman-web", 0o755),
@@ -66,15 +66,20 @@ const CONFIGURATION: &[&str] = &["/etc/needrestart/conf.d/cman.conf"];
 
 /// Other names of programs: the link, and what it leads to.
 const LINKS: &[(&str, &str)] = &[
-    ("usr/sbin/ccs_config_validate", "cman_tool"),
-    ("usr/sbin/ccs_tool", "cman_tool"),
-    ("usr/sbin/fence_node", "cman_tool"),
+    ("usr/sbin/ccs_config_validate", "cman"),
+    ("usr/sbin/ccs_tool", "cman"),
+    ("usr/sbin/cman_tool", "cman"),
+    ("usr/sbin/fence_node", "cman"),
     ("usr/sbin/fence_cman", "cman-guard"),
 ];
 
 /// The programs that print completion scripts, with the option for that.
-const COMPLETED: &[(&str, &str)] =
-    &[("cman_tool", "completions"), ("ccs_tool", "completions"), ("fence_node", "--completions")];
+const COMPLETED: &[(&str, &str)] = &[
+    ("cman", "completions"),
+    ("cman_tool", "completions"),
+    ("ccs_tool", "completions"),
+    ("fence_node", "--completions"),
+];
 
 /// The shells, and the paths where they expect the scripts for `@`.
 const COMPLETIONS: &[(&str, &str)] = &[
@@ -166,9 +171,7 @@ fn build_programs(how: &Build) -> Result<()> {
     } else {
         let mut cargo = repository::cargo_with(&["build", "--profile", how.programs]);
         // Without the other packages, no feature for tests is built in.
-        cargo.args(
-            programs.clone().flat_map(|program| ["--package", program.trim_end_matches("_tool")]),
-        );
+        cargo.args(programs.clone().flat_map(|program| ["--package", program]));
         cargo
     };
     cargo.args(programs.flat_map(|program| ["--bin", program]));

@@ -189,18 +189,31 @@ pub(crate) struct Invite {
     /// The name of the new node
     #[arg(value_name = "NODENAME")]
     pub(crate) node: String,
-    /// How long the line is valid: 90s, 30m or 24h, for example
-    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = parse_valid_for)]
-    pub(crate) valid_for: Duration,
-    /// The address of this machine that the new one connects to; that of the cluster by default
-    #[arg(long, value_name = "ADDRESS")]
-    pub(crate) address: Option<IpAddr>,
+    /// Whether a node that is added only votes
+    #[arg(skip)]
+    pub(crate) votes_only: bool,
+    #[command(flatten)]
+    pub(crate) options: InviteOptions,
     /// The cluster key file
     #[arg(short, long, value_name = "FILE", env = "CMAN_KEYFILE", hide_env_values = true)]
     pub(crate) keyfile: Option<PathBuf>,
     /// Set by the `invite` that started this one in the background
     #[arg(long, hide = true)]
     pub(crate) detached: bool,
+}
+
+/// Where and how long a member waits for a new machine.
+#[derive(Args, Clone, Copy, Debug)]
+pub(crate) struct InviteOptions {
+    /// How long the line is valid: 90s, 30m or 24h, for example
+    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = parse_valid_for)]
+    pub(crate) valid_for: Duration,
+    /// The address of this machine that listens; that of the cluster by default
+    #[arg(long, value_name = "ADDRESS")]
+    pub(crate) address: Option<IpAddr>,
+    /// The address that the new machine connects to, if this machine is behind NAT
+    #[arg(long, value_name = "ADDRESS")]
+    pub(crate) public_address: Option<IpAddr>,
 }
 
 /// The longest time for which an invitation is valid.
@@ -223,6 +236,9 @@ pub(crate) struct Accept {
     /// Replace the configuration of another cluster
     #[arg(long)]
     pub(crate) force: bool,
+    /// Whether to wait until this node is together with another one
+    #[arg(skip)]
+    pub(crate) waits_for_others: bool,
     #[command(flatten)]
     pub(crate) join: JoinOptions,
 }
@@ -306,6 +322,9 @@ pub(crate) struct Wait {
     /// Give up after this time; 0 is no limit
     #[arg(short, long, value_name = "SECONDS")]
     pub(crate) timeout: Option<u64>,
+    /// Whether to wait for a daemon although nothing shows that one is starting
+    #[arg(skip)]
+    pub(crate) expects_daemon: bool,
     /// Accepted for compatibility: this verb always waits
     #[arg(short, long, hide = true)]
     pub(crate) wait: bool,
@@ -364,10 +383,15 @@ mod tests {
     #[test]
     fn the_manual_has_every_verb_and_every_option() {
         let command = Cli::command();
-        assert_options("OPTIONS OF EVERY VERB", &command, chapter("## OPTIONS OF EVERY VERB"));
+        assert_options("every verb", &command, chapter("## DESCRIPTION"));
         for verb in command.get_subcommands() {
             let name = verb.get_name();
-            assert_options(name, verb, chapter(&format!("### {name}")));
+            let names_verb = |row: &&str| {
+                row.split('|').nth(1).is_some_and(|cell| cell.contains(&format!("`{name}`")))
+            };
+            let row = chapter("## VERBS").lines().find(names_verb).expect(name);
+            let more = if name == "join" { chapter("## OPTIONS OF JOIN") } else { "" };
+            assert_options(name, verb, &format!("{row}{more}"));
         }
     }
 

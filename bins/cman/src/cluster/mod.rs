@@ -11,13 +11,13 @@
 //! | [`deadline`] | time limits |
 //! | [`output`], [`progress`] | data on standard output, messages on standard error |
 
-mod cli;
+pub(crate) mod cli;
 pub(crate) mod cman_tool;
-mod commands;
-mod deadline;
+pub(crate) mod commands;
+pub(crate) mod deadline;
 mod invitation;
-mod legacy_options;
-mod output;
-mod progress;
-mod render;
+pub(crate) mod legacy_options;
+pub(crate) mod output;
+pub(crate) mod progress;
+pub(crate) mod render;
 mod report;

@@ -1,7 +1,7 @@
 //! Standard output carries data only; a reader that closes it early is no error. Standard error
 //! carries messages, which may be lost.
 
-use cman_cli::Failure;
+use cman_cli::{Failure, spelling};
 use cman_overview::troubles::escape_control;
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
@@ -24,6 +24,11 @@ pub(crate) fn message(line: &str) {
     cman_cli::message(&escape_control(line));
 }
 
+/// Prints a message that begins with the name of the program.
+pub(crate) fn remark(line: &str) {
+    message(&format!("{}: {line}", spelling::program()));
+}
+
 /// Prints one JSON object as a line and flushes.
 pub(crate) fn json_line(object: &Value) -> Result<(), Failure> {
     text(&format!("{object}\n"))
@@ -37,10 +42,10 @@ pub(crate) fn failure(failure: &Failure, json: bool) {
     if json {
         // If standard output is closed, the exit code must be enough.
         let _written = json_line(&failure.json());
-    } else if failure.is_not_running && !io::stderr().is_terminal() {
-        message(&format!("cman_tool: {NOT_RUNNING}"));
+    } else if spelling::is_classic() && failure.is_not_running && !io::stderr().is_terminal() {
+        remark(NOT_RUNNING);
     } else {
-        message(&format!("cman_tool: {failure}"));
+        remark(&failure.to_string());
     }
 }
 

@@ -8,7 +8,7 @@ use std::io::ErrorKind;
 #[derive(Default, Debug)]
 pub(crate) struct Answer {
     /// The result for `--json`; `None` if the text is printed then, too. The keys are documented in
-    /// ccs_tool(8) and stay.
+    /// cman(8) and stay.
     pub(crate) json: Option<Value>,
     /// The result for standard output.
     pub(crate) text: Vec<u8>,
@@ -27,6 +27,14 @@ impl Answer {
     /// A result in both forms.
     pub(crate) fn new(text: impl Into<Vec<u8>>, json: Value) -> Self {
         Self { json: Some(json), ..Self::text(text) }
+    }
+
+    /// Adds a key to the result for `--json`.
+    pub(crate) fn with_key(mut self, key: &str, value: Value) -> Self {
+        if let Some(json) = &mut self.json {
+            json[key] = value;
+        }
+        self
     }
 
     /// Makes the exit status the answer to a question: 0 is yes.

@@ -6,7 +6,7 @@ use crate::config::{
     cli::{AddNode, Files, Named},
     files,
 };
-use cman_cli::Failure;
+use cman_cli::{Failure, spelling};
 use cman_edit::{EditError, EditableFile, Edited, FenceUse, NewNode};
 use cman_submit::{Cluster, Submitted};
 use serde_json::{Value, json};
@@ -65,8 +65,7 @@ pub(crate) fn finish(
     edited: &Edited,
 ) -> Result<Answer, Failure> {
     if files.output.is_none() && edited.bytes == old.bytes() {
-        let answer = Answer::new("", json!({ "changed": false, "schema": 1 }));
-        return Ok(Answer { messages: vec!["Nothing was changed.".to_owned()], ..answer });
+        return Ok(unchanged());
     }
     let before = cman_config::parse(old.name(), old.bytes());
     let after = cman_config::parse(old.name(), &edited.bytes);
@@ -86,7 +85,7 @@ pub(crate) fn finish(
         messages.extend(in_force.then_some(is_in_force).into_iter().chain(more.iter().cloned()));
     }
     if after.is_err() {
-        messages.push(format!("{} cannot be used yet; see `ccs_tool check`.", old.name()));
+        messages.push(format!("{} cannot be used yet; see `cman config check`.", old.name()));
     }
     let json = json!({
         "schema": 1,
@@ -100,7 +99,15 @@ pub(crate) fn finish(
     });
     messages.extend(new.into_iter().map(check::problem_text));
     let text = written.document.as_ref().map(EditableFile::bytes).unwrap_or_default();
-    Ok(Answer { messages, ..Answer::new(text, json) })
+    let answer = Answer { messages, ..Answer::new(text, json) };
+    // Scripts of `ccs_tool` may take the key itself for the sign that nothing was changed.
+    Ok(if spelling::is_classic() { answer } else { answer.with_key("changed", true.into()) })
+}
+
+/// The result of a change that was not needed.
+pub(crate) fn unchanged() -> Answer {
+    let answer = Answer::new("", json!({ "changed": false, "schema": 1 }));
+    Answer { messages: vec!["Nothing was changed.".to_owned()], ..answer }
 }
 
 /// Where a changed configuration went.

@@ -119,6 +119,9 @@ pub(crate) struct Create {
     /// Let one of two nodes continue alone
     #[arg(short = '2')]
     pub(crate) two_node: bool,
+    /// Those of the nodes that only vote
+    #[arg(skip)]
+    pub(crate) votes_only: Vec<String>,
     /// The new file
     #[arg(short = 'c', long = "configfile", value_name = "FILE")]
     #[arg(env = CONFIG_ENV, hide_env_values = true, default_value = CONFIG_FILE)]

@@ -16,20 +16,23 @@ pub(crate) fn run(cluster: &Cluster, args: &Diff) -> Result<Answer, Failure> {
         None => (cluster.configuration()?.config, files::editable(&args.first)?),
     };
     let differences = cman_edit::differences(&old, &new)?;
-    let difference = |it: &Difference| json!({ "path": it.path, "old": it.old, "new": it.new });
     let json = json!({
         "schema": 1,
         "old": old.name(),
         "new": new.name(),
         "same": differences.is_empty(),
-        "differences": differences.iter().map(difference).collect::<Value>(),
+        "differences": as_json(&differences),
     });
     let text: String = differences.iter().map(line).collect();
     Ok(Answer::new(text, json).with_verdict(differences.is_empty()))
 }
 
+pub(crate) fn as_json(differences: &[Difference]) -> Value {
+    differences.iter().map(|it| json!({ "path": it.path, "old": it.old, "new": it.new })).collect()
+}
+
 /// One line: `+` is new, `-` is gone, `~` has another value.
-fn line(difference: &Difference) -> String {
+pub(crate) fn line(difference: &Difference) -> String {
     let path = &difference.path;
     let value =
         |value: &str| if value.is_empty() { String::new() } else { format!(" \"{value}\"") };

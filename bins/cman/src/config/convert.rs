@@ -1,45 +1,140 @@
-//! `ccs_tool convert`: from and to `corosync.conf`.
+//! Converts from and to `corosync.conf`.
 
-use crate::config::{answer::Answer, cli::Convert, files};
+use super::{answer::Answer, cli::Convert, files};
 use cman_cli::Failure;
 use cman_config::Parsed;
-use cman_edit::{Converted, NotConverted, from_corosync, to_corosync};
+use cman_edit::{Converted, EditableFile, NotConverted, from_corosync, to_corosync};
+use cman_io::replace_file;
 use cman_submit::Cluster;
 use serde_json::{Value, json};
+use std::{io::ErrorKind, path::Path};
 
-/// Converts a configuration, and lists what has no equivalent.
+/// Converts a configuration in the direction that its content gives.
 ///
 /// # Errors
 /// The configuration cannot be read or used, or the result not be written.
 pub(crate) fn run(cluster: &Cluster, args: &Convert) -> Result<Answer, Failure> {
     let file = files::named_or_present(cluster, args.file.as_deref())?;
-    let is_xml = file.text().trim_start().starts_with('<');
-    let Converted { text, not_converted } =
-        if is_xml { to_corosync(&file)? } else { from_corosync(&file)? };
-    let output = args.output.as_deref().filter(|path| !files::is_standard(path));
-    if let Some(path) = output {
-        files::write(path, None, text.as_bytes())?;
+    let conversion =
+        if is_xml(&file) { Conversion::to_corosync(&file)? } else { Conversion::to_cman(&file)? };
+    conversion.write(args.output.as_deref())
+}
+
+/// Makes a `corosync.conf` of a `cluster.conf`.
+///
+/// # Errors
+/// As for [`run`].
+pub(crate) fn export(cluster: &Cluster, args: &Convert) -> Result<Answer, Failure> {
+    let file = files::named_or_present(cluster, args.file.as_deref())?;
+    Conversion::to_corosync(&file)?.write(args.output.as_deref())
+}
+
+/// Makes the file of this node, or `output`, of a `corosync.conf` or of an old `cluster.conf`. The
+/// exit status is 0 if the result can be used.
+///
+/// # Errors
+/// The file cannot be read, this node has a configuration, or the result cannot be written.
+pub(crate) fn import(
+    cluster: &Cluster,
+    file: &Path,
+    output: Option<&Path>,
+) -> Result<Answer, Failure> {
+    let mut conversion = Conversion::to_cman(&files::editable(file)?)?;
+    let (is_valid, own) = (conversion.is_valid, cluster.file());
+    if output.is_some() {
+        return Ok(conversion.write(output)?.with_verdict(is_valid));
     }
-    // A corosync.conf may lack what a cluster needs.
-    let parsed = if is_xml { None } else { Some(cman_config::parse("result", text.as_bytes())) };
-    let setting = |it: &NotConverted| json!({ "setting": it.setting, "reason": it.reason });
-    let json = json!({
-        "schema": 1,
-        "file": file.name(),
-        "format": if is_xml { "corosync.conf" } else { "cluster.conf" },
-        "document": text,
-        "valid": !matches!(parsed, Some(Err(_))),
-        "not_converted": not_converted.iter().map(setting).collect::<Value>(),
-    });
-    let lost = not_converted.iter();
-    let lost = lost.map(|it| format!("{}: {} {}", file.name(), it.setting, it.reason));
-    let problems = match parsed {
-        Some(Ok(Parsed { warnings, .. })) if !warnings.is_empty() => {
-            Some(warnings.to_string().trim_end().to_owned())
-        }
-        Some(Err(problems)) => Some(format!("{problems}The result cannot be used yet.")),
-        _ => None,
+    let verdict = if is_valid {
+        replace_file::create(own, &conversion.bytes).map_err(|error| match error.kind() {
+            ErrorKind::AlreadyExists => Failure::new(
+                format!("{} exists, and is not overwritten.", own.display()),
+                "Move it away, or write another file with --output and use `cman config apply`.",
+            ),
+            _ => files::cannot_write(own, &error),
+        })?;
+        format!("Wrote {}. Do the same on each node, then run `cman start`.", own.display())
+    } else {
+        "Nothing was written. With --output FILE you get the result to complete it.".to_owned()
     };
-    let text = if output.is_none() { text } else { String::new() };
-    Ok(Answer { messages: lost.chain(problems).collect(), ..Answer::new(text, json) })
+    conversion.messages.push(verdict);
+    Ok(conversion.answer(false).with_verdict(is_valid))
+}
+
+fn is_xml(file: &EditableFile) -> bool {
+    file.text().trim_start().starts_with('<')
+}
+
+/// A converted configuration.
+struct Conversion {
+    bytes: Vec<u8>,
+    is_valid: bool,
+    json: Value,
+    /// What has no equivalent, and the problems of the result.
+    messages: Vec<String>,
+}
+
+impl Conversion {
+    fn new(file: &EditableFile, format: &str, converted: Converted) -> Self {
+        let Converted { text, not_converted } = converted;
+        let setting = |it: &NotConverted| json!({ "setting": it.setting, "reason": it.reason });
+        let json = json!({
+            "schema": 1,
+            "file": file.name(),
+            "format": format,
+            "document": text,
+            "valid": true,
+            "not_converted": not_converted.iter().map(setting).collect::<Value>(),
+        });
+        let lost = |it: &NotConverted| format!("{}: {} {}", file.name(), it.setting, it.reason);
+        let messages = not_converted.iter().map(lost).collect();
+        Self { bytes: text.into_bytes(), is_valid: true, json, messages }
+    }
+
+    fn to_corosync(file: &EditableFile) -> Result<Self, Failure> {
+        Ok(Self::new(file, "corosync.conf", to_corosync(file)?))
+    }
+
+    fn to_cman(file: &EditableFile) -> Result<Self, Failure> {
+        let mut result = if is_xml(file) {
+            let bytes = cman_edit::add_node_ids(file, 1, None)?.bytes;
+            let text = EditableFile::read(file.name(), &bytes)?.text().to_owned();
+            // The bytes keep the encoding that the file declares.
+            let converted = Converted { text, not_converted: Vec::new() };
+            Self { bytes, ..Self::new(file, "cluster.conf", converted) }
+        } else {
+            Self::new(file, "cluster.conf", from_corosync(file)?)
+        };
+        // A corosync.conf may lack what a cluster needs.
+        match cman_config::parse("result", &result.bytes) {
+            Ok(Parsed { config, warnings, .. }) => {
+                let warnings = warnings.to_string().trim_end().to_owned();
+                result.messages.extend(Some(warnings).filter(|text| !text.is_empty()));
+                result.messages.push(format!(
+                    "cman uses the UDP ports {} and {}. A firewall that was made for corosync 3 \
+                     blocks the first one.",
+                    config.data_port(),
+                    config.port
+                ));
+            }
+            Err(problems) => {
+                result.messages.push(format!("{problems}The result cannot be used yet."));
+                (result.is_valid, result.json["valid"]) = (false, false.into());
+            }
+        }
+        Ok(result)
+    }
+
+    /// Writes the result to a file, or else to standard output.
+    fn write(self, output: Option<&Path>) -> Result<Answer, Failure> {
+        let output = output.filter(|path| !files::is_standard(path));
+        if let Some(path) = output {
+            files::write(path, None, &self.bytes)?;
+        }
+        Ok(self.answer(output.is_none()))
+    }
+
+    fn answer(self, with_text: bool) -> Answer {
+        let text = if with_text { self.bytes } else { Vec::new() };
+        Answer { messages: self.messages, ..Answer::new(text, self.json) }
+    }
 }

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use std::{fmt::Write, fs, io::ErrorKind, time::Duration};
 
 /// Two nodes cannot know which of them is alive.
-const TWO_NODES: &str = "Best add a third small machine that only votes (`ccs_tool addnode \
+pub(crate) const TWO_NODES: &str = "Best add a third small machine that only votes (`cman invite \
                          --votes-only`, 8 MB of memory), else a quorum device, else use `two_node` \
                          with a power switch: see cman-two-nodes(7).";
 
@@ -33,7 +33,7 @@ pub(crate) fn run(args: &Create) -> Result<Answer, Failure> {
     }
     replace_file::create(&args.file, text.as_bytes()).map_err(|error| match error.kind() {
         ErrorKind::AlreadyExists => Failure::of(format!(
-            "{file} already exists; change it with `ccs_tool edit`, or move it away first"
+            "{file} already exists; change it with `cman config edit`, or move it away first"
         )),
         _ => files::cannot_write(&args.file, &error),
     })?;
@@ -51,8 +51,8 @@ pub(crate) fn run(args: &Create) -> Result<Answer, Failure> {
     messages.extend((args.nodes.len() == 2).then(|| TWO_NODES.to_owned()));
     messages.push(AUTOMATIC_FENCING.to_owned());
     messages.push(match args.nodes.len() {
-        0 => format!("{file} has no nodes yet; add them with `ccs_tool addnode`."),
-        _ => format!("Wrote {file}. Next: cman_tool keygen"),
+        0 => format!("{file} has no nodes yet; add them with `cman node add`."),
+        _ => format!("Wrote {file}. Next: cman key create"),
     });
     Ok(Answer { messages, ..Answer::new("", json) })
 }
@@ -66,7 +66,7 @@ fn own_address_problem(nodes: &[String]) -> Option<ResolveError> {
     matches!(problem, ResolveError::Loopback { .. }).then_some(problem)
 }
 
-fn text(args: &Create) -> String {
+pub(crate) fn text(args: &Create) -> String {
     let name = escape(&args.name);
     let mut text =
         format!("<?xml version=\"1.0\"?>\n<cluster name=\"{name}\" config_version=\"1\">\n");
@@ -78,9 +78,10 @@ fn text(args: &Create) -> String {
     } else {
         text.push_str("  <clusternodes>\n");
         for (name, id) in args.nodes.iter().zip(1..) {
+            let role = if args.votes_only.contains(name) { " votes_only=\"1\"" } else { "" };
             let name = escape(name);
             // Writing to a string cannot fail.
-            let _ = writeln!(text, "    <clusternode name=\"{name}\" nodeid=\"{id}\"/>");
+            let _ = writeln!(text, "    <clusternode name=\"{name}\" nodeid=\"{id}\"{role}/>");
         }
         text.push_str("  </clusternodes>\n");
     }

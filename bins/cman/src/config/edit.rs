@@ -85,7 +85,8 @@ fn check_version(new: &EditableFile, version: u64, present: u64) -> Result<(), F
     let (name, next) = (new.name(), present.saturating_add(1));
     Err(Failure::of(format!(
         "{name} has version {version}, and the present configuration has version {present}.\nIt \
-         may lack newer changes: see `ccs_tool diff {name}`. Then write config_version=\"{next}\"."
+         may lack newer changes: see `cman config diff {name}`. Then write \
+         config_version=\"{next}\"."
     )))
 }
 

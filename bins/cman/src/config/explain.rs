@@ -28,7 +28,6 @@ pub(crate) fn run(cluster: &Cluster, args: &Explain, json: bool) -> Result<Answe
     let electorate = Electorate::new(&parsed, running.as_ref());
     let config = &parsed.config;
     let question = Question::new(&parsed, args, &electorate)?;
-    // Only one form is made: counting the losses that thousands of nodes survive takes seconds.
     let answer = match &question {
         _ if json => Answer::new("", as_json(file.name(), &parsed, &electorate, question.as_ref())),
         Some(question) => Answer::text(question.text(config, &electorate)),
@@ -57,6 +56,10 @@ fn summary(parsed: &Parsed, electorate: &Electorate, is_running: bool) -> String
         .collect();
     if is_running && !absent.is_empty() {
         text.push_str(&format!("Absent now: {}\n", names(config, &absent)));
+    }
+    let voters: NodeSet = config.nodes.iter().filter(|it| it.votes_only).map(|it| it.id).collect();
+    if !voters.is_empty() {
+        text.push_str(&format!("Votes only: {}\n", names(config, &voters)));
     }
     text.push_str(&format!("Losses:     {}\n", losses(config, electorate)));
     let partitions =
@@ -265,7 +268,7 @@ impl Question {
 }
 
 /// The node with this name or id.
-fn node(config: &Config, name: &str) -> Result<NodeId, Failure> {
+pub(crate) fn node(config: &Config, name: &str) -> Result<NodeId, Failure> {
     let id = name.parse().ok().and_then(NodeId::new);
     let is_meant = |name_of: &str| name_of.eq_ignore_ascii_case(name);
     let by_name = config.nodes.iter().find(|node| is_meant(&node.name));

@@ -9,25 +9,27 @@
 //! | [`create`] | a new configuration |
 //! | [`change`] | adds and removes nodes and fence devices |
 //! | [`edit`] | a configuration that an operator wrote |
+//! | [`apply`] | a file that states how the configuration should be |
 //! | [`listing`], [`query`], [`compare`] | show a configuration, a part of it, and differences |
 //! | [`convert`] | from and to `corosync.conf` |
 //! | [`explain`], [`survival`] | which losses and partitions the cluster survives |
 //! | [`explain_fencing`] | when nodes are fenced or reset |
 //! | [`files`], [`answer`] | the files that commands name, and their results |
 
-mod answer;
+pub(crate) mod answer;
+pub(crate) mod apply;
 pub(crate) mod ccs_tool;
-mod change;
-mod check;
-mod cli;
-mod compare;
-mod convert;
-mod create;
-mod edit;
-mod explain;
+pub(crate) mod change;
+pub(crate) mod check;
+pub(crate) mod cli;
+pub(crate) mod compare;
+pub(crate) mod convert;
+pub(crate) mod create;
+pub(crate) mod edit;
+pub(crate) mod explain;
 mod explain_fencing;
-mod files;
+pub(crate) mod files;
 mod listing;
-mod query;
+pub(crate) mod query;
 mod survival;
 mod validate;

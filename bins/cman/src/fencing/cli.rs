@@ -7,7 +7,7 @@ use cman_config::CONFIG_ENV;
 use std::path::PathBuf;
 
 /// Fences a node: stops it, or cuts it off from its storage, by the methods of cluster.conf.
-#[derive(Parser, Clone, Debug)]
+#[derive(Parser, Clone, Default, Debug)]
 #[command(name = "fence_node", version, args_override_self = true)]
 #[command(after_help = "Exit: 0 done; 1 not done, or wrong usage. Without arguments, options are \
                         read from standard input, as fence agents do. See fence_node(8).")]
@@ -34,6 +34,9 @@ pub(crate) struct Cli {
     /// Fence or --ack without quorum; unfence a node that has not returned
     #[arg(long)]
     pub(crate) force: bool,
+    /// Whether a script needs `force` as a person does
+    #[arg(skip)]
+    pub(crate) is_strict: bool,
     /// Show what would be done, and change nothing
     #[arg(short = 'n', long)]
     pub(crate) dry_run: bool,

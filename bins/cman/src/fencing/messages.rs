@@ -1,6 +1,7 @@
 //! Messages for people: on standard error, and in the log of the system if a program started this
 //! one as its fence agent, because such programs discard the output.
 
+use cman_cli::spelling::{program, respelled};
 use std::{io, os::unix::net::UnixDatagram, path::Path};
 
 /// The socket of the system's log.
@@ -22,7 +23,7 @@ impl Messages {
     /// continues, and the exit status counts.
     pub(crate) fn write(&self, text: &str) {
         if self.print {
-            cman_cli::background_log::write(format!("fence_node: {text}"));
+            cman_cli::background_log::write(format!("{}: {}", program(), respelled(text)));
         }
         if self.log {
             let _lost = log(Path::new(LOG_SOCKET), text);

@@ -5,6 +5,8 @@
 //! | [`fence_node`] | the program of this name |
 //! | [`cli`] | the command line |
 //! | [`agent_options`] | this program as a fence agent |
+//! | [`perform`] | carries out a request for one node |
+//! | [`listing`], [`device_test`] | show and test the methods of all nodes |
 //! | [`target`] | the configuration, and the node to fence |
 //! | [`plan`] | decides in which order a method uses its devices, without I/O |
 //! | [`agent_runs`] | runs an agent for a device, and reports it |
@@ -20,16 +22,19 @@
 //! | [`report`], [`messages`] | results and messages |
 
 mod afterwards;
-mod agent;
+pub(crate) mod agent;
 mod agent_options;
 mod agent_runs;
 mod claim;
-mod cli;
+pub(crate) mod cli;
 mod description;
+pub(crate) mod device_test;
 mod fence;
 pub(crate) mod fence_node;
+pub(crate) mod listing;
 mod messages;
-mod pacemaker;
+pub(crate) mod pacemaker;
+pub(crate) mod perform;
 mod plan;
 mod printed;
 mod process_group;

@@ -1,7 +1,11 @@
 //! The command that makes this program the fence device of Pacemaker.
 
 use crate::fencing::{
-    agent_runs::describe, cli::Cli, signals::Signals, target, time_limit::limit_of,
+    agent_runs::describe,
+    cli::Cli,
+    signals::{self, Signals},
+    target::{self, NO_METHOD},
+    time_limit::limit_of,
 };
 use cman_cli::Failure;
 use cman_config::{FenceDevice, Parsed};
@@ -9,7 +13,8 @@ use cman_services::fencing::CLAIM_TIMEOUT;
 use std::{collections::BTreeMap, time::Duration};
 
 /// Pacemaker ends an agent after 60 s by default, which is before its second method.
-pub(crate) fn command(cli: &Cli, signals: &Signals) -> Result<String, Failure> {
+pub(crate) fn command(cli: &Cli) -> Result<String, Failure> {
+    let signals = &Signals::catch().map_err(signals::unhandled)?;
     let Parsed { config, fencing, .. } = target::read(cli)?;
     let mut descriptions = BTreeMap::new();
     let mut time_of = |device: &FenceDevice| {
@@ -18,9 +23,10 @@ pub(crate) fn command(cli: &Cli, signals: &Signals) -> Result<String, Failure> {
         device.delay() + limit_of(device, description.as_ref())
     };
     let nodes = config.nodes.iter().map(|node| fencing.devices(node.id).map(&mut time_of).sum());
-    let longest = nodes.max().filter(|time: &Duration| !time.is_zero()).ok_or_else(|| {
-        Failure::new("No node has a fence method.", "cluster.conf(5) has an example.")
-    })?;
+    let longest = nodes
+        .max()
+        .filter(|time: &Duration| !time.is_zero())
+        .ok_or_else(|| Failure::new("No node has a fence method.", NO_METHOD))?;
     // The attempt of another member may come first.
     let seconds = (longest * 2 + CLAIM_TIMEOUT).as_secs();
     let limits = ["reboot", "off", "on"].map(|action| format!("pcmk_{action}_timeout={seconds}"));

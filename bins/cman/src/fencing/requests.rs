@@ -66,12 +66,13 @@ impl Work<'_> {
         )
     }
 
-    /// Refuses a dangerous request that a person has typed. A script gets a warning.
+    /// Refuses a dangerous request that a person has typed. A script that runs `fence_node` gets a
+    /// warning.
     pub(crate) fn object(&mut self, sentence: String, advice: &str) -> Result<(), Failure> {
         if self.cli.force {
             return Ok(());
         }
-        if io::stdin().is_terminal() {
+        if self.cli.is_strict || io::stdin().is_terminal() {
             return Err(Failure::new(sentence, advice));
         }
         self.warn(sentence);
@@ -86,7 +87,7 @@ impl Work<'_> {
         if node.id == status.node || state.is_some_and(|state| state.standing == Standing::Member) {
             return Err(Failure::new(
                 format!("{} is a member of the cluster, so it is not off.", node.name),
-                "`fence_node` without --ack fences it.",
+                format!("`cman fence now {}` fences it.", node.name),
             ));
         }
         self.check_quorum(Some(&status))?;
@@ -97,7 +98,7 @@ impl Work<'_> {
         let _taken = claim.take();
         fencing.record().map_err(|problem| Failure::new(problem, ""))?;
         self.report.recorded = true;
-        self.report.text = format!("All members take {} for switched off.\n", node.name);
+        self.report.text = format!("Recorded: you confirmed that {} is off.\n", node.name);
         Ok(())
     }
 }

@@ -44,7 +44,7 @@ impl Work<'_> {
         let name = &target.node.name;
         if queried.is_empty() {
             let sentence = format!("{name} has no fence device that could be asked.");
-            return Err(Failure::new(sentence, "See `ccs_tool check`."));
+            return Err(Failure::new(sentence, "See `cman config check`."));
         }
         if has_failed {
             let sentence = format!("Not all fence devices of {name} can be used.");

@@ -8,6 +8,10 @@ use cman_config::{
 use cman_io::regular_file;
 use std::path::Path;
 
+/// The advice for nodes without a method.
+pub(crate) const NO_METHOD: &str =
+    "Add a `fence` method with `cman fence add` or `cman fence watchdog`.";
+
 /// A node of the configuration, and how it is fenced.
 #[derive(Debug)]
 pub(crate) struct Target {
@@ -54,6 +58,11 @@ impl Target {
         Self { node: node.clone(), is_of_pair: parsed.config.two_node, methods, unfence }
     }
 
+    /// Forgets the methods that have no such device.
+    pub(crate) fn keep_methods_with(&mut self, is_meant: impl Fn(&FenceDevice) -> bool) {
+        self.methods.retain(|method| method.devices.iter().flatten().any(&is_meant));
+    }
+
     /// The ways to fence the node, at least one.
     ///
     /// # Errors
@@ -63,7 +72,7 @@ impl Target {
             let name = &self.node.name;
             return Err(Failure::new(
                 format!("{name} cannot be fenced: the configuration has no method for it."),
-                "Add a `fence` element to its `clusternode`; cluster.conf(5) has an example.",
+                NO_METHOD,
             ));
         }
         Ok(&self.methods)
@@ -76,7 +85,7 @@ impl Target {
     pub(crate) fn unfence_devices(&self) -> Result<&[FenceDevice], Failure> {
         self.unfence.as_deref().map_err(|reason| {
             let sentence = format!("{} cannot be unfenced: {reason}.", self.node.name);
-            Failure::new(sentence, "Correct its `unfence` element; `ccs_tool check` shows it.")
+            Failure::new(sentence, "Correct its `unfence` element; `cman config check` shows it.")
         })
     }
 }
@@ -108,7 +117,11 @@ fn read_file(path: &Path) -> Result<Vec<u8>, Failure> {
     })
 }
 
-fn node<'c>(config: &'c Config, name: &str, prefer: Prefer) -> Result<&'c NodeConfig, Failure> {
+pub(crate) fn node<'c>(
+    config: &'c Config,
+    name: &str,
+    prefer: Prefer,
+) -> Result<&'c NodeConfig, Failure> {
     let by_id = || config.nodes.iter().find(|node| node.id.get().to_string() == name);
     if let Some(node) = by_id().filter(|_| prefer == Prefer::Id) {
         return Ok(node);

@@ -149,13 +149,13 @@ fn options_of_the_cluster_suite_mean_the_same() {
     assert_eq!(run(&["-x"]).0, 255);
 }
 
-/// The example of ccs_tool(8) is what the program prints.
+/// The example of cman(8) is what the program prints.
 #[test]
 fn the_example_of_the_manual_is_real() {
     let dir = tempfile::tempdir().unwrap();
     let text = GOOD.replace("<clusternodes>", "\n  <cman expected_votes=\"1\"/>\n<clusternodes>");
     fs::write(dir.path().join("cluster.conf"), text).unwrap();
     let (_, out, _) = run(tool(dir.path(), &["check", "cluster.conf"]));
-    let manual = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/manual/ccs_tool.8.md");
+    let manual = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/manual/cman.8.md");
     assert!(fs::read_to_string(manual).unwrap().contains(&out), "{out}");
 }

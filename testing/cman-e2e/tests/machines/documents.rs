@@ -23,7 +23,7 @@ fn the_package_has_all_documents_that_it_names() -> Result<()> {
             || machines.run(1, &format!("ls /usr/share/doc/cmand/{file}")).is_ok();
         ensure!(leads_somewhere, "the packaged link to {link} leads nowhere");
     }
-    for program in ["cman_tool", "ccs_tool", "fence_node"] {
+    for program in ["cman", "cman_tool", "ccs_tool", "fence_node"] {
         machines.run(1, &format!("test -s /usr/share/bash-completion/completions/{program}"))?;
     }
     Ok(())

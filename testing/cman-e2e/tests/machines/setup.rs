@@ -32,3 +32,27 @@ fn a_join_starts_the_unit_unless_its_options_say_otherwise() -> Result<()> {
     ensure!(daemon(&machines, 1)? != "0", "the daemon was started beside its unit");
     Ok(())
 }
+
+/// The daemon finds its node by the address, so the unit needs no option.
+#[test]
+fn nodes_that_are_named_by_their_addresses_start_by_the_unit() -> Result<()> {
+    let machines = installed(2)?;
+    let addresses = machines.run(1, "getent hosts n1 n2 | cut -d ' ' -f 1 | xargs")?;
+    let line = machines.run(1, &format!("cman init alpha {} | tail -n 1", addresses.trim()))?;
+    machines.run(2, &line)?;
+    for machine in machines.all() {
+        ensure!(daemon(&machines, machine)? != "0", "the daemon was started beside its unit");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_wait_outlasts_the_start_of_the_unit() -> Result<()> {
+    let machines = installed(1)?;
+    configure(&machines, &Conf::new(1))?;
+    let script = "mkdir /etc/systemd/system/cman.service.d && \
+                  printf '[Service]\\nExecStartPre=sleep 2\\n' \
+                  >/etc/systemd/system/cman.service.d/slow.conf && systemctl daemon-reload && \
+                  ! cman_tool wait && systemctl start --no-block cman && cman_tool wait -t 60";
+    machines.run(1, script).map(drop)
+}

@@ -8,6 +8,7 @@ mod bad_member;
 mod barriers;
 mod capi;
 mod clients;
+mod cman;
 mod configuration;
 mod configuration_conflicts;
 mod corosync;

@@ -1,13 +1,20 @@
 //! `cman_tool accept`.
 
-use super::{join, keygen::directory_of};
+use super::{
+    join,
+    keygen::directory_of,
+    own_node::{self, OWN_NAME_TIMEOUT},
+    wait::Goal,
+};
 use crate::cluster::{
     cli::{Accept, Common, Join},
+    deadline::Deadline,
     invitation::{ClusterFiles, client},
     legacy_options::LegacyOptions,
     progress::Progress,
 };
 use cman_cli::Failure;
+use cman_client::ipc::{StatusReply, nodes::NodeState};
 use cman_config::{CONFIG_FILE, KEY_FILE, first_label};
 use cman_invitation::line::{Invitation, LINE_BYTES_MAX};
 use cman_io::{
@@ -23,15 +30,16 @@ use std::{
 };
 use zeroize::Zeroizing;
 
-/// The time limit for the address of the node on this machine. The daemon waits longer.
-const OWN_NAME_TIMEOUT: Duration = Duration::from_secs(5);
+/// Quorum follows a new view within this time, in seconds, if the votes suffice.
+const QUORUM_FOLLOWS_WITHIN: u64 = 3;
+const QUORUM_INTERVAL: Duration = Duration::from_millis(50);
 /// Configurations may hold passwords of fence devices.
 const CONFIG_MODE: u32 = 0o640;
 /// The daemon accepts no other mode.
 const KEY_MODE: u32 = 0o600;
 
 /// Fetches the files of the cluster from the member that sent the invitation, and joins.
-pub(super) fn run(common: &Common, args: &Accept) -> Result<(), Failure> {
+pub(crate) fn run(common: &Common, args: &Accept) -> Result<(), Failure> {
     let invitation = Invitation::parse(&read_line(&args.line)?).map_err(Failure::of)?;
     // Everything that can fail here comes first, because the invitation works only once.
     join::refuse_second(common)?;
@@ -54,7 +62,32 @@ pub(super) fn run(common: &Common, args: &Accept) -> Result<(), Failure> {
         force_clean: false,
         legacy: LegacyOptions::default(),
     };
-    join::run(common, &join)
+    let goal = Goal::of(&args.join).or(args.waits_for_others.then_some(Goal::Together));
+    join::start_until(common, &join, goal)?;
+    common.announce(&arrival(common, goal)?)
+}
+
+/// Says whether this node has joined the others.
+fn arrival(common: &Common, goal: Option<Goal>) -> Result<String, Failure> {
+    if goal == Some(Goal::Together) {
+        let is_settled = |it: StatusReply| it.quorum.quorate || it.quorum.votes < it.quorum.needed;
+        let has_settled = || common.connect().and_then(|mut it| it.status()).is_ok_and(is_settled);
+        Deadline::after(Some(QUORUM_FOLLOWS_WITHIN)).wait_until(QUORUM_INTERVAL, has_settled);
+    }
+    let mut daemon = common.connect()?;
+    let (StatusReply { node_name, cluster, quorum, .. }, nodes) =
+        (daemon.status()?, daemon.nodes()?);
+    let members = nodes.nodes.into_iter().filter(|node| node.state == NodeState::Member);
+    let members: Vec<String> = members.map(|node| node.name).collect();
+    if members.len() < 2 {
+        return Ok(format!(
+            "{node_name} has started, and looks for the other nodes of {cluster}: see `cman \
+             status`."
+        ));
+    }
+    let quorum = if quorum.quorate { "quorum" } else { "no quorum yet" };
+    let members = members.join(", ");
+    Ok(format!("{node_name} has joined {cluster}. Members: {members}. The cluster has {quorum}."))
 }
 
 /// The line of the command line, or the first one of standard input.
@@ -67,7 +100,8 @@ fn read_line(line: &str) -> Result<String, Failure> {
     io::stdin().lock().take(limit).read_to_string(&mut text).map_err(|error| {
         Failure::new(format!("Cannot read the line from standard input: {error}."), "")
     })?;
-    Ok(text)
+    // `cman invite` prints the whole command.
+    Ok(text.trim_start().trim_start_matches("cman join ").to_owned())
 }
 
 /// Checks that the configuration can be written, and replaces none of another cluster.
@@ -105,7 +139,7 @@ fn check_place(path: &Path, invitation: &Invitation, force: bool) -> Result<(), 
 /// Checks that the daemon will find the address of the node on this machine.
 fn check_machine(node: &str) -> Result<(), Failure> {
     let Err(error) = own_interface(node, None, OWN_NAME_TIMEOUT, |_| ()) else { return Ok(()) };
-    let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    let host = own_node::host_name();
     let is_host = first_label(&host).eq_ignore_ascii_case(first_label(node));
     let (sentence, advice) = match error {
         // The configuration gives the node another address than its name has.
@@ -120,7 +154,7 @@ fn check_machine(node: &str) -> Result<(), Failure> {
                 ),
                 format!(
                     "Use the line on {node}. For this machine, make another one on a member: \
-                     cman_tool invite NODENAME."
+                     cman invite NODE."
                 ),
             )
         }

@@ -4,7 +4,7 @@ use crate::cluster::cli::Common;
 use cman_cli::Failure;
 
 /// Enables or disables debug messages in the daemon's log.
-pub(super) fn run(common: &Common, mask: u32) -> Result<(), Failure> {
+pub(crate) fn run(common: &Common, mask: u32) -> Result<(), Failure> {
     common.connect_admin()?.set_debug(mask)?;
     common.done(match mask {
         0 => "The daemon logs what it was started to log.",

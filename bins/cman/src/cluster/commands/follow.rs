@@ -24,17 +24,35 @@ const TOGETHER_MAX: usize = 50;
 
 /// Prints one line for each event, until interrupted or until the daemon has left.
 pub(super) fn events(common: &Common) -> Result<(), Failure> {
-    let mut events = common.connect()?.subscribe()?;
+    each_event(common.connect()?.subscribe()?, |event| {
+        if common.json {
+            return output::json_line(&render::json::event(&event));
+        }
+        output::text(&cman_overview::events::line(&event))
+    })
+}
+
+/// Handles each event. Fails if the daemon ends without having left.
+pub(super) fn each_event(
+    mut events: Events,
+    mut handle: impl FnMut(EventMessage) -> Result<(), Failure>,
+) -> Result<(), Failure> {
     let mut has_left = false;
     while let Next::Event(event) = next(&mut events, None)? {
         has_left = matches!(event.event, Event::Shutdown(_));
-        if common.json {
-            output::json_line(&render::json::event(&event))?;
-        } else {
-            output::text(&cman_overview::events::line(&event))?;
-        }
+        handle(event)?;
     }
     if has_left { Ok(()) } else { Err(Error::Closed.into()) }
+}
+
+/// Discards the events that have arrived.
+pub(super) fn skip_waiting(events: &mut Events) -> Result<(), Failure> {
+    for _ in 0..TOGETHER_MAX {
+        if !matches!(next(events, Some(TOGETHER))?, Next::Event(_)) {
+            break;
+        }
+    }
+    Ok(())
 }
 
 /// Prints an output. If `repeats`, it is printed again after each event, and on a terminal each

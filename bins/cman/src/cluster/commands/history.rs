@@ -1,37 +1,90 @@
-//! `cman_tool history` and `why`.
+//! `cman log` and `cman why`.
 
-use super::kill;
+use super::{follow, kill};
 use crate::cluster::{
     cli::{Common, History},
     output,
     render::{self, why::Story},
 };
 use cman_cli::Failure;
-use cman_client::Connection;
-use cman_overview::history;
+use cman_client::{
+    Connection,
+    ipc::{Event, EventMessage, NodeStatus},
+};
+use cman_overview::history::{self, Recorded};
+use cman_types::NodeId;
 use jiff::{Span, Timestamp, Zoned, civil::DateTime};
 use serde_json::json;
 
+/// How many past events precede the new ones, unless a time is given.
+const LAST_EVENTS: usize = 10;
+
 /// Prints the events that the members have stored.
-pub(super) fn run(common: &Common, args: &History) -> Result<(), Failure> {
-    let since = args.since.as_deref().map(|text| start(text, &Zoned::now())).transpose()?;
-    let mut daemon = connect(common)?;
-    let nodes = daemon.nodes()?;
-    let node = args.node.as_deref().map(|name| kill::find(&nodes, name)).transpose()?;
-    let members = daemon.member_events()?;
-    let missing = history::missing(&members, &nodes.nodes);
-    let mut past = history::merge(members);
-    past.retain(|recorded| {
-        since.is_none_or(|since| i128::from(recorded.message.at) >= since.as_nanosecond())
-            && node.is_none_or(|node| recorded.concerns(node))
-    });
-    if common.json {
-        past.iter().try_for_each(|it| output::json_line(&render::json::recorded(it)))?;
-    } else {
-        output::text(&past.iter().map(|it| it.line(&nodes.nodes)).collect::<String>())?;
+pub(crate) fn run(common: &Common, args: &History) -> Result<(), Failure> {
+    Log::open(common, args)?.print_past(usize::MAX).map(drop)
+}
+
+/// Prints the last events, and then each new one of this node.
+pub(crate) fn follow(common: &Common, args: &History) -> Result<(), Failure> {
+    let mut log = Log::open(common, args)?;
+    let own = log.daemon.status()?.node;
+    let mut events = common.connect()?.subscribe()?;
+    // A subscription begins with the present state. The past events include it.
+    follow::skip_waiting(&mut events)?;
+    let printed = log.print_past(if args.since.is_some() { usize::MAX } else { LAST_EVENTS })?;
+    follow::each_event(events, |message| {
+        if matches!(message.event, Event::Config(_)) {
+            // The old names serve if the daemon has just ended.
+            log.nodes = log.daemon.nodes().map_or_else(|_| log.nodes.clone(), |it| it.nodes);
+        }
+        let is_new = !printed.contains(&message) && !matches!(message.event, Event::Port(_));
+        let recorded = Recorded { by: vec![own], message };
+        if is_new && log.selects(&recorded) { log.print(&recorded) } else { Ok(()) }
+    })
+}
+
+/// The events that the options select.
+struct Log {
+    daemon: Connection,
+    nodes: Vec<NodeStatus>,
+    since: Option<Timestamp>,
+    node: Option<NodeId>,
+    json: bool,
+}
+
+impl Log {
+    fn open(common: &Common, args: &History) -> Result<Self, Failure> {
+        let since = args.since.as_deref().map(|text| start(text, &Zoned::now())).transpose()?;
+        let mut daemon = connect(common)?;
+        let nodes = daemon.nodes()?;
+        let node = args.node.as_deref().map(|name| kill::find(&nodes, name)).transpose()?;
+        Ok(Self { daemon, nodes: nodes.nodes, since, node, json: common.json })
     }
-    missing.iter().for_each(|missing| output::message(missing));
-    Ok(())
+
+    fn selects(&self, recorded: &Recorded) -> bool {
+        self.since.is_none_or(|since| i128::from(recorded.message.at) >= since.as_nanosecond())
+            && self.node.is_none_or(|node| recorded.concerns(node))
+    }
+
+    fn print(&self, recorded: &Recorded) -> Result<(), Failure> {
+        if self.json {
+            return output::json_line(&render::json::recorded(recorded));
+        }
+        output::text(&recorded.line(&self.nodes))
+    }
+
+    /// Prints the last events of all members. Returns those of this node.
+    fn print_past(&mut self, count: usize) -> Result<Vec<EventMessage>, Failure> {
+        let members = self.daemon.member_events()?;
+        let own = members.first().and_then(|own| own.events.clone()).unwrap_or_default();
+        let missing = history::missing(&members, &self.nodes);
+        let mut past = history::merge(members);
+        past.retain(|recorded| self.selects(recorded));
+        let mut last = past.iter().skip(past.len().saturating_sub(count));
+        last.try_for_each(|recorded| self.print(recorded))?;
+        missing.iter().for_each(|missing| output::message(missing));
+        Ok(own)
+    }
 }
 
 /// The members have the records of a node whose daemon has ended.
@@ -45,7 +98,7 @@ fn connect(common: &Common) -> Result<Connection, Failure> {
 }
 
 /// Explains the last departure of a node.
-pub(super) fn why(common: &Common, name: &str) -> Result<(), Failure> {
+pub(crate) fn why(common: &Common, name: &str) -> Result<(), Failure> {
     let mut daemon = connect(common)?;
     let (status, nodes) = (daemon.status()?, daemon.nodes()?);
     let id = kill::find(&nodes, name)?;

@@ -9,7 +9,7 @@ use crate::cluster::{
     invitation::{ClusterFiles, KEY_BYTES_MAX, server},
     output,
 };
-use cman_cli::Failure;
+use cman_cli::{Failure, spelling};
 use cman_client::ipc::nodes::NodeState;
 use cman_config::{KEY_FILE, Parsed};
 use cman_crypto::KeyFile;
@@ -40,36 +40,66 @@ struct Offer {
     expires_at: String,
 }
 
+/// An open invitation.
+pub(super) struct Invited {
+    node: NumberedNode,
+    offer: Offer,
+    /// Its end in local time.
+    pub(super) until: String,
+}
+
+impl Invited {
+    /// The command for the new machine.
+    pub(super) fn command(&self) -> String {
+        format!("cman join {}", self.offer.line)
+    }
+
+    pub(super) fn json(&self) -> Value {
+        json!({
+            "line": self.offer.line,
+            "node_id": self.node.id,
+            "node_name": self.node.name,
+            "expires_at": self.offer.expires_at,
+        })
+    }
+}
+
 /// Adds a node unless it exists, and prints an invitation for it.
-pub(super) fn run(common: &Common, args: &Invite) -> Result<(), Failure> {
+pub(crate) fn run(common: &Common, args: &Invite) -> Result<(), Failure> {
     if args.detached {
         return wait_for_machine(common, args);
     }
+    let invited = open(common, args)?;
+    if common.json {
+        return output::json_line(&invited.json());
+    }
+    let Invited { node: NumberedNode { id, name }, offer, until } = &invited;
+    if spelling::is_classic() {
+        output::message(&format!(
+            "{name} has node id {id}. Until {until}, run `cman_tool accept` there with this line, \
+             which works once:"
+        ));
+        return output::text(&format!("{}\n", offer.line));
+    }
+    output::message(&format!(
+        "{name} has node id {id}. Run this line there. It works once, until {until}."
+    ));
+    output::text(&(invited.command() + "\n"))
+}
+
+/// Adds a node unless it exists, and starts to wait for its machine.
+pub(super) fn open(common: &Common, args: &Invite) -> Result<Invited, Failure> {
     let (_, old) = present_configuration(common, &args.node)?;
-    let (node, edited) = find_or_add(&old, &args.node)?;
+    let (node, edited) = find_or_add(&old, args)?;
+    warn_if_unresolved(&old, &node.name);
     let (offer, mut server) = start_server(common, args, &node.name)?;
     let added = if edited.is_some() { add(common, args) } else { Ok(node) };
     let node = added.inspect_err(|_| {
         // Nobody has the line.
         let _ended = server.kill().and_then(|()| server.wait());
     })?;
-    let NumberedNode { id, name } = &node;
-    let Offer { line, expires_at } = &offer;
-    if common.json {
-        return output::json_line(&json!({
-            "line": line,
-            "node_id": id,
-            "node_name": name,
-            "expires_at": expires_at,
-        }));
-    }
-    let end = clock::wall().as_secs().saturating_add(args.valid_for.as_secs());
-    output::message(&format!(
-        "{name} has node id {id}. Until {}, run `cman_tool accept` there with this line, which \
-         works once:",
-        time::local(end.saturating_mul(1_000_000_000)),
-    ));
-    output::text(&format!("{line}\n"))
+    let end = clock::wall().as_secs().saturating_add(args.options.valid_for.as_secs());
+    Ok(Invited { node, offer, until: time::local(end.saturating_mul(1_000_000_000)) })
 }
 
 /// The configuration in force, unless the node is a member.
@@ -86,22 +116,32 @@ fn present_configuration(common: &Common, name: &str) -> Result<(Cluster, Editab
 }
 
 /// The other nodes find the new one by this name.
-fn warn_if_unresolved(host: &str) {
+fn warn_if_unresolved(old: &EditableFile, name: &str) {
+    let nodes = cman_config::parse("", old.bytes()).map(|it| it.config.nodes).unwrap_or_default();
+    let host = nodes.iter().find(|node| node.name == name).map_or(name, |node| node.host());
     if let Err(error) = addresses_of(host, NAME_TIMEOUT) {
-        output::message(&format!("cman_tool: warning: {error}"));
+        output::remark(&format!("warning: {error}"));
     }
 }
 
 /// The node, and the configuration that has it if the present one does not.
-fn find_or_add(old: &EditableFile, name: &str) -> Result<(NumberedNode, Option<Edited>), Failure> {
+fn find_or_add(
+    old: &EditableFile,
+    args: &Invite,
+) -> Result<(NumberedNode, Option<Edited>), Failure> {
+    let (name, votes_only) = (args.node.as_str(), args.votes_only);
     let Parsed { config, .. } = cman_config::parse(old.name(), old.bytes())?;
     // It was added by an earlier invitation, or by `ccs_tool addnode` with more options.
     if let Some(node) = config.nodes.iter().find(|node| node.name.eq_ignore_ascii_case(name)) {
-        warn_if_unresolved(node.host());
+        if votes_only && !node.votes_only {
+            return Err(Failure::new(
+                format!("{name} is configured already, and not as a node that only votes."),
+                "Leave out --votes-only, or change the node with `cman config edit`.",
+            ));
+        }
         return Ok((NumberedNode { id: node.id.get(), name: node.name.clone() }, None));
     }
-    warn_if_unresolved(name);
-    let edited = cman_edit::add_node(old, &NewNode { name, ..NewNode::default() })
+    let edited = cman_edit::add_node(old, &NewNode { name, votes_only, ..NewNode::default() })
         .map_err(|error| Failure::new(error.to_string(), ""))?;
     cman_config::parse(old.name(), &edited.bytes)?;
     let added = edited.nodes.first().cloned();
@@ -113,7 +153,7 @@ fn find_or_add(old: &EditableFile, name: &str) -> Result<(NumberedNode, Option<E
 fn add(common: &Common, args: &Invite) -> Result<NumberedNode, Failure> {
     let add = || {
         let (cluster, old) = present_configuration(common, &args.node)?;
-        let (node, edited) = find_or_add(&old, &args.node)?;
+        let (node, edited) = find_or_add(&old, args)?;
         if let Some(edited) = edited {
             submit(&cluster, &old, &edited)?;
         }
@@ -130,7 +170,7 @@ fn submit(cluster: &Cluster, old: &EditableFile, edited: &Edited) -> Result<(), 
     if let (Ok(before), Ok(after)) = (parse(old.bytes()), parse(&edited.bytes)) {
         for problem in cman_submit::new_problems(&before.warnings, &after.warnings) {
             let (message, help) = (&problem.message, &problem.help);
-            output::message(&format!("cman_tool: warning: {message}\n  help: {help}"));
+            output::remark(&format!("warning: {message}\n  help: {help}"));
         }
     }
     Ok(())
@@ -147,9 +187,12 @@ fn start_server(common: &Common, args: &Invite, name: &str) -> Result<(Offer, Ch
     let mut command = Command::new(env::current_exe().map_err(failed)?);
     command.arg0("cman_tool").args(["invite", "--detached", "--json", "--run-dir"]);
     command.arg(absolute(&common.run_dir).map_err(failed)?);
-    command.arg("--valid-for").arg(format!("{}s", args.valid_for.as_secs()));
-    if let Some(address) = args.address {
+    command.arg("--valid-for").arg(format!("{}s", args.options.valid_for.as_secs()));
+    if let Some(address) = args.options.address {
         command.arg("--address").arg(address.to_string());
+    }
+    if let Some(address) = args.options.public_address {
+        command.arg("--public-address").arg(address.to_string());
     }
     if let Some(keyfile) = &args.keyfile {
         command.arg("--keyfile").arg(absolute(keyfile).map_err(failed)?);
@@ -184,31 +227,32 @@ fn wait_for_machine(common: &Common, args: &Invite) -> Result<(), Failure> {
     let _leader = rustix::process::setsid();
     let status = common.connect()?.status()?;
     let link = status.links.first().ok_or_else(|| {
-        Failure::new("The daemon has no link to other nodes.", "See `cman_tool status`.")
+        Failure::new("The daemon has no link to other nodes.", "See `cman status`.")
     })?;
     let cluster = common.cluster(&status);
     let read = || read_files(&cluster, args.keyfile.as_deref());
     // What prevents this is reported before the node is added.
     read()?;
-    let address = args.address.unwrap_or(link.address);
+    let address = args.options.address.unwrap_or(link.address);
     let cannot_listen = |error| {
         Failure::new(
             format!("Cannot wait for the new node on {address}, TCP port {}: {error}.", link.port),
             "Name an address of this machine with --address, or wait until other invitations have \
-             expired.",
+             expired.\nBehind NAT, name the address of the router with --public-address.",
         )
     };
     let listener = server::listen(address, link.port).map_err(cannot_listen)?;
+    let local = listener.local_addr().map_err(cannot_listen)?;
     let invitation = Invitation {
-        address: listener.local_addr().map_err(cannot_listen)?,
+        address: args.options.public_address.map_or(local, |public| (public, local.port()).into()),
         cluster: status.cluster.clone(),
         node: args.node.clone(),
-        expires: clock::wall().as_secs().saturating_add(args.valid_for.as_secs()),
+        expires: clock::wall().as_secs().saturating_add(args.options.valid_for.as_secs()),
         secret: Secret::random().map_err(Failure::of)?,
     };
     let expires_at = time::rfc3339_ms(invitation.expires.saturating_mul(1_000_000_000));
     output::json_line(&json!({ "line": invitation.to_line(), "expires_at": expires_at }))?;
-    server::serve(&listener, &invitation, &|| read().ok(), args.valid_for);
+    server::serve(&listener, &invitation, &|| read().ok(), args.options.valid_for);
     Ok(())
 }
 

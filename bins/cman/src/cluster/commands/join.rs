@@ -11,7 +11,7 @@ use crate::cluster::{
     deadline::{Deadline, timed_out},
     progress::Progress,
 };
-use cman_cli::Failure;
+use cman_cli::{Failure, spelling};
 use cman_client::Error;
 use std::{
     io::{self, ErrorKind, Write},
@@ -32,7 +32,14 @@ const INTERVAL: Duration = Duration::from_millis(20);
 const EXIT_REASON_LIMIT: Duration = Duration::from_millis(500);
 
 /// Starts the daemon, and waits if requested.
-pub(super) fn run(common: &Common, args: &Join) -> Result<(), Failure> {
+pub(crate) fn run(common: &Common, args: &Join) -> Result<(), Failure> {
+    let goal = Goal::of(&args.options);
+    start_until(common, args, goal)?;
+    common.done(goal.map_or("The cluster daemon has started.", Goal::reached))
+}
+
+/// Starts the daemon, and waits for a goal.
+pub(super) fn start_until(common: &Common, args: &Join, goal: Option<Goal>) -> Result<(), Failure> {
     args.legacy.check()?;
     refuse_second_name(&args.name)?;
     refuse_second(common)?;
@@ -41,13 +48,7 @@ pub(super) fn run(common: &Common, args: &Join) -> Result<(), Failure> {
     progress.set_message("Waiting for the cluster daemon to start");
     let exit_reason = ExitReason::watch(common);
     start(common, args, deadline, &progress, &exit_reason)?;
-    let goal = match (args.options.wait, args.options.quorum) {
-        (_, true) => Goal::Quorum,
-        (true, false) => Goal::Membership,
-        (false, false) => return common.done("The cluster daemon has started."),
-    };
-    wait::until(common, goal, deadline, &progress, &exit_reason)?;
-    common.done(goal.reached())
+    goal.map_or(Ok(()), |goal| wait::until(common, goal, deadline, &progress, &exit_reason))
 }
 
 /// In the original, each additional name selected an additional network.
@@ -160,7 +161,10 @@ fn cannot_run(error: &io::Error) -> Failure {
     let program = program();
     if error.kind() == ErrorKind::NotFound {
         return Failure::new(
-            "There is no program cmand, neither beside cman_tool nor in PATH.",
+            format!(
+                "There is no program cmand, neither beside {} nor in PATH.",
+                spelling::program()
+            ),
             "Install the daemon, or put its directory into PATH.",
         );
     }
@@ -187,7 +191,7 @@ fn wait_for_exit(
                 }
                 return Err(timed_out(
                     "The cluster daemon is still starting.",
-                    "It continues in the background: `cman_tool status` answers when it has \
+                    "It continues in the background: `cman status` answers when it has \
                      started.",
                 ));
             }

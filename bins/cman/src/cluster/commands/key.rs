@@ -1,12 +1,12 @@
 //! `cman_tool key rotate`.
 
-use super::{PROGRAM, keygen};
+use super::keygen;
 use crate::cluster::{
     cli::{Common, RotateKey},
     deadline::Deadline,
     output,
 };
-use cman_cli::Failure;
+use cman_cli::{Failure, spelling};
 use cman_client::{
     RequestConnection, Socket,
     ipc::{
@@ -36,7 +36,8 @@ fn age_in_days(key: &Metadata) -> u64 {
 
 /// The key file of the daemon; `None` if an earlier release does not tell.
 fn used_file(common: &Common) -> Option<PathBuf> {
-    let daemon = RequestConnection::open(&common.run_dir, Socket::Admin, PROGRAM).ok()?;
+    let daemon =
+        RequestConnection::open(&common.run_dir, Socket::Admin, spelling::program()).ok()?;
     let request = CorosyncRequest::KeyGet { key: KEY_FILE_KEY.to_owned() };
     let Ok(Reply::Key(value)) = daemon.request(Request::Corosync(request)) else { return None };
     let path = value.bytes.strip_suffix(b"\0").unwrap_or(&value.bytes);
@@ -81,7 +82,7 @@ fn is_taken(next: &Path) -> bool {
 
 /// Writes a new key beside the present one, and raises the version of the configuration. The daemon
 /// proposes both together, and all members switch at once.
-pub(super) fn rotate(common: &Common, args: &RotateKey) -> Result<(), Failure> {
+pub(crate) fn rotate(common: &Common, args: &RotateKey) -> Result<(), Failure> {
     cman_submit::repeat_overtaken(|| rotate_once(common, args), |failure| failure.is_overtaken)
 }
 
@@ -108,8 +109,7 @@ fn rotate_once(common: &Common, args: &RotateKey) -> Result<(), Failure> {
     })?;
     if let Some(days) = args.older_than.filter(|days| age_in_days(&stored) < u64::from(*days)) {
         let text = format!("The key is not {days} days old, and stays.");
-        output::message(&text);
-        return common.done(&text);
+        return common.announce(&text);
     }
     remove_leftovers(&present);
     let edited =
@@ -131,6 +131,5 @@ fn rotate_once(common: &Common, args: &RotateKey) -> Result<(), Failure> {
     }
     let text =
         "All members use a new key. The one before is accepted until all nodes have the new one.";
-    common.tell(text);
-    common.done(text)
+    common.announce(text)
 }

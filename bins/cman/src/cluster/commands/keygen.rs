@@ -1,7 +1,7 @@
 //! `cman_tool keygen`.
 
 use crate::cluster::cli::Common;
-use cman_cli::Failure;
+use cman_cli::{Failure, spelling};
 use cman_crypto::{ClusterKey, key::KEY_SIZE};
 use std::{
     fs::{self, File, OpenOptions},
@@ -12,10 +12,12 @@ use std::{
 use zeroize::Zeroizing;
 
 /// Creates a cluster key. Never overwrites a file.
-pub(super) fn run(common: &Common, keyfile: &Path) -> Result<(), Failure> {
+pub(crate) fn run(common: &Common, keyfile: &Path) -> Result<(), Failure> {
     create(keyfile)?;
     let text = format!("Wrote a new cluster key to {}.", keyfile.display());
-    common.tell(&format!("{text} `cman_tool invite NODE` brings it to the others."));
+    if spelling::is_classic() {
+        common.tell(&format!("{text} `cman_tool invite NODE` brings it to the others."));
+    }
     common.done(&text)
 }
 

@@ -6,7 +6,7 @@ use cman_client::ipc::{NodesReply, StatusReply, nodes::NodeState};
 use cman_types::NodeId;
 
 /// Removes nodes from the cluster. If one name is unknown, it removes none.
-pub(super) fn run(common: &Common, names: &[String]) -> Result<(), Failure> {
+pub(crate) fn run(common: &Common, names: &[String]) -> Result<(), Failure> {
     let mut daemon = common.connect_admin()?;
     let nodes = daemon.nodes()?;
     let ids: Vec<NodeId> = names.iter().map(|name| find(&nodes, name)).collect::<Result<_, _>>()?;
@@ -35,7 +35,7 @@ fn lost_quorum(status: &StatusReply, nodes: &NodesReply, killed: &[NodeId]) -> O
 }
 
 /// Finds a node by its name, or by its id.
-pub(super) fn find(nodes: &NodesReply, name: &str) -> Result<NodeId, Failure> {
+pub(crate) fn find(nodes: &NodesReply, name: &str) -> Result<NodeId, Failure> {
     let nodes = &nodes.nodes;
     let by_name = nodes.iter().find(|node| node.name == name);
     let by_id = || nodes.iter().find(|node| node.id.to_string() == name);

@@ -17,15 +17,20 @@ const INTERVAL: Duration = Duration::from_millis(100);
 const ENDING_LIMIT_S: u64 = 2;
 
 /// Makes the daemon leave the cluster and end, unless a program on this node objects.
-pub(super) fn run(common: &Common, args: &Leave) -> Result<(), Failure> {
+pub(crate) fn run(common: &Common, args: &Leave) -> Result<(), Failure> {
+    common.done(leave(common, args)?)
+}
+
+/// Returns the text of the result, when its progress is no longer shown.
+fn leave(common: &Common, args: &Leave) -> Result<&'static str, Failure> {
     let deadline = Deadline::after(args.timeout);
     let progress = Progress::new(common.json);
     let Some(daemon) = request_shutdown(common, args, deadline, &progress)? else {
-        return common.done("The daemon was leaving the cluster already, and has ended.");
+        return Ok("The daemon was leaving the cluster already, and has ended.");
     };
     let pid = daemon.daemon().pid;
     if !args.wait {
-        return common.done("The daemon has left the cluster.");
+        return Ok("The daemon has left the cluster.");
     }
     progress.set_message("Waiting for the daemon to end");
     daemon.wait_for_end(deadline.left()).map_err(|error| match error {
@@ -36,7 +41,7 @@ pub(super) fn run(common: &Common, args: &Leave) -> Result<(), Failure> {
     if !deadline.wait_until(INTERVAL, || common.connect().is_err() && !process::is_daemon(pid)) {
         return Err(not_ended());
     }
-    common.done("The daemon has left the cluster and ended.")
+    Ok("The daemon has left the cluster and ended.")
 }
 
 /// Requests the shutdown and waits until the node has left. With `--wait` it repeats the request
@@ -94,13 +99,13 @@ fn not_left() -> Failure {
     timed_out(
         "This node has not left the cluster in the time given.",
         "Programs that it asked may not have answered yet, and may until shutdown_timeout, see \
-         cluster.conf(5); `cman_tool status` shows whether it is leaving.",
+         cluster.conf(5); `cman status` shows whether it is leaving.",
     )
 }
 
 fn not_ended() -> Failure {
     timed_out(
         "The daemon has not ended in the time given; it is still leaving.",
-        "`cman_tool status` shows what it is doing.",
+        "`cman status` shows what it is doing.",
     )
 }

@@ -4,7 +4,7 @@ use crate::cluster::{cli::Common, output, render};
 use cman_cli::Failure;
 
 /// Shows the links of this node, and the paths to the other members over each link.
-pub(super) fn run(common: &Common) -> Result<(), Failure> {
+pub(crate) fn run(common: &Common) -> Result<(), Failure> {
     let mut connection = common.connect()?;
     let status = connection.status()?;
     // A daemon of an earlier release does not know them.

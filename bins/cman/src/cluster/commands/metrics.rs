@@ -3,7 +3,7 @@
 use crate::cluster::{
     cli::Common,
     output,
-    render::metrics::{self, Observed},
+    render::metrics::{self, Format, Observed},
 };
 use cman_cli::Failure;
 use cman_client::Error;
@@ -14,7 +14,7 @@ use std::io::{BufRead, BufReader, Read, stdin};
 const REQUEST_MAX: u64 = 16 << 10;
 
 /// Prints the metrics. Without a daemon, only that there is none.
-pub(super) fn run(common: &Common, http: bool) -> Result<(), Failure> {
+pub(crate) fn run(common: &Common, format: Format, http: bool) -> Result<(), Failure> {
     if http {
         read_request();
     }
@@ -23,7 +23,7 @@ pub(super) fn run(common: &Common, http: bool) -> Result<(), Failure> {
     if let Err(error @ Error::Forbidden { .. }) = &observed {
         output::message(&error.to_string());
     }
-    let text = metrics::text(observed.ok().as_ref());
+    let text = metrics::text(observed.ok().as_ref(), format);
     output::text(&if http { response(&text) } else { text })
 }
 

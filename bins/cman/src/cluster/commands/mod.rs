@@ -1,43 +1,43 @@
 //! One module for each verb.
 
-mod accept;
+pub(crate) mod accept;
 mod daemon_output;
-mod debug;
+pub(crate) mod debug;
 mod exit_reason;
 mod follow;
-mod history;
-mod invite;
-mod join;
-mod key;
-mod keygen;
-mod kill;
-mod leave;
-mod links;
-mod metrics;
-mod nodes;
-mod notify;
-mod overview;
-mod report;
-mod services;
-mod status;
+pub(crate) mod history;
+pub(crate) mod init;
+pub(crate) mod invite;
+pub(crate) mod join;
+pub(crate) mod key;
+pub(crate) mod keygen;
+pub(crate) mod kill;
+pub(crate) mod leave;
+pub(crate) mod links;
+pub(crate) mod metrics;
+pub(crate) mod nodes;
+pub(crate) mod notify;
+pub(crate) mod overview;
+mod own_node;
+pub(crate) mod report;
+pub(crate) mod services;
+pub(crate) mod status;
 mod unit;
-mod version;
-mod voting;
-mod wait;
+pub(crate) mod version;
+pub(crate) mod voting;
+pub(crate) mod wait;
 
 use crate::cluster::{
     cli::{Cli, Common, KeyCommand, Verb},
     output,
+    render::metrics::Format,
 };
-use cman_cli::{Failure, arguments};
+use cman_cli::{Failure, arguments, spelling};
 use cman_client::{Connection, Error, Socket, connection::REPLY_TIMEOUT, ipc::StatusReply};
 use cman_edit::EditableFile;
 use cman_submit::Cluster;
 use serde_json::json;
 use std::time::Duration;
-
-/// The name of this tool in the daemon's log.
-const PROGRAM: &str = "cman_tool";
 
 /// Monitoring programs give up after 10 seconds, and would not learn that the daemon hangs.
 const MONITOR_TIMEOUT: Duration = Duration::from_secs(4);
@@ -61,7 +61,7 @@ pub(crate) fn run(cli: Cli) -> Result<(), Failure> {
         Verb::Kill { name } => kill::run(&common, &name),
         Verb::Links => links::run(&common),
         Verb::Leave(args) => leave::run(&common, &args),
-        Verb::Metrics { http } => metrics::run(&common, http),
+        Verb::Metrics { http } => metrics::run(&common, Format::OpenMetrics, http),
         Verb::Nodes(args) => nodes::run(&common, &args),
         Verb::Notify(args) => notify::run(&common, &args),
         Verb::Overview(_) => overview::run(&common),
@@ -79,7 +79,7 @@ pub(crate) fn run(cli: Cli) -> Result<(), Failure> {
 
 impl Common {
     /// Opens a connection for reading.
-    fn connect(&self) -> Result<Connection, Error> {
+    pub(crate) fn connect(&self) -> Result<Connection, Error> {
         self.open_to_read(REPLY_TIMEOUT)
     }
 
@@ -89,21 +89,25 @@ impl Common {
     }
 
     /// Opens a connection for changes.
-    fn connect_admin(&self) -> Result<Connection, Error> {
+    pub(crate) fn connect_admin(&self) -> Result<Connection, Error> {
         self.open(Socket::Admin, REPLY_TIMEOUT)
     }
 
     fn open_to_read(&self, patience: Duration) -> Result<Connection, Error> {
-        Connection::open_to_read(&self.run_dir, PROGRAM, patience)
+        Connection::open_to_read(&self.run_dir, spelling::program(), patience)
     }
 
     fn open(&self, socket: Socket, patience: Duration) -> Result<Connection, Error> {
-        Connection::open_within(&self.run_dir, socket, PROGRAM, patience)
+        Connection::open_within(&self.run_dir, socket, spelling::program(), patience)
     }
 
     /// The cluster of the daemon with this status.
     fn cluster(&self, status: &StatusReply) -> Cluster {
-        Cluster::new(self.run_dir.clone(), status.daemon.config_file.clone().into(), PROGRAM)
+        Cluster::new(
+            self.run_dir.clone(),
+            status.daemon.config_file.clone().into(),
+            spelling::program(),
+        )
     }
 
     /// The cluster of this daemon, and the configuration that a change begins with.
@@ -114,9 +118,20 @@ impl Common {
         Ok((cluster, present.config))
     }
 
-    /// Reports success: as an object with `--json`, otherwise by silence, like the original.
+    /// Reports success. Without `--json`, `cman_tool` is silent, like the original.
     fn done(&self, text: &str) -> Result<(), Failure> {
-        if self.json { output::json_line(&json!({ "done": true, "text": text })) } else { Ok(()) }
+        if self.json {
+            return output::json_line(&json!({ "done": true, "text": text }));
+        }
+        if spelling::is_classic() { Ok(()) } else { output::text(&format!("{text}\n")) }
+    }
+
+    /// Reports a success that `cman_tool` prints too, as a message.
+    fn announce(&self, text: &str) -> Result<(), Failure> {
+        if spelling::is_classic() {
+            self.tell(text);
+        }
+        self.done(text)
     }
 
     /// Prints a message for people, unless `--json` puts it into the result.

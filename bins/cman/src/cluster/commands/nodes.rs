@@ -18,7 +18,7 @@ use std::{
 };
 
 /// Shows all or some of the configured nodes.
-pub(super) fn run(common: &Common, args: &Nodes) -> Result<(), Failure> {
+pub(crate) fn run(common: &Common, args: &Nodes) -> Result<(), Failure> {
     follow::watch(common, args.watch, || show(common, args))
 }
 
@@ -42,9 +42,7 @@ fn show(common: &Common, args: &Nodes) -> Result<(), Failure> {
         return output::text(&text);
     }
     if reply.nodes.iter().any(|node| node.state == NodeState::Disallowed) {
-        output::message(
-            "cman_tool: warning: some nodes are disallowed; other nodes may show other members.",
-        );
+        output::remark("warning: some nodes are disallowed; other nodes may show other members.");
     }
     // Programs rely on fixed columns; on a terminal the columns are aligned.
     let on_terminal = stdout().is_terminal();
@@ -59,6 +57,24 @@ fn show(common: &Common, args: &Nodes) -> Result<(), Failure> {
         false => None,
     };
     output::text(&render::classic::nodes(&reply, device, widths, paths.as_deref(), fencings))
+}
+
+/// Lists the nodes for people, and says which of them only vote.
+pub(crate) fn list(common: &Common) -> Result<(), Failure> {
+    let mut daemon = common.connect()?;
+    let (status, reply, device) = (daemon.status()?, daemon.nodes()?, daemon.quorum_device()?);
+    // Not every user may read the configuration.
+    let present = common.cluster(&status).configuration().ok();
+    let parsed = present.and_then(|it| cman_config::parse("", it.config.bytes()).ok());
+    let votes_only = |id| Some(parsed.as_ref()?.config.node(id)?.votes_only);
+    if !common.json {
+        let table = render::node_table::table(&reply, device.as_ref(), status.node, votes_only);
+        return output::text(&table);
+    }
+    let mut json = render::json::nodes(&reply, device.as_ref());
+    let objects = json["nodes"].as_array_mut().into_iter().flatten();
+    objects.zip(&reply.nodes).for_each(|(it, node)| it["votes_only"] = votes_only(node.id).into());
+    output::json_line(&json)
 }
 
 /// The fencing record of each node, including fencings before its last failure.

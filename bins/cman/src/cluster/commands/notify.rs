@@ -14,7 +14,9 @@ use rustix::{
     fs::{MemfdFlags, memfd_create},
     process::{Pid, Signal, kill_process_group},
 };
+use serde_json::{Map, Value};
 use std::{
+    collections::BTreeSet,
     fs::{self, File},
     io::{self, Seek, Write},
     os::unix::{fs::PermissionsExt, process::CommandExt},
@@ -35,32 +37,42 @@ const RECONNECT_PAUSE: Duration = Duration::from_millis(200);
 /// How long a program waits for the state transfer of a new view.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// An event, the word for it, and whether the node has quorum after it.
-type Notification = (EventMessage, &'static str, bool);
+/// The input of the programs, the word for the event, and whether the node has quorum after it.
+type Notification = (Value, &'static str, bool);
 
 /// Runs all programs of the directories for each event, one after the other. Waits for the daemon
 /// whenever none runs.
-pub(super) fn run(common: &Common, args: &Notify) -> Result<(), Failure> {
+pub(crate) fn run(common: &Common, args: &Notify) -> Result<(), Failure> {
     let (queue, queued) = mpsc::sync_channel(WAITING_EVENTS_MAX);
     thread::scope(|scope| {
         // The daemon drops a client that does not read its events, and programs may be slow.
         let reader = scope.spawn(move || {
             loop {
-                match common.connect().and_then(|daemon| follow(daemon, &queue)) {
+                match common.connect().and_then(|daemon| follow(common, daemon, &queue)) {
                     Err(error @ Error::Forbidden { .. }) => return Err(error.into()),
                     _ => thread::sleep(RECONNECT_PAUSE),
                 }
             }
         });
-        queued.into_iter().for_each(|notification| notify(common, args, &notification));
+        let mut directories = Directories { paths: &args.directory, reported: BTreeSet::new() };
+        // An operator who has just added a program looks for a message now, not at the next event.
+        directories.programs();
+        for notification in queued {
+            notify(common, args, &directories.programs(), &notification);
+        }
         reader.join().unwrap_or(Ok(()))
     })
 }
 
 /// Queues the events of one daemon. The last one is its end, also if it could not report that.
-fn follow(mut daemon: Connection, queue: &SyncSender<Notification>) -> Result<(), Error> {
+fn follow(
+    common: &Common,
+    mut daemon: Connection,
+    queue: &SyncSender<Notification>,
+) -> Result<(), Error> {
     // The present view comes before the present quorum.
     let mut is_quorate = daemon.status()?.quorum.quorate;
+    let mut names = names_of(&mut daemon)?;
     let mut events = daemon.subscribe()?;
     loop {
         let message = events.next_within(None).ok().flatten().unwrap_or_else(lost_daemon);
@@ -68,15 +80,26 @@ fn follow(mut daemon: Connection, queue: &SyncSender<Notification>) -> Result<()
         if let Event::Quorum(change) = &message.event {
             is_quorate = change.quorate;
         }
+        if matches!(message.event, Event::Config(_)) {
+            // A node that was removed keeps its name for the event of its departure.
+            names.extend(common.connect().and_then(|mut it| names_of(&mut it)).unwrap_or_default());
+        }
+        let mut input = render::json::event(&message);
+        input["names"] = names.clone().into();
         if let Some(reason) = reason(&message.event)
-            && queue.try_send((message, reason, is_quorate && !is_end)).is_err()
+            && queue.try_send((input, reason, is_quorate && !is_end)).is_err()
         {
-            output::message("cman_tool: the programs are too slow, so an event is lost");
+            output::remark("the programs are too slow, so an event is lost");
         }
         if is_end {
             return Ok(());
         }
     }
+}
+
+/// The names of the nodes by their ids.
+fn names_of(daemon: &mut Connection) -> Result<Map<String, Value>, Error> {
+    Ok(daemon.nodes()?.nodes.into_iter().map(|it| (it.id.to_string(), it.name.into())).collect())
 }
 
 fn lost_daemon() -> EventMessage {
@@ -86,16 +109,21 @@ fn lost_daemon() -> EventMessage {
     EventMessage { at, monotonic_ns: clock::now().as_nanos(), event }
 }
 
-fn notify(common: &Common, args: &Notify, (event, reason, is_quorate): &Notification) {
-    let input = format!("{}\n", render::json::event(event));
-    for program in args.directory.iter().flat_map(|it| programs(it)) {
-        let mut command = Command::new(&program);
+fn notify(
+    common: &Common,
+    args: &Notify,
+    programs: &[PathBuf],
+    (event, reason, is_quorate): &Notification,
+) {
+    let input = format!("{event}\n");
+    for program in programs {
+        let mut command = Command::new(program);
         command.env("CMAN_NOTIFICATION", reason);
         command.env("CMAN_NOTIFICATION_QUORUM", if *is_quorate { "1" } else { "0" });
         let is_fenced = *is_quorate && is_safe(common);
         command.env("CMAN_NOTIFICATION_FENCED", if is_fenced { "1" } else { "0" });
         if let Err(problem) = execute(&mut command, &input, Duration::from_secs(args.timeout)) {
-            output::message(&format!("cman_tool: {}: {problem}", program.display()));
+            output::remark(&format!("{}: {problem}", program.display()));
         }
     }
 }
@@ -126,21 +154,46 @@ const fn reason(event: &Event) -> Option<&'static str> {
     }
 }
 
-/// The executable files of a directory in the order of their names, without copies of editors and
-/// package managers.
-fn programs(directory: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
-    let mut programs: Vec<PathBuf> = entries.map(|entry| entry.path()).collect();
-    programs.retain(|path| {
-        let name = path.file_name().map(|name| name.to_string_lossy()).unwrap_or_default();
-        let stem = name.strip_suffix(".sh").unwrap_or(&name);
-        let is_plain = stem.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'_'));
-        let is_executable = fs::metadata(path)
-            .is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0);
-        is_plain && is_executable
-    });
-    programs.sort();
-    programs
+/// The directories with the programs.
+struct Directories<'a> {
+    paths: &'a [PathBuf],
+    /// The messages about files that are skipped. Each appears once.
+    reported: BTreeSet<String>,
+}
+
+impl Directories<'_> {
+    /// The programs of each directory in the order of their names.
+    fn programs(&mut self) -> Vec<PathBuf> {
+        let (mut programs, mut skipped) = (Vec::new(), BTreeSet::new());
+        for directory in self.paths {
+            let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+            for path in entries.map(|entry| entry.path()).collect::<BTreeSet<_>>() {
+                match why_skipped(&path) {
+                    Some(why) => {
+                        skipped.insert(format!("{} is skipped: {why}", path.display()));
+                    }
+                    None => programs.push(path),
+                }
+            }
+        }
+        skipped.difference(&self.reported).for_each(|message| output::remark(message));
+        self.reported = skipped;
+        programs
+    }
+}
+
+/// Why a file is not run. The rule for names leaves out the copies of editors and package managers.
+fn why_skipped(path: &Path) -> Option<&'static str> {
+    let name = path.file_name().map(|name| name.to_string_lossy()).unwrap_or_default();
+    let stem = name.strip_suffix(".sh").unwrap_or(&name);
+    if !stem.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'_')) {
+        return Some("a name may have letters, digits, `-`, `_`, and the ending `.sh`");
+    }
+    match fs::metadata(path) {
+        Ok(file) if file.is_file() && file.permissions().mode() & 0o111 != 0 => None,
+        Ok(file) if file.is_file() => Some("it is not executable; see chmod(1)"),
+        _ => Some("it is no file"),
+    }
 }
 
 /// Runs a program to its end, or ends it and everything that it started.

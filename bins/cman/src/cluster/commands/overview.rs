@@ -5,7 +5,8 @@ use crate::cluster::{
     cli::{Common, Top},
     output,
 };
-use cman_cli::Failure;
+use crate::terminal;
+use cman_cli::{Failure, spelling};
 use cman_overview::{
     Health, Overview,
     output::{Json, Terminal, text},
@@ -17,37 +18,42 @@ use std::thread::sleep;
 const UNKNOWN: u8 = 3;
 
 /// Shows the whole cluster.
-pub(super) fn run(common: &Common) -> Result<(), Failure> {
+pub(crate) fn run(common: &Common) -> Result<(), Failure> {
     let overview = Overview::read(&mut common.connect()?)?;
     if common.json {
         return output::json_line(&json!(Json::new(&overview)));
     }
-    output::text(&text(&overview, Terminal::of_stdout()))
+    output::text(&spelling::respelled(&text(&overview, Terminal::of_stdout())))
 }
 
 /// Shows it again after each event. On a terminal, it waits for the daemon to return.
-pub(super) fn top(common: &Common, args: &Top) -> Result<(), Failure> {
+pub(crate) fn top(common: &Common, args: &Top) -> Result<(), Failure> {
     if args.once {
         return run(common);
     }
     common.connect()?;
+    let _keys = (!common.json).then(terminal::quit_on_key);
     loop {
         let failure = match follow::watch(common, true, || run(common)) {
             Err(it) if !it.is_silent() && !common.json && Terminal::of_stdout().is_some() => it,
             ended => return ended,
         };
-        output::text(&format!("{}{failure}\n", follow::CLEAR_SCREEN))?;
+        output::text(&format!(
+            "{}{}\n",
+            follow::CLEAR_SCREEN,
+            spelling::respelled(&failure.to_string())
+        ))?;
         sleep(follow::REFRESH);
     }
 }
 
 /// One line for monitoring, and the exit status that monitoring programs expect.
-pub(super) fn check(common: &Common) -> Result<(), Failure> {
+pub(crate) fn check(common: &Common) -> Result<(), Failure> {
     let overview = common.connect_monitor().and_then(|mut daemon| Overview::read(&mut daemon));
     let overview = overview.map_err(Failure::from);
     match (&overview, common.json) {
         (Ok(overview), true) => output::json_line(&json!(Json::new(overview)))?,
-        (Ok(overview), false) => output::text(&(overview.line() + "\n"))?,
+        (Ok(overview), false) => output::text(&(spelling::respelled(&overview.line()) + "\n"))?,
         (Err(failure), true) => output::failure(failure, true),
         (Err(failure), false) => {
             let why = failure.sentence.lines().next().unwrap_or_default();

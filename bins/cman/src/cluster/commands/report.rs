@@ -28,7 +28,7 @@ const LISTEN: Duration = Duration::from_millis(300);
 
 /// Writes the archive. Missing parts are listed in it, because the daemon may be dead. The command
 /// fails when there is no status.
-pub(super) fn run(common: &Common, args: &Report) -> Result<(), Failure> {
+pub(crate) fn run(common: &Common, args: &Report) -> Result<(), Failure> {
     let mut parts = Parts::default();
     let status = parts.daemon(common);
     parts.configuration(&config_file(args, status.as_ref()));
@@ -171,7 +171,7 @@ fn print_result(common: &Common, path: &Path, problems: &[String]) -> Result<(),
         return output::json_line(&json!({ "file": path.to_string_lossy(), "problems": problems }));
     }
     for problem in problems {
-        output::message(&format!("cman_tool: left out: {problem}"));
+        output::remark(&format!("left out: {problem}"));
     }
     output::text(&format!("{}\n", path.display()))
 }

@@ -4,7 +4,7 @@ use crate::cluster::{cli::Common, output, render};
 use cman_cli::Failure;
 
 /// Shows all groups of the cluster with their members.
-pub(super) fn run(common: &Common) -> Result<(), Failure> {
+pub(crate) fn run(common: &Common) -> Result<(), Failure> {
     let mut daemon = common.connect()?;
     let groups = daemon.groups()?;
     if common.json {

@@ -16,7 +16,7 @@ use cman_client::{
 use cman_overview::troubles::troubles;
 
 /// Shows the state of this node and its cluster.
-pub(super) fn run(common: &Common, args: &Status) -> Result<(), Failure> {
+pub(crate) fn run(common: &Common, args: &Status) -> Result<(), Failure> {
     follow::watch(common, args.watch, || show(common, args))
 }
 
@@ -35,7 +35,7 @@ fn show(common: &Common, args: &Status) -> Result<(), Failure> {
         if status.state == State::Member && !status.quorum.quorate {
             let missing = missing(&mut daemon, status.node);
             let why = why_inquorate(&status, &missing);
-            output::message(&format!("cman_tool: warning: no quorum: {why}"));
+            output::remark(&format!("warning: no quorum: {why}"));
         }
     }
     output::text(&text)
@@ -54,6 +54,6 @@ fn hide_dead_device(daemon: &mut Connection, status: &mut StatusReply) -> Result
 /// Problems go to standard error, because programs parse the classic text.
 fn warn(status: &StatusReply) {
     for trouble in troubles(status) {
-        output::message(&format!("cman_tool: warning: {trouble}"));
+        output::remark(&format!("warning: {trouble}"));
     }
 }

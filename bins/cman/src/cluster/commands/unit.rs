@@ -1,11 +1,11 @@
 //! The systemd unit of the daemon. A daemon that was started beside it would not restart after a
 //! crash, and `systemctl stop` would not end it.
 
+use super::own_node;
 use crate::cluster::cli::{Common, Join};
 use cman_cli::Failure;
 use cman_client::ipc::paths::RUN_DIR;
-use cman_config::first_label;
-use rustix::system::uname;
+use cman_config::{CONFIG_FILE, Parsed, first_label};
 use std::{
     path::Path,
     process::{Command, Stdio},
@@ -23,7 +23,7 @@ pub(super) fn start_command(common: &Common, args: &Join) -> Option<Command> {
     let changed = [&options.config, &options.state_dir, &options.keyfile];
     let is_usual = common.run_dir == Path::new(RUN_DIR)
         && changed.into_iter().all(Option::is_none)
-        && args.name.iter().all(|name| is_host_name(name))
+        && args.name.iter().all(|name| is_default_node(name))
         && !args.force_clean
         && args.legacy.daemon_options().is_empty();
     if !is_usual || !Path::new(SYSTEMD).exists() || show("LoadState")? != "loaded" {
@@ -44,10 +44,23 @@ pub(super) fn failure() -> Failure {
     }
 }
 
-/// The daemon takes the node of this name by default, with or without the domain.
-fn is_host_name(name: &str) -> bool {
-    let host = uname().nodename().to_string_lossy().into_owned();
-    first_label(name) == first_label(&host)
+/// Whether systemd is about to start the daemon of this run directory.
+pub(super) fn is_starting(common: &Common) -> bool {
+    let has_job = || show("Job").is_some_and(|job| !job.is_empty());
+    let is_activating = || show("ActiveState").is_some_and(|state| state == "activating");
+    let is_stopping = || show("ActiveState").is_some_and(|state| state == "deactivating");
+    common.run_dir == Path::new(RUN_DIR)
+        && Path::new(SYSTEMD).exists()
+        && (is_activating() || has_job() && !is_stopping())
+}
+
+/// Whether the daemon takes this node if it is given none.
+fn is_default_node(name: &str) -> bool {
+    let is_found =
+        |parsed: Parsed| own_node::find(&parsed.config).is_some_and(|it| it.name == name);
+    let bytes = || cman_submit::read(CONFIG_FILE.as_ref()).ok();
+    first_label(name) == first_label(&own_node::host_name())
+        || bytes().and_then(|bytes| cman_config::parse("", &bytes).ok()).is_some_and(is_found)
 }
 
 /// A property of the unit.

@@ -3,14 +3,15 @@
 use crate::cluster::{cli::Common, output, render};
 use cman_cli::Failure;
 use cman_submit::restart_needed;
+use serde_json::json;
 
 /// Shows the versions, or reloads the configuration.
-pub(super) fn run(common: &Common, reload: Option<u64>) -> Result<(), Failure> {
+pub(crate) fn run(common: &Common, reload: Option<u64>) -> Result<(), Failure> {
     if let Some(version) = reload {
         let mut daemon = common.connect_admin()?;
         daemon.set_config_version(version)?;
         if let Some(text) = restart_needed(&mut daemon) {
-            output::message(&format!("cman_tool: warning: {text}"));
+            output::remark(&format!("warning: {text}"));
         }
         return common.done("All members run on that version of the configuration.");
     }
@@ -19,5 +20,23 @@ pub(super) fn run(common: &Common, reload: Option<u64>) -> Result<(), Failure> {
         output::json_line(&render::json::version(&version))
     } else {
         output::text(&render::classic::version(&version))
+    }
+}
+
+/// Shows the releases of this program and, if one runs, of the daemon.
+pub(crate) fn releases(common: &Common) -> Result<(), Failure> {
+    let own = env!("CARGO_PKG_VERSION");
+    let running = match common.connect() {
+        Err(error) if error.is_not_running() => None,
+        daemon => Some(daemon?.version()?),
+    };
+    match (running, common.json) {
+        (Some(version), true) => output::json_line(&render::json::version(&version)),
+        (None, true) => output::json_line(&json!({ "tool_version": own, "daemon_version": null })),
+        (Some(it), false) => output::text(&format!(
+            "cman {own}\ncmand {}, with version {} of the configuration\n",
+            it.release, it.config_version
+        )),
+        (None, false) => output::text(&format!("cman {own}\ncmand is not running\n")),
     }
 }

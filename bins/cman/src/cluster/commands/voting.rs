@@ -17,7 +17,7 @@ const QUORUM_FOLLOWS_WITHIN: u64 = 1;
 const INTERVAL: Duration = Duration::from_millis(50);
 
 /// Changes the votes of a node. Returns when they count.
-pub(super) fn votes(common: &Common, args: &Votes) -> Result<(), Failure> {
+pub(crate) fn votes(common: &Common, args: &Votes) -> Result<(), Failure> {
     let name = match args.name.as_slice() {
         [] => None,
         [name] => Some(name),
@@ -40,11 +40,11 @@ pub(super) fn votes(common: &Common, args: &Votes) -> Result<(), Failure> {
 
 /// Changes the expected votes. Returns when they count. Operators use it to regain quorum, so it
 /// also reports why there is none.
-pub(super) fn expected(common: &Common, votes: u32) -> Result<(), Failure> {
+pub(crate) fn expected(common: &Common, votes: u32) -> Result<(), Failure> {
     let mut daemon = connect(common)?;
     daemon.set_expected_votes(votes)?;
     if let Some(why) = why_inquorate(&mut daemon) {
-        output::message(&format!("cman_tool: This node still has no quorum: {why}."));
+        output::remark(&format!("This node still has no quorum: {why}."));
     }
     common.done(&format!("The cluster expects {votes} votes."))
 }

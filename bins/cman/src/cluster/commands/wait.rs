@@ -1,8 +1,8 @@
 //! `cman_tool wait`, and the waiting part of `cman_tool join`.
 
-use super::exit_reason::ExitReason;
+use super::{exit_reason::ExitReason, unit};
 use crate::cluster::{
-    cli::{Common, Wait},
+    cli::{Common, JoinOptions, Wait},
     deadline::{Deadline, timed_out},
     progress::Progress,
 };
@@ -18,18 +18,23 @@ use std::time::Duration;
 /// The interval between two requests for the status.
 const INTERVAL: Duration = Duration::from_millis(50);
 
+/// The interval at which a daemon is looked for.
+const DAEMON_INTERVAL: Duration = Duration::from_millis(200);
+
 /// The condition to wait for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Goal {
     /// This node is a member.
     Membership,
+    /// This node is a member together with another one.
+    Together,
     /// This node is a member and has quorum.
     Quorum,
     /// This node has quorum, and no fencing is open.
     Fenced,
 }
 
-pub(super) fn run(common: &Common, args: &Wait) -> Result<(), Failure> {
+pub(crate) fn run(common: &Common, args: &Wait) -> Result<(), Failure> {
     let goal = match args {
         Wait { fenced: true, .. } => Goal::Fenced,
         Wait { quorum: true, .. } => Goal::Quorum,
@@ -37,8 +42,33 @@ pub(super) fn run(common: &Common, args: &Wait) -> Result<(), Failure> {
     };
     let progress = Progress::new(common.json);
     let exit_reason = ExitReason::watch(common);
-    until(common, goal, Deadline::after(args.timeout), &progress, &exit_reason)?;
+    let deadline = Deadline::after(args.timeout);
+    wait_for_daemon(common, args, deadline, &progress)?;
+    until(common, goal, deadline, &progress, &exit_reason)?;
+    drop(progress);
     common.done(goal.reached())
+}
+
+/// Waits while no daemon listens, if one is expected.
+fn wait_for_daemon(
+    common: &Common,
+    args: &Wait,
+    deadline: Deadline,
+    progress: &Progress,
+) -> Result<(), Failure> {
+    loop {
+        let Err(error) = common.open_to_read(deadline.patience()) else { return Ok(()) };
+        let is_expected = matches!(error, Error::NotListening { .. })
+            || error.is_not_running() && (args.expects_daemon || unit::is_starting(common));
+        if !is_expected {
+            return Ok(());
+        }
+        if deadline.has_passed() {
+            return Err(timed_out(format!("Timed out. {error}"), error.advice()));
+        }
+        progress.set_message("Waiting for the cluster daemon to start");
+        deadline.sleep(DAEMON_INTERVAL);
+    }
 }
 
 /// Waits for a goal. Fails with exit code 2 when the time limit has passed.
@@ -61,9 +91,7 @@ pub(super) fn until(
         };
         let Some(waiting) = waiting else { return Ok(()) };
         if deadline.has_passed() {
-            let advice = "`cman_tool status` and `cman_tool nodes` show more; the daemon's log \
-                          says why nodes are missing.";
-            return Err(timed_out(format!("Timed out. {waiting}."), advice));
+            return Err(timed_out(format!("Timed out. {waiting}."), goal.advice(&status)));
         }
         progress.set_message(waiting);
         deadline.sleep(INTERVAL);
@@ -109,12 +137,34 @@ fn absent(missing: &[String]) -> String {
 }
 
 impl Goal {
+    /// What the options of a start request.
+    pub(super) const fn of(options: &JoinOptions) -> Option<Self> {
+        match (options.wait, options.quorum) {
+            (_, true) => Some(Self::Quorum),
+            (true, false) => Some(Self::Membership),
+            (false, false) => None,
+        }
+    }
+
+    /// What to do if the goal was not reached in time.
+    fn advice(self, status: &StatusReply) -> String {
+        match status.links.first().filter(|_| self == Self::Together) {
+            Some(link) => format!(
+                "The daemon continues. Open the UDP ports {} and {} between the machines; `cman \
+                 status` shows more.",
+                link.port.saturating_sub(1),
+                link.port
+            ),
+            None => "`cman status` shows more, and `cman why NODE` why a node is missing.".into(),
+        }
+    }
+
     /// Returns whether membership and quorum suffice for the goal. Fails if they never will.
     fn is_reached(self, status: &StatusReply) -> Result<bool, Failure> {
         match status.state {
             State::Leaving | State::Left => Err(Failure::new(
                 "The daemon is leaving the cluster.",
-                "Start it again with `cman_tool join` when it has ended.",
+                "Start it again with `cman start` when it has ended.",
             )),
             State::Disallowed => Err(Failure::new(
                 "The other nodes do not admit this one, because it carries state of its own.",
@@ -122,6 +172,9 @@ impl Goal {
                  again.",
             )),
             State::Starting | State::Joining => Ok(false),
+            State::Member if self == Self::Together => {
+                Ok(status.view.as_ref().is_some_and(|view| view.members.len() > 1))
+            }
             State::Member => Ok(self == Self::Membership || status.quorum.quorate),
         }
     }
@@ -134,13 +187,16 @@ impl Goal {
         if status.state != State::Member {
             return format!("Waiting for membership, {} now{}", status.state, absent(missing));
         }
+        if self == Self::Together {
+            return format!("Waiting for another node{}", absent(missing));
+        }
         format!("Waiting for quorum: {}", why_inquorate(status, missing))
     }
 
     /// The message when the goal is reached.
     pub(super) const fn reached(self) -> &'static str {
         match self {
-            Self::Membership => "This node is a member.",
+            Self::Membership | Self::Together => "This node is a member.",
             Self::Quorum => "This node is a member and quorate.",
             Self::Fenced => "This node is quorate, and no fencing is open.",
         }
@@ -149,7 +205,7 @@ impl Goal {
 
 /// The names of the configured nodes that are not members. Empty if the daemon does not answer,
 /// because this is only additional information.
-pub(super) fn missing(daemon: &mut Connection, own: NodeId) -> Vec<String> {
+pub(crate) fn missing(daemon: &mut Connection, own: NodeId) -> Vec<String> {
     let nodes = daemon.nodes().map(|reply| reply.nodes).unwrap_or_default();
     let others = nodes.into_iter().filter(|node| node.id != own);
     let missing = others.filter(|node| node.state != NodeState::Member);

@@ -62,7 +62,7 @@ fn another(invitation: &Invitation) -> String {
 
 /// What to do if an invitation may be used up.
 fn join_or_another(invitation: &Invitation) -> String {
-    format!("If this machine has used it, run `cman_tool join`. {}", another(invitation))
+    format!("If this machine has used it, run `cman start`. {}", another(invitation))
 }
 
 /// The failure for an invitation whose time is over.
@@ -93,7 +93,7 @@ fn not_connected(invitation: &Invitation, error: &io::Error) -> Failure {
         format!("Cannot connect to {ip}, port {port} (TCP): {error}."),
         format!(
             "Check the network, and open this port in the firewall of {ip}. The invitation can \
-             still be used."
+             still be used.\nIf {ip} is behind NAT, make a new one with --public-address."
         ),
     )
 }

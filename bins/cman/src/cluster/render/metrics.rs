@@ -29,8 +29,17 @@ pub(crate) struct Observed {
     pub(crate) messages: DaemonMetrics,
 }
 
+/// How the text declares a counter.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Format {
+    /// By its name without `_total`.
+    OpenMetrics,
+    /// By the name of its samples. The text-file collector and `promtool` read this format.
+    Prometheus,
+}
+
 /// The text; `None` stands for a node without a daemon.
-pub(crate) fn text(observed: Option<&Observed>) -> String {
+pub(crate) fn text(observed: Option<&Observed>, format: Format) -> String {
     let mut page = Page::default();
     page.gauge("up", "Whether the daemon answers", one(u8::from(observed.is_some())));
     if let Some(observed) = observed {
@@ -39,12 +48,21 @@ pub(crate) fn text(observed: Option<&Observed>) -> String {
         page.add_network(observed);
         page.add_daemon(observed);
     }
+    let counters = page.0.iter().filter(|metric| matches!(metric.kind, MetricType::Counter));
+    let counters: Vec<&str> = counters.map(|metric| metric.name).collect();
     let mut registry = Registry::with_prefix("cman");
     registry.register_collector(Box::new(page));
     let mut text = String::new();
     // Writing to a string does not fail.
     let _written = encode(&mut text, &registry);
-    text
+    if format == Format::OpenMetrics {
+        return text;
+    }
+    // Only the declarations have the name before a blank.
+    let declare = |text: String, name| {
+        text.replace(&format!(" cman_{name} "), &format!(" cman_{name}_total "))
+    };
+    counters.into_iter().fold(text.replace("# EOF\n", ""), declare)
 }
 
 type Labels = Vec<(&'static str, String)>;

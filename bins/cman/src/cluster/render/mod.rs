@@ -5,6 +5,7 @@
 //! |---|---|
 //! | [`classic`] | the classic text, in which every byte is fixed |
 //! | [`long`] | information that has no place in that text |
+//! | [`node_table`] | the nodes, for people |
 //! | [`groups`] | groups and their members |
 //! | [`metrics`] | the state for monitoring systems |
 //! | [`json`] | everything as JSON |
@@ -15,4 +16,5 @@ pub(crate) mod groups;
 pub(crate) mod json;
 pub(crate) mod long;
 pub(crate) mod metrics;
+pub(crate) mod node_table;
 pub(crate) mod why;

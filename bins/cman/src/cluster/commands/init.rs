@@ -1,0 +1,149 @@
+//! `cman init`: from nothing to a running node, and an invitation for each other one.
+
+use super::{
+    invite::{self, Invited},
+    join,
+    keygen::{self, directory_of},
+    own_node::{self, OWN_NAME_TIMEOUT},
+};
+use crate::{
+    cluster::{
+        cli::{Common, Invite, InviteOptions, Join},
+        invitation::server::PORTS_MAX,
+        output,
+    },
+    config::{check, cli::Create, create, files},
+};
+use cman_cli::Failure;
+use cman_config::{Config, KEY_FILE, NodeConfig, OwnNode, Parsed, Severity};
+use cman_io::{replace_file, resolve::own_interface};
+use serde_json::{Value, json};
+use std::{fs, path::Path};
+
+/// Creates a cluster with this machine as its first member.
+pub(crate) fn run(
+    common: &Common,
+    cluster: &Create,
+    start: &Join,
+    options: InviteOptions,
+) -> Result<(), Failure> {
+    // What can be checked comes first, so that a corrected command finds no files.
+    refuse_present(&cluster.file)?;
+    join::refuse_second(common)?;
+    let text = create::text(cluster);
+    let Parsed { config, warnings, .. } = parse(cluster, &text)?;
+    let own = &find_own(&config, start.name.first())?.name;
+    let keyfile = &start.options.keyfile;
+    store(common, &cluster.file, &text, keyfile.as_deref().unwrap_or(KEY_FILE.as_ref()))?;
+    let warnings = warnings.iter().filter(|problem| problem.severity == Severity::Warning);
+    warnings.for_each(|problem| output::message(&check::problem_text(problem)));
+    if config.nodes.len() == 2 && !config.two_node {
+        output::message(&format!("Two nodes stop when one fails. {}", create::TWO_NODES));
+    }
+    join::start_until(common, start, None).map_err(|failure| {
+        then(failure, "The files are written: continue with `cman start` and `cman invite NODE`.")
+    })?;
+    common.tell(&format!("Created the cluster {}, and started {own}.", config.cluster_name));
+    let others: Vec<&String> = cluster.nodes.iter().filter(|name| *name != own).collect();
+    let (now, later) = others.split_at(others.len().min(PORTS_MAX.into()));
+    let mut invitations = Vec::new();
+    let invited = now.iter().try_for_each(|&node| {
+        let (name, keyfile) = (node.clone(), keyfile.clone());
+        let args = Invite { node: name, votes_only: false, options, keyfile, detached: false };
+        invite::open(common, &args).map(|invited| invitations.push((node.as_str(), invited)))
+    });
+    // The lines that exist are valid also if a later one has failed.
+    if invited.is_ok() || !common.json {
+        print(common, &config, own, &invitations)?;
+    }
+    if let Some(next) = later.first() {
+        output::message(&format!(
+            "At most {PORTS_MAX} invitations are open at a time. When these are used, run `cman \
+             invite NODE` for {next} and the nodes after it."
+        ));
+    }
+    invited.map_err(|it| then(it, "The cluster runs: continue with `cman invite NODE`."))
+}
+
+fn refuse_present(file: &Path) -> Result<(), Failure> {
+    if file.symlink_metadata().is_err() {
+        return Ok(());
+    }
+    Err(Failure::new(
+        format!("This machine has a configuration already: {}.", file.display()),
+        "`cman start` starts its node, and `cman invite NODE` adds another one. For a new cluster, \
+         move the file away.",
+    ))
+}
+
+fn parse(cluster: &Create, text: &str) -> Result<Parsed, Failure> {
+    if let Some(unknown) = cluster.votes_only.iter().find(|name| !cluster.nodes.contains(name)) {
+        return Err(Failure::new(
+            format!("--votes-only names {unknown}, which is not among the nodes."),
+            format!("The nodes are {}.", cluster.nodes.join(", ")),
+        ));
+    }
+    // The operator has not written the file, so places in it would not help.
+    cman_config::parse("", text.as_bytes()).map_err(|problems| {
+        let errors = problems.iter().filter(|problem| problem.severity == Severity::Error);
+        let errors: Vec<String> = errors.map(check::problem_text).collect();
+        Failure::new("These names and options make no cluster.", errors.join("\n"))
+    })
+}
+
+/// The node of this machine, if the daemon will find its address.
+fn find_own<'c>(config: &'c Config, name: Option<&String>) -> Result<&'c NodeConfig, Failure> {
+    let own = match name.map(|name| config.node_of_host(name)) {
+        Some(OwnNode::Is(node)) => Some(node),
+        Some(_) => None,
+        None => own_node::find(config),
+    };
+    let own = own.ok_or_else(|| {
+        let name = name.cloned().unwrap_or_else(own_node::host_name);
+        Failure::new(
+            format!("This machine, {name}, is not among the nodes."),
+            "Run `cman init` on one of them, or name its node with --name.",
+        )
+    })?;
+    own_interface(own.host(), None, OWN_NAME_TIMEOUT, |_| ()).map_err(|error| {
+        Failure::new(format!("This machine cannot be {}: {error}.", own.name), "")
+    })?;
+    Ok(own)
+}
+
+/// Writes the configuration last: the unit starts as soon as that exists.
+fn store(common: &Common, file: &Path, text: &str, key: &Path) -> Result<(), Failure> {
+    fs::create_dir_all(directory_of(file)).map_err(|error| files::cannot_write(file, &error))?;
+    if key.exists() {
+        common.tell(&format!("The key in {} exists, and is used.", key.display()));
+    } else {
+        keygen::create(key)?;
+    }
+    replace_file::create(file, text.as_bytes()).map_err(|error| files::cannot_write(file, &error))
+}
+
+/// Adds how to continue.
+fn then(failure: Failure, next: &str) -> Failure {
+    Failure { advice: format!("{}\n{next}", failure.advice).trim_start().to_owned(), ..failure }
+}
+
+fn print(
+    common: &Common,
+    config: &Config,
+    own: &str,
+    invitations: &[(&str, Invited)],
+) -> Result<(), Failure> {
+    if common.json {
+        return output::json_line(&json!({
+            "cluster": config.cluster_name,
+            "node_name": own,
+            "invitations": invitations.iter().map(|(_, it)| it.json()).collect::<Value>(),
+        }));
+    }
+    if let Some((_, Invited { until, .. })) = invitations.first() {
+        common
+            .tell(&format!("Run one line on each other machine. Each works once, until {until}."));
+    }
+    let lines = invitations.iter().map(|(node, it)| format!("On {node}:\n  {}\n", it.command()));
+    output::text(&lines.collect::<String>())
+}

@@ -1,0 +1,57 @@
+//! The nodes as a table for people.
+
+use cman_client::ipc::{NodeStatus, NodesReply, classic::DeviceStatus, nodes::NodeState};
+use cman_overview::{events::one_line, time};
+use cman_types::NodeId;
+
+type Row = [String; 6];
+
+/// A row for each node, and one for a quorum device. A star marks the node `own`.
+pub(crate) fn table(
+    reply: &NodesReply,
+    device: Option<&DeviceStatus>,
+    own: NodeId,
+    votes_only: impl Fn(NodeId) -> Option<bool>,
+) -> String {
+    let head = ["  NODE", "ID", "STATE", "VOTES", "ADDRESSES", "SINCE"].map(str::to_owned);
+    let nodes = reply.nodes.iter();
+    let nodes = nodes.map(|it| node_row(it, it.id == own, votes_only(it.id).unwrap_or(false)));
+    let rows: Vec<Row> = [head].into_iter().chain(nodes).chain(device.map(device_row)).collect();
+    let mut widths = [0; 6];
+    for row in &rows {
+        widths.iter_mut().zip(row).for_each(|(it, cell)| *it = cell.chars().count().max(*it));
+    }
+    let line = |row: &Row| {
+        let cells = row.iter().zip(widths).map(|(cell, width)| format!("{cell:<width$}  "));
+        cells.collect::<String>().trim_end().to_owned() + "\n"
+    };
+    rows.iter().map(line).collect()
+}
+
+fn node_row(node: &NodeStatus, is_own: bool, votes_only: bool) -> Row {
+    let state = match node.state {
+        NodeState::Dead | NodeState::NeverSeen => "absent",
+        state => state.name(),
+    };
+    let addresses: Vec<String> = node.addresses.iter().map(ToString::to_string).collect();
+    let since = node.joined_at.filter(|_| node.state == NodeState::Member);
+    [
+        format!("{} {}", if is_own { '*' } else { ' ' }, one_line(&node.name)),
+        node.id.to_string(),
+        state.to_owned(),
+        format!("{}{}", node.votes, if votes_only { " (votes only)" } else { "" }),
+        addresses.join(" "),
+        since.map(time::local).unwrap_or_default(),
+    ]
+}
+
+fn device_row(device: &DeviceStatus) -> Row {
+    [
+        format!("  {}", one_line(&String::from_utf8_lossy(&device.name))),
+        "-".to_owned(),
+        if device.alive { "alive" } else { "absent" }.to_owned(),
+        format!("{} (quorum device)", device.votes),
+        String::new(),
+        String::new(),
+    ]
+}

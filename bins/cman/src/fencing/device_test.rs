@@ -1,0 +1,149 @@
+//! Tests the fence devices of several nodes, without fencing any.
+
+use super::{
+    agent_runs::Work,
+    claim,
+    cli::Cli,
+    messages::Messages,
+    report::{Report, StepReport},
+    signals::{self, Signals},
+    target::{self, NO_METHOD, Prefer, Target},
+};
+use crate::cluster::{deadline::Deadline, progress::Progress};
+use cman_cli::{Failure, background_log};
+use cman_config::{FenceDevice, GUARD_AGENT, NodeConfig, Parsed};
+use cman_services::fencing::Standing;
+use serde_json::{Value, json};
+use std::time::Duration;
+
+/// The interval at which starting guards are looked for.
+const INTERVAL: Duration = Duration::from_millis(100);
+
+/// What the devices have answered.
+#[derive(Default, Debug)]
+pub(crate) struct Tested {
+    /// The nodes whose devices work.
+    pub(crate) working: Vec<String>,
+    /// A sentence for each other node.
+    pub(crate) problems: Vec<String>,
+    /// A line for each answer.
+    pub(crate) text: String,
+    reports: Vec<Report>,
+}
+
+impl Tested {
+    pub(crate) fn json(&self) -> Value {
+        let works = self.problems.is_empty();
+        json!({ "schema": 1, "works": works, "problems": self.problems, "tests": self.reports })
+    }
+}
+
+/// Tests the named nodes, or all that have a method. With `device`, only its methods are tested.
+///
+/// # Errors
+/// A node is unknown, or there is nothing to test.
+pub(crate) fn devices(
+    cli: &Cli,
+    names: &[String],
+    device: Option<&str>,
+) -> Result<Tested, Failure> {
+    let parsed = target::read(cli)?;
+    let Parsed { config, fencing, .. } = &parsed;
+    let named = names.iter().map(|name| target::node(config, name, Prefer::Name));
+    let mut nodes = named.collect::<Result<Vec<_>, _>>()?;
+    if names.is_empty() {
+        nodes.extend(config.nodes.iter().filter(|node| !fencing.methods(node.id).is_empty()));
+    }
+    if nodes.is_empty() {
+        return Err(Failure::new("No node has a fence method.", NO_METHOD));
+    }
+    let is_meant = |found: &FenceDevice| device.is_none_or(|name| found.name() == name);
+    ask(cli, &parsed, &nodes, device.map(|_| &is_meant as &dyn Fn(&FenceDevice) -> bool))
+}
+
+/// Waits until the guard of each working member holds its watchdog, and tests their methods.
+///
+/// # Errors
+/// No daemon runs.
+pub(crate) fn guards(cli: &Cli, deadline: Deadline) -> Result<Tested, Failure> {
+    let parsed = target::read(cli)?;
+    let mut daemon = claim::connect(&cli.run_dir)?;
+    let progress = Progress::new(cli.json);
+    progress.set_message("Waiting until the guard of each node holds its watchdog");
+    let status = loop {
+        let status = daemon.fencing_status()?;
+        let members = parsed.config.working_nodes().filter_map(|node| status.of(node.id));
+        let mut members = members.filter(|it| it.standing == Standing::Member);
+        let are_armed = status.is_synced && members.all(|it| it.guard_ms.is_some());
+        drop(members);
+        if are_armed || deadline.has_passed() {
+            break status;
+        }
+        deadline.sleep(INTERVAL);
+    };
+    drop(progress);
+    let (mut armed, mut problems) = (Vec::new(), Vec::new());
+    for node in parsed.config.working_nodes() {
+        let name = &node.name;
+        match status.of(node.id).filter(|it| it.standing == Standing::Member) {
+            Some(member) if member.guard_ms.is_some() => armed.push(node),
+            Some(_) => problems.push(format!(
+                "The guard of {name} holds no watchdog: `journalctl -u cman-guard` there says why."
+            )),
+            None => problems.push(format!("{name} is absent, so its guard was not tested.")),
+        }
+    }
+    let mut tested = ask(cli, &parsed, &armed, Some(&|device| device.agent() == GUARD_AGENT))?;
+    tested.problems.extend(problems);
+    Ok(tested)
+}
+
+/// Asks the devices of each node for its state. `only` selects methods by one of their devices.
+fn ask(
+    cli: &Cli,
+    parsed: &Parsed,
+    nodes: &[&NodeConfig],
+    only: Option<&dyn Fn(&FenceDevice) -> bool>,
+) -> Result<Tested, Failure> {
+    let signals = &Signals::catch().map_err(signals::unhandled)?;
+    let messages = &Messages { print: !cli.json, log: false };
+    let mut tested = Tested::default();
+    for node in nodes {
+        if signals.interrupt(Duration::ZERO).map_err(signals::unhandled)? {
+            return Err(Failure::new("The test was interrupted.", ""));
+        }
+        let (mut target, report) = (Target::of(parsed, node), Report::new(node, false));
+        only.into_iter().for_each(|is_meant| target.keep_methods_with(is_meant));
+        let mut work = Work { cli, target: &target, signals, messages, caller: None, report };
+        let result = work.status().and_then(|()| check_state(&work));
+        let mut report = work.report;
+        (report.request, report.done) = ("status", result.is_ok());
+        tested.text.extend(report.steps.iter().map(|step| line(&node.name, step)));
+        match result {
+            Ok(()) => tested.working.push(node.name.clone()),
+            Err(failure) => {
+                report.fail(&failure);
+                tested.problems.push(failure.sentence);
+            }
+        }
+        tested.reports.push(report);
+    }
+    background_log::flush();
+    Ok(tested)
+}
+
+/// A device that reports a member as off controls another machine, and would fence that one.
+fn check_state(work: &Work<'_>) -> Result<(), Failure> {
+    let is_member = work.state().is_some_and(|it| it.standing == Standing::Member);
+    let off = work.report.steps.iter().find(|step| is_member && step.state == Some("off"));
+    off.map_or(Ok(()), |StepReport { device, .. }| {
+        let name = &work.target.node.name;
+        let sentence = format!("{device} reports {name} as off, but it runs: is the port right?");
+        Err(Failure::new(sentence, ""))
+    })
+}
+
+fn line(node: &str, step: &StepReport) -> String {
+    let answer = step.state.unwrap_or(if step.done == Some(true) { "reachable" } else { "failed" });
+    format!("{node}: {} ({}): {answer}\n", step.device, step.agent)
+}

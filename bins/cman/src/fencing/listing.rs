@@ -1,0 +1,70 @@
+//! `cman fence list`: the methods of each node.
+
+use super::{cli::Cli, target};
+use crate::config::answer::Answer;
+use cman_cli::Failure;
+use cman_config::{FenceDevice, FenceMethod, NodeConfig, Parsed};
+use cman_overview::events::one_line;
+use serde_json::{Map, Value, json};
+
+/// Lists the methods of each node in their order, without secrets.
+///
+/// # Errors
+/// The configuration cannot be used.
+pub(crate) fn run(cli: &Cli) -> Result<Answer, Failure> {
+    let Parsed { config, fencing, .. } = target::read(cli)?;
+    let is_automatic = fencing.automatic.is_some();
+    let mut lines =
+        vec![format!("Automatic fencing is {}.", if is_automatic { "on" } else { "off" })];
+    lines.extend(config.guard.iter().map(|guard| {
+        format!(
+            "The guard protects: {} (watchdog {})",
+            guard.programs.join(" "),
+            guard.watchdog.display()
+        )
+    }));
+    lines.extend(config.nodes.iter().flat_map(|node| node_lines(node, fencing.methods(node.id))));
+    let node_json = |node: &NodeConfig| {
+        let methods: Value = fencing.methods(node.id).iter().map(method_json).collect();
+        json!({ "id": node.id.get(), "name": node.name, "methods": methods })
+    };
+    let nodes: Value = config.nodes.iter().map(node_json).collect();
+    let text: String = lines.iter().map(|line| one_line(line) + "\n").collect();
+    Ok(Answer::new(text, json!({ "schema": 1, "automatic": is_automatic, "nodes": nodes })))
+}
+
+fn node_lines(node: &NodeConfig, methods: &[FenceMethod]) -> Vec<String> {
+    let name = &node.name;
+    if methods.is_empty() {
+        return vec![format!(
+            "{name}: no method{}",
+            if node.votes_only { " (votes only)" } else { "" }
+        )];
+    }
+    let line = |FenceMethod { name: method, devices }: &FenceMethod| match devices {
+        Ok(devices) => {
+            let devices: Vec<String> = devices.iter().map(device_text).collect();
+            format!("{name}: method {method}: {}", devices.join(" and "))
+        }
+        Err(problem) => format!("{name}: method {method} cannot be used: {problem}"),
+    };
+    methods.iter().map(line).collect()
+}
+
+fn device_text(device: &FenceDevice) -> String {
+    let options = device.options().map(|it| format!(" {}={}", it.name, it.shown_value()));
+    format!("{} ({}{})", device.name(), device.agent(), options.collect::<String>())
+}
+
+fn method_json(method: &FenceMethod) -> Value {
+    let device_json = |device: &FenceDevice| {
+        let options = device.options().map(|it| (it.name.clone(), it.shown_value().into()));
+        let options: Map<String, Value> = options.collect();
+        json!({ "name": device.name(), "agent": device.agent(), "options": options })
+    };
+    json!({
+        "name": method.name,
+        "problem": method.devices.as_ref().err(),
+        "devices": method.devices.iter().flatten().map(device_json).collect::<Value>(),
+    })
+}

@@ -1,0 +1,103 @@
+//! Questions, secrets and keys from the person at a terminal.
+
+use cman_cli::Failure;
+use rustix::{
+    process::{Signal, getpgrp, getpid, kill_process},
+    termios::{
+        LocalModes, OptionalActions, SpecialCodeIndex, Termios, tcgetattr, tcgetpgrp, tcsetattr,
+    },
+};
+use std::{
+    io::{self, BufRead, IsTerminal, Read, Write, stderr, stdin, stdout},
+    thread,
+};
+
+/// The longest answer, in bytes.
+const LINE_BYTES_MAX: u64 = 4096;
+const CONTROL_C: u8 = 3;
+
+/// Asks whether to do something dangerous.
+///
+/// # Errors
+/// The answer is not yes, or there is no terminal.
+pub(crate) fn confirm(danger: &str) -> Result<(), Failure> {
+    if !stdin().is_terminal() || !stderr().is_terminal() {
+        return Err(Failure::new(danger, "Nothing was done. Without a terminal, add --yes."));
+    }
+    let answer = ask(&format!("{danger}\nContinue? [y/N] "))?;
+    let is_yes = ["y", "yes"].iter().any(|yes| answer.trim().eq_ignore_ascii_case(yes));
+    if is_yes { Ok(()) } else { Err(Failure::new("Nothing was done.", "")) }
+}
+
+/// Reads a line from standard input. A terminal does not show it.
+///
+/// # Errors
+/// There is no line.
+pub(crate) fn read_secret(name: &str) -> Result<String, Failure> {
+    let hidden = Settings::change(|settings| {
+        settings.local_modes.remove(LocalModes::ECHO);
+        settings.local_modes.insert(LocalModes::ECHONL);
+    });
+    let secret = ask(&hidden.as_ref().map(|_| format!("{name}: ")).unwrap_or_default())?;
+    if secret.is_empty() {
+        return Err(Failure::new(format!("Standard input has no value for {name}."), ""));
+    }
+    Ok(secret)
+}
+
+fn ask(question: &str) -> Result<String, Failure> {
+    // A question that cannot be shown gets no answer.
+    let _lost = stderr().write_all(question.as_bytes());
+    let mut line = String::new();
+    let read = stdin().lock().take(LINE_BYTES_MAX).read_line(&mut line);
+    read.map_err(|error| Failure::new(format!("Cannot read standard input: {error}."), ""))?;
+    Ok(line.trim_end_matches(['\r', '\n']).to_owned())
+}
+
+/// Ends the program when `q` is pressed, if it runs in the foreground of a terminal.
+pub(crate) fn quit_on_key() -> Option<Settings> {
+    let is_background = tcgetpgrp(stdin()).is_ok_and(|group| group != getpgrp());
+    if is_background || !stdout().is_terminal() {
+        return None;
+    }
+    let settings = Settings::change(|settings| {
+        settings.local_modes.remove(LocalModes::ICANON | LocalModes::ECHO);
+        settings.special_codes[SpecialCodeIndex::VMIN] = 1;
+        // Ctrl-C arrives as a key, so that the settings are restored before the signal.
+        settings.special_codes[SpecialCodeIndex::VINTR] = 0;
+    })?;
+    let original = Settings(settings.0.clone());
+    thread::spawn(move || {
+        let mut keys = stdin().lock().bytes().map_while(io::Result::ok);
+        let key = keys.find(|key| matches!(*key, b'q' | b'Q' | CONTROL_C));
+        drop(original);
+        match key {
+            Some(CONTROL_C) => drop(kill_process(getpid(), Signal::INT)),
+            #[expect(clippy::exit, reason = "the main thread only waits and prints")]
+            Some(_) => std::process::exit(0),
+            None => {}
+        }
+    });
+    Some(settings)
+}
+
+/// The original settings of the terminal, which are restored when this is dropped.
+#[derive(Debug)]
+pub(crate) struct Settings(Termios);
+
+impl Settings {
+    /// `None` if standard input is no terminal.
+    fn change(change: impl FnOnce(&mut Termios)) -> Option<Self> {
+        let original = tcgetattr(stdin()).ok()?;
+        let mut changed = original.clone();
+        change(&mut changed);
+        tcsetattr(stdin(), OptionalActions::Now, &changed).ok()?;
+        Some(Self(original))
+    }
+}
+
+impl Drop for Settings {
+    fn drop(&mut self) {
+        let _closed = tcsetattr(stdin(), OptionalActions::Now, &self.0);
+    }
+}

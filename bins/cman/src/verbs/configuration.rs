@@ -1,0 +1,102 @@
+//! `cman config`.
+
+use super::cli::Global;
+use crate::config::{
+    answer::Answer,
+    apply, check,
+    cli::{Convert, Diff, Explain, Files, Input, Query},
+    compare, convert, edit, explain, files, query,
+};
+use clap::Subcommand;
+use cman_cli::Failure;
+use serde_json::json;
+use std::path::PathBuf;
+
+#[derive(Subcommand, Debug)]
+pub(super) enum ConfigVerb {
+    /// Print the configuration
+    Show,
+    /// Print what an XPath expression selects
+    #[command(after_help = "Example:\n  cman config get /cluster/@config_version")]
+    Get {
+        /// What to print
+        #[arg(value_name = "XPATH", required = true)]
+        expressions: Vec<String>,
+    },
+    /// Change the configuration in an editor
+    Edit,
+    /// Make a file the configuration of the cluster, unless it has the same settings
+    #[command(after_help = "Examples:\n  cman config apply cluster.conf --dry-run\n  \
+                            cman config apply cluster.conf --json")]
+    Apply {
+        /// The new configuration; `-` is standard input
+        file: PathBuf,
+        /// Only print the changes
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// List what a file changes; exits 0 if nothing
+    #[command(after_help = "Example:\n  cman config diff new.conf")]
+    Diff(Diff),
+    /// Validate a file without a daemon; exits 0 if it can be used
+    Check {
+        /// The configuration, by default the file of this node; `-` is standard input
+        file: Option<PathBuf>,
+    },
+    /// State which failures the cluster survives, and how long they take
+    #[command(after_help = "Examples:\n  cman config explain --without n1,n2\n  \
+                            cman config explain --split n1,n2/n3,n4")]
+    Explain(Explain),
+    /// Make the configuration of this node from a corosync.conf
+    #[command(after_help = "Example:\n  cman config import /etc/corosync/corosync.conf")]
+    Import {
+        /// A corosync.conf, or a cluster.conf without node ids; `-` is standard input
+        file: PathBuf,
+        /// Write this file instead; `-` is standard output
+        #[arg(short, long, value_name = "FILE")]
+        output: Option<PathBuf>,
+    },
+    /// Print the configuration as a corosync.conf
+    #[command(after_help = "Example:\n  cman config export --output corosync.conf")]
+    Export {
+        /// A cluster.conf, instead of the configuration of the cluster
+        file: Option<PathBuf>,
+        /// Write this file instead of standard output
+        #[arg(short, long, value_name = "FILE")]
+        output: Option<PathBuf>,
+    },
+}
+
+impl ConfigVerb {
+    pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
+        // A file is checked also if the daemon hangs.
+        if let Self::Check { file: Some(file) } = &self {
+            return global.print(check::run(file)?);
+        }
+        let cluster = &global.cluster();
+        let answer = match self {
+            Self::Show => {
+                let it = files::named_or_present(cluster, None)?;
+                let json = json!({ "schema": 1, "file": it.name(), "document": it.text() });
+                Answer::new(it.bytes(), json)
+            }
+            Self::Get { expressions } => {
+                query::run(cluster, &Query { expressions, input: Input::default() })?
+            }
+            Self::Edit => edit::edit(cluster, &Files::default())?,
+            Self::Apply { file, dry_run } => {
+                let may_remove = |nodes: &[String]| {
+                    let nodes = nodes.join(", ");
+                    global.confirm(&format!("This file removes {nodes} from the cluster."))
+                };
+                apply::run(cluster, &files::editable(&file)?, dry_run, may_remove)?
+            }
+            Self::Diff(args) => compare::run(cluster, &args)?,
+            Self::Check { .. } => check::run(cluster.file())?,
+            Self::Explain(args) => explain::run(cluster, &args, global.common.json)?,
+            Self::Import { file, output } => convert::import(cluster, &file, output.as_deref())?,
+            Self::Export { file, output } => convert::export(cluster, &Convert { file, output })?,
+        };
+        global.print(answer)
+    }
+}

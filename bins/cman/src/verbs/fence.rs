@@ -1,0 +1,305 @@
+//! `cman fence`.
+
+use super::{cli::Global, node::configured_name};
+use crate::{
+    cluster::{deadline::Deadline, output},
+    config::{answer::Answer, change, cli::Files},
+    fencing::{
+        agent,
+        cli::Cli as Request,
+        device_test::{self, Tested},
+        listing, pacemaker, perform,
+    },
+    terminal,
+};
+use clap::{Args, Subcommand, value_parser};
+use cman_cli::{FAILED, Failure};
+use cman_config::Parsed;
+use cman_edit::{EditableFile, NewMethod, find};
+use cman_submit::Cluster;
+use serde_json::json;
+use std::{path::Path, process::ExitCode};
+
+#[derive(Subcommand, Debug)]
+pub(super) enum FenceVerb {
+    /// List the fence methods of each node
+    List,
+    /// Give a node a fence method, and test it
+    #[command(after_help = "Examples:\n  \
+        cman fence add n2 fence_ipmilan lanplus=1 ip=10.0.9.2 username=root password=-\n  \
+        cman fence add n1 fence_apc --name pdu ip=10.0.9.9 username=apc password=- port=1\n  \
+        cman fence add n2 pdu port=2")]
+    Add(Add),
+    /// Let the watchdogs of the machines fence all nodes, and test that
+    #[command(after_help = "Example:\n  cman fence watchdog pacemakerd postgres")]
+    Watchdog(Watchdog),
+    /// Remove a fence method of a node, or all
+    Remove {
+        /// Name or id of the node
+        node: String,
+        /// The method; by default all
+        method: Option<String>,
+    },
+    /// Ask the fence devices whether they work, and fence nothing
+    Test {
+        /// Names or ids; by default all nodes that have a method
+        #[arg(value_name = "NODE")]
+        nodes: Vec<String>,
+    },
+    /// Fence a node: switch it off, restart it, or cut it off from its storage
+    #[command(after_help = "Example:\n  cman fence now n3 --dry-run")]
+    Now {
+        /// Name or id of the node
+        node: String,
+        /// Show which agents would run, and change nothing
+        #[arg(long)]
+        dry_run: bool,
+        /// Fence although this node has no quorum
+        #[arg(long)]
+        force: bool,
+        /// End an agent that takes longer
+        #[arg(long, value_name = "SECONDS", value_parser = value_parser!(u64).range(1..=86_400))]
+        timeout: Option<u64>,
+        /// Also report steps that succeed
+        #[arg(long)]
+        verbose: bool,
+    },
+    /// Declare that a node is off, so that the cluster continues without fencing it
+    #[command(after_help = "Example:\n  cman fence confirm n3")]
+    Confirm {
+        /// Name or id of the node
+        node: String,
+        /// Confirm although this node has no quorum
+        #[arg(long)]
+        force: bool,
+    },
+    /// Give a node access to its storage again
+    Unfence {
+        /// Name or id of the node; by default this one
+        node: Option<String>,
+        /// Unfence a node that has not returned since it was fenced
+        #[arg(long)]
+        force: bool,
+    },
+    /// Print the command that lets Pacemaker fence by these methods
+    #[command(after_help = "Example:\n  cman fence pacemaker | sh")]
+    Pacemaker,
+}
+
+impl FenceVerb {
+    pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
+        let base = request(global);
+        match self {
+            Self::List => global.print(listing::run(&base)?),
+            Self::Add(args) => args.run(global, &base),
+            Self::Watchdog(args) => args.run(global, &base),
+            Self::Remove { node, method } => remove(global, &node, method.as_deref()),
+            Self::Test { nodes } => {
+                let tested = device_test::devices(&base, &nodes, None)?;
+                report(global, None, &tested, ["The fence devices of", "work"], "")
+            }
+            Self::Now { node, dry_run, force, timeout, verbose } => {
+                let it = Request { node: Some(node), dry_run, force, timeout, verbose, ..base };
+                carry_out(
+                    global,
+                    it,
+                    "This switches NODE off, restarts it, or cuts it off at once.",
+                )
+            }
+            Self::Confirm { node, force } => carry_out(
+                global,
+                Request { node: Some(node), ack: true, force, ..base },
+                "You declare that NODE is off. If it runs, both sides write to shared storage, and \
+                 data is damaged.",
+            ),
+            Self::Unfence { node, force } => carry_out(
+                global,
+                Request { node, unfence: true, force, ..base },
+                "This gives NODE access to shared storage, and it no longer counts as fenced.",
+            ),
+            Self::Pacemaker => {
+                let text = pacemaker::command(&base)?;
+                let json = json!({ "schema": 1, "command": text.trim_end() });
+                global.print(Answer::new(text, json))
+            }
+        }
+    }
+}
+
+/// What all requests have in common. The configuration in force precedes the file.
+fn request(global: &Global) -> Request {
+    let config = global.config.clone().filter(|_| global.common.connect_admin().is_err());
+    let (run_dir, json) = (global.common.run_dir.clone(), global.common.json);
+    Request { config, run_dir, json, is_strict: true, ..Request::default() }
+}
+
+/// Asks, and carries out a request for one node, which is `NODE` in `danger`.
+fn carry_out(global: &Global, request: Request, danger: &str) -> Result<(), Failure> {
+    if !request.dry_run {
+        global.confirm(&danger.replace("NODE", &perform::node_name(&request)?))?;
+    }
+    let is_done = perform::request(request) == ExitCode::SUCCESS;
+    if is_done { Ok(()) } else { Err(Failure::silent(FAILED)) }
+}
+
+fn remove(global: &Global, node: &str, method: Option<&str>) -> Result<(), Failure> {
+    let cluster = global.cluster();
+    let node = configured_name(&cluster, node)?;
+    let remove = |file: &_| cman_edit::remove_fence_methods(file, &node, method);
+    remove(&cluster.configuration()?.config)?;
+    let what = method.map_or("all fence methods".to_owned(), |it| format!("the fence method {it}"));
+    global.confirm(&format!(
+        "This removes {what} of {node}. After the loss of a node without a method, the others wait \
+         for an administrator."
+    ))?;
+    global.print(change::run(&cluster, &Files::default(), remove)?)
+}
+
+#[derive(Args, Debug)]
+pub(super) struct Add {
+    /// Name or id of the node
+    node: String,
+    /// A fence agent, such as fence_ipmilan, or the name of a device that exists
+    #[arg(value_name = "AGENT|DEVICE")]
+    agent_or_device: String,
+    /// Options of the agent. The value `-` is read from the terminal, or from standard input
+    #[arg(value_name = "OPTION=VALUE")]
+    options: Vec<String>,
+    /// The name of the new device; by default after the agent and the node
+    #[arg(long, value_name = "DEVICE")]
+    name: Option<String>,
+    /// The method; give both power supplies of a node the same one
+    #[arg(long, value_name = "NAME")]
+    method: Option<String>,
+}
+
+impl Add {
+    fn run(&self, global: &Global, request: &Request) -> Result<(), Failure> {
+        let cluster = global.cluster();
+        let node = configured_name(&cluster, &self.node)?;
+        let (device, agent) = self.device(&cluster.configuration()?.config, &node)?;
+        let options = self.options.iter().map(|option| match option.strip_suffix("=-") {
+            Some(name) if !name.contains('=') => {
+                Ok(format!("{name}={}", terminal::read_secret(name)?))
+            }
+            _ => Ok(option.clone()),
+        });
+        let options = &options.collect::<Result<Vec<_>, Failure>>()?;
+        let method = self.method.as_deref();
+        let new = NewMethod { node: &node, method, device: &device, agent, options };
+        let add = |file: &_| cman_edit::add_fence_method(file, &new);
+        let mut change = change::run(&cluster, &Files::default(), add)?;
+        if present(&cluster)?.fencing.automatic.is_none() {
+            let off = "Automatic fencing is off: see `fence_daemon` in cluster.conf(5).";
+            change.messages.push(off.to_owned());
+        }
+        let change = print_change(global, change)?;
+        let tested = device_test::devices(request, std::slice::from_ref(&node), Some(&device))?;
+        let advice = format!(
+            "The method stays. Repeat this command with other options, or see `cman fence list` \
+             and `cman fence remove {node} METHOD`."
+        );
+        report(global, change, &tested, ["The fence devices of", "work"], &advice)
+    }
+
+    /// The name of the device, and its agent unless the command line names a device that exists.
+    fn device(&self, file: &EditableFile, node: &str) -> Result<(String, Option<&str>), Failure> {
+        let word = self.agent_or_device.as_str();
+        let document = file.document()?;
+        let devices = find::listed(document.root_element(), "fencedevices", "fencedevice");
+        if self.name.is_none() && devices.iter().any(|it| it.attribute("name") == Some(word)) {
+            return Ok((word.to_owned(), None));
+        }
+        if !agent::is_installed(word) {
+            return Err(Failure::new(
+                format!("{word} is neither a fence device of the cluster nor an installed agent."),
+                "`cman fence list` shows the devices. On Debian, the package fence-agents has the \
+                 agents: install it on every node.",
+            ));
+        }
+        let program = Path::new(word).file_name().unwrap_or_default().to_string_lossy();
+        let default = || format!("{}-{node}", program.trim_start_matches("fence_"));
+        Ok((self.name.clone().unwrap_or_else(default), Some(word)))
+    }
+}
+
+#[derive(Args, Debug)]
+pub(super) struct Watchdog {
+    /// The programs that must not run without quorum; by default the present ones, or pacemakerd
+    #[arg(value_name = "PROGRAM")]
+    programs: Vec<String>,
+    /// The watchdog; by default the present one, or /dev/watchdog
+    #[arg(long, value_name = "FILE")]
+    device: Option<String>,
+    /// How long to wait for the guards
+    #[arg(long, value_name = "SECONDS", default_value_t = 20)]
+    timeout: u64,
+    /// Remove the guard and its methods
+    #[arg(long, conflicts_with_all = ["programs", "device"])]
+    off: bool,
+}
+
+impl Watchdog {
+    fn run(&self, global: &Global, request: &Request) -> Result<(), Failure> {
+        let (cluster, files) = (global.cluster(), Files::default());
+        if self.off {
+            global.confirm(
+                "Programs then continue without quorum, and only other methods fence a lost node.",
+            )?;
+            return global.print(change::run(&cluster, &files, cman_edit::remove_guard)?);
+        }
+        // The test needs the daemon.
+        global.common.connect_admin()?;
+        let config = present(&cluster)?.config;
+        if config.two_node || config.nodes.len() < 3 && config.quorum_device.is_none() {
+            return Err(Failure::new(
+                "Fencing by the watchdog needs three nodes, or two and a quorum device.",
+                "Add a small machine with `cman invite --votes-only NODE`, or use a power switch: \
+                 cman-two-nodes(7).",
+            ));
+        }
+        global.confirm(
+            "From now on, a machine that loses its quorum stops the protected programs, or else \
+             its watchdog resets it.",
+        )?;
+        let add = |file: &_| cman_edit::add_guard(file, &self.programs, self.device.as_deref());
+        let change = print_change(global, change::run(&cluster, &files, add)?)?;
+        let tested = device_test::guards(request, Deadline::after(Some(self.timeout)))?;
+        let advice = "The configuration stays, and a guard starts as soon as it has a watchdog: \
+                      see cman-watchdog(7). `cman fence watchdog --off` removes it.";
+        report(global, change, &tested, ["The watchdogs of", "are armed"], advice)
+    }
+}
+
+fn present(cluster: &Cluster) -> Result<Parsed, Failure> {
+    let file = cluster.configuration()?.config;
+    Ok(cman_config::parse(file.name(), file.bytes())?)
+}
+
+/// Prints a change before its test begins. With `--json` it returns it, as a part of the result.
+fn print_change(global: &Global, change: Answer) -> Result<Option<Answer>, Failure> {
+    if global.common.json { Ok(Some(change)) } else { global.print(change).map(|()| None) }
+}
+
+/// Prints the result of a test. `verdict` surrounds the names of the nodes if all have passed.
+fn report(
+    global: &Global,
+    change: Option<Answer>,
+    tested: &Tested,
+    [before, after]: [&str; 2],
+    advice: &str,
+) -> Result<(), Failure> {
+    let works = tested.problems.is_empty();
+    if global.common.json {
+        let mut json = change.and_then(|change| change.json).unwrap_or_else(|| json!({}));
+        for (key, value) in tested.json().as_object().into_iter().flatten() {
+            json[key] = value.clone();
+        }
+        return global.print(Answer::new("", json).with_verdict(works));
+    }
+    output::text(&tested.text)?;
+    if !works {
+        return Err(Failure::new(tested.problems.join("\n"), advice));
+    }
+    output::text(&format!("{before} {} {after}.\n", tested.working.join(", ")))
+}

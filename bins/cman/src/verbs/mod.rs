@@ -1,0 +1,152 @@
+//! The command line of `cman`. It translates words into calls of the commands, and asks before
+//! dangerous ones.
+//!
+//! | module | content |
+//! |---|---|
+//! | [`cli`], [`help`] | the top level, and its help |
+//! | [`setup`] | `init`, `join`, `invite`, `start` and `stop` |
+//! | [`node`], [`configuration`], [`fence`] | the commands below these three words |
+
+mod cli;
+mod configuration;
+mod fence;
+mod help;
+mod node;
+mod setup;
+
+use crate::{
+    cluster::{
+        cli::{History, Report, Top, Votes, Wait},
+        commands::{
+            debug, history, key, keygen, links, metrics, notify, overview, report, services,
+            version, voting, wait,
+        },
+        output,
+        render::metrics::Format,
+    },
+    config::answer::Answer,
+    terminal,
+};
+use clap::error::ErrorKind;
+use cli::{Cli, Global, KeyVerb, QuorumVerb, Verb};
+use cman_cli::{FAILED, Failure, arguments, spelling};
+use cman_config::CONFIG_FILE;
+use cman_submit::Cluster;
+use std::{ffi::OsString, path::PathBuf, process::ExitCode};
+
+pub(crate) fn main() -> ExitCode {
+    let args: Vec<OsString> = std::env::args_os().collect();
+    let (json, result) = match arguments::read::<Cli>(&args) {
+        Ok(Cli { global, verb }) => (global.common.json, run(&global, verb)),
+        Err(error) => (arguments::requests_json(&args), usage(&error)),
+    };
+    result.map_or_else(
+        |failure| {
+            output::failure(&failure, json);
+            failure.status.into()
+        },
+        |()| ExitCode::SUCCESS,
+    )
+}
+
+/// Help and version go to standard output; everything else is wrong usage.
+fn usage(error: &clap::Error) -> Result<(), Failure> {
+    match arguments::usage(error) {
+        Ok(help) => output::text(&help),
+        Err(help) if error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
+            cman_cli::message(&help);
+            Err(Failure::silent(FAILED))
+        }
+        Err(text) => {
+            let (sentence, advice) = text.split_once("\n\n").unwrap_or((&text, ""));
+            Err(Failure::new(sentence, advice))
+        }
+    }
+}
+
+fn run(global: &Global, verb: Verb) -> Result<(), Failure> {
+    let common = &global.common;
+    match verb {
+        Verb::Init(args) => args.run(global),
+        Verb::Join(args) => args.run(global),
+        Verb::Invite(args) => args.run(global),
+        Verb::Start(args) => args.run(global),
+        Verb::Stop(args) => args.run(global),
+        Verb::Status { watch } => overview::top(common, &Top { once: !watch }),
+        Verb::Check => overview::check(common),
+        Verb::Why { node } => history::why(common, &node),
+        Verb::Log { follow: true, since, node } => {
+            history::follow(common, &History { since, node })
+        }
+        Verb::Log { since, node, .. } => history::run(common, &History { since, node }),
+        Verb::Links => links::run(common),
+        Verb::Services => services::run(common),
+        Verb::Wait { quorum, fenced, timeout } => {
+            wait::run(common, &Wait { fenced, quorum, timeout, expects_daemon: true, wait: true })
+        }
+        Verb::Metrics { http: true } => metrics::run(common, Format::OpenMetrics, true),
+        Verb::Metrics { http: false } => metrics::run(common, Format::Prometheus, false),
+        Verb::Notify(args) => notify::run(common, &args),
+        Verb::Node(verb) => verb.run(global),
+        Verb::Config(verb) => verb.run(global),
+        Verb::Fence(verb) => verb.run(global),
+        Verb::Quorum(QuorumVerb::Expect { votes }) => expect(global, votes),
+        Verb::Quorum(QuorumVerb::Votes { node, votes }) => {
+            voting::votes(common, &Votes { votes, name: vec![node] })
+        }
+        Verb::Key(KeyVerb::Create { keyfile }) => keygen::run(common, &keyfile),
+        Verb::Key(KeyVerb::Rotate(args)) => key::rotate(common, &args),
+        Verb::Report { output } => report::run(common, &Report { output, config: global.file() }),
+        Verb::Debug { parts } => {
+            debug::run(common, parts.iter().fold(0, |mask, part| mask | *part as u32))
+        }
+        Verb::Version => version::releases(common),
+        Verb::Completions { shell } => {
+            output::text(&String::from_utf8_lossy(&arguments::completions::<Cli>(shell)))
+        }
+    }
+}
+
+fn expect(global: &Global, votes: u32) -> Result<(), Failure> {
+    let mut daemon = global.common.connect_admin()?;
+    let own = daemon.status()?.node;
+    global.confirm(&match wait::missing(&mut daemon, own).as_slice() {
+        [] => "While fewer votes are expected than all nodes have, a split of the network can \
+               leave two parts with quorum, which damage shared data."
+            .to_owned(),
+        absent => format!(
+            "You declare that these nodes are off: {}. If one of them runs, both sides may act, \
+             and damage shared data.",
+            absent.join(", ")
+        ),
+    })?;
+    voting::expected(&global.common, votes)
+}
+
+impl Global {
+    /// Asks before a dangerous step, unless the command line has the answer.
+    fn confirm(&self, danger: &str) -> Result<(), Failure> {
+        if self.yes { Ok(()) } else { terminal::confirm(danger) }
+    }
+
+    /// The configuration file that the command line names, or the usual one.
+    fn file(&self) -> PathBuf {
+        self.config.clone().unwrap_or_else(|| CONFIG_FILE.into())
+    }
+
+    /// The cluster of this node. By default its file is the one that the daemon uses.
+    fn cluster(&self) -> Cluster {
+        let of_daemon = || Some(self.common.connect().ok()?.status().ok()?.daemon.config_file);
+        let file = self.config.clone().or_else(|| of_daemon().map(PathBuf::from));
+        let file = file.unwrap_or_else(|| self.file());
+        Cluster::new(self.common.run_dir.clone(), file, spelling::CMAN)
+    }
+
+    /// Prints the result of a command, which includes its exit status.
+    fn print(&self, answer: Answer) -> Result<(), Failure> {
+        match answer.print(self.common.json)? {
+            0 => Ok(()),
+            status => Err(Failure::silent(status)),
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! `cman node`.
+
+use super::cli::Global;
+use crate::{
+    cluster::{
+        cli::Status,
+        commands::{kill, nodes, status},
+    },
+    config::{
+        change,
+        cli::{Files, Named},
+        explain,
+    },
+};
+use clap::{Subcommand, value_parser};
+use cman_cli::Failure;
+use cman_config::NODE_ID_MAX;
+use cman_edit::NewNode;
+use cman_submit::Cluster;
+
+#[derive(Subcommand, Debug)]
+pub(super) enum NodeVerb {
+    /// List all configured nodes
+    List,
+    /// Show the details of this node
+    Show,
+    /// Add a node to the configuration; `cman invite` then brings the files to its machine
+    #[command(after_help = "Example:\n  cman node add n4 --votes 2 --altname n4-b")]
+    Add {
+        /// The host name or the address of the node
+        name: String,
+        /// Its id; by default the next free one
+        #[arg(long, value_parser = value_parser!(u32).range(1..=i64::from(NODE_ID_MAX)))]
+        id: Option<u32>,
+        /// Its votes; by default one
+        #[arg(long)]
+        votes: Option<u32>,
+        /// It only votes: Pacemaker runs on the others alone
+        #[arg(long)]
+        votes_only: bool,
+        /// Its name in a second network
+        #[arg(long, value_name = "NAME")]
+        altname: Option<String>,
+    },
+    /// Remove a node from the configuration
+    #[command(after_help = "Example:\n  cman node remove n4")]
+    Remove {
+        /// Name or id of the node
+        node: String,
+        /// End its daemon even if programs there object
+        #[arg(long)]
+        force: bool,
+    },
+    /// End the daemons of nodes, even if they do not react. This is no fencing
+    Kill {
+        /// Names or ids of the nodes
+        #[arg(value_name = "NODE", required = true)]
+        nodes: Vec<String>,
+    },
+}
+
+impl NodeVerb {
+    pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
+        let common = &global.common;
+        match self {
+            Self::List => nodes::list(common),
+            Self::Show => status::run(common, &Status { long: true, watch: false }),
+            Self::Add { name, id, votes, votes_only, altname } => {
+                let (name, altname) = (name.as_str(), altname.as_deref());
+                let node = NewNode { name, id, votes, votes_only, altname, fence: None };
+                let add = |file: &_| cman_edit::add_node(file, &node);
+                global.print(change::run(&global.cluster(), &Files::default(), add)?)
+            }
+            Self::Remove { node, force } => remove(global, &node, force),
+            Self::Kill { nodes } => {
+                let known = common.connect_admin()?.nodes()?;
+                nodes.iter().try_for_each(|name| kill::find(&known, name).map(drop))?;
+                global.confirm(&format!(
+                    "This ends the daemon on {}. The programs there continue without the cluster.",
+                    nodes.join(", ")
+                ))?;
+                kill::run(common, &nodes)
+            }
+        }
+    }
+}
+
+fn remove(global: &Global, node: &str, force: bool) -> Result<(), Failure> {
+    let cluster = global.cluster();
+    let name = configured_name(&cluster, node)?;
+    global.confirm(&format!(
+        "This removes {name} from the cluster, which then no longer fences it. Make sure that it \
+         uses no shared data."
+    ))?;
+    let node = Named { name, verbose: false, files: Files::default() };
+    global.print(change::remove_node(&cluster, &node, force)?)
+}
+
+/// The name that the configuration has for the node with this name or id.
+pub(super) fn configured_name(cluster: &Cluster, node: &str) -> Result<String, Failure> {
+    let present = cluster.configuration()?.config;
+    let config = cman_config::parse(present.name(), present.bytes())?.config;
+    let id = explain::node(&config, node)?;
+    Ok(config.node(id).map_or(node, |found| &found.name).to_owned())
+}

@@ -1,0 +1,186 @@
+//! `cman init`, `join`, `invite`, `start` and `stop`.
+
+use super::cli::Global;
+use crate::{
+    cluster::{
+        cli::{self as classic, Accept, InviteOptions, JoinOptions, Leave, LeaveHow},
+        commands::{accept, init, invite, join, leave},
+        legacy_options::LegacyOptions,
+    },
+    config::cli::Create,
+};
+use clap::Args;
+use cman_cli::Failure;
+use std::path::PathBuf;
+
+/// The files of a daemon, besides its configuration.
+#[derive(Args, Debug)]
+struct Files {
+    /// The directory for the state that survives a restart
+    #[arg(long, value_name = "DIR", env = "CMAN_STATE_DIR", hide_env_values = true)]
+    state_dir: Option<PathBuf>,
+    /// The cluster key file
+    #[arg(short, long, value_name = "FILE", env = "CMAN_KEYFILE", hide_env_values = true)]
+    keyfile: Option<PathBuf>,
+}
+
+impl Files {
+    /// A start that waits for nothing.
+    fn options(self, global: &Global) -> JoinOptions {
+        let (Self { state_dir, keyfile }, config) = (self, global.config.clone());
+        JoinOptions { wait: false, quorum: false, timeout: None, config, state_dir, keyfile }
+    }
+}
+
+fn start_of(options: JoinOptions, name: Option<String>, force_clean: bool) -> classic::Join {
+    let name = name.into_iter().collect();
+    classic::Join { options, name, force_clean, legacy: LegacyOptions::default() }
+}
+
+#[derive(Args, Debug)]
+pub(super) struct Init {
+    /// The name of the cluster
+    cluster: String,
+    /// The host names or addresses of all nodes, including this one
+    #[arg(value_name = "NODE", required = true)]
+    nodes: Vec<String>,
+    /// This node only votes: Pacemaker runs on the others alone. Can be repeated
+    #[arg(long, value_name = "NODE")]
+    votes_only: Vec<String>,
+    /// Let one of two nodes continue alone; see cman-two-nodes(7)
+    #[arg(long)]
+    two_node: bool,
+    /// The node of this machine, if its host name and its addresses do not tell
+    #[arg(long, value_name = "NODE", env = "CMAN_NODENAME", hide_env_values = true)]
+    name: Option<String>,
+    #[command(flatten)]
+    invitations: InviteOptions,
+    #[command(flatten)]
+    files: Files,
+}
+
+impl Init {
+    pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
+        let Self { cluster, nodes, votes_only, two_node, name, invitations, files } = self;
+        let cluster = Create { name: cluster, nodes, two_node, votes_only, file: global.file() };
+        let start = start_of(files.options(global), name, false);
+        init::run(&global.common, &cluster, &start, invitations)
+    }
+}
+
+#[derive(Args, Debug)]
+pub(super) struct Join {
+    /// What `cman init` or `cman invite` printed on a member; `-` reads it from standard input
+    line: String,
+    /// Only store the configuration and the key
+    #[arg(long)]
+    no_start: bool,
+    /// Replace the configuration of another cluster
+    #[arg(long)]
+    force: bool,
+    /// Stop waiting for the other nodes after this time; 0 is no limit
+    #[arg(long, value_name = "SECONDS", default_value_t = 60)]
+    timeout: u64,
+    #[command(flatten)]
+    files: Files,
+}
+
+impl Join {
+    pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
+        let Self { line, no_start, force, timeout, files } = self;
+        let join = JoinOptions { timeout: Some(timeout), ..files.options(global) };
+        let args = Accept { line, no_join: no_start, force, waits_for_others: true, join };
+        accept::run(&global.common, &args)
+    }
+}
+
+#[derive(Args, Debug)]
+pub(super) struct Invite {
+    /// The host name or the address of the node
+    node: String,
+    /// The node only votes: Pacemaker runs on the others alone
+    #[arg(long)]
+    votes_only: bool,
+    #[command(flatten)]
+    options: InviteOptions,
+    /// The cluster key file
+    #[arg(short, long, value_name = "FILE", env = "CMAN_KEYFILE", hide_env_values = true)]
+    keyfile: Option<PathBuf>,
+}
+
+impl Invite {
+    pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
+        let Self { node, votes_only, options, keyfile } = self;
+        let args = classic::Invite { node, votes_only, options, keyfile, detached: false };
+        invite::run(&global.common, &args)
+    }
+}
+
+#[derive(Args, Debug)]
+pub(super) struct Start {
+    /// Wait until this node is a member
+    #[arg(long)]
+    wait: bool,
+    /// Wait until this node has quorum
+    #[arg(long)]
+    quorum: bool,
+    /// Give up after this time; 0 is no limit
+    #[arg(long, value_name = "SECONDS")]
+    timeout: Option<u64>,
+    /// The node of this machine, if its host name and its addresses do not tell
+    #[arg(long, value_name = "NODE")]
+    name: Option<String>,
+    /// Start although the last daemon ended while programs had state
+    #[arg(long)]
+    force_clean: bool,
+    #[command(flatten)]
+    files: Files,
+}
+
+impl Start {
+    pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
+        let Self { wait, quorum, timeout, name, force_clean, files } = self;
+        // The unit would do nothing, and report success.
+        if global.file().try_exists().is_ok_and(|exists| !exists) {
+            return Err(Failure::new(
+                format!("This machine is in no cluster: there is no {}.", global.file().display()),
+                "`cman init` creates a cluster, and `cman join` joins one.",
+            ));
+        }
+        if force_clean {
+            global.confirm(
+                "You declare that no program here has locks or other state from the last daemon. \
+                 If one has, it may damage shared data.",
+            )?;
+        }
+        let options = JoinOptions { wait, quorum, timeout, ..files.options(global) };
+        join::run(&global.common, &start_of(options, name, force_clean))
+    }
+}
+
+#[derive(Args, Debug)]
+pub(super) struct Stop {
+    /// The other nodes do not expect the votes of this one until it returns
+    #[arg(long)]
+    remove: bool,
+    /// Leave even if programs object
+    #[arg(long)]
+    force: bool,
+    /// Give up after this time; 0 is no limit
+    #[arg(long, value_name = "SECONDS")]
+    timeout: Option<u64>,
+}
+
+impl Stop {
+    pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
+        if self.force {
+            global.confirm(
+                "This node leaves although programs here may still use the cluster. The others do \
+                 not fence a node that has left.",
+            )?;
+        }
+        let how = [(self.remove, LeaveHow::Remove), (self.force, LeaveHow::Force)];
+        let how = how.into_iter().filter_map(|(is_set, how)| is_set.then_some(how)).collect();
+        leave::run(&global.common, &Leave { how, wait: true, timeout: self.timeout })
+    }
+}

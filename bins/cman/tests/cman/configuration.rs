@@ -1,0 +1,101 @@
+//! `cman config`, and the commands of `cman node` that change the configuration.
+
+use crate::{
+    support::{Machine, file},
+    three_nodes,
+};
+
+#[test]
+fn a_file_can_be_applied_again_and_again() {
+    let machine = Machine::new();
+    machine.write("wanted", &three_nodes());
+    let apply =
+        |options: &str| machine.cman(&format!("config apply wanted --json {options}")).json();
+    assert_eq!(
+        (&apply("--dry-run")["changed"], file(&machine, "cluster.conf").exists()),
+        (&true.into(), false)
+    );
+    assert_eq!(apply("")["changed"], true);
+    // The cluster has raised the version, and the layout is another one.
+    let present = three_nodes().replace("=\"1\">", "=\"7\"><!-- a note -->").replace('\n', "");
+    machine.write("cluster.conf", &present);
+    assert_eq!((&apply("")["changed"], machine.config()), (&false.into(), present.clone()));
+
+    machine
+        .write("wanted", &three_nodes().replace("</cluster>", "<totem token=\"3000\"/></cluster>"));
+    let planned = machine.cman("config apply wanted --dry-run").done();
+    assert_eq!(
+        (planned.as_str(), machine.config()),
+        ("+ /cluster/totem/@token \"3000\"\n", present)
+    );
+    let applied = apply("");
+    assert_eq!((&applied["changed"], &applied["config_version"]), (&true.into(), &8.into()));
+    assert_eq!(applied["differences"][0]["new"], "3000");
+    assert_eq!(apply("")["changed"], false);
+}
+
+#[test]
+fn a_file_that_removes_nodes_needs_a_yes_and_their_ids_stay_used() {
+    let machine = Machine::new().configured();
+    machine.write("wanted", &three_nodes().replace("<clusternode name=\"n3\" nodeid=\"3\"/>", ""));
+    let printed = machine.cman("config apply wanted").failed(1);
+    assert!(printed.contains("removes n3") && printed.contains("--yes"), "{printed}");
+    assert_eq!(machine.config(), three_nodes());
+    assert_eq!(machine.cman("config apply wanted --yes").code, Some(0));
+    assert_eq!(machine.cman("config apply wanted").err, "Nothing was changed.\n");
+    assert_eq!(machine.cman("node add n4 --json").json()["nodes"][0]["id"], 4);
+}
+
+#[test]
+fn an_unusable_file_is_not_applied() {
+    let machine = Machine::new().configured();
+    for text in ["", "<cluster", "<other/>", &three_nodes().replace("nodeid=\"2\"", "nodeid=\"1\"")]
+    {
+        machine.write("wanted", text);
+        assert!(machine.cman("config apply wanted --yes").failed(1).contains("wanted"), "{text}");
+        assert_eq!(machine.config(), three_nodes());
+    }
+}
+
+#[test]
+fn a_node_is_added_and_removed() {
+    let machine = Machine::new().configured();
+    assert_eq!(machine.cman("node add n4 --id 9 --votes-only").code, Some(0));
+    assert_eq!(machine.cman("config get //*[@votes_only]/@nodeid").done(), "9\n");
+    assert!(machine.cman("config explain").done().contains("Votes only: n4\n"));
+    assert!(machine.cman("node remove n7").failed(1).contains("there is no node n7"));
+    assert!(machine.cman("node remove 9").failed(1).contains("removes n4"));
+    assert_eq!(machine.cman("node remove 9 --yes --json").json()["changed"], true);
+    assert_eq!(machine.cman("config show").done(), machine.config());
+    assert!(!machine.config().contains("n4"));
+    assert!(machine.cman("config check").done().contains("can be used"));
+}
+
+#[test]
+fn a_cluster_moves_to_corosync_and_back() {
+    let (old, new) = (Machine::new().configured(), Machine::new());
+    new.write("corosync.conf", &old.cman("config export").out);
+    let imported = new.cman("config import corosync.conf");
+    assert!(imported.code == Some(0) && imported.err.contains("5404"), "{imported:?}");
+    assert_eq!(new.cman("config get //clusternode/@name").done(), "n1\nn2\nn3\n");
+    assert!(new.cman("config import corosync.conf").failed(1).contains("is not overwritten"));
+}
+
+#[test]
+fn an_import_that_cannot_be_used_fails() {
+    let machine = Machine::new();
+    machine.write("half.conf", "totem {\n  cluster_name: x\n}\n");
+    let printed = machine.cman("config import half.conf").failed(1);
+    assert!(printed.contains("`cman node add`") && printed.contains("Nothing was written"));
+    assert!(!file(&machine, "cluster.conf").exists());
+    machine.cman("config import half.conf --output draft").failed(1);
+    assert!(file(&machine, "draft").exists());
+}
+
+#[test]
+fn an_old_file_gets_node_ids() {
+    let machine = Machine::new();
+    machine.write("old.conf", &three_nodes().replace(" nodeid=\"2\"", ""));
+    assert_eq!(machine.cman("config import old.conf").code, Some(0));
+    assert_eq!(machine.cman("config get //@nodeid").done(), "1\n2\n3\n");
+}

@@ -1,0 +1,100 @@
+//! `cman fence`, with the agent `tests/agent.sh`.
+
+use crate::support::{Machine, Ran, file};
+use std::{fs, os::unix::fs::symlink, path::Path};
+
+fn machine() -> Machine {
+    let machine = Machine::new().configured();
+    let agent = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/agent.sh");
+    symlink(agent, file(&machine, "fence_power")).unwrap();
+    machine
+}
+
+fn add(machine: &Machine, line: &str) -> Ran {
+    machine.cman(&format!("fence add {line} log={}", file(machine, "log").display()))
+}
+
+fn agent_log(machine: &Machine) -> String {
+    fs::read_to_string(file(machine, "log")).unwrap_or_default()
+}
+
+#[test]
+fn a_new_method_is_tested_and_fences_nothing() {
+    let machine = machine();
+    let added = add(&machine, "n2 fence_power ip=a");
+    let expected = "n2: power-n2 (fence_power): on\nThe fence devices of n2 work.\n";
+    assert_eq!((added.code, added.out.as_str()), (Some(0), expected), "{}", added.err);
+    assert_eq!(agent_log(&machine), "fence_power 0 status ip=a nodename=n2\n");
+    let again = add(&machine, "n2 fence_power ip=a --json").json();
+    assert_eq!((&again["changed"], &again["works"]), (&false.into(), &true.into()));
+    assert_eq!(machine.cman("fence test").done(), expected);
+    assert!(machine.cman("fence test n1").failed(1).contains("n1 cannot be fenced"));
+    assert!(machine.cman("fence pacemaker").done().starts_with("pcs stonith create"));
+}
+
+#[test]
+fn a_method_that_fails_its_test_can_be_corrected() {
+    let machine = machine();
+    let failed = add(&machine, "n2 fence_power fail=status say=unreachable");
+    assert_eq!(
+        (failed.code, failed.out.as_str()),
+        (Some(1), "n2: power-n2 (fence_power): failed\n")
+    );
+    assert!(failed.err.contains("unreachable") && failed.err.contains("The method stays"));
+    let tested = machine.cman("fence test --json");
+    assert_eq!((tested.code, &tested.json()["works"]), (Some(1), &false.into()));
+    assert_eq!(add(&machine, "n2 fence_power").code, Some(0));
+    assert!(!machine.config().contains("fail="), "{}", machine.config());
+}
+
+#[test]
+fn what_cannot_fence_is_not_added() {
+    let machine = machine();
+    let before = machine.config();
+    for (line, words) in [
+        ("n2 fence_nothing", "neither a fence device"),
+        ("n9 fence_power", "there is no node n9"),
+        ("n2 fence_power ip", "expected NAME=VALUE"),
+        ("n2 fence_power password=-", "no value for password"),
+    ] {
+        assert!(add(&machine, line).failed(1).contains(words), "{line}");
+        assert_eq!(machine.config(), before, "{line}");
+    }
+}
+
+#[test]
+fn a_shared_device_gets_its_password_from_standard_input_and_never_shows_it() {
+    let machine = machine();
+    machine.write("secret", "se cr<et\n");
+    let line = "fence add n1 fence_power --name pdu password=- port=1 log=log";
+    let secret = fs::File::open(file(&machine, "secret")).unwrap();
+    let output = machine.cman_command(line).stdin(secret).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    assert_eq!(machine.cman("fence add n2 pdu port=2").code, Some(0));
+    assert!(agent_log(&machine).ends_with("password=se cr<et port=2 nodename=n2\n"));
+    let expected = "Automatic fencing is on.\n\
+                    n1: method pdu: pdu (fence_power password=*** log=log port=1)\n\
+                    n2: method pdu: pdu (fence_power password=*** log=log port=2)\n\
+                    n3: no method\n";
+    assert_eq!(machine.cman("fence list").done(), expected);
+    let listed = machine.cman("fence list --json").json();
+    assert_eq!(listed["nodes"][1]["methods"][0]["devices"][0]["options"]["password"], "***");
+    for node in ["n1", "n2"] {
+        assert!(machine.cman(&format!("fence remove {node}")).failed(1).contains("--yes"));
+        assert_eq!(machine.cman(&format!("fence remove {node} pdu -y")).code, Some(0));
+    }
+    assert!(!machine.config().contains("pdu"), "{}", machine.config());
+}
+
+#[test]
+fn a_node_is_fenced_only_after_a_yes() {
+    let machine = machine();
+    add(&machine, "n2 fence_power");
+    let tested = agent_log(&machine);
+    assert!(machine.cman("fence now n2 --dry-run").done().contains("fence_power"));
+    assert!(machine.cman("fence now 2").failed(1).contains("This switches n2 off"));
+    assert!(machine.cman("fence confirm n2").failed(1).contains("--yes"));
+    assert_eq!(agent_log(&machine), tested);
+    assert_eq!(machine.cman("fence now n2 --yes --json").json()["done"], true);
+    assert!(agent_log(&machine).ends_with("fence_power 0 usual nodename=n2\n"));
+}

@@ -1,0 +1,186 @@
+//! The commands that need a daemon.
+
+use crate::{
+    replies::{daemon, healthy, troubled},
+    support::{Machine, RequestLog, assert_text, file, terminal},
+    three_nodes,
+};
+use cman_client::ipc::{ClassicRequest, Request};
+use cman_invitation::Invitation;
+use rustix::termios::{LocalModes, tcgetattr};
+use std::{
+    fs,
+    io::{BufRead, BufReader, Read, Write},
+    net::{Ipv4Addr, TcpListener},
+    os::unix::fs::PermissionsExt,
+    process::Stdio,
+    thread,
+    time::{Duration, Instant},
+};
+
+/// A member on the loopback interface, and the changes that it was asked for.
+fn member() -> (Machine, RequestLog) {
+    let (mut machine, requests) = (Machine::new().configured(), RequestLog::default());
+    let mut status = healthy();
+    status.daemon.config_file = file(&machine, "cluster.conf").to_str().unwrap().to_owned();
+    let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap();
+    (status.links[0].address, status.links[0].port) = (free.ip(), free.port());
+    let log = requests.clone();
+    machine.start_daemon(move |request| {
+        let is_change = matches!(
+            request,
+            Request::Kill { .. }
+                | Request::Leave { .. }
+                | Request::Classic(ClassicRequest::SetExpectedVotes { .. })
+        );
+        if is_change {
+            log.note(&request);
+        }
+        daemon(status.clone())(request)
+    });
+    (machine, requests)
+}
+
+fn wait_until(condition: impl Fn() -> bool) {
+    let end = Instant::now() + Duration::from_secs(60);
+    while !condition() {
+        assert!(Instant::now() < end);
+        thread::sleep(Duration::from_millis(20));
+    }
+}
+
+#[test]
+fn both_names_lead_to_the_same_commands() {
+    let machine = Machine::with_daemon(daemon(troubled()));
+    for (new, classic) in [
+        ("status", "overview"),
+        ("check", "check"),
+        ("why n2", "why n2"),
+        ("log --node n1", "history -n n1"),
+        ("links", "links"),
+        ("services", "services"),
+        ("node show", "status -l"),
+    ] {
+        for json in ["", " --json"] {
+            let (new, classic) = (new.to_owned() + json, classic.to_owned() + json);
+            let (ran, expected) = (machine.cman(&new), machine.run(&classic));
+            assert!(!ran.out.is_empty(), "{new}: {}", ran.err);
+            // Only the advice differs.
+            let [text, classic] = [ran.out, expected.out].map(|it| it.replace("cman_tool", "cman"));
+            assert_eq!((ran.code, text), (expected.code, classic), "{new}");
+        }
+    }
+}
+
+#[test]
+fn the_list_of_nodes_says_which_only_vote() {
+    let (machine, _) = member();
+    machine.write("cluster.conf", &three_nodes().replace("\"3\"", "\"3\" votes_only=\"1\""));
+    assert_text("cman-nodes.txt", &machine.cman("node list").done());
+    let nodes = &machine.cman("node list --json").json()["nodes"];
+    assert_eq!((&nodes[0]["votes_only"], &nodes[2]["votes_only"]), (&false.into(), &true.into()));
+}
+
+#[test]
+fn counters_are_declared_by_the_names_of_their_samples() {
+    let text = Machine::with_daemon(daemon(troubled())).cman("metrics").done();
+    assert!(text.contains("# TYPE cman_stalls_total counter\n") && !text.contains("# EOF"));
+    for sample in text.lines().filter(|line| !line.starts_with('#')) {
+        let name = sample.split([' ', '{']).next().unwrap();
+        assert!(text.contains(&format!("# TYPE {name} ")), "{name}");
+        assert!(text.contains(&format!("# HELP {name} ")), "{name}");
+    }
+}
+
+#[test]
+fn dangerous_commands_do_nothing_without_a_yes() {
+    let (machine, requests) = member();
+    for line in [
+        "quorum expect 1",
+        "node kill n2",
+        "node remove n2",
+        "stop --force",
+        "start --force-clean",
+        "fence watchdog",
+        "fence watchdog --off",
+        "fence unfence n2",
+    ] {
+        assert!(machine.cman(line).failed(1).contains("add --yes"), "{line}");
+    }
+    assert_eq!((requests.all(), machine.config()), (Vec::new(), three_nodes()));
+    assert_eq!(machine.cman("quorum expect 1 -y").done(), "The cluster expects 1 votes.\n");
+    assert_eq!(requests.all().len(), 1);
+}
+
+#[test]
+fn a_terminal_is_asked() {
+    let (machine, requests) = member();
+    for (answer, code, kills) in
+        [("\n", 1, 0), ("yesterday\n", 1, 0), ("\x04", 1, 0), ("Y\n", 0, 1)]
+    {
+        let (mut master, slave) = terminal(80);
+        master.write_all(answer.as_bytes()).unwrap();
+        let mut command = machine.cman_command("node kill n2");
+        let ended = command.stdin(slave.try_clone().unwrap()).stderr(slave).output().unwrap();
+        drop(command);
+        let mut shown = Vec::new();
+        // Reading fails when the last writer has closed the terminal.
+        let _closed = master.read_to_end(&mut shown);
+        assert!(String::from_utf8_lossy(&shown).contains("Continue? [y/N]"), "{answer:?}");
+        assert_eq!((ended.status.code(), requests.all().len()), (Some(code), kills), "{answer:?}");
+    }
+}
+
+#[test]
+fn q_ends_a_watch_and_the_terminal_is_as_before() {
+    let machine = Machine::with_daemon(daemon(healthy()));
+    let (mut master, slave) = terminal(80);
+    let echoes = || tcgetattr(&slave).unwrap().local_modes.contains(LocalModes::ECHO);
+    let mut command = machine.cman_command("status --watch");
+    command.stdin(slave.try_clone().unwrap()).stdout(slave.try_clone().unwrap());
+    let mut watch = command.spawn().unwrap();
+    wait_until(|| !echoes());
+    master.write_all(b"xq").unwrap();
+    thread::spawn(move || master.read_to_end(&mut Vec::new()));
+    assert!(watch.wait().unwrap().success() && echoes());
+}
+
+#[test]
+fn wait_waits_for_the_daemon() {
+    let mut machine = Machine::new();
+    assert!(machine.cman("wait --timeout 1").failed(2).contains("is not running"));
+    let waiting = machine.cman_command("wait --quorum --timeout 60").stdout(Stdio::piped()).spawn();
+    machine.start_daemon(daemon(healthy()));
+    let output = waiting.unwrap().wait_with_output().unwrap();
+    assert_eq!(String::from_utf8(output.stdout).unwrap(), "This node is a member and quorate.\n");
+}
+
+#[test]
+fn an_invitation_from_behind_nat_has_the_public_address() {
+    let (machine, _) = member();
+    machine.cman("key create --keyfile key").done();
+    let ran = machine.cman("invite n3 --keyfile key --valid-for 1s --public-address 192.0.2.7");
+    let invitation = Invitation::parse(ran.out.strip_prefix("cman join ").expect(&ran.err));
+    assert_eq!(invitation.unwrap().address.ip().to_string(), "192.0.2.7");
+    assert!(machine.cman("invite n3 --votes-only").failed(1).contains("is configured already"));
+}
+
+#[test]
+fn hooks_get_names_and_skipped_files_are_reported() {
+    let machine = Machine::with_daemon(daemon(healthy()));
+    fs::create_dir(file(&machine, "hooks")).unwrap();
+    for (name, mode) in [("mail.py", 0o755), ("plain", 0o644), ("record", 0o755)] {
+        machine.write(&format!("hooks/{name}"), "#!/bin/sh\ncat >>events\n");
+        let path = file(&machine, "hooks").join(name);
+        fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
+    }
+    let mut notify = machine.cman_command("notify hooks").stderr(Stdio::piped()).spawn().unwrap();
+    let events = || fs::read_to_string(file(&machine, "events")).unwrap_or_default();
+    wait_until(|| events().lines().count() > 2);
+    notify.kill().unwrap();
+    notify.wait().unwrap();
+    let messages = BufReader::new(notify.stderr.take().unwrap()).lines().map(Result::unwrap);
+    let skipped: Vec<String> = messages.filter(|line| line.contains("is skipped")).collect();
+    assert!(skipped.len() == 2 && skipped[1].contains("plain is skipped: it is not executable"));
+    assert!(events().contains(r#""names":{"1":"n1","#), "{}", events());
+}

@@ -1,0 +1,193 @@
+//! The program `cman` with real daemons, from machines without files to fencing.
+
+use anyhow::{Context, Result, ensure};
+use cman_e2e::{
+    attempt::{bounded, expect_words, printed, refused},
+    binaries,
+    cases::{Scale, Stage},
+    cluster::Cluster,
+    conf::Conf,
+    lab::Lab,
+    node::Node,
+};
+use serde_json::Value;
+use std::{
+    fs::{self, File},
+    os::unix::{fs::symlink, process::CommandExt},
+    path::Path,
+    process::{Child, Command, Stdio},
+    time::Duration,
+};
+
+/// Bound for steps that take no time of their own.
+const SOON: Duration = Duration::from_secs(60);
+
+/// A command line of `cman` on a machine, split at blanks.
+fn cman(cluster: &Cluster, number: usize, line: &str) -> Result<Command> {
+    let node = cluster.node(number)?;
+    let mut command = cluster.lab().command(number, node.program("cman"));
+    command.args(line.split_whitespace()).stdin(Stdio::null());
+    command.env("CMAN_CONFIG", node.config()).env("CMAN_RUN_DIR", node.run_dir());
+    command.env("CMAN_STATE_DIR", node.state_dir()).env("CMAN_KEYFILE", node.keyfile());
+    // Fence agents are links in the directory of the lab.
+    command
+        .env("PATH", format!("{}:{}", cluster.lab().directory().display(), std::env::var("PATH")?));
+    Ok(command)
+}
+
+/// The standard output of a command that must succeed.
+fn done(cluster: &Cluster, number: usize, line: &str) -> Result<String> {
+    let output = bounded(&mut cman(cluster, number, line)?, SOON)?;
+    ensure!(output.status.success(), "cman {line}: {}", printed(&output));
+    Ok(String::from_utf8(output.stdout)?)
+}
+
+/// A process that ends with its test.
+struct Helper(Child);
+
+impl Drop for Helper {
+    fn drop(&mut self) {
+        let _ended = (self.0.kill(), self.0.wait());
+    }
+}
+
+/// Machines without a configuration and a key.
+fn fresh_machines(count: usize) -> Result<Cluster> {
+    let conf = Conf::new(count).to_xml();
+    let cluster = Cluster::in_lab(Lab::new(count)?, &conf, &binaries::programs()?)?;
+    for node in cluster.nodes() {
+        fs::remove_file(node.config())?;
+        fs::remove_file(node.keyfile())?;
+    }
+    Ok(cluster)
+}
+
+#[test]
+fn a_cluster_takes_one_command_on_each_machine() -> Result<()> {
+    let cluster = fresh_machines(4)?;
+    refused(&mut cman(&cluster, 2, "init alpha n1 n3")?, 1, &["is not among the nodes"])?;
+    refused(&mut cman(&cluster, 2, "init alpha n1 n3 --name n1")?, 1, &["cannot be n1"])?;
+    let lines = done(&cluster, 2, "init alpha n1 n2 n3")?;
+    let lines: Vec<&str> = lines.lines().collect();
+    let ["On n1:", first, "On n3:", third] = lines[..] else { anyhow::bail!("{lines:?}") };
+    let join = |number, line: &str| done(&cluster, number, line.trim().trim_start_matches("cman"));
+    let joined = join(1, first)?;
+    ensure!(
+        joined == "n1 has joined alpha. Members: n1, n2. The cluster has quorum.\n",
+        "{joined}"
+    );
+    expect_words(&join(3, third)?, &["Members: n1, n2, n3."])?;
+
+    let invitation = cluster.lab().directory().join("invitation");
+    fs::write(&invitation, done(&cluster, 3, "invite n4 --votes-only")?)?;
+    let fourth = cman(&cluster, 4, "join -")?.stdin(File::open(invitation)?).output()?;
+    expect_words(&printed(&fourth), &["n4 has joined alpha"])?;
+    expect_words(&done(&cluster, 4, "node list")?, &["* n4", "1 (votes only)"])?;
+    done(&cluster, 1, "node remove n4 --yes")?;
+    cluster.wait_formed(&[1, 2, 3], SOON)?;
+
+    expect_words(&done(&cluster, 3, "stop")?, &["has left the cluster and ended"])?;
+    expect_words(&done(&cluster, 1, "why n3")?, &["n3 left in an orderly way"])?;
+    expect_words(&done(&cluster, 3, "start --quorum --timeout 60")?, &["quorate"])
+}
+
+#[test]
+fn a_join_behind_a_firewall_names_the_ports() -> Result<()> {
+    let cluster = fresh_machines(2)?;
+    let started: Value = serde_json::from_str(&done(&cluster, 1, "init alpha n1 n2 --json")?)?;
+    let line = started["invitations"][0]["line"].as_str().context("no line")?;
+    let rules = "add table inet f; add chain inet f c { type filter hook input priority 0; }; \
+                 add rule inet f c udp dport 5404-5405 drop";
+    ensure!(cluster.lab().command(2, "nft").arg(rules).status()?.success(), "no firewall");
+    let words = ["Waiting for another node; not there: n1", "UDP ports 5404 and 5405"];
+    refused(&mut cman(&cluster, 2, &format!("join {line} --timeout 8"))?, 2, &words).map(drop)
+}
+
+/// A playbook runs on all nodes at once, and again after the cluster has changed its key.
+#[test]
+fn the_same_file_changes_the_cluster_once() -> Result<()> {
+    let cluster = &Stage::new(&Scale::short(), 3)?.cluster;
+    let wanted = cluster.lab().directory().join("wanted.conf");
+    fs::write(&wanted, Scale::short().conf(3).token(1500).to_xml())?;
+    let line = format!("config apply {} --json", wanted.display());
+    let apply = |number| -> Result<bool> {
+        Ok(serde_json::from_str::<Value>(&done(cluster, number, &line)?)?["changed"] == true)
+    };
+    let version = || done(cluster, 2, "config get /cluster/@config_version //@token");
+    let running =
+        [1, 2, 3].map(|number| Ok(cman(cluster, number, &line)?.stdout(Stdio::piped()).spawn()?));
+    for child in running.into_iter().collect::<Result<Vec<Child>>>()? {
+        let output = child.wait_with_output()?;
+        ensure!(output.status.success(), "{}", printed(&output));
+    }
+    ensure!(version()? == "2\n1500\n", "{}", version()?);
+    expect_words(&done(cluster, 1, "key rotate")?, &["All members use a new key"])?;
+    ensure!(!apply(1)? && !apply(2)? && !apply(3)?, "the file was applied again");
+    ensure!(version()? == "3\n1500\n", "{}", version()?);
+    Ok(())
+}
+
+#[test]
+fn the_last_node_continues_on_request_and_the_log_follows() -> Result<()> {
+    let mut cluster = Stage::new(&Scale::short(), 3)?.cluster;
+    let log = cluster.lab().directory().join("followed");
+    let _log = Helper(cman(&cluster, 1, "log --follow")?.stdout(File::create(&log)?).spawn()?);
+    let has = |words: &'static str| {
+        let log = log.clone();
+        move |_: &Cluster| Ok(fs::read_to_string(&log)?.contains(words))
+    };
+    cluster.wait_until("the past events", SOON, has("quorum"))?;
+    cluster.kill_together(&[2, 3])?;
+    cluster.wait_until("the new events", SOON, has("n1: n3 left"))?;
+    cluster.wait_until("the new events", SOON, has("n1: n2 left"))?;
+    refused(&mut cman(&cluster, 1, "fence confirm n2 --yes")?, 1, &["no quorum", "--force"])?;
+    refused(&mut cman(&cluster, 1, "quorum expect 1")?, 1, &["are off: n2, n3", "--yes"])?;
+    done(&cluster, 1, "quorum expect 1 --yes")?;
+    done(&cluster, 1, "wait --quorum --timeout 30")?;
+    expect_words(&done(&cluster, 1, "fence confirm n2 --yes")?, &["you confirmed that n2 is off"])
+}
+
+#[test]
+fn a_device_that_reports_a_member_as_off_fails_its_test() -> Result<()> {
+    let cluster = &Stage::new(&Scale::short(), 3)?.cluster;
+    let agent = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../bins/cman/tests/agent.sh");
+    symlink(agent, cluster.lab().directory().join("fence_power"))?;
+    let add = "fence add n2 fence_power log=/dev/null";
+    refused(&mut cman(cluster, 1, &format!("{add} answer=2"))?, 1, &["reports n2 as off"])?;
+    expect_words(&done(cluster, 1, add)?, &["The fence devices of n2 work."])?;
+    cluster.wait_until("the method is on n3", SOON, |cluster| {
+        Ok(done(cluster, 3, "fence list")?.contains("power-n2 (fence_power log=/dev/null)"))
+    })?;
+    expect_words(&done(cluster, 3, "fence test")?, &["n2: power-n2 (fence_power): on"])
+}
+
+/// A guard whose watchdog is a file, which `strace` lets accept the requests of a driver.
+fn guard(node: &Node, watchdog: &Path) -> Result<Helper> {
+    let mut command = Command::new("strace");
+    command.args(["-D", "-o", "/dev/null", "-e", "inject=ioctl:retval=0", "-P"]).arg(watchdog);
+    command.arg(node.program("cman-guard")).arg("--state-dir").arg(node.state_dir());
+    command.env("CMAN_CONFIG", node.config()).env("CMAN_RUN_DIR", node.run_dir());
+    Ok(Helper(command.process_group(0).spawn()?))
+}
+
+#[test]
+fn the_watchdog_is_set_up_with_one_command_that_names_missing_guards() -> Result<()> {
+    let cluster = &Stage::of(&Conf::new(3))?.cluster;
+    let watchdog = cluster.lab().directory().join("watchdog");
+    fs::write(&watchdog, "")?;
+    symlink(cluster.node(1)?.program("cman-guard"), watchdog.with_file_name("fence_cman"))?;
+    let line = format!("fence watchdog no-such-program --yes --device {}", watchdog.display());
+    let words = ["is in force", "The guard of n3 holds no watchdog"];
+    refused(&mut cman(cluster, 1, &format!("{line} --timeout 1"))?, 1, &words)?;
+    cluster.wait_until("all files have the guard", SOON, |cluster| {
+        Ok(cluster
+            .nodes()
+            .all(|it| fs::read_to_string(it.config()).is_ok_and(|it| it.contains("<guard"))))
+    })?;
+    let _guards = cluster.nodes().map(|it| guard(it, &watchdog)).collect::<Result<Vec<_>>>()?;
+    let words = ["n2: guard (fence_cman): on", "The watchdogs of n1, n2, n3 are armed."];
+    expect_words(&done(cluster, 2, &format!("{line} --timeout 50"))?, &words)?;
+    done(cluster, 2, "fence watchdog --off --yes")?;
+    ensure!(!done(cluster, 2, "config show")?.contains("guard"), "something of the guard is left");
+    Ok(())
+}
