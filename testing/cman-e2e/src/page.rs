@@ -2,13 +2,15 @@
 //!
 //! Each block that is marked as `sh` is run as one script. The paragraph before it or else the
 //! heading names the machines: `on every machine` or `on n1`. Other blocks are not run. `LINE`
-//! stands for the line that the block before has printed.
+//! stands for the invitation that an earlier block has printed for this machine.
 
 use anyhow::{Context, Result, ensure};
 use std::{fs, path::Path};
 
-/// Stands for the line that the block before printed.
+/// Stands for an invitation.
 const LINE: &str = "LINE";
+/// The beginning of an invitation.
+const INVITATION: &str = "cman-invite";
 
 /// The machines that a script is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,11 +34,24 @@ pub struct Section {
 
 impl Section {
     /// The commands as a person runs them: after one has failed, none follows. `printed` is the
-    /// output of the block before.
+    /// output that [`remember`] has kept.
     #[must_use]
     pub fn typed(&self, printed: &str) -> String {
-        let line = printed.lines().next().unwrap_or_default();
+        // `cman init` prints a heading for each machine.
+        let own = match self.place {
+            Place::One(machine) => printed.split_once(&format!("On n{machine}:\n")),
+            Place::Every => None,
+        };
+        let mut words = own.map_or(printed, |(_, rest)| rest).split_whitespace();
+        let line = words.find(|word| word.starts_with(INVITATION)).unwrap_or_default();
         format!("set -e\n{}", self.script).replace(LINE, line)
+    }
+}
+
+/// Keeps the output of a block for later ones, if it has invitations.
+pub fn remember(kept: &mut String, printed: String) {
+    if printed.contains(INVITATION) {
+        *kept = printed;
     }
 }
 
@@ -44,7 +59,10 @@ impl Section {
 /// further machine.
 pub fn invite_third(sections: &mut Vec<Section>) {
     let accept = sections.iter().position(|section| section.script.contains(LINE));
-    let Some(accept) = accept.filter(|&at| at > 0) else { return };
+    let Some(accept) = accept.filter(|&at| at > 0 && sections[at - 1].script.contains("invite"))
+    else {
+        return;
+    };
     let mut third = sections[accept - 1..=accept].to_vec();
     for section in &mut third {
         section.script = section.script.replace("n2", "n3");
@@ -152,6 +170,16 @@ mod tests {
         ];
         assert_eq!(all, wanted);
         assert_eq!(all[3].typed("cman-invite\nused once\n"), "set -e\naccept cman-invite\n");
+    }
+
+    #[test]
+    fn each_machine_types_its_own_line() {
+        let mut kept = String::new();
+        let init = "On n2:\n  cman join cman-invite-a\nOn n3:\n  cman join cman-invite-b\n";
+        remember(&mut kept, init.to_owned());
+        remember(&mut kept, "n2 has joined".to_owned());
+        let typed = |machine| section("A", Place::One(machine), "join LINE").typed(&kept);
+        assert_eq!([2, 3].map(typed), ["set -e\njoin cman-invite-a", "set -e\njoin cman-invite-b"]);
     }
 
     #[test]

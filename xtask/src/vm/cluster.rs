@@ -152,8 +152,8 @@ impl<'a> Cluster<'a> {
         };
         let script = section.typed(&self.printed);
         let printed = self.run_for(numbers, &script, 2 * COMMAND_MAX);
-        self.printed =
-            printed.with_context(|| format!("the commands of \"{}\"", section.title))?.concat();
+        let printed = printed.with_context(|| format!("the commands of \"{}\"", section.title))?;
+        cman_e2e::page::remember(&mut self.printed, printed.concat());
         Ok(())
     }
 

@@ -27,7 +27,8 @@ impl Reader {
             Place::One(machine) => vec![machine],
         };
         let printed = self.machines.run_on(&places, &script);
-        self.printed = printed.with_context(|| format!("in section {:?}", section.title))?.concat();
+        let printed = printed.with_context(|| format!("in section {:?}", section.title))?;
+        page::remember(&mut self.printed, printed.concat());
         Ok(())
     }
 
@@ -59,8 +60,7 @@ impl Reader {
 
 /// From machines with the package in the home directory to a cluster of three.
 fn follow_readme(reader: &mut Reader) -> Result<()> {
-    let mut sections = page::read("README.md")?;
-    page::invite_third(&mut sections);
+    let sections = page::read("README.md")?;
     reader.members = 4;
     sections.iter().try_for_each(|section| reader.follow(section))?;
     wait_for_members(&reader.machines, 3)
