@@ -9,12 +9,16 @@ use cman_config::{EditableFile, LEVEL_ATTRIBUTE};
 use cman_types::FeatureLevel;
 use roxmltree::Node;
 
+/// The level of the file with this root element.
+pub(crate) fn level(root: Node<'_, '_>) -> u32 {
+    find::number(root, LEVEL_ATTRIBUTE).unwrap_or(FeatureLevel::FIRST.0.into())
+}
+
 impl Draft<'_> {
     /// Raises the level of the file unless it is high enough. A change that adds a setting calls
     /// this, so that the setting and its level come into force together or not at all.
     pub(crate) fn require_level(&mut self, root: Node<'_, '_>, level: FeatureLevel) {
-        let present = find::number(root, LEVEL_ATTRIBUTE).unwrap_or(FeatureLevel::FIRST.0.into());
-        if present < level.0.into() {
+        if self::level(root) < level.0.into() {
             self.set(root, LEVEL_ATTRIBUTE, level);
             self.notes.push(format!(
                 "The feature level rises to {level}: no node can go back to a release without it."

@@ -4,13 +4,16 @@ use crate::{
     compare::{Difference, differences},
     draft::{Draft, Edited},
     error::EditError,
+    feature_level::level,
     find,
     nodes::{HIGHEST_ID, highest_id},
 };
-use cman_config::{EditableFile, mark};
+use cman_config::{EditableFile, LEVEL_ATTRIBUTE, mark};
 
 /// Attributes that the tools maintain. The author of a file cannot know their present values.
 const MAINTAINED: [&str; 2] = ["/cluster/@config_version", "/cluster/clusternodes/@highest_nodeid"];
+
+const LEVEL: &str = "/cluster/@feature_level";
 
 /// The settings that `new` changes.
 ///
@@ -21,13 +24,17 @@ pub fn changed_settings(
     new: &EditableFile,
 ) -> Result<Vec<Difference>, EditError> {
     let mut changed = differences(present, new)?;
-    changed.retain(|difference| !MAINTAINED.contains(&difference.path.as_str()));
+    // A command may have raised the feature level, which never falls (CF-11).
+    let raises_level =
+        level(new.document()?.root_element()) > level(present.document()?.root_element());
+    let is_maintained = |path: &str| MAINTAINED.contains(&path) || path == LEVEL && !raises_level;
+    changed.retain(|difference| !is_maintained(&difference.path));
     Ok(changed)
 }
 
-/// Makes `new` the successor of `present`: it gets a higher version, and no later node gets the id
-/// of one that was removed. The result depends only on the two files, so nodes that do this
-/// separately write the same bytes.
+/// Makes `new` the successor of `present`: it gets a higher version, keeps the feature level, and
+/// no later node gets the id of one that was removed. The result depends only on the two files, so
+/// nodes that do this separately write the same bytes.
 ///
 /// # Errors
 /// A file is no XML, or its version cannot be raised.
@@ -38,6 +45,9 @@ pub fn succeed(present: &EditableFile, new: &EditableFile) -> Result<Edited, Edi
     let config_version = Draft::new(present).next_version(before)?.max(own.unwrap_or(0));
     let mut draft = Draft::new(new);
     draft.set(root, "config_version", config_version);
+    if level(before) > level(root) {
+        draft.set(root, LEVEL_ATTRIBUTE, level(before));
+    }
     if let Some(list) = find::child(root, "clusternodes")
         && highest_id(before) > highest_id(root)
     {
@@ -68,6 +78,18 @@ mod tests {
         let present = file(9, " highest_nodeid='5'", 3);
         assert_eq!(changed_settings(&present, &file(1, "", 3)).unwrap(), []);
         assert_eq!(changed_settings(&present, &file(1, "", 2)).unwrap().len(), 2);
+    }
+
+    /// CF-11
+    #[test]
+    fn a_raised_feature_level_is_no_change_and_stays() {
+        let plain = file(9, "", 3);
+        let raised = plain.text().replace("name='a'", "name='a' feature_level='2'");
+        let raised = EditableFile::read("", raised.as_bytes()).unwrap();
+        assert_eq!(changed_settings(&raised, &plain).unwrap(), []);
+        assert_eq!(changed_settings(&plain, &raised).unwrap().len(), 1);
+        let next = EditableFile::read("", &succeed(&raised, &file(1, "", 4)).unwrap().bytes);
+        assert_eq!(level(next.unwrap().document().unwrap().root_element()), 2);
     }
 
     ///
