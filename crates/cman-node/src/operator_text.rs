@@ -6,7 +6,7 @@ use crate::{
 };
 use cman_proto::event::{Notice, Rejection, ViewChange, VotesKeptReason};
 use cman_quorum::ViewVotes;
-use cman_types::{NodeId, NodeSet, Span, VoteChange};
+use cman_types::{NodeId, NodeSet, Span, VoteChange, text::one_line};
 use cman_wire::frame::{Change, MembershipReason, RejectReason};
 use core::time::Duration;
 
@@ -359,7 +359,7 @@ pub(crate) fn notice(notice: &Notice, me: NodeId, rejoin_delay: Duration) -> (bo
             Span(*left)
         ),
         Notice::Killing { node, by, because } => {
-            format!("a program on node {by} kills node {node}: {because}")
+            format!("a program on node {by} kills node {node}: {}", one_line(because))
         }
         Notice::VotesKept(why) => format!(
             "this node leaves, but its votes may stay expected: {}, start the node and leave with \
@@ -484,5 +484,13 @@ mod tests {
         assert!(why(&alone).contains("in no working view"));
         let leaver = QuorumStatus { leaves: true, ..quorum_status(&votes) };
         assert!(quorum(&leaver).starts_with("quorum given up: this node leaves"));
+    }
+
+    #[test]
+    fn the_reason_of_a_kill_is_one_printable_line() {
+        let node = NodeId::new(2).unwrap();
+        let killing = Notice::Killing { node, by: node, because: "a\x1b[2J\nb".to_owned() };
+        let (_, text) = notice(&killing, node, Duration::ZERO);
+        assert!(text.ends_with(": a\\u{1b}[2J b"), "{text:?}");
     }
 }

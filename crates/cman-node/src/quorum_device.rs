@@ -5,7 +5,7 @@
 
 use cman_proto::DeviceScope;
 use cman_quorum::{DeviceError, VoteChangeError, device::Device};
-use cman_types::{Instant, ViewId};
+use cman_types::{Instant, ViewId, text::one_line};
 
 use crate::{
     node::Node,
@@ -62,7 +62,7 @@ impl Node {
         self.device_expectation = DeviceExpectation::default();
         self.votes_recounted = true;
         let Some(device) = self.device.device() else { return };
-        let name = String::from_utf8_lossy(&device.name);
+        let name = one_line(&String::from_utf8_lossy(&device.name));
         let text = format!("quorum device {name} now has {votes} votes on this node, not {before}");
         self.events.push_back(Event::Device { alive: true, text });
     }
@@ -125,7 +125,7 @@ impl Node {
         self.reported_device = alive;
         self.votes_recounted = true;
         let Some(Device { name, votes, .. }) = self.device.device() else { return };
-        let name = String::from_utf8_lossy(name);
+        let name = one_line(&String::from_utf8_lossy(name));
         let text = if alive {
             format!("quorum device {name} votes for this node, with {votes} votes")
         } else {

@@ -1,8 +1,9 @@
 //! Events as text, one line each.
 
-use crate::{time, troubles::escape_control};
+use crate::time;
 use cman_client::ipc::{Event, EventMessage, NodeStatus, event::ViewEvent};
 use cman_types::NodeId;
+pub use cman_types::text::one_line;
 
 /// The line of an event, with its line end. Programs may choose a part of the text.
 #[must_use]
@@ -24,12 +25,6 @@ pub(crate) fn short(message: &EventMessage, nodes: &[NodeStatus]) -> String {
         event => named(event, nodes),
     };
     format!("{} {}", time::local(message.at), one_line(&what))
-}
-
-/// The text without line breaks and other control characters.
-#[must_use]
-pub fn one_line(text: &str) -> String {
-    escape_control(text).replace('\n', " ")
 }
 
 fn named(event: &Event, nodes: &[NodeStatus]) -> String {

@@ -1,6 +1,8 @@
 //! Problems for the operator, one sentence each.
 
 use cman_client::ipc::{StatusReply, status::HoldDown};
+pub use cman_types::text::escape_control;
+use cman_types::text::one_line;
 
 /// All problems. Programs may choose a part of the text.
 #[must_use]
@@ -8,7 +10,7 @@ pub fn troubles(status: &StatusReply) -> Vec<String> {
     let alarms = status.alarms.iter().cloned();
     let paths = status.path_troubles.iter().map(|t| format!("node {}: {}", t.node, t.text));
     let troubles = alarms.chain(paths).chain(status.hold_downs.iter().map(hold_down));
-    troubles.map(|trouble| escape_control(&trouble)).collect()
+    troubles.map(|trouble| one_line(&trouble)).collect()
 }
 
 /// Why a node does not become a member yet.
@@ -17,19 +19,4 @@ pub fn hold_down(held: &HoldDown) -> String {
     let seconds = held.left_ms.div_ceil(1000);
     let (node, why) = (held.node, &held.why);
     format!("the rejoin of node {node} is delayed for another {seconds} s: {why}")
-}
-
-/// Escapes control characters, because a terminal would interpret them: file names and other input
-/// may contain them.
-#[must_use]
-pub fn escape_control(text: &str) -> String {
-    let mut safe = String::with_capacity(text.len());
-    for c in text.chars() {
-        if c.is_control() && c != '\n' {
-            safe.extend(c.escape_default());
-        } else {
-            safe.push(c);
-        }
-    }
-    safe
 }

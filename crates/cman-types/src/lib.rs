@@ -20,6 +20,7 @@
 //! | [`span`] | durations as text for operators |
 //! | [`hash`] | a hash that is the same in every build |
 //! | [`secret`] | which settings no output shows |
+//! | [`text`] | text from outside, made safe for logs and terminals |
 //! | [`prng`] | the seeded generator of random numbers |
 //! | [`message_sizes`] | how large the message of a program may be |
 //! | [`limits`] | limits of the whole product |
@@ -39,6 +40,7 @@ pub mod node_set;
 pub mod prng;
 pub mod secret;
 pub mod span;
+pub mod text;
 pub mod time;
 pub mod view;
 pub mod vote_options;

@@ -12,6 +12,7 @@ pub(crate) mod subscriber;
 mod wall_time;
 
 use cman_io::{clock, lock::Lock};
+use cman_types::text::escape_control;
 use debug::DebugFilter;
 use std::{
     collections::VecDeque,
@@ -157,7 +158,7 @@ impl Writer {
     }
 
     fn write(&mut self, at: Duration, level: Level, text: &str) {
-        let time = wall_time::format(at);
+        let (time, text) = (wall_time::format(at), &printable(text));
         let stamped = format!("{time} {}: {text}", level_name(level));
         self.output.write(level, text, &stamped);
         let mut recent = self.recent.lock();
@@ -166,6 +167,12 @@ impl Writer {
         }
         recent.push_back(stamped);
     }
+}
+
+/// Programs and files choose parts of a message. They must not control the terminal, or begin a
+/// line that looks like a message of its own.
+fn printable(text: &str) -> String {
+    escape_control(text.trim_end()).replace('\n', "\n  ")
 }
 
 impl Output {
@@ -272,6 +279,15 @@ mod tests {
         assert_eq!(recent.len(), RECENT_MAX);
         assert!(recent.front().unwrap().ends_with(" info: line 2"));
         assert!(recent.back().unwrap().ends_with(" info: line 501"));
+    }
+
+    #[test]
+    fn a_message_controls_no_terminal_and_forges_no_other_message() {
+        let output = Output::Syslog(SyslogSocket::at("/nowhere"));
+        let mut writer = Writer { output, recent: Arc::default(), lost: Arc::default() };
+        writer.write(Duration::ZERO, Level::INFO, "a\x1b[2J\r\nquorum gained\n");
+        let line = writer.recent.lock().pop_back().unwrap();
+        assert!(line.ends_with(" info: a\\u{1b}[2J\\r\n  quorum gained"), "{line:?}");
     }
 
     #[test]
