@@ -8,7 +8,7 @@ use crate::{
     source::Source,
     text::shown,
 };
-use roxmltree::{Document, Error, ParsingOptions};
+use roxmltree::{Document, Error, Node, ParsingOptions};
 use std::borrow::Cow;
 
 /// The largest file that is read, in bytes. 4096 nodes with fencing take about a third of it.
@@ -17,6 +17,8 @@ pub const FILE_SIZE_MAX: usize = 4 << 20;
 const NODES_MAX: u32 = 200_000;
 /// Most attributes of one element. The XML reader compares each with each.
 const ATTRIBUTES_MAX: usize = 2_000;
+/// Most levels of elements, so that programs may walk the tree recursively. Fencing needs six.
+const DEPTH_MAX: usize = 100;
 /// Most mentions of XML name spaces, which mean nothing here. The XML reader copies them from
 /// element to element.
 const NAME_SPACES_MAX: usize = 100;
@@ -122,7 +124,22 @@ pub(crate) fn document<'m>(
         findings.report(Code::NoEffect, at..at + 9, message, help);
         parsed = parse(true);
     }
-    parsed.map_err(|error| Box::new(explain(source, &error)))
+    let document = parsed.map_err(|error| Box::new(explain(source, &error)))?;
+    check_depth(source, &document)?;
+    Ok(document)
+}
+
+/// Refuses the first element that has [`DEPTH_MAX`] elements around it.
+fn check_depth(source: &Source<'_>, document: &Document<'_>) -> Result<(), Box<Diagnostic>> {
+    // The root of the document is an ancestor, too, and so is the element itself.
+    let is_too_deep = |element: &Node<'_, '_>| element.ancestors().nth(DEPTH_MAX + 1).is_some();
+    let Some(element) = document.descendants().filter(Node::is_element).find(is_too_deep) else {
+        return Ok(());
+    };
+    let at = element.range().start;
+    let message = format!("elements are nested more than {DEPTH_MAX} levels deep");
+    let help = "no cluster.conf needs that; check that this is the right file".to_owned();
+    Err(Box::new(Diagnostic::at(source, at..at + 1, Code::TooLarge, message, help)))
 }
 
 /// Where the document type declaration stands.

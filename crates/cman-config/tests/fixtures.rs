@@ -33,6 +33,8 @@ fn inputs() -> BTreeMap<String, Vec<u8>> {
     inputs.insert("CM0002-huge".to_owned(), vec![b' '; cman_config::FILE_SIZE_MAX + 1]);
     let elements = format!("<cluster>{}</cluster>", "<a/>".repeat(200_000));
     inputs.insert("CM0002-many-elements".to_owned(), elements.into_bytes());
+    let deep = format!("<cluster>\n{}{}</cluster>", "<a>\n".repeat(30_000), "</a>".repeat(30_000));
+    inputs.insert("CM0002-deep".to_owned(), deep.into_bytes());
     let attributes: String = (0..2001).fold(String::new(), |mut text, n| {
         write!(text, " a{n}=\"\"").unwrap();
         text

@@ -16,7 +16,7 @@
 //! | `element` | new elements, and the sections of `corosync.conf` |
 //! | `layout` | the line breaks and the indentation of a file, for new elements |
 //! | [`find`] | elements and attributes by name |
-//! | `path` | names each element and attribute in the notation of XPath |
+//! | `path` | names elements in the notation of XPath |
 //! | `compare` | lists the differences between two files |
 //! | `corosync` | converts from and to `corosync.conf` |
 //! | `error` | why a change is impossible |
@@ -52,7 +52,7 @@ mod replacement;
 mod votes;
 
 pub use cman_config::EditableFile;
-pub use compare::{Difference, differences};
+pub use compare::{Difference, differences, for_each_difference};
 pub use corosync::{
     Converted, NotConverted, apply_corosync, from_corosync, is_same_corosync, repeat_corosync,
     to_corosync,

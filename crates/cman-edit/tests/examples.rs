@@ -141,3 +141,19 @@ fn the_order_of_fence_methods_is_a_difference_and_secrets_are_hidden() {
     let secret = found.iter().find(|it| it.path.ends_with("@passwd")).unwrap();
     assert_eq!((secret.old.as_deref(), secret.new.as_deref()), (Some("***"), Some("***")));
 }
+
+#[test]
+fn a_difference_does_not_grow_with_the_names_and_levels_above_it() {
+    let (open, close) = ("<a>".repeat(97), "</a>".repeat(97));
+    let (name, leaves) = ("ä".repeat(500_000), "<b/>".repeat(20_000));
+    let large = format!("<cluster><rm name=\"&#10;{name}\">{open}{leaves}{close}</rm></cluster>");
+    assert_eq!(differences(&file(&large), &file(&large)).unwrap(), []);
+    let found = differences(&file("<cluster/>"), &file(&large)).unwrap();
+    assert_eq!(found.len(), 1 + 97 + 20_000);
+    assert!(found.iter().all(|it| it.path.len() < 500 && !it.path.contains('\n')));
+    let last = &found.last().unwrap().path;
+    assert!(last.starts_with("/cluster/rm[") && last.ends_with("/a/b[20000]"), "{last}");
+    let deeper = large.replace(&leaves, "<b><c/></b>");
+    let error = differences(&file("<cluster/>"), &file(&deeper)).unwrap_err().to_string();
+    assert!(error.contains("more than 100 levels"), "{error}");
+}

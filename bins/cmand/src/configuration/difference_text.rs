@@ -1,6 +1,6 @@
 //! What is different in two configurations, for the log.
 
-use cman_edit::{Difference, EditableFile, differences};
+use cman_edit::{Difference, EditableFile, for_each_difference};
 
 /// More are only counted.
 const LISTED_MAX: usize = 8;
@@ -8,14 +8,16 @@ const LISTED_MAX: usize = 8;
 /// The changes that make `new` of `old`, without those of the version.
 pub(crate) fn difference_text(old: &[u8], new: &[u8]) -> String {
     let read = |bytes| EditableFile::read("cluster.conf", bytes);
-    let found = read(old).and_then(|old| differences(&old, &read(new)?));
-    let mut found = match found {
-        Ok(found) => found,
-        Err(error) => return format!("they cannot be compared: {error}"),
+    let (mut listed, mut more) = (Vec::new(), 0_usize);
+    let list = |difference: Difference| match difference.path.as_str() {
+        "/cluster/@config_version" => {}
+        _ if listed.len() < LISTED_MAX => listed.push(clause(&difference)),
+        _ => more += 1,
     };
-    found.retain(|difference| difference.path != "/cluster/@config_version");
-    let mut listed: Vec<String> = found.iter().take(LISTED_MAX).map(clause).collect();
-    if let Some(more @ 1..) = found.len().checked_sub(LISTED_MAX) {
+    if let Err(error) = read(old).and_then(|old| for_each_difference(&old, &read(new)?, list)) {
+        return format!("they cannot be compared: {error}");
+    }
+    if more > 0 {
         listed.push(format!("and {more} more"));
     }
     listed.join("; ")
