@@ -108,7 +108,9 @@ impl CorosyncFile {
         };
         let is_changed = present.as_ref() != Some(&new);
         if is_changed {
-            let written = replace_file::replace(config, present.as_deref(), &new);
+            let has_secrets = cman_config::has_secrets(&new);
+            let written =
+                replace_file::replace_config(config, present.as_deref(), &new, has_secrets);
             written.map_err(|error| format!("cannot write {}: {error}", config.display()))?;
         }
         if is_new_cluster {

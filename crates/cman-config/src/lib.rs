@@ -12,7 +12,7 @@
 //! | `own_node` | finds the node that this machine is: [`OwnNode`], and a common [`Family`] |
 //! | `overrides` | values that replace those of the file on one node: [`Overrides`] |
 //! | `code`, `diagnostic`, `excerpt`, `render` | problems: codes, places, lines, text for people |
-//! | `secrets` | hides secrets in lines that messages show |
+//! | `secrets` | finds secrets, and hides them in lines that messages show |
 //! | `source`, `text` | the text of the file, its places, and pieces of it for messages |
 //! | `editable` | a file for programs that change it: [`EditableFile`] |
 //! | [`mark`] | the comment that shows that a cluster has written a file |
@@ -102,6 +102,7 @@ pub use overrides::{OverrideError, Overrides};
 pub use own_node::{Family, OwnNode, first_label};
 pub use quorum_device::QuorumDevice;
 pub use quorum_options::TieBreaker;
+pub use secrets::has_secrets;
 pub use template::{escape, template};
 pub use text::shown;
 pub use value::{attribute, written_name};

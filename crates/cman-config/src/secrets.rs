@@ -1,7 +1,17 @@
-//! Hides secrets in lines that messages show.
+//! Finds the secrets of a file, and hides them in lines that messages show.
 
+use crate::EditableFile;
 use cman_types::secret::is_secret;
 use std::borrow::Cow;
+
+/// Whether a file has a password or a similar value. A file that is no XML may have one.
+#[must_use]
+pub fn has_secrets(bytes: &[u8]) -> bool {
+    let Ok(file) = EditableFile::read("", bytes) else { return true };
+    let Ok(document) = file.document() else { return true };
+    let mut attributes = document.descendants().flat_map(|element| element.attributes());
+    attributes.any(|attribute| is_secret(attribute.name(), attribute.value()))
+}
 
 /// The line with each character of a secret value replaced, so that columns stay. It need not be
 /// valid XML: without a closing quotation mark, the value takes the rest of the line.
@@ -63,5 +73,12 @@ mod tests {
         assert_eq!(hidden("<a passwd=hush x"), "<a passwd=******");
         assert_eq!(hidden("<a port=1 x"), "<a port=1 x");
         assert_eq!(hidden("="), "=");
+    }
+
+    #[test]
+    fn secrets_are_found_anywhere_in_a_file() {
+        assert!(!has_secrets(b"<cluster><cman keyfile='/k'/><totem token='2000'/></cluster>"));
+        assert!(has_secrets(b"<cluster><rm><db\npassword\n=\n'hush'/></rm></cluster>"));
+        assert!(has_secrets(b"<cluster passwd='hush"));
     }
 }

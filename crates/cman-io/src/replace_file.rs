@@ -12,6 +12,8 @@ use std::{
 
 /// The permissions of a new file: it may contain passwords.
 const NEW_FILE_MODE: u32 = 0o640;
+/// The permissions of users outside of the owner and the group.
+const OTHERS: u32 = 0o007;
 
 /// Replaces the content of a file, which keeps its owner and permissions. A symbolic link stays
 /// one; the file that it leads to is replaced. A file that does not exist is created.
@@ -19,6 +21,20 @@ const NEW_FILE_MODE: u32 = 0o640;
 /// # Errors
 /// The system refuses, or the file no longer has the content `old`. Nothing has changed then.
 pub fn replace(path: &Path, old: Option<&[u8]>, new: &[u8]) -> io::Result<()> {
+    replace_config(path, old, new, false)
+}
+
+/// The same for a file that may receive passwords. If it `has_secrets`, only its owner and its
+/// group keep their permissions.
+///
+/// # Errors
+/// As for [`replace`].
+pub fn replace_config(
+    path: &Path,
+    old: Option<&[u8]>,
+    new: &[u8],
+    has_secrets: bool,
+) -> io::Result<()> {
     let path = &match path.canonicalize() {
         Err(error) if error.kind() == ErrorKind::NotFound && !path.is_symlink() => {
             return create(path, new);
@@ -31,7 +47,8 @@ pub fn replace(path: &Path, old: Option<&[u8]>, new: &[u8]) -> io::Result<()> {
     if (ours.uid(), ours.gid()) != (found.uid(), found.gid()) {
         fchown(&temporary.file, Some(found.uid()), Some(found.gid()))?;
     }
-    temporary.complete(found.mode() & 0o7777)?;
+    let withdrawn = if has_secrets { OTHERS } else { 0 };
+    temporary.complete(found.mode() & 0o7777 & !withdrawn)?;
     if let Some(old) = old
         && fs::read(path)? != old
     {
@@ -129,7 +146,12 @@ impl Temporary {
     fn replace(&self, path: &Path, content: &[u8]) -> io::Result<()> {
         match fs::rename(&self.path, path) {
             Err(error) if error.kind() == ErrorKind::ResourceBusy => {
-                let mut file = OpenOptions::new().write(true).truncate(true).open(path)?;
+                let mut file = OpenOptions::new().write(true).open(path)?;
+                let wanted = self.file.metadata()?.permissions();
+                if file.metadata()?.mode() & !wanted.mode() & OTHERS != 0 {
+                    file.set_permissions(wanted)?;
+                }
+                file.set_len(0)?;
                 file.write_all(content)?;
                 file.sync_all()
             }

@@ -377,7 +377,8 @@ impl<'a> ReplacedFile<'a> {
         let is_known = found.is_none() || is_new || is_same(found.as_deref(), old);
         let kept = if is_known { None } else { Some(replace_file::keep(path)?) };
         if !is_new {
-            replace_file::replace(path, found.as_deref(), new)?;
+            let has_secrets = cman_config::has_secrets(new);
+            replace_file::replace_config(path, found.as_deref(), new, has_secrets)?;
         }
         Ok(Self { path, found, kept })
     }

@@ -103,7 +103,7 @@ fn write_unless_newer(
     if !earlier.is_some_and(|earlier| mark::is_same_file(earlier, &found)) {
         keep_replaced(path, version, &found, content)?;
     }
-    replace_file::replace(path, Some(&found), content)
+    replace_file::replace_config(path, Some(&found), content, cman_config::has_secrets(content))
 }
 
 /// This node never ran with the file: it may contain a change that an operator wants to repeat.
@@ -120,4 +120,24 @@ fn keep_replaced(path: &Path, version: u64, found: &[u8], content: &[u8]) -> io:
         kept.display()
     );
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::{fs, os::unix::fs::PermissionsExt};
+
+    #[test]
+    fn other_users_read_the_file_until_it_receives_a_password() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("cluster.conf");
+        fs::write(&path, "<cluster/>").unwrap();
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o644)).unwrap();
+        for (attribute, mode) in [("login", 0o644), ("passwd", 0o640), ("login", 0o640)] {
+            let content = format!("<cluster><fencedevice {attribute}=\"a\"/></cluster>");
+            write_unless_newer(&path, 2, content.as_bytes(), None).unwrap();
+            assert_eq!(fs::read_to_string(&path).unwrap(), content);
+            assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, mode);
+        }
+    }
 }
