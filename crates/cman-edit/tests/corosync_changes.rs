@@ -126,3 +126,20 @@ fn a_change_that_cannot_be_used_is_refused() {
         assert!(refused.contains(reason), "{refused}");
     }
 }
+
+#[test]
+fn names_that_corosync_conf_cannot_express_survive_its_changes() {
+    for (name, written) in
+        [("lab{", "lab_"), ("}", "_"), ("lab #2", "lab _2"), ("#1", "_1"), (" a ", "_a_")]
+    {
+        let cluster = PAIR.replace("\"lab\"", &format!("\"{name}\""));
+        let converted = to_corosync(&file(&cluster)).unwrap();
+        assert!(converted.text.contains(&format!(" cluster_name: {written}\n")), "{name}");
+        assert!(converted.not_converted.iter().any(|it| it.setting == "totem.cluster_name"));
+        let changed = config(&edited(&cluster, &[("token: 1800", "token: 5000")]).unwrap());
+        assert_eq!((changed.cluster_name.as_str(), changed.token.as_millis()), (name, 5000));
+    }
+    let cluster = PAIR.replace("\"lab\"", "\"a#b: c\"").replace("<cman ", "<cman keyfile='/k{' ");
+    let text = to_corosync(&file(&cluster)).unwrap().text;
+    assert!(text.contains(" cluster_name: a#b: c\n") && text.contains(" keyfile: /k_\n"), "{text}");
+}

@@ -1,5 +1,6 @@
 //! The notation of `corosync.conf`: sections in braces, and lines such as `key: value`.
 
+use super::NotConverted;
 use crate::{element::Element, error::EditError};
 use cman_config::{EditableFile, shown};
 use std::fmt::Write;
@@ -74,6 +75,26 @@ impl Element {
         }
     }
 
+    /// Replaces the characters of values that would be read as something else, and lists these
+    /// values. The notation has no quotation marks. `path` leads to this section.
+    pub(super) fn make_writable(&mut self, path: &str, not_converted: &mut Vec<NotConverted>) {
+        for (key, value) in &mut self.attributes {
+            let written = writable(value);
+            if written != *value {
+                let reason = format!(
+                    "is `{}` instead of `{}`, which corosync.conf cannot express",
+                    shown(&written),
+                    shown(value)
+                );
+                not_converted.push(NotConverted::new(format!("{path}{key}"), reason));
+                *value = written;
+            }
+        }
+        for section in &mut self.children {
+            section.make_writable(&format!("{path}{}.", section.name), not_converted);
+        }
+    }
+
     /// The text of all that is in this section.
     pub(super) fn section_text(&self) -> String {
         let mut text = String::new();
@@ -96,6 +117,18 @@ impl Element {
             let _ = writeln!(text, "{indentation}}}");
         }
     }
+}
+
+/// The value with `_` for braces, control characters, blanks at its ends, and a `#` that would
+/// begin a comment.
+fn writable(value: &str) -> String {
+    let inside = value.len() - value.trim_start().len()..value.trim_end().len();
+    let before = [' '].into_iter().chain(value.chars());
+    let written = |((at, c), before): ((usize, char), char)| {
+        let is_syntax = matches!(c, '{' | '}') || c == '#' && before == ' ';
+        if is_syntax || c.is_control() || !inside.contains(&at) { '_' } else { c }
+    };
+    value.char_indices().zip(before).map(written).collect()
 }
 
 /// The line without blanks around it, and without a comment, which begins with the line or after a

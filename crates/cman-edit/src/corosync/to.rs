@@ -58,10 +58,11 @@ pub fn to_corosync(file: &EditableFile) -> Result<Converted, Diagnostics> {
         not_converted.push(NotConverted::new("transport=\"udp\"", reason));
     }
     let device = find::child(root, "quorumd").and_then(device::to_corosync);
-    let root = Element::default()
+    let mut root = Element::default()
         .containing(totem(&config, &networks, is_multicast))
         .containing(node_list(&config, &networks))
         .containing(quorum(&config, disk_votes, device));
+    root.make_writable("", &mut not_converted);
     Ok(Converted { text: root.section_text(), not_converted })
 }
 
