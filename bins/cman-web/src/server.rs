@@ -8,15 +8,17 @@ use hyper::{
     service::service_fn,
 };
 use hyper_util::rt::TokioIo;
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{collections::VecDeque, convert::Infallible, sync::Arc, time::Duration};
 use tokio::{
-    net::TcpListener,
-    sync::Semaphore,
-    time::{sleep, timeout},
+    net::{TcpListener, TcpStream},
+    task::JoinHandle,
+    time::{Instant, sleep, timeout, timeout_at},
 };
 
-/// More connections wait until one of these has ended.
-const CONNECTIONS_MAX: usize = 64;
+/// A further connection takes the place of the oldest one, so that idle clients block no page.
+pub(crate) const CONNECTIONS_MAX: usize = 64;
+/// No connection loses its place earlier. A burst of requests is answered within this time.
+const CONNECTION_TIME_MIN: Duration = Duration::from_millis(250);
 /// A connection carries one request, and ends after this time.
 const CONNECTION_TIME_MAX: Duration = Duration::from_secs(20);
 /// The longest head of a request.
@@ -46,26 +48,36 @@ const HEADERS: [(&str, &str); 6] = [
 
 /// Answers requests for ever.
 pub(crate) async fn serve(listener: TcpListener, access: Arc<Access>, reader: Arc<Reader>) {
-    let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-    while let Ok(place) = Arc::clone(&places).acquire_owned().await {
+    let mut open: VecDeque<(Instant, JoinHandle<()>)> = VecDeque::new();
+    loop {
         let Ok((stream, _)) = listener.accept().await else {
             sleep(RETRY_PAUSE).await;
             continue;
         };
-        let (access, reader) = (Arc::clone(&access), Arc::clone(&reader));
-        tokio::spawn(async move {
-            let (access, reader) = (&access, &reader);
-            let answer = service_fn(|request| async move {
-                Ok::<_, Infallible>(respond(&request, access, reader).await)
-            });
-            let mut http = http1::Builder::new();
-            http.keep_alive(false).max_buf_size(HEAD_BYTES_MAX);
-            let connection = http.serve_connection(TokioIo::new(stream), answer);
-            // A client that has gone, or is too slow, needs no answer.
-            let _ended = timeout(CONNECTION_TIME_MAX, connection).await;
-            drop(place);
-        });
+        open.retain(|(_, task)| !task.is_finished());
+        if open.len() >= CONNECTIONS_MAX
+            && let Some((since, mut oldest)) = open.pop_front()
+            && timeout_at(since + CONNECTION_TIME_MIN, &mut oldest).await.is_err()
+        {
+            oldest.abort();
+            // Its file descriptor is free only after this.
+            let _aborted = oldest.await;
+        }
+        let task = tokio::spawn(answer(stream, Arc::clone(&access), Arc::clone(&reader)));
+        open.push_back((Instant::now(), task));
     }
+}
+
+async fn answer(stream: TcpStream, access: Arc<Access>, reader: Arc<Reader>) {
+    let (access, reader) = (&access, &reader);
+    let answer = service_fn(|request| async move {
+        Ok::<_, Infallible>(respond(&request, access, reader).await)
+    });
+    let mut http = http1::Builder::new();
+    http.keep_alive(false).max_buf_size(HEAD_BYTES_MAX);
+    let connection = http.serve_connection(TokioIo::new(stream), answer);
+    // A client that has gone, or is too slow, needs no answer.
+    let _ended = timeout(CONNECTION_TIME_MAX, connection).await;
 }
 
 pub(crate) async fn respond<B>(

@@ -1,6 +1,10 @@
 //! The answers of the server, with a daemon whose names and reasons contain markup.
 
-use crate::{access::Access, server::respond, snapshot::Reader};
+use crate::{
+    access::Access,
+    server::{CONNECTIONS_MAX, respond, serve},
+    snapshot::Reader,
+};
 use cman_client::{
     fake_daemon::{self, FakeDaemon},
     ipc::{
@@ -11,10 +15,16 @@ use cman_client::{
 use cman_types::NodeId;
 use hyper::{Request, Response};
 use serde_json::Value;
-use std::sync::{
-    Arc,
-    atomic::{AtomicUsize, Ordering},
+use std::{
+    io::{Read, Write},
+    net::TcpStream,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
 };
+use tokio::{net::TcpListener, task::spawn_blocking};
 
 const MARKUP: &str = "<script>alert(1)</script>";
 
@@ -126,4 +136,30 @@ async fn many_pages_cost_the_daemon_as_much_as_one() {
     assert_eq!(pages.0.body(), pages.1.body());
     assert_eq!(pages.2.body(), "[]");
     assert_eq!(site.readings.load(Ordering::Relaxed), 1);
+}
+
+#[tokio::test]
+async fn idle_connections_block_no_page() {
+    let site = Site::new();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    tokio::spawn(serve(listener, Arc::new(site.access), Arc::new(site.reader)));
+    let clients = spawn_blocking(move || {
+        let send = |text: &str| {
+            let mut stream = TcpStream::connect(address).unwrap();
+            stream.write_all(text.as_bytes()).unwrap();
+            stream
+        };
+        let _idle: Vec<_> = (0..CONNECTIONS_MAX).map(|_| [send(""), send("GET /")]).collect();
+        let request = || send("GET / HTTP/1.1\r\nHost: localhost\r\n\r\n");
+        let burst: Vec<_> = (0..2 * CONNECTIONS_MAX).map(|_| request()).collect();
+        for mut stream in burst {
+            // Shorter than the time after which idle connections end by themselves.
+            stream.set_read_timeout(Some(Duration::from_secs(15))).unwrap();
+            let mut answer = String::new();
+            stream.read_to_string(&mut answer).unwrap();
+            assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
+        }
+    });
+    clients.await.unwrap();
 }

@@ -114,3 +114,16 @@ fn users_of_one_group_may_read_the_state_and_nothing_else() -> Result<()> {
     machines.run(1, "! runuser -u stranger -- cman_tool status")?;
     Ok(())
 }
+
+#[test]
+fn the_metrics_answer_beside_idle_connections_and_after_many_quick_ones() -> Result<()> {
+    let machines = cluster(1)?;
+    machines.run(1, "systemctl start cman-metrics.socket")?;
+    let open = "exec {fd}<>/dev/tcp/127.0.0.1/9405";
+    let scrape =
+        format!("{open}; printf \"GET / HTTP/1.0\\r\\n\\r\\n\" >&$fd; grep \"^cman_up.* 1\" <&$fd");
+    machines.run(1, &format!("bash -c 'for i in $(seq 100); do {open}; done; {scrape}'"))?;
+    machines.run(1, &format!("bash -c 'for i in $(seq 500); do {open}; exec {{fd}}>&-; done'"))?;
+    let scrape = format!("bash -c '{scrape}'");
+    machines.wait("the metrics answer", SOON, || Ok(machines.run(1, &scrape).is_ok()))
+}
