@@ -21,6 +21,7 @@ pub(crate) const OTHER_PROGRAMS: &[Need] = &[
     ("pacemakerd", "pacemaker"),
     ("crm_mon", "pacemaker-cli-utils"),
     ("chromium", "chromium"),
+    ("promtool", "prometheus"),
 ];
 
 /// Installs missing packages if this is root on a Debian machine. Otherwise the error contains

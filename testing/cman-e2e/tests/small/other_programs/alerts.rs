@@ -1,0 +1,10 @@
+//! The alert rules in Prometheus.
+
+use anyhow::Result;
+use cman_e2e::command::run;
+
+#[test]
+fn a_healthy_cluster_hides_no_alert_of_another_one() -> Result<()> {
+    let cases = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/small/other_programs/alerts.yml");
+    run("promtool", &["test", "rules", cases]).map(drop)
+}
