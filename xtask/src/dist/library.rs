@@ -95,7 +95,8 @@ pub(super) fn write_control(control: &Path) -> Result<()> {
 pub(super) fn names_of_page<'a>(page: &str, text: &'a str) -> Vec<&'a str> {
     let names = text.lines().skip_while(|line| *line != "## NAME").nth(2).unwrap_or_default();
     let names = names.split(" - ").next().unwrap_or_default();
-    names.split(", ").filter(|name| *name != page && !name.contains(' ')).collect()
+    let is_other = |name: &&str| !name.is_empty() && *name != page && !name.contains(' ');
+    names.split(", ").filter(is_other).collect()
 }
 
 /// Writes a page that leads to another.
@@ -135,5 +136,11 @@ mod tests {
         let text = "# a(3)\n\n## NAME\n\na, b, c - things\n\n## SYNOPSIS\n";
         assert_eq!(names_of_page("a", text), ["b", "c"]);
         assert_eq!(names_of_page("d", "## NAME\n\nd - one thing\n"), [""; 0]);
+    }
+
+    #[test]
+    fn a_guide_has_no_other_names() {
+        assert_eq!(names_of_page("cman-a", "# How to a\n\ntext\n"), [""; 0]);
+        assert_eq!(names_of_page("a", "# a(3)\n\n## NAME\n\na, b - two calls\n"), ["b"]);
     }
 }

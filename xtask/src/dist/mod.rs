@@ -37,27 +37,32 @@ const FILES: &[(&str, &str, u32)] = &[
     ("cman-web", "usr/sbin/cman-web", 0o755),
     ("packaging/cman-run", "usr/bin/cman-run", 0o755),
     ("packaging/cman-libraries", "usr/sbin/cman-libraries", 0o755),
-    ("packaging/cman.service", "lib/systemd/system/cman.service", 0o644),
-    ("packaging/cman-fence.service", "lib/systemd/system/cman-fence.service", 0o644),
-    ("packaging/cman-guard.service", "lib/systemd/system/cman-guard.service", 0o644),
+    ("packaging/cman.service", "usr/lib/systemd/system/cman.service", 0o644),
+    ("packaging/cman-fence.service", "usr/lib/systemd/system/cman-fence.service", 0o644),
+    ("packaging/cman-guard.service", "usr/lib/systemd/system/cman-guard.service", 0o644),
     (
         "packaging/pacemaker-guard.conf",
-        "lib/systemd/system/pacemaker.service.d/cman-guard.conf",
+        "usr/lib/systemd/system/pacemaker.service.d/cman-guard.conf",
         0o644,
     ),
-    ("packaging/cman-notify.service", "lib/systemd/system/cman-notify.service", 0o644),
-    ("packaging/cman-key-rotation.service", "lib/systemd/system/cman-key-rotation.service", 0o644),
-    ("packaging/cman-key-rotation.timer", "lib/systemd/system/cman-key-rotation.timer", 0o644),
-    ("packaging/cman-metrics.socket", "lib/systemd/system/cman-metrics.socket", 0o644),
-    ("packaging/cman-metrics@.service", "lib/systemd/system/cman-metrics@.service", 0o644),
-    ("packaging/cman-web.service", "lib/systemd/system/cman-web.service", 0o644),
-    ("packaging/corosync-generator", "lib/systemd/system-generators/cman-corosync", 0o755),
+    ("packaging/cman-notify.service", "usr/lib/systemd/system/cman-notify.service", 0o644),
+    (
+        "packaging/cman-key-rotation.service",
+        "usr/lib/systemd/system/cman-key-rotation.service",
+        0o644,
+    ),
+    ("packaging/cman-key-rotation.timer", "usr/lib/systemd/system/cman-key-rotation.timer", 0o644),
+    ("packaging/cman-metrics.socket", "usr/lib/systemd/system/cman-metrics.socket", 0o644),
+    ("packaging/cman-metrics@.service", "usr/lib/systemd/system/cman-metrics@.service", 0o644),
+    ("packaging/cman-web.service", "usr/lib/systemd/system/cman-web.service", 0o644),
+    ("packaging/corosync-generator", "usr/lib/systemd/system-generators/cman-corosync", 0o755),
     ("packaging/corosync.service", "usr/lib/cman/corosync.service", 0o644),
-    ("packaging/preset", "lib/systemd/system-preset/80-cman.preset", 0o644),
+    ("packaging/preset", "usr/lib/systemd/system-preset/80-cman.preset", 0o644),
     ("packaging/sysusers.conf", "usr/lib/sysusers.d/cman.conf", 0o644),
     ("packaging/needrestart.conf", "etc/needrestart/conf.d/cman.conf", 0o644),
     ("packaging/tmpfiles.conf", "usr/lib/tmpfiles.d/cman.conf", 0o644),
     ("docs/monitoring/grafana.json", "usr/share/doc/cmand/examples/grafana.json", 0o644),
+    ("docs/monitoring/alerts.yml", "usr/share/doc/cmand/examples/alerts.yml", 0o644),
     ("packaging/debian/copyright", "usr/share/doc/cmand/copyright", 0o644),
 ];
 
@@ -234,6 +239,7 @@ fn write_control(
     library::write_control(&control)?;
     let files: String = CONFIGURATION.iter().map(|file| format!("{file}\n")).collect();
     fs::write(control.join("conffiles"), files)?;
+    fs::write(control.join("md5sums"), checksums(tree)?)?;
     let template = repository::root().join(CONTROL).join("control");
     let template = fs::read_to_string(&template)
         .with_context(|| format!("cannot read {}", template.display()))?;
@@ -256,6 +262,12 @@ fn write_control(
         }
     }
     Ok(())
+}
+
+/// The list with which `dpkg --verify` finds damaged files. dpkg makes that of `etc` itself.
+fn checksums(tree: &Path) -> Result<String> {
+    let script = "cd \"$0\" && find usr -type f -print0 | sort -z | xargs -0 md5sum";
+    run_command("sh", &["-c", script, text_of(tree)?])
 }
 
 /// The packages that bring the shared libraries the programs need.

@@ -28,3 +28,13 @@ fn the_package_has_all_documents_that_it_names() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+fn the_package_has_checksums_and_only_usual_paths() -> Result<()> {
+    let machines = installed(1)?;
+    let files = machines.run(1, "dpkg --listfiles cmand")?;
+    ensure!(!files.contains("\n/lib") && !files.contains("/.7"), "{files}");
+    machines
+        .run(1, "dpkg-deb --info /root/cmand_*.deb md5sums | (cd / && md5sum --check --quiet)")?;
+    Ok(())
+}
