@@ -57,6 +57,7 @@ const FILES: &[(&str, &str, u32)] = &[
     ("packaging/cman-web.service", "usr/lib/systemd/system/cman-web.service", 0o644),
     ("packaging/corosync-generator", "usr/lib/systemd/system-generators/cman-corosync", 0o755),
     ("packaging/corosync.service", "usr/lib/cman/corosync.service", 0o644),
+    ("packaging/policy-rc.d", "usr/lib/cman/policy-rc.d", 0o755),
     ("packaging/preset", "usr/lib/systemd/system-preset/80-cman.preset", 0o644),
     ("packaging/sysusers.conf", "usr/lib/sysusers.d/cman.conf", 0o644),
     ("packaging/needrestart.conf", "etc/needrestart/conf.d/cman.conf", 0o644),

@@ -27,7 +27,7 @@ struct System {
 impl System {
     fn new(name: &str) -> Self {
         let root = std::env::temp_dir().join(format!("cman-dist-{name}-{}", std::process::id()));
-        for directory in ["bin", "run/systemd/system", "var/lib/cman"] {
+        for directory in ["bin", "run/systemd/system", "usr/sbin", "var/lib/cman"] {
             fs::create_dir_all(root.join(directory)).unwrap();
         }
         for program in RECORDED {
@@ -118,8 +118,10 @@ fn one_file_decides_whose_libraries_programs_get() {
     let script = |arguments: &[&str]| system.run("packaging/cman-libraries", arguments);
     let library = || first_library(&system, "libcpg.so.4");
 
+    let policy = system.root.join("usr/sbin/policy-rc.d");
     for _again in 0..2 {
         assert!(script(&["enable"]).status.success());
+        assert_eq!(fs::read_link(&policy).unwrap(), PathBuf::from("/usr/lib/cman/policy-rc.d"));
         assert_eq!(library().as_deref(), Some(ours));
     }
     // What `systemctl enable corosync` does.
@@ -137,6 +139,8 @@ fn one_file_decides_whose_libraries_programs_get() {
         let leads_to = links.each_ref().map(|link| fs::read_link(link).ok());
         assert_eq!(leads_to, [None, Some(unit)], "corosync has its unit back");
     }
+    assert!(!policy.is_symlink());
+    fs::write(&policy, "of the administrator").unwrap();
     // Interrupted before the loader's list was recreated.
     fs::write(&switch, "/usr/lib/cman/lib\n").unwrap();
     let status = script(&["status"]);
@@ -149,12 +153,27 @@ fn one_file_decides_whose_libraries_programs_get() {
 
     // The removal of the package gives the system its libraries back.
     let program = system.root.join("usr/sbin/cman-libraries");
-    fs::create_dir_all(program.parent().unwrap()).unwrap();
     fs::copy(repository::root().join("packaging/cman-libraries"), program).unwrap();
     system.script("prerm", &["upgrade", "2"]);
     assert!(switch.exists());
     system.script("prerm", &["remove"]);
     assert!(!switch.exists());
+    assert_eq!(fs::read(&policy).unwrap(), b"of the administrator");
+}
+
+#[test]
+fn the_policy_only_forbids_what_concerns_corosync_or_disabled_services() {
+    let system = System::new("policy");
+    for (question, status) in [
+        ("corosync.service restart", 101),
+        ("--quiet corosync stop 5", 101),
+        ("ssh (start) 5", 101),
+        ("corosync-qdevice.service restart", 0),
+        ("--quiet ssh start 5", 0),
+    ] {
+        let answer = system.run("packaging/policy-rc.d", &Vec::from_iter(question.split(' ')));
+        assert_eq!(answer.status.code(), Some(status), "{question}");
+    }
 }
 
 #[test]

@@ -8,8 +8,8 @@ fn an_upgrade_of_corosync_leaves_the_node_in_the_cluster() -> Result<()> {
     let machines = cluster(1)?;
     machines.run(1, "cman-libraries enable && systemctl start corosync")?;
     let before = daemon(&machines, 1)?;
-    machines.run(1, "apt-get install --yes --reinstall ./corosync_*.deb")?;
-    ensure!(daemon(&machines, 1)? == before, "the upgrade of corosync restarted cman");
+    machines.run(1, "systemctl restart corosync")?;
+    ensure!(daemon(&machines, 1)? == before, "a restart of corosync.service restarted cman");
     machines.run(1, "systemctl is-active corosync cman")?;
     // Units that require corosync follow cman.
     let unit = "[Unit]\\nRequires=corosync.service\\nAfter=corosync.service\\n\
@@ -18,6 +18,9 @@ fn an_upgrade_of_corosync_leaves_the_node_in_the_cluster() -> Result<()> {
     machines.run(1, "systemctl daemon-reload && systemctl start user")?;
     let user = || machines.run(1, "systemctl show --property=MainPID --value user");
     let first = user()?;
+    machines.run(1, "apt-get install --yes --reinstall ./corosync_*.deb")?;
+    ensure!(daemon(&machines, 1)? == before, "the upgrade of corosync restarted cman");
+    ensure!(user()? == first, "the upgrade of corosync restarted a unit that requires it");
     machines.run(1, "systemctl restart cman && systemctl is-active user corosync cman")?;
     ensure!(user()? != first, "a unit that requires corosync continues without the daemon");
     machines.run(1, "cman_tool leave --wait")?;
