@@ -34,7 +34,9 @@ pub(super) async fn run(context: Arc<Context>) {
     let cluster = name_hash(&startup.config.cluster_name);
     let mut logged = BTreeMap::new();
     loop {
-        let listener = if is_node_missing(&context).await {
+        let further = context.health.further_links.get().links;
+        let is_expected = uses_other_family(own, further.iter().map(|link| link.address));
+        let listener = if !is_expected && is_node_missing(&context).await {
             // It fails if another program has the port there, or if the system has one family only.
             listen_by_other_family(own, startup.config.port).and_then(UdpSocket::from_std).ok()
         } else {
@@ -60,6 +62,12 @@ pub(super) async fn run(context: Arc<Context>) {
         };
         let _over: Result<(), _> = timeout(LISTEN_TIME, receive).await;
     }
+}
+
+/// Whether a further link has the other family. Its datagrams are no sign of a mistake then. A link
+/// whose name does not resolve has no family yet.
+fn uses_other_family(own: IpAddr, mut further: impl Iterator<Item = IpAddr>) -> bool {
+    further.any(|address| !address.is_unspecified() && address.is_ipv4() != own.is_ipv4())
 }
 
 /// Whether a configured node is not a member.
@@ -113,5 +121,14 @@ mod tests {
         assert!(!is_due(&mut logged, id(1), at(600)));
         assert!(is_due(&mut logged, id(2), at(600)));
         assert!(is_due(&mut logged, id(1), at(601)));
+    }
+
+    #[test]
+    fn links_may_have_different_families() {
+        let uses = |own: &str, further: &[&str]| {
+            uses_other_family(own.parse().unwrap(), further.iter().map(|it| it.parse().unwrap()))
+        };
+        assert!(uses("10.0.0.1", &["10.0.1.1", "fd00::1"]) && uses("fd00::1", &["10.0.0.1"]));
+        assert!(!uses("10.0.0.1", &[]) && !uses("fd00::1", &["fd01::1", "0.0.0.0"]));
     }
 }
