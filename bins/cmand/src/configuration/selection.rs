@@ -57,13 +57,23 @@ pub(crate) fn select(
         use_addresses_of(&found.config, &mut config.config);
     } else if found.content_hash != config.content_hash {
         let differences = difference_text(&agreed_content, found_content);
-        tracing::warn!(
-            "the file has version {version} of the configuration, but the cluster has agreed on \
-             version {in_force}, which this node uses; the file differs: {differences}; to use it, \
-             raise its config_version above {in_force}"
-        );
+        tracing::warn!("{}", unused_file(version, in_force, &differences));
     }
     Selection { config, content: agreed_content, agreed: true, file, earlier, is_other_cluster }
+}
+
+/// Why the file is not used. It may differ only in its version, or in the order of its elements.
+fn unused_file(version: u64, in_force: u64, differences: &str) -> String {
+    let details = match differences {
+        "" => "their settings are the same, so nothing has to be done".to_owned(),
+        _ => format!(
+            "the file differs: {differences}; to use it, raise its config_version above {in_force}"
+        ),
+    };
+    format!(
+        "the file has version {version} of the configuration, but the cluster has agreed on \
+         version {in_force}, which this node uses; {details}"
+    )
 }
 
 /// The sockets, too, if this node cannot open those of the agreed configuration.
@@ -133,5 +143,11 @@ mod tests {
         for other in others {
             assert_eq!(selected(new(), other), (5, 5, "m1".into(), false));
         }
+    }
+
+    #[test]
+    fn a_file_with_the_same_settings_needs_no_action() {
+        assert!(unused_file(3, 4, "").ends_with("so nothing has to be done"));
+        assert!(unused_file(3, 4, "/cluster/rm is added").contains("is added; to use it, raise"));
     }
 }
