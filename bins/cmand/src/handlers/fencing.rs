@@ -108,7 +108,7 @@ pub(crate) fn event(context: &Context, node: NodeId, step: FencingStep) -> Optio
                 FencingState::Running => FencingChange::Running,
                 FencingState::Failed => FencingChange::Failed,
             };
-            (change, sentence(&open, &config))
+            (change, sentence(context, &open, &config))
         }
         FencingStep::Done(record) => {
             let agent = String::from_utf8_lossy(&record.agent).into_owned();
@@ -119,11 +119,16 @@ pub(crate) fn event(context: &Context, node: NodeId, step: FencingStep) -> Optio
 }
 
 /// What happens to a node that has to be fenced.
-pub(super) fn sentence(open: &OpenFencing, config: &Config) -> String {
+pub(super) fn sentence(context: &Context, open: &OpenFencing, config: &Config) -> String {
     let node = name(open.node, config);
     let by = open.by.map(|by| name(by, config)).unwrap_or_default();
     match open.state {
         FencingState::Requested => format!("{node} has to be fenced"),
+        FencingState::Running
+            if context.events.membership_log().membership(open.node).is_none() =>
+        {
+            format!("{by} fences {node}, which has not joined since this node started")
+        }
         FencingState::Running => format!("{by} fences {node}, which was lost"),
         FencingState::Failed => format!(
             "{by} could not fence {node}: {}. If {node} is certainly off, run \

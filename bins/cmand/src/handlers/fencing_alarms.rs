@@ -45,7 +45,7 @@ fn open(context: &Context, status: &Status, config: &Config) -> Vec<String> {
     let open = status.nodes.iter().filter_map(|node| {
         let work = node.fencing_failure.as_ref().or(node.fencing.as_ref())?;
         let is_shown = *work != FenceWork::Requested || is_automatic(node.id);
-        is_shown.then(|| sentence(&open_fencing(node.id, work), config))
+        is_shown.then(|| sentence(context, &open_fencing(node.id, work), config))
     });
     if status.quorate || config.two_node {
         return open.collect();
