@@ -37,6 +37,7 @@ pub use found_state::{ConfigSource, FoundState, StateFile};
 pub use input::{Command, CommandError, Lane, NodeConfig, Setup};
 pub use link_set::{LinkSet, Links};
 pub use node::Node;
+pub use operator_text::{MULTICAST_ADVICE, RECOUNTED};
 pub use output::{
     Destination, DeviceStatus, Event, LastWill, MemberChange, NodeStatus, Rejected, State, Status,
     Store, Transmit, ViewEvent,

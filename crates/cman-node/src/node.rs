@@ -370,7 +370,7 @@ impl Node {
         if quorate && !same {
             self.engine.set_config_agreed();
         }
-        let quorum_status = self.quorum_status(quorate);
+        let quorum_status = self.quorum_status(now, quorate);
         let text = if same {
             operator_text::recount(&quorum_status)
         } else {

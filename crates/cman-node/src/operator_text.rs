@@ -10,15 +10,18 @@ use cman_types::{NodeId, NodeSet, Span, VoteChange, text::one_line};
 use cman_wire::frame::{Change, MembershipReason, RejectReason};
 use core::time::Duration;
 
-/// The evidence for one change, as a fragment.
+/// How the text of a quorum event begins if only the votes have changed.
+pub const RECOUNTED: &str = "votes recounted";
+
+/// What to do if multicast does not work.
+pub const MULTICAST_ADVICE: &str = "if a router is between the nodes, set `transport=\"udpu\"` in \
+     cluster.conf; otherwise check whether the switch does IGMP snooping without a querier";
+
+/// The evidence for one change, as a fragment. A node that arrives needs none.
 pub(crate) fn evidence(change: &Change) -> String {
     let Change { node, reason, reported_by: reporter, silent, .. } = change;
     match reason {
-        MembershipReason::Joined => format!("answered the probe of node {reporter}"),
-        // The node may have been lost before, or may be new to this node.
-        MembershipReason::Merged => {
-            format!("not in this node's view before, detected by node {reporter}")
-        }
+        MembershipReason::Joined | MembershipReason::Merged => String::new(),
         MembershipReason::Silent => {
             format!("no heartbeat for {} ms, detected by node {reporter}", silent.as_millis())
         }
@@ -73,7 +76,10 @@ fn clause(change: &Change, is_member: bool, is_configured: bool) -> String {
         MembershipReason::Other(_) if is_member => "joined",
         MembershipReason::Other(_) => "is no member any more",
     };
-    format!("node {node} {verb} ({})", evidence(change))
+    match evidence(change).as_str() {
+        "" => format!("node {node} {verb}"),
+        evidence => format!("node {node} {verb} ({evidence})"),
+    }
 }
 
 /// One paragraph about a view change.
@@ -145,6 +151,8 @@ pub(crate) struct QuorumStatus<'a> {
     pub(crate) rejoin_delayed: bool,
     /// The votes of its view.
     pub(crate) votes: &'a ViewVotes,
+    /// A member that this node monitors and has not received for a while.
+    pub(crate) silent: Option<NodeId>,
 }
 
 /// Why a node may act or not, as a clause.
@@ -160,12 +168,9 @@ pub(crate) fn why(quorum_status: &QuorumStatus<'_>) -> String {
              see `quorumd` in cluster.conf(5))"
         ),
     };
+    // With `two_node`, one vote is expected. That would only confuse beside two members.
     let expects = if present > expected {
-        format!(
-            "{present} votes {} here{of_device}, {expected} {} expected",
-            are(*present),
-            are(*expected)
-        )
+        format!("{present} votes {} here{of_device}", are(*present))
     } else {
         format!("{present} of {expected} expected votes {} here{of_device}", are(*present))
     };
@@ -197,7 +202,10 @@ pub(crate) fn why(quorum_status: &QuorumStatus<'_>) -> String {
     } else if present < needed {
         count
     } else if quorum_status.votes.eligible {
-        format!("{needed} of {expected} votes are needed, and too few members confirm theirs now")
+        quorum_status.silent.map_or_else(
+            || "the members have not confirmed their votes yet".to_owned(),
+            |node| format!("node {node} does not answer"),
+        )
     } else {
         format!(
             "{count}, but votes or nodes were changed while the cluster ran, and too few members \
@@ -209,7 +217,7 @@ pub(crate) fn why(quorum_status: &QuorumStatus<'_>) -> String {
 /// One sentence about changed votes that did not change quorum.
 pub(crate) fn recount(quorum_status: &QuorumStatus<'_>) -> String {
     let outcome = if quorum_status.quorate { "quorum stays" } else { "still no quorum" };
-    format!("votes recounted: {}; {outcome}", why(quorum_status))
+    format!("{RECOUNTED}: {}; {outcome}", why(quorum_status))
 }
 
 /// One sentence about quorum that was gained or lost.
@@ -341,7 +349,7 @@ pub(crate) fn notice(notice: &Notice, me: NodeId, rejoin_delay: Duration) -> (bo
         ),
         Notice::MulticastLost(node) => format!(
             "node {node} receives this node's unicast but not its multicast; continuing with \
-             unicast (multicast not passing: IGMP snooping without a querier?)"
+             unicast; {MULTICAST_ADVICE}"
         ),
         Notice::DataPathFailed(node) => format!(
             "heartbeats of node {node} arrive, but messages do not pass between it and this node, \
@@ -405,7 +413,14 @@ mod tests {
     use cman_types::{Epoch, Incarnation, Member, MemberId, Salt, View, ViewId};
 
     fn quorum_status(votes: &ViewVotes) -> QuorumStatus<'_> {
-        QuorumStatus { quorate: false, in_view: true, leaves: false, rejoin_delayed: false, votes }
+        QuorumStatus {
+            quorate: false,
+            in_view: true,
+            leaves: false,
+            rejoin_delayed: false,
+            votes,
+            silent: None,
+        }
     }
 
     #[test]
@@ -419,7 +434,7 @@ mod tests {
             because: String::new(),
         };
         let sentence = clause(&change, true, true);
-        assert_eq!(sentence, "node 4 merged (not in this node's view before, detected by node 4)");
+        assert_eq!(sentence, "node 4 merged");
         let left = Change { reason: MembershipReason::Left, ..change };
         assert_eq!(clause(&left, false, true), "node 4 left (at its own request)");
         assert_eq!(clause(&left, false, false), "node 4 was removed from the configuration");
@@ -475,9 +490,14 @@ mod tests {
         assert!(sentence.contains("changed while the cluster ran"), "{sentence}");
         votes.eligible = true;
         let sentence = why(&quorum_status(&votes));
-        assert!(sentence.contains("too few members confirm theirs now"), "{sentence}");
+        assert_eq!(sentence, "the members have not confirmed their votes yet");
+        let silent = QuorumStatus { silent: NodeId::new(2), ..quorum_status(&votes) };
+        assert_eq!(why(&silent), "node 2 does not answer");
         let quorate = QuorumStatus { quorate: true, ..quorum_status(&votes) };
         assert_eq!(why(&quorate), "2 of 2 expected votes are here, 2 are needed");
+        let pair = ViewVotes { present: 2, expected: 1, needed: 1, ..ViewVotes::default() };
+        let pair = QuorumStatus { quorate: true, ..quorum_status(&pair) };
+        assert_eq!(why(&pair), "2 votes are here, 1 is needed");
         votes.waiting_for_all = true;
         assert!(why(&quorum_status(&votes)).contains("wait_for_all"));
         let alone = QuorumStatus { in_view: false, ..quorum_status(&votes) };

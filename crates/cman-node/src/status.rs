@@ -52,7 +52,7 @@ impl Node {
             abstains: engine.abstains(),
             has_declaration: engine.has_declaration(),
             dirty: engine.is_dirty(),
-            why_quorate: operator_text::why(&self.quorum_status(quorate)),
+            why_quorate: operator_text::why(&self.quorum_status(now, quorate)),
             removed: engine.removed_nodes().iter().collect(),
             nodes: self.node_statuses(now),
             device: self.device_status(),
@@ -112,7 +112,7 @@ impl Node {
     }
 
     /// The facts that decide whether the node may act.
-    pub(crate) fn quorum_status(&self, quorate: bool) -> QuorumStatus<'_> {
+    pub(crate) fn quorum_status(&self, now: Instant, quorate: bool) -> QuorumStatus<'_> {
         let engine = &self.engine;
         QuorumStatus {
             quorate,
@@ -120,7 +120,18 @@ impl Node {
             leaves: engine.is_leaving() || engine.has_ended(),
             rejoin_delayed: engine.own_rejoin_delayed_until().is_some(),
             votes: engine.votes(),
+            silent: if quorate { None } else { self.silent_member(now) },
         }
+    }
+
+    /// The first member whose heartbeats have been missing for half of a lease.
+    fn silent_member(&self, now: Instant) -> Option<NodeId> {
+        let engine = &self.engine;
+        let is_old = |at: Instant| now.since(at) >= engine.timing().lease / 2;
+        let mut others = engine.view()?.ids().filter(|id| *id != self.me);
+        let silent =
+            others.find(|id| engine.peer_report(now, id).last_evidence.is_some_and(is_old));
+        silent.map(|id| id.node)
     }
 
     fn state(&self) -> State {

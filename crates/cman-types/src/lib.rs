@@ -20,7 +20,7 @@
 //! | [`span`] | durations as text for operators |
 //! | [`hash`] | a hash that is the same in every build |
 //! | [`secret`] | which settings no output shows |
-//! | [`text`] | text from outside, made safe for logs and terminals |
+//! | [`text`] | text for people: printable, and with the names of nodes |
 //! | [`prng`] | the seeded generator of random numbers |
 //! | [`message_sizes`] | how large the message of a program may be |
 //! | [`limits`] | limits of the whole product |

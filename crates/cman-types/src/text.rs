@@ -1,4 +1,24 @@
-//! Makes text that programs or files chose safe for logs and terminals.
+//! Prepares text for people: safe for logs and terminals, and with names instead of node ids.
+
+use crate::NodeId;
+
+/// Replaces `node 3` by the name of that node, and the id in `coordinator 3`. Other ids stay.
+#[must_use]
+pub fn with_names<'a>(text: &str, name_of: impl Fn(NodeId) -> Option<&'a str>) -> String {
+    let replace = |text: &str, word: &str, kept: &str| {
+        let mut parts = text.split(word);
+        let mut named = parts.next().unwrap_or_default().to_owned();
+        for part in parts {
+            let (id, rest) = part.split_at(part.bytes().take_while(u8::is_ascii_digit).count());
+            match id.parse().ok().and_then(NodeId::new).and_then(&name_of) {
+                Some(name) => named.extend([kept, name, rest]),
+                None => named.extend([word, part]),
+            }
+        }
+        named
+    };
+    replace(&replace(text, "coordinator ", "coordinator "), "node ", "")
+}
 
 /// Escapes the characters that a terminal would interpret, except for line breaks.
 #[must_use]

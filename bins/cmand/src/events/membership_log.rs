@@ -178,13 +178,14 @@ impl MembershipLog {
                 (NodeChange::Returned, MembershipReason::Parted) => REUNITED.to_owned(),
                 _ => member.evidence.clone(),
             };
-            let away = away.map(|(left, _)| format!("; it was away for {}", Span(at.since(left))));
+            let away = away.map(|(left, _)| format!("it was away for {}", Span(at.since(left))));
+            let clauses = [text].into_iter().chain(away).filter(|clause| !clause.is_empty());
             events.push(Event::Node(NodeEvent {
                 node: member.node,
                 state,
                 change,
                 reason: convert::reason_name(member.reason).to_owned(),
-                text: text + &away.unwrap_or_default(),
+                text: clauses.collect::<Vec<_>>().join("; "),
             }));
         }
         events

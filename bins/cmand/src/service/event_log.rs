@@ -2,11 +2,11 @@
 //! warnings.
 
 use cman_config::Config;
-use cman_node::{Event, MemberChange, ViewEvent};
-use cman_types::NodeId;
+use cman_node::{Event, MemberChange, RECOUNTED, ViewEvent};
+use cman_types::{NodeId, text};
 use cman_wire::frame::MembershipReason;
 
-/// Most evicted nodes that one line lists; it counts the others.
+/// Most nodes that one line lists by name.
 const LISTED_MAX: usize = 8;
 
 /// Logs an event. Some events concern only the engine thread and are not logged.
@@ -18,10 +18,16 @@ pub(super) fn log_event(event: &Event, config: &Config) {
             if let Some(text) = evictions(view, config) {
                 tracing::warn!("{text}");
             }
-            tracing::info!("{}", view.text);
+            tracing::info!("{}", view_text(view, config));
+        }
+        // The votes suffice, and quorum usually follows at once.
+        Event::Quorum { quorate: false, votes, needed, text, .. }
+            if votes >= needed && text.starts_with(RECOUNTED) =>
+        {
+            tracing::debug!("{text}");
         }
         // Lost quorum is a warning, because services on this node must stop.
-        Event::Quorum { quorate, text, .. } => log(!quorate, text),
+        Event::Quorum { quorate, text, .. } => log(!quorate, &with_names(text, config)),
         Event::Notice { warning, text, .. } => log(*warning, &with_names(text, config)),
         Event::Device { alive, text } => log(!alive, text),
         _ => {}
@@ -58,24 +64,21 @@ fn evictions(view: &ViewEvent, config: &Config) -> Option<String> {
     (!evicted.is_empty()).then(|| with_names(&text, config))
 }
 
-/// Adds the name of each node where the text mentions it first. The node itself has only ids.
-fn with_names(text: &str, config: &Config) -> String {
-    const MENTION: &str = "node ";
-    let mut named = Vec::new();
-    let mut parts = text.split(MENTION);
-    let mut result = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        result.push_str(MENTION);
-        let (id, rest) = part.split_at(part.bytes().take_while(u8::is_ascii_digit).count());
-        result.push_str(id);
-        let node = id.parse().ok().and_then(NodeId::new).and_then(|id| config.node(id));
-        if let Some(node) = node.filter(|node| !named.contains(&node.id)) {
-            named.push(node.id);
-            result.push_str(&format!(" ({})", node.name));
-        }
-        result.push_str(rest);
-    }
-    result
+/// The paragraph about a view. Many members stay ranges of ids.
+fn view_text(view: &ViewEvent, config: &Config) -> String {
+    let text = with_names(&view.text, config);
+    let list =
+        text.split_once("members ").and_then(|(head, rest)| Some((head, rest.split_once(';')?)));
+    let Some((head, (_, rest))) = list.filter(|_| view.view.members.len() <= LISTED_MAX) else {
+        return text;
+    };
+    let name = |id: NodeId| config.node(id).map_or_else(|| id.to_string(), |it| it.name.clone());
+    format!("{head}members {};{rest}", view.view.nodes().map(name).collect::<Vec<_>>().join(", "))
+}
+
+/// The node itself has only ids.
+pub(super) fn with_names(text: &str, config: &Config) -> String {
+    text::with_names(text, |id| Some(&config.node(id)?.name))
 }
 
 #[cfg(test)]
@@ -110,12 +113,11 @@ mod tests {
         let lost = [(3, MembershipReason::Silent), (4, MembershipReason::Killed)];
         assert_eq!(
             line(&lost).unwrap(),
-            "node 3 (db-3) was evicted (detected by node 1 (db-1)); node 4 (db-4) was evicted \
-             (detected by node 1)"
+            "db-3 was evicted (detected by db-1); db-4 was evicted (detected by db-1)"
         );
         let many: Vec<_> = (3..=12).map(|node| (node, MembershipReason::Parted)).collect();
         let line = line(&many).unwrap();
-        assert!(line.starts_with("node 3 (db-3) was lost") && line.ends_with("; and 2 more"));
+        assert!(line.starts_with("db-3 was lost") && line.ends_with("; and 2 more"));
     }
 
     #[test]
@@ -135,5 +137,13 @@ mod tests {
         for text in ["this node refuses node 77", "node", "a node at 10.0.0.1", "node 0", ""] {
             assert_eq!(with_names(text, &config()), text);
         }
+    }
+
+    #[test]
+    fn a_view_names_its_members_and_its_coordinator() {
+        let Event::View(mut view) = view(5, &[id(1, 1), id(2, 1)], &[1]) else { panic!("no view") };
+        view.text = "view 5 installed: members 1,2; coordinator 1; node 2 joined".to_owned();
+        let named = "view 5 installed: members db-1, db-2; coordinator db-1; db-2 joined";
+        assert_eq!(view_text(&view, &config()), named);
     }
 }

@@ -224,7 +224,8 @@ fn report_multicast(context: &Context, status: &Status, known: &mut BTreeMap<u8,
         } else {
             format!(
                 "link {link} carries no multicasts, so the nodes are reached one by one there; \
-                 check whether the switch does IGMP snooping without a querier"
+                 {}",
+                cman_node::MULTICAST_ADVICE
             )
         };
         publish_link_event(

@@ -8,6 +8,7 @@ use crate::{
     events::notifications::notify_state,
     health::{FirstLink, MULTICAST_BLOCKED, RELAYED, WRONG_KEY},
     log::debug,
+    service::event_log::with_names,
 };
 use cman_ipc::{
     event::{Event, LinkEvent, NodeChange, NodeEvent},
@@ -47,7 +48,7 @@ pub(crate) async fn run(context: Arc<Context>) {
             continue;
         }
         if let Some(why) = monitor.check_quorum(&snapshot.status) {
-            tracing::info!("{why}");
+            tracing::info!("{}", with_names(&why, &context.configuration.config()));
         }
         let own = context.startup.interface.address;
         let link = context.health.first_link(own, context.multicast_group(), &snapshot);

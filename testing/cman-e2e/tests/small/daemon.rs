@@ -94,13 +94,13 @@ fn the_log_explains_a_death() -> Result<()> {
     let mut stage = Stage::new(&Scale::short(), 3)?;
     let Loss { victim, stayers, since } = stage.lose_node()?;
     for number in stayers {
-        let evicted = format!("warning: node {victim} (n{victim}) was evicted");
+        let evicted = format!("warning: n{victim} was evicted");
         // Clients receive the new view a moment before the log does.
         stage.cluster.wait_until("the log reports it", SOON, |cluster| {
             let log = cluster.node(number)?.log();
-            let reported = log.lines().rfind(|line| line.contains(&format!("node {victim}")));
+            let reported = log.lines().rfind(|line| line.contains(&format!("n{victim}")));
             let reported = reported.context("no line about it")?;
-            let words = expect_words(reported, &["no heartbeat", "ms", "node"]);
+            let words = expect_words(reported, &["no heartbeat", "ms", "detected by n"]);
             Ok(words.and_then(|()| expect_words(&log, &[&evicted])).is_ok())
         })?;
         let view = stage.watch.views(number, since)?;

@@ -56,7 +56,7 @@ fn loss_and_return_of_a_node_are_reported_with_the_reason() -> Result<()> {
         ensure!(kinds.first().is_some_and(|first| first.event == "view"), "first came {kinds:?}");
         let returned = kinds.iter().rev().find(|event| event.event == "node");
         let text = returned.map(|event| event.fields["text"].to_string()).unwrap_or_default();
-        expect_words(&text, &["node", "away for"])?;
+        expect_words(&text, &["it was away for"])?;
     }
     Ok(())
 }

@@ -70,10 +70,7 @@ fn votes_change_for_all_at_once_and_nonsense_is_refused() -> Result<()> {
     cluster.start_all()?;
     cluster.wait_formed(&[1, 2, 3], SOON)?;
     ensure!(counted(&cluster, 2)? == (5, 7, 4), "{:?}", counted(&cluster, 2)?);
-    expect_words(
-        &cluster.node(1)?.log(),
-        &["node 1 has 3 votes from now on", "7 votes are expected"],
-    )
+    expect_words(&cluster.node(1)?.log(), &["n1 has 3 votes from now on", "7 votes are expected"])
 }
 
 #[test]

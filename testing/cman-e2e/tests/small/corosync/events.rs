@@ -121,7 +121,7 @@ fn a_lock_manager_sees_members_come_and_go() -> Result<()> {
     cluster.node_mut(3)?.wait_exit(BOUND)?;
     for node in [1, 2, 3] {
         let log = cluster.node(node)?.log();
-        ensure!(log.contains("kills node 3 (n3): a test"), "node {node} does not know why: {log}");
+        ensure!(log.contains("kills n3: a test"), "node {node} does not know why: {log}");
     }
     Ok(())
 }
