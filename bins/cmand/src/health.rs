@@ -21,6 +21,8 @@ pub(crate) struct Health {
     interface: Lock<Option<(Instant, Lookup)>>,
     pub(crate) other_family: RecentProblem,
     pub(crate) wrong_key: RecentProblem,
+    /// What the last check of the key file found.
+    pub(crate) key_file: Lock<Option<String>>,
     state_dir: Arc<StateDirStatus>,
     /// The privileges that this daemon needs to react in time, as far as the system granted them.
     pub(crate) memory_locked: bool,
@@ -77,7 +79,13 @@ impl Health {
             _ => link_down(id, address),
         });
         let first = [first_link.problem.clone(), first_link.multicast_problem()];
-        first.into_iter().chain([disk, priority, memory]).flatten().chain(further).collect()
+        let key_file = self.key_file.lock().clone();
+        first
+            .into_iter()
+            .chain([disk, key_file, priority, memory])
+            .flatten()
+            .chain(further)
+            .collect()
     }
 }
 
@@ -138,8 +146,8 @@ pub(crate) const WRONG_KEY: &str = "datagrams of this cluster's name arrive that
 pub(crate) const RELAYED: &str =
     "it is reachable only through another node: the direct path is broken";
 /// Text for a member whose multicasts do not arrive, or that does not receive ours.
-pub(crate) const MULTICAST_BLOCKED: &str =
-    "unicast works but multicast does not; is IGMP snooping on without a querier?";
+pub(crate) const MULTICAST_BLOCKED: &str = "unicast works but multicast does not; is a router in \
+     between, or IGMP snooping on without a querier?";
 
 /// Whether multicasts reach any node, for each link on which that was tested.
 pub(crate) fn multicast_by_link<'a>(
@@ -198,10 +206,7 @@ impl FirstLink {
         } else {
             format!("multicast {group} does not work")
         };
-        Some(format!(
-            "{what}, so the cluster uses unicast; check whether the switch does IGMP snooping \
-             without a querier"
-        ))
+        Some(format!("{what}, so the cluster uses unicast; {}", node::MULTICAST_ADVICE))
     }
 }
 
@@ -308,6 +313,7 @@ mod tests {
         assert_eq!(rights(true, true).alarms(&network(false)), [""; 0]);
         let current = |link: FirstLink, health: Health| health.alarms(&link).join("\n");
         assert!(current(network(true), rights(true, true)).contains("239.192.12.97 does not work"));
+        assert!(current(network(true), rights(true, true)).contains("a router is between"));
         assert!(current(network(false), rights(true, false)).contains("real-time"));
         assert!(current(network(false), rights(false, true)).contains("not locked"));
         assert!(disk.set(Some("cannot write /x/state: full".to_owned())));

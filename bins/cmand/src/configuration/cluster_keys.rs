@@ -343,6 +343,30 @@ impl ClusterKeys {
         state.file.is_some().then(|| state.path.clone())
     }
 
+    /// Why the node could not start with its present key, if another program has changed the key
+    /// file. This waits for the disk, without the lock.
+    pub(crate) fn file_problem(&self) -> Option<String> {
+        let in_use = || {
+            let state = self.state.lock();
+            Some((state.path.clone(), state.key()?.clone()))
+        };
+        let (path, key) = in_use()?;
+        let what = match key_file::read(&path) {
+            Ok(found) if *found.current() == key => return None,
+            Ok(_) => "has another key than the cluster uses, perhaps an earlier one".to_owned(),
+            Err(KeyFileError::Read { source, .. }) => format!("cannot be read: {source}"),
+            Err(KeyFileError::Exposed { mode, .. }) => format!("has mode {mode:04o}, not 0600"),
+            Err(KeyFileError::Invalid { .. }) => "is damaged".to_owned(),
+        };
+        let problem = format!(
+            "this node could not rejoin after a restart: its key file {} {what}; copy the file \
+             from another member, with mode 0600",
+            path.display()
+        );
+        // A rotation may have written the file in the meantime.
+        (in_use()? == (path, key)).then_some(problem)
+    }
+
     /// Whether earlier keys are still accepted.
     pub(crate) fn accepts_others(&self) -> bool {
         self.state.lock().accepts_others

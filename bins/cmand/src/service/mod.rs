@@ -2,6 +2,7 @@
 //! the engine thread.
 
 mod event_log;
+mod key_file_check;
 mod link_upkeep;
 mod monitor;
 mod other_family;
@@ -175,6 +176,7 @@ impl Service {
         tasks.spawn(monitor::run(context.clone()));
         tasks.spawn(other_family::run(context.clone()));
         let configuration = tokio::spawn(config_changes::run(context.clone()));
+        tasks.spawn(key_file_check::run(context.clone()));
         tasks.spawn(link_upkeep::run(context.clone()));
         tasks.spawn(device_state::run(context.clone()));
         tasks.spawn(voting::request_startup_votes(context.clone()));

@@ -142,3 +142,22 @@ fn faults_have_the_same_words_everywhere_and_every_member_explains_them() -> Res
     }
     Ok(())
 }
+
+#[test]
+fn a_key_file_that_another_program_has_changed_is_a_problem_until_it_is_repaired() -> Result<()> {
+    let stage = Stage::new(&Scale::short(), 1)?;
+    let node = stage.cluster.node(1)?;
+    let (path, earlier) = (node.keyfile(), std::fs::read(node.keyfile())?);
+    node.tool_prints(&["key", "rotate", "--keyfile", &path.display().to_string()])?;
+    stage.cluster.wait_until("the earlier key is retired", SOON, |_| {
+        Ok(std::fs::read_to_string(&path)?.lines().count() == 1)
+    })?;
+    let present = std::fs::read(&path)?;
+    for (key, is_problem) in [(earlier, true), (present, false)] {
+        std::fs::write(&path, key)?;
+        stage.cluster.wait_until("the file is checked", SOON, |_| {
+            Ok(node.tool_prints(&["overview"])?.contains("has another key") == is_problem)
+        })?;
+    }
+    Ok(())
+}

@@ -238,3 +238,26 @@ fn what_a_refused_configuration_needed_is_retired_after_the_next_one() {
     store(config(2, ""));
     assert!(a.keys.accepts_others(), "the node accepts datagrams without encryption");
 }
+
+#[test]
+fn a_key_file_that_another_program_puts_back_is_noticed() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Machine::new(dir.path(), "a");
+    let earlier = fs::read(&node.path).unwrap();
+    let next = KeyFile::next_path(&node.path, CONTENT);
+    key_file::write(&next, &KeyFile::new(ClusterKey::from_random([8; 32]))).unwrap();
+    let proposal = node.keys.seal_proposal(&config(2, ""), CONTENT).unwrap();
+    node.store(&config(2, ""), &proposal.content).unwrap();
+    assert_eq!(node.keys.file_problem(), None, "during a rotation");
+    node.keys.switch(proposal.id).unwrap();
+    assert_eq!(node.keys.file_problem(), None, "after it");
+    let present = fs::read(&node.path).unwrap();
+    fs::write(&node.path, earlier).unwrap();
+    assert!(node.keys.file_problem().unwrap().contains("has another key"));
+    fs::write(&node.path, present).unwrap();
+    assert_eq!(node.keys.file_problem(), None, "repaired");
+    fs::set_permissions(&node.path, Permissions::from_mode(0o644)).unwrap();
+    assert!(node.keys.file_problem().unwrap().contains("has mode 0644"));
+    fs::remove_file(&node.path).unwrap();
+    assert!(node.keys.file_problem().unwrap().contains("cannot be read"));
+}

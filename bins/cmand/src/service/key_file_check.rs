@@ -1,0 +1,21 @@
+//! Reports a key file that another program has changed, such as a playbook that puts an earlier key
+//! back. The daemon needs the file only at its next start, which is too late to notice that.
+
+use crate::{blocking::in_thread, context::Context};
+use std::{sync::Arc, time::Duration};
+use tokio::time::sleep;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Runs until it is aborted.
+pub(super) async fn run(context: Arc<Context>) {
+    loop {
+        sleep(CHECK_INTERVAL).await;
+        let keys = context.keys.clone();
+        let problem = in_thread(move || keys.file_problem()).await;
+        let before = std::mem::replace(&mut *context.health.key_file.lock(), problem.clone());
+        if let Some(problem) = problem.filter(|problem| before.as_ref() != Some(problem)) {
+            tracing::warn!("{problem}");
+        }
+    }
+}
