@@ -243,6 +243,13 @@ pub struct ShutdownEvent {
     pub text: String,
 }
 
+impl ShutdownEvent {
+    /// The reason that the next daemon records for one that could not record its end. Stored events
+    /// have this text, so it must not change.
+    pub const UNRECORDED: &str =
+        "it was killed, or its machine stopped, then or within the next minute";
+}
+
 /// The times precede the event.
 impl Messages for EventMessage {
     const KINDS: &'static [u16] = Event::KINDS;

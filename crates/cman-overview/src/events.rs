@@ -1,9 +1,15 @@
 //! Events as text, one line each.
 
 use crate::time;
-use cman_client::ipc::{Event, EventMessage, NodeStatus, event::ViewEvent};
-use cman_types::NodeId;
+use cman_client::ipc::{
+    Event, EventMessage, NodeStatus,
+    event::{ChangeReason, ShutdownEvent, ViewEvent},
+};
 pub use cman_types::text::one_line;
+use cman_types::{NodeId, text};
+
+/// A daemon that could not record its end has ended within this time after that event.
+const UNRECORDED_END_NS: u64 = 60_000_000_000;
 
 /// The line of an event, with its line end. Programs may choose a part of the text.
 #[must_use]
@@ -13,18 +19,33 @@ pub fn line(message: &EventMessage) -> String {
 
 /// The same with the names of those that recorded it, and of the nodes.
 pub(crate) fn line_by(message: &EventMessage, by: &str, nodes: &[NodeStatus]) -> String {
-    let what = one_line(&format!("{by}: {}", named(&message.event, nodes)));
+    let what = crash(message).unwrap_or_else(|| named(&message.event, nodes));
+    let what = one_line(&format!("{by}: {what}"));
     format!("{} {what}\n", time::local_ms(message.at))
 }
 
-/// The event for people, without a line end.
-pub(crate) fn short(message: &EventMessage, nodes: &[NodeStatus]) -> String {
+/// An event that the node `own` recorded, for people, without a line end.
+pub(crate) fn short(message: &EventMessage, own: &str, nodes: &[NodeStatus]) -> String {
     let what = match &message.event {
-        Event::Quorum(event) if !event.text.is_empty() => event.text.clone(),
-        Event::Shutdown(event) => format!("the daemon ended: {}", event.text),
+        Event::Quorum(event) if !event.text.is_empty() => with_names(&event.text, nodes),
+        Event::Fencing(event) if !event.text.is_empty() => event.text.clone(),
+        Event::Shutdown(event) => crash(message).map_or_else(
+            || format!("the daemon of {own} ended: {}", event.text),
+            |crash| format!("{own} {crash}"),
+        ),
         event => named(event, nodes),
     };
     format!("{} {}", time::local(message.at), one_line(&what))
+}
+
+/// What a node did whose daemon could not record its end, without a subject. `None` for other
+/// events.
+#[must_use]
+pub fn crash(message: &EventMessage) -> Option<String> {
+    let Event::Shutdown(end) = &message.event else { return None };
+    let [from, to] = [0, UNRECORDED_END_NS].map(|it| time::of_day(message.at.saturating_add(it)));
+    (end.text == ShutdownEvent::UNRECORDED)
+        .then(|| format!("crashed or lost power between {from} and {to}"))
 }
 
 fn named(event: &Event, nodes: &[NodeStatus]) -> String {
@@ -42,17 +63,7 @@ pub fn name_or_id(id: NodeId, nodes: &[NodeStatus]) -> String {
 /// Replaces `node 3` by the name of that node. The daemon's texts have the ids.
 #[must_use]
 pub fn with_names(text: &str, nodes: &[NodeStatus]) -> String {
-    let mut parts = text.split("node ");
-    let mut named = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        let end = part.find(|c: char| !c.is_ascii_digit()).unwrap_or(part.len());
-        let (id, rest) = part.split_at(end);
-        match nodes.iter().find(|node| node.id.to_string() == id) {
-            Some(node) => named.extend([&node.name, rest]),
-            None => named.extend(["node ", part]),
-        }
-    }
-    named
+    text::with_names(text, |id| Some(&nodes.iter().find(|node| node.id == id)?.name))
 }
 
 /// Whether an event is about a node.
@@ -121,9 +132,11 @@ fn view(event: &ViewEvent, name: impl Fn(NodeId) -> String) -> String {
 /// members.
 #[must_use]
 pub fn reasons(event: &ViewEvent) -> String {
-    let reasons = event.reasons.iter();
-    let reasons = reasons.map(|r| format!("node {} {} ({})", r.node, r.reason, r.evidence));
-    reasons.collect::<Vec<_>>().join("; ")
+    let clause = |ChangeReason { node, reason, evidence }: &ChangeReason| match evidence.as_str() {
+        "" => format!("node {node} {reason}"),
+        evidence => format!("node {node} {reason} ({evidence})"),
+    };
+    event.reasons.iter().map(clause).collect::<Vec<_>>().join("; ")
 }
 
 fn with_text(head: String, text: &str) -> String {
@@ -143,6 +156,7 @@ mod tests {
             ("node 1 left: detected by node 11", "db-a left: detected by db-b"),
             ("node 12, node id 1, this node", "node 12, node id 1, this node"),
             ("node ", "node "),
+            ("lost contact with coordinator 11", "lost contact with coordinator db-b"),
         ] {
             assert_eq!(with_names(text, &nodes), expected);
         }

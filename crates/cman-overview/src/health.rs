@@ -1,8 +1,8 @@
 //! How the whole cluster is, for people and for monitoring.
 
 use crate::{
-    events::{short, with_names},
-    history::{name, some},
+    events::{crash, short, with_names},
+    history::{is_or_are, listed, name, some},
     troubles::{escape_control, troubles},
 };
 use cman_client::{
@@ -19,6 +19,9 @@ use std::{cmp::Reverse, collections::BTreeMap};
 
 /// The events that fit a terminal of 24 lines beside a small cluster.
 const SHOWN_EVENTS_MAX: usize = 8;
+
+/// Quorum that follows an event within this time follows at once.
+const AT_ONCE_NS: u64 = 2_000_000_000;
 
 /// A path that loses more is a problem. With several links, the daemon avoids it, too.
 const LOSS_PERCENT_MAX: u8 = 12;
@@ -93,30 +96,69 @@ impl Overview {
     /// The lines of the last events, oldest first. Those of nodes have what is new in a view.
     #[must_use]
     pub fn last_events(&self) -> Vec<String> {
-        let events = self.events.iter().rev();
-        let events = events.filter(|message| !matches!(message.event, Event::View(_)));
-        let last = events.take(SHOWN_EVENTS_MAX).map(|message| short(message, &self.nodes));
+        let events = self.events.iter().enumerate().rev();
+        let events = events.filter(|(index, _)| self.is_news(*index)).take(SHOWN_EVENTS_MAX);
+        let last = events.map(|(_, message)| short(message, &self.status.node_name, &self.nodes));
         let mut last: Vec<String> = last.collect();
         last.reverse();
         last
     }
 
+    /// Whether an event tells more than those around it. Votes that are counted again without
+    /// quorum do not, if quorum follows at once.
+    fn is_news(&self, index: usize) -> bool {
+        let quorate = |message: &EventMessage| match &message.event {
+            Event::Quorum(event) => Some(event.quorate),
+            Event::Shutdown(_) => Some(false),
+            _ => None,
+        };
+        let Some((before, [message, after @ ..])) = self.events.split_at_checked(index) else {
+            return false;
+        };
+        match &message.event {
+            Event::View(_) => false,
+            Event::Quorum(event) if !event.quorate => {
+                let until = message.at.saturating_add(AT_ONCE_NS);
+                let mut soon = after.iter().take_while(|next| next.at <= until);
+                before.iter().rev().find_map(quorate) == Some(true)
+                    || !soon.any(|next| quorate(next) == Some(true))
+            }
+            _ => true,
+        }
+    }
+
     /// Since when a node has its state, if that is known, and why it is absent.
     #[must_use]
     pub fn since(&self, node: &NodeStatus) -> (Option<u64>, Option<String>) {
-        let left = self.events.iter().rev().find_map(|message| match &message.event {
-            Event::Node(event) if event.node == node.id && event.change == NodeChange::Left => {
-                Some((message.at, &event.text))
-            }
-            _ => None,
-        });
-        // The history is older than the daemon.
         let is_absent = matches!(node.state, NodeState::Dead | NodeState::NeverSeen)
             && node.id != self.status.node;
-        let left = left.filter(|(_, text)| is_absent && !text.is_empty());
-        let reason = left.map(|(_, text)| text).or(node.left_reason.as_ref());
+        let left = is_absent.then(|| self.last_seen(node)).flatten();
+        let reason = left.as_ref().map(|(_, text)| text).or(node.left_reason.as_ref());
         let reason = reason.map(|reason| escape_control(&with_names(reason, &self.nodes)));
         (left.map(|(at, _)| at).or(node.joined_at), reason)
+    }
+
+    /// When and why this node last lost another one. The events are older than the daemon, which
+    /// may have ended while the other node was a member, as at a power cut of all nodes.
+    fn last_seen(&self, node: &NodeStatus) -> Option<(u64, String)> {
+        let is_change = |message: &EventMessage| match &message.event {
+            Event::Node(event) if event.node == node.id => {
+                matches!(event.change, NodeChange::Joined | NodeChange::Returned | NodeChange::Left)
+            }
+            Event::View(view) => view.members.contains(&node.id),
+            _ => false,
+        };
+        let (last, after) =
+            self.events.get(self.events.iter().rposition(is_change)?..)?.split_first()?;
+        if let Event::Node(event) = &last.event
+            && event.change == NodeChange::Left
+        {
+            return (!event.text.is_empty()).then(|| (last.at, event.text.clone()));
+        }
+        let end = after.iter().find(|message| matches!(message.event, Event::Shutdown(_)))?;
+        let own = &self.status.node_name;
+        let how = if crash(end).is_some() { "crashed or lost power" } else { "stopped" };
+        Some((end.at, format!("not seen since {own} {how}")))
     }
 
     /// How the cluster is, in one word.
@@ -194,17 +236,83 @@ impl Overview {
         if quorum.quorate { survived.min(votes.len().saturating_sub(1)) } else { 0 }
     }
 
-    /// One line about quorum.
+    /// How the cluster is, in a word or two.
+    #[must_use]
+    pub fn verdict(&self) -> &'static str {
+        match self.health() {
+            Health::Good => "HEALTHY",
+            Health::Warning => "DEGRADED",
+            Health::Critical if self.status.quorum.quorate => "RESETTING",
+            Health::Critical => "NO QUORUM",
+        }
+    }
+
+    /// The sentences that explain the verdict.
+    #[must_use]
+    pub fn explanation(&self) -> String {
+        let StatusReply { node_name: own, quorum, .. } = &self.status;
+        let (absent, all) = (self.absent(), self.nodes.len());
+        if !quorum.quorate {
+            let has_lost = self.nodes.iter().any(|node| node.state == NodeState::Dead);
+            return match (absent.len() + 1 == all && all > 1, has_lost) {
+                (true, true) => format!("{own} is cut off from all other nodes, and must not act."),
+                (true, false) => format!("{own} has found no other node yet, and must not act."),
+                (false, _) => format!("{own} must not act."),
+            };
+        }
+        let nodes = match all {
+            _ if !absent.is_empty() => format!("{} {} down", listed(&absent), is_or_are(&absent)),
+            1 => format!("{own} is up"),
+            _ => format!("All {all} nodes are up"),
+        };
+        let problems = match self.troubles().len() {
+            count if count == 0 || !absent.is_empty() => String::new(),
+            1 => ", but there is a problem".to_owned(),
+            count => format!(", but there are {count} problems"),
+        };
+        let more = if absent.is_empty() { "" } else { " more" };
+        let reserve = match self.reserve() {
+            0 => format!("One{more} failure stops the cluster"),
+            1 => format!("One{more} node may fail"),
+            count => format!("{count}{more} nodes may fail"),
+        };
+        format!("{nodes}{problems}. {reserve}.")
+    }
+
+    /// One line: the verdict, the cluster, and the explanation.
     #[must_use]
     pub fn summary(&self) -> String {
-        let StatusReply { cluster, state, quorum, .. } = &self.status;
-        if !quorum.quorate {
-            let why = match (quorum.why.as_str(), *state) {
-                ("", State::Joining) => "this node looks for the others",
-                ("", _) => "no reason is known",
-                (why, _) => why,
-            };
-            return format!("{cluster}: no quorum: {why}");
+        format!("{}: {}: {}", self.verdict(), self.status.cluster, self.explanation())
+    }
+
+    /// The votes that give this node its quorum; without quorum, why, and what it cannot know.
+    #[must_use]
+    pub fn reason(&self) -> String {
+        let (why, absent) = (self.why(), self.absent());
+        if self.status.quorum.quorate {
+            format!("Votes: {why}")
+        } else if absent.is_empty() {
+            format!("Cause: {why}.")
+        } else {
+            let (nodes, are) = (listed(&absent), is_or_are(&absent));
+            format!("Cause: {why}. {nodes} {are} unreachable, and may still be running.")
+        }
+    }
+
+    /// Why this node has quorum or not, as a clause.
+    fn why(&self) -> String {
+        match (self.status.quorum.why.as_str(), self.status.state) {
+            ("", State::Joining) => "this node looks for the others".to_owned(),
+            ("", _) => "no reason is known".to_owned(),
+            (why, _) => with_names(why, &self.nodes),
+        }
+    }
+
+    /// The state of quorum in the line for monitoring. Scripts read these words.
+    fn quorum_clause(&self) -> String {
+        let cluster = &self.status.cluster;
+        if !self.status.quorum.quorate {
+            return format!("{cluster}: no quorum: {}", self.why());
         }
         let (members, all) = (self.members().count(), self.nodes.len());
         let reserve = match self.reserve() {
@@ -213,17 +321,6 @@ impl Overview {
             more => format!("{more} more nodes may fail"),
         };
         format!("{cluster}: quorum, {members} of {all} nodes are here, {reserve}")
-    }
-
-    /// The votes that give this node its quorum; without quorum, what it cannot know.
-    #[must_use]
-    pub fn reason(&self) -> String {
-        let absent = self.absent();
-        match &self.status.quorum {
-            quorum if quorum.quorate => format!("Votes: {}", quorum.why),
-            _ if absent.is_empty() => String::new(),
-            _ => format!("This node cannot tell whether others act without it: {}", some(&absent)),
-        }
     }
 
     /// The names of the other nodes that are no members.
@@ -235,13 +332,13 @@ impl Overview {
             .collect()
     }
 
-    /// The summary with the absent nodes and the first problem, for monitoring.
+    /// The state of quorum with the absent nodes and the first problem, for monitoring.
     #[must_use]
     pub fn line(&self) -> String {
         let absent = self.absent();
         let absent = (!absent.is_empty()).then(|| format!("absent: {}", some(&absent)));
         let trouble = self.troubles().into_iter().next();
-        let parts = [self.summary()].into_iter().chain(absent).chain(trouble);
+        let parts = [self.quorum_clause()].into_iter().chain(absent).chain(trouble);
         format!("{}: {}", self.health().name().to_uppercase(), parts.collect::<Vec<_>>().join("; "))
     }
 
@@ -249,3 +346,6 @@ impl Overview {
         self.nodes.iter().filter(|node| node.state == NodeState::Member)
     }
 }
+
+#[cfg(test)]
+mod tests;

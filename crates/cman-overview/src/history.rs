@@ -56,6 +56,22 @@ pub(crate) fn some(names: &[String]) -> String {
     }
 }
 
+/// The same as a part of a sentence: `n1, n2 and n3`.
+pub(crate) fn listed(names: &[String]) -> String {
+    match (names.split_at_checked(NAMES_MAX), names) {
+        (Some((first, others @ [_, ..])), _) => {
+            format!("{} and {} more", first.join(", "), others.len())
+        }
+        (_, [first @ .., last]) if !first.is_empty() => format!("{} and {last}", first.join(", ")),
+        _ => names.concat(),
+    }
+}
+
+/// The verb that follows such a list.
+pub(crate) const fn is_or_are(names: &[String]) -> &'static str {
+    if names.len() == 1 { "is" } else { "are" }
+}
+
 /// The name of a node, or its number if it is not configured any more.
 #[must_use]
 pub fn name(node: NodeId, nodes: &[NodeStatus]) -> String {

@@ -65,12 +65,13 @@ pub fn text(overview: &Overview, terminal: Option<Terminal>) -> String {
         Some(services) => format!("Services: {}", services.join(", ")),
     };
     let mut lines = vec![paint(&summary, &format!("{BOLD}{head}"))];
-    let details = [overview.reason(), services].into_iter().filter(|line| !line.is_empty());
-    lines.extend(details.map(|line| shorten(&line, terminal.map_or(usize::MAX, |it| it.columns))));
+    let reason = overview.reason();
+    lines
+        .extend([reason.clone(), shorten(&services, terminal.map_or(usize::MAX, |it| it.columns))]);
     lines.push(String::new());
     lines.extend(nodes(overview, terminal, paint));
     // The cursor is below the text.
-    let used = lines.len() + terminal.map_or(0, |terminal| terminal.height(&summary));
+    let used = lines.len() + terminal.map_or(0, |it| it.height(&summary) + it.height(&reason) - 1);
     let room = terminal.map(|it| limit(&mut troubles, it, it.lines.saturating_sub(used)));
     if !troubles.is_empty() {
         lines.push(String::new());

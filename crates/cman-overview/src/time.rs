@@ -26,6 +26,11 @@ pub fn local_ms(unix_ns: u64) -> String {
     local_as(unix_ns, "%F %H:%M:%S.%3f")
 }
 
+/// Local time in seconds, without the date.
+pub(crate) fn of_day(unix_ns: u64) -> String {
+    local_as(unix_ns, "%H:%M:%S")
+}
+
 fn local_as(unix_ns: u64, format: &str) -> String {
     timestamp(unix_ns).to_zoned(TimeZone::system()).strftime(format).to_string()
 }

@@ -36,7 +36,7 @@ const TOGETHER: Duration = Duration::from_millis(200);
 /// The file shows at least this often that the daemon runs.
 const ALIVE_INTERVAL: Duration = Duration::from_secs(60);
 /// What the history says if a daemon could not record its end.
-const KILLED: &str = "it was killed, or its machine stopped, then or within the next minute";
+const KILLED: &str = ShutdownEvent::UNRECORDED;
 /// How long the disk may take for the last events when the daemon ends.
 const LAST_WRITE_MAX: Duration = Duration::from_secs(1);
 

@@ -126,7 +126,7 @@ fn two_nodes_outlast_their_switch_and_a_delay_chooses_the_survivor() -> Result<(
     let device = "nodeid=\"2\" votes=\"1\"><fence><method><device";
     let delayed = |text: String| text.replace(device, &format!("{device} delay=\"8\""));
     let mut fenced = Fenced::start_changed(Conf::new(2).token(1000), PAIR, 0.1, delayed)?;
-    fenced.wait_shown(&[1], &["one more node may fail"])?;
+    fenced.wait_shown(&[1], &["One node may fail"])?;
     fs::write(fenced.switch.path("silent"), "")?;
     fenced.cluster.lab_mut().partition(&[&[1], &[2]])?;
     fenced.wait_shown(&[1, 2], &["could not fence"])?;

@@ -120,7 +120,7 @@ fn faults_have_the_same_words_everywhere_and_every_member_explains_them() -> Res
     stage.cluster.lab_mut().partition(&[&majority, &[minority]])?;
     stage.watch.wait_formed(&majority, &majority, since, SOON)?;
     let alone = WebPage::open(stage.cluster.node(minority)?)?;
-    wait_visible(&stage, minority, &alone, "no quorum", "cman_quorate 0.0\n")?;
+    wait_visible(&stage, minority, &alone, "NO QUORUM", "cman_quorate 0.0\n")?;
     let name = format!("n{minority}");
     let why = stage.cluster.node(minority)?.tool_prints(&["why", &name])?;
     let missing = format!("n{witness} (no member)");
