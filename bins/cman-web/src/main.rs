@@ -3,12 +3,14 @@
 //! | module | content |
 //! |---|---|
 //! | [`access`] | who may see the page |
+//! | [`node_details`] | what the page shows of each node beside the overview |
 //! | [`server`] | HTTP: the files of the page and its data |
 //! | [`snapshot`] | what the daemon knows, read once for all open pages |
 //! | [`timeline`] | past views and quorum |
 #![forbid(unsafe_code)]
 
 mod access;
+mod node_details;
 mod server;
 mod snapshot;
 #[cfg(test)]

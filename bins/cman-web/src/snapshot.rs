@@ -1,7 +1,7 @@
 //! What the daemon knows. However many pages are open, it is read once in [`AGE_MAX`], and not at
 //! all without a page.
 
-use crate::timeline;
+use crate::{node_details, timeline};
 use cman_client::{Connection, Error, ipc::NetworkPath};
 use cman_overview::{Overview, output::Json};
 use jiff::Zoned;
@@ -86,7 +86,10 @@ fn read(mut daemon: Connection) -> Result<(Connection, Snapshot), Error> {
     let now = json!({
         // As `cman_tool overview --json`.
         "overview": Json::new(&overview),
+        "verdict": overview.verdict(),
+        "explanation": overview.explanation(),
         "node": overview.status.node.get(),
+        "details": node_details::read(&mut daemon, &overview),
         // The page shows the times of this machine, as the texts of the overview do.
         "utc_offset_s": Zoned::now().offset().seconds(),
         "changed_at_ms": past.last().map(|change| change.at_ms),

@@ -119,6 +119,7 @@ async fn markup_in_names_and_reasons_stays_text() {
     assert_eq!(overview["nodes"][0]["name"], MARKUP);
     assert_eq!(overview["nodes"][0]["reason"], MARKUP);
     assert_eq!(overview["troubles"][0], MARKUP);
+    assert_eq!((&now["verdict"], &now["details"]["1"]["votes"]), (&"NO QUORUM".into(), &1.into()));
     let script = include_str!("page/page.js");
     for interpreter in ["HTML", "document.write", "eval(", "Function("] {
         assert!(!script.contains(interpreter), "{interpreter} may interpret what programs chose");

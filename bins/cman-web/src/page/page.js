@@ -8,8 +8,13 @@ const PATIENCE_MS = 5000;
 // The time line moves on after this time even if nothing happens.
 const REDRAW_MS = 30000;
 const DAY_MS = 24 * 3600 * 1000;
-// More nodes get small names on the map, and the lists begin with, or only have, those with trouble.
+// More nodes get small names on the map, and the time line only has those with trouble.
 const NODES_LARGE = 12;
+// With more nodes, the map has no lines between the others, and the list begins with the absent ones.
+const NODES_MESHED = 6;
+// The distances of the ticks on the time line, in minutes, and the width that one needs.
+const TICK_MINUTES = [1, 2, 5, 10, 15, 30, 60, 120, 180, 360, 720];
+const TICK_PIXELS = 70;
 const SVG = "http://www.w3.org/2000/svg";
 
 const get = (id) => document.getElementById(id);
@@ -25,9 +30,14 @@ function add(parent, name, attributes = {}, text = "") {
   return parent.appendChild(child);
 }
 
-function fill(parent, name, texts) {
-  parent.replaceChildren();
-  for (const text of texts) add(parent, name, {}, text);
+// Appends a text of the daemon, which has commands between backticks.
+function write(parent, text) {
+  text.split(/`([^`]*)`/).forEach((part, index) => (index % 2 ? add(parent, "code", {}, part) : parent.append(part)));
+}
+
+function empty(id) {
+  get(id).replaceChildren();
+  return get(id);
 }
 
 // The time on the clock of the node, as in all texts of the daemon.
@@ -36,17 +46,58 @@ function time(ms, now) {
   return `${text.slice(0, 10)} ${text.slice(11, 19)}`;
 }
 
+// Without quorum it is this node that is in trouble, and the nodes that it has lost may be healthy.
+function look(node, now) {
+  const isMember = node.state === "member";
+  if (now.overview.quorate) return { style: isMember ? "member" : "lost", text: node.state_text };
+  if (isMember || node.id === now.node) return { style: "lost", text: "no quorum" };
+  return node.state === "disallowed" ? { style: "lost", text: node.state_text } : { style: "unreachable", text: "unreachable" };
+}
+
+// The page of another node, if that is open to the network on the same port as this one.
+function pageOf(node, now) {
+  const [address] = now.details[node.id].addresses;
+  if (node.id === now.node || !address || /^(localhost|127\.[\d.]+|\[::1\])$/.test(location.hostname)) return null;
+  const url = new URL(location.origin + location.pathname);
+  const byName = now.overview.nodes.some((one) => one.name === location.hostname);
+  url.hostname = byName ? node.name : address.includes(":") ? `[${address}]` : address;
+  return url.href;
+}
+
+function drawNode(rows, node, now) {
+  const row = add(rows, "tr", { class: "node" });
+  const [name, href] = [add(row, "td", { class: "name" }), pageOf(node, now)];
+  add(name, href ? "a" : "span", href ? { href } : {}, node.name);
+  if (node.id === now.node) add(name, "span", { class: "faint" }, " (this node)");
+  const { style, text } = look(node, now);
+  add(add(row, "td"), "span", { class: `state ${style}` }, text);
+  const details = now.details[node.id];
+  const guard = details.guard_ms === null ? "none" : `ready (${Math.ceil(details.guard_ms / 1000)} s)`;
+  for (const [label, value] of Object.entries({
+    since: node.since && time(Date.parse(node.since), now),
+    address: details.addresses.join(", "),
+    votes: details.votes,
+    release: node.release ?? details.release,
+    fencing: details.fencing,
+    guard: (node.state === "member" || details.guard_ms !== null) ? guard : null,
+  })) add(row, "td", { "data-label": label }, value ?? "");
+  if (node.reason) write(add(add(rows, "tr"), "td", { class: "reason faint", colspan: 8 }), node.reason);
+}
+
 function drawNodes(now) {
-  const rows = get("nodes");
-  rows.replaceChildren();
+  const rows = empty("nodes");
   const { nodes } = now.overview;
-  const isLost = (node) => nodes.length > NODES_LARGE && node.state !== "member";
-  for (const node of [...nodes.filter(isLost), ...nodes.filter((node) => !isLost(node))]) {
-    const row = add(rows, "tr");
-    add(row, "td", { class: "name" }, node.name);
-    add(add(row, "td"), "span", { class: `state ${node.state}` }, node.state_text);
-    add(row, "td", { class: "since" }, node.since ? time(Date.parse(node.since), now) : "");
-    if (node.reason) add(add(rows, "tr"), "td", { class: "reason faint", colspan: 3 }, node.reason);
+  const isLost = (node) => nodes.length > NODES_MESHED && node.state !== "member";
+  for (const node of [...nodes.filter(isLost), ...nodes.filter((node) => !isLost(node))]) drawNode(rows, node, now);
+}
+
+// Each event begins with its date and time.
+function drawEvents(events) {
+  const list = empty("events");
+  for (const event of [...events].reverse()) {
+    const item = add(list, "li");
+    add(item, "time", {}, event.slice(0, 19));
+    write(add(item, "span"), event.slice(20));
   }
 }
 
@@ -55,53 +106,61 @@ function drawPath(map, path, from, to, distance) {
   const length = Math.hypot(to.x - from.x, to.y - from.y);
   const [dx, dy] = [((from.y - to.y) / length) * distance, ((to.x - from.x) / length) * distance];
   const state = !path.up ? "down" : path.loss > 12 ? "lossy" : "";
-  const delay = path.latency_us === null ? "" : `${(path.latency_us / 1000).toFixed(1)} ms`;
+  const delay = (path.latency_us ?? null) === null ? "" : `${(path.latency_us / 1000).toFixed(1)} ms`;
   const text = !path.up ? "down" : path.loss ? `${delay} ${path.loss} % lost` : delay;
   const ends = { x1: from.x + dx, y1: from.y + dy, x2: to.x + dx, y2: to.y + dy };
   add(add(map, "line", { class: state, ...ends }), "title", {}, `link ${path.link}: ${text}`);
-  const part = distance ? 0.7 : 0.45;
+  const part = distance ? 0.75 : 0.45;
   return { text, x: from.x + (to.x - from.x) * part + dx, y: from.y + (to.y - from.y) * part + dy };
 }
 
-function drawMap(now) {
-  const map = get("map");
-  const nodes = now.overview.nodes;
+// Few nodes stand in a ring, with this node at the top. Many surround it.
+function placeNodes(now) {
+  const { nodes } = now.overview;
+  const own = nodes.filter((node) => node.id === now.node);
   const others = nodes.filter((node) => node.id !== now.node);
-  const own = nodes.find((node) => node.id === now.node);
-  get("map-title").textContent = `Paths that ${own ? own.name : "this node"} measures`;
-  map.replaceChildren();
-  const isRoomy = others.length <= NODES_LARGE;
-  map.setAttribute("class", isRoomy ? "" : "many");
-  const centre = { x: 200, y: 150 };
-  // No path is vertical, where texts would hide it.
-  const first = others.length % 4 ? 0 : Math.PI / others.length;
-  const places = others.map((node, index) => {
-    const angle = first + (2 * Math.PI * index) / others.length;
-    const [width, height] = isRoomy ? [145, 112] : [90, 90];
+  const isRing = nodes.length <= NODES_MESHED;
+  const ring = isRing ? [...own, ...others] : others;
+  const [width, height] = nodes.length > NODES_LARGE ? [80, 80] : [150, ring.length === 3 ? 125 : 95];
+  const centre = { x: 200, y: ring.length === 3 ? 160 : 130 };
+  const places = ring.map((node, index) => {
+    const angle = (2 * Math.PI * index) / ring.length - (ring.length === 2 ? Math.PI : Math.PI / 2);
     return { node, angle, x: centre.x + width * Math.cos(angle), y: centre.y + height * Math.sin(angle) };
   });
+  return isRing ? places : [...own.map((node) => ({ node, angle: null, ...centre })), ...places];
+}
+
+function drawPlace(map, { node, angle, x, y }, now, isRoomy) {
+  const { style, text } = look(node, now);
+  add(add(map, "circle", { class: style, cx: x, cy: y, r: isRoomy ? 11 : 4 }), "title", {}, `${node.name}: ${text}`);
+  if (isRoomy || angle === null) return add(map, "text", { x, y: y + (y < 120 ? -22 : 24) }, short(node.name, 14));
+  const isLeft = Math.cos(angle) < 0;
+  const turn = (angle * 180) / Math.PI + (isLeft ? 180 : 0);
+  const name = add(map, "text", { transform: `translate(${x} ${y}) rotate(${turn})`, x: isLeft ? -8 : 8 }, short(node.name, 9));
+  name.style.textAnchor = isLeft ? "end" : "start";
+}
+
+function drawMap(now, ownName) {
+  const map = empty("map");
+  const places = placeNodes(now);
+  const isRoomy = places.length <= NODES_LARGE;
+  map.setAttribute("class", isRoomy ? "" : "many");
+  const own = places.find((place) => place.node.id === now.node);
+  const others = places.filter((place) => place !== own);
+  const members = places.length <= NODES_MESHED ? others.filter((place) => place.node.state === "member") : [];
+  members.forEach((from, index) => members.slice(index + 1).forEach((to) => {
+    add(map, "line", { class: "unmeasured", x1: from.x, y1: from.y, x2: to.x, y2: to.y });
+  }));
   const measures = [];
-  for (const place of places) {
-    const paths = now.paths.filter((path) => path.node === place.node.id);
-    paths.forEach((path, index) => measures.push(drawPath(map, path, centre, place, index * (isRoomy ? 10 : 2))));
+  for (const place of own ? others : []) {
+    const measured = now.paths.filter((path) => path.node === place.node.id);
+    const paths = measured.length || place.node.state === "member" ? measured : [{ link: 0, up: false }];
+    paths.forEach((path, index) => measures.push(drawPath(map, path, own, place, index * (isRoomy ? 10 : 2))));
   }
   if (isRoomy) for (const { text, x, y } of measures) add(map, "text", { class: "measure", x, y }, text);
-  for (const { node, angle, x, y } of places) {
-    const circle = add(map, "circle", { class: node.state, cx: x, cy: y, r: isRoomy ? 9 : 4 });
-    add(circle, "title", {}, `${node.name}: ${node.state_text}`);
-    if (isRoomy) {
-      add(map, "text", { x, y: y + (y < centre.y ? -18 : 20) }, short(node.name, 18));
-      continue;
-    }
-    const isLeft = Math.cos(angle) < 0;
-    const turn = (angle * 180) / Math.PI + (isLeft ? 180 : 0);
-    const name = add(map, "text", { transform: `translate(${x} ${y}) rotate(${turn})` }, short(node.name, 11));
-    name.setAttribute("x", isLeft ? -8 : 8);
-    name.style.textAnchor = isLeft ? "end" : "start";
-  }
-  if (!own) return;
-  add(map, "circle", { class: own.state, cx: centre.x, cy: centre.y, r: isRoomy ? 12 : 6 });
-  add(map, "text", { x: centre.x, y: centre.y + (isRoomy ? 24 : 14) }, short(own.name, 18));
+  for (const place of places) drawPlace(map, place, now, isRoomy);
+  get("map-title").textContent = `Paths that ${ownName} measures`;
+  get("map-note").textContent = members.length > 1 ? "Thin lines are paths between other members, which they measure." : "";
 }
 
 function short(name, most) {
@@ -123,45 +182,62 @@ function periods(value, end) {
   return all;
 }
 
+// The periods of a node. This node records nothing while its daemon does not run.
+function membership(node, ownId, end) {
+  const members = new Set();
+  const state = (change) => {
+    change.joined.forEach((id) => members.add(id));
+    change.left.forEach((id) => members.delete(id));
+    if (!members.has(ownId)) return null;
+    if (change.quorate) return members.has(node.id) ? "yes" : "no";
+    return members.has(node.id) ? "no" : "away";
+  };
+  return periods(state, end);
+}
+
+// Round times on the clock of the node.
+function ticks(start, end, width, now) {
+  const fits = (minutes) => (minutes * 60000 * width) / (end - start) >= TICK_PIXELS;
+  const step = (TICK_MINUTES.find(fits) ?? TICK_MINUTES.at(-1)) * 60000;
+  const offset = now.utc_offset_s * 1000;
+  const all = [];
+  for (let at = Math.ceil((start + offset) / step) * step - offset; at < end; at += step) all.push(at);
+  return all;
+}
+
 function drawTimeline(now) {
   const end = Date.now();
-  const start = Math.max(end - DAY_MS, past.length ? Math.min(past[0].at_ms, end - 60000) : 0);
-  const line = get("timeline");
-  line.replaceChildren();
-  const row = (label, bars) => {
+  const start = Math.max(end - DAY_MS, past.length ? Math.min(past[0].at_ms, end - 120000) : 0);
+  const line = empty("timeline");
+  const part = (at) => (Math.max(at, start) - start) / (end - start);
+  const marks = ticks(start, end, line.clientWidth * 0.8, now);
+  const row = (label, bars, words) => {
     add(line, "span", {}, label);
     const svg = add(line, "svg", { viewBox: "0 0 1000 10", preserveAspectRatio: "none" });
-    for (const bar of bars.filter((bar) => bar.end > start)) {
-      const x = ((Math.max(bar.start, start) - start) / (end - start)) * 1000;
-      const width = Math.max(((bar.end - start) / (end - start)) * 1000 - x, 2);
-      add(add(svg, "rect", { class: bar.class, x, width, height: 10 }), "title", {}, bar.text);
+    // Short troubles are drawn last and wider than they are, so that they stay visible.
+    const visible = bars.filter((bar) => bar.value && bar.end > start);
+    for (const bar of visible.sort((one, other) => (other.value === "yes") - (one.value === "yes"))) {
+      const width = Math.max((part(bar.end) - part(bar.start)) * 1000, 2);
+      const x = Math.min(part(bar.start) * 1000, 1000 - width);
+      const title = `${words[bar.value]} since ${time(bar.start, now)}`;
+      add(add(svg, "rect", { class: bar.value, x, width, height: 10 }), "title", {}, title);
     }
+    for (const at of marks) add(svg, "rect", { class: "tick", x: part(at) * 1000, width: 1, height: 10 });
   };
-  const quorum = periods((change) => change.quorate, end).filter((one) => one.value !== null);
-  const since = (one) => `since ${time(one.start, now)}`;
-  row("quorum", quorum.map((one) => ({
-    ...one, class: one.value ? "yes" : "no", text: `${one.value ? "quorum" : "no quorum"} ${since(one)}`,
-  })));
-  const views = past.filter((change) => change.joined.length + change.left.length);
-  row("views", views.map((view) => ({
-    start: view.at_ms, end: view.at_ms + 1, class: "view", text: `new members ${time(view.at_ms, now)}`,
-  })));
-  const membership = (node) => {
-    const isMember = (change, last) =>
-      change.joined.includes(node.id) || (!change.left.includes(node.id) && last === true);
-    const bars = periods(isMember, end).filter((one) => one.value);
-    return bars.map((one) => ({ ...one, class: "yes", text: `member ${since(one)}` }));
-  };
+  const quorum = (change) => (change.quorate === null ? null : change.quorate ? "yes" : "no");
+  row("quorum", periods(quorum, end), { yes: "quorum", no: "no quorum" });
   const { nodes } = now.overview;
   const own = nodes.find((node) => node.id === now.node) || nodes[0];
-  const usual = JSON.stringify(membership(own));
-  const isShown = (node) => nodes.length <= NODES_LARGE || node === own || JSON.stringify(membership(node)) !== usual;
-  for (const node of nodes.filter(isShown)) row(node.name, membership(node));
-  const hidden = nodes.filter((node) => !isShown(node)).length;
+  const barsOf = (node) => membership(node, own.id, end);
+  const usual = JSON.stringify(barsOf(own));
+  const listed = nodes.filter((node) => nodes.length <= NODES_LARGE || node === own || JSON.stringify(barsOf(node)) !== usual);
+  for (const node of listed) row(node.name, barsOf(node), { yes: "member", no: "absent or without quorum", away: "unreachable" });
+  const hidden = nodes.length - listed.length;
   add(line, "span", { class: "faint" }, hidden ? `${hidden} others as ${own.name}` : "");
   const axis = add(line, "div", { class: "axis faint" });
-  add(axis, "span", {}, time(start, now));
-  add(axis, "span", {}, "now");
+  for (const at of marks.filter((at) => (1 - part(at)) * axis.clientWidth > TICK_PIXELS / 2)) {
+    add(axis, "span", {}, time(at, now).slice(11, 16)).style.left = `${part(at) * 100}%`;
+  }
   drawnAt = end;
 }
 
@@ -172,44 +248,54 @@ async function load(file) {
   return reply.text();
 }
 
-function fail(text) {
+function drawHead(style, verdict, explanation, reason) {
+  document.documentElement.className = style;
+  get("verdict").textContent = verdict;
+  get("explanation").textContent = explanation;
+  write(empty("reason"), reason);
+  document.title = `${verdict}: ${get("viewer").textContent || "cluster"}`;
+}
+
+// What is below the heading is out of date then.
+function fail(verdict, explanation, reason) {
   shown = {};
-  get("head").className = "";
-  get("summary").textContent = text;
-  get("reason").textContent = "";
+  drawHead("unknown", verdict, explanation, reason);
   get("main").className = "old";
-  document.title = "? Cluster";
 }
 
 async function update() {
   const text = await load("now");
   const now = JSON.parse(text);
-  if (now.error) return fail(now.error);
+  if (now.error) return fail("NO DAEMON", "The daemon of this node does not answer. Other nodes may be working.", now.error);
   const isNew = now.changed_at_ms !== shown.changed_at_ms;
   if (isNew) past = JSON.parse(await load("past"));
+  get("main").hidden = false;
   if (isNew || Date.now() - drawnAt > REDRAW_MS) drawTimeline(now);
   if (text === shown.text) return;
   const { overview } = now;
-  document.title = `${overview.health === "ok" ? "" : "! "}${overview.cluster}`;
-  get("head").className = overview.health;
-  get("summary").textContent = overview.summary;
-  get("reason").textContent = overview.reason;
+  const ownName = overview.nodes.find((node) => node.id === now.node)?.name ?? "this node";
+  get("viewer").textContent = `Cluster ${overview.cluster}, as ${ownName} sees it`;
+  drawHead(overview.health, now.verdict, now.explanation, overview.reason);
   get("main").className = "";
-  get("main").hidden = false;
-  const services = overview.services ? overview.services.join(", ") || "none" : "only root may list them";
-  get("services").textContent = `Services: ${services}`;
+  // Only root may list them.
+  get("services").hidden = !overview.services;
+  get("services").textContent = `Services: ${overview.services?.join(", ") || "none"}`;
   get("problems").hidden = !overview.troubles.length;
-  fill(get("troubles"), "li", overview.troubles);
-  fill(get("events"), "li", [...overview.events].reverse());
+  const troubles = empty("troubles");
+  for (const trouble of overview.troubles) write(add(troubles, "li"), trouble);
+  drawEvents(overview.events);
   drawNodes(now);
-  drawMap(now);
-  get("footer").textContent = "Times are those of the node that serves this page. It shows what this node knows.";
+  drawMap(now, ownName);
+  get("footer").textContent = `Times are those of ${ownName}.`;
   shown = { text, changed_at_ms: now.changed_at_ms };
 }
 
 async function run() {
   // A page that nobody sees costs nothing.
-  if (!document.hidden) await update().catch((error) => fail(`The page has no connection: ${error.message}`));
+  const lost = (error) => fail("NO CONNECTION", "This page cannot reach its node. The cluster may be working.", error.message);
+  if (!document.hidden) await update().catch(lost);
   setTimeout(run, PAUSE_MS);
 }
+// The number of ticks depends on the width.
+addEventListener("resize", () => (drawnAt = 0));
 run();

@@ -18,5 +18,6 @@ fn a_browser_draws_the_page_and_shows_names_as_text() -> Result<()> {
     groups.join(&GroupName::new(b"<b>bold</b>")?)?;
     let document = WebPage::open(node)?.in_chromium(tempfile::tempdir()?.path())?;
     let absent = format!("<title>n{victim}: absent</title>");
-    expect_words(&document, &["2 of 3 nodes are here", &absent, "<rect", "&lt;b&gt;bold"])
+    let (down, viewer) = (format!("n{victim} is down."), format!("as n{witness} sees it"));
+    expect_words(&document, &[">DEGRADED<", &down, &viewer, &absent, "<rect", "&lt;b&gt;bold"])
 }
