@@ -35,21 +35,21 @@ groups:
           max by (cluster, node) (cman_member * on (job, instance) group_left (cluster)
           (cman:node and on (job, instance) cman_quorate == 1)) == 0
         for: 10m
-        annotations: { summary: "{{ $labels.node }} of {{ $labels.cluster }} is absent: see cman_tool overview" }
+        annotations: { summary: "{{ $labels.node }} of {{ $labels.cluster }} is absent: see cman status" }
       - alert: ClusterFencingFailed
         expr: >
           max by (cluster, node)
           (cman_fencing_failed * on (job, instance) group_left (cluster) cman:node) == 1
-        annotations: { summary: "{{ $labels.node }} of {{ $labels.cluster }} could not be fenced: see cman_tool overview" }
+        annotations: { summary: "{{ $labels.node }} of {{ $labels.cluster }} could not be fenced: see cman status" }
       - alert: ClusterProblem
         expr: cman:node and on (job, instance) cman_problems > 0
         for: 15m
-        annotations: { summary: "cman_tool overview on {{ $labels.instance }} names a problem" }
+        annotations: { summary: "cman status on {{ $labels.instance }} names a problem" }
       - alert: ClusterUnstable
         expr: >
           group by (cluster)
           (cman:node and on (job, instance) increase(cman_view_changes_total[1h]) > 6)
-        annotations: { summary: "Nodes of {{ $labels.cluster }} join and leave often: see cman_tool history" }
+        annotations: { summary: "Nodes of {{ $labels.cluster }} join and leave often: see cman log" }
       - alert: ClusterPathLoss
         expr: cman_path_loss_ratio * on (job, instance) group_left (cluster) cman:node > 0.05
         for: 5m
@@ -58,4 +58,4 @@ groups:
         expr: >
           group by (cluster)
           (cman:node and on (job, instance) time() - cman_key_timestamp_seconds > 90 * 86400)
-        annotations: { summary: "Replace the key of {{ $labels.cluster }}: cman_tool key rotate" }
+        annotations: { summary: "Replace the key of {{ $labels.cluster }}: cman key rotate" }

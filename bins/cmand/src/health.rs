@@ -62,12 +62,12 @@ impl Health {
         });
         let priority = (!self.realtime).then(|| {
             "the protocol has no real-time priority, so this node may react late under load; see \
-             the notes in `cman_tool status -l`"
+             the notes in `cman node show`"
                 .to_owned()
         });
         let memory = (!self.memory_locked).then(|| {
             "the daemon's memory is not locked, so this node may react late while the machine \
-             swaps; see the notes in `cman_tool status -l`"
+             swaps; see the notes in `cman node show`"
                 .to_owned()
         });
         let further = self.further_links.get().links.into_iter().filter(|link| !link.up);

@@ -18,7 +18,7 @@ pub(crate) enum StartError {
     )]
     ConfigRemoved { path: PathBuf, source: io::Error, agreed: PathBuf },
     #[error(
-        "there is no {}, and {} cannot take its place; make a cluster with `ccs_tool create` or \
+        "there is no {}, and {} cannot take its place; make a cluster with `cman init` or \
          `pcs cluster setup`: {problem}",
         .config.display(), .corosync_conf.display()
     )]

@@ -145,7 +145,7 @@ pub(crate) static CLUSTER: Element = Element {
     ..PLAIN
 };
 
-const OPERATOR: Fate = NotUsedYet("`fence_node --ack NAME` says that a node is off; it may stay");
+const OPERATOR: Fate = NotUsedYet("`cman fence confirm NAME` says that a node is off; it may stay");
 
 /// Which nodes are fenced automatically, and when.
 static FENCE_DAEMON: Element = Element {
@@ -198,7 +198,7 @@ pub(crate) static CMAN: Element = Element {
             "allow_downscale",
             Unless(
                 &["0"],
-                &NoEffect("remove it; a node gives up its votes with `cman_tool leave remove`"),
+                &NoEffect("remove it; a node gives up its votes with `cman stop --remove`"),
             ),
         ),
         ("ccsd_poll", NoEffect("remove it; there is no ccsd")),

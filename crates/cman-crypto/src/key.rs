@@ -32,20 +32,20 @@ pub struct ClusterKey {
 pub enum KeyError {
     /// The file is empty.
     #[error(
-        "the key file is empty; make a key with `cman_tool keygen` on the first node, and invite \
-         the others with `cman_tool invite`"
+        "the key file is empty; make a key with `cman key create` on the first node, and invite \
+         the others with `cman invite`"
     )]
     Empty,
     /// The file does not begin like a key file.
     #[error(
-        "this is not a cman key file: it must begin with `cman-key-1 `; make one with `cman_tool \
-         keygen` on the first node, and invite the others with `cman_tool invite`"
+        "this is not a cman key file: it must begin with `cman-key-1 `; make one with `cman key \
+         create` on the first node, and invite the others with `cman invite`"
     )]
     NotAKey,
     /// The file has a later format.
     #[error(
         "the key file has a newer format than this program supports (`cman-key-1`); update cman on \
-         this node, or make a key with its own `cman_tool keygen` for all nodes"
+         this node, or make a key with its own `cman key create` for all nodes"
     )]
     NewerFormat,
     /// Too few or too many digits.

@@ -184,10 +184,10 @@ pub(crate) fn why(quorum_status: &QuorumStatus<'_>) -> String {
     } else if quorum_status.rejoin_delayed {
         format!(
             "{count}; the other members delay the rejoin of this node, because it was lost soon \
-             after its last join (`cman_tool status` shows for how long)"
+             after its last join (`cman status` shows for how long)"
         )
     } else if quorum_status.votes.waiting_for_all {
-        "waiting for all nodes to be seen once (wait_for_all), or for `cman_tool expected -e` if \
+        "waiting for all nodes to be seen once (wait_for_all), or for `cman quorum expect` if \
          some will not come"
             .to_owned()
     } else if !quorum_status.votes.abstaining.is_empty() {
@@ -196,7 +196,7 @@ pub(crate) fn why(quorum_status: &QuorumStatus<'_>) -> String {
         let subject = if nodes.len() == 1 { "node" } else { "nodes" };
         format!(
             "{count}; members without stored state have no vote ({subject} {}): waiting for more \
-             nodes, or for `cman_tool expected -e` if the others are certainly off",
+             nodes, or for `cman quorum expect` if the others are certainly off",
             nodes.join(", ")
         )
     } else if present < needed {
@@ -209,7 +209,7 @@ pub(crate) fn why(quorum_status: &QuorumStatus<'_>) -> String {
     } else {
         format!(
             "{count}, but votes or nodes were changed while the cluster ran, and too few members \
-             took part in that: waiting for the others, or for `cman_tool expected -e`"
+             took part in that: waiting for the others, or for `cman quorum expect`"
         )
     }
 }
@@ -248,7 +248,7 @@ pub(crate) fn rejection(rejection: &Rejection, me: NodeId, rejoin_delay: Duratio
         ),
         RejectReason::NotConfigured => format!(
             "{subject}: node id {node} is not in the configuration of node {by} (version {ours}); \
-             add it with `ccs_tool addnode`, or start it with a newer cluster.conf that names it"
+             add it with `cman node add`, or start it with a newer cluster.conf that names it"
         ),
         RejectReason::ConfigOlder => format!(
             "{subject}: {rejected} has config_version {theirs}, the cluster has {ours}, which \
@@ -274,12 +274,12 @@ pub(crate) fn rejection(rejection: &Rejection, me: NodeId, rejoin_delay: Duratio
         RejectReason::NoDataPath => format!(
             "{subject} for {}: messages do not pass between them; open the data port in the \
              firewalls of both, not only for replies (UDP, one below the control port: 5404 by \
-             default), or correct the MTU if `cman_tool status` on a member names a size",
+             default), or correct the MTU if `cman status` on a member names a size",
             Span(rejoin_delay)
         ),
         RejectReason::RejoinDelayed => format!(
             "{subject} for {}: its last join failed or did not last; check {rejected} for \
-             overload, network or firewall problems, or a stopped machine; `cman_tool status` on \
+             overload, network or firewall problems, or a stopped machine; `cman status` on \
              a member may name the reason",
             Span(rejoin_delay)
         ),
@@ -311,7 +311,7 @@ pub(crate) fn unknown_senders(notice: &UnknownSenderNotice, config_version: u64)
     match kind {
         UnknownSenderKind::NotConfigured => format!(
             "refused, because not in this configuration (version {config_version}): {all}; \
-             `cman_tool invite NAME` on a member adds a machine that belongs to this cluster"
+             `cman invite NAME` on a member adds a machine that belongs to this cluster"
         ),
         UnknownSenderKind::SameNodeId => format!(
             "this node's id is used by {all} too; give each node its own nodeid in cluster.conf"
@@ -370,8 +370,8 @@ pub(crate) fn notice(notice: &Notice, me: NodeId, rejoin_delay: Duration) -> (bo
             format!("a program on node {by} kills node {node}: {}", one_line(because))
         }
         Notice::VotesKept(why) => format!(
-            "this node leaves, but its votes may stay expected: {}, start the node and leave with \
-             `remove` again",
+            "this node leaves, but its votes may stay expected: {}, start the node and run \
+             `cman stop --remove` again",
             match why {
                 VotesKeptReason::NotInTime =>
                     "it was not confirmed in time; check the disk of the state directory",

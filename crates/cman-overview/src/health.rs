@@ -183,11 +183,7 @@ impl Overview {
         // The texts about paths begin so, and also stand in the status.
         let with_command = |trouble: String| {
             let is_path = trouble.starts_with("node ") || trouble.starts_with("link ");
-            if is_path && !trouble.contains('`') {
-                trouble + "; see `cman_tool links`"
-            } else {
-                trouble
-            }
+            if is_path && !trouble.contains('`') { trouble + "; see `cman links`" } else { trouble }
         };
         let troubles = troubles(&self.status).into_iter().chain(lossy).map(with_command);
         troubles.map(|trouble| with_names(&trouble, &self.nodes)).collect()

@@ -102,7 +102,7 @@ fn limit(troubles: &mut Vec<String>, terminal: Terminal, lines: usize) -> usize 
     let hidden = troubles.len() - shown;
     if hidden > 0 {
         troubles.truncate(shown);
-        troubles.push(format!("! and {hidden} more: see `cman_tool status`"));
+        troubles.push(format!("! and {hidden} more: see `cman node show`"));
     }
     left
 }

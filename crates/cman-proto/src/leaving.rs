@@ -51,7 +51,7 @@ impl Engine {
                      from a node of that part, or restart it"
                 )
             } else {
-                format!("node {node} is not a member; see `cman_tool nodes`")
+                format!("node {node} is not a member; see `cman node list`")
             });
         };
         if self.is_leaving() && target != self.me() {

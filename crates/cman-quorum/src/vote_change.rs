@@ -83,7 +83,7 @@ impl fmt::Display for VoteChangeError {
                  not know the change",
             ),
             Self::QuorumLost => f.write_str(
-                "quorum was lost meanwhile, and not all was changed: see `cman_tool status`, and \
+                "quorum was lost meanwhile, and not all was changed: see `cman status`, and \
                  ask again once there is quorum",
             ),
             Self::Disallowed => {
@@ -92,7 +92,7 @@ impl fmt::Display for VoteChangeError {
             Self::NoView => f.write_str("this node is in no view yet"),
             Self::NotInTime => f.write_str(
                 "not all was changed in time, because some member is late, was lost a moment ago, \
-                 or has not stored the last change: see `cman_tool status`, and ask again",
+                 or has not stored the last change: see `cman status`, and ask again",
             ),
         }
     }

@@ -37,7 +37,7 @@ impl KeyFileError {
 fn advice(error: &io::Error) -> &'static str {
     match error.kind() {
         io::ErrorKind::NotFound => {
-            "create one with `cman_tool keygen` on the first node, which invites the others; \
+            "create one with `cman key create` on the first node, which invites the others; \
              choose another with --keyfile, or set `encryption=\"off\"` in the configuration"
         }
         io::ErrorKind::PermissionDenied => {
@@ -89,7 +89,7 @@ mod tests {
     fn unreadable_key_needs_no_new_key() {
         let denied = key(io::ErrorKind::PermissionDenied);
         assert!(denied.contains("start as root") && denied.contains("chown"), "{denied}");
-        assert!(!denied.contains("keygen") && !denied.contains("encryption"), "{denied}");
-        assert!(key(io::ErrorKind::NotFound).contains("cman_tool keygen"));
+        assert!(!denied.contains("key create") && !denied.contains("encryption"), "{denied}");
+        assert!(key(io::ErrorKind::NotFound).contains("cman key create"));
     }
 }

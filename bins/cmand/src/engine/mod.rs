@@ -258,7 +258,7 @@ pub(crate) fn engine_unavailable(error: EngineError) -> ErrorReply {
         EngineError::Stalled => {
             (ErrorCode::Failed, "check whether this machine is overloaded, and try again")
         }
-        EngineError::Ended => (ErrorCode::Ending, "start it again with `cman_tool join`"),
+        EngineError::Ended => (ErrorCode::Ending, "start it again with `cman start`"),
     };
     ErrorReply { code, text: error.to_string(), advice: advice.to_owned() }
 }

@@ -21,7 +21,7 @@ pub(super) fn last_fencing(status: Status, node: NodeId) -> Reply {
         Some(found) => Reply::Fence(found.fenced.map(fence_status).unwrap_or_default()),
         None => {
             let text = format!("there is no node {node} in the configuration");
-            error_reply(ErrorCode::NotFound, text, "see `cman_tool nodes`")
+            error_reply(ErrorCode::NotFound, text, "see `cman node list`")
         }
     }
 }
@@ -132,7 +132,7 @@ pub(super) fn sentence(context: &Context, open: &OpenFencing, config: &Config) -
         FencingState::Running => format!("{by} fences {node}, which was lost"),
         FencingState::Failed => format!(
             "{by} could not fence {node}: {}. If {node} is certainly off, run \
-             `fence_node --ack {node}`",
+             `cman fence confirm {node}`",
             open.problem
         ),
     }

@@ -61,7 +61,7 @@ fn survived(node: &NodeStatus, config: &Config) -> Option<String> {
     (agent != GUARD_AGENT).then(|| {
         format!(
             "{name} was fenced by {agent}, but still runs: it has no storage, or its fence device \
-             does not work. Restart {name}, or run `fence_node --unfence {name}`"
+             does not work. Restart {name}, or run `cman fence unfence {name}`"
         )
     })
 }
@@ -116,9 +116,9 @@ fn waits_for_other(status: &Status, config: &Config) -> Option<String> {
     let other = status.nodes.iter().find(|node| waits && node.member.is_none())?;
     let other = name(other.id, config);
     let command = if config.survivor_acts {
-        format!("fence_node --ack {other}")
+        format!("cman fence confirm {other}")
     } else {
-        "cman_tool expected -e 1".to_owned()
+        "cman quorum expect 1".to_owned()
     };
     Some(format!(
         "this node waits for {other}, which may act alone. If {other} is certainly off, run \

@@ -143,7 +143,7 @@ fn log_objections(requester: &str, objections: &Objections) {
 
 /// The node stays for this reason, until the client does something first.
 fn stays_reply(why: &impl Display, first: &str) -> Reply {
-    let advice = format!("{first} first, or leave anyway with `cman_tool leave force`");
+    let advice = format!("{first} first, or leave anyway with `cman stop --force`");
     error_reply(ErrorCode::Busy, format!("{STAYS}: {why}"), &advice)
 }
 

@@ -30,7 +30,7 @@ fn abstention(status: &Status) -> Option<String> {
         format!(
             "this node has no vote, because it has no stored state of the cluster; it gets its \
              vote when it joins a majority of other nodes, or when all nodes run; if the absent \
-             nodes are certainly off, run `cman_tool expected -e {here}`"
+             nodes are certainly off, run `cman quorum expect {here}`"
         )
     })
 }
@@ -44,7 +44,7 @@ fn declaration(status: &Status, config: &Config) -> Option<String> {
             "quorum rests on the declaration that the absent nodes are off ({}); if they run \
              without reaching this node, two sides act; it ends when enough of them have joined, \
              or when all members have stopped; remove nodes that are gone for good with \
-             `ccs_tool delnode`",
+             `cman node remove`",
             absent.collect::<Vec<_>>().join(", ")
         )
     })
@@ -158,8 +158,8 @@ fn describe(context: &Context, change: VoteChange) -> String {
 fn vote_error_reply(error: VoteChangeError) -> Reply {
     let remaining;
     let (code, advice) = match error {
-        VoteChangeError::NotConfigured(_) => (ErrorCode::NotFound, "see `cman_tool nodes`"),
-        VoteChangeError::NotMember(_) => (ErrorCode::NotMember, "see `cman_tool nodes`"),
+        VoteChangeError::NotConfigured(_) => (ErrorCode::NotFound, "see `cman node list`"),
+        VoteChangeError::NotMember(_) => (ErrorCode::NotMember, "see `cman node list`"),
         VoteChangeError::NoView => (ErrorCode::NotFound, "try again in a moment"),
         VoteChangeError::NotQuorate => {
             (ErrorCode::Invalid, "if the other nodes are certainly down, lower the expected votes")
@@ -171,12 +171,12 @@ fn vote_error_reply(error: VoteChangeError) -> Reply {
         ),
         VoteChangeError::TooLow { present, .. } => {
             remaining = format!(
-                "if all absent nodes are off, `cman_tool expected -e {present}` expects the votes \
+                "if all absent nodes are off, `cman quorum expect {present}` expects the votes \
                  that are here"
             );
             (ErrorCode::Invalid, &*remaining)
         }
-        _ => (ErrorCode::Invalid, "see `cman_tool status` for the votes"),
+        _ => (ErrorCode::Invalid, "see `cman node list` for the votes"),
     };
     error_reply(code, error, advice)
 }

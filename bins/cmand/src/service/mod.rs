@@ -195,7 +195,7 @@ impl Service {
                 _ = self.listeners.signals.terminate.recv() => self.on_stop_signal("SIGTERM"),
                 _ = self.listeners.signals.interrupt.recv() => self.on_stop_signal("SIGINT"),
                 _ = self.listeners.signals.hangup.recv() => tracing::info!(
-                    "SIGHUP has no effect; use `cman_tool version -r` to reload the file"
+                    "SIGHUP has no effect; use `cman config apply FILE` to put a file into force"
                 ),
                 (client, socket) = next_client(&self.listeners.sockets, self.accept_after) => {
                     self.accept(client, socket);

@@ -107,7 +107,7 @@ fn files_that_are_not_there_or_not_files() -> Result<()> {
     fs::write(&config, good)?;
 
     fs::remove_file(&key)?;
-    refused_start(node, &["cman.key", "keygen"], SOON)?;
+    refused_start(node, &["cman.key", "cman key create"], SOON)?;
     for content in [&b""[..], b"cman-key-1 1234\n", b"\xff\x00\xff\x00", &[b'a'; 1 << 20]] {
         write_private(&key, content)?;
         let printed = refused_start(node, &["cman.key"], SOON)?;

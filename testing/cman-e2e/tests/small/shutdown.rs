@@ -114,7 +114,7 @@ fn programs_are_asked_before_their_node_leaves() -> Result<()> {
     expect_words(&node.tool_prints(&["status"])?, &["Shutdown"])?;
     refused(node.tool_command().arg("leave"), 1, &["already voting"])?;
     program.reply_to_shutdown(false)?;
-    ended(tool, 1, &["this node stays in the cluster: clvmd objects", "leave force"])?;
+    ended(tool, 1, &["this node stays in the cluster: clvmd objects", "cman stop --force"])?;
 
     // One is silent.
     let tool = start_tool(node, &["leave", "remove"])?;
@@ -331,7 +331,7 @@ fn programs_are_asked_before_their_node_is_removed() -> Result<()> {
         if !agree {
             expect_words(
                 &printed(&output),
-                &["n3: ", "storage objects", "ccs_tool delnode n3 --force"],
+                &["n3: ", "storage objects", "cman node remove n3 --force"],
             )?;
         }
     }

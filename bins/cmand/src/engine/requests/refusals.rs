@@ -9,7 +9,7 @@ use cman_services::{BarrierError, ClientError, FenceError, GroupError, PortError
 pub(super) fn refusal(refused: Refused) -> Reply {
     let (code, advice) = match &refused {
         Refused::Full => (ErrorCode::Busy, "try again"),
-        Refused::NoNode(_) => (ErrorCode::NotFound, "see `cman_tool nodes`"),
+        Refused::NoNode(_) => (ErrorCode::NotFound, "see `cman node list`"),
         Refused::Client(ClientError::Barrier(error)) => barrier_error(error),
         Refused::Client(ClientError::Fence(error)) => match error {
             FenceError::AlreadyFenced | FenceError::NotLost => (ErrorCode::Exists, ""),
@@ -55,7 +55,7 @@ const fn barrier_error(error: &BarrierError) -> (ErrorCode, &'static str) {
 
 pub(crate) fn port_unknown(unknown: PortUnknown) -> Reply {
     let (code, advice) = match unknown {
-        PortUnknown::NoNode(_) => (ErrorCode::NotFound, "see `cman_tool nodes`"),
+        PortUnknown::NoNode(_) => (ErrorCode::NotFound, "see `cman node list`"),
         PortUnknown::NotMember(_) => (ErrorCode::NotMember, "wait until it has joined"),
         PortUnknown::NotYet(_) => (ErrorCode::Busy, "try again"),
     };

@@ -98,14 +98,14 @@ async fn check_removal(context: &Context, adopts: bool) -> Result<(), String> {
     let name = &context.startup.own_node.name;
     if adopts {
         return Err(format!(
-            "it does not name this node; to add the node again, run `cman_tool invite {name}` on a \
+            "it does not name this node; to add the node again, run `cman invite {name}` on a \
              member and the line that it prints here"
         ));
     }
     shutdown::ask_before_removal(context).await.map_err(|why| {
         format!(
             "{why}; stop what needs the cluster there, or remove the node anyway with \
-             `ccs_tool delnode {name} --force`"
+             `cman node remove {name} --force`"
         )
     })
 }

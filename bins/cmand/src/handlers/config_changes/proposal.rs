@@ -121,8 +121,8 @@ fn check_for_new_version(context: &Context, (found, _): &ReadFile) -> Result<(),
 fn stale_file(context: &Context, text: String) -> Reply {
     let file = context.configuration.path().display();
     let advice = format!(
-        "change the present configuration with `ccs_tool edit`; or see `ccs_tool diff {file}`, and \
-         raise config_version in {file}"
+        "change the present configuration with `cman config edit`; or see \
+         `cman config diff {file}`, and raise config_version in {file}"
     );
     error_reply(ErrorCode::Invalid, text, &advice)
 }
