@@ -22,7 +22,14 @@ fn overview(absent: u32, state: NodeState) -> Overview {
     let mut status = member_status(id(1));
     (status.quorum.votes, status.quorum.quorate) = (3 - absent, absent < 2);
     let nodes = (1..=3).map(node).collect();
-    Overview { status, nodes, events: Vec::new(), paths: Vec::new(), groups: None }
+    Overview {
+        status,
+        nodes,
+        events: Vec::new(),
+        paths: Vec::new(),
+        groups: None,
+        releases: Default::default(),
+    }
 }
 
 /// Events with their times in seconds.
