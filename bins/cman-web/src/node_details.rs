@@ -33,11 +33,12 @@ pub(crate) fn read(daemon: &mut Connection, overview: &Overview) -> BTreeMap<u32
         let has_failed = open.iter().any(|open| {
             open.node == node.id && (open.state == FencingState::Failed || !open.problem.is_empty())
         });
-        let is_own = node.id == overview.status.node;
+        let announced = overview.releases.iter().find(|known| known.node == node.id);
+        let own = (node.id == overview.status.node).then_some(&overview.status.daemon.release);
         Details {
             addresses: node.addresses.clone(),
             votes: node.votes,
-            release: is_own.then(|| overview.status.daemon.release.clone()),
+            release: announced.map(|known| &known.release).or(own).cloned(),
             fencing: fencing.and_then(|it| words(it, has_failed, overview.status.quorum.quorate)),
             guard_ms: fencing.and_then(|fencing| fencing.guard_ms),
         }

@@ -77,7 +77,7 @@ function drawNode(rows, node, now) {
     since: node.since && time(Date.parse(node.since), now),
     address: details.addresses.join(", "),
     votes: details.votes,
-    release: node.release ?? details.release,
+    release: details.release,
     fencing: details.fencing,
     guard: (node.state === "member" || details.guard_ms !== null) ? guard : null,
   })) add(row, "td", { "data-label": label }, value ?? "");
