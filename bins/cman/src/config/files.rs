@@ -47,7 +47,8 @@ pub(crate) fn named_or_present(
 
 /// Replaces a file, unless it has changed since it had the content `old`.
 pub(crate) fn write(path: &Path, old: Option<&[u8]>, new: &[u8]) -> Result<(), Failure> {
-    replace_file::replace(path, old, new).map_err(|error| cannot_write(path, &error))
+    replace_file::replace_config(path, old, new, cman_config::has_secrets(new))
+        .map_err(|error| cannot_write(path, &error))
 }
 
 pub(crate) fn cannot_write(path: &Path, error: &io::Error) -> Failure {

@@ -372,3 +372,13 @@ fn corosync_conf_is_converted_in_both_directions() {
     let half = lab.run(&["convert", "half.conf"]);
     assert!(half.status == 0 && half.err.contains("cannot be used yet"), "{}", half.err);
 }
+
+#[test]
+fn a_file_that_receives_a_password_is_hidden_from_other_users() {
+    use std::os::unix::fs::PermissionsExt;
+    let lab = Lab::new();
+    let file = lab.path().join("cluster.conf");
+    fs::set_permissions(&file, fs::Permissions::from_mode(0o644)).unwrap();
+    lab.done(&["addfence", "-c", "cluster.conf", "pdu", "fence_apc", "passwd=secret"]);
+    assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o640);
+}
