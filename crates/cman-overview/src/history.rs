@@ -79,20 +79,51 @@ pub fn name(node: NodeId, nodes: &[NodeStatus]) -> String {
     found.map_or_else(|| format!("node {node}"), |found| found.name.clone())
 }
 
-/// One sentence about the nodes whose records are missing, if there are any.
-#[must_use]
-pub fn missing(members: &[MemberRecords], nodes: &[NodeStatus]) -> Option<String> {
-    let why = |node: &NodeStatus| {
+/// Why the records of a node are missing.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Gap {
+    NoMember,
+    NoAnswer,
+    NotAsked,
+}
+
+fn gaps<'a>(members: &[MemberRecords], nodes: &'a [NodeStatus]) -> Vec<(&'a str, Gap)> {
+    let gap = |node: &NodeStatus| {
         let answer = members.iter().find(|member| member.node == node.id);
         match answer.map(|member| member.events.is_some()) {
             Some(true) => None,
-            Some(false) => Some(format!("{} (no answer)", node.name)),
-            None if node.state == NodeState::Member => Some(format!("{} (not asked)", node.name)),
-            None => Some(format!("{} (no member)", node.name)),
+            Some(false) => Some(Gap::NoAnswer),
+            None if node.state == NodeState::Member => Some(Gap::NotAsked),
+            None => Some(Gap::NoMember),
         }
     };
-    let missing: Vec<String> = nodes.iter().filter_map(why).collect();
-    (!missing.is_empty()).then(|| format!("The records of {} are missing.", missing.join(", ")))
+    nodes.iter().filter_map(|node| Some((&*node.name, gap(node)?))).collect()
+}
+
+/// One sentence about the nodes whose records are missing, if there are any. `is_classic`: in the
+/// words that scripts for `cman_tool` know.
+#[must_use]
+pub fn missing(
+    members: &[MemberRecords],
+    nodes: &[NodeStatus],
+    is_classic: bool,
+) -> Option<String> {
+    let gaps = gaps(members, nodes);
+    let describe = |&(name, gap): &(&str, Gap)| match (gap, is_classic) {
+        (Gap::NoMember, true) => format!("{name} (no member)"),
+        (Gap::NoAnswer, true) => format!("{name} (no answer)"),
+        (Gap::NotAsked, true) => format!("{name} (not asked)"),
+        (Gap::NoMember, false) => format!("{name} is absent"),
+        (Gap::NoAnswer, false) => format!("{name} does not answer"),
+        (Gap::NotAsked, false) => format!("{name} was not asked"),
+    };
+    let list = gaps.iter().map(describe).collect::<Vec<_>>().join(", ");
+    match gaps.len() {
+        0 => None,
+        _ if is_classic => Some(format!("The records of {list} are missing.")),
+        1 => Some(format!("{list}, so its own log is not included.")),
+        _ => Some(format!("{list}, so their own logs are not included.")),
+    }
 }
 
 /// The events of all members in one order. Several members record the same event, which then

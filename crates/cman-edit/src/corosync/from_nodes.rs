@@ -44,7 +44,7 @@ pub(super) fn cluster_nodes(
     not_converted: &mut Vec<NotConverted>,
 ) -> Element {
     if nodes.is_empty() {
-        let reason = "is missing: add each node with `ccs_tool addnode`";
+        let reason = "is missing: add each node with `cman node add`";
         not_converted.push(NotConverted::new("nodelist", reason));
     }
     let id_of = |node: &Element| node.value("nodeid").and_then(|id| id.parse::<u32>().ok());

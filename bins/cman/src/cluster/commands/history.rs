@@ -77,7 +77,7 @@ impl Log {
     fn print_past(&mut self, count: usize) -> Result<Vec<EventMessage>, Failure> {
         let members = self.daemon.member_events()?;
         let own = members.first().and_then(|own| own.events.clone()).unwrap_or_default();
-        let missing = history::missing(&members, &self.nodes);
+        let missing = history::missing(&members, &self.nodes, cman_cli::spelling::is_classic());
         let mut past = history::merge(members);
         past.retain(|recorded| self.selects(recorded));
         let mut last = past.iter().skip(past.len().saturating_sub(count));

@@ -67,7 +67,11 @@ impl Story<'_> {
         if !self.has_quorum {
             sentences.push(NO_QUORUM.to_owned());
         }
-        sentences.extend(history::missing(self.members, self.nodes));
+        sentences.extend(history::missing(
+            self.members,
+            self.nodes,
+            cman_cli::spelling::is_classic(),
+        ));
         let sentences = sentences.iter().map(|it| events::with_names(it, self.nodes));
         sentences.map(|it| events::one_line(&it)).collect()
     }
