@@ -287,6 +287,15 @@ impl Node {
         self.with_run_dir(self.command(&self.programs.cman_tool))
     }
 
+    /// A `cman` with the files of this node, in the node's namespace.
+    #[must_use]
+    pub fn cman_command(&self) -> Command {
+        let mut command = self.command(&self.program("cman"));
+        command.env("CMAN_CONFIG", self.config()).env("CMAN_RUN_DIR", self.run_dir());
+        command.env("CMAN_STATE_DIR", self.state_dir()).env("CMAN_KEYFILE", self.keyfile());
+        command
+    }
+
     /// Runs the tool outside of the namespace. That is enough for commands that only use the
     /// daemon's socket, and faster.
     fn near_tool_command(&self) -> Command {

@@ -4,7 +4,7 @@
 use crate::namespaces;
 use anyhow::{Context, Result};
 use cman_e2e::{cluster::Cluster, command::run_with_input, lab::Lab, node::Node};
-use std::{fs, os::unix::fs::PermissionsExt, path::Path};
+use std::{ffi::OsStr, fs, os::unix::fs::PermissionsExt, path::Path};
 
 /// An empty chain for the user's own faults, apart from those that tests make.
 const CHAIN: &str = "add table bridge faults
@@ -26,15 +26,16 @@ if [ $# != 1 ] || [ ! -f "n$n" ]; then echo "$0: name one of the nodes:" n[0-9]*
 /// Kills the daemon of a node.
 const KILL: &str = r#"kill -9 "$(cat "node$n/run/cmand.pid")""#;
 
-/// `cman_tool join` would start a daemon with the configuration of this machine.
-const NO_JOIN: &str =
-    r#"if [ "$1" = join ]; then echo "the sandbox starts its daemons itself" >&2; exit 2; fi"#;
+/// These verbs would start a daemon beside those of the sandbox.
+const NO_START: &str = r#"case $1 in init|join|start)
+    echo "the sandbox starts its daemons itself" >&2; exit 2;;
+esac"#;
 
 /// Prepares the bridge, and writes the scripts.
 pub(crate) fn prepare(cluster: &Cluster) -> Result<()> {
     let lab = cluster.lab();
     for node in cluster.nodes() {
-        let script = format!("{NO_JOIN}\nexec {}{} \"$@\"", namespaces::entry(), tool(node));
+        let script = format!("{NO_START}\nexec {}{} \"$@\"", namespaces::entry(), tool(node));
         write(lab.directory(), &Lab::name(node.number()), &script)?;
     }
     if lab.has_namespaces() {
@@ -46,12 +47,15 @@ pub(crate) fn prepare(cluster: &Cluster) -> Result<()> {
     write(lab.directory(), "kill", &format!("{NODE}\n{KILL}"))
 }
 
-/// `cman_tool` for this node, in the syntax of a shell.
+/// `cman` with the files of this node, in the syntax of a shell.
 fn tool(node: &Node) -> String {
-    let command = node.tool_command();
-    let words = std::iter::once(command.get_program()).chain(command.get_args());
-    let quoted = words.map(|word| format!("'{}'", word.to_string_lossy().replace('\'', "'\\''")));
-    quoted.collect::<Vec<_>>().join(" ")
+    let command = node.cman_command();
+    let quoted = |word: &OsStr| format!("'{}'", word.to_string_lossy().replace('\'', "'\\''"));
+    let variables = command
+        .get_envs()
+        .filter_map(|(name, value)| Some(format!("{}={}", name.to_string_lossy(), quoted(value?))));
+    let words = std::iter::once(command.get_program()).chain(command.get_args()).map(quoted);
+    std::iter::once("env".to_owned()).chain(variables).chain(words).collect::<Vec<_>>().join(" ")
 }
 
 /// The scripts that cause and end network faults.
@@ -94,7 +98,7 @@ pub(crate) fn text(cluster: &Cluster) -> String {
     };
     format!(
         "In another terminal, as the same user:  cd {directory}\n  \
-         ./n1 top          cman_tool on node 1; the other nodes likewise\n  \
+         ./n1 why n2       cman on node 1, such as status or log; the other nodes likewise\n  \
          tail node1/log    the log of its daemon\n  \
          ./kill 1          kill its daemon; one that has ended starts again after {restart} s\n\
          {network_faults}\n\

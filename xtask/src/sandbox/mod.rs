@@ -8,7 +8,7 @@
 //! |---|---|
 //! | [`guide`] | commands to talk to the nodes, and to cause faults |
 //! | [`interrupt`] | ends the sandbox on Ctrl-C and other signals |
-//! | [`screen`] | shows the cluster as `cman_tool overview` does |
+//! | [`screen`] | shows the cluster as `cman status` does |
 
 mod guide;
 pub(crate) mod interrupt;
@@ -118,8 +118,8 @@ fn build(interrupt: &Interrupt) -> Result<Programs> {
     let directory = repository::target().join(repository::PROFILE);
     let first = !directory.join("cmand").exists();
     let patience = if first { ", which takes some minutes the first time" } else { "" };
-    println!("building cmand and cman_tool{patience}");
-    let mut cargo = repository::build(&["--bin", "cmand", "--bin", "cman_tool"]);
+    println!("building cmand and cman{patience}");
+    let mut cargo = repository::build(&["--bin", "cmand", "--bin", "cman", "--bin", "cman_tool"]);
     ensure!(interrupt.run(&mut cargo)?.success(), "the build failed");
     Programs::in_directory(&directory)
 }

@@ -1,4 +1,4 @@
-//! Shows the cluster as `cman_tool overview` does.
+//! Shows the cluster as `cman status` does.
 
 use super::interrupt::Interrupt;
 use anyhow::Result;

@@ -24,11 +24,8 @@ const SOON: Duration = Duration::from_secs(60);
 
 /// A command line of `cman` on a machine, split at blanks.
 fn cman(cluster: &Cluster, number: usize, line: &str) -> Result<Command> {
-    let node = cluster.node(number)?;
-    let mut command = cluster.lab().command(number, node.program("cman"));
+    let mut command = cluster.node(number)?.cman_command();
     command.args(line.split_whitespace()).stdin(Stdio::null());
-    command.env("CMAN_CONFIG", node.config()).env("CMAN_RUN_DIR", node.run_dir());
-    command.env("CMAN_STATE_DIR", node.state_dir()).env("CMAN_KEYFILE", node.keyfile());
     // Fence agents are links in the directory of the lab.
     command
         .env("PATH", format!("{}:{}", cluster.lab().directory().display(), std::env::var("PATH")?));
