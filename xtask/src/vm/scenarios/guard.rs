@@ -25,8 +25,8 @@ const TOKEN: Duration = Duration::from_secs(10);
 /// What the lock manager and GFS2 may need after the fencing, on emulated processors.
 const RECOVERY_MAX: Duration = Duration::from_secs(15);
 
-/// What the page adds to the configuration, and before which text. The guests are slow, so the
-/// watchdog is patient.
+/// What step 2 of the page adds to the configuration, and before which text. That command cannot
+/// set the long timeout that the slow guests need.
 const ADDITIONS: [(&str, &str); 3] = [
     (r#"<guard timeout=\"30\"/>"#, "</cluster>"),
     (r#"<fencedevice name=\"guard\" agent=\"fence_cman\"/>"#, "</fencedevices>"),
