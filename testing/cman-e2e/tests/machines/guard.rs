@@ -21,7 +21,7 @@ cat >database.service <<END
 Requires=cman.service
 After=cman.service
 [Service]
-ExecStartPre=+/usr/sbin/cman_tool wait --fenced
+ExecStartPre=+/usr/sbin/cman wait --fenced
 ExecStart=sh -c '(trap "" TERM; worker 999 &); exec database 999'
 ExecStopPost=sh -c 'sleep 1; pidof cman-guard >/root/guard-at-stop'
 KillMode=process
@@ -40,7 +40,7 @@ fn the_guard_stops_a_service_starts_it_again_and_ends_last() -> Result<()> {
     let machines = cluster(2)?;
     let wait = |script: &str| machines.wait(script, SOON, || Ok(machines.run(1, script).is_ok()));
     machines.run(1, PREPARE)?;
-    wait("cman_tool status | grep 'protected programs that run: database'")?;
+    wait("cman node show | grep 'protected programs that run: database'")?;
     expect_words(&machines.run(1, "! apt-get purge --yes cmand 2>&1")?, &["first: database"])?;
 
     machines.run(1, CUT)?;

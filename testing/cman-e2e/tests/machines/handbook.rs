@@ -1,15 +1,74 @@
-//! The commands of the README and of the operator's handbook, in their order and exactly as
-//! printed. Between them this test only causes the situations that the sections are for.
+//! The commands of the README, the tutorial, the pages on operating and on two nodes, exactly as
+//! printed. Between them these tests only cause the situations that the sections are for.
 
-use crate::{SOON, wait_for_members};
+use crate::{SOON, installed, wait_for_members};
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     machines::{Machines, PACKAGE, from_environment},
     page::{self, Place, Section},
 };
+use std::{fs, path::Path, time::Instant};
 
-/// The handbook.
-const OPERATIONS: &str = "docs/manual/operations.md";
+/// The pages on operating that have commands.
+const OPERATING: [&str; 6] =
+    ["operations", "nodes", "configuration", "restarting", "key", "lost-majority"];
+
+/// The reader answers each question with yes, and has a password ready.
+const CONFIRM: &str = "cman() { echo secret | command cman --yes \"$@\"; }";
+
+/// The watchdog of a container is a file, which `strace` lets accept the requests of a driver.
+const FAKE_WATCHDOG: &str = "set -e
+test ! -e /dev/watchdog; touch /dev/watchdog
+mkdir /etc/systemd/system/cman-guard.service.d
+cat >/etc/systemd/system/cman-guard.service.d/test.conf <<END
+[Service]
+ExecStart=
+ExecStart=strace -D -o /dev/null -e inject=ioctl:retval=0 -P /dev/watchdog cman-guard --service
+END
+systemctl daemon-reload; systemctl restart cman-guard";
+
+/// An agent whose device always reports that the machine is on.
+const FAKE_AGENT: &str = r#"cat >/usr/sbin/fence_ipmilan <<'END'
+#!/bin/sh
+case "$* $(cat)" in
+*metadata*) echo '<resource-agent><actions><action name="status"/></actions></resource-agent>' ;;
+*password=secret*) ;;
+*) exit 1 ;;
+esac
+END
+chmod +x /usr/sbin/fence_ipmilan"#;
+
+/// A block of commands, and the output that the page shows below it.
+struct Step {
+    section: Section,
+    shown: String,
+}
+
+/// All blocks of commands of a page of the manual.
+fn steps(name: &str) -> Result<Vec<Step>> {
+    let name = format!("docs/manual/{name}.md");
+    let text = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(&name))?;
+    let output = |block: &str| {
+        let (_, below) = block.split_once("```\n\n```text\n")?;
+        Some(below.split_once("```")?.0.to_owned())
+    };
+    let shown: Vec<_> = text.split("```sh\n").skip(1).map(output).collect();
+    let sections = page::read(&name)?;
+    ensure!(shown.len() == sections.len(), "a block of commands in {name} has no place");
+    let step =
+        |(section, shown): (_, Option<_>)| Step { section, shown: shown.unwrap_or_default() };
+    Ok(sections.into_iter().zip(shown).map(step).collect())
+}
+
+/// The first line that a page shows and a command did not print. Numbers and blanks may differ, and
+/// `...` stands for any text.
+fn missing_line<'a>(shown: &'a str, printed: &str) -> Option<&'a str> {
+    let without_numbers = |text: &str| -> String {
+        text.split_whitespace().filter(|word| !word.starts_with(char::is_numeric)).collect()
+    };
+    let printed = without_numbers(printed);
+    shown.lines().find(|line| !line.split("...").all(|it| printed.contains(&without_numbers(it))))
+}
 
 /// A reader who follows one page after the other.
 struct Reader {
@@ -20,16 +79,30 @@ struct Reader {
 }
 
 impl Reader {
-    fn follow(&mut self, section: &Section) -> Result<()> {
-        let script = section.typed(&self.printed);
+    /// Runs a block, and returns its output.
+    fn run(&mut self, section: &Section) -> Result<String> {
+        let script = format!("exec 2>&1\n{CONFIRM}\n{}", section.typed(&self.printed));
         let places = match section.place {
             Place::Every => (1..=self.members).collect(),
             Place::One(machine) => vec![machine],
         };
         let printed = self.machines.run_on(&places, &script);
-        let printed = printed.with_context(|| format!("in section {:?}", section.title))?;
-        page::remember(&mut self.printed, printed.concat());
-        Ok(())
+        let printed = printed.with_context(|| format!("in section {:?}", section.title))?.concat();
+        page::remember(&mut self.printed, printed.clone());
+        Ok(printed)
+    }
+
+    /// Runs a block, and compares its output. A block that only looks is repeated, because the
+    /// cluster needs time to notice a failure.
+    fn follow(&mut self, Step { section, shown }: &Step) -> Result<()> {
+        let looks = ["cman status", "cman why"].iter().any(|it| section.script.starts_with(it));
+        let end = Instant::now() + SOON;
+        loop {
+            let printed = self.run(section)?;
+            let Some(line) = missing_line(shown, &printed) else { return Ok(()) };
+            let title = &section.title;
+            ensure!(looks && Instant::now() < end, "{title:?} shows {line:?}, but:\n{printed}");
+        }
     }
 
     /// Makes the situation in which a section is read. `members` is how many there are after it.
@@ -43,7 +116,7 @@ impl Reader {
                 self.machines.boot(&[3])?;
                 self.machines.install(&[3], &from_environment(PACKAGE)?)?;
             }
-            "Lost majority" => {
+            "Continue without the missing nodes" => {
                 self.machines.cut_power(2)?;
                 self.machines.cut_power(3)?;
                 let lost = "test $(cman_tool nodes | grep -c ' M ') = 1";
@@ -52,17 +125,26 @@ impl Reader {
                 })?;
                 self.members = 1;
             }
+            "3. Kill a node" | "8. Watch the fencing" => self.machines.cut_power(3)?,
+            "4. Bring it back" => self.machines.boot(&[3])?,
+            "7. Add fencing" => drop(self.machines.run_on(&[1, 2, 3], FAKE_WATCHDOG)?),
             _ => {}
         }
         Ok(())
     }
 }
 
+/// The steps of each section.
+fn by_section(steps: &[Step]) -> impl Iterator<Item = (&str, &[Step])> {
+    let sections = steps.chunk_by(|one, other| one.section.title == other.section.title);
+    sections.map(|steps| (steps[0].section.title.as_str(), steps))
+}
+
 /// From machines with the package in the home directory to a cluster of three.
 fn follow_readme(reader: &mut Reader) -> Result<()> {
     let sections = page::read("README.md")?;
     reader.members = 4;
-    sections.iter().try_for_each(|section| reader.follow(section))?;
+    sections.iter().try_for_each(|section| reader.run(section).map(drop))?;
     wait_for_members(&reader.machines, 3)
 }
 
@@ -73,15 +155,41 @@ fn its_commands_work_as_printed() -> Result<()> {
     machines.all().into_iter().try_for_each(|machine| machines.copy(machine, &package, "root"))?;
     let mut reader = Reader { machines, members: 4, printed: String::new() };
     follow_readme(&mut reader)?;
-    let sections = page::read(OPERATIONS)?;
-    let text = include_str!("../../../../docs/manual/operations.md");
-    ensure!(text.matches("```sh").count() == sections.len(), "a block of commands has no place");
-    for blocks in sections.chunk_by(|one, other| one.title == other.title) {
-        let title = &blocks[0].title;
-        reader.prepare(title)?;
-        blocks.iter().try_for_each(|block| reader.follow(block))?;
-        let formed = wait_for_members(&reader.machines, reader.members);
-        formed.with_context(|| format!("after section {title:?}"))?;
+    for page in OPERATING {
+        for (title, steps) in by_section(&steps(page)?) {
+            reader.prepare(title)?;
+            steps.iter().try_for_each(|step| reader.follow(step))?;
+            let formed = wait_for_members(&reader.machines, reader.members);
+            formed.with_context(|| format!("after section {title:?}"))?;
+        }
     }
     Ok(())
+}
+
+#[test]
+fn the_tutorial_shows_what_its_commands_print() -> Result<()> {
+    let mut reader = Reader { machines: installed(3)?, members: 3, printed: String::new() };
+    for (title, steps) in by_section(&steps("tutorial")?) {
+        reader.prepare(title)?;
+        steps.iter().try_for_each(|step| reader.follow(step))?;
+    }
+    Ok(())
+}
+
+#[test]
+fn two_nodes_get_fencing_and_then_a_third_vote() -> Result<()> {
+    let mut reader = Reader { machines: installed(3)?, members: 2, printed: String::new() };
+    reader.machines.run_on(&[1, 2], FAKE_AGENT)?;
+    let (fencing, third): (Vec<_>, Vec<_>) =
+        steps("two-nodes")?.into_iter().partition(|step| step.section.title == "Fencing");
+    fencing.iter().chain(&third).try_for_each(|step| reader.follow(step))?;
+    wait_for_members(&reader.machines, 3)?;
+    reader.machines.run(1, "cman node list | grep 'n3.*votes only' && cman fence test").map(drop)
+}
+
+#[test]
+fn shown_output_may_differ_only_in_numbers_and_blanks() {
+    let shown = "n3  left after 1800 ms\njoin cman-invite...\n";
+    assert_eq!(missing_line(shown, "a\nn3 left after 2012 ms\njoin cman-invite-1-a\n"), None);
+    assert_eq!(missing_line(shown, "n2 left after 1800 ms"), shown.lines().next());
 }

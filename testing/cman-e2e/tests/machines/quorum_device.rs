@@ -48,6 +48,7 @@ fn the_steps_for_a_quorum_device_work_as_printed() -> Result<()> {
         }
     }
     let connected = "corosync-qdevice-tool -s | grep -q 'State:.*Connected' && \
-        cman_tool status | grep -q 'Quorum device votes: 1'";
+        cman_tool status | grep -q 'Quorum device votes: 1' && \
+        cman node show | grep -q 'Quorum device votes: 1'";
     machines.wait("the device votes", SOON, || Ok(machines.run_on(&[1, 2], connected).is_ok()))
 }
