@@ -110,16 +110,15 @@ fn run(global: &Global, verb: Verb) -> Result<(), Failure> {
 fn expect(global: &Global, votes: u32) -> Result<(), Failure> {
     let mut daemon = global.common.connect_admin()?;
     let own = daemon.status()?.node;
-    global.confirm(&match wait::missing(&mut daemon, own).as_slice() {
-        [] => "While fewer votes are expected than all nodes have, a split of the network can \
-               leave two parts with quorum, which damage shared data."
-            .to_owned(),
-        absent => format!(
+    let absent = wait::missing(&mut daemon, own);
+    // With all nodes present, quorum stays a majority of their votes (R-141).
+    if !absent.is_empty() {
+        global.confirm(&format!(
             "You declare that these nodes are off: {}. If one of them runs, both sides may act, \
              and damage shared data.",
             absent.join(", ")
-        ),
-    })?;
+        ))?;
+    }
     voting::expected(&global.common, votes)
 }
 
