@@ -109,12 +109,12 @@ impl Conversion {
             Ok(Parsed { config, warnings, .. }) => {
                 let warnings = warnings.to_string().trim_end().to_owned();
                 result.messages.extend(Some(warnings).filter(|text| !text.is_empty()));
-                result.messages.push(format!(
+                result.messages.extend((!is_xml(file)).then(|| format!(
                     "cman uses the UDP ports {} and {}. A firewall that was made for corosync 3 \
                      blocks the first one.",
                     config.data_port(),
                     config.port
-                ));
+                )));
             }
             Err(problems) => {
                 result.messages.push(format!("{problems}The result cannot be used yet."));

@@ -33,11 +33,15 @@ pub(crate) fn status(status: &StatusReply) -> String {
     identity(status, &mut lines);
     votes(status, &mut lines);
     addresses(status, &mut lines);
-    let notes = status.daemon.notes.iter();
-    for note in notes.filter(|note| *note == FENCES_ON_REQUEST || note.starts_with(GUARD_NOTE)) {
+    for note in status.daemon.notes.iter().filter(|note| is_about_fencing(note)) {
         lines.add("Fencing", note);
     }
     lines.0
+}
+
+/// Whether the short status shows this note already.
+pub(super) fn is_about_fencing(note: &str) -> bool {
+    note == FENCES_ON_REQUEST || note.starts_with(GUARD_NOTE)
 }
 
 fn identity(status: &StatusReply, lines: &mut Lines) {

@@ -135,7 +135,8 @@ fn daemon(daemon: &DaemonStatus) -> Vec<String> {
         format!("Configuration file: {}", daemon.config_file),
         format!("State directory: {}", daemon.state_dir),
     ];
-    lines.extend(daemon.notes.iter().map(|note| format!("Note: {note}")));
+    let notes = daemon.notes.iter().filter(|note| !super::classic::is_about_fencing(note));
+    lines.extend(notes.map(|note| format!("Note: {note}")));
     lines
 }
 
