@@ -43,6 +43,7 @@ const PACKAGES: &[&str] = &[
     "nftables",
     "openssh-server",
     "pacemaker",
+    "pacemaker-cli-utils",
     "passwd",
     "pcs",
     "procps",

@@ -18,8 +18,6 @@ pub(crate) const OTHER_PROGRAMS: &[Need] = &[
     ("corosync-qnetd", "corosync-qnetd"),
     // A library: on other architectures apt-get finds out that it is installed.
     ("/usr/lib/x86_64-linux-gnu/libsam.so.4", "libsam4"),
-    ("pacemakerd", "pacemaker"),
-    ("crm_mon", "pacemaker-cli-utils"),
     ("chromium", "chromium"),
     ("promtool", "prometheus"),
 ];

@@ -30,7 +30,7 @@ pub(crate) struct TestOptions {
     /// Run only the tests whose names contain this text
     name: Option<String>,
     /// Add lints, rustdoc, longer runs, the package on machines, and the programs of others. This
-    /// needs root, and installs corosync, Pacemaker, Prometheus and Chromium
+    /// needs root, and installs corosync, Prometheus and Chromium
     #[arg(long)]
     all: bool,
     /// Run only the tests that --all adds

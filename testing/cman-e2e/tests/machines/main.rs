@@ -4,6 +4,7 @@ mod documents;
 mod guard;
 mod handbook;
 mod other_packages;
+mod pacemaker;
 mod pcs;
 mod quorum_device;
 mod removal;

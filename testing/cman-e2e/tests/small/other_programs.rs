@@ -3,7 +3,6 @@
 mod alerts;
 mod browser;
 mod original;
-mod pacemaker;
 mod qdevice;
 mod reload;
 mod tools;

@@ -1,0 +1,164 @@
+//! The guides for Pacemaker, exactly as printed. Between their steps these tests only cause
+//! failures, and wait where a reader would.
+
+use crate::{installed, wait_for_members};
+use anyhow::{Context, Result, ensure};
+use cman_e2e::{
+    attempt::expect_words,
+    machines::{Machines, PACKAGE, from_environment},
+    page::{self, Place, Section},
+};
+use std::time::Duration;
+
+/// The machines that run Pacemaker.
+const WORKERS: [usize; 3] = [1, 2, 3];
+
+/// Pacemaker needs 20 s to elect its controller, and much longer on a busy machine.
+const SETTLED: Duration = Duration::from_secs(180);
+
+const HAS_ADDRESS: &str = "ip -o address | grep -F ' 10.77.0.50/24 '";
+const ALL_ONLINE: &str = "crm_mon --one-shot | grep -F 'Online: [ n1 n2 n3 ]'";
+
+/// The machines run corosync with Debian's example of a configuration.
+const STOP_EXAMPLE: &str = "systemctl stop corosync && systemctl unmask pacemaker";
+
+/// The watchdog is a file in the container's own `/dev`, which `strace` lets accept the requests of
+/// a driver.
+const WATCHDOG: &str = "set -eC
+: >/dev/watchdog
+test -f /dev/watchdog
+mkdir /etc/systemd/system/cman-guard.service.d
+cat >/etc/systemd/system/cman-guard.service.d/test.conf <<END
+[Service]
+ExecStart=
+ExecStart=strace -D -o /dev/null -e inject=ioctl:retval=0 -P /dev/watchdog cman-guard --service
+END
+systemctl daemon-reload";
+
+/// A cluster as `pcs cluster setup` makes it. All machines have the same `ls`, so also one key.
+const COROSYNC: &str = r#"set -e
+head -c 256 /usr/bin/ls >/etc/corosync/authkey
+chmod 400 /etc/corosync/authkey
+cat >/etc/corosync/corosync.conf <<END
+totem {
+    version: 2
+    cluster_name: alpha
+    transport: knet
+    crypto_cipher: aes256
+    crypto_hash: sha256
+}
+nodelist {
+$(for i in 1 2 3; do printf "node {\nring0_addr: n$i\nname: n$i\nnodeid: $i\n}\n"; done)
+}
+quorum {
+    provider: corosync_votequorum
+}
+logging {
+    to_syslog: yes
+}
+END
+systemctl start corosync pacemaker"#;
+
+const RESOURCE: &str = "set -e
+pcs property set stonith-enabled=false
+pcs resource create address ocf:heartbeat:IPaddr2 ip=10.77.0.50 cidr_netmask=24";
+
+/// The blocks of commands of a guide, none of which may be left out.
+fn guide(name: &str) -> Result<Vec<Section>> {
+    let name = format!("docs/manual/{name}");
+    let sections = page::read(&name)?;
+    let text = std::fs::read_to_string(format!("{}/../../{name}", env!("CARGO_MANIFEST_DIR")))?;
+    ensure!(text.matches("```sh").count() == sections.len(), "a block of commands has no place");
+    Ok(sections)
+}
+
+/// Runs a block, and returns what it printed. `--no-capture` shows that, for updating the guides.
+fn follow(machines: &Machines, section: &Section) -> Result<String> {
+    let places = match section.place {
+        Place::Every => WORKERS.to_vec(),
+        Place::One(machine) => vec![machine],
+    };
+    let printed = machines.run_on(&places, &section.typed(""));
+    let printed = printed.with_context(|| format!("in section {:?}", section.title))?.concat();
+    println!("{}{printed}", section.script);
+    Ok(printed)
+}
+
+fn wait(machines: &Machines, machine: usize, script: &str) -> Result<()> {
+    machines.wait(script, SETTLED, || Ok(machines.run(machine, script).is_ok()))
+}
+
+/// Waits until one of these machines has the address, and returns it.
+fn holder(machines: &Machines, candidates: &[usize]) -> Result<usize> {
+    let has_address = |&machine: &usize| machines.run(machine, HAS_ADDRESS).is_ok();
+    let mut holders = Vec::new();
+    machines.wait("a machine has the address", SETTLED, || {
+        holders = candidates.iter().copied().filter(has_address).collect();
+        Ok(!holders.is_empty())
+    })?;
+    ensure!(holders.len() == 1, "the machines {holders:?} have the address");
+    Ok(holders[0])
+}
+
+/// n4 only votes. Pacemaker must not see it, because it would wait for its programs there.
+#[test]
+fn the_address_moves_after_fencing() -> Result<()> {
+    let machines = installed(4)?;
+    machines.run_on(&machines.all(), STOP_EXAMPLE)?;
+    machines.run_on(&WORKERS, WATCHDOG)?;
+    let invitations = machines.run(1, "cman init alpha n1 n2 n3 n4 --votes-only n4")?;
+    let lines = invitations.lines().filter(|line| line.contains("cman join"));
+    (2..).zip(lines).try_for_each(|(machine, line)| machines.run(machine, line).map(drop))?;
+    wait_for_members(&machines, 4)?;
+
+    let sections = guide("pacemaker.md")?;
+    let (after_failure, setup) = sections.split_last().context("the guide is empty")?;
+    for section in setup {
+        follow(&machines, section)?;
+        wait(&machines, 1, ALL_ONLINE)?;
+    }
+    expect_words(&machines.run(1, "crm_mon --one-shot")?, &["3 nodes configured"])?;
+    // In the guide, n2 has the address when it fails.
+    if holder(&machines, &WORKERS)? != 2 {
+        machines.run(1, "crm_resource --resource address --move --node n2")?;
+        wait(&machines, 2, HAS_ADDRESS)?;
+        machines.run(1, "crm_resource --resource address --clear")?;
+    }
+    machines.cut_power(2)?;
+    let heir = holder(&machines, &[1, 3])?;
+    machines.run(heir, "stonith_admin --history n2 | grep -E 'succe|was able'")?;
+    wait(&machines, 1, "crm_resource --resource address --locate | grep 'running on: n[13]'")?;
+    expect_words(&follow(&machines, after_failure)?, &["fenced", &format!("Started n{heir}")])
+}
+
+#[test]
+fn a_cluster_moves_from_corosync_and_back_and_keeps_its_address() -> Result<()> {
+    let machines = Machines::boot_new(3)?;
+    let package = from_environment(PACKAGE)?;
+    WORKERS.into_iter().try_for_each(|machine| machines.copy(machine, &package, "root"))?;
+    machines.run_on(&WORKERS, STOP_EXAMPLE)?;
+    machines.run_on(&WORKERS, COROSYNC)?;
+    wait(&machines, 1, ALL_ONLINE)?;
+    machines.run(1, RESOURCE)?;
+    let holder = holder(&machines, &WORKERS)?;
+
+    let mut managers = ["cmand", "corosync"].into_iter();
+    for section in guide("from-corosync.md")? {
+        let is_last = section.title.ends_with("End the maintenance");
+        if is_last {
+            wait(&machines, 1, ALL_ONLINE)?;
+        }
+        follow(&machines, &section)?;
+        if is_last {
+            let manager = managers.next().context("the guide moves more than twice")?;
+            let running = "ps -e -o comm= | grep -Ex 'cmand|corosync' | sort -u";
+            for found in machines.run_on(&WORKERS, running)? {
+                ensure!(found.trim() == manager, "expected only {manager}, found {found}");
+            }
+            machines.run(1, "crm_resource --wait")?;
+        }
+        machines.run(holder, HAS_ADDRESS).with_context(|| format!("after {:?}", section.title))?;
+    }
+    ensure!(managers.next().is_none(), "the guide does not move back");
+    Ok(())
+}
