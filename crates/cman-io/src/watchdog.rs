@@ -48,7 +48,11 @@ impl Watchdog {
     /// When there is no such device, another program has it, or it may not reset the machine.
     pub fn open(path: &Path, timeout: Duration) -> io::Result<Self> {
         let mut device = OpenOptions::new().write(true).open(path)?;
-        match driver_of(&device).and_then(|driver| Ok((driver, set_timeout(&device, timeout)?))) {
+        // Nothing may be written to a file or a disk that was named by mistake.
+        let support = support_of(&device)?;
+        match driver_of(&device, &support)
+            .and_then(|driver| Ok((driver, set_timeout(&device, timeout)?)))
+        {
             Ok((driver, timeout)) => Ok(Self { device, driver, timeout }),
             Err(error) => {
                 // The device counts since it was opened.
@@ -108,12 +112,16 @@ impl Watchdog {
     }
 }
 
-fn driver_of(device: &File) -> io::Result<Driver> {
+fn support_of(device: &File) -> io::Result<Support> {
     let mut support = Support::default();
     // SAFETY: this request writes one structure of this layout.
     let request = unsafe { Updater::<GET_SUPPORT, Support>::new(&mut support) };
     // SAFETY: the request is that of all watchdog drivers; other devices refuse it.
     unsafe { ioctl(device, request) }.map_err(refusal)?;
+    Ok(support)
+}
+
+fn driver_of(device: &File, support: &Support) -> io::Result<Driver> {
     let name = support.identity.split(|byte| *byte == 0).next().unwrap_or_default();
     let number = device.metadata()?.rdev();
     let directory = match (major(number), minor(number)) {
@@ -153,5 +161,6 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         let error = Watchdog::open(file.path(), Duration::from_secs(5)).unwrap_err();
         assert!(error.to_string().contains("no watchdog"), "{error}");
+        assert_eq!(std::fs::read(file.path()).unwrap(), b"", "it was written to");
     }
 }
