@@ -19,8 +19,6 @@ pub(crate) struct ConfigState {
     content: Vec<u8>,
     /// Whether the cluster agreed on it.
     agreed: bool,
-    /// Whether it has replaced the one with which the node started.
-    is_switched: bool,
     /// Stored, and not in force.
     next: Option<StoredConfig>,
     /// Changes that need a restart.
@@ -70,7 +68,6 @@ impl ConfigState {
             fencing: in_force.fencing.clone(),
             content,
             agreed: false,
-            is_switched: false,
             next: None,
             restart_reasons: Vec::new(),
             disk_problem: None,
@@ -92,14 +89,10 @@ impl ConfigState {
         &self.content
     }
 
-    /// What the node writes to its files. From the first change on it has the mark of a cluster
-    /// the file that founded the cluster stays as it is.
+    /// What the node writes to its files. From the first quorum on it has the mark of a cluster
+    ///
     pub(crate) fn file_content(&self) -> Vec<u8> {
-        if self.is_switched && self.agreed {
-            mark::marked(&self.content)
-        } else {
-            self.content.clone()
-        }
+        if self.agreed { mark::marked(&self.content) } else { self.content.clone() }
     }
 
     pub(crate) const fn fencing(&self) -> &Fencing {
@@ -172,7 +165,6 @@ impl ConfigState {
         self.config = Arc::new(parsed.config);
         self.content_hash = parsed.content_hash;
         self.fencing = parsed.fencing;
-        self.is_switched = true;
         let earlier_content = std::mem::replace(&mut self.content, content);
         let earlier_agreed = std::mem::replace(&mut self.agreed, agreed);
         let restart_free = self.restart_reasons.is_empty();

@@ -43,8 +43,8 @@ fn declaration(status: &Status, config: &Config) -> Option<String> {
         format!(
             "quorum rests on the declaration that the absent nodes are off ({}); if they run \
              without reaching this node, two sides act; it ends when enough of them have joined, \
-             or when all members have stopped; remove nodes that are gone for good with \
-             `cman node remove`",
+             or when all members have stopped; if they are gone for good, remove all of them at \
+             once with `cman config edit`",
             absent.collect::<Vec<_>>().join(", ")
         )
     })

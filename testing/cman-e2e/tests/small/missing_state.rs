@@ -139,6 +139,21 @@ fn a_start_in_another_cluster_does_not_bring_back_a_vote() -> Result<()> {
     expect_view_without_quorum(&cluster, &[2, 3])
 }
 
+/// the files that founded the cluster are still in force.
+#[test]
+fn reinstalled_nodes_do_not_found_their_cluster_again() -> Result<()> {
+    let mut cluster = formed(3)?;
+    for number in [3, 2] {
+        let node = cluster.node_mut(number)?;
+        node.tool_prints(&["leave", "remove"])?;
+        node.wait_exit(SOON)?;
+        fs::remove_dir_all(node.state_dir())?;
+    }
+    partition(&mut cluster, &[&[1], &[2, 3]])?;
+    start(&mut cluster, &[2, 3])?;
+    expect_view_without_quorum(&cluster, &[2, 3])
+}
+
 ///
 #[test]
 fn a_declaration_is_an_alarm_and_ends_with_the_daemon_that_made_it() -> Result<()> {

@@ -86,8 +86,7 @@ fn write_unless_newer(
         return replace_file::replace(path, None, content);
     };
     if mark::is_same_file(&found, content) {
-        // Operators copy the file from which a change came, too. If it is read-only, it is still
-        // right, so that is no alarm.
+        // A file that is read-only is still right without the mark, so that is no alarm.
         if mark::is_marked(content)
             && found != content
             && let Err(error) = replace_file::replace(path, Some(&found), content)
