@@ -20,7 +20,13 @@ mod terminal;
 mod verbs;
 
 use cman_cli::spelling;
-use std::{env, ffi::OsStr, path::PathBuf, process::ExitCode};
+use std::{
+    env,
+    ffi::OsStr,
+    iter,
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
 
 /// A name, and the function that reads its command line.
 type Program = (&'static str, fn() -> ExitCode);
@@ -33,14 +39,27 @@ const PROGRAMS: &[Program] = &[
     ("fence_node", fencing::fence_node::main),
 ];
 
-/// Runs the program that has the name of this process. A copy with an unknown name runs the program
-/// `built_as`.
+/// The most symbolic links that lead from the name of a process to a known one.
+const LINKS_MAX: usize = 8;
+
+/// Runs the program that has the name of this process, or that of the first link behind it with a
+/// known name. A copy with an unknown name runs the program `built_as`.
 #[must_use]
 pub fn main(built_as: &str) -> ExitCode {
     let path = env::args_os().next().map(PathBuf::from).unwrap_or_default();
     let named = |name: &OsStr| PROGRAMS.iter().find(|(known, _)| name == *known);
-    let program = path.file_name().and_then(named).or_else(|| named(built_as.as_ref()));
+    let target = |link: &PathBuf| Some(link.parent()?.join(link.read_link().ok()?));
+    let mut links = iter::successors(Some(path), |link| target(&located(link))).take(LINKS_MAX);
+    let program = links.find_map(|link| named(link.file_name()?));
+    let program = program.or_else(|| named(built_as.as_ref()));
     let Some((name, main)) = program else { return ExitCode::FAILURE };
     spelling::set_program(name);
     main()
+}
+
+/// The path of a command, which the shell has looked up in `PATH` if it has no directory.
+fn located(command: &Path) -> PathBuf {
+    let path = env::var_os("PATH").filter(|_| command.components().count() == 1);
+    let mut found = path.iter().flat_map(env::split_paths).map(|directory| directory.join(command));
+    found.find(|file| file.exists()).unwrap_or_else(|| command.to_owned())
 }

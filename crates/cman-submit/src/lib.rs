@@ -9,7 +9,10 @@ use cman_client::{
     Connection, Error, Socket,
     ipc::{ErrorCode, Event, event::ConfigEvent, nodes::NodeState},
 };
-use cman_config::{Diagnostic, Diagnostics, Parsed, Severity, mark::is_same_file};
+use cman_config::{
+    Diagnostic, Diagnostics, Parsed, Severity,
+    mark::{is_marked, is_same_file},
+};
 use cman_edit::EditableFile;
 use cman_io::{
     lock_file::{LockError, LockFile},
@@ -38,6 +41,10 @@ const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// A change reaches the file of each node a moment after it came into force.
 const FILE_TIMEOUT: Duration = Duration::from_millis(300);
 const FILE_RETRY_INTERVAL: Duration = Duration::from_millis(50);
+
+const STOPPED_MEMBER: &str = "If its version is the highest then, it replaces the configuration of \
+    the cluster, including changes that were made since this node stopped. If other nodes run, \
+    make the change there.";
 
 /// The cluster that this node belongs to.
 #[derive(Clone, Debug)]
@@ -250,7 +257,9 @@ impl Cluster {
             })?;
         let Some(mut daemon) = daemon else {
             let message = format!("The daemon does not run here, and reads {file} when it starts.");
-            return Ok(Submitted { in_force: false, messages: vec![message] });
+            let warning = is_marked(new).then(|| STOPPED_MEMBER.to_owned());
+            let messages = [message].into_iter().chain(warning).collect();
+            return Ok(Submitted { in_force: false, messages });
         };
         match daemon.set_config_version(version) {
             // Another change may have replaced the file before the daemon read it.

@@ -2,12 +2,13 @@
 
 use super::{answer::Answer, change, cli::Files, compare};
 use cman_cli::Failure;
+use cman_config::Parsed;
 use cman_edit::EditableFile;
 use cman_submit::Cluster;
 use serde_json::json;
 
-/// Makes a file the configuration of the cluster, unless that has the same settings. `may_remove`
-/// decides whether these nodes may be removed.
+/// Makes a file the configuration of the cluster, unless that has the same settings. `confirm`
+/// decides whether a dangerous change may be made.
 ///
 /// # Errors
 /// The file cannot be used, or the cluster refuses it. Nothing has changed then.
@@ -15,7 +16,7 @@ pub(crate) fn run(
     cluster: &Cluster,
     new: &EditableFile,
     is_dry_run: bool,
-    may_remove: impl Fn(&[String]) -> Result<(), Failure>,
+    confirm: impl Fn(&str) -> Result<(), Failure>,
 ) -> Result<Answer, Failure> {
     let apply = || {
         let present = match cluster.configuration() {
@@ -24,18 +25,16 @@ pub(crate) fn run(
         };
         let differences = cman_edit::changed_settings(&present, new)?;
         let successor = cman_edit::succeed(&present, new)?;
-        let nodes = cman_config::parse(new.name(), &successor.bytes)?.config.nodes;
+        let after = cman_config::parse(new.name(), &successor.bytes)?;
         let mut answer = if differences.is_empty() {
             change::unchanged()
         } else if is_dry_run {
             Answer::new("", json!({ "schema": 1, "changed": true }))
         } else {
-            let before = cman_config::parse("", present.bytes()).map(|it| it.config.nodes);
-            let before = before.unwrap_or_default().into_iter();
-            let removed = before.filter(|old| nodes.iter().all(|node| node.id != old.id));
-            let removed: Vec<String> = removed.map(|node| node.name).collect();
-            if !removed.is_empty() {
-                may_remove(&removed)?;
+            let before = cman_config::parse("", present.bytes());
+            let dangers = before.map(|before| dangers(&before, &after)).unwrap_or_default();
+            if !dangers.is_empty() {
+                confirm(&dangers.join(" "))?;
             }
             change::finish(cluster, &Files::default(), &present, &successor)?
         };
@@ -43,6 +42,24 @@ pub(crate) fn run(
         Ok(answer.with_key("differences", compare::as_json(&differences)))
     };
     cman_submit::repeat_overtaken(apply, |failure: &Failure| failure.is_overtaken)
+}
+
+/// What a file takes away that an older copy may merely lack, one sentence each.
+fn dangers(before: &Parsed, after: &Parsed) -> Vec<String> {
+    let (mut removed, mut unfenced) = (Vec::new(), Vec::new());
+    for node in &before.config.nodes {
+        let is_fenced = |file: &Parsed| !file.fencing.methods(node.id).is_empty();
+        if after.config.node(node.id).is_none() {
+            removed.push(&*node.name);
+        } else if is_fenced(before) && !is_fenced(after) {
+            unfenced.push(&*node.name);
+        }
+    }
+    let sentence = |nodes: &[&str], begin, end| {
+        (!nodes.is_empty()).then(|| format!("This file removes {begin}{}{end}.", nodes.join(", ")))
+    };
+    let removed = sentence(&removed, "", " from the cluster");
+    removed.into_iter().chain(sentence(&unfenced, "all fencing of ", "")).collect()
 }
 
 /// Gives a machine its first configuration.

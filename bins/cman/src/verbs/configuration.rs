@@ -12,6 +12,9 @@ use cman_cli::Failure;
 use serde_json::json;
 use std::path::PathBuf;
 
+const NO_DAEMON: &str = "No daemon runs here, so this assumes that all nodes run. Ask a member \
+    before you stop a node.";
+
 #[derive(Subcommand, Debug)]
 pub(super) enum ConfigVerb {
     /// Print the configuration
@@ -85,15 +88,17 @@ impl ConfigVerb {
             }
             Self::Edit => edit::edit(cluster, &Files::default())?,
             Self::Apply { file, dry_run } => {
-                let may_remove = |nodes: &[String]| {
-                    let nodes = nodes.join(", ");
-                    global.confirm(&format!("This file removes {nodes} from the cluster."))
-                };
-                apply::run(cluster, &files::editable(&file)?, dry_run, may_remove)?
+                let new = files::editable(&file)?;
+                apply::run(cluster, &new, dry_run, |danger| global.confirm(danger))?
             }
             Self::Diff(args) => compare::run(cluster, &args)?,
             Self::Check { .. } => check::run(cluster.file())?,
-            Self::Explain(args) => explain::run(cluster, &args, global.common.json)?,
+            Self::Explain(args) => {
+                if args.file.is_none() && cluster.membership().is_none() {
+                    cman_cli::message(NO_DAEMON);
+                }
+                explain::run(cluster, &args, global.common.json)?
+            }
             Self::Import { file, output } => convert::import(cluster, &file, output.as_deref())?,
             Self::Export { file, output } => convert::export(cluster, &Convert { file, output })?,
         };

@@ -62,7 +62,7 @@ fn a_node_is_added_and_removed() {
     let machine = Machine::new().configured();
     assert_eq!(machine.cman("node add n4 --id 9 --votes-only").code, Some(0));
     assert_eq!(machine.cman("config get //*[@votes_only]/@nodeid").done(), "9\n");
-    assert!(machine.cman("config explain").done().contains("Votes only: n4\n"));
+    assert!(machine.cman("config explain").out.contains("Votes only: n4\n"));
     assert!(machine.cman("node remove n7").failed(1).contains("there is no node n7"));
     assert!(machine.cman("node remove 9").failed(1).contains("removes n4"));
     assert_eq!(machine.cman("node remove 9 --yes --json").json()["changed"], true);
@@ -98,4 +98,42 @@ fn an_old_file_gets_node_ids() {
     machine.write("old.conf", &three_nodes().replace(" nodeid=\"2\"", ""));
     assert_eq!(machine.cman("config import old.conf").code, Some(0));
     assert_eq!(machine.cman("config get //@nodeid").done(), "1\n2\n3\n");
+}
+
+#[test]
+fn a_file_that_removes_fencing_needs_a_yes() {
+    let machine = Machine::new().configured();
+    let method = "nodeid=\"3\"><fence><method name=\"1\"><device name=\"pdu\"/></method></fence>\
+                  </clusternode>";
+    let device = "<fencedevices><fencedevice name=\"pdu\" agent=\"fence_apc\"/></fencedevices>";
+    let fenced = three_nodes().replace("nodeid=\"3\"/>", method);
+    machine.write("cluster.conf", &fenced.replace("</cluster>", &format!("{device}</cluster>")));
+    machine.write("wanted", &three_nodes());
+    let printed = machine.cman("config apply wanted").failed(1);
+    assert!(
+        printed.contains("removes all fencing of n3") && printed.contains("--yes"),
+        "{printed}"
+    );
+}
+
+#[test]
+fn a_stopped_member_says_what_it_cannot_know() {
+    let machine = Machine::new();
+    let marked = cman_config::mark::marked(three_nodes().as_bytes());
+    machine.write("cluster.conf", str::from_utf8(&marked).unwrap());
+    assert!(machine.cman("config explain --without n2").err.contains("assumes that all nodes run"));
+    machine
+        .write("wanted", &three_nodes().replace("</cluster>", "<totem token=\"900\"/></cluster>"));
+    assert!(machine.cman("config apply wanted").err.contains("since this node stopped"));
+}
+
+#[test]
+fn init_does_not_continue_an_earlier_cluster_of_that_name() {
+    let machine = Machine::new();
+    std::fs::create_dir(file(&machine, "state")).unwrap();
+    machine.write("state/cluster.conf", &three_nodes());
+    let name = cman_config::parse("", three_nodes().as_bytes()).unwrap().config.cluster_name;
+    // No machine is among these nodes, so a missing refusal would start nothing either.
+    let printed = machine.cman(&format!("init {name} n1 --name other --keyfile key")).failed(1);
+    assert!(printed.contains("was a member of a cluster"), "{printed}");
 }

@@ -65,8 +65,11 @@ fn both_names_lead_to_the_same_commands() {
             let (new, classic) = (new.to_owned() + json, classic.to_owned() + json);
             let (ran, expected) = (machine.cman(&new), machine.run(&classic));
             assert!(!ran.out.is_empty(), "{new}: {}", ran.err);
-            // Only the advice differs.
-            let [text, classic] = [ran.out, expected.out].map(|it| it.replace("cman_tool", "cman"));
+            // Only the advice differs, and the words for missing records.
+            let missing = "The records of n2 (no member), n3 (no member) are missing.";
+            let plain = "n2 is absent, n3 is absent, so their own logs are not included.";
+            let [text, classic] = [ran.out, expected.out]
+                .map(|it| it.replace("cman_tool", "cman").replace(missing, plain));
             assert_eq!((ran.code, text), (expected.code, classic), "{new}");
         }
     }
@@ -183,4 +186,18 @@ fn hooks_get_names_and_skipped_files_are_reported() {
     let skipped: Vec<String> = messages.filter(|line| line.contains("is skipped")).collect();
     assert!(skipped.len() == 2 && skipped[1].contains("plain is skipped: it is not executable"));
     assert!(events().contains(r#""names":{"1":"n1","#), "{}", events());
+}
+
+/// In the package, the classic names are links themselves.
+#[test]
+fn a_link_to_a_classic_name_has_its_command_line() {
+    let directory = tempfile::tempdir().unwrap();
+    let [classic, own] = ["cman_tool", "ct"].map(|name| directory.path().join(name));
+    std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_cman"), classic).unwrap();
+    std::os::unix::fs::symlink("cman_tool", &own).unwrap();
+    for command in [own.as_os_str(), "ct".as_ref()] {
+        let mut command = std::process::Command::new(command);
+        let ran = command.env("PATH", directory.path()).args(["nodes", "--help"]).output().unwrap();
+        assert!(ran.status.success(), "{ran:?}");
+    }
 }

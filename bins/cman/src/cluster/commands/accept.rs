@@ -1,7 +1,7 @@
 //! `cman_tool accept`.
 
 use super::{
-    join,
+    earlier_cluster, join,
     keygen::directory_of,
     own_node::{self, OWN_NAME_TIMEOUT},
     wait::Goal,
@@ -15,7 +15,7 @@ use crate::cluster::{
 };
 use cman_cli::Failure;
 use cman_client::ipc::{StatusReply, nodes::NodeState};
-use cman_config::{CONFIG_FILE, KEY_FILE, first_label};
+use cman_config::{CONFIG_FILE, Config, KEY_FILE, first_label};
 use cman_invitation::line::{Invitation, LINE_BYTES_MAX};
 use cman_io::{
     regular_file, replace_file,
@@ -171,8 +171,15 @@ fn store(args: &Accept, path: &Path, files: &ClusterFiles) -> Result<String, Fai
     let parsed = cman_config::parse(&path.to_string_lossy(), &files.config)?;
     let mut stored = format!("Stored {}", path.display());
     if !files.key.is_empty() {
-        let key = args.join.keyfile.clone().or(parsed.config.keyfile);
+        let key = args.join.keyfile.clone().or(parsed.config.keyfile.clone());
         let key = key.unwrap_or_else(|| PathBuf::from(KEY_FILE));
+        // With a lower version and another key, the invitation is to a new cluster of that name.
+        let own_key = regular_file::read(&key, u64::MAX).map(Zeroizing::new);
+        let is_new_key = !own_key.is_ok_and(|own| own.starts_with(&files.key));
+        let is_newer = |stored: &Config| stored.config_version > parsed.config.config_version;
+        earlier_cluster::refuse(&args.join, &parsed.config.cluster_name, |it| {
+            is_new_key && is_newer(it)
+        })?;
         replace(&key, &files.key, KEY_MODE)?;
         stored = format!("{stored} and {}", key.display());
     }

@@ -1,6 +1,7 @@
 //! `cman init`: from nothing to a running node, and an invitation for each other one.
 
 use super::{
+    earlier_cluster,
     invite::{self, Invited},
     join,
     keygen::{self, directory_of},
@@ -30,6 +31,7 @@ pub(crate) fn run(
     // What can be checked comes first, so that a corrected command finds no files.
     refuse_present(&cluster.file)?;
     join::refuse_second(common)?;
+    earlier_cluster::refuse(&start.options, &cluster.name, |_| true)?;
     let text = create::text(cluster);
     let Parsed { config, warnings, .. } = parse(cluster, &text)?;
     let own = &find_own(&config, start.name.first())?.name;

@@ -11,7 +11,7 @@ use crate::cluster::{
 };
 use cman_cli::{Failure, spelling};
 use cman_client::ipc::nodes::NodeState;
-use cman_config::{KEY_FILE, Parsed};
+use cman_config::{KEY_FILE, OwnNode, Parsed};
 use cman_crypto::KeyFile;
 use cman_edit::{EditableFile, Edited, NewNode, NumberedNode};
 use cman_invitation::{Invitation, Secret};
@@ -252,7 +252,12 @@ fn wait_for_machine(common: &Common, args: &Invite) -> Result<(), Failure> {
     };
     let expires_at = time::rfc3339_ms(invitation.expires.saturating_mul(1_000_000_000));
     output::json_line(&json!({ "line": invitation.to_line(), "expires_at": expires_at }))?;
-    server::serve(&listener, &invitation, &|| read().ok(), args.options.valid_for);
+    // A node that was removed meanwhile must not get the key.
+    let is_named = |files: &ClusterFiles| {
+        let parsed = cman_config::parse("", &files.config);
+        parsed.is_ok_and(|it| matches!(it.config.node_of_host(&args.node), OwnNode::Is(_)))
+    };
+    server::serve(&listener, &invitation, &|| read().ok().filter(is_named), args.options.valid_for);
     Ok(())
 }
 

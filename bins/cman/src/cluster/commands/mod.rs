@@ -3,6 +3,7 @@
 pub(crate) mod accept;
 mod daemon_output;
 pub(crate) mod debug;
+mod earlier_cluster;
 mod exit_reason;
 mod follow;
 pub(crate) mod history;
