@@ -66,8 +66,10 @@ fn both_names_lead_to_the_same_commands() {
             let (ran, expected) = (machine.cman(&new), machine.run(&classic));
             assert!(!ran.out.is_empty(), "{new}: {}", ran.err);
             // Only the advice differs, and the words for missing records.
-            let missing = "The records of n2 (no member), n3 (no member) are missing.";
-            let plain = "n2 is absent, n3 is absent, so their own logs are not included.";
+            let missing =
+                "The records of n2 (no member), n3 (no member), n5 (no answer) are missing";
+            let plain = "n2 is absent, n3 is absent, n5 does not answer, so their own logs are not \
+                         included";
             let [text, classic] = [ran.out, expected.out]
                 .map(|it| it.replace("cman_tool", "cman").replace(missing, plain));
             assert_eq!((ran.code, text), (expected.code, classic), "{new}");

@@ -102,7 +102,9 @@ fn a_damaged_file_is_replaced() -> Result<()> {
         stage.cluster.node_mut(3)?.start()?;
         wait_version(&stage, 1)?;
         stage.cluster.wait_until("the file", SOON, |cluster| {
-            Ok(fs::read_to_string(cluster.node(3)?.config())? == conf(1, "").to_xml())
+            // The mark of the cluster follows the elements.
+            let file = fs::read_to_string(cluster.node(3)?.config())?;
+            Ok(file.starts_with(conf(1, "").to_xml().trim_end()))
         })?;
     }
     // An operator who removes the file does not want the node to join.
