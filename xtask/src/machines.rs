@@ -251,14 +251,9 @@ fn upgrade(from: Option<&Path>) -> Result<()> {
     in_terminal(tests.env(STOP_RELEASE, release.package()?).env(STOP_WIRE_VERSIONS, versions))
 }
 
-/// Builds the package of the last release, and tells the tests where it is. Until there is a
-/// release that mixes with later ones, the package of this checkout takes its place.
+/// Builds the package of the last release, and tells the tests where it is.
 pub(crate) fn add_release(tests: &mut Command) -> Result<()> {
-    let package = match releases::last_that_mixes()? {
-        Some(release) => release.package()?,
-        None => dist::build(&dist::TESTED)?,
-    };
-    tests.env(RELEASE, package);
+    tests.env(RELEASE, releases::last()?.package()?);
     Ok(())
 }
 

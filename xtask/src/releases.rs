@@ -44,9 +44,9 @@ fn read() -> Result<Releases> {
     basic_toml::from_str(&text).with_context(|| format!("{FILE} cannot be read"))
 }
 
-/// The last release whose nodes can be upgraded one by one, if there is one.
-pub(crate) fn last_that_mixes() -> Result<Option<Release>> {
-    Ok(read()?.release.pop().filter(|release| release.version != BEFORE_MIXING))
+/// The last release.
+pub(crate) fn last() -> Result<Release> {
+    read()?.release.pop().with_context(|| format!("{FILE} names no release"))
 }
 
 /// The last release whose upgrade needs a stop of all nodes.
