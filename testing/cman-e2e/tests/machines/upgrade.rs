@@ -111,10 +111,10 @@ fn from_0_1_0_after_a_stop_of_all_nodes() -> Result<()> {
     let before = Before::record(&machines)?;
 
     machines.install(&[3], &new)?;
-    machines.run(3, "systemctl restart cman")?;
+    // The refusal may come before the start has been reported, and then fails it.
+    machines.run(3, "systemctl restart cman || true")?;
     let versions = std::env::var(STOP_WIRE_VERSIONS)?;
-    let log = "journalctl --output=cat \
-        _SYSTEMD_INVOCATION_ID=$(systemctl show --property=InvocationID --value cman)";
+    let log = "journalctl --output=cat --unit=cman";
     let is_advice = |line: &str| {
         let words: Vec<_> = line.split(|c: char| !c.is_alphanumeric()).collect();
         versions.split(' ').chain(["stop"]).all(|word| words.contains(&word))
