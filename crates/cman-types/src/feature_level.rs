@@ -11,8 +11,11 @@ impl FeatureLevel {
     /// The level of release 0.2.0, and of a configuration that names none.
     pub const FIRST: Self = Self(1);
 
+    /// The level that adds locks, services and the witness.
+    pub const SECOND: Self = Self(2);
+
     /// The highest level that this release supports.
-    pub const HIGHEST: Self = Self(1);
+    pub const HIGHEST: Self = Self(2);
 }
 
 impl fmt::Display for FeatureLevel {
