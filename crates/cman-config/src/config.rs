@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 use crate::{
     further_links::LinkConfig, guard::GuardConfig, quorum_device::QuorumDevice,
-    quorum_options::TieBreaker,
+    quorum_options::TieBreaker, services::ServiceConfig,
 };
 
 /// The configuration of a node, unless another file is named.
@@ -112,6 +112,8 @@ pub struct Config {
     pub quorum_device: Option<QuorumDevice>,
     /// How often the quorum device of this node must be polled: 1 ms to [`DEVICE_POLL_MAX`].
     pub device_poll: Duration,
+    /// What runs on one node at a time, in the order of the file.
+    pub services: Vec<ServiceConfig>,
     /// What resets machines that have lost their quorum, if anything does.
     pub guard: Option<GuardConfig>,
 }
@@ -139,6 +141,8 @@ pub struct NodeConfig {
     pub votes: u32,
     /// Whether it only votes: programs of corosync do not run there, and do not see it.
     pub votes_only: bool,
+    /// Whether it is kept free of services.
+    pub drained: bool,
     /// Its name or address on each further link, if it has one there.
     pub further_names: Vec<Option<String>>,
 }

@@ -28,6 +28,7 @@ pub(crate) struct NodeRead<'a, 'input> {
     pub(crate) address: Option<&'a str>,
     pub(crate) votes: Option<u32>,
     pub(crate) votes_only: bool,
+    pub(crate) drained: bool,
     /// Its names on further links.
     pub(crate) altnames: Vec<AltName<'a, 'input>>,
 }
@@ -44,7 +45,8 @@ impl<'a, 'input> NodeRead<'a, 'input> {
         let altnames = AltName::read_all(element, findings);
         let votes = votes(element, findings);
         let votes_only = switch(element, "votes_only", findings);
-        Self { element, id, name, address, votes, votes_only, altnames }
+        let drained = switch(element, "drained", findings);
+        Self { element, id, name, address, votes, votes_only, drained, altnames }
     }
 
     /// The host name or address by which others find the node.
@@ -57,7 +59,8 @@ impl<'a, 'input> NodeRead<'a, 'input> {
         let further = self.altnames.iter().map(|altname| altname.name.map(str::to_owned));
         let (id, name, votes) = (self.id?, self.name?.to_owned(), self.votes?);
         let (address, votes_only) = (self.address.map(str::to_owned), self.votes_only);
-        Some(NodeConfig { id, name, address, votes, votes_only, further_names: further.collect() })
+        let (drained, further_names) = (self.drained, further.collect());
+        Some(NodeConfig { id, name, address, votes, votes_only, drained, further_names })
     }
 }
 

@@ -34,7 +34,13 @@ pub(crate) struct LaterSetting {
 
 impl Levels {
     /// Those of this release.
-    pub(crate) const SUPPORTED: Self = Self { highest: FeatureLevel::HIGHEST, settings: &[] };
+    pub(crate) const SUPPORTED: Self = Self {
+        highest: FeatureLevel::HIGHEST,
+        settings: &[
+            LaterSetting { path: "services", level: FeatureLevel::SECOND },
+            LaterSetting { path: "clusternodes/clusternode/@drained", level: FeatureLevel::SECOND },
+        ],
+    };
 
     /// The level of a file. `None`, and reported, if it is not supported: then the meaning of the
     /// rest is unknown.

@@ -31,6 +31,7 @@
 //! | `guard` | what resets a machine without quorum: [`GuardConfig`] |
 //! | `quorum_device` | the quorum device on another machine: [`QuorumDevice`] |
 //! | `quorum_options` | options for quorum: [`TieBreaker`] |
+//! | `services`, `read_services` | what runs on one node at a time: [`ServiceConfig`] |
 //! | `suggest` | finds the nearest known name for a misspelt one |
 //! | `template` | writes a minimal valid file |
 //!
@@ -70,10 +71,12 @@ mod quorum_device;
 mod quorum_options;
 mod read;
 mod read_fencing;
+mod read_services;
 mod render;
 mod rules;
 mod schema;
 mod secrets;
+mod services;
 mod source;
 mod suggest;
 mod template;
@@ -102,7 +105,11 @@ pub use overrides::{OverrideError, Overrides};
 pub use own_node::{Family, OwnNode, first_label};
 pub use quorum_device::QuorumDevice;
 pub use quorum_options::TieBreaker;
+pub use read_services::node_names;
 pub use secrets::has_secrets;
+pub use services::{
+    OTHER_NODES, SERVICE_LOCK_PREFIX, SERVICE_NAME_MAX, SERVICES_MAX, ServiceCheck, ServiceConfig,
+};
 pub use template::{escape, template};
 pub use text::shown;
 pub use value::{attribute, written_name};

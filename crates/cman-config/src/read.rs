@@ -17,7 +17,7 @@ use crate::{
     lookalikes::describe,
     quorum_device,
     quorum_options::{Others, QuorumOptions},
-    read_fencing, rules,
+    read_fencing, read_services, rules,
     text::shown,
     unused,
     value::{self, Number, child, children, duration},
@@ -65,6 +65,9 @@ pub(crate) fn config(
     let mut nodes: Vec<NodeConfig> = nodes.iter().filter_map(NodeRead::complete).collect();
     nodes.sort_by_key(|node| node.id);
     let is_fenced = fencing.automatic.is_some() && fencing.covers(&nodes);
+    let is_unfenced_pair = quorum.two_node && !is_fenced;
+    let cluster = read_services::Cluster { nodes: &nodes, fencing: &fencing, is_unfenced_pair };
+    let services = read_services::read(root, &cluster, findings);
     let config = Config {
         config_version: config_version?,
         feature_level,
@@ -91,6 +94,7 @@ pub(crate) fn config(
         shutdown_timeout: cman.shutdown_timeout.unwrap_or(SHUTDOWN_TIMEOUT_DEFAULT),
         quorum_device,
         device_poll: cman.device_poll.unwrap_or(default_poll),
+        services,
         guard: guard::read(root, findings),
     };
     Some((config, fencing, quorum.disk_votes))

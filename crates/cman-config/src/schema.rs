@@ -117,6 +117,7 @@ pub(crate) static CLUSTER: Element = Element {
         Closed("event", NO_SERVICE),
         Known(&FENCE_DAEMON),
         Known(&GUARD),
+        Known(&SERVICES),
         Closed(
             "fence_xvmd",
             NotUsedYet("it concerns the program fence_xvmd, not this version; it may stay"),
@@ -134,9 +135,12 @@ pub(crate) static CLUSTER: Element = Element {
         Closed("quorumd", Read),
         Closed(
             "rm",
-            NotUsedYet("services are not managed by this version; it may stay in the file"),
+            NotUsedYet("it concerns rgmanager; cman runs what is in `<services>`. It may stay"),
         ),
-        Closed("service", NoEffect("remove it; services are built in")),
+        Closed(
+            "service",
+            NoEffect("remove it; an address or a unit for one node belongs into `<services>`"),
+        ),
         Closed(
             "uidgid",
             NotUsedYet("only root may use the sockets of this version; it may stay in the file"),
@@ -169,6 +173,29 @@ static FENCE_DAEMON: Element = Element {
 static GUARD: Element = Element {
     name: "guard",
     attributes: &[("programs", Read), ("stop_time", Read), ("timeout", Read), ("watchdog", Read)],
+    ..PLAIN
+};
+
+/// The list of services.
+static SERVICES: Element = Element { name: "services", children: &[Known(&SERVICE)], ..PLAIN };
+
+/// What runs on one node at a time.
+static SERVICE: Element = Element {
+    name: "service",
+    attributes: &[
+        ("name", Read),
+        ("address", Read),
+        ("interface", Read),
+        ("unit", Read),
+        ("nodes", Read),
+        ("check", Read),
+        ("check_interval", Read),
+        ("check_timeout", Read),
+        ("fencing", Read),
+        ("failback", Read),
+        ("enabled", Read),
+    ],
+    once: false,
     ..PLAIN
 };
 
@@ -329,6 +356,7 @@ pub(crate) static CLUSTERNODE: Element = Element {
         ("address", Read),
         ("votes", Read),
         ("votes_only", Read),
+        ("drained", Read),
         ("ifname", INTERFACE),
         ("weight", NO_LOCKS),
     ],
@@ -392,7 +420,7 @@ pub(crate) static FENCEDEVICE: Element = Element {
 };
 
 /// Every element whose content is checked.
-pub(crate) static ELEMENTS: [&Element; 14] = [
+pub(crate) static ELEMENTS: [&Element; 16] = [
     &CLUSTER,
     &CMAN,
     &MULTICAST,
@@ -407,6 +435,8 @@ pub(crate) static ELEMENTS: [&Element; 14] = [
     &FENCEDEVICE,
     &FENCE_DAEMON,
     &GUARD,
+    &SERVICES,
+    &SERVICE,
 ];
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ pub enum EditError {
     /// Something with this name exists.
     #[error("{what} {name} already exists in {file}; choose another name")]
     Exists {
-        /// "node" or "fence device".
+        /// "node", "service" or "fence device".
         what: &'static str,
         /// Its name.
         name: String,
@@ -22,7 +22,7 @@ pub enum EditError {
     /// Nothing has this name.
     #[error("{what} {name} does not exist in {file}; {}", list_names(.known))]
     Unknown {
-        /// "node" or "fence device".
+        /// "node", "service" or "fence device".
         what: &'static str,
         /// The name.
         name: String,
@@ -39,6 +39,9 @@ pub enum EditError {
         /// The name of the other node.
         owner: String,
     },
+    /// A service has no other node than the one that is to be removed.
+    #[error("the service {0} would have no node left; change its `nodes`, or remove it first")]
+    LastNodeOfService(String),
     /// All node ids are in use.
     #[error("there is no free node id from {0} on; choose a smaller one")]
     NoFreeId(u32),

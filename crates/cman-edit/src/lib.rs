@@ -11,6 +11,7 @@
 //! | `feature_level` | raises the feature level |
 //! | `fence_methods` | gives nodes fence methods or the guard, and removes them |
 //! | `replacement` | a whole file that replaces the present one |
+//! | `services` | adds, switches and removes services, and drains nodes |
 //! | `votes` | keeps the expected votes in line with the nodes |
 //! | `draft` | collects the pieces to replace, and raises the version |
 //! | `element` | new elements, and the sections of `corosync.conf` |
@@ -49,6 +50,7 @@ mod layout;
 mod nodes;
 mod path;
 mod replacement;
+mod services;
 mod votes;
 
 pub use cman_config::EditableFile;
@@ -66,3 +68,4 @@ pub use fence_methods::{
 };
 pub use nodes::{FenceUse, NewNode, add_node, add_node_ids, keep_removed_ids, remove_node};
 pub use replacement::{changed_settings, succeed};
+pub use services::{NewService, add_service, drain_node, enable_service, remove_service};

@@ -4,7 +4,7 @@ use crate::{
     draft::{Draft, Edited, NumberedNode},
     element::Element,
     error::EditError,
-    find, votes,
+    find, services, votes,
 };
 use cman_config::{EditableFile, NODE_ID_MAX, shown};
 use core::net::IpAddr;
@@ -95,7 +95,7 @@ fn fence_element(
 /// Removes a node.
 ///
 /// # Errors
-/// There is no such node.
+/// There is no such node, or it is the only node of a service.
 pub fn remove_node(file: &EditableFile, name: &str) -> Result<Edited, EditError> {
     let document = file.document()?;
     let root = document.root_element();
@@ -103,6 +103,7 @@ pub fn remove_node(file: &EditableFile, name: &str) -> Result<Edited, EditError>
     let node = find_node(file, root, name)?;
     let mut draft = Draft::new(file);
     remove(&mut draft, node);
+    services::follow_nodes(&mut draft, root, &[(name, None)])?;
     votes::follow_removed(&mut draft, root, &nodes, votes::votes_of(node));
     draft.finish(root)
 }

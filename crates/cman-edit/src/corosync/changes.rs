@@ -14,6 +14,7 @@ use crate::{
     element::Element,
     error::EditError,
     find, nodes,
+    services::{self, NodeChange},
 };
 use cman_config::{Config, EditableFile};
 use roxmltree::Node;
@@ -75,7 +76,23 @@ fn merged(
     let mut draft = Draft::new(file);
     merge(&mut draft, root, &old, &new);
     draft.notes = new_losses(&lost_before, &lost);
+    services::follow_nodes(&mut draft, root, &node_changes(root, &old, &new))?;
     draft.finish(root)
+}
+
+/// The nodes of a file that `new` renames or removes.
+fn node_changes<'a>(root: Node<'a, '_>, old: &'a Element, new: &'a Element) -> Vec<NodeChange<'a>> {
+    let nodes_in = |cluster| {
+        let list = children(cluster).get(&("clusternodes", None)).copied();
+        list.map(children).unwrap_or_default()
+    };
+    let (old, new) = (nodes_in(old), nodes_in(new));
+    let change = |node: Node<'a, '_>| {
+        let key = ("clusternode", find::number(node, "nodeid"));
+        let name = new.get(&key).and_then(|node| node.value("name"));
+        (old.get(&key)?.value("name") != name).then_some((find::value(node, "name")?, name))
+    };
+    nodes::nodes_of(root).into_iter().filter_map(change).collect()
 }
 
 /// Whether two `corosync.conf` become the same `cluster.conf`, apart from its version, and lack the
