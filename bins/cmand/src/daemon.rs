@@ -203,7 +203,7 @@ type NodeParts = (Arc<Mutex<Recorder>>, Option<JoinHandle<()>>, Node);
 
 /// Creates the node, with a recorder of its inputs.
 fn create_node(args: &Args, prepared: &Prepared) -> Result<NodeParts, StartError> {
-    let setup = node_setup::setup(prepared)?;
+    let setup = node_setup::setup(prepared, &args.run_dir)?;
     let (to_file, thread) = match &args.record {
         None => (None, None),
         Some(path) => {

@@ -1,6 +1,7 @@
 //! Requests and their replies.
 
 mod fencing;
+mod locks;
 mod quorum_device;
 
 use crate::{error::Error, events::Events, wire::Wire};

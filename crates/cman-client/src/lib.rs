@@ -27,6 +27,7 @@
 //! | [`events`] | events as an iterator |
 //! | [`split_connection`] | requests and events on separate connections, for libraries |
 //! | [`groups`] | process groups with totally ordered messages |
+//! | [`locks`] | names that one program of the cluster holds at a time |
 //! | [`lease`] | the quorum lease, read from a shared page |
 //! | [`environment`] | the run directory of the environment, and the name of this program |
 //! | [`process`] | detects a running daemon that does not answer |
@@ -42,19 +43,24 @@ pub mod events;
 pub mod fake_daemon;
 pub mod groups;
 pub mod lease;
+pub mod locks;
 pub mod process;
 pub mod split_connection;
 #[cfg(test)]
 mod tests;
 mod wire;
 
-pub use cman_io::clock::now as boot_time;
+pub use bytes::Bytes;
+pub use cman_io::{clock::now as boot_time, lease_page::LeaseError};
 pub use cman_ipc as ipc;
+pub use cman_types as types;
+pub use cman_types::{Instant, NodeId};
 pub use connection::{Connection, MemberRecords, Socket};
 pub use error::Error;
 pub use events::Events;
 pub use groups::Groups;
 pub use lease::Lease;
+pub use locks::{Lock, LockSession};
 pub use split_connection::{EventConnection, RequestConnection};
 
 /// Compiles the examples of the manual.

@@ -16,6 +16,7 @@
 //! | 128 | 8 | the deadline in nanoseconds of boot time, 0 for none; written as one word |
 //! | 136 | 8 | until when promises of the node hold, in the same form; 0 if that is unknown |
 //! | 144 | 8 | when a running lease was published last, in the same form; it outlives the daemon |
+//! | 152 | 8 | the tenure: another number after each break of quorum (LK-03); 0 for none |
 //!
 //! The next daemon uses the same file and it is never removed, so a client's mapping stays valid
 //! after a restart. While no daemon runs, the page shows an expired lease.
@@ -44,6 +45,7 @@ const HEADER_BYTES: usize = BOOT_ID_AT + BOOT_ID_BYTES;
 const DEADLINE_AT: usize = 128;
 const PROMISED_AT: usize = 136;
 const LEASED_AT: usize = 144;
+const TENURE_AT: usize = 152;
 
 /// The reason why a page cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -123,6 +125,11 @@ impl LeaseWriter {
     pub fn publish_promise(&self, until: Instant) {
         // Zero would mean that it is unknown.
         self.page.word(PROMISED_AT).store(until.as_nanos().max(1), Ordering::Release);
+    }
+
+    /// Publishes the tenure. Must be called before a deadline that belongs to it is published.
+    pub fn publish_tenure(&self, tenure: Option<u64>) {
+        self.page.word(TENURE_AT).store(tenure.unwrap_or(0), Ordering::Release);
     }
 
     /// The published value.
@@ -216,6 +223,14 @@ impl LeaseReader {
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         deadline_in(&self.0)
+    }
+
+    /// The same, if the node has had quorum without a break since it granted a lock with this
+    /// tenure.
+    #[must_use]
+    pub fn deadline_of(&self, tenure: u64) -> Option<Instant> {
+        // The daemon writes them in the other order, so the deadline is not of a later tenure.
+        self.deadline().filter(|_| self.0.word(TENURE_AT).load(Ordering::Relaxed) == tenure)
     }
 
     /// A moment within the last lease, however short that was; [`Instant::ZERO`] without one.

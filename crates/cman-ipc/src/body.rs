@@ -10,6 +10,7 @@ use crate::{
         ViewEvent,
     },
     fencing::{FencingStatus, GuardState},
+    locks::{Hindrance, LockChange},
     network_paths::NetworkPathsReply,
     nodes::{NodeRelease, NodesReply},
     reply::{DaemonMetrics, FileChunk, LogsChunk, MemberEvents, VersionReply},
@@ -162,10 +163,28 @@ serialized! {
     bool i8 u8 u32 u64 String
     BarrierChange DeviceStatus FenceStatus FencingStatus GuardState OpenFencing
     KeyChange KeyEntry KeyValue Ring
+    LockChange
     ConfigEvent FencingEvent LinkEvent NodeEvent PortEvent QuorumEvent ShutdownEvent ViewEvent
     ErrorReply FileChunk LogsChunk MemberEvents DaemonMetrics NetworkPathsReply NodesReply
     NodeRelease StatusReply VersionReply
 }
+
+/// Values that may be missing. Node ids have a shorter form.
+macro_rules! optional {
+    ($($type:ident)+) => {$(
+        impl Field for Option<$type> {
+            fn write(&self, to: Vec<u8>) -> Result<Vec<u8>> {
+                postcard::to_extend(self, to)
+            }
+
+            fn read(body: &mut &[u8]) -> Result<Self> {
+                take(body)
+            }
+        }
+    )+};
+}
+
+optional!(u64 Hindrance);
 
 impl<T: Field> Field for Box<T> {
     fn write(&self, to: Vec<u8>) -> Result<Vec<u8>> {

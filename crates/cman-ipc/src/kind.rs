@@ -8,6 +8,7 @@ pub use crate::{
     corosync::{event_kinds::*, request_kinds::*},
     event::kinds::*,
     group::kinds::*,
+    locks::{event_kinds::*, request_kinds::*},
     notice::kinds::*,
     request::kinds::*,
 };

@@ -15,7 +15,8 @@
 //!    groups have no reply, unless its [`hello::Channel`] is one for calls.
 //! 5. Messages to ports of the classic interface have no reply either. The daemon processes them
 //!    even while an earlier request of the client is pending.
-//! 6. After [`Request::Subscribe`] the client receives [`EventMessage`]s. The current view, the
+//! 6. The [`locks::KeeperRequest`]s have no reply, but [`locks::KeeperEvent`]s.
+//! 7. After [`Request::Subscribe`] the client receives [`EventMessage`]s. The current view, the
 //!    quorum state and links that are down come first, so that nothing is missed.
 //!    [`Request::PastEvents`] and [`Request::MemberEvents`] return recent events before their last
 //!    reply.
@@ -43,6 +44,7 @@
 //! | [`message`] | all messages |
 //! | [`hello`], [`request`], [`reply`], [`event`] | the parts of messages |
 //! | [`group`] | events of groups |
+//! | [`locks`] | requests and events of the keepers of locks |
 //! | [`classic`], [`notice`] | requests and events of the classic interface |
 //! | [`corosync`] | requests and events of the corosync interface |
 //! | [`status`], [`nodes`] | the two large replies |
@@ -63,6 +65,7 @@ mod header;
 pub mod hello;
 mod ids;
 pub mod kind;
+pub mod locks;
 pub mod message;
 pub mod network_paths;
 pub mod nodes;

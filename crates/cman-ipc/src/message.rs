@@ -7,6 +7,7 @@ use crate::{
     group::{self, GroupEvent, NameCache},
     hello::{Hello, Welcome},
     kind,
+    locks::KeeperEvent,
     notice::Notice,
     reply::Reply,
     request::Request,
@@ -25,6 +26,8 @@ pub enum Message {
     Group(GroupEvent),
     /// Client to daemon: the first message.
     Hello(Hello),
+    /// Daemon to the keeper of a lock: an event.
+    Keeper(KeeperEvent),
     /// Daemon to a client of the classic interface: an event.
     Notice(Notice),
     /// Daemon to client: a reply.
@@ -49,6 +52,7 @@ impl Message {
             Self::Event(message) => message.kind(),
             Self::Group(event) => event.kind(),
             Self::Hello(_) => kind::HELLO,
+            Self::Keeper(event) => event.kind(),
             Self::Notice(notice) => notice.kind(),
             Self::Reply(reply) => reply.kind(),
             Self::Request(request) => request.kind(),
@@ -64,6 +68,7 @@ impl Message {
             Self::Event(message) => message.write(to),
             Self::Group(event) => event.write(to),
             Self::Hello(hello) => hello.write_body(to),
+            Self::Keeper(event) => event.write(to),
             Self::Notice(notice) => notice.write(to),
             Self::Reply(reply) => reply.write(to),
             Self::Request(request) => request.write(to),
@@ -109,6 +114,8 @@ impl Message {
             Self::Notice(notice)
         } else if let Some(event) = Messages::read(kind, rest)? {
             Self::Corosync(event)
+        } else if let Some(event) = Messages::read(kind, rest)? {
+            Self::Keeper(event)
         } else {
             return Ok(Self::Unknown { kind });
         };

@@ -33,3 +33,8 @@ pub const LOCK_FILE: &str = "cmand.lock";
 /// This file in the run directory marks a node whose clients have state. It remains when the daemon
 /// crashes.
 pub const DIRTY_FILE: &str = "dirty";
+/// This directory in the run directory has a file for each service whose unit may run on this
+/// machine, with the name of the service. A new daemon holds their locks until a keeper sweeps.
+pub const SERVICES_DIR: &str = "services";
+/// The files that keepers of services create for the guard have this beginning.
+pub const GUARDED_SERVICE_PREFIX: &str = "service-";

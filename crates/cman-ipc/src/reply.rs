@@ -8,6 +8,7 @@ use crate::{
     fencing::FencingStatus,
     group::ListedGroup,
     ids, kind,
+    locks::LockListChunk,
     network_paths::NetworkPathsReply,
     nodes::{NodeRelease, NodesReply},
     status::StatusReply,
@@ -44,6 +45,8 @@ messages! {
         Key(value: KeyValue) = kind::REPLY | kind::KEY_GET,
         /// A key, without its value.
         KeyEntry(entry: KeyEntry) = kind::REPLY | kind::KEY_NEXT,
+        /// A part of the list of requests for locks.
+        LockList(chunk: LockListChunk) = kind::REPLY | kind::LOCK_LIST,
         /// A part of the latest log lines, oldest first.
         Logs(chunk: LogsChunk) = kind::REPLY | kind::LOGS,
         /// The events of this member follow.

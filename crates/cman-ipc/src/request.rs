@@ -1,8 +1,13 @@
 //! The requests of clients.
 
-use crate::{body::messages, classic::ClassicRequest, corosync::CorosyncRequest};
+use crate::{
+    body::messages, classic::ClassicRequest, corosync::CorosyncRequest, locks::KeeperRequest,
+};
 use bytes::Bytes;
-use cman_types::{GroupName, NodeId};
+use cman_types::{
+    GroupName, NodeId,
+    lock::{LockName, MoveTarget},
+};
 
 messages! {
     /// A request. It names its [`Reply`](crate::Reply); [`Reply::Error`](crate::Reply::Error) is
@@ -54,6 +59,19 @@ messages! {
             /// Whether to leave despite objections of clients or a view change.
             force: bool,
         } = 0x0020 => LEAVE,
+        /// The requests of all members for locks -> `LockList`, in chunks.
+        LockList {
+            /// Only locks whose names begin with this are listed.
+            prefix: String,
+        } = 0x00a4 => LOCK_LIST,
+        /// Let the holder of a lock release it for a waiting request -> `Done` when the request is
+        /// sent to the members. Admin socket only.
+        LockMove {
+            /// The lock.
+            name: LockName,
+            /// Which request gets it.
+            target: MoveTarget,
+        } = 0x00a5 => LOCK_MOVE,
         /// The latest log lines -> `Logs`, in chunks.
         Logs = 0x0014 => LOGS,
         /// The events that this node and the other members remember -> for each node
@@ -84,6 +102,8 @@ messages! {
         Classic(ClassicRequest),
         /// A request of the corosync interface.
         Corosync(CorosyncRequest),
+        /// A request of the keeper of a lock.
+        Keeper(KeeperRequest),
     } elsewhere {
         /// Send a message to all members of a group, including this one. On a
         /// [`Channel::Stream`](crate::hello::Channel::Stream) there is no reply, but an event
@@ -112,7 +132,8 @@ impl Request {
                     | ClassicRequest::FenceGet { .. }
                     | ClassicRequest::FenceOpen
                     | ClassicRequest::FenceState
-            ) | Self::MemberEvents
+            ) | Self::LockList { .. }
+                | Self::MemberEvents
                 | Self::DaemonMetrics
                 | Self::NetworkPaths
                 | Self::Nodes
@@ -126,10 +147,11 @@ impl Request {
 
     /// Returns whether only the admin socket accepts this request.
     #[must_use]
-    pub const fn needs_admin(&self) -> bool {
+    pub fn needs_admin(&self) -> bool {
         match self {
             Self::Classic(request) => request.needs_admin(),
             Self::Corosync(request) => request.needs_admin(),
+            Self::Keeper(request) => request.needs_admin(),
             Self::GroupFlush
             | Self::GroupJoin { .. }
             | Self::GroupLeave { .. }

@@ -87,7 +87,7 @@ impl Node {
     /// Ends the session of a client.
     pub fn close_session(&mut self, now: Instant, session: Session) {
         self.report_quorum(now);
-        self.services.close_session(session);
+        self.services.close_session(now, session);
         self.collect(now);
     }
 

@@ -2,8 +2,10 @@
 
 use bytes::Bytes;
 use cman_quorum::{ClusterConfig, DeviceError};
+use cman_services::LockRules;
 use cman_types::{
-    ConfigId, Epoch, Incarnation, Instant, NodeId, Salt, ViewId, VoteChange, VoteState,
+    ConfigId, Epoch, Incarnation, Instant, NodeId, NodeSet, Salt, ViewId, VoteChange, VoteState,
+    lock::LockName,
 };
 use cman_wire::{WIRE_VERSIONS, frame::ConfigFile};
 use core::{fmt, net::SocketAddr};
@@ -53,6 +55,8 @@ pub struct NodeConfig {
     /// The configured control addresses, as far as names resolved. A node may have several. Others
     /// are learnt from authenticated datagrams.
     pub addresses: BTreeSet<(NodeId, SocketAddr)>,
+    /// The nodes that can be fenced, and may run programs.
+    pub fenceable: NodeSet,
 }
 
 impl NodeConfig {
@@ -64,12 +68,20 @@ impl NodeConfig {
             (node, ([10, 0, high, low], 5405).into())
         };
         let addresses = cluster.rules.votes.keys().copied().map(address).collect();
-        Self { cluster, port: 5405, multicast: true, addresses }
+        Self { cluster, port: 5405, multicast: true, addresses, fenceable: NodeSet::default() }
     }
 
     /// All configured nodes.
     pub(crate) fn nodes(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.cluster.rules.votes.keys().copied()
+    }
+
+    pub(crate) fn lock_rules(&self) -> LockRules {
+        LockRules {
+            level: self.cluster.feature_level,
+            fenceable: self.fenceable.clone(),
+            pair: self.cluster.rules.two_node.then(|| self.nodes().collect()),
+        }
     }
 
     /// The configured addresses of a node.
@@ -116,6 +128,8 @@ pub struct Setup {
     pub vote_state: VoteState,
     /// Whether the node may have lost a newer vote state: see [`FoundState`](crate::FoundState).
     pub abstains: bool,
+    /// The locks of the units that former incarnations may have left running (LK-07).
+    pub inherited_locks: Vec<LockName>,
     /// Whether to report every delivery and transition as an event: for checkers.
     pub observe: bool,
 }
@@ -144,6 +158,7 @@ impl Setup {
             promised_until: Instant::ZERO,
             vote_state: VoteState::default(),
             abstains: false,
+            inherited_locks: Vec::new(),
             observe: false,
         }
     }
@@ -152,11 +167,15 @@ impl Setup {
 /// A command of an administrator or client.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Command {
-    /// Leave the cluster cleanly; with `remove`, give up the votes.
+    /// Leave the cluster cleanly; with `remove`, give up the votes. It is refused while this node
+    /// holds the lock of a unit.
     Leave {
         /// Whether the other nodes no longer expect this node's votes.
         remove: bool,
     },
+    /// Ask the holders of locks on this node to release, and grant no more.
+    /// This precedes a departure (LK-09).
+    HandOverLocks,
     /// Remove another member from the cluster.
     Kill {
         /// The node to remove.

@@ -109,6 +109,7 @@ impl Node {
             next_config: None,
             setup,
         };
+        node.start_locks();
         node.update_session_peers(now);
         node.collect(now);
         node
@@ -163,6 +164,9 @@ impl Node {
         if self.services.due() <= now {
             self.services.on_timeout(now);
         }
+        if self.services.needs_new_view() {
+            self.engine.renew_view(now);
+        }
         self.collect(now);
     }
 
@@ -181,8 +185,9 @@ impl Node {
     pub fn handle_command(&mut self, now: Instant, command: Command) -> Result<(), CommandError> {
         self.begin_input(now);
         let answer = match command {
-            Command::Leave { remove } => {
-                self.engine.leave(now, remove);
+            Command::Leave { remove } => self.leave(now, remove),
+            Command::HandOverLocks => {
+                self.services.hand_over_locks();
                 Ok(())
             }
             Command::Kill { node, because } => {
@@ -293,6 +298,7 @@ impl Node {
             while let Some(event) = self.engine.poll_event() {
                 self.handle_engine_event(now, event, &mut batches);
             }
+            self.services.on_lease(now, self.engine.lease_end());
             if !self.poll_services(now) {
                 break;
             }
@@ -358,6 +364,7 @@ impl Node {
 
     /// Reports a change of quorum before anything else happens, and a change of votes.
     pub(crate) fn report_quorum(&mut self, now: Instant) {
+        self.services.on_lease(now, self.engine.lease_end());
         let quorate = self.engine.is_quorate(now);
         let same = quorate == self.reported_quorate;
         let &ViewVotes { present: votes, expected, needed, .. } = self.engine.votes();

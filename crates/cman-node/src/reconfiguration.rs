@@ -72,6 +72,7 @@ impl Node {
             );
             self.warn(text);
         }
+        self.services.set_lock_rules(self.setup.config.lock_rules());
         self.setup.address.set_port(port);
         self.update_session_peers(now);
         self.votes_recounted = true;

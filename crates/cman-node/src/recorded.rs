@@ -7,7 +7,7 @@ use crate::{
 };
 use bytes::Bytes;
 use cman_quorum::ClusterConfig;
-use cman_types::{Epoch, Incarnation, Instant, NodeId, Salt, VoteState};
+use cman_types::{Epoch, Incarnation, Instant, NodeId, NodeSet, Salt, VoteState, lock::LockName};
 use cman_wire::{choice, record};
 use core::net::SocketAddr;
 use std::collections::BTreeSet;
@@ -30,6 +30,7 @@ record!(Setup {
     promised_until: Instant,
     vote_state: VoteState,
     abstains: bool,
+    inherited_locks: Vec<LockName>,
     observe: bool,
 });
 record!(NodeConfig {
@@ -37,6 +38,7 @@ record!(NodeConfig {
     port: u16,
     multicast: bool,
     addresses: BTreeSet<(NodeId, SocketAddr)>,
+    fenceable: NodeSet,
 });
 record!(Links { numbers: Vec<u8>, passive: bool });
 choice!(Lane { 0 = Control, 1 = Data });
@@ -59,4 +61,5 @@ choice!(Command {
     15 = Announce { value },
     17 = Resolved { node, address },
     18 = DevicePollDated { ring, confirmed_at },
+    30 = HandOverLocks,
 });

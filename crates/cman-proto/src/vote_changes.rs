@@ -152,6 +152,14 @@ impl Engine {
         starts
     }
 
+    /// The coordinator starts a ballot that changes nothing but the epoch, if it could change votes
+    /// now. The caller repeats this until a view is installed (LK-02).
+    pub fn renew_view(&mut self, now: Instant) {
+        if self.coordinates() && self.is_quorate(now) {
+            self.change_votes(now, ProposalDraft::default());
+        }
+    }
+
     /// What a ballot changes about votes.
     pub(crate) fn vote_changes_of(
         &self,

@@ -297,7 +297,13 @@ pub(crate) mod tests {
             feature_level: cman_types::FeatureLevel(2),
         };
         let addresses = [(two, "10.0.0.2:5405".parse().unwrap())].into();
-        NodeConfig { cluster, port: 5405, multicast: true, addresses }
+        NodeConfig {
+            cluster,
+            port: 5405,
+            multicast: true,
+            addresses,
+            fenceable: Default::default(),
+        }
     }
 
     pub(crate) fn sample() -> RecordingHeader {
@@ -319,6 +325,7 @@ pub(crate) mod tests {
             abstains: true,
             config_content: "<cluster/>".into(),
             config_agreed: true,
+            inherited_locks: Vec::new(),
             observe: false,
             keys: vec![Some(1), None],
         };

@@ -127,6 +127,7 @@ mod tests {
             groups: Vec::new(),
             ports: crate::PortSet::default(),
             announcement: member_with.own.clone(),
+            locks: Vec::new(),
         };
         first.on_synced(&[(node(1), of(&first)), (node(2), of(&second))].into(), &mut out);
         assert_eq!(out.0, [announced(2, b"a")]);

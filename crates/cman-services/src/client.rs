@@ -4,6 +4,7 @@ use crate::{
     barriers::{BarrierError, BarrierEvent, BarrierRequest},
     fencing::{FenceError, FenceEvent, FenceRequest},
     groups::{GroupError, GroupRequest},
+    locks::{LockError, LockEvent, LockRequest},
     ports::{PortError, PortEvent, PortRequest},
 };
 use cman_wire::choice;
@@ -17,6 +18,8 @@ pub enum ClientRequest {
     Fence(FenceRequest),
     /// A request to the groups.
     Group(GroupRequest),
+    /// A request to the locks.
+    Lock(LockRequest),
     /// A request to the ports.
     Port(PortRequest),
 }
@@ -26,6 +29,7 @@ choice!(ClientRequest {
     2 = Port(request),
     3 = Barrier(request),
     4 = Fence(request),
+    7 = Lock(request),
 });
 
 /// An event for one client. Those of groups are for several: [`crate::Output::Group`].
@@ -35,6 +39,8 @@ pub enum ClientEvent {
     Barrier(BarrierEvent),
     /// An event of the fencing record.
     Fence(FenceEvent),
+    /// An event of the locks.
+    Lock(LockEvent),
     /// An event of the ports.
     Port(PortEvent),
 }
@@ -51,6 +57,9 @@ pub enum ClientError {
     /// The groups refused it.
     #[error(transparent)]
     Group(#[from] GroupError),
+    /// The locks refused it.
+    #[error(transparent)]
+    Lock(#[from] LockError),
     /// The ports refused it.
     #[error(transparent)]
     Port(#[from] PortError),
@@ -83,6 +92,12 @@ impl From<FenceRequest> for ClientRequest {
 impl From<GroupRequest> for ClientRequest {
     fn from(request: GroupRequest) -> Self {
         Self::Group(request)
+    }
+}
+
+impl From<LockRequest> for ClientRequest {
+    fn from(request: LockRequest) -> Self {
+        Self::Lock(request)
     }
 }
 

@@ -17,6 +17,7 @@
 //! | [`barriers`] | named points where nodes wait for each other |
 //! | [`fencing`] | the last fencing of each node |
 //! | [`groups`] | closed process groups |
+//! | [`locks`] | names that one program holds at a time |
 //! | [`ports`] | bound ports, and messages to ports |
 //!
 //! To add a service: add a variant to each type in [`client`] and to `message::Message`, a field
@@ -67,6 +68,7 @@ pub mod barriers;
 pub mod client;
 pub mod fencing;
 pub mod groups;
+pub mod locks;
 mod message;
 pub mod output;
 pub mod ports;
@@ -80,6 +82,7 @@ pub use client::{ClientError, ClientEvent, ClientRequest};
 pub use cman_types::{BarrierName, GroupName, Process, group::Reason};
 pub use fencing::{FenceError, FenceEvent, FenceRecord, FenceRequest, FenceStep, FenceWork};
 pub use groups::{GroupConfig, GroupError, GroupEvent, GroupMessage, GroupRequest};
+pub use locks::{LockError, LockEvent, LockOutcome, LockRequest, LockRules};
 pub use output::{Output, Session, ViewInfo};
 pub use ports::{PortError, PortEvent, PortRequest, PortSet};
 pub use services::Services;

@@ -9,6 +9,7 @@ use crate::{
     announcements::VALUE_MAX,
     barriers::{NodeRegistrations, RegistrationOp},
     fencing::{self, AGENT_MAX, FenceRequest},
+    locks::{self, LockOperation},
     ports::PortSet,
 };
 use bytes::Bytes;
@@ -37,6 +38,7 @@ pub(crate) enum Message<'a> {
     Barrier(BarrierOperation),
     Fence(FenceOperation),
     Announcement(Rest<'a>),
+    Lock(LockOperation),
 }
 
 choice!(Message<'a> {
@@ -46,6 +48,7 @@ choice!(Message<'a> {
     3 = Barrier(operation),
     4 = Fence(operation),
     6 = Announcement(value),
+    7 = Lock(operation),
 });
 
 /// An operation of a process. Its node is that of the sender, so a member cannot send for processes
@@ -117,6 +120,7 @@ pub(crate) struct Snapshots {
     pub(crate) groups: Vec<Membership>,
     pub(crate) ports: PortSet,
     pub(crate) announcement: Bytes,
+    pub(crate) locks: Vec<locks::Entry>,
 }
 
 /// The view, then the snapshot of each service, tagged with the first byte of its operations. A
@@ -125,13 +129,17 @@ impl<'a> Field<'a> for Snapshots {
     const SIZE_MIN: usize = ViewId::SIZE_MIN;
 
     fn write(&self, out: &mut Vec<u8>) {
-        let Self { view, barriers, fencing, groups, ports, announcement } = self;
+        let Self { view, barriers, fencing, groups, ports, announcement, locks } = self;
         view.write(out);
         write_tagged(1, groups, out);
         write_tagged(2, ports, out);
         write_tagged(3, barriers, out);
         write_tagged(4, fencing, out);
         write_tagged(6, &Rest(announcement), out);
+        // So a cluster without locks sends what release 0.2.0 sends.
+        if !locks.is_empty() {
+            write_tagged(7, locks, out);
+        }
     }
 
     fn read(input: &mut Reader<'a>) -> Result<Self, WireError> {
@@ -147,6 +155,7 @@ impl<'a> Field<'a> for Snapshots {
             barriers: services.get(3)?.unwrap_or_default(),
             fencing: services.get(4)?.unwrap_or_default(),
             announcement: Bytes::copy_from_slice(announcement),
+            locks: services.get(7)?.unwrap_or_default(),
         })
     }
 }

@@ -4,8 +4,9 @@ use crate::{
     announcements::Announcements,
     barriers::Barriers,
     client::{ClientError, ClientRequest},
-    fencing::Fencing,
+    fencing::{Fencing, Standing},
     groups::Groups,
+    locks::{LockName, LockRules, Locks},
     message::{Message, Snapshots},
     output::{Outbox, Output, Session, ViewInfo},
     ports::Ports,
@@ -27,6 +28,7 @@ pub struct Services {
     pub(crate) barriers: Barriers,
     pub(crate) fencing: Fencing,
     pub(crate) groups: Groups,
+    pub(crate) locks: Locks,
     pub(crate) ports: Ports,
     pub(crate) sync: Sync,
     level: FeatureLevel,
@@ -43,6 +45,7 @@ impl Services {
             barriers: Barriers::new(me.node),
             fencing: Fencing::new(me.node),
             groups: Groups::new(me.node),
+            locks: Locks::new(me.node),
             ports: Ports::new(me.node),
             sync: Sync::new(me, sync_time_max),
             level: FeatureLevel::FIRST,
@@ -55,6 +58,40 @@ impl Services {
         self.sync.time_max = time;
     }
 
+    /// Sets what the configuration in force says about locks.
+    pub fn set_lock_rules(&mut self, rules: LockRules) {
+        self.locks.set_rules(rules);
+        self.update_absent_holders();
+    }
+
+    /// Holds the lock of a unit that a former daemon has left running, until a keeper sweeps it.
+    /// Call it before the first view (LK-07).
+    pub fn inherit_lock(&mut self, name: LockName) {
+        self.locks.inherit(name);
+    }
+
+    /// Asks the holders of this node to release, and grants no more locks here (LK-09).
+    pub fn hand_over_locks(&mut self) {
+        self.locks.hand_over(&mut self.out);
+    }
+
+    /// Handles the time and the lease of this node. Call it before and after each input of the
+    /// node, when the services have the view to which the lease belongs.
+    pub fn on_lease(&mut self, now: Instant, lease_end: Instant) {
+        self.locks.advance(now, lease_end, &mut self.out);
+    }
+
+    /// Tells the locks which absent nodes may still write (LK-05).
+    fn update_absent_holders(&mut self) {
+        let is_open = |node: &_| match self.fencing_of(*node).standing {
+            Standing::Lost => true,
+            Standing::Unknown => !self.is_fencing_settled(),
+            Standing::Member | Standing::Fenced | Standing::Left => false,
+        };
+        let unfenced = self.locks.fenced_nodes().filter(is_open).collect();
+        self.locks.set_absent(unfenced, !self.is_syncing() && self.level >= FeatureLevel::SECOND);
+    }
+
     /// Handles a new view, after all messages of the previous one were delivered.
     pub fn on_view(&mut self, now: Instant, info: &ViewInfo<'_>) {
         // A sync ends without effect. Its held operations are applied before the loss of their
@@ -62,7 +99,9 @@ impl Services {
         for (sender, payload) in self.sync.round.take().into_iter().flat_map(|round| round.held) {
             self.on_deliver(sender, payload);
         }
+        let is_left_out = self.sync.is_left_out_by(info.view);
         let (kept, any_lost) = self.sync.on_view(info);
+        self.locks.on_view(now, info.view.id.epoch, &kept, any_lost || is_left_out);
         self.groups.on_nodes_lost(&kept, &mut self.out);
         self.ports.on_nodes_lost(&kept);
         self.barriers.on_view(&kept, any_lost, &mut self.out);
@@ -78,12 +117,14 @@ impl Services {
                 groups: self.groups.snapshot(),
                 ports: self.ports.snapshot(),
                 announcement: self.announcements.own.clone(),
+                locks: self.locks.snapshot(),
             };
             self.out.multicast(&Message::Snapshots(Box::new(snapshots)));
         } else {
             self.barriers.on_all_synced(kept.len(), &mut self.out);
             self.out.push(Output::Synced { view });
         }
+        self.update_absent_holders();
         debug_assert!(self.stale_entries().next().is_none(), "groups list members of the view");
     }
 
@@ -98,7 +139,11 @@ impl Services {
             _ if !self.sync.is_synced(&sender) => {}
             Message::Announcement(it) => self.announcements.set(node, payload.slice_ref(it.0), out),
             Message::Barrier(op) => self.barriers.on_operation(node, op, out),
-            Message::Fence(op) => self.fencing.on_operation(sender, op, out),
+            Message::Fence(op) => {
+                self.fencing.on_operation(sender, op, out);
+                self.update_absent_holders();
+            }
+            Message::Lock(op) => self.locks.on_operation(node, op, out),
             Message::Group(op) => self.groups.on_operation(sender, op, &payload, out),
             Message::Port(op) => self.ports.on_operation(node, op, &payload, out),
         }
@@ -113,7 +158,9 @@ impl Services {
         self.barriers.on_synced(&all);
         self.barriers.on_all_synced(all.len(), &mut self.out);
         self.announcements.on_synced(&all, &mut self.out);
+        self.locks.on_synced(&all);
         self.fencing.on_synced(all);
+        self.update_absent_holders();
         self.out.push(Output::Synced { view });
         for (sender, payload) in held {
             self.on_deliver(sender, payload);
@@ -135,6 +182,7 @@ impl Services {
             ClientRequest::Barrier(it) => self.barriers.on_client(now, session, it, out)?,
             ClientRequest::Fence(it) => self.fencing.on_client(now, session, it, out)?,
             ClientRequest::Group(it) => self.groups.on_client(session, &it, out)?,
+            ClientRequest::Lock(it) => self.locks.on_client(now, session, it, out)?,
             ClientRequest::Port(it) => self.ports.on_client(session, &it, out)?,
         }
         Ok(())
@@ -146,7 +194,8 @@ impl Services {
     }
 
     /// Ends the session of a client, and all that it has in any service (G-18).
-    pub fn close_session(&mut self, session: Session) {
+    pub fn close_session(&mut self, now: Instant, session: Session) {
+        self.locks.close_session(now, session, &mut self.out);
         self.groups.close_session(session, &mut self.out);
         self.ports.close_session(session, &mut self.out);
         self.barriers.close_session(session, &mut self.out);
@@ -156,7 +205,7 @@ impl Services {
     /// When to call [`Self::on_timeout`]; [`Instant::FAR`] for never.
     #[must_use]
     pub fn due(&self) -> Instant {
-        self.sync.due().min(self.barriers.due()).min(self.fencing.due())
+        self.sync.due().min(self.barriers.due()).min(self.fencing.due()).min(self.locks.due())
     }
 
     /// Handles the timers that are due. Call it after all pending input was handled.

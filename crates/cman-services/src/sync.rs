@@ -13,7 +13,7 @@ use crate::{
     output::{Outbox, Output, ViewInfo},
 };
 use bytes::Bytes;
-use cman_types::{Instant, MemberId, NodeId, NodeSet, ViewId};
+use cman_types::{Instant, MemberId, NodeId, NodeSet, View, ViewId};
 use core::time::Duration;
 
 /// Tracks which members are synchronized with this node.
@@ -47,6 +47,11 @@ pub(crate) struct SyncRound {
 impl Sync {
     pub(crate) fn new(me: MemberId, time_max: Duration) -> Self {
         Self { me, time_max, members: Vec::new(), synced: vec![me], round: None }
+    }
+
+    /// Whether a view leaves out a member of the present one, also of another class.
+    pub(crate) fn is_left_out_by(&self, view: &View) -> bool {
+        self.members.iter().any(|member| !view.contains(member))
     }
 
     /// Keeps the members of the class that entered the new view together with this node (G-20).

@@ -10,6 +10,7 @@
 //! | [`view`] | agreed memberships and their names |
 //! | [`group`] | named sets of processes |
 //! | [`barrier`] | named places where nodes wait for each other |
+//! | [`lock`] | names that one program of the cluster holds at a time |
 //! | [`config_id`] | the identity of a configuration |
 //! | [`feature_level`] | which features a cluster may use |
 //! | [`vote_state`] | what members agree on to count votes |
@@ -33,6 +34,7 @@ pub mod feature_level;
 pub mod group;
 pub mod hash;
 pub mod limits;
+pub mod lock;
 pub mod majority;
 pub mod message_sizes;
 pub mod node;

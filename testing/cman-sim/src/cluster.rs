@@ -2,7 +2,8 @@
 
 use cman_node::{ClusterConfig, NodeConfig, Setup, Timing, VoteRules, WIRE_VERSIONS};
 use cman_types::{
-    ConfigId, Epoch, Incarnation, Instant, NodeId, Salt, VoteOptions, VoteState, hash::fnv_1a,
+    ConfigId, Epoch, FeatureLevel, Incarnation, Instant, NodeId, Salt, VoteOptions, VoteState,
+    hash::fnv_1a,
 };
 use core::{net::SocketAddr, time::Duration};
 
@@ -50,6 +51,8 @@ pub struct Cluster {
     pub passive: bool,
     /// Nodes whose names do not resolve on the others.
     pub unresolved: Vec<NodeId>,
+    /// Which features the nodes may use.
+    pub feature_level: FeatureLevel,
 }
 
 impl Cluster {
@@ -74,6 +77,7 @@ impl Cluster {
             links: 1,
             passive: false,
             unresolved: Vec::new(),
+            feature_level: FeatureLevel::FIRST,
         }
     }
 
@@ -181,9 +185,15 @@ impl Cluster {
             timing: Timing::new(self.token),
             device_poll: self.device_poll,
             key,
-            feature_level: cman_types::FeatureLevel::FIRST,
+            feature_level: self.feature_level,
         };
-        NodeConfig { cluster, port: PORT, multicast: self.multicast, addresses }
+        NodeConfig {
+            cluster,
+            port: PORT,
+            multicast: self.multicast,
+            addresses,
+            fenceable: self.votes.iter().map(|(node, _)| *node).collect(),
+        }
     }
 
     /// The setup with which the node `me` starts on host `host`.
@@ -212,6 +222,7 @@ impl Cluster {
             abstains: false,
             config_content: "".into(),
             config_agreed: true,
+            inherited_locks: Vec::new(),
             observe: true,
             keys,
         }

@@ -46,7 +46,7 @@ pub(crate) enum Access {
 }
 
 impl Access {
-    pub(crate) const fn permits(self, request: &Request) -> bool {
+    pub(crate) fn permits(self, request: &Request) -> bool {
         match self {
             Self::Admin | Self::User => true,
             Self::Public => !request.needs_admin(),

@@ -14,7 +14,7 @@ use crate::{
     context::Context,
     engine::{
         Snapshot,
-        requests::{group_list, request::NodeRequestKind, session::NodeSession},
+        requests::{group_list, locks, request::NodeRequestKind, session::NodeSession},
     },
     events::subscribers::Topic,
     handlers::{self, classic, corosync, member_events, quorum_device},
@@ -256,6 +256,7 @@ impl ClientConnection {
             self.traffic.requests.fetch_add(1, Ordering::Relaxed);
             let is_one_way = match &request {
                 Request::Classic(request) => !request.is_answered(),
+                Request::Keeper(_) => true,
                 request => self.streaming && matches!(request, Request::GroupSend { .. }),
             };
             if !is_one_way || !self.access.permits(&request) {
@@ -302,7 +303,10 @@ impl ClientConnection {
             request => match NodeRequestKind::of(request) {
                 Ok(kind) => {
                     let reply = self.session().request(kind);
-                    group_list::split_reply(self.reader.wait(reply).await?)
+                    match self.reader.wait(reply).await? {
+                        Reply::LockList(whole) => locks::split_list(whole),
+                        reply => group_list::split_reply(reply),
+                    }
                 }
                 Err(request) => handlers::handle_request(&self.context, request).await,
             },

@@ -1,6 +1,6 @@
 //! What the node and its sockets need of a configuration.
 
-use cman_config::Config;
+use cman_config::{Config, Parsed};
 use cman_io::{
     interface::Interface,
     udp::{NETWORK_CONTROL, UdpConfig},
@@ -12,7 +12,7 @@ use std::net::{IpAddr, SocketAddr};
 /// A configuration, as this node uses it. Names are resolved later in the background. IP addresses
 /// are used at once.
 pub(crate) fn node_config(
-    config: &Config,
+    Parsed { config, fencing, .. }: &Parsed,
     id: ConfigId,
     key: Option<u8>,
     own_node: NodeId,
@@ -22,7 +22,10 @@ pub(crate) fn node_config(
         let ip = if node.id == own_node { Some(own) } else { node.host().parse().ok() };
         Some((node.id, SocketAddr::new(ip?, config.port)))
     };
+    let is_fenceable =
+        |node: &&cman_config::NodeConfig| !node.votes_only && !fencing.methods(node.id).is_empty();
     NodeConfig {
+        fenceable: config.nodes.iter().filter(is_fenceable).map(|node| node.id).collect(),
         cluster: cluster_config(config, id, key),
         port: config.port,
         multicast: config.multicast_group(own).is_some(),

@@ -19,7 +19,7 @@ use cman_node::{
     Command, CommandError, Event, FenceRecord, FenceWork, Status, StreamStats, VoteChangeError,
 };
 use cman_record::Chunk;
-use cman_types::{ConfigId, Instant, NodeId, ViewId, VoteChange, VoteVersion};
+use cman_types::{ConfigId, Instant, NodeId, ViewId, VoteChange, VoteVersion, lock::LockName};
 use further_links::LinkSetup;
 use std::{
     net::SocketAddr,
@@ -92,6 +92,8 @@ pub(crate) struct Snapshot {
     pub(crate) ports: Vec<u8>,
     /// Lockspaces of the kernel that are in use on this node.
     pub(crate) lockspaces: Vec<String>,
+    /// The locks under which work may run on this node.
+    pub(crate) held_locks: Vec<LockName>,
 }
 
 /// Events of the node that concern the whole daemon.

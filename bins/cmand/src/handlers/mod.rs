@@ -92,12 +92,12 @@ async fn kill(context: &Context, node: NodeId, because: String) -> Result<Reply,
 async fn leave(context: &Context, remove: bool, force: bool) -> Result<Reply, EngineError> {
     match context.engine.run_command(shutdown::leave_command(context, remove)).await {
         Ok(Ok(())) => tracing::info!("leaving the cluster: a client requested it"),
-        Ok(Err(why)) => return Ok(error_reply(ErrorCode::Refused, why, "")),
-        Err(_) if force => {
+        Ok(Err(why)) if !force => return Ok(error_reply(ErrorCode::Refused, why, "stop it first")),
+        Err(error) if !force => return Err(error),
+        Ok(Err(_)) | Err(_) => {
             tracing::warn!("stopping without leaving the cluster: a client forced it");
             context.engine.stop();
         }
-        Err(error) => return Err(error),
     }
     Ok(Reply::Done)
 }

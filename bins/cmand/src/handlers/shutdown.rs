@@ -6,8 +6,9 @@ use crate::{
     context::Context,
     events::shutdown_vote::{LeaveRequest, Objections, VoteConflict},
 };
-use cman_ipc::{ErrorCode, Reply};
+use cman_ipc::{ErrorCode, Reply, paths::GUARDED_SERVICE_PREFIX};
 use cman_node::{Command, Timing};
+use cman_types::lock::LockName;
 use std::{
     fmt::Display,
     future::pending,
@@ -25,6 +26,11 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 const SIGNAL_LEAVE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause before a vote is tried again that conflicts with another one.
 const VOTE_RETRY_INTERVAL: Duration = Duration::from_millis(100);
+/// How long the units of services have to stop: a little more than the default of systemd.
+const SERVICE_STOP_TIMEOUT: Duration = Duration::from_secs(100);
+/// How long other holders of locks have.
+const HOLDER_STOP_TIMEOUT: Duration = Duration::from_secs(3);
+const HAND_OVER_POLL_INTERVAL: Duration = Duration::from_millis(20);
 const STAYS: &str = "this node stays in the cluster";
 
 /// Handles the request of a client to leave. The reply follows after the node has left, or when the
@@ -67,7 +73,10 @@ async fn in_use(context: &Context) -> Option<(String, &'static str)> {
     if let Some(lockspaces) = lockspaces_in_use(context).await {
         return Some((lockspaces, "unmount the file systems that use them"));
     }
-    match context.health.guard.programs().await.as_slice() {
+    let mut programs = context.health.guard.programs().await;
+    // The node hands its services over before it leaves.
+    programs.retain(|program| !program.starts_with(GUARDED_SERVICE_PREFIX));
+    match programs.as_slice() {
         [] => None,
         [one] => Some((format!("the protected program {one} runs"), "stop it")),
         many => Some((format!("the protected programs {} run", many.join(", ")), "stop them")),
@@ -93,6 +102,11 @@ async fn lockspaces_in_use(context: &Context) -> Option<String> {
 pub(crate) async fn ask_before_removal(context: &Context) -> Result<(), String> {
     if let Some((in_use, _)) = in_use(context).await {
         return Err(format!("{in_use} there"));
+    }
+    // Nobody would fence the node any more.
+    let held = context.engine.status().await.map(|now| now.held_locks).unwrap_or_default();
+    if let Some(service) = held.iter().find_map(|name| name.service()) {
+        return Err(format!("the service {service} runs there: move it with `cman node drain`"));
     }
     match vote_for_daemon(context, LeaveRequest { anyway: false, remove: true }).await {
         Some(objections) if !objections.is_empty() => {
@@ -131,7 +145,11 @@ fn decide(
     }
     context.events.shutdown.decide_to_leave();
     let limit = Timing::new(context.configuration.config().token).leave_timeout() + LEAVE_TIMEOUT;
-    tokio::spawn(leave(context.clone(), request.remove, limit));
+    let context = context.clone();
+    tokio::spawn(async move {
+        hand_over_locks(&context).await;
+        leave(context, request.remove, limit).await;
+    });
     true
 }
 
@@ -193,14 +211,39 @@ pub(crate) fn leave_command(context: &Context, remove: bool) -> Command {
     Command::Leave { remove: remove || context.configuration.config().survivor_acts }
 }
 
-/// Leaves the cluster. Ends the daemon without leaving if that takes too long.
+/// Waits until the programs of this node have ended their work and released their locks (LK-09).
+async fn hand_over_locks(context: &Context) {
+    let began = Instant::now();
+    // It is possible in every state, and leaving repeats it.
+    let _repeated = context.engine.run_command(Command::HandOverLocks).await;
+    let mut is_first = true;
+    while let Ok(now) = context.engine.status().await {
+        // A program that uses the library may ignore the request. Its successor waits for it.
+        let has_service = now.held_locks.iter().any(LockName::is_service);
+        let limit = if has_service { SERVICE_STOP_TIMEOUT } else { HOLDER_STOP_TIMEOUT };
+        if now.held_locks.is_empty() || began.elapsed() > limit {
+            return;
+        }
+        if std::mem::take(&mut is_first) {
+            tracing::info!("handing over the services and locks of this node");
+        }
+        sleep(HAND_OVER_POLL_INTERVAL).await;
+    }
+}
+
+/// Leaves the cluster. Ends the daemon without leaving if that is refused or takes too long.
 async fn leave(context: Arc<Context>, remove: bool, limit: Duration) {
     let began = Instant::now();
     // A busy engine thread may accept the command later.
-    while context.engine.run_command(leave_command(&context, remove)).await.is_err()
-        && began.elapsed() < limit
-    {
-        sleep(LEAVE_RETRY_INTERVAL).await;
+    while began.elapsed() < limit {
+        match context.engine.run_command(leave_command(&context, remove)).await {
+            Ok(Ok(())) => break,
+            Ok(Err(why)) => {
+                tracing::warn!("{why}; stopping without leaving, so that this node counts as lost");
+                return context.engine.stop();
+            }
+            Err(_) => sleep(LEAVE_RETRY_INTERVAL).await,
+        }
     }
     sleep(limit.saturating_sub(began.elapsed())).await;
     tracing::warn!(

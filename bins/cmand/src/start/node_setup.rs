@@ -8,15 +8,16 @@ use crate::{
 };
 use cman_config::Parsed;
 use cman_io::clock;
+use cman_ipc::paths::SERVICES_DIR;
 use cman_node::{Setup, Timing, WIRE_VERSIONS};
-use cman_types::{Epoch, Salt};
-use std::net::SocketAddr;
+use cman_types::{Epoch, Salt, lock::LockName};
+use std::{fs, net::SocketAddr, path::Path};
 
 /// Adds fresh random numbers to the configuration.
 ///
 /// # Errors
 /// The system has no random numbers.
-pub(crate) fn setup(prepared: &Prepared) -> Result<Setup, StartError> {
+pub(crate) fn setup(prepared: &Prepared, run_dir: &Path) -> Result<Setup, StartError> {
     let Prepared { startup, state, incarnation, selection, .. } = prepared;
     let StartupInfo { config, own_node, interface, longest_token, .. } = startup;
     let mut salt = [0; 16];
@@ -29,7 +30,8 @@ pub(crate) fn setup(prepared: &Prepared) -> Result<Setup, StartError> {
         system_start: clock::system_start(),
     };
     let keys = prepared.keys.ids();
-    let id = prepared.keys.identify(&Parsed { config: config.clone(), ..selection.config.clone() });
+    let parsed = Parsed { config: config.clone(), ..selection.config.clone() };
+    let id = prepared.keys.identify(&parsed);
     Ok(Setup {
         me: own_node.id,
         incarnation: *incarnation,
@@ -38,7 +40,7 @@ pub(crate) fn setup(prepared: &Prepared) -> Result<Setup, StartError> {
         address: own,
         cluster_name: config.cluster_name.clone(),
         cluster_id: config.cluster_id,
-        config: node_config(config, id, keys.first().copied().flatten(), own_node.id, own.ip()),
+        config: node_config(&parsed, id, keys.first().copied().flatten(), own_node.id, own.ip()),
         wire_versions: WIRE_VERSIONS,
         keys,
         epoch_ceiling: Some(state.epoch_ceiling).filter(|ceiling| *ceiling != Epoch(0)),
@@ -48,6 +50,14 @@ pub(crate) fn setup(prepared: &Prepared) -> Result<Setup, StartError> {
         abstains: state.abstains,
         config_content: prepared.keys.seal(&selection.content).map_err(StartError::Random)?.into(),
         config_agreed: selection.agreed,
+        inherited_locks: inherited_locks(run_dir),
         observe: false,
     })
+}
+
+/// The locks of the units that may run on this machine. The former lease has ended by now, and a
+/// keeper checks it after it has created the file of a unit, so none is missed (LK-07).
+fn inherited_locks(run_dir: &Path) -> Vec<LockName> {
+    let files = fs::read_dir(run_dir.join(SERVICES_DIR)).into_iter().flatten().flatten();
+    files.filter_map(|file| LockName::of_service(file.file_name().to_str()?).ok()).collect()
 }

@@ -66,6 +66,7 @@ fn snapshots() -> Vec<(&'static str, Message<'static>)> {
         groups: Vec::new(),
         ports: PortSet::default(),
         announcement: Bytes::new(),
+        locks: Vec::new(),
     };
     let registration = BarrierRegistration { nodes: 2, enabled: true, waiting: false };
     let membership = |name: &[u8], pid| Membership { group: GroupName::new(name).unwrap(), pid };

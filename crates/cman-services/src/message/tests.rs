@@ -44,6 +44,7 @@ fn snapshots() -> Snapshots {
         groups: vec![membership(b"a", 9), membership(b"ab", 1), membership(b"ab", 2)],
         ports: PortSet::default(),
         announcement: "value".into(),
+        locks: Vec::new(),
     }
 }
 

@@ -591,6 +591,6 @@ fn wait_without_a_limit_needs_no_timer() {
     cluster.wait(TOKEN);
     let services = &mut cluster.node(1).services;
     assert_eq!(services.due(), cman_types::Instant::FAR);
-    services.close_session(Session(1));
+    services.close_session(cman_types::Instant::ZERO, Session(1));
     assert!(services.poll().is_some());
 }

@@ -165,6 +165,7 @@ impl World {
                 let place = self.barrier_view(index);
                 self.barriers.reply(self.now, me, place.as_ref(), session, &event)
             }
+            ClientEvent::Lock(_) => Ok(()),
             ClientEvent::Fence(event) => {
                 self.fence_replies.push((index, session, event));
                 Ok(())

@@ -148,6 +148,7 @@ fn answer_all(questions: &Receiver<EngineCommand>, status: Option<&cman_node::St
                         stream: None,
                         ports: vec![0, 11],
                         lockspaces: Vec::new(),
+                        held_locks: Vec::new(),
                     });
                 }
             }

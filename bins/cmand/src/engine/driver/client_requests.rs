@@ -1,7 +1,7 @@
 //! Executes the requests of clients.
 
 use super::NodeDriver;
-use crate::engine::requests::{group_list, refusals, request::NodeRequestKind};
+use crate::engine::requests::{group_list, locks, refusals, request::NodeRequestKind};
 use cman_ipc::Reply;
 use cman_record::Record;
 use cman_services::{ClientRequest, PortRequest};
@@ -32,6 +32,7 @@ impl NodeDriver {
             }
             NodeRequestKind::Flush => Ok(Reply::Done),
             NodeRequestKind::ListGroups => Ok(group_list::list_reply(node.groups())),
+            NodeRequestKind::ListLocks(prefix) => Ok(locks::list_reply(node.locks(now, prefix))),
             NodeRequestKind::GroupMembers(group) => {
                 Ok(Reply::GroupMembers(node.group_members(group).to_vec()))
             }

@@ -48,7 +48,8 @@ impl NodeDriver {
                 self.network.retain_paths(&mut status);
                 let stream = self.node.stream_stats();
                 let lockspaces = group_list::lockspaces(self.node.groups(), status.me.node);
-                let snapshot = Snapshot { at: now, status, stream, ports, lockspaces };
+                let held_locks = self.node.held_locks().map(|terms| terms.name.clone()).collect();
+                let snapshot = Snapshot { at: now, status, stream, ports, lockspaces, held_locks };
                 let _gave_up = answer.send(snapshot);
             }
             EngineCommand::PrepareNetwork { id, config, answer } => {

@@ -189,6 +189,7 @@ impl NodeDriver {
 
     fn publish_lease(&self) {
         let deadline = Some(self.node.lease_deadline()).filter(|end| *end != Instant::ZERO);
+        self.lease.publish_tenure(self.node.tenure());
         if self.lease.deadline() != deadline {
             self.lease.publish(deadline);
         }

@@ -4,6 +4,7 @@
 use super::{
     backpressure::{ReadProgress, receive_rate},
     inbox::{Batch, Inbox},
+    locks,
     outbox::{Outbox, Outgoing},
     refusals::refusal,
     request::{NodeRequest, NodeRequestKind},
@@ -226,6 +227,7 @@ impl RequestDispatcher {
         let result = match event {
             ClientEvent::Barrier(event) => event.result.map_err(ClientError::from),
             ClientEvent::Fence(event) => event.result.map_err(ClientError::from),
+            ClientEvent::Lock(event) => return self.send(Arc::new([session]), locks::event(event)),
             ClientEvent::Port(event) => {
                 return self.send(Arc::new([session]), Message::Notice(port_notice(event)));
             }

@@ -21,6 +21,7 @@
 //! | [`backpressure`] | engine thread: how fast data is received while clients are behind |
 //! | [`refusals`] | the errors of the node, as replies |
 //! | [`group_list`] | the reply that lists all groups |
+//! | [`locks`] | requests, events and the list of locks, as clients see them |
 //! | [`session_table`] | service thread: all sessions |
 //! | [`session`] | service thread: one session |
 
@@ -31,6 +32,7 @@ pub(crate) mod backpressure;
 pub(crate) mod dispatcher;
 pub(crate) mod group_list;
 pub(crate) mod inbox;
+pub(crate) mod locks;
 pub(crate) mod outbox;
 pub(crate) mod refusals;
 pub(crate) mod request;

@@ -24,6 +24,7 @@ pub(super) fn refusal(refused: Refused) -> Reply {
             GroupError::TooLong { .. } => (ErrorCode::Invalid, ""),
             _ => (ErrorCode::Refused, ""),
         },
+        Refused::Client(ClientError::Lock(error)) => super::locks::code_and_advice(*error),
         Refused::Client(ClientError::Port(error)) => match error {
             PortError::Zero => (ErrorCode::Invalid, "use a port of 1 to 255"),
             PortError::Taken { .. } => (ErrorCode::Exists, "use another port"),

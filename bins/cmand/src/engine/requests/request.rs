@@ -1,12 +1,13 @@
 //! A request of a client to the node.
 
+use super::locks;
 use cman_ipc::{
     ClassicRequest, Reply, Request,
     classic::{BarrierChange as Change, barrier},
 };
 use cman_services::{
     BarrierChange, BarrierOptions, BarrierRequest, ClientRequest, FenceRequest, FenceStep,
-    GroupRequest, PortRequest, fencing::GuardPromise,
+    GroupRequest, LockRequest, PortRequest, fencing::GuardPromise,
 };
 use cman_types::{GroupName, NodeId};
 use tokio::sync::oneshot;
@@ -30,6 +31,8 @@ pub(crate) enum NodeRequestKind {
     Flush,
     ListGroups,
     GroupMembers(GroupName),
+    /// The requests for the locks whose names begin with this.
+    ListLocks(String),
     /// Whether a port is bound on this node (`None`) or another one.
     IsPortBound(Option<NodeId>, u8),
     /// A request that the node may refuse.
@@ -48,6 +51,14 @@ impl NodeRequestKind {
             Request::GroupFlush => return Ok(Self::Flush),
             Request::GroupList => return Ok(Self::ListGroups),
             Request::GroupMembers { group } => return Ok(Self::GroupMembers(group)),
+            Request::LockList { prefix } => return Ok(Self::ListLocks(prefix)),
+            Request::LockMove { name, target } => {
+                return Ok(Self::Service(LockRequest::Move { name, target }.into()));
+            }
+            Request::Keeper(request) => {
+                let request = locks::node_request(request).map_err(Request::Keeper)?;
+                return Ok(Self::Service(request.into()));
+            }
             Request::Classic(request) => {
                 return Self::of_classic(request).map_err(Request::Classic);
             }
@@ -128,10 +139,13 @@ impl NodeRequest {
     }
 
     /// Whether the request waits for capacity even if the others of its session do not: the classic
-    /// interface has no error for it (PT-13).
+    /// interface has no error for it (PT-13), and neither have keepers.
     pub(crate) const fn waits_for_capacity(&self) -> bool {
         self.has_deferred_reply()
-            || matches!(self.kind, NodeRequestKind::Service(ClientRequest::Port(_)))
+            || matches!(
+                self.kind,
+                NodeRequestKind::Service(ClientRequest::Port(_) | ClientRequest::Lock(_))
+            )
     }
 
     /// Whether the node sends the reply later, as an event: the request must first return in the

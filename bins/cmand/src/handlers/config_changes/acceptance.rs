@@ -76,7 +76,7 @@ async fn try_store(
     prepare_network(context, id, &parsed.config).await?;
     let key = accept_key(context, &parsed.config, id, key).await?;
     let own = context.startup.interface.address;
-    let config = node_config(&parsed.config, id, key, own_id, own);
+    let config = node_config(&parsed, id, key, own_id, own);
     let storage = context.configuration.storage().clone();
     let (next, token) = (content.clone(), longest_token.raise(parsed.config.token));
     let store = move || storage.store_longest_token(token).and_then(|()| storage.store_next(&next));

@@ -381,8 +381,9 @@ impl Cluster {
     }
 
     pub(crate) fn close(&mut self, id: u32, session: u64) {
+        let now = self.now;
         let node = self.node(id);
-        node.services.close_session(Session(session));
+        node.services.close_session(now, Session(session));
         node.clients.closed(Session(session));
         self.drain(id, Tag::None, None);
     }

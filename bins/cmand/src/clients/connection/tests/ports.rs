@@ -65,7 +65,7 @@ impl TestNode for Alone {
             NodeRequestKind::Service(request) => {
                 self.services.on_client(Instant::ZERO, id, request.clone())?;
             }
-            NodeRequestKind::Close => self.services.close_session(id),
+            NodeRequestKind::Close => self.services.close_session(Instant::ZERO, id),
             NodeRequestKind::IsPortBound(_, port) => {
                 return Ok(Reply::Is(self.services.is_bound_here(*port)));
             }

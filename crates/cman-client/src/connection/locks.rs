@@ -1,0 +1,50 @@
+//! The list of locks, and moves.
+
+use super::Connection;
+use crate::{
+    Error,
+    locks::{ListedLock, LockName, MoveTarget},
+};
+use cman_ipc::{ErrorCode, Reply, Request};
+use cman_types::lock::SERVICE_PREFIX;
+
+impl Connection {
+    /// The requests of all members for locks, in ascending order of the names. Those for one lock
+    /// begin with its holder, and continue in the order in which they win. An older daemon has
+    /// none.
+    ///
+    /// # Errors
+    /// Fails without such a reply.
+    pub fn locks(&mut self) -> Result<Vec<ListedLock>, Error> {
+        self.locks_below("")
+    }
+
+    /// The same for the locks of services.
+    ///
+    /// # Errors
+    /// Fails without such a reply.
+    pub fn service_locks(&mut self) -> Result<Vec<ListedLock>, Error> {
+        self.locks_below(SERVICE_PREFIX)
+    }
+
+    fn locks_below(&mut self, prefix: &str) -> Result<Vec<ListedLock>, Error> {
+        let listed =
+            self.request_chunks(Request::LockList { prefix: prefix.into() }, |reply| match reply {
+                Reply::LockList(chunk) => Some((chunk.requests, chunk.last)),
+                _ => None,
+            });
+        match listed {
+            Err(error) if error.code() == Some(ErrorCode::Unsupported) => Ok(Vec::new()),
+            listed => listed,
+        }
+    }
+
+    /// Asks the holder of a lock to release it, and lets a waiting request win next. Returns when
+    /// that is sent to the members. Admin socket only.
+    ///
+    /// # Errors
+    /// [`ErrorCode::NotFound`] if the target neither waits for the lock nor holds it.
+    pub fn move_lock(&mut self, name: &LockName, target: MoveTarget) -> Result<(), Error> {
+        self.execute(Request::LockMove { name: name.clone(), target })
+    }
+}

@@ -1,0 +1,211 @@
+//! Requests, events and the list of locks. See `docs/spec/locks.md`.
+
+use crate::{
+    body::{Field, INVALID, fields, messages},
+    error::ErrorReply,
+    ids,
+};
+use cman_types::{
+    NodeId,
+    lock::{LockKind, LockName, LockTerms, MoveTarget},
+};
+use postcard::Result;
+use serde::{Deserialize, Serialize};
+
+messages! {
+    /// A request of a keeper. It has no reply, so a keeper never waits for the daemon. The client
+    /// chooses the numbers of its requests, and uses each once.
+    #[derive(Clone, PartialEq, Eq, Debug)]
+    #[non_exhaustive]
+    pub enum KeeperRequest {
+        /// Request a lock. The events of the request follow.
+        Acquire {
+            /// The number of the request.
+            id: u64,
+            /// What is requested.
+            terms: LockTerms,
+        } = 0x00a0 => LOCK_ACQUIRE,
+        /// End a request. The work of a holder has ended. [`LockChange::Released`] follows.
+        Release {
+            /// The number of the request.
+            id: u64,
+        } = 0x00a1 => LOCK_RELEASE,
+        /// Replace the note of a request.
+        Describe {
+            /// The number of the request.
+            id: u64,
+            /// The note. A longer one than permitted is cut.
+            note: String,
+        } = 0x00a2 => LOCK_DESCRIBE,
+        /// The work that former keepers of services left on this node has ended. Admin socket only.
+        Sweep {
+            /// The locks for which it has not.
+            remaining: Vec<LockName>,
+        } = 0x00a3 => LOCK_SWEEP,
+    } kinds in request_kinds
+}
+
+impl KeeperRequest {
+    /// Returns whether only the admin socket accepts this request: it concerns services, or could
+    /// block a lock for ever.
+    #[must_use]
+    pub fn needs_admin(&self) -> bool {
+        match self {
+            Self::Acquire { terms, .. } => {
+                !matches!(terms.kind, LockKind::Process) || terms.name.is_service()
+            }
+            Self::Release { .. } | Self::Describe { .. } => false,
+            Self::Sweep { .. } => true,
+        }
+    }
+}
+
+messages! {
+    /// An event for a keeper.
+    #[derive(Clone, PartialEq, Eq, Debug)]
+    #[non_exhaustive]
+    pub enum KeeperEvent {
+        /// A request has changed.
+        Changed {
+            /// The number of the request.
+            id: u64,
+            /// What has happened.
+            change: LockChange,
+        } = 0x4060 => EVENT_LOCK,
+    } kinds in event_kinds
+}
+
+/// What has happened to a request.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub enum LockChange {
+    /// It holds the lock.
+    Granted(Grant),
+    /// It was only a try, and has ended for this reason.
+    Busy(Hindrance),
+    /// The holder shall end its work and release, because the lock moves or the node leaves. It
+    /// still holds the lock.
+    Revoked,
+    /// The lock is lost for good. The holder must end its work at once, and then release.
+    Lost,
+    /// It has ended, and all members handle later requests after that end.
+    Released,
+    /// It was refused, and has ended.
+    Refused(ErrorReply),
+}
+
+/// The proof that a request holds its lock.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub struct Grant {
+    /// Greater than the token of each earlier holder of this lock, and less than 2^53 (LK-02).
+    pub token: u64,
+    /// The lock is held while the lease page shows this tenure and a running lease (LK-03).
+    pub tenure: u64,
+}
+
+/// Why a request does not get its lock now.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub enum Hindrance {
+    /// A request of this node holds the lock, or comes first.
+    Held(#[serde(with = "ids::node")] NodeId),
+    /// The node has no quorum.
+    NoQuorum,
+    /// A former holder may still be stopping, because quorum began or a node was lost just now.
+    Waiting,
+    /// These nodes have to be fenced first.
+    Fencing(#[serde(with = "ids::nodes")] Vec<NodeId>),
+    /// The lock needs fencing, and the configuration has none.
+    NoFencing,
+    /// The node leaves the cluster.
+    Leaving,
+}
+
+impl core::fmt::Display for Hindrance {
+    /// A clause, with node ids in the form that [`cman_types::text::with_names`] replaces.
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        match self {
+            Self::Held(node) => write!(f, "node {node} holds the lock"),
+            Self::NoQuorum => f.write_str("this part of the cluster has no quorum"),
+            Self::Waiting => f.write_str("a former holder has a moment to stop"),
+            Self::Fencing(nodes) => {
+                let nodes: Vec<String> = nodes.iter().map(|node| format!("node {node}")).collect();
+                write!(f, "{} must be fenced first", nodes.join(" and "))
+            }
+            Self::NoFencing => f.write_str("it needs fencing, and the configuration has none"),
+            Self::Leaving => f.write_str("this node leaves the cluster"),
+        }
+    }
+}
+
+/// A request of any member. The requests for one lock follow each other: holders, then waiting
+/// requests in the order in which they win, then those that are no candidates.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ListedLock {
+    /// The node of the program.
+    pub node: NodeId,
+    /// What it has requested, with its present note.
+    pub terms: LockTerms,
+    /// Its token, if it holds the lock.
+    pub token: Option<u64>,
+    /// What a candidate waits for, as far as the replying node can tell.
+    pub hindrance: Option<Hindrance>,
+}
+
+fields!(ListedLock { node, terms, token, hindrance });
+
+/// A part of the list of requests, in ascending order of the names.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct LockListChunk {
+    /// The requests.
+    pub requests: Vec<ListedLock>,
+    /// Whether this is the last part.
+    pub last: bool,
+}
+
+fields!(LockListChunk { requests, last });
+fields!(LockTerms { name, kind, rank, is_try, is_candidate, note });
+
+impl Field for LockName {
+    fn write(&self, to: Vec<u8>) -> Result<Vec<u8>> {
+        postcard::to_extend(self.as_str(), to)
+    }
+
+    fn read(body: &mut &[u8]) -> Result<Self> {
+        Self::new(String::read(body)?).map_err(|_| INVALID)
+    }
+}
+
+impl Field for LockKind {
+    fn write(&self, to: Vec<u8>) -> Result<Vec<u8>> {
+        let number: u8 = match self {
+            Self::Address => 0,
+            Self::Process => 1,
+            Self::Unit => 2,
+            Self::FencedUnit => 3,
+        };
+        number.write(to)
+    }
+
+    fn read(body: &mut &[u8]) -> Result<Self> {
+        let kinds = [Self::Address, Self::Process, Self::Unit, Self::FencedUnit];
+        kinds.get(usize::from(u8::read(body)?)).copied().ok_or(INVALID)
+    }
+}
+
+impl Field for MoveTarget {
+    fn write(&self, to: Vec<u8>) -> Result<Vec<u8>> {
+        match *self {
+            Self::Node(node) => (0_u8, node).write(to),
+            Self::Elsewhere => 1_u8.write(to),
+            Self::HereIfBetter => 2_u8.write(to),
+        }
+    }
+
+    fn read(body: &mut &[u8]) -> Result<Self> {
+        match u8::read(body)? {
+            0 => NodeId::read(body).map(Self::Node),
+            1 => Ok(Self::Elsewhere),
+            2 => Ok(Self::HereIfBetter),
+            _ => Err(INVALID),
+        }
+    }
+}

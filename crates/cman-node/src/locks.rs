@@ -1,0 +1,49 @@
+//! What the daemon asks a node about locks, and how they hold back its departure.
+
+use crate::{input::CommandError, node::Node};
+use cman_services::locks::{ListedLock, LockTerms};
+use cman_types::Instant;
+
+impl Node {
+    pub(crate) fn start_locks(&mut self) {
+        self.services.set_lock_rules(self.setup.config.lock_rules());
+        for name in &self.setup.inherited_locks {
+            self.services.inherit_lock(name.clone());
+        }
+    }
+
+    /// Nobody fences a node that has left in order, so no unit may run on it (LK-09).
+    pub(crate) fn leave(&mut self, now: Instant, remove: bool) -> Result<(), CommandError> {
+        if let Some(unit) = self.held_locks().find(|terms| terms.kind.is_unit()) {
+            let name = unit.name.service().unwrap_or(unit.name.as_str());
+            return Err(CommandError::Refused(format!("the service {name} has not stopped here")));
+        }
+        self.services.hand_over_locks();
+        self.engine.leave(now, remove);
+        Ok(())
+    }
+
+    /// The requests of all members for the locks whose names begin with `prefix`.
+    #[must_use]
+    pub fn locks(&self, now: Instant, prefix: &str) -> Vec<ListedLock> {
+        self.services.locks(now, prefix)
+    }
+
+    /// The locks under which work may run on this node.
+    pub fn held_locks(&self) -> impl Iterator<Item = &LockTerms> {
+        self.services.held_locks()
+    }
+
+    /// The tenure of this node's grants, for the published page; `None` without quorum. The caller
+    /// publishes it before [`Node::lease_deadline`] (LK-03).
+    #[must_use]
+    pub fn tenure(&self) -> Option<u64> {
+        self.services.tenure()
+    }
+
+    /// A number that changes whenever the locks of services may have changed.
+    #[must_use]
+    pub const fn service_changes(&self) -> u64 {
+        self.services.service_changes()
+    }
+}

@@ -1,0 +1,106 @@
+//! Decides whether the work of holders that the table does not list has certainly ended.
+//!
+//! A node does not try to know what an absent node held: that knowledge can be lost with a restart.
+//! It assumes that each absent node held each lock.
+
+use super::{Hindrance, LockKind};
+use cman_types::{FeatureLevel, Instant, NodeId, NodeSet, lock::STOP_TIME};
+use core::time::Duration;
+
+/// Covers clocks that are 1 % wrong, and the time in which the kernel ends killed processes.
+const STOP_MARGIN: Duration = Duration::from_millis(400);
+/// The time in which a keeper removes an address when its lease ends.
+const ADDRESS_REMOVAL_TIME: Duration = Duration::from_millis(100);
+/// The time after which the kernel has removed an address whose keeper is dead.
+const ADDRESS_LIFETIME: Duration = Duration::from_millis(3200);
+
+/// How long the work of a holder may last after its lease has ended (LK-04).
+#[must_use]
+pub fn wait_after_loss(kind: LockKind) -> Duration {
+    if kind == LockKind::Address { ADDRESS_REMOVAL_TIME } else { STOP_TIME + STOP_MARGIN }
+}
+
+/// How long the work of a holder may last without its keeper; `None` for ever (LK-07).
+pub(super) fn wait_without_keeper(kind: LockKind) -> Option<Duration> {
+    match kind {
+        LockKind::Address => Some(ADDRESS_LIFETIME),
+        LockKind::Process => Some(wait_after_loss(kind)),
+        LockKind::Unit | LockKind::FencedUnit => None,
+    }
+}
+
+/// What the configuration in force says about locks.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct LockRules {
+    /// Its feature level.
+    pub level: FeatureLevel,
+    /// The nodes that can be fenced, and may run programs.
+    pub fenceable: NodeSet,
+    /// Both nodes, if each has quorum without the other (`two_node`).
+    pub pair: Option<NodeSet>,
+}
+
+impl Default for LockRules {
+    fn default() -> Self {
+        Self { level: FeatureLevel::FIRST, fenceable: NodeSet::default(), pair: None }
+    }
+}
+
+impl LockRules {
+    /// The nodes whose fencing a lock waits for while they are lost (LK-05).
+    pub(super) fn fenced_for(&self, kind: LockKind) -> Option<&NodeSet> {
+        self.pair.as_ref().or((kind == LockKind::FencedUnit).then_some(&self.fenceable))
+    }
+
+    /// Whether the others could never take a lock over from `holder`.
+    pub(super) fn lacks_fencing(&self, kind: LockKind, holder: NodeId) -> bool {
+        let mut needed = self.pair.iter().flat_map(NodeSet::iter).chain([holder]);
+        self.fenced_for(kind).is_some() && needed.any(|node| !self.fenceable.contains(node))
+    }
+}
+
+/// What one node knows about the past.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Gate {
+    pub(super) rules: LockRules,
+    /// Since when this node has had quorum without a break.
+    pub(super) quorate_since: Option<Instant>,
+    /// The latest end of a lease that this node has had.
+    pub(super) leased_until: Instant,
+    /// When a view last left out a node.
+    pub(super) lost_at: Instant,
+    /// The absent nodes that are not known to be off.
+    pub(super) unfenced: NodeSet,
+    /// Whether the view is synced, and its level has locks.
+    pub(super) is_open: bool,
+}
+
+impl Gate {
+    /// From when a request of this kind may start its work; `None` without quorum. An heir need not
+    /// wait for lost nodes, because its predecessor has done so (LK-04, LK-06).
+    pub(super) fn opens_at(&self, kind: LockKind, is_heir: bool) -> Option<Instant> {
+        let since = self.quorate_since?;
+        Some(if is_heir { since } else { since.max(self.lost_at) } + wait_after_loss(kind))
+    }
+
+    /// Why a request of `node` may not start its work now.
+    pub(super) fn hindrance(
+        &self,
+        now: Instant,
+        node: NodeId,
+        kind: LockKind,
+        is_heir: bool,
+    ) -> Option<Hindrance> {
+        let Some(opens_at) = self.opens_at(kind, is_heir) else { return Some(Hindrance::NoQuorum) };
+        if self.rules.lacks_fencing(kind, node) {
+            return Some(Hindrance::NoFencing);
+        }
+        let fenced = self.rules.fenced_for(kind).filter(|_| self.is_open && !is_heir);
+        let open = fenced.into_iter().flat_map(NodeSet::iter);
+        let open: Vec<NodeId> = open.filter(|node| self.unfenced.contains(*node)).collect();
+        if !open.is_empty() {
+            return Some(Hindrance::Fencing(open));
+        }
+        (now < opens_at || !self.is_open).then_some(Hindrance::Waiting)
+    }
+}

@@ -1,0 +1,480 @@
+//! The requests of this node's clients, from the request to the release.
+
+use super::{
+    Entry, Grant, Hindrance, LockError, LockEvent, LockKind, LockName, LockOperation, LockOutcome,
+    LockRequest, LockRules, LockTerms, MoveTarget,
+    gate::{Gate, wait_without_keeper},
+    table::Table,
+};
+use crate::{
+    ClientEvent,
+    message::{AllSnapshots, Message},
+    output::{Outbox, Session},
+};
+use cman_types::{
+    Epoch, FeatureLevel, Instant, NodeId, NodeSet,
+    lock::{NOTE_BYTES_MAX, REQUESTS_MAX},
+};
+use std::collections::{BTreeMap, BTreeSet};
+
+const NOTE_LEAVING: &str = "the node leaves the cluster";
+const NOTE_ABANDONED: &str = "stopping: its keeper or its daemon has ended";
+
+/// A request of this node.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+struct Own {
+    /// The client, and its number for the request. `None` once it needs no events.
+    client: Option<(Session, u64)>,
+    terms: LockTerms,
+    phase: Phase,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+enum Phase {
+    Waiting,
+    /// A `Take` is on its way.
+    Taking,
+    /// A `Yield` is on its way.
+    Yielding,
+    /// The client has the lock.
+    Holding {
+        is_revoked: bool,
+    },
+    /// The lock is lost or its keeper is gone, and the work may still run.
+    Ending {
+        ends_at: Instant,
+    },
+    /// The `Release` is on its way.
+    Releasing,
+}
+
+/// The lock service of one node.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(crate) struct Locks {
+    me: NodeId,
+    pub(super) table: Table,
+    pub(super) gate: Gate,
+    own: BTreeMap<u64, Own>,
+    /// The numbers of the requests that have a client.
+    numbers: BTreeMap<(Session, u64), u64>,
+    last_number: u64,
+    is_leaving: bool,
+    /// The locks that have changed since the last [`Self::advance`].
+    changed: BTreeSet<LockName>,
+    /// When all requests are examined again.
+    due: Instant,
+    /// Grows whenever the list of services may have changed.
+    pub(super) service_changes: u64,
+}
+
+impl Locks {
+    pub(crate) fn new(me: NodeId) -> Self {
+        Self {
+            me,
+            table: Table::default(),
+            gate: Gate::default(),
+            own: BTreeMap::new(),
+            numbers: BTreeMap::new(),
+            last_number: 0,
+            is_leaving: false,
+            changed: BTreeSet::new(),
+            due: Instant::FAR,
+            service_changes: 0,
+        }
+    }
+
+    /// The next [`Self::advance`] examines all requests.
+    const fn examine_all(&mut self) {
+        self.due = Instant::ZERO;
+        self.service_changes += 1;
+    }
+
+    pub(crate) fn set_rules(&mut self, rules: LockRules) {
+        self.gate.rules = rules;
+        self.examine_all();
+    }
+
+    /// `is_open`: whether the view is synced, and its level has locks.
+    pub(crate) fn set_absent(&mut self, unfenced: NodeSet, is_open: bool) {
+        (self.gate.unfenced, self.gate.is_open) = (unfenced, is_open);
+        self.examine_all();
+    }
+
+    pub(crate) fn on_view(&mut self, now: Instant, epoch: Epoch, kept: &NodeSet, any_lost: bool) {
+        self.table.on_view(epoch, kept);
+        if any_lost {
+            self.gate.lost_at = now;
+        }
+    }
+
+    pub(crate) fn snapshot(&self) -> Vec<Entry> {
+        self.table.entries().filter(|entry| entry.node == self.me).cloned().collect()
+    }
+
+    pub(crate) fn on_synced(&mut self, all: &AllSnapshots) {
+        self.table.on_synced(all);
+    }
+
+    /// Takes over a unit that a former daemon has held. Call it before the first view (LK-07).
+    pub(crate) fn inherit(&mut self, name: LockName) {
+        if self.own.len() < REQUESTS_MAX {
+            let (kind, note) = (LockKind::FencedUnit, NOTE_ABANDONED.to_owned());
+            let terms = LockTerms { kind, note, ..LockTerms::new(name) };
+            let number = self.add(None, terms.clone(), Phase::Ending { ends_at: Instant::FAR });
+            self.table
+                .insert(Entry { token: Some(0), ..Entry::new(self.me, number, terms, (0, 0)) });
+        }
+    }
+
+    fn add(&mut self, client: Option<(Session, u64)>, terms: LockTerms, phase: Phase) -> u64 {
+        self.last_number += 1;
+        self.numbers.extend(client.map(|client| (client, self.last_number)));
+        self.own.insert(self.last_number, Own { client, terms, phase });
+        self.last_number
+    }
+
+    pub(crate) fn on_client(
+        &mut self,
+        now: Instant,
+        session: Session,
+        request: LockRequest,
+        out: &mut Outbox,
+    ) -> Result<(), LockError> {
+        match request {
+            LockRequest::Acquire { id, terms } => {
+                if let Err(outcome) = self.acquire(now, (session, id), terms, out) {
+                    out.notify(Some(session), ClientEvent::Lock(LockEvent { id, outcome }));
+                }
+            }
+            LockRequest::Release { id } => match self.numbers.get(&(session, id)) {
+                Some(&number) => self.release(number, out),
+                None => {
+                    let event = LockEvent { id, outcome: LockOutcome::Released };
+                    out.notify(Some(session), ClientEvent::Lock(event));
+                }
+            },
+            LockRequest::Describe { id, note } => {
+                if let Some(&number) = self.numbers.get(&(session, id)) {
+                    self.update(number, out, |terms| terms.note = shortened(note));
+                }
+            }
+            LockRequest::Sweep { remaining } => {
+                let is_swept = |own: &Own| {
+                    let is_abandoned =
+                        own.client.is_none() && matches!(own.phase, Phase::Ending { .. });
+                    is_abandoned
+                        && own.terms.name.is_service()
+                        && !remaining.contains(&own.terms.name)
+                };
+                self.select(is_swept).into_iter().for_each(|number| self.release(number, out));
+            }
+            LockRequest::Move { name, target } => return self.request_move(name, target, out),
+        }
+        Ok(())
+    }
+
+    fn select(&self, is_wanted: impl Fn(&Own) -> bool) -> Vec<u64> {
+        self.own.iter().filter(|(_, own)| is_wanted(own)).map(|(number, _)| *number).collect()
+    }
+
+    /// The error is the only event of a request that ends at once.
+    fn acquire(
+        &mut self,
+        now: Instant,
+        client: (Session, u64),
+        mut terms: LockTerms,
+        out: &mut Outbox,
+    ) -> Result<(), LockOutcome> {
+        let refusals = [
+            (self.gate.rules.level < FeatureLevel::SECOND, LockError::Level),
+            (self.numbers.contains_key(&client), LockError::NumberInUse),
+            (self.own.len() >= REQUESTS_MAX, LockError::TooMany),
+            (self.gate.rules.lacks_fencing(terms.kind, self.me), LockError::NoFencing),
+        ];
+        if let Some((_, error)) = refusals.into_iter().find(|(applies, _)| *applies) {
+            return Err(LockOutcome::Refused(error));
+        }
+        let hindrance = self.hindrance(now, terms.kind, false);
+        if let Some(hindrance) = hindrance.clone().filter(|it| terms.is_try && ends_try(it)) {
+            return Err(LockOutcome::Busy(hindrance));
+        }
+        terms.note = shortened(terms.note);
+        if self.is_leaving {
+            (terms.is_candidate, terms.note) = (false, NOTE_LEAVING.to_owned());
+        }
+        let is_free = self.table.of(&terms.name).is_empty() && terms.is_candidate;
+        let number = self.add(Some(client), terms.clone(), Phase::Waiting);
+        out.multicast(&Message::Lock(LockOperation::Request { number, terms }));
+        // This saves a round trip. The table refuses it if another request comes first.
+        if is_free && hindrance.is_none() {
+            self.take(number, out);
+        }
+        Ok(())
+    }
+
+    fn request_move(
+        &self,
+        name: LockName,
+        target: MoveTarget,
+        out: &mut Outbox,
+    ) -> Result<(), LockError> {
+        let holds =
+            |node| self.table.of(&name).iter().any(|it| it.node == node && it.token.is_some());
+        match (self.table.target(&name, self.me, target), target) {
+            (Some(_), _) => out.multicast(&Message::Lock(LockOperation::Move { name, target })),
+            (None, MoveTarget::Node(node)) if !holds(node) => {
+                return Err(LockError::NotWaiting(node));
+            }
+            (None, MoveTarget::Elsewhere) => return Err(LockError::NoSuccessor),
+            (None, _) => {}
+        }
+        Ok(())
+    }
+
+    /// Sends an operation of a request, which enters a new phase.
+    fn send(
+        &mut self,
+        number: u64,
+        phase: Phase,
+        out: &mut Outbox,
+        operation: impl FnOnce(LockName) -> LockOperation,
+    ) {
+        let Some(own) = self.own.get_mut(&number) else { return };
+        own.phase = phase;
+        out.multicast(&Message::Lock(operation(own.terms.name.clone())));
+    }
+
+    fn take(&mut self, number: u64, out: &mut Outbox) {
+        self.send(number, Phase::Taking, out, |name| LockOperation::Take { name, number });
+    }
+
+    fn release(&mut self, number: u64, out: &mut Outbox) {
+        let held_in = match self.own.get(&number).map(|own| own.phase) {
+            None | Some(Phase::Releasing) => return,
+            Some(Phase::Holding { .. }) => Some(self.table.epoch),
+            Some(_) => None,
+        };
+        let release = |name| LockOperation::Release { name, number, held_in };
+        self.send(number, Phase::Releasing, out, release);
+    }
+
+    fn update(&mut self, number: u64, out: &mut Outbox, change: impl FnOnce(&mut LockTerms)) {
+        let Some(Own { terms, .. }) = self.own.get_mut(&number) else { return };
+        let before = terms.clone();
+        change(terms);
+        if *terms != before {
+            let LockTerms { name, is_candidate, note, .. } = terms.clone();
+            out.multicast(&Message::Lock(LockOperation::Update {
+                name,
+                number,
+                is_candidate,
+                note,
+            }));
+        }
+    }
+
+    fn notify(&self, number: u64, outcome: LockOutcome, out: &mut Outbox) {
+        if let Some((session, id)) = self.own.get(&number).and_then(|own| own.client) {
+            out.notify(Some(session), ClientEvent::Lock(LockEvent { id, outcome }));
+        }
+    }
+
+    fn set_phase(&mut self, number: u64, phase: Phase) {
+        self.own.entry(number).and_modify(|own| own.phase = phase);
+    }
+
+    /// The operation that began this phase was delivered.
+    fn wait_again(&mut self, number: u64, phase: Phase) {
+        if self.own.get(&number).is_some_and(|own| own.phase == phase) {
+            self.set_phase(number, Phase::Waiting);
+        }
+    }
+
+    /// The client of a request gets no further events.
+    fn detach(&mut self, number: u64) {
+        if let Some(client) = self.own.get_mut(&number).and_then(|own| own.client.take()) {
+            self.numbers.remove(&client);
+        }
+    }
+
+    /// The work of a holder may last from `since` on for as long as its kind says (LK-07).
+    fn begin_end(&mut self, number: u64, since: Instant) {
+        let Some(own) = self.own.get_mut(&number) else { return };
+        let ends_at = wait_without_keeper(own.terms.kind).map_or(Instant::FAR, |wait| since + wait);
+        own.phase = Phase::Ending { ends_at };
+        self.due = self.due.min(ends_at);
+    }
+
+    /// G-18, LK-07: the children of a keeper may outlive its connection.
+    pub(crate) fn close_session(&mut self, now: Instant, session: Session, out: &mut Outbox) {
+        let numbers = self.numbers.range((session, 0)..=(session, u64::MAX));
+        for number in numbers.map(|(_, number)| *number).collect::<Vec<_>>() {
+            self.detach(number);
+            match self.own.get(&number).map(|own| own.phase) {
+                Some(Phase::Holding { .. }) => {
+                    self.begin_end(number, now);
+                    self.update(number, out, |terms| terms.note = NOTE_ABANDONED.to_owned());
+                }
+                Some(Phase::Ending { .. }) => {}
+                _ => self.release(number, out),
+            }
+        }
+    }
+
+    /// Revokes the holders of this node, and lets no request of it win any more (LK-09).
+    pub(crate) fn hand_over(&mut self, out: &mut Outbox) {
+        self.is_leaving = true;
+        for number in
+            self.select(|own| matches!(own.phase, Phase::Waiting | Phase::Taking | Phase::Yielding))
+        {
+            self.update(number, out, |terms| {
+                (terms.is_candidate, terms.note) = (false, NOTE_LEAVING.to_owned());
+            });
+        }
+        self.examine_all();
+    }
+
+    /// The locks under which work may run on this node, or whose release was not delivered yet.
+    pub(crate) fn held(&self) -> impl Iterator<Item = &LockTerms> {
+        let held = self.table.entries().filter(|it| it.node == self.me && it.token.is_some());
+        held.map(|entry| &entry.terms)
+    }
+
+    /// The nodes whose fencing some kind of lock waits for.
+    pub(crate) fn fenced_nodes(&self) -> impl Iterator<Item = NodeId> {
+        self.gate.rules.fenced_for(LockKind::FencedUnit).into_iter().flat_map(NodeSet::iter)
+    }
+
+    pub(crate) fn on_operation(&mut self, sender: NodeId, it: LockOperation, out: &mut Outbox) {
+        match it {
+            _ if sender != self.me => {}
+            LockOperation::Take { number, .. } => self.wait_again(number, Phase::Taking),
+            LockOperation::Yield { number, .. } => self.wait_again(number, Phase::Yielding),
+            LockOperation::Release { number, .. } => {
+                self.notify(number, LockOutcome::Released, out);
+                self.detach(number);
+                self.own.remove(&number);
+            }
+            _ => {}
+        }
+        self.service_changes += u64::from(it.name().is_service());
+        self.changed.insert(it.name().clone());
+        self.table.apply(sender, it);
+    }
+
+    pub(crate) const fn due(&self) -> Instant {
+        self.due
+    }
+
+    /// Notes the quorum of this node. A break ends all its holdings for good (LK-03).
+    fn set_lease(&mut self, now: Instant, lease_end: Instant, out: &mut Outbox) {
+        self.gate.leased_until = self.gate.leased_until.max(lease_end);
+        let is_quorate = now < lease_end;
+        if is_quorate == self.gate.quorate_since.is_some() {
+            return;
+        }
+        self.gate.quorate_since = is_quorate.then_some(now);
+        self.examine_all();
+        for number in self.select(|own| matches!(own.phase, Phase::Holding { .. })) {
+            // A lease that was given up early stays on the page until the daemon has written that.
+            self.begin_end(number, now.max(self.gate.leased_until));
+            self.notify(number, LockOutcome::Lost, out);
+        }
+    }
+
+    /// Does what follows from the table, the time and the lease. Call it before and after each
+    /// input, so that no grant waits for a later one.
+    pub(crate) fn advance(&mut self, now: Instant, lease_end: Instant, out: &mut Outbox) {
+        self.set_lease(now, lease_end, out);
+        if self.due <= now {
+            self.due = Instant::FAR;
+            self.service_changes += 1;
+            self.changed.extend(self.own.values().map(|own| own.terms.name.clone()));
+        }
+        while let Some(name) = self.changed.pop_first() {
+            let entries = self.table.of(&name);
+            let first = entries.first().map(|first| (first.node, first.number));
+            let own = entries.iter().filter(|entry| entry.node == self.me);
+            for entry in own.cloned().collect::<Vec<_>>() {
+                let ahead = first.filter(|first| *first != (entry.node, entry.number));
+                self.examine(now, &entry, ahead.map(|(node, _)| node), out);
+            }
+        }
+    }
+
+    /// `ahead`: the node of the first request for the lock, unless that is `entry`.
+    fn examine(&mut self, now: Instant, entry: &Entry, ahead: Option<NodeId>, out: &mut Outbox) {
+        let number = entry.number;
+        match self.own.get(&number).map(|own| own.phase) {
+            Some(Phase::Waiting) => self.examine_waiting(now, entry, ahead, out),
+            // It has inherited the lock meanwhile, which counts only now.
+            Some(Phase::Taking) if entry.token.is_some() => {
+                self.examine_waiting(now, entry, ahead, out);
+            }
+            Some(Phase::Holding { is_revoked: false }) if entry.is_revoked || self.is_leaving => {
+                self.set_phase(number, Phase::Holding { is_revoked: true });
+                self.notify(number, LockOutcome::Revoked, out);
+            }
+            Some(Phase::Ending { ends_at }) if ends_at <= now => self.release(number, out),
+            Some(Phase::Ending { ends_at }) => self.due = self.due.min(ends_at),
+            _ => {}
+        }
+    }
+
+    fn examine_waiting(
+        &mut self,
+        now: Instant,
+        entry: &Entry,
+        ahead: Option<NodeId>,
+        out: &mut Outbox,
+    ) {
+        let (number, kind) = (entry.number, entry.terms.kind);
+        let hindrance = ahead.map(Hindrance::Held).or(self.hindrance(now, kind, entry.is_heir));
+        match (hindrance, entry.token, self.tenure()) {
+            (None, Some(token), Some(tenure)) if !entry.is_revoked => {
+                self.set_phase(number, Phase::Holding { is_revoked: false });
+                self.notify(number, LockOutcome::Granted(Grant { token, tenure }), out);
+            }
+            (_, Some(_), _) => {
+                self.send(number, Phase::Yielding, out, |name| LockOperation::Yield {
+                    name,
+                    number,
+                });
+            }
+            (None, None, _) if entry.is_waiting() && self.table.has_tokens() => {
+                self.take(number, out)
+            }
+            (Some(hindrance), None, _) if entry.terms.is_try && ends_try(&hindrance) => {
+                self.notify(number, LockOutcome::Busy(hindrance), out);
+                self.detach(number);
+                self.release(number, out);
+            }
+            _ => {
+                let opens_at = self.gate.opens_at(kind, false).filter(|at| now < *at);
+                self.due = self.due.min(opens_at.unwrap_or(Instant::FAR));
+            }
+        }
+    }
+
+    fn hindrance(&self, now: Instant, kind: LockKind, is_heir: bool) -> Option<Hindrance> {
+        let leaving = self.is_leaving.then_some(Hindrance::Leaving);
+        leaving.or_else(|| self.gate.hindrance(now, self.me, kind, is_heir))
+    }
+
+    /// Names the present stretch of quorum, also among the daemons of one boot (LK-03).
+    pub(crate) fn tenure(&self) -> Option<u64> {
+        self.gate.quorate_since.map(Instant::as_nanos)
+    }
+}
+
+/// A try waits only for what ends by itself within seconds.
+const fn ends_try(hindrance: &Hindrance) -> bool {
+    !matches!(hindrance, Hindrance::Waiting)
+}
+
+fn shortened(mut note: String) -> String {
+    while note.len() > NOTE_BYTES_MAX {
+        note.pop();
+    }
+    note
+}

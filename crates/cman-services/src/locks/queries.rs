@@ -1,0 +1,47 @@
+//! What a node knows about locks.
+
+use super::{Entry, Hindrance, ListedLock, LockTerms};
+use crate::Services;
+use cman_types::Instant;
+
+impl Services {
+    /// The requests of all members for the locks whose names begin with `prefix`.
+    #[must_use]
+    pub fn locks(&self, now: Instant, prefix: &str) -> Vec<ListedLock> {
+        let (table, gate) = (&self.locks.table, &self.locks.gate);
+        let listed = |entry: &Entry| {
+            let Entry { node, terms, token, .. } = entry.clone();
+            let holder = table.of(&terms.name).first().filter(|first| first.token.is_some());
+            let hindrance = entry.is_waiting().then(|| match holder {
+                Some(holder) => Hindrance::Held(holder.node),
+                // The node of the request may wait for longer than this one.
+                None => gate.hindrance(now, node, terms.kind, false).unwrap_or(Hindrance::Waiting),
+            });
+            ListedLock { node, terms, token, hindrance }
+        };
+        table.entries_below(prefix).map(listed).collect()
+    }
+
+    /// The locks under which work may run on this node.
+    pub fn held_locks(&self) -> impl Iterator<Item = &LockTerms> {
+        self.locks.held()
+    }
+
+    /// The tenure of the grants of this node; `None` without quorum (LK-03).
+    #[must_use]
+    pub fn tenure(&self) -> Option<u64> {
+        self.locks.tenure()
+    }
+
+    /// A number that changes whenever the locks of services may have changed.
+    #[must_use]
+    pub const fn service_changes(&self) -> u64 {
+        self.locks.service_changes
+    }
+
+    /// Whether the coordinator should start a new view, which has new tokens (LK-02).
+    #[must_use]
+    pub const fn needs_new_view(&self) -> bool {
+        self.locks.table.is_low_on_tokens()
+    }
+}

@@ -1,0 +1,305 @@
+//! The requests of all members. The table depends only on views and delivered operations (G-02).
+
+use crate::message::AllSnapshots;
+use cman_types::{
+    Epoch, NodeId, NodeSet,
+    lock::{LockName, LockTerms, MoveTarget, NOTE_BYTES_MAX, REQUESTS_MAX},
+};
+use cman_wire::{choice, field::Item, record};
+use core::ops::Bound;
+use std::collections::BTreeMap;
+
+/// The low bits of a token count the grants of one view (LK-02).
+const GRANT_BITS: u32 = 20;
+const GRANTS_MAX: u64 = (1 << GRANT_BITS) - 1;
+
+/// What a member does with one of its requests, which it names by a number.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum LockOperation {
+    Request {
+        number: u64,
+        terms: LockTerms,
+    },
+    /// The request holds the lock from now on, if that is free and the request comes first.
+    Take {
+        name: LockName,
+        number: u64,
+    },
+    /// The request waits again. Its client has not learned that it held the lock.
+    Yield {
+        name: LockName,
+        number: u64,
+    },
+    /// `held_in`: the view in which the sender still held the lock, if it never lost it (LK-06).
+    Release {
+        name: LockName,
+        number: u64,
+        held_in: Option<Epoch>,
+    },
+    Update {
+        name: LockName,
+        number: u64,
+        is_candidate: bool,
+        note: String,
+    },
+    Move {
+        name: LockName,
+        target: MoveTarget,
+    },
+}
+
+choice!(LockOperation {
+    1 = Request { number, terms },
+    2 = Take { name, number },
+    3 = Yield { name, number },
+    4 = Release { name, number, held_in },
+    5 = Update { name, number, is_candidate, note },
+    6 = Move { name, target },
+});
+
+impl LockOperation {
+    pub(super) const fn name(&self) -> &LockName {
+        match self {
+            Self::Request { terms, .. } => &terms.name,
+            Self::Take { name, .. }
+            | Self::Yield { name, .. }
+            | Self::Release { name, .. }
+            | Self::Update { name, .. }
+            | Self::Move { name, .. } => name,
+        }
+    }
+}
+
+/// A request in the table.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(crate) struct Entry {
+    pub(super) node: NodeId,
+    pub(super) number: u64,
+    pub(super) terms: LockTerms,
+    /// The view in which it was delivered, and how many requests came before.
+    pub(super) arrival: (u64, u64),
+    /// Set while it holds the lock.
+    pub(super) token: Option<u64>,
+    /// It got the lock from a holder that released it in order (LK-06).
+    pub(super) is_heir: bool,
+    /// A move has chosen it as the next holder.
+    pub(super) is_chosen: bool,
+    /// A move waits for its release.
+    pub(super) is_revoked: bool,
+}
+
+record!(Entry {
+    node: NodeId,
+    number: u64,
+    terms: LockTerms,
+    arrival: (u64, u64),
+    token: Option<u64>,
+    is_heir: bool,
+    is_chosen: bool,
+    is_revoked: bool,
+});
+
+impl Item<'_> for Entry {
+    const LIST: &'static str = "requests for locks";
+    const COUNT_MAX: usize = REQUESTS_MAX;
+}
+
+impl Entry {
+    pub(super) const fn new(
+        node: NodeId,
+        number: u64,
+        terms: LockTerms,
+        arrival: (u64, u64),
+    ) -> Self {
+        let (is_heir, is_chosen, is_revoked) = (false, false, false);
+        Self { node, number, terms, arrival, token: None, is_heir, is_chosen, is_revoked }
+    }
+
+    /// Holders come first, then candidates in the order in which they win (LK-01).
+    fn order(&self) -> impl Ord + use<> {
+        let Self { terms, .. } = self;
+        let class = (self.token.is_none(), !terms.is_candidate, !self.is_chosen);
+        (class, terms.rank, self.arrival, self.node, self.number)
+    }
+
+    pub(super) const fn is_waiting(&self) -> bool {
+        self.token.is_none() && self.terms.is_candidate
+    }
+}
+
+/// The same at all synchronized members. After a merge a lock can have several holders, of which
+/// all but one have lost it and are about to release.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Table {
+    /// Each list is sorted by [`Entry::order`], and is not empty.
+    locks: BTreeMap<LockName, Vec<Entry>>,
+    pub(super) epoch: Epoch,
+    /// The numbers of requests and of grants in this view.
+    requests: u64,
+    grants: u64,
+}
+
+impl Table {
+    pub(super) fn of(&self, name: &LockName) -> &[Entry] {
+        self.locks.get(name).map_or(&[], Vec::as_slice)
+    }
+
+    pub(super) fn entries(&self) -> impl Iterator<Item = &Entry> {
+        self.locks.values().flatten()
+    }
+
+    /// The requests for the locks whose names begin with `prefix`.
+    pub(super) fn entries_below<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a Entry> {
+        // Only the empty prefix is no name.
+        let first = LockName::new(prefix).map_or(Bound::Unbounded, Bound::Included);
+        let locks = self.locks.range((first, Bound::Unbounded));
+        locks.take_while(move |(name, _)| name.as_str().starts_with(prefix)).flat_map(|it| it.1)
+    }
+
+    /// Whether half of the tokens of this view are used.
+    pub(super) const fn is_low_on_tokens(&self) -> bool {
+        self.grants > GRANTS_MAX / 2
+    }
+
+    pub(super) const fn has_tokens(&self) -> bool {
+        self.grants < GRANTS_MAX
+    }
+
+    pub(super) fn insert(&mut self, entry: Entry) {
+        let entries = self.locks.entry(entry.terms.name.clone()).or_default();
+        entries.insert(entries.partition_point(|it| it.order() < entry.order()), entry);
+    }
+
+    /// Drops the requests of lost nodes (G-10).
+    pub(super) fn on_view(&mut self, epoch: Epoch, kept: &NodeSet) {
+        (self.epoch, self.requests, self.grants) = (epoch, 0, 0);
+        self.locks.retain(|_, entries| {
+            entries.retain(|entry| kept.contains(entry.node));
+            !entries.is_empty()
+        });
+    }
+
+    pub(super) fn on_synced(&mut self, all: &AllSnapshots) {
+        self.locks.clear();
+        for (node, snapshots) in all {
+            let own = snapshots.locks.iter().filter(|entry| entry.node == *node);
+            own.cloned().for_each(|entry| self.insert(entry));
+        }
+    }
+
+    pub(super) fn apply(&mut self, sender: NodeId, operation: LockOperation) {
+        let name = operation.name().clone();
+        match operation {
+            LockOperation::Request { number, terms } => {
+                self.requests += 1;
+                self.insert(Entry::new(sender, number, terms, (self.epoch.0, self.requests)));
+            }
+            LockOperation::Take { number, .. } => {
+                if self.of(&name).first().is_some_and(|it| (it.node, it.number) == (sender, number))
+                {
+                    self.grant_to_first(&name, false);
+                }
+            }
+            LockOperation::Yield { number, .. } => self.change(&name, sender, number, |entry| {
+                (entry.token, entry.is_heir, entry.is_revoked) = (None, false, false);
+            }),
+            LockOperation::Release { number, held_in, .. } => {
+                let was_holder = self.remove(&name, sender, number).and_then(|it| it.token);
+                if was_holder.is_some() && held_in == Some(self.epoch) {
+                    self.grant_to_first(&name, true);
+                }
+            }
+            LockOperation::Update { number, is_candidate, note, .. } => {
+                if note.len() <= NOTE_BYTES_MAX {
+                    self.change(&name, sender, number, |entry| {
+                        (entry.terms.is_candidate, entry.terms.note) = (is_candidate, note);
+                    });
+                }
+            }
+            LockOperation::Move { target, .. } => self.choose(&name, sender, target),
+        }
+    }
+
+    /// Holders come first, so this does nothing while the lock has one (LK-01).
+    fn grant_to_first(&mut self, name: &LockName, is_heir: bool) {
+        let has_tokens = self.has_tokens();
+        let first = self.locks.get_mut(name).and_then(|entries| entries.first_mut());
+        if let Some(first) = first.filter(|first| has_tokens && first.is_waiting()) {
+            self.grants += 1;
+            first.token = Some(self.epoch.0 << GRANT_BITS | self.grants);
+            (first.is_heir, first.is_chosen) = (is_heir, false);
+        }
+    }
+
+    fn remove(&mut self, name: &LockName, node: NodeId, number: u64) -> Option<Entry> {
+        let entries = self.locks.get_mut(name)?;
+        let index = entries.iter().position(|it| (it.node, it.number) == (node, number))?;
+        let entry = entries.remove(index);
+        if entries.is_empty() {
+            self.locks.remove(name);
+        }
+        Some(entry)
+    }
+
+    fn change(&mut self, name: &LockName, node: NodeId, number: u64, how: impl FnOnce(&mut Entry)) {
+        if let Some(mut entry) = self.remove(name, node, number) {
+            how(&mut entry);
+            self.insert(entry);
+        }
+    }
+
+    /// The waiting request that a move of `sender` means (LK-08).
+    pub(super) fn target(
+        &self,
+        name: &LockName,
+        sender: NodeId,
+        target: MoveTarget,
+    ) -> Option<&Entry> {
+        let entries = self.of(name);
+        let holder = entries.first().filter(|first| first.token.is_some());
+        entries.iter().filter(|entry| entry.is_waiting()).find(|entry| match target {
+            MoveTarget::Node(node) => entry.node == node,
+            MoveTarget::Elsewhere => holder.is_none_or(|holder| holder.node != entry.node),
+            MoveTarget::HereIfBetter => {
+                entry.node == sender && holder.is_some_and(|it| entry.terms.rank < it.terms.rank)
+            }
+        })
+    }
+
+    fn choose(&mut self, name: &LockName, sender: NodeId, target: MoveTarget) {
+        let chosen = self.target(name, sender, target).map(|entry| (entry.node, entry.number));
+        let Some(entries) = self.locks.get_mut(name).filter(|_| chosen.is_some()) else { return };
+        for entry in entries.iter_mut() {
+            entry.is_chosen = Some((entry.node, entry.number)) == chosen;
+            entry.is_revoked = entry.token.is_some();
+        }
+        entries.sort_by_key(Entry::order);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// LK-02
+    #[test]
+    fn a_view_never_uses_the_tokens_of_the_next_one() {
+        let (node, name) = (NodeId::new(1).unwrap(), LockName::new("a").unwrap());
+        let mut table = Table { epoch: Epoch(7), grants: GRANTS_MAX - 1, ..Table::default() };
+        let take = |table: &mut Table, number| {
+            let release = LockOperation::Release { name: name.clone(), number: 1, held_in: None };
+            table.apply(node, release);
+            if table.of(&name).is_empty() {
+                let terms = LockTerms::new(name.clone());
+                table.apply(node, LockOperation::Request { number, terms });
+            }
+            table.apply(node, LockOperation::Take { name: name.clone(), number });
+            table.of(&name)[0].token
+        };
+        assert!(table.is_low_on_tokens());
+        assert_eq!(take(&mut table, 1), Some((8 << 20) - 1));
+        assert_eq!(take(&mut table, 2), None);
+        table.on_view(Epoch(8), &[node].into_iter().collect());
+        assert_eq!(take(&mut table, 2), Some((8 << 20) + 1));
+    }
+}
