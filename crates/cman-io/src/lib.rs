@@ -11,6 +11,7 @@
 //! | [`clock`] | the boot-time clock as [`cman_types::Instant`], and the wall clock |
 //! | [`waker`] | wakes a thread that waits in poll(2) |
 //! | [`timer`] | a deadline for such a thread |
+//! | [`kill_timer`] | a deadline at which the kernel kills the process |
 //! | [`lock`] | a mutex for threads of different priority |
 //! | [`sched`] | locked memory and real-time priority |
 //! | [`lease_page`] | the quorum lease that clients read without asking the daemon |
@@ -36,6 +37,7 @@ pub mod clock;
 pub mod disk_thread;
 pub mod inherited_fds;
 pub mod interface;
+pub mod kill_timer;
 pub mod lease_page;
 pub mod lock;
 pub mod lock_file;
