@@ -61,6 +61,7 @@ mod key_map;
 mod local_guard;
 mod locked_directory;
 mod log;
+mod managed_services;
 mod service;
 mod start;
 mod start_error;

@@ -14,6 +14,7 @@ use crate::{
     network_paths::NetworkPathsReply,
     nodes::{NodeRelease, NodesReply},
     reply::{DaemonMetrics, FileChunk, LogsChunk, MemberEvents, VersionReply},
+    services::{ServiceEvent, ServiceStatus},
     status::StatusReply,
 };
 use bytes::Bytes;
@@ -163,7 +164,7 @@ serialized! {
     bool i8 u8 u32 u64 String
     BarrierChange DeviceStatus FenceStatus FencingStatus GuardState OpenFencing
     KeyChange KeyEntry KeyValue Ring
-    LockChange
+    LockChange ServiceEvent ServiceStatus
     ConfigEvent FencingEvent LinkEvent NodeEvent PortEvent QuorumEvent ShutdownEvent ViewEvent
     ErrorReply FileChunk LogsChunk MemberEvents DaemonMetrics NetworkPathsReply NodesReply
     NodeRelease StatusReply VersionReply

@@ -4,6 +4,7 @@ use crate::{
     body::{Field, Messages, messages},
     ids,
     nodes::NodeState,
+    services::ServiceEvent,
 };
 use cman_types::{Epoch, NodeId};
 use serde::{Deserialize, Serialize};
@@ -36,6 +37,8 @@ messages! {
         Port(event: PortEvent) = 0x400a => EVENT_PORT,
         /// Quorum was gained or lost.
         Quorum(event: QuorumEvent) = 0x4002 => EVENT_QUORUM,
+        /// A service runs on another node, runs nowhere, or was stopped.
+        Service(event: ServiceEvent) = 0x4061 => EVENT_SERVICE,
         /// The daemon is about to end.
         Shutdown(event: ShutdownEvent) = 0x4006 => EVENT_SHUTDOWN,
         /// A view was installed.

@@ -45,6 +45,7 @@
 //! | [`hello`], [`request`], [`reply`], [`event`] | the parts of messages |
 //! | [`group`] | events of groups |
 //! | [`locks`] | requests and events of the keepers of locks |
+//! | [`services`] | where the services of the configuration run |
 //! | [`classic`], [`notice`] | requests and events of the classic interface |
 //! | [`corosync`] | requests and events of the corosync interface |
 //! | [`status`], [`nodes`] | the two large replies |
@@ -73,6 +74,7 @@ pub mod notice;
 pub mod paths;
 pub mod reply;
 pub mod request;
+pub mod services;
 pub mod status;
 #[cfg(test)]
 mod tests;

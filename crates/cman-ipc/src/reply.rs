@@ -11,6 +11,7 @@ use crate::{
     locks::LockListChunk,
     network_paths::NetworkPathsReply,
     nodes::{NodeRelease, NodesReply},
+    services::ServiceStatus,
     status::StatusReply,
 };
 use cman_types::{NodeId, Process};
@@ -63,6 +64,8 @@ messages! {
         Releases(releases: Vec<NodeRelease>) = kind::REPLY | kind::RELEASES,
         /// The current ring.
         Ring(ring: Ring) = kind::REPLY | kind::WATCH_RINGS,
+        /// The services, in the order of the configuration.
+        Services(services: Vec<ServiceStatus>) = kind::REPLY | kind::SERVICES,
         /// The state of this node and its cluster.
         Status(status: Box<StatusReply>) = kind::REPLY | kind::STATUS,
         /// Versions.

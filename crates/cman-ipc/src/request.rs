@@ -91,6 +91,8 @@ messages! {
         Recorder = 0x0015 => RECORDER,
         /// The releases of the members -> `Releases`.
         Releases = 0x001b => RELEASES,
+        /// The services of the configuration -> `Services`.
+        Services = 0x00a6 => SERVICES,
         /// The state of this node and its cluster -> `Status`.
         Status = 0x0010 => STATUS,
         /// Subscribe to events; the current view and quorum come first -> `Done`, then events.
@@ -139,6 +141,7 @@ impl Request {
                 | Self::Nodes
                 | Self::PastEvents
                 | Self::Releases
+                | Self::Services
                 | Self::Status
                 | Self::Subscribe
                 | Self::Version

@@ -75,6 +75,7 @@ pub fn concerns(event: &Event, node: NodeId) -> bool {
         Event::Link(event) => event.node == Some(node),
         Event::Node(event) => event.node == node,
         Event::Port(event) => event.node == node,
+        Event::Service(event) => [event.node, event.previous].contains(&Some(node)),
         Event::View(event) => event.joined.contains(&node) || event.left.contains(&node),
         _ => false,
     }
@@ -108,6 +109,7 @@ fn what(event: &Event) -> String {
             let state = if event.quorate { "quorate" } else { "inquorate" };
             with_text(state.to_owned(), &event.text)
         }
+        Event::Service(event) => event.text.clone(),
         Event::Shutdown(event) => with_text("shutdown".to_owned(), &event.text),
         Event::View(event) => with_text(view(event, |id| id.to_string()), &reasons(event)),
         // An event that the library knows and this tool does not.

@@ -3,6 +3,7 @@
 use crate::{
     events::{crash, short, with_names},
     history::{is_or_are, listed, name, some},
+    services::{self, ServiceRow},
     troubles::{escape_control, troubles},
 };
 use cman_client::{
@@ -11,6 +12,7 @@ use cman_client::{
         Event, EventMessage, ListedGroup, NetworkPath, NodeStatus, StatusReply,
         event::NodeChange,
         nodes::{NodeRelease, NodeState},
+        services::ServiceStatus,
         status::{Flag, RESET_ALARM, State},
     },
 };
@@ -67,6 +69,8 @@ pub struct Overview {
     pub groups: Option<Vec<ListedGroup>>,
     /// The releases of the members, as far as they are known.
     pub releases: Vec<NodeRelease>,
+    /// The services of the configuration.
+    pub managed_services: Vec<ServiceStatus>,
 }
 
 impl Overview {
@@ -82,7 +86,8 @@ impl Overview {
         let paths = daemon.network_paths().unwrap_or_default().paths;
         let groups = daemon.groups().ok();
         let releases = daemon.releases().unwrap_or_default();
-        Ok(Self { status, nodes, events, paths, groups, releases })
+        let managed_services = daemon.services().unwrap_or_default();
+        Ok(Self { status, nodes, events, paths, groups, releases, managed_services })
     }
 
     /// The release of each member while they differ, as during an upgrade. Otherwise it is empty.
@@ -186,7 +191,15 @@ impl Overview {
             if is_path && !trouble.contains('`') { trouble + "; see `cman links`" } else { trouble }
         };
         let troubles = troubles(&self.status).into_iter().chain(lossy).map(with_command);
-        troubles.map(|trouble| with_names(&trouble, &self.nodes)).collect()
+        let of_services =
+            self.managed_services.iter().flat_map(|it| services::troubles(it, &self.nodes));
+        troubles.map(|trouble| with_names(&trouble, &self.nodes)).chain(of_services).collect()
+    }
+
+    /// The services of the configuration, with the names of their nodes.
+    #[must_use]
+    pub fn service_rows(&self) -> Vec<ServiceRow> {
+        self.managed_services.iter().map(|it| ServiceRow::new(it, &self.nodes)).collect()
     }
 
     /// What uses the cluster: groups of programs, lockspaces, and the ports of this node. Those

@@ -211,6 +211,9 @@ fn is_same(one: &Event, other: &Event) -> bool {
         (Event::Node(one), Event::Node(other)) => {
             (one.node, one.change, &one.reason) == (other.node, other.change, &other.reason)
         }
+        (Event::Service(one), Event::Service(other)) => {
+            (&one.service, one.state, one.node) == (&other.service, other.state, other.node)
+        }
         _ => one == other,
     }
 }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`health`] | what the daemon of this node knows, and what follows from it |
 //! | [`output`] | that as text and as JSON |
+//! | [`services`] | the services of the configuration |
 //! | [`events`] | events, one line each |
 //! | [`history`] | the events of all members in one order |
 //! | [`troubles`] | problems for the operator |
@@ -14,6 +15,7 @@ pub mod events;
 pub mod health;
 pub mod history;
 pub mod output;
+pub mod services;
 pub mod time;
 pub mod troubles;
 

@@ -2,9 +2,10 @@
 
 use crate::{
     health::{Health, Overview},
+    services::{self, ServiceRow},
     time,
 };
-use cman_client::ipc::{NodeStatus, nodes::NodeState};
+use cman_client::ipc::{NodeStatus, nodes::NodeState, services::ServiceState};
 use rustix::termios::tcgetwinsize;
 use serde::Serialize;
 use std::io::stdout;
@@ -59,17 +60,25 @@ pub fn text(overview: &Overview, terminal: Option<Terminal>) -> String {
     let summary = overview.summary();
     let mut troubles: Vec<_> = overview.troubles().iter().map(|it| format!("! {it}")).collect();
     let mut last_events = overview.last_events();
+    let has_table = !overview.managed_services.is_empty();
     let services = match overview.services() {
-        None => "Services: unknown".to_owned(),
-        Some(none) if none.is_empty() => "Services: none".to_owned(),
-        Some(services) => format!("Services: {}", services.join(", ")),
+        Some(services) if !services.is_empty() => {
+            Some(format!("Services: {}", services.join(", ")))
+        }
+        _ if has_table => None,
+        Some(_) => Some("Services: none".to_owned()),
+        None => Some("Services: unknown".to_owned()),
     };
     let mut lines = vec![paint(&summary, &format!("{BOLD}{head}"))];
     let reason = overview.reason();
-    lines
-        .extend([reason.clone(), shorten(&services, terminal.map_or(usize::MAX, |it| it.columns))]);
+    lines.push(reason.clone());
+    lines.extend(services.map(|line| shorten(&line, terminal.map_or(usize::MAX, |it| it.columns))));
     lines.push(String::new());
     lines.extend(nodes(overview, terminal, paint));
+    if has_table {
+        lines.push(String::new());
+        lines.extend(service_table(overview, terminal, paint));
+    }
     // The cursor is below the text.
     let used = lines.len() + terminal.map_or(0, |it| it.height(&summary) + it.height(&reason) - 1);
     let room = terminal.map(|it| limit(&mut troubles, it, it.lines.saturating_sub(used)));
@@ -152,6 +161,26 @@ fn nodes(
     lines
 }
 
+/// A table of the services. If a terminal has no room for all, those that do not run come first.
+fn service_table(
+    overview: &Overview,
+    terminal: Option<Terminal>,
+    paint: impl Fn(&str, &str) -> String,
+) -> Vec<String> {
+    let mut rows = overview.service_rows();
+    let room = terminal.map_or(usize::MAX, |it| it.lines / 4).max(1);
+    let hidden = rows.len().saturating_sub(room);
+    if hidden > 0 {
+        rows.sort_by_key(|row| row.state == ServiceState::Running.name());
+        rows.truncate(room);
+    }
+    let columns = terminal.map_or(usize::MAX, |it| it.columns);
+    let lines = services::table(&rows).into_iter().map(|it| shorten(&format!("  {it}"), columns));
+    let lines = lines.enumerate().map(|(index, it)| if index == 0 { paint(&it, BOLD) } else { it });
+    let more = (hidden > 0).then(|| format!("  and {hidden} more: see `cman service list`"));
+    lines.chain(more).collect()
+}
+
 fn shorten(text: &str, columns: usize) -> String {
     if text.chars().count() <= columns {
         return text.to_owned();
@@ -183,6 +212,9 @@ pub struct Json<'a> {
     may_fail: usize,
     nodes: Vec<NodeJson<'a>>,
     services: Option<Vec<String>>,
+    /// Only in a cluster that has some.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    managed_services: Vec<ServiceRow>,
     troubles: Vec<String>,
     events: Vec<String>,
 }
@@ -228,6 +260,7 @@ impl<'a> Json<'a> {
             may_fail: overview.reserve(),
             nodes: overview.nodes.iter().map(node).collect(),
             services: overview.services(),
+            managed_services: overview.service_rows(),
             troubles: overview.troubles(),
             events: overview.last_events(),
         }
@@ -262,7 +295,15 @@ mod tests {
         });
         let status = member_status(nodes[0].id);
         let events = vec![EventMessage { at: 1, monotonic_ns: 1, event }; events];
-        Overview { status, nodes, events, paths: Vec::new(), groups: None, releases: Vec::new() }
+        Overview {
+            status,
+            nodes,
+            events,
+            paths: Vec::new(),
+            groups: None,
+            releases: Vec::new(),
+            managed_services: Vec::new(),
+        }
     }
 
     #[test]

@@ -15,6 +15,8 @@ const NODES_MESHED = 6;
 // The distances of the ticks on the time line, in minutes, and the width that one needs.
 const TICK_MINUTES = [1, 2, 5, 10, 15, 30, 60, 120, 180, 360, 720];
 const TICK_PIXELS = 70;
+// Other states of a service are red.
+const SERVICE_STYLES = { running: "member", starting: "unreachable", stopped: "unreachable", unknown: "unreachable" };
 const SVG = "http://www.w3.org/2000/svg";
 
 const get = (id) => document.getElementById(id);
@@ -89,6 +91,23 @@ function drawNodes(now) {
   const { nodes } = now.overview;
   const isLost = (node) => nodes.length > NODES_MESHED && node.state !== "member";
   for (const node of [...nodes.filter(isLost), ...nodes.filter((node) => !isLost(node))]) drawNode(rows, node, now);
+}
+
+function drawServices(services) {
+  get("managed").hidden = !services.length;
+  const rows = empty("managed-rows");
+  for (const service of services) {
+    const row = add(rows, "tr", { class: "node" });
+    add(row, "td", { class: "name" }, service.name);
+    const style = SERVICE_STYLES[service.state] ?? "";
+    add(add(row, "td"), "span", { class: `state ${style}` }, service.state);
+    for (const [label, value] of Object.entries({
+      node: service.node,
+      resources: service.resources.join(", "),
+      standby: service.standby.join(", "),
+    })) add(row, "td", { "data-label": label }, value ?? "");
+    if (service.reason) write(add(add(rows, "tr"), "td", { class: "reason faint", colspan: 5 }), service.reason);
+  }
 }
 
 // Each event begins with its date and time.
@@ -278,13 +297,15 @@ async function update() {
   drawHead(overview.health, now.verdict, now.explanation, overview.reason);
   get("main").className = "";
   // Only root may list them.
-  get("services").hidden = !overview.services;
+  const managed = overview.managed_services ?? [];
+  get("services").hidden = !overview.services || (managed.length > 0 && !overview.services.length);
   get("services").textContent = `Services: ${overview.services?.join(", ") || "none"}`;
   get("problems").hidden = !overview.troubles.length;
   const troubles = empty("troubles");
   for (const trouble of overview.troubles) write(add(troubles, "li"), trouble);
   drawEvents(overview.events);
   drawNodes(now);
+  drawServices(managed);
   drawMap(now, ownName);
   get("footer").textContent = `Times are those of ${ownName}.`;
   shown = { text, changed_at_ms: now.changed_at_ms };

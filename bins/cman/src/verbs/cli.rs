@@ -59,10 +59,10 @@ pub(super) enum Verb {
     /// Print one line for monitoring
     #[command(after_help = "Exit: 0 healthy; 1 degraded; 2 no quorum; 3 no daemon answers.")]
     Check,
-    /// Explain why a node was lost
-    #[command(after_help = "Example:\n  cman why n3")]
+    /// Explain why a node was lost, or where a service runs
+    #[command(after_help = "Examples:\n  cman why n3\n  cman why web")]
     Why {
-        /// Name or id of the node
+        /// Name or id of the node, or name of the service
         node: String,
     },
     /// Show the events of the whole cluster

@@ -14,7 +14,7 @@ use cman_io::{
     udp::{UdpConfig, UdpError},
     waker::Waker,
 };
-use cman_ipc::{ErrorCode, ErrorReply, Reply};
+use cman_ipc::{ErrorCode, ErrorReply, Reply, locks::ListedLock};
 use cman_node::{
     Command, CommandError, Event, FenceRecord, FenceWork, Status, StreamStats, VoteChangeError,
 };
@@ -31,7 +31,7 @@ use std::{
     time::Duration,
 };
 use tokio::{
-    sync::oneshot,
+    sync::{Notify, oneshot},
     time::{sleep, timeout},
 };
 
@@ -94,6 +94,8 @@ pub(crate) struct Snapshot {
     pub(crate) lockspaces: Vec<String>,
     /// The locks under which work may run on this node.
     pub(crate) held_locks: Vec<LockName>,
+    /// The requests of all members for the locks of services.
+    pub(crate) service_locks: Vec<ListedLock>,
 }
 
 /// Events of the node that concern the whole daemon.
@@ -157,6 +159,8 @@ pub(crate) struct EngineControl {
     pub(crate) progress: AtomicU64,
     /// The thread must end now, without leaving the cluster.
     pub(crate) stopping: AtomicBool,
+    /// Notified when the locks of services may have changed.
+    pub(crate) services_changed: Notify,
 }
 
 /// Sends commands to the engine thread. Clones reach the same thread.

@@ -138,7 +138,7 @@ pub(super) fn sentence(context: &Context, open: &OpenFencing, config: &Config) -
     }
 }
 
-pub(super) fn name(node: NodeId, config: &Config) -> String {
+pub(crate) fn name(node: NodeId, config: &Config) -> String {
     config.node(node).map_or_else(|| format!("node {node}"), |node| node.name.clone())
 }
 

@@ -21,6 +21,7 @@ use crate::{
     },
     context::Context,
     engine::{EngineCommand, EngineError, Snapshot},
+    managed_services,
 };
 use cman_ipc::{
     ErrorCode, Reply, Request,
@@ -74,6 +75,13 @@ async fn replies(context: &Context, request: Request) -> Result<Vec<Reply>, Engi
             Reply::NetworkPaths(status::network_paths(&measured_paths(context).await?))
         }
         Request::Releases => Reply::Releases(context.announcements.releases()),
+        Request::Services => {
+            let snapshot = engine.status().await?;
+            Reply::Services(managed_services::status::all(
+                &context.configuration.config(),
+                &snapshot,
+            ))
+        }
         Request::Status => {
             Reply::Status(Box::new(status::status(context, &engine.status().await?)))
         }

@@ -178,6 +178,7 @@ impl Service {
         let configuration = tokio::spawn(config_changes::run(context.clone()));
         tasks.spawn(key_file_check::run(context.clone()));
         tasks.spawn(link_upkeep::run(context.clone()));
+        tasks.spawn(crate::managed_services::changes::run(context.clone()));
         tasks.spawn(device_state::run(context.clone()));
         tasks.spawn(voting::request_startup_votes(context.clone()));
         let mut watchdog = pin!(run_watchdog(context.clone(), self.systemd.clone()));

@@ -1,11 +1,11 @@
-//! The list of locks, and moves.
+//! The lists of locks and of services, and moves.
 
 use super::Connection;
 use crate::{
     Error,
     locks::{ListedLock, LockName, MoveTarget},
 };
-use cman_ipc::{ErrorCode, Reply, Request};
+use cman_ipc::{ErrorCode, Reply, Request, services::ServiceStatus};
 use cman_types::lock::SERVICE_PREFIX;
 
 impl Connection {
@@ -36,6 +36,19 @@ impl Connection {
         match listed {
             Err(error) if error.code() == Some(ErrorCode::Unsupported) => Ok(Vec::new()),
             listed => listed,
+        }
+    }
+
+    /// Where the services of the configuration run, or why nowhere. An older daemon has none.
+    ///
+    /// # Errors
+    /// Fails without such a reply.
+    pub fn services(&mut self) -> Result<Vec<ServiceStatus>, Error> {
+        match self.request(Request::Services) {
+            Ok(Reply::Services(services)) => Ok(services),
+            Ok(_) => Err(Error::Unexpected),
+            Err(error) if error.code() == Some(ErrorCode::Unsupported) => Ok(Vec::new()),
+            Err(error) => Err(error),
         }
     }
 

@@ -1,5 +1,6 @@
 //! Encoded messages can be decoded, and arbitrary input does no harm.
 
+mod lock_samples;
 mod samples;
 
 use crate::{

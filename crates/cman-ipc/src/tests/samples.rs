@@ -42,6 +42,7 @@ pub(super) fn all() -> Vec<Message> {
             session: Some(Session { node: id(300), ticket: Some(Ticket(1 << 100)) }),
         }),
     ];
+    all.extend(super::lock_samples::all());
     all.extend(groups().into_iter().map(Message::Group));
     all.extend(requests().into_iter().map(Message::Request));
     all.extend(classic().into_iter().map(|request| Message::Request(Request::Classic(request))));

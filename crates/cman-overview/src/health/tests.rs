@@ -29,6 +29,7 @@ fn overview(absent: u32, state: NodeState) -> Overview {
         paths: Vec::new(),
         groups: None,
         releases: Default::default(),
+        managed_services: Vec::new(),
     }
 }
 

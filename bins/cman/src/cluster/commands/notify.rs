@@ -149,6 +149,8 @@ const fn reason(event: &Event) -> Option<&'static str> {
             Some("CMAN_REASON_STATECHANGE")
         }
         Event::Config(_) => Some("CMAN_REASON_CONFIG_UPDATE"),
+        // A word of its own, so that programs for changes of the members do not run for it.
+        Event::Service(_) => Some("CMAN_REASON_SERVICE"),
         Event::Shutdown(_) => Some("CMAN_REASON_TRY_SHUTDOWN"),
         _ => None,
     }

@@ -171,6 +171,16 @@ pub(crate) fn event(message: &EventMessage) -> Value {
         }
         Event::Port(event) => ("message_port", json!(event)),
         Event::Quorum(event) => ("quorum", json!(event)),
+        Event::Service(event) => {
+            let fields = json!({
+                "service": event.service,
+                "state": event.state.name(),
+                "node": event.node.map(NodeId::get),
+                "previous": event.previous.map(NodeId::get),
+                "text": event.text,
+            });
+            ("service", fields)
+        }
         Event::Shutdown(event) => ("shutdown", json!(event)),
         Event::View(event) => ("view", json!(event)),
         // An event that the library knows and this tool does not.

@@ -8,6 +8,7 @@ use cman_client::ipc::{
     classic::{FencingState, OpenFencing},
     nodes::NodeState,
     reply::DaemonMetrics,
+    services::{ServiceState, ServiceStatus},
 };
 use cman_overview::{Overview, events::name_or_id};
 use prometheus_client::{
@@ -45,6 +46,7 @@ pub(crate) fn text(observed: Option<&Observed>, format: Format) -> String {
     if let Some(observed) = observed {
         page.add_cluster(&observed.overview);
         page.add_nodes(observed);
+        page.add_services(&observed.overview);
         page.add_network(observed);
         page.add_daemon(observed);
     }
@@ -179,6 +181,28 @@ impl Page {
         });
         let help = "Nodes that have to be fenced: 1 if that failed, otherwise 0";
         self.gauge("fencing_failed", help, fencings);
+    }
+
+    fn add_services(&mut self, overview: &Overview) {
+        let services = &overview.managed_services;
+        let each = |value: fn(&ServiceStatus) -> f64| {
+            services.iter().map(move |it| (vec![("service", it.name.clone())], value(it)))
+        };
+        let runs = each(|it| f64::from(it.state == ServiceState::Running));
+        self.gauge("service_running", "Whether a service runs", runs);
+        let is_down = each(|it| f64::from(it.state == ServiceState::Down));
+        self.gauge("service_down", "Whether a service should run, and cannot", is_down);
+        let standby = each(|it| float(it.standby.len() as u64));
+        self.gauge("service_standby_nodes", "Nodes that could take a service over", standby);
+        let place = |it: &ServiceStatus| {
+            let node = name_or_id(it.node?, &overview.nodes);
+            Some((vec![("service", it.name.clone()), ("node", node)], 1.0))
+        };
+        self.gauge(
+            "service_info",
+            "The node of a service; always 1",
+            services.iter().filter_map(place),
+        );
     }
 
     fn add_network(&mut self, observed: &Observed) {

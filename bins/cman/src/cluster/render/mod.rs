@@ -18,3 +18,4 @@ pub(crate) mod long;
 pub(crate) mod metrics;
 pub(crate) mod node_table;
 pub(crate) mod why;
+pub(crate) mod why_service;

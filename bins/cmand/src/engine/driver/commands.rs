@@ -5,7 +5,7 @@ use crate::engine::{EngineCommand, Snapshot, requests::group_list};
 use cman_io::{clock, interface::Interface};
 use cman_node::{Command, CommandError, Links, VoteChangeError};
 use cman_record::Record;
-use cman_types::{Instant, VoteChange};
+use cman_types::{Instant, VoteChange, lock::SERVICE_PREFIX};
 use std::net::IpAddr;
 use tokio::sync::oneshot;
 
@@ -49,7 +49,16 @@ impl NodeDriver {
                 let stream = self.node.stream_stats();
                 let lockspaces = group_list::lockspaces(self.node.groups(), status.me.node);
                 let held_locks = self.node.held_locks().map(|terms| terms.name.clone()).collect();
-                let snapshot = Snapshot { at: now, status, stream, ports, lockspaces, held_locks };
+                let service_locks = self.node.locks(now, SERVICE_PREFIX);
+                let snapshot = Snapshot {
+                    at: now,
+                    status,
+                    stream,
+                    ports,
+                    lockspaces,
+                    held_locks,
+                    service_locks,
+                };
                 let _gave_up = answer.send(snapshot);
             }
             EngineCommand::PrepareNetwork { id, config, answer } => {

@@ -75,6 +75,8 @@ pub(crate) struct Progress {
     ports: BTreeSet<u8>,
     /// The nodes that were last reported as having to be fenced.
     fencings: BTreeMap<NodeId, FenceWork>,
+    /// What [`Node::service_changes`] was at the last report.
+    service_changes: u64,
     /// Clients that wait for a change of votes, by ticket.
     vote_changes: BTreeMap<u64, oneshot::Sender<Result<(), VoteChangeError>>>,
     /// The end of the pause in reading data.
@@ -176,6 +178,7 @@ impl NodeDriver {
         self.send_datagrams();
         self.progress.outcome = self.drain_events();
         self.report_fencings();
+        self.report_services();
         self.dispatcher.after_read(clock::now(), datagrams, bytes);
         self.dispatcher.flush();
         if self.progress.outcome.is_none() {

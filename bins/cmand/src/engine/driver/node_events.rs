@@ -74,6 +74,13 @@ impl NodeDriver {
         }
     }
 
+    pub(super) fn report_services(&mut self) {
+        let changes = self.node.service_changes();
+        if std::mem::replace(&mut self.progress.service_changes, changes) != changes {
+            self.control.services_changed.notify_one();
+        }
+    }
+
     /// Reports what has changed about the nodes that have to be fenced. Usually there are none.
     pub(super) fn report_fencings(&mut self) {
         let reported = self.progress.fencings.iter().map(|(node, work)| (*node, work));

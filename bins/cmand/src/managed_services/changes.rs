@@ -1,0 +1,172 @@
+//! Turns changes of services into events and lines of the log.
+
+use super::status;
+use crate::{context::Context, handlers::fencing::name};
+use cman_config::Config;
+use cman_io::clock;
+use cman_ipc::{
+    Event,
+    services::{ServiceEvent, ServiceState, ServiceStatus},
+};
+use cman_types::{Instant, NodeId};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use tokio::time::{sleep, timeout};
+
+/// The steps of one move arrive within this time, and are read together.
+const GATHER_TIME: Duration = Duration::from_millis(10);
+/// A service is reported as down after this time, in which keepers that just start send requests.
+const DOWN_AFTER: Duration = Duration::from_secs(1);
+
+/// Publishes the events of services for as long as the daemon runs.
+pub(crate) async fn run(context: Arc<Context>) {
+    let mut reported = Reported::default();
+    loop {
+        let changed = context.engine.control.services_changed.notified();
+        if reported.is_pending() {
+            let _elapsed = timeout(DOWN_AFTER / 4, changed).await;
+        } else {
+            changed.await;
+        }
+        sleep(GATHER_TIME).await;
+        let config = context.configuration.config();
+        if config.services.is_empty() && reported.0.is_empty() {
+            continue;
+        }
+        let Ok(snapshot) = context.engine.status().await else { continue };
+        let is_member =
+            |node| snapshot.status.view.iter().any(|it| it.member_of_node(node).is_some());
+        let services = status::all(&config, &snapshot);
+        for event in reported.update(clock::now(), &services, &config, is_member) {
+            if event.state == ServiceState::Down {
+                tracing::warn!("{}", event.text);
+            } else {
+                tracing::info!("{}", event.text);
+            }
+            context.events.publish_now(Event::Service(event));
+        }
+    }
+}
+
+/// What was reported about each service.
+#[derive(Debug, Default)]
+struct Reported(BTreeMap<String, Last>);
+
+#[derive(Debug, Default)]
+struct Last {
+    /// The state, the node and the reason of the last event.
+    shown: Option<(ServiceState, Option<NodeId>, String)>,
+    /// Where it ran last, and why it stopped there, if that was seen.
+    ran_on: Option<NodeId>,
+    stopped_because: String,
+    /// Set while it is down, and that is not reported yet.
+    down_since: Option<Instant>,
+}
+
+impl Reported {
+    fn is_pending(&self) -> bool {
+        self.0.values().any(|last| last.down_since.is_some())
+    }
+
+    fn update(
+        &mut self,
+        now: Instant,
+        services: &[ServiceStatus],
+        config: &Config,
+        is_member: impl Fn(NodeId) -> bool,
+    ) -> Vec<ServiceEvent> {
+        self.0.retain(|name, _| services.iter().any(|service| service.name == *name));
+        let event = |service: &ServiceStatus| {
+            let last = self.0.entry(service.name.clone()).or_default();
+            last.is_news(now, service).then(|| last.report(service, config, &is_member))
+        };
+        services.iter().filter_map(event).collect()
+    }
+}
+
+impl Last {
+    fn is_news(&mut self, now: Instant, service: &ServiceStatus) -> bool {
+        let down_since = self.down_since.take().unwrap_or(now);
+        let is_shown = self.shown == Some((service.state, service.node, service.reason.clone()));
+        match service.state {
+            ServiceState::Down if !is_shown && now.since(down_since) < DOWN_AFTER => {
+                self.down_since = Some(down_since);
+                false
+            }
+            ServiceState::Running | ServiceState::Down | ServiceState::Stopped => !is_shown,
+            ServiceState::Stopping => {
+                (self.shown, self.stopped_because) = (None, service.reason.clone());
+                false
+            }
+            ServiceState::Starting | ServiceState::Waiting => false,
+            ServiceState::Unknown => {
+                // The others know more about what happens meanwhile.
+                *self = Self::default();
+                false
+            }
+        }
+    }
+
+    fn report(
+        &mut self,
+        service: &ServiceStatus,
+        config: &Config,
+        is_member: impl Fn(NodeId) -> bool,
+    ) -> ServiceEvent {
+        let ServiceStatus { name: own, state, node, reason, .. } = service.clone();
+        let previous = std::mem::replace(&mut self.ran_on, node);
+        let stopped_because = std::mem::take(&mut self.stopped_because);
+        let mut text = match (state, node) {
+            (_, Some(node)) => format!("service {own} runs on {}", name(node, config)),
+            (ServiceState::Stopped, _) => format!("service {own} is stopped"),
+            _ => format!("service {own} runs nowhere: {reason}"),
+        };
+        if let Some(previous) = previous.filter(|_| state != ServiceState::Stopped) {
+            let obstacle = service.obstacles.iter().find(|it| it.node == previous);
+            let why = match obstacle {
+                _ if !is_member(previous) => ", which is absent".to_owned(),
+                Some(obstacle) => format!(" ({})", obstacle.text),
+                None if stopped_because.is_empty() => String::new(),
+                None => format!(" ({stopped_because})"),
+            };
+            text.push_str(&format!("; it ran on {}{why}", name(previous, config)));
+        }
+        self.shown = Some((state, node, reason));
+        ServiceEvent { service: own, state, node, previous, text }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{
+        super::status::tests::{config, node},
+        *,
+    };
+
+    #[test]
+    fn only_lasting_changes_are_events() {
+        let (mut reported, config) = (Reported::default(), config());
+        let mut update = |ms, state, on: Option<u32>, reason: &str| {
+            let service = ServiceStatus {
+                name: "web".to_owned(),
+                resources: Vec::new(),
+                state,
+                node: on.map(node),
+                reason: reason.to_owned(),
+                standby: Vec::new(),
+                obstacles: Vec::new(),
+            };
+            let now = Instant::ZERO + Duration::from_millis(ms);
+            let events = reported.update(now, &[service], &config, |id| id != node(1) || ms < 100);
+            events.into_iter().map(|event| event.text).collect::<String>()
+        };
+        assert_eq!(update(0, ServiceState::Down, None, "no keeper"), "");
+        assert_eq!(update(10, ServiceState::Starting, Some(1), ""), "");
+        assert_eq!(update(20, ServiceState::Running, Some(1), ""), "service web runs on n1");
+        assert_eq!(update(30, ServiceState::Running, Some(1), ""), "");
+        assert_eq!(update(2000, ServiceState::Down, None, "fencing"), "");
+        let down = "service web runs nowhere: fencing; it ran on n1, which is absent";
+        assert_eq!(update(3000, ServiceState::Down, None, "fencing"), down);
+        assert_eq!(update(4000, ServiceState::Down, None, "fencing"), "");
+        assert_eq!(update(5000, ServiceState::Running, Some(2), ""), "service web runs on n2");
+    }
+}

@@ -1,0 +1,161 @@
+//! Derives the state of each service from the configuration and the requests for its lock.
+
+use crate::{engine::Snapshot, handlers::fencing::name};
+use cman_config::{Config, NodeConfig, ServiceConfig};
+use cman_ipc::{
+    locks::{Hindrance, ListedLock},
+    services::{ServiceObstacle, ServiceState, ServiceStatus},
+};
+use cman_types::{NodeSet, text};
+
+const NO_KEEPER: &str = "cman-services.service does not run there";
+/// How the notes of a holder begin that has not started its work yet, or ends it.
+const STARTING: &str = "starting";
+const STOPPING: &str = "stopping";
+
+/// What the state of a service follows from.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Facts<'a> {
+    pub(super) config: &'a Config,
+    pub(super) locks: &'a [ListedLock],
+    pub(super) members: &'a NodeSet,
+    pub(super) is_quorate: bool,
+}
+
+/// All services, in the order of the configuration.
+pub(crate) fn all(config: &Config, snapshot: &Snapshot) -> Vec<ServiceStatus> {
+    let members = snapshot.status.view.iter().flat_map(|view| view.nodes()).collect();
+    let (locks, is_quorate) = (&snapshot.service_locks, snapshot.status.quorate);
+    let facts = Facts { config, locks, members: &members, is_quorate };
+    config.services.iter().map(|service| facts.status(service)).collect()
+}
+
+impl Facts<'_> {
+    pub(super) fn status(&self, service: &ServiceConfig) -> ServiceStatus {
+        let is_own = |it: &&ListedLock| it.terms.name.service() == Some(&service.name);
+        let requests: Vec<&ListedLock> = self.locks.iter().filter(is_own).collect();
+        let holders = || requests.iter().filter(|it| it.token.is_some());
+        // After a merge, former holders may still be stopping.
+        let holder = holders().max_by_key(|it| it.token);
+        let waiting = requests.iter().filter(|it| it.hindrance.is_some());
+        let nodes = self.config.nodes.iter().filter(|_| service.enabled);
+        let obstacles: Vec<_> =
+            nodes.filter_map(|node| self.obstacle(service, node, &requests)).collect();
+        let (state, reason) = match (holder, waiting.clone().find_map(|it| it.hindrance.as_ref())) {
+            (Some(holder), _) => of_holder(&holder.terms.note),
+            _ if !service.enabled => (ServiceState::Stopped, String::new()),
+            _ if !self.is_quorate => (ServiceState::Unknown, "this node has no quorum".to_owned()),
+            (None, Some(Hindrance::Waiting)) => {
+                (ServiceState::Waiting, Hindrance::Waiting.to_string())
+            }
+            (None, Some(hindrance)) => (ServiceState::Down, self.named(&hindrance.to_string())),
+            (None, None) => (ServiceState::Down, self.no_candidate(&obstacles)),
+        };
+        let address = service.address.map(|address| address.to_string());
+        ServiceStatus {
+            name: service.name.clone(),
+            resources: address.into_iter().chain(service.unit.clone()).collect(),
+            state,
+            node: holder.map(|holder| holder.node),
+            reason,
+            standby: waiting.map(|it| it.node).collect(),
+            obstacles,
+        }
+    }
+
+    /// Why a member that is meant to run a service neither holds its lock nor waits for it.
+    fn obstacle(
+        &self,
+        service: &ServiceConfig,
+        node: &NodeConfig,
+        requests: &[&ListedLock],
+    ) -> Option<ServiceObstacle> {
+        service.rank(node).filter(|_| self.members.contains(node.id))?;
+        let text = match requests.iter().find(|it| it.node == node.id) {
+            Some(it) if it.token.is_some() || it.terms.is_candidate => return None,
+            Some(it) => text::one_line(&it.terms.note),
+            None => NO_KEEPER.to_owned(),
+        };
+        Some(ServiceObstacle { node: node.id, text, is_intended: node.drained })
+    }
+
+    fn no_candidate(&self, obstacles: &[ServiceObstacle]) -> String {
+        if obstacles.is_empty() {
+            return "all nodes that may run it are absent".to_owned();
+        }
+        let each =
+            obstacles.iter().map(|it| format!("{}: {}", name(it.node, self.config), it.text));
+        format!("no node can run it ({})", each.collect::<Vec<_>>().join("; "))
+    }
+
+    fn named(&self, clause: &str) -> String {
+        text::with_names(clause, |id| Some(&self.config.node(id)?.name))
+    }
+}
+
+fn of_holder(note: &str) -> (ServiceState, String) {
+    let after =
+        |word| Some(text::one_line(note.strip_prefix(word)?.trim_start_matches([':', ' '])));
+    match (after(STARTING), after(STOPPING)) {
+        _ if note.is_empty() => (ServiceState::Running, String::new()),
+        (Some(reason), _) => (ServiceState::Starting, reason),
+        (None, reason) => (ServiceState::Stopping, reason.unwrap_or_else(|| text::one_line(note))),
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+    use cman_types::{
+        NodeId,
+        lock::{LockName, LockTerms},
+    };
+
+    pub(in crate::managed_services) fn config() -> Config {
+        let text = r#"<cluster name="a" config_version="1" feature_level="2"><clusternodes>
+            <clusternode name="n1" nodeid="1"/><clusternode name="n2" nodeid="2"/>
+            <clusternode name="n3" nodeid="3"/></clusternodes>
+            <services><service name="web" address="10.0.0.9"/></services></cluster>"#;
+        cman_config::parse("cluster.conf", text.as_bytes()).unwrap().config
+    }
+
+    pub(in crate::managed_services) fn node(id: u32) -> NodeId {
+        NodeId::new(id).unwrap()
+    }
+
+    fn request(
+        id: u32,
+        token: Option<u64>,
+        hindrance: Option<Hindrance>,
+        note: &str,
+    ) -> ListedLock {
+        let is_candidate = token.is_some() || hindrance.is_some();
+        let terms = LockTerms::new(LockName::of_service("web").unwrap());
+        let terms = LockTerms { is_candidate, note: note.to_owned(), ..terms };
+        ListedLock { node: node(id), terms, token, hindrance }
+    }
+
+    fn shown(locks: &[ListedLock], is_quorate: bool) -> (&'static str, Option<u32>, String) {
+        let (config, members) = (config(), [node(1), node(2)].into_iter().collect());
+        let facts = Facts { config: &config, locks, members: &members, is_quorate };
+        let status = facts.status(&config.services[0]);
+        (status.state.name(), status.node.map(NodeId::get), status.reason)
+    }
+
+    #[test]
+    fn a_service_that_runs_nowhere_has_a_reason() {
+        let fencing = request(1, None, Some(Hindrance::Fencing(vec![node(3)])), "starting");
+        assert_eq!(shown(&[fencing], true), ("down", None, "n3 must be fenced first".into()));
+        let reason = format!("no node can run it (n1: the check failed; n2: {NO_KEEPER})");
+        assert_eq!(shown(&[request(1, None, None, "the check failed")], true).2, reason);
+        assert_eq!(shown(&[], false).0, "unknown");
+    }
+
+    #[test]
+    fn the_newest_holder_counts() {
+        let old = request(1, Some(4), None, "stopping: quorum was lost");
+        let new = request(2, Some(5), None, "");
+        assert_eq!(shown(&[old.clone(), new], true), ("running", Some(2), String::new()));
+        assert_eq!(shown(&[old], false), ("stopping", Some(1), "quorum was lost".into()));
+    }
+}

@@ -1,0 +1,91 @@
+//! Where the services of the configuration run, or why nowhere.
+
+use crate::ids;
+use cman_types::NodeId;
+use serde::{Deserialize, Serialize};
+
+/// One service, as the replying node knows it. The texts have the names of nodes.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ServiceStatus {
+    /// Its name.
+    pub name: String,
+    /// Its address and its unit, as far as it has them.
+    pub resources: Vec<String>,
+    /// Whether it runs.
+    pub state: ServiceState,
+    /// The node that holds its lock.
+    #[serde(with = "ids::maybe_node")]
+    pub node: Option<NodeId>,
+    /// Why it does not run, as a clause; empty if there is nothing to explain.
+    pub reason: String,
+    /// The nodes that would take it over, the next one first.
+    #[serde(with = "ids::nodes")]
+    pub standby: Vec<NodeId>,
+    /// The members that are meant to run it, and cannot.
+    pub obstacles: Vec<ServiceObstacle>,
+}
+
+/// Why a member cannot run a service.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ServiceObstacle {
+    /// The member.
+    #[serde(with = "ids::node")]
+    pub node: NodeId,
+    /// The reason, as a clause.
+    pub text: String,
+    /// Whether an operator has caused it, as by draining the node.
+    pub is_intended: bool,
+}
+
+/// Whether a service runs.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+pub enum ServiceState {
+    /// It runs on its node.
+    Running,
+    /// Its node starts it.
+    Starting,
+    /// Its node stops it.
+    Stopping,
+    /// It runs nowhere, and a node will start it within seconds.
+    Waiting,
+    /// It runs nowhere, and that does not end by itself at a known time.
+    Down,
+    /// An operator has stopped it.
+    Stopped,
+    /// The replying node has no quorum, so it may run in another part of the cluster.
+    Unknown,
+}
+
+impl ServiceState {
+    /// The word in text and in JSON.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Running => "running",
+            Self::Starting => "starting",
+            Self::Stopping => "stopping",
+            Self::Waiting => "waiting",
+            Self::Down => "down",
+            Self::Stopped => "stopped",
+            Self::Unknown => "unknown",
+        }
+    }
+}
+
+/// A service runs on another node, runs nowhere, or was stopped.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ServiceEvent {
+    /// Its name.
+    pub service: String,
+    /// [`Running`](ServiceState::Running), [`Down`](ServiceState::Down) or
+    /// [`Stopped`](ServiceState::Stopped).
+    pub state: ServiceState,
+    /// The node on which it runs.
+    #[serde(with = "ids::maybe_node")]
+    pub node: Option<NodeId>,
+    /// The node on which it ran before, if the recording node knows one.
+    #[serde(with = "ids::maybe_node")]
+    pub previous: Option<NodeId>,
+    /// One sentence with the names of the nodes, and the reason.
+    pub text: String,
+}

@@ -1,0 +1,51 @@
+//! One message of each kind that concerns locks and services.
+
+use super::samples::id;
+use crate::{
+    Event, EventMessage, Message, Reply, Request,
+    locks::{Hindrance, KeeperEvent, KeeperRequest, ListedLock, LockChange, LockListChunk},
+    services::{ServiceEvent, ServiceObstacle, ServiceState, ServiceStatus},
+};
+use cman_types::lock::{LockKind, LockName, LockTerms, MoveTarget};
+
+pub(super) fn all() -> Vec<Message> {
+    let name = LockName::of_service("web").expect("a name");
+    let (kind, note) = (LockKind::FencedUnit, "starting".to_owned());
+    let terms = LockTerms { kind, rank: 300, is_try: true, note, ..LockTerms::new(name.clone()) };
+    let hindrance = Hindrance::Fencing(vec![id(2), id(300)]);
+    let change = LockChange::Busy(hindrance.clone());
+    let (node, token, hindrance) = (id(3), Some(1 << 52), Some(hindrance));
+    let requests = vec![ListedLock { node, terms: terms.clone(), token, hindrance }];
+    let keeper = |request| Message::Request(Request::Keeper(request));
+    vec![
+        keeper(KeeperRequest::Acquire { id: 1, terms }),
+        keeper(KeeperRequest::Release { id: 2 }),
+        keeper(KeeperRequest::Describe { id: 3, note: "stopping".into() }),
+        keeper(KeeperRequest::Sweep { remaining: vec![name.clone()] }),
+        Message::Keeper(KeeperEvent::Changed { id: 4, change }),
+        Message::Request(Request::LockList { prefix: "service/".into() }),
+        Message::Request(Request::LockMove { name, target: MoveTarget::Node(id(300)) }),
+        Message::Request(Request::Services),
+        Message::Reply(Reply::LockList(LockListChunk { requests, last: true })),
+        Message::Reply(Reply::Services(vec![service()])),
+        Message::Event(EventMessage { at: 5, monotonic_ns: 6, event: service_event() }),
+    ]
+}
+
+fn service() -> ServiceStatus {
+    ServiceStatus {
+        name: "web".into(),
+        resources: vec!["nginx.service".into()],
+        state: ServiceState::Stopping,
+        node: Some(id(1)),
+        reason: "the check failed".into(),
+        standby: vec![id(2)],
+        obstacles: vec![ServiceObstacle { node: id(3), text: "drained".into(), is_intended: true }],
+    }
+}
+
+fn service_event() -> Event {
+    let (node, previous, text) = (Some(id(1)), Some(id(2)), "it moved".into());
+    let state = ServiceState::Down;
+    Event::Service(ServiceEvent { service: "web".into(), state, node, previous, text })
+}
