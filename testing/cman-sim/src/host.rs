@@ -182,6 +182,8 @@ pub struct RunningNode {
     pub has_rejected: bool,
     /// It was requested to leave.
     pub leaving: bool,
+    /// It grants no more locks, because it is about to leave.
+    pub is_handing_over: bool,
     /// Its clients carry state.
     pub dirty: bool,
     /// It was requested to leave with `remove`.
@@ -276,6 +278,8 @@ pub struct Host {
     pub read: Traffic,
     /// Whether the checkers look at it. Not at hosts of foreign clusters.
     pub observed: bool,
+    /// The locks of the units that may run here, which a new daemon inherits (LK-07).
+    pub unit_files: BTreeSet<cman_types::lock::LockName>,
 }
 
 impl Host {
@@ -314,6 +318,7 @@ impl Host {
             sent: Traffic::default(),
             read: Traffic::default(),
             observed: true,
+            unit_files: BTreeSet::new(),
         }
     }
 

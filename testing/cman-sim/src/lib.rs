@@ -14,6 +14,7 @@
 //! | [`faults`], [`triggers`] | faults drawn at random, and faults at certain frames |
 //! | [`releases`] | hosts with different wire versions |
 //! | `fencing` | machines that fence lost nodes by themselves |
+//! | `locks` | keepers of locks on such machines |
 //! | [`random_run`], [`permanent_faults`] | runs drawn from a seed; runs with a fault that never ends |
 //! | [`scenarios`], [`scale`] | runs by name; traffic of large clusters |
 //! | [`schedules`] | sequences of faults that most seeds begin with |
@@ -41,6 +42,7 @@ mod fencing;
 pub mod frame_inspector;
 pub mod history;
 pub mod host;
+mod locks;
 pub mod network;
 pub mod permanent_faults;
 pub mod queue;

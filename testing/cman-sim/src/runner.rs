@@ -17,7 +17,7 @@ use crate::{
     coverage::Coverage,
     digest::Digest,
     faults::FaultKind,
-    fencing, permanent_faults,
+    fencing, locks, permanent_faults,
     random_run::{self, Outcome, RunOptions},
     schedules::Schedule,
     violation::Violation,
@@ -34,6 +34,8 @@ pub enum RunKind {
     PermanentFault,
     /// Machines that fence each other, with outages of their whole network.
     Fencing,
+    /// Such machines with keepers of locks.
+    Locks,
 }
 
 /// The seeds to run, and how.
@@ -93,13 +95,14 @@ pub fn run_seed(run: RunKind, order: &RunOptions) -> Outcome {
     let (only, schedule) = match run {
         RunKind::RandomFaults(only) => (only, None),
         RunKind::Schedule(schedule) => (None, Some(schedule)),
-        RunKind::PermanentFault | RunKind::Fencing => (None, None),
+        RunKind::PermanentFault | RunKind::Fencing | RunKind::Locks => (None, None),
     };
     let order = RunOptions { only, schedule, ..*order };
     let outcome = catch_unwind(AssertUnwindSafe(|| match run {
         RunKind::RandomFaults(_) | RunKind::Schedule(_) => random_run::run(&order),
         RunKind::PermanentFault => permanent_faults::run(&order),
         RunKind::Fencing => fencing::runs::run(&order),
+        RunKind::Locks => locks::runs::run(&order),
     }));
     outcome.unwrap_or_else(|panic| Outcome {
         nodes: order.nodes.unwrap_or_else(|| random_run::draw_nodes(order.seed)),

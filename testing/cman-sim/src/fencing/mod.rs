@@ -31,7 +31,7 @@ pub(crate) use guard::WATCHDOG;
 use service::Service;
 
 /// How often the programs look.
-const STEP: Duration = Duration::from_millis(50);
+pub(crate) const STEP: Duration = Duration::from_millis(50);
 /// The time from one failure to the end of the next attempt, at most.
 pub(crate) const ATTEMPT_MAX: Duration = Duration::from_secs(60);
 
@@ -80,6 +80,8 @@ pub(crate) struct Machines {
     pub(crate) failures_left: u32,
     /// The hosts that devices have fenced or watchdogs have reset, in this order.
     pub(crate) fenced: Vec<usize>,
+    /// The hosts that have lost their power for any reason, in this order.
+    pub(crate) power_cuts: Vec<usize>,
 }
 
 impl Machines {
@@ -105,6 +107,7 @@ impl Machines {
             fails_once_in: 0,
             failures_left: 0,
             fenced: Vec::new(),
+            power_cuts: Vec::new(),
         }
     }
 
@@ -138,16 +141,27 @@ impl Machines {
         let end = world.now + nanos(span);
         while world.now < end && !holds(self, world) {
             world.run_for(STEP)?;
-            self.run_devices(world);
-            for index in 0..self.machines.len() {
-                let status = observe(world, index);
-                self.run_machine(world, index, status.as_ref());
-                self.run_service(world, index, status.as_ref());
-                status.inspect(|status| self.check_fenced(world, index, status));
-            }
+            self.step(world);
             world.failure()?;
         }
         Ok(holds(self, world))
+    }
+
+    /// The devices and the programs of all machines look once.
+    pub(crate) fn step(&mut self, world: &mut World) {
+        self.run_devices(world);
+        for index in 0..self.machines.len() {
+            let status = observe(world, index);
+            self.run_machine(world, index, status.as_ref());
+            self.run_service(world, index, status.as_ref());
+            status.inspect(|status| self.check_fenced(world, index, status));
+        }
+    }
+
+    /// A machine has power, and its daemon runs.
+    pub(crate) fn power_on(&mut self, world: &mut World, index: usize) {
+        self.machines[index].off_until = None;
+        world.start(index);
     }
 
     /// A machine loses its power, with all that runs on it.
@@ -159,6 +173,8 @@ impl Machines {
         world.crash(index);
         world.hosts[index].lease_page = LeasePage::default();
         world.hosts[index].forget_promises();
+        world.hosts[index].unit_files.clear();
+        self.power_cuts.push(index);
     }
 
     /// A power switch or a watchdog ends a machine.
@@ -187,10 +203,7 @@ impl Machines {
         let is_complete = |it: &World| it.living().len() == it.hosts.len() && is_whole(it);
         while !(is_complete(world) && self.commands.is_empty() && self.fencer().is_none()) {
             expect(world, world.now < end, "the cluster is whole again")?;
-            for (index, machine) in self.machines.iter_mut().enumerate() {
-                machine.off_until = None;
-                world.start(index);
-            }
+            (0..self.machines.len()).for_each(|index| self.power_on(world, index));
             self.run(world, Duration::from_secs(1))?;
         }
         Ok(())

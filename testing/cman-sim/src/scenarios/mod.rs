@@ -16,6 +16,7 @@ pub(crate) mod helpers;
 mod large;
 mod links;
 mod load;
+mod locks;
 mod lost_knowledge;
 mod message_helpers;
 mod missed_ends;
@@ -110,6 +111,7 @@ pub fn all() -> Vec<Scenario> {
         undecided_votes::all(),
         fencing::all(),
         guards::all(),
+        locks::all(),
         paths::all(),
         links::all(),
         multicast::all(),

@@ -158,19 +158,17 @@ impl World {
         event: ClientEvent,
     ) -> Check {
         let host = &self.hosts[index];
-        let Some(me) = host.me().filter(|_| host.observed) else { return Ok(()) };
-        match event {
-            ClientEvent::Port(event) => self.ports.event(me, session, event),
-            ClientEvent::Barrier(event) => {
+        match (event, host.me().filter(|_| host.observed)) {
+            (ClientEvent::Fence(event), _) => self.fence_replies.push((index, session, event)),
+            (ClientEvent::Lock(event), _) => self.lock_events.push((index, session, event)),
+            (ClientEvent::Port(event), Some(me)) => return self.ports.event(me, session, event),
+            (ClientEvent::Barrier(event), Some(me)) => {
                 let place = self.barrier_view(index);
-                self.barriers.reply(self.now, me, place.as_ref(), session, &event)
+                return self.barriers.reply(self.now, me, place.as_ref(), session, &event);
             }
-            ClientEvent::Lock(_) => Ok(()),
-            ClientEvent::Fence(event) => {
-                self.fence_replies.push((index, session, event));
-                Ok(())
-            }
+            (_, None) => {}
         }
+        Ok(())
     }
 
     /// The members of a group on a host receive an event.

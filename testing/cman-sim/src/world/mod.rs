@@ -30,6 +30,7 @@ mod tests;
 mod traffic;
 
 use cman_node::{Command, FenceEvent, Session};
+use cman_services::LockEvent;
 use cman_types::{NodeId, Prng};
 use core::time::Duration;
 use std::{
@@ -224,6 +225,8 @@ pub struct World {
     pub configurations_change: bool,
     /// Replies to requests for fencing, with the host, in their order.
     pub fence_replies: Vec<(usize, Session, FenceEvent)>,
+    /// Events for the keepers of locks, with the host, in their order.
+    pub lock_events: Vec<(usize, Session, LockEvent)>,
     /// Hosts that installed a view, with the time.
     pub installed: Vec<(Real, usize)>,
     /// Hosts that lost quorum, with the time.
@@ -287,6 +290,7 @@ impl World {
             late_hellos: None,
             configurations_change: false,
             fence_replies: Vec::new(),
+            lock_events: Vec::new(),
             installed: Vec::new(),
             lost_quorum: Vec::new(),
             hosts,
@@ -552,7 +556,7 @@ impl World {
         self.log(index, || format!("stalls for {} ms", span.as_millis()));
     }
 
-    fn is_stalled(&self, index: usize) -> bool {
+    pub(crate) fn is_stalled(&self, index: usize) -> bool {
         self.now < self.hosts[index].stalled_until
     }
 
@@ -579,6 +583,7 @@ impl World {
                 self.votes.changed = true;
             }
         }
+        running.is_handing_over |= command == Command::HandOverLocks;
         if let (Ok(()), Command::SetDirty) = (&result, &command) {
             running.dirty = true;
             self.history.mark_dirty(running.me);

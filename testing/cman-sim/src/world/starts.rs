@@ -54,6 +54,7 @@ impl World {
             config_content,
             config_agreed: host.config_agreed,
             abstains,
+            inherited_locks: host.unit_files.iter().cloned().collect(),
             ..host.cluster.setup(host.node, index, keys, &birth)
         };
         let cipher = SimCipher { key: host.cluster.key, ledger: Arc::clone(&self.ledger) };
@@ -80,6 +81,7 @@ impl World {
             stop_expected: false,
             has_rejected: false,
             leaving: false,
+            is_handing_over: false,
             dirty: false,
             removing: false,
             clients: Clients::default(),

@@ -1,0 +1,107 @@
+//! A holder fails, and its work lasts as long as it may (INV-LOCK). Each wait has its case.
+
+use cman_types::lock::LockKind::{self, Address, FencedUnit, Process, Unit};
+use core::time::Duration;
+
+use super::{
+    Scenario,
+    helpers::{expect, others, settle, split, token},
+};
+use crate::{
+    clock::nanos,
+    cluster::Cluster,
+    locks::{
+        Keepers, cluster,
+        runs::{KINDS, leave, random_faults, restart},
+    },
+    violation::{Check, Violation},
+    world::World,
+};
+
+/// Longer than the slowest unit stops, and than the slowest fencing.
+const PATIENCE: Duration = Duration::from_secs(90);
+
+/// A fault on the host of the holder.
+type Fault = fn(&mut Keepers, &mut World, usize);
+
+/// With the kind of the lock, and the seconds within which the next holder begins.
+const CASES: [(&str, &str, LockKind, f64, Fault); 10] = [
+    ("lock-cut", "LK-04: the holder is cut off", Process, 4.6, cut),
+    ("lock-address-cut", "LK-04: an address waits only for its removal", Address, 2.3, cut),
+    ("lock-address-daemon", "LK-04: the daemon is killed", Address, 0.2, |_, world, host| {
+        world.kill_daemon(host);
+    }),
+    ("lock-others-restart", "LK-04: nobody knows the holder", Process, 6.0, |it, world, host| {
+        split(world, &[host]);
+        others(world, &[host]).into_iter().for_each(|other| restart(it, world, other));
+    }),
+    ("lock-keeper-killed", "LK-07: processes outlive their keeper", Process, 2.5, kill_keeper),
+    ("lock-address-keeper", "LK-07: the kernel removes an address", Address, 3.3, kill_keeper),
+    ("lock-unit-keeper", "LK-07: only a new keeper ends a unit", Unit, 15.0, kill_keeper),
+    ("lock-unit-cut", "LK-05: a unit waits for fencing", FencedUnit, 45.0, cut),
+    (
+        "lock-unit-restart",
+        "LK-07: a new daemon finds a unit",
+        FencedUnit,
+        35.0,
+        |it, world, host| {
+            restart(it, world, host);
+        },
+    ),
+    ("lock-unit-leaves", "LK-09: a node leaves with a unit", FencedUnit, 45.0, |_, world, host| {
+        leave(world, host);
+    }),
+];
+
+pub(super) fn all() -> Vec<Scenario> {
+    let case = |(name, text, kind, seconds, fault): (&str, &'static str, _, _, Fault)| {
+        Scenario::new(name, text, cluster(3), move |world, prng| {
+            take_over(world, (kind, prng.next_u64()), Duration::from_secs_f64(seconds), fault)
+        })
+    };
+    let pair = Cluster { two_node: true, wait_for_all: true, ..cluster(2) };
+    let two_nodes =
+        Scenario::new("lock-two-nodes", "LK-05: both have quorum", pair, |world, prng| {
+            let mut keepers = first_holder(world, Process, prng.next_u64())?;
+            split(world, &[0]);
+            keepers.until(world, PATIENCE, "one is fenced", |it| !it.machines.fenced.is_empty())?;
+            keepers.until(world, PATIENCE, "the other one holds", |it| it.holder(0).is_some())
+        });
+    let random = Scenario::new("lock-random", "random faults", cluster(4), |world, prng| {
+        settle(world)?;
+        random_faults(&mut Keepers::new(world, &KINDS, prng.next_u64()), world, prng)
+    });
+    CASES.into_iter().map(case).chain([two_nodes, random]).collect()
+}
+
+fn cut(_: &mut Keepers, world: &mut World, host: usize) {
+    split(world, &[host]);
+}
+
+fn kill_keeper(keepers: &mut Keepers, world: &mut World, host: usize) {
+    keepers.kill(world, host, 0, Duration::from_secs(10));
+}
+
+/// A whole cluster whose only lock has had a holder for a while. Fencing is slow.
+fn first_holder(world: &mut World, kind: LockKind, seed: u64) -> Result<Keepers, Violation> {
+    settle(world)?;
+    let mut keepers = Keepers::new(world, &[kind], seed);
+    keepers.machines.settings.after_loss = Duration::from_secs(8);
+    keepers.until(world, PATIENCE, "a first holder", |it| it.holder(0).is_some())?;
+    keepers.run(world, token(world) * 2)?;
+    Ok(keepers)
+}
+
+fn take_over(
+    world: &mut World,
+    (kind, seed): (LockKind, u64),
+    within: Duration,
+    fault: Fault,
+) -> Check {
+    let mut keepers = first_holder(world, kind, seed)?;
+    let (holder, began) = (keepers.holder(0).unwrap_or(0), world.now);
+    fault(&mut keepers, world, holder);
+    keepers.until(world, PATIENCE, "a second holder", |it| it.starts[0] == 2)?;
+    let taken = world.now - began;
+    expect(world, taken <= nanos(within), format!("it took {} ms", taken / 1_000_000))
+}
