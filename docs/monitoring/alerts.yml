@@ -41,6 +41,12 @@ groups:
           max by (cluster, node)
           (cman_fencing_failed * on (job, instance) group_left (cluster) cman:node) == 1
         annotations: { summary: "{{ $labels.node }} of {{ $labels.cluster }} could not be fenced: see cman status" }
+      - alert: ClusterServiceDown
+        expr: >
+          max by (cluster, service)
+          (cman_service_down * on (job, instance) group_left (cluster) cman:node) == 1
+        for: 1m
+        annotations: { summary: "{{ $labels.service }} of {{ $labels.cluster }} runs nowhere: see cman why" }
       - alert: ClusterProblem
         expr: cman:node and on (job, instance) cman_problems > 0
         for: 15m

@@ -30,6 +30,7 @@ mod invitation;
 mod lab;
 mod leave;
 mod links;
+mod lock_client;
 mod missing_state;
 mod monitoring;
 mod multicast;

@@ -14,6 +14,7 @@ tests:
       - { series: 'cman_member{job="degraded", instance="n1", node="n2"}', values: 0x40 }
       - { series: 'cman_reserve_nodes{job="degraded", instance="n1"}', values: 0x40 }
       - { series: 'cman_fencing_failed{job="degraded", instance="n1", node="n2"}', values: 1x40 }
+      - { series: 'cman_service_down{job="degraded", instance="n1", service="web"}', values: 1x40 }
       - { series: 'cman_problems{job="degraded", instance="n1"}', values: 1x40 }
       - { series: 'cman_path_loss_ratio{job="degraded", instance="n1", node="n3"}', values: 0.5x40 }
       - { series: 'cman_view_changes_total{job="degraded", instance="n1"}', values: 0+1x40 }
@@ -35,6 +36,7 @@ tests:
           - { labels: '{alertname="ClusterNoReserve", cluster="degraded"}', value: 1 }
           - { labels: '{alertname="ClusterNodeAbsent", cluster="degraded"}', value: 1 }
           - { labels: '{alertname="ClusterFencingFailed", cluster="degraded"}', value: 1 }
+          - { labels: '{alertname="ClusterServiceDown", cluster="degraded"}', value: 1 }
           - { labels: '{alertname="ClusterProblem", cluster="degraded"}', value: 1 }
           - { labels: '{alertname="ClusterUnstable", cluster="degraded"}', value: 1 }
           - { labels: '{alertname="ClusterPathLoss", cluster="degraded"}', value: 1 }

@@ -1,0 +1,130 @@
+//! Locks through the Rust client, with real daemons.
+
+use anyhow::{Context, Result, ensure};
+use cman_client::{
+    Connection, Lock, LockSession, Socket,
+    ipc::ErrorCode,
+    locks::{
+        Hindrance, LockChange, LockEnd, LockKind, LockName, LockTerms, MoveTarget,
+        tokio::Lock as AsyncLock,
+    },
+    types::lock::REQUESTS_MAX,
+};
+use cman_e2e::{binaries, cases::Scale, cluster::Cluster};
+use std::time::Duration;
+
+const SOON: Duration = Duration::from_secs(30);
+
+fn formed(level: u16) -> Result<Cluster> {
+    let conf = Scale::short().conf(3);
+    let mut cluster = binaries::cluster(&conf)?;
+    let text = conf.to_xml().replace("<cluster ", &format!("<cluster feature_level=\"{level}\" "));
+    cluster.nodes().try_for_each(|node| node.configure_text(&text))?;
+    cluster.start_all()?;
+    cluster.wait_formed(&[1, 2, 3], SOON)?;
+    Ok(cluster)
+}
+
+fn acquire(cluster: &Cluster, node: usize, name: &LockName) -> Result<Lock> {
+    Lock::acquire_within(&cluster.node(node)?.run_dir(), name, SOON)?.context("no grant")
+}
+
+/// LK-01, LK-02, LK-03, LK-09
+#[test]
+fn a_lock_has_one_holder_and_passes_on() -> Result<()> {
+    let (mut cluster, name) = (formed(2)?, LockName::new("größe 1")?);
+    let first = acquire(&cluster, 1, &name)?;
+    let busy = Lock::try_acquire(&cluster.node(2)?.run_dir(), &name)?.err();
+    ensure!(matches!(busy, Some(Hindrance::Held(node)) if node.get() == 1), "{busy:?}");
+    let token = first.token();
+    first.release()?;
+    let mut second = Lock::try_acquire(&cluster.node(2)?.run_dir(), &name)?.ok().context("busy")?;
+    ensure!(second.token() > token && second.is_held());
+
+    // A daemon that hangs sends nothing, and its page shows quorum again when it returns.
+    cluster.node(2)?.pause()?;
+    ensure!(second.wait_for_end(Some(SOON)) == Some(LockEnd::Lost));
+    let mut third = acquire(&cluster, 3, &name)?;
+    cluster.node(2)?.resume()?;
+    cluster.wait_formed(&[1, 2, 3], SOON)?;
+    ensure!(third.token() > second.token() && third.is_held() && !second.is_held());
+
+    cluster.node(3)?.signal(rustix::process::Signal::TERM)?;
+    ensure!(third.wait_for_end(Some(SOON)) == Some(LockEnd::Revoked));
+    drop(third);
+    cluster.node_mut(3)?.wait_exit(SOON)?;
+    acquire(&cluster, 1, &name).map(drop)
+}
+
+/// LK-08
+#[tokio::test(flavor = "current_thread")]
+async fn an_asynchronous_holder_learns_of_a_move_and_of_a_loss() -> Result<()> {
+    let (mut cluster, name) = (formed(2)?, LockName::new("a")?);
+    let (one, two) = (cluster.node(1)?.run_dir(), cluster.node(2)?.run_dir());
+    let mut first = AsyncLock::acquire(&one, &name).await?;
+    ensure!(AsyncLock::try_acquire(&two, &name).await?.is_err());
+    let mut operator = Connection::open(&one, Socket::Admin, "test")?;
+    let hand_over = async {
+        while operator.move_lock(&name, MoveTarget::Elsewhere).is_err() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        ensure!(first.wait_for_end().await == LockEnd::Revoked && first.is_held());
+        Ok(first.release().await?)
+    };
+    let (second, released) = tokio::join!(AsyncLock::acquire(&two, &name), hand_over);
+    let (mut second, ()) = (second?, released?);
+    cluster.node_mut(2)?.kill_daemon()?;
+    ensure!(second.wait_for_end().await == LockEnd::Lost && !second.is_held());
+    Ok(())
+}
+
+/// CF-10
+#[test]
+fn the_first_feature_level_has_no_locks() -> Result<()> {
+    let cluster = formed(1)?;
+    let refused = Lock::acquire(&cluster.node(1)?.run_dir(), &LockName::new("a")?).err();
+    let refused = refused.context("it was granted")?;
+    ensure!(refused.code() == Some(ErrorCode::Unsupported), "{refused}");
+    ensure!(refused.advice().contains("cman config level 2"), "{}", refused.advice());
+    Ok(())
+}
+
+/// LK-05. The longest names and notes also fit into a snapshot.
+#[test]
+fn requests_have_limits() -> Result<()> {
+    let mut cluster = formed(2)?;
+    let run_dir = cluster.node(1)?.run_dir();
+    let terms = |number: usize| -> Result<LockTerms> {
+        let name = LockName::new(format!("{number:0128}"))?;
+        Ok(LockTerms { note: "ä".repeat(200), ..LockTerms::new(name) })
+    };
+    let mut public = LockSession::open(&run_dir, Socket::Public, "test")?;
+    public.request(LockTerms::new(LockName::of_service("web")?))?;
+    let refused = public.next_event(Some(SOON)).err().and_then(|error| error.code());
+    ensure!(refused == Some(ErrorCode::NotPermitted), "{refused:?}");
+
+    let mut session = LockSession::open(&run_dir, Socket::Admin, "test")?;
+    session.request(LockTerms { kind: LockKind::FencedUnit, ..terms(0)? })?;
+    for number in 0..=REQUESTS_MAX {
+        session.request(terms(number)?)?;
+    }
+    let mut refusals = Vec::new();
+    for _ in 0..REQUESTS_MAX + 2 {
+        match session.next_event(Some(SOON))?.context("no event")?.change {
+            LockChange::Refused(error) => refusals.push(error.text),
+            change => ensure!(matches!(change, LockChange::Granted(_)), "{change:?}"),
+        }
+    }
+    let is_right =
+        |[first, second]: &[String; 2]| first.contains("fencing") && second.contains("4096");
+    ensure!(refusals.as_slice().try_into().is_ok_and(is_right), "{refusals:?}");
+
+    cluster.node_mut(3)?.stop(SOON)?;
+    cluster.node_mut(3)?.start()?;
+    cluster.wait_formed(&[1, 2, 3], SOON)?;
+    let mut joined = Connection::open(&cluster.node(3)?.run_dir(), Socket::Public, "test")?;
+    cluster.wait_until("the new member knows all", SOON, |_| {
+        Ok(joined.locks()?.len() == REQUESTS_MAX)
+    })?;
+    Ok(())
+}
