@@ -1,6 +1,25 @@
 //! File descriptors that this process inherited.
 
-use std::io;
+use std::{
+    io,
+    os::fd::{FromRawFd, OwnedFd, RawFd},
+    sync::Mutex,
+};
+
+/// Takes over a descriptor after stderr that the parent left open, and marks it as close-on-exec.
+/// Returns `None` if there is no such descriptor, or if it was taken before.
+#[must_use]
+pub fn take(number: RawFd) -> Option<OwnedFd> {
+    static TAKING: Mutex<()> = Mutex::new(());
+    let _alone = TAKING.lock().ok()?;
+    // SAFETY: needed because safe wrappers take only open descriptors. The call only reads.
+    if number <= libc::STDERR_FILENO || unsafe { libc::fcntl(number, libc::F_GETFD) } != 0 {
+        return None;
+    }
+    // SAFETY: it is open, and has no owner: all that Rust code opens is marked as close-on-exec.
+    let descriptor = unsafe { OwnedFd::from_raw_fd(number) };
+    rustix::io::fcntl_setfd(&descriptor, rustix::io::FdFlags::CLOEXEC).ok().map(|()| descriptor)
+}
 
 /// Marks every descriptor after stderr as close-on-exec: programs that the daemon starts must not
 /// hold the pipes of the process that started the daemon.

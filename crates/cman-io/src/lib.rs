@@ -25,6 +25,8 @@
 //! | [`peer_process`] | the process at the other end of a Unix socket |
 //! | [`inherited_fds`] | file descriptors that the process inherited |
 //! | [`signals`] | ignores the signals that end programs |
+//! | [`signal_queue`] | signals as a descriptor |
+//! | [`process_tree`] | ends all descendants of a process with it |
 //! | [`watchdog`] | the device that resets the machine |
 //! | [`privileges`] | whether the process has more rights than its user |
 #![deny(
@@ -45,11 +47,13 @@ mod mapping;
 pub mod passed_fds;
 pub mod peer_process;
 pub mod privileges;
+pub mod process_tree;
 pub mod regular_file;
 pub mod replace_file;
 pub mod resolve;
 pub mod sched;
 pub mod shared_queue;
+pub mod signal_queue;
 pub mod signals;
 pub mod state_file;
 pub mod timer;
