@@ -7,6 +7,7 @@
 //! | [`cluster`] | starts, shows and changes the running cluster | `cman_tool` |
 //! | [`config`] | changes, checks and explains the configuration | `ccs_tool`, `ccs_config_validate` |
 //! | [`fencing`] | fences nodes | `fence_node` |
+//! | [`locks`] | runs commands under locks, and lists locks | |
 //! | [`terminal`] | questions, secrets and keys from a person | |
 //!
 //! The package has one executable, and symbolic links for the other names. Cargo makes no links, so
@@ -16,6 +17,7 @@
 mod cluster;
 mod config;
 mod fencing;
+mod locks;
 mod terminal;
 mod verbs;
 
@@ -37,6 +39,7 @@ const PROGRAMS: &[Program] = &[
     ("ccs_tool", config::ccs_tool::main),
     ("ccs_config_validate", config::ccs_tool::main),
     ("fence_node", fencing::fence_node::main),
+    (locks::supervisor::NAME, locks::supervisor::main),
 ];
 
 /// The most symbolic links that lead from the name of a process to a known one.

@@ -10,6 +10,7 @@
 //! | [`change`] | adds and removes nodes and fence devices |
 //! | [`edit`] | a configuration that an operator wrote |
 //! | [`apply`] | a file that states how the configuration should be |
+//! | [`level`] | shows and raises the feature level |
 //! | [`listing`], [`query`], [`compare`] | show a configuration, a part of it, and differences |
 //! | [`convert`] | from and to `corosync.conf` |
 //! | [`explain`], [`survival`] | which losses and partitions the cluster survives |
@@ -29,6 +30,7 @@ pub(crate) mod edit;
 pub(crate) mod explain;
 mod explain_fencing;
 pub(crate) mod files;
+pub(crate) mod level;
 mod listing;
 pub(crate) mod query;
 mod survival;

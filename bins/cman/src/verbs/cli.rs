@@ -1,7 +1,12 @@
 //! The command line of `cman`.
 
-use super::{configuration::ConfigVerb, fence::FenceVerb, help, node::NodeVerb, setup};
-use crate::cluster::cli::{Common, Notify, RotateKey};
+use super::{
+    configuration::ConfigVerb, fence::FenceVerb, help, lock::LockVerb, node::NodeVerb, setup,
+};
+use crate::{
+    cluster::cli::{Common, Notify, RotateKey},
+    locks::run::Run,
+};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 use cman_config::{CONFIG_ENV, KEY_FILE};
@@ -103,6 +108,15 @@ pub(super) enum Verb {
     },
     /// Run the programs of a directory at each event
     Notify(Notify),
+    /// Run a command on one node at a time
+    #[command(after_help = "Examples:\n  cman run migration -- ./migrate\n  \
+                            cman run backup --try --hold-for 5m -- /usr/local/bin/backup\n\n\
+                            Exit: that of the command; 75 the lock was not obtained; 76 it was \
+                            lost.")]
+    Run(Run),
+    /// The locks
+    #[command(subcommand)]
+    Lock(LockVerb),
     /// The nodes
     #[command(subcommand)]
     Node(NodeVerb),

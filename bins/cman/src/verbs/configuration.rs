@@ -5,10 +5,11 @@ use crate::config::{
     answer::Answer,
     apply, check,
     cli::{Convert, Diff, Explain, Files, Input, Query},
-    compare, convert, edit, explain, files, query,
+    compare, convert, edit, explain, files, level, query,
 };
 use clap::Subcommand;
 use cman_cli::Failure;
+use cman_types::FeatureLevel;
 use serde_json::json;
 use std::path::PathBuf;
 
@@ -50,6 +51,13 @@ pub(super) enum ConfigVerb {
     #[command(after_help = "Examples:\n  cman config explain --without n1,n2\n  \
                             cman config explain --split n1,n2/n3,n4")]
     Explain(Explain),
+    /// Print the feature level, or raise it
+    #[command(after_help = "The level never falls.\n\nExample:\n  cman config level 2")]
+    Level {
+        /// The level that the cluster shall have at least
+        #[arg(value_parser = clap::value_parser!(u16).range(1..=FeatureLevel::HIGHEST.0.into()))]
+        level: Option<u16>,
+    },
     /// Make the configuration of this node from a corosync.conf
     #[command(after_help = "Example:\n  cman config import /etc/corosync/corosync.conf")]
     Import {
@@ -99,6 +107,8 @@ impl ConfigVerb {
                 }
                 explain::run(cluster, &args, global.common.json)?
             }
+            Self::Level { level: None } => level::show(cluster)?,
+            Self::Level { level: Some(it) } => level::raise(cluster, FeatureLevel(it))?,
             Self::Import { file, output } => convert::import(cluster, &file, output.as_deref())?,
             Self::Export { file, output } => convert::export(cluster, &Convert { file, output })?,
         };

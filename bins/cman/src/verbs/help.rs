@@ -6,6 +6,7 @@ use clap::{Command, Subcommand};
 const GROUPS: &[(&str, &[&str])] = &[
     ("Set up", &["init", "join", "invite", "start", "stop"]),
     ("Watch", &["status", "check", "why", "log", "links", "services", "wait", "metrics", "notify"]),
+    ("Run on one node", &["run", "lock"]),
     ("Change", &["node", "config", "fence", "quorum", "key"]),
     ("Support", &["report", "debug", "version", "completions"]),
 ];

@@ -5,12 +5,13 @@
 //! |---|---|
 //! | [`cli`], [`help`] | the top level, and its help |
 //! | [`setup`] | `init`, `join`, `invite`, `start` and `stop` |
-//! | [`node`], [`configuration`], [`fence`] | the commands below these three words |
+//! | [`node`], [`configuration`], [`fence`], [`lock`] | the commands below these words |
 
 mod cli;
 mod configuration;
 mod fence;
 mod help;
+mod lock;
 mod node;
 mod setup;
 
@@ -87,6 +88,8 @@ fn run(global: &Global, verb: Verb) -> Result<(), Failure> {
         Verb::Metrics { http: true } => metrics::run(common, Format::OpenMetrics, true),
         Verb::Metrics { http: false } => metrics::run(common, Format::Prometheus, false),
         Verb::Notify(args) => notify::run(common, &args),
+        Verb::Run(args) => args.run(common, || global.cluster()),
+        Verb::Lock(verb) => verb.run(global),
         Verb::Node(verb) => verb.run(global),
         Verb::Config(verb) => verb.run(global),
         Verb::Fence(verb) => verb.run(global),

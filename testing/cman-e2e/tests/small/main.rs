@@ -49,6 +49,7 @@ mod quorum;
 mod random_faults;
 mod recordings;
 mod restart;
+mod run;
 mod shutdown;
 mod stalls;
 mod start;

@@ -1,0 +1,21 @@
+//! `cman config level`.
+
+use crate::config::{answer::Answer, change, cli::Files, files};
+use cman_cli::Failure;
+use cman_submit::Cluster;
+use cman_types::FeatureLevel;
+use serde_json::json;
+
+/// Prints the feature level of the cluster.
+pub(crate) fn show(cluster: &Cluster) -> Result<Answer, Failure> {
+    let file = files::named_or_present(cluster, None)?;
+    let level = cman_config::parse(file.name(), file.bytes())?.config.feature_level;
+    let highest = FeatureLevel::HIGHEST.0;
+    let json = json!({ "schema": 1, "feature_level": level.0, "highest": highest });
+    Ok(Answer::new(format!("{level}\n"), json))
+}
+
+/// Raises the feature level of the cluster, unless it is high enough (CF-10).
+pub(crate) fn raise(cluster: &Cluster, level: FeatureLevel) -> Result<Answer, Failure> {
+    change::run(cluster, &Files::default(), |file| cman_edit::require_level(file, level))
+}

@@ -1,0 +1,83 @@
+//! `cman lock ctdb`: the cluster mutex helper of Samba's CTDB.
+//!
+//! CTDB reads one character. It takes the end of the helper for the loss of the lock, and sends
+//! SIGTERM to release it.
+
+use super::{
+    cannot,
+    keeper::{Keeper, Miss},
+    run::named,
+};
+use crate::cluster::{cli::Common, output};
+use cman_cli::{FAILED, Failure};
+use cman_client::{
+    connection::REPLY_TIMEOUT,
+    locks::{Hindrance, LockName, LockTerms},
+};
+use cman_io::clock;
+use cman_submit::Cluster;
+use cman_types::Instant;
+use rustix::process::{Signal, getppid, set_parent_process_death_signal};
+use std::process;
+
+const HELD: &str = "0";
+const BUSY: &str = "1";
+const ERROR: &str = "3";
+
+pub(crate) fn run(
+    common: &Common,
+    cluster: impl Fn() -> Cluster,
+    name: &LockName,
+) -> Result<(), Failure> {
+    match obtain(common, cluster, name) {
+        Ok(Ok(keeper)) => hold(keeper, name),
+        Ok(Err(why)) => {
+            if !matches!(why, Hindrance::Held(_)) {
+                output::remark(&format!("The lock {name} is not free: {}.", named(common, &why)));
+            }
+            output::text(BUSY).and(Err(Failure::silent(FAILED)))
+        }
+        Err(failure) => {
+            output::failure(&failure, false);
+            output::text(ERROR).and(Err(Failure::silent(FAILED)))
+        }
+    }
+}
+
+fn obtain(
+    common: &Common,
+    cluster: impl Fn() -> Cluster,
+    name: &LockName,
+) -> Result<Result<Keeper, Hindrance>, Failure> {
+    // If the parent has ended before this, nothing reads the answer, and writing it fails.
+    let parent = getppid();
+    set_parent_process_death_signal(Some(Signal::TERM))
+        .map_err(|error| cannot("watch the parent process")(error.into()))?;
+    if getppid() != parent {
+        return Err(Failure::new("CTDB has ended.", ""));
+    }
+    let note = format!("CTDB, process {}", process::id());
+    let terms = LockTerms { is_try: true, note, ..LockTerms::new(name.clone()) };
+    match Keeper::obtain(&common.run_dir, cluster, &terms, clock::now() + REPLY_TIMEOUT)? {
+        Ok(keeper) => Ok(Ok(keeper)),
+        Err(Miss::Busy(why)) => Ok(Err(why)),
+        Err(Miss::TimedOut | Miss::Closed) => {
+            Err(Failure::new("The cluster daemon gave no answer.", "Its log says why."))
+        }
+    }
+}
+
+fn hold(mut keeper: Keeper, name: &LockName) -> Result<(), Failure> {
+    if let Err(failure) = output::text(HELD) {
+        keeper.release();
+        return Err(failure);
+    }
+    super::holding::keep(&mut keeper, Instant::FAR);
+    if keeper.check().is_some() {
+        // CTDB still leads until it notices this end. Without a release the successor waits.
+        drop(keeper);
+        return Err(Failure::new(format!("The lock {name} has ended on this node."), ""));
+    }
+    keeper.release();
+    Ok(())
+}

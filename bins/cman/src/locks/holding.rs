@@ -1,0 +1,143 @@
+//! Runs a job while its lock is held, and ends it in time.
+
+use super::{
+    FORWARDED,
+    job::{Job, Progress},
+    keeper::Keeper,
+    supervisor::{Ending, Order},
+};
+use crate::cluster::output;
+use cman_client::locks::{LockEnd, STOP_TIME};
+use cman_io::{clock, signal_queue::Arrival};
+use cman_types::Instant;
+use rustix::{
+    process::{Signal, getpgrp},
+    termios::tcgetpgrp,
+};
+use std::{fs::File, os::fd::AsFd, time::Duration};
+
+/// From the last time at which the lock was held until SIGKILL. The rest of [`STOP_TIME`] is for
+/// the release, before the timer kills this process too.
+const GRACE_TIME: Duration = STOP_TIME.saturating_sub(Duration::from_millis(300));
+
+/// How long processes may outlive the command before SIGTERM, so that `>(tee log)` can finish.
+const LINGER_TIME: Duration = Duration::from_millis(200);
+
+/// What has happened to a job.
+#[derive(Debug)]
+pub(super) struct Outcome {
+    /// How the command has ended; `None` if it was killed together with its supervisor.
+    pub(super) ending: Option<Ending>,
+    /// Why the lock ended before the command.
+    pub(super) cut_short: Option<LockEnd>,
+    /// The last signal that asked this process to end.
+    pub(super) interrupt: Option<Signal>,
+    /// Whether all processes have certainly ended.
+    pub(super) is_clean: bool,
+}
+
+/// The next step towards the end of a job.
+#[derive(Clone, Copy, Debug)]
+enum Next {
+    Terminate(Instant),
+    Kill(Instant),
+    Nothing,
+}
+
+/// Returns when the job has ended.
+pub(super) fn run(keeper: &mut Keeper, mut job: Job) -> Outcome {
+    let mut outcome = Outcome { ending: None, cut_short: None, interrupt: None, is_clean: false };
+    let mut next = Next::Terminate(Instant::FAR);
+    let mut needs_terminal = false;
+    loop {
+        let end = keeper.check();
+        let progress = job.progress();
+        if outcome.ending.is_none() {
+            outcome.cut_short = end;
+        }
+        outcome.ending = job.ending;
+        while let Some(arrival) = keeper.signals().take() {
+            needs_terminal |= on_signal(&job, arrival, needs_terminal);
+            outcome.interrupt = Some(arrival.signal).filter(is_interrupt).or(outcome.interrupt);
+        }
+        if progress != Progress::Running {
+            return Outcome { is_clean: progress == Progress::Ended, ..outcome };
+        }
+        // The shell does not continue a job that it never saw stopped.
+        if needs_terminal && has_terminal() {
+            needs_terminal = false;
+            job.order(Order::SignalAll(Signal::CONT));
+        }
+        next = next.advance(&job, end.is_some(), keeper.held_at);
+        keeper.sleep(Some(job.as_fd()), next.due());
+    }
+}
+
+impl Next {
+    fn advance(self, job: &Job, must_end: bool, held_at: Instant) -> Self {
+        let now = clock::now();
+        match self {
+            Self::Terminate(at) if must_end || at <= now => {
+                job.order(Order::SignalAll(Signal::TERM));
+                job.order(Order::SignalAll(Signal::CONT));
+                Self::Kill(held_at + GRACE_TIME)
+            }
+            Self::Terminate(at) if job.ending.is_some() => {
+                Self::Terminate(at.min(now + LINGER_TIME))
+            }
+            Self::Kill(at) if at <= now => {
+                job.kill();
+                Self::Nothing
+            }
+            other => other,
+        }
+    }
+
+    const fn due(self) -> Instant {
+        match self {
+            Self::Terminate(at) | Self::Kill(at) => at,
+            Self::Nothing => Instant::FAR,
+        }
+    }
+}
+
+/// Keeps a lock without work until `until`, unless it ends or a signal asks this process to end.
+pub(super) fn keep(keeper: &mut Keeper, until: Instant) {
+    while keeper.check().is_none() && clock::now() < until {
+        match keeper.signals().take() {
+            Some(arrival) if is_interrupt(&arrival.signal) => return,
+            Some(_) => {}
+            None => keeper.sleep(None, until),
+        }
+    }
+}
+
+/// Whether the command gets this signal only through this process. It shares the process group, so
+/// the keys of the terminal reach it; a hangup may reach only the leader of the session.
+pub(super) fn is_forwarded(Arrival { signal, is_from_kernel }: Arrival) -> bool {
+    FORWARDED.contains(&signal) && (!is_from_kernel || signal == Signal::HUP)
+}
+
+const fn is_interrupt(signal: &Signal) -> bool {
+    matches!(*signal, Signal::HUP | Signal::INT | Signal::QUIT | Signal::TERM)
+}
+
+/// Returns whether the job was stopped because it used the terminal from the background.
+fn on_signal(job: &Job, arrival: Arrival, needs_terminal: bool) -> bool {
+    match arrival.signal {
+        Signal::TSTP => {
+            output::remark("A command that holds a lock cannot be suspended. Ctrl-C ends it.");
+        }
+        Signal::TTIN | Signal::TTOU if !needs_terminal => {
+            output::remark("The command holds its lock, and waits for the terminal: use `fg`.");
+            return true;
+        }
+        signal if is_forwarded(arrival) => job.order(Order::SignalCommand(signal)),
+        _ => {}
+    }
+    false
+}
+
+fn has_terminal() -> bool {
+    File::open("/dev/tty").is_ok_and(|terminal| tcgetpgrp(terminal) == Ok(getpgrp()))
+}

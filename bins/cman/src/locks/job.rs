@@ -1,0 +1,98 @@
+//! The processes of a command, as `cman run` sees them through their [supervisor](super::supervisor).
+
+use super::supervisor::{self, Ending, Order};
+use cman_io::{process_tree, signal_queue::SignalQueue};
+use rustix::{
+    io::{FdFlags, fcntl_setfd},
+    process::{Pid, Signal, kill_process},
+};
+use std::{
+    ffi::OsString,
+    io::{self, ErrorKind, Read, Write},
+    net::Shutdown,
+    os::{
+        fd::{AsFd, AsRawFd, BorrowedFd},
+        unix::{net::UnixStream, process::CommandExt},
+    },
+    process::{Child, Command},
+};
+
+/// A command and its descendants. They are killed when this process ends.
+#[derive(Debug)]
+pub(super) struct Job {
+    supervisor: Child,
+    link: UnixStream,
+    is_link_open: bool,
+    children: SignalQueue,
+    has_namespace: bool,
+    /// How the command itself has ended.
+    pub(super) ending: Option<Ending>,
+}
+
+/// How far the processes of a job are.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Progress {
+    Running,
+    /// No process is left.
+    Ended,
+    /// The supervisor was killed, and no namespace has ended the others.
+    Unknown,
+}
+
+impl Job {
+    /// `has_namespace`: whether [`process_tree::enclose_next_child`] has succeeded.
+    pub(super) fn start(command: &[OsString], token: u64, has_namespace: bool) -> io::Result<Self> {
+        let (link, other_end) = UnixStream::pair()?;
+        link.set_nonblocking(true)?;
+        fcntl_setfd(&other_end, FdFlags::empty())?;
+        process_tree::keep_exit_statuses();
+        let children = SignalQueue::new(&[Signal::CHILD])?;
+        // This path also works after an upgrade has replaced the file.
+        let mut supervisor = Command::new("/proc/self/exe");
+        supervisor.arg0(supervisor::NAME).arg(other_end.as_raw_fd().to_string()).args(command);
+        supervisor.env("CMAN_LOCK_TOKEN", token.to_string());
+        if has_namespace {
+            // systemctl refuses the private socket of a manager whose process it cannot see.
+            supervisor.env("SYSTEMCTL_FORCE_BUS", "1");
+        }
+        let supervisor = supervisor.spawn()?;
+        Ok(Self { supervisor, link, is_link_open: true, children, has_namespace, ending: None })
+    }
+
+    pub(super) fn order(&self, order: Order) {
+        let _supervisor_has_ended = (&self.link).write(&order.encode());
+    }
+
+    /// Kills all processes, also if the supervisor is stopped.
+    pub(super) fn kill(&self) {
+        let signal = if self.has_namespace { Signal::KILL } else { Signal::CONT };
+        let _supervisor_has_ended = self.link.shutdown(Shutdown::Write);
+        let _supervisor_has_ended = kill_process(Pid::from_child(&self.supervisor), signal);
+    }
+
+    /// Reads the reports of the supervisor. It closes the link when it begins to end, and has ended
+    /// only when the kernel has removed all processes of its namespace.
+    pub(super) fn progress(&mut self) -> Progress {
+        let mut report = [0; 2];
+        while self.is_link_open {
+            match self.link.read_exact(&mut report) {
+                Ok(()) => self.ending = Some(Ending::decode(report)),
+                Err(error) if error.kind() == ErrorKind::WouldBlock => return Progress::Running,
+                Err(_) => self.is_link_open = false,
+            }
+        }
+        let _examined_below = self.children.take();
+        match self.supervisor.try_wait() {
+            Ok(None) => Progress::Running,
+            Ok(Some(status)) if self.has_namespace || status.code().is_some() => Progress::Ended,
+            _ => Progress::Unknown,
+        }
+    }
+}
+
+/// Readable when [`Job::progress`] has news.
+impl AsFd for Job {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        if self.is_link_open { self.link.as_fd() } else { self.children.as_fd() }
+    }
+}

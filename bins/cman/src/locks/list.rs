@@ -1,0 +1,85 @@
+//! `cman lock list`.
+
+use crate::cluster::{cli::Common, output};
+use cman_cli::Failure;
+use cman_client::{
+    ipc::nodes::NodeStatus,
+    locks::{ListedLock, LockKind},
+};
+use cman_overview::events::{name_or_id, with_names};
+use cman_types::text::one_line;
+use serde_json::{Value, json};
+
+const TITLES: [&str; 6] = ["Lock", "Node", "State", "Token", "Note", "Waits because"];
+
+/// Shows the requests of all members.
+pub(crate) fn run(common: &Common) -> Result<(), Failure> {
+    let mut daemon = common.connect()?;
+    let (requests, nodes) = (daemon.locks()?, daemon.nodes()?.nodes);
+    let quorate = daemon.status()?.quorum.quorate;
+    if common.json {
+        let requests: Value = requests.iter().map(|request| object(request, &nodes)).collect();
+        return output::json_line(
+            &json!({ "schema": 1, "quorate": quorate, "requests": requests }),
+        );
+    }
+    if !quorate {
+        output::message("This node has no quorum: it holds no lock, and other nodes may.");
+    }
+    output::text(&table(&requests, &nodes))
+}
+
+const fn state(request: &ListedLock) -> &'static str {
+    match (request.token, request.terms.is_candidate) {
+        (Some(_), _) => "holds",
+        (None, true) => "waits",
+        (None, false) => "declines",
+    }
+}
+
+fn waits_because(request: &ListedLock, nodes: &[NodeStatus]) -> Option<String> {
+    request.hindrance.as_ref().map(|why| with_names(&why.to_string(), nodes))
+}
+
+fn object(request: &ListedLock, nodes: &[NodeStatus]) -> Value {
+    let kind = match request.terms.kind {
+        LockKind::Address => "address",
+        LockKind::Process => "process",
+        LockKind::Unit => "unit",
+        LockKind::FencedUnit => "fenced_unit",
+    };
+    json!({
+        "lock": request.terms.name.as_str(),
+        "node_id": request.node.get(),
+        "node_name": name_or_id(request.node, nodes),
+        "state": state(request),
+        "token": request.token,
+        "kind": kind,
+        "note": request.terms.note,
+        "waits_because": waits_because(request, nodes),
+    })
+}
+
+fn table(requests: &[ListedLock], nodes: &[NodeStatus]) -> String {
+    let row = |request: &ListedLock| {
+        [
+            request.terms.name.to_string(),
+            name_or_id(request.node, nodes),
+            state(request).to_owned(),
+            request.token.map(|token| token.to_string()).unwrap_or_default(),
+            one_line(&request.terms.note),
+            waits_because(request, nodes).unwrap_or_default(),
+        ]
+    };
+    let rows: Vec<_> =
+        [TITLES.map(str::to_owned)].into_iter().chain(requests.iter().map(row)).collect();
+    let mut widths = [0; TITLES.len()];
+    for (column, cell) in rows.iter().flat_map(|row| row.iter().enumerate()) {
+        widths[column] = widths[column].max(cell.chars().count());
+    }
+    let line = |row: &[String; TITLES.len()]| {
+        let cells = row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}  "));
+        format!("{}\n", cells.collect::<String>().trim_end())
+    };
+    rows.iter().map(line).collect()
+}

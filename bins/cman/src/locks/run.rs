@@ -1,0 +1,195 @@
+//! `cman run`.
+
+use super::{
+    cannot,
+    holding::{self, Outcome},
+    job::Job,
+    keeper::{Keeper, Miss},
+    parse_name,
+    supervisor::{self, Ending},
+};
+use crate::cluster::{cli::Common, output};
+use clap::Args;
+use cman_cli::Failure;
+use cman_client::{
+    connection::REPLY_TIMEOUT,
+    locks::{Hindrance, LockEnd, LockName, LockTerms},
+};
+use cman_io::{clock, process_tree};
+use cman_overview::events::with_names;
+use cman_submit::Cluster;
+use cman_types::{Instant, Span};
+use jiff::SignedDuration;
+use rustix::process::{Signal, getpid};
+use signal_hook::low_level::emulate_default_handler;
+use std::{
+    ffi::OsString,
+    io::{self, IsTerminal},
+    path::Path,
+    process,
+    time::Duration,
+};
+
+/// The exit status if the command did not start because of the lock.
+const NOT_OBTAINED: u8 = 75;
+/// The exit status if the command was ended because of the lock.
+const LOST: u8 = 76;
+
+/// The longest time of an option.
+const TIME_MAX: Duration = Duration::from_secs(366 * 24 * 3600);
+
+#[derive(Args, Debug)]
+pub(crate) struct Run {
+    /// The name of the lock
+    #[arg(value_parser = parse_name)]
+    name: LockName,
+    /// Do not wait for another holder, for quorum or for fencing
+    #[arg(long = "try", conflicts_with = "timeout")]
+    is_try: bool,
+    /// Give up waiting after this time; 0 is no limit
+    #[arg(long, value_name = "SECONDS", value_parser = parse_time)]
+    timeout: Option<Duration>,
+    /// Keep the lock for at least this time, such as 30s or 5m
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    hold_for: Option<Duration>,
+    /// Let the command see the other processes of the machine; the kernel then does not end it
+    #[arg(long)]
+    no_namespace: bool,
+    /// Report another holder, also without a terminal
+    #[arg(short, long)]
+    verbose: bool,
+    /// The program and its arguments
+    #[arg(last = true, required = true)]
+    command: Vec<OsString>,
+}
+
+fn parse_time(text: &str) -> Result<Duration, String> {
+    let time = match text.parse::<f64>() {
+        Ok(seconds) => Duration::try_from_secs_f64(seconds).ok(),
+        Err(_) => text.parse::<SignedDuration>().ok().and_then(|it| Duration::try_from(it).ok()),
+    };
+    let expected = "expected seconds, or a time such as 90s, 5m or 2h, of at most a year";
+    time.filter(|time| *time <= TIME_MAX).ok_or_else(|| expected.to_owned())
+}
+
+impl Run {
+    pub(crate) fn run(
+        &self,
+        common: &Common,
+        cluster: impl Fn() -> Cluster,
+    ) -> Result<(), Failure> {
+        let status = if getpid().is_init() {
+            supervisor::repeat_as_child()?
+        } else {
+            self.run_locked(self.obtain(common, cluster)?)?
+        };
+        if status == 0 { Ok(()) } else { Err(Failure::silent(status)) }
+    }
+
+    fn obtain(&self, common: &Common, cluster: impl Fn() -> Cluster) -> Result<Keeper, Failure> {
+        let limit = self.timeout.filter(|it| !it.is_zero());
+        let limit = limit.or(self.is_try.then_some(REPLY_TIMEOUT));
+        let deadline = limit.map_or(Instant::FAR, |limit| clock::now() + limit);
+        let is_verbose = self.verbose || io::stderr().is_terminal();
+        // A try shows what a person will be waiting for.
+        let mut terms = LockTerms { is_try: self.is_try || is_verbose, ..self.terms() };
+        let name = &self.name;
+        let sentence = loop {
+            match Keeper::obtain(&common.run_dir, &cluster, &terms, deadline)? {
+                Ok(keeper) => return Ok(keeper),
+                Err(Miss::Busy(why)) if !self.is_try => {
+                    output::remark(&format!("Waiting for {name}: {}.", named(common, &why)));
+                    terms.is_try = false;
+                }
+                // All nodes but one end like this, and cron would mail it.
+                Err(Miss::Busy(Hindrance::Held(_))) if !is_verbose && !common.json => {
+                    return Err(Failure::silent(NOT_OBTAINED));
+                }
+                Err(Miss::Busy(why)) => break format!(": {}", named(common, &why)),
+                Err(Miss::TimedOut) => break format!(" in {}", Span(limit.unwrap_or_default())),
+                Err(Miss::Closed) => break ": the cluster daemon has ended".to_owned(),
+            }
+        };
+        let sentence = format!("The lock {name} was not obtained{sentence}.");
+        Err(Failure { status: NOT_OBTAINED, ..Failure::new(sentence, "") })
+    }
+
+    /// The note has no arguments, because they may be secret.
+    fn terms(&self) -> LockTerms {
+        let program = self.command.first().and_then(|path| Path::new(path).file_name());
+        let note = format!("{}, process {}", program.unwrap_or_default().display(), process::id());
+        LockTerms { note, ..LockTerms::new(self.name.clone()) }
+    }
+
+    fn run_locked(&self, mut keeper: Keeper) -> Result<u8, Failure> {
+        let until = keeper.held_at + self.hold_for.unwrap_or_default();
+        let job = match Job::start(&self.command, keeper.token(), self.enclose()) {
+            Ok(job) => job,
+            Err(error) => {
+                keeper.release();
+                return Err(cannot("start a process")(error));
+            }
+        };
+        let outcome = holding::run(&mut keeper, job);
+        if !outcome.is_clean {
+            drop(keeper);
+            let advice = "The command was killed with it, but its children may still run.";
+            return Err(Failure::new("The supervisor of the command was killed.", advice));
+        }
+        if outcome.interrupt.is_none() {
+            holding::keep(&mut keeper, until);
+        }
+        keeper.release();
+        self.status(&outcome)
+    }
+
+    /// Returns whether the command gets a PID namespace.
+    fn enclose(&self) -> bool {
+        let warn = |error: &io::Error| {
+            output::remark(&format!(
+                "Warning: no PID namespace: {error}. Children of the command can outlive the \
+                 lock. Run this as root, or accept that with --no-namespace."
+            ));
+        };
+        !self.no_namespace && process_tree::enclose_next_child().inspect_err(warn).is_ok()
+    }
+
+    fn status(&self, outcome: &Outcome) -> Result<u8, Failure> {
+        if let Some(end) = outcome.cut_short {
+            let why = match end {
+                LockEnd::Revoked => "was handed over, because this node leaves the cluster",
+                LockEnd::Lost => "was lost, because this node has lost its quorum or its daemon",
+            };
+            let sentence = format!("The lock {} {why}. The command was ended.", self.name);
+            return Err(Failure { status: LOST, ..Failure::new(sentence, "") });
+        }
+        let killed_by = |signal: Signal| Ending::Killed(signal.as_raw().try_into().unwrap_or(0));
+        if (outcome.interrupt, outcome.ending) == (Some(Signal::INT), Some(killed_by(Signal::INT)))
+        {
+            // Only then does a shell end its script or loop after Ctrl-C.
+            let _returns_on_error = emulate_default_handler(Signal::INT.as_raw());
+        }
+        Ok(outcome.ending.unwrap_or(killed_by(Signal::KILL)).status())
+    }
+}
+
+/// A hindrance with the names of its nodes, if the daemon provides them.
+pub(super) fn named(common: &Common, hindrance: &Hindrance) -> String {
+    let nodes = common.connect().and_then(|mut daemon| daemon.nodes());
+    with_names(&hindrance.to_string(), &nodes.map(|reply| reply.nodes).unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_time_is_seconds_or_has_a_unit() {
+        for (text, ms) in [("0", 0), ("0.5", 500), ("90", 90_000), ("1m30s", 90_000)] {
+            assert_eq!(parse_time(text), Ok(Duration::from_millis(ms)));
+        }
+        for text in ["", "-1", "-1s", "nan", "inf", "1e30", "9000h", "soon"] {
+            assert!(parse_time(text).is_err(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! `cman run` and `cman lock` with real daemons.
+
+mod command;
+mod exclusion;
+mod level;
+mod mutex_helper;
+mod options;
+mod terminal;
+
+use anyhow::{Context, Result, ensure};
+use cman_e2e::{
+    attempt::{bounded, printed},
+    binaries,
+    cases::Scale,
+    cluster::Cluster,
+};
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
+use std::{
+    fs::{self, File},
+    io::Write,
+    path::PathBuf,
+    process::{Child, Command, ExitStatus, Output, Stdio},
+    sync::atomic::{AtomicUsize, Ordering},
+    time::Duration,
+};
+
+/// Bound for steps that take a few seconds at most.
+pub(crate) const SOON: Duration = Duration::from_secs(30);
+
+const NOT_OBTAINED: i32 = 75;
+const LOST: i32 = 76;
+
+/// A cluster that has formed, at feature level 1.
+fn formed(nodes: usize) -> Result<Cluster> {
+    let mut cluster = binaries::cluster(&Scale::short().conf(nodes))?;
+    cluster.start_all()?;
+    cluster.wait_formed(&(1..=nodes).collect::<Vec<_>>(), SOON)?;
+    Ok(cluster)
+}
+
+/// The same at the level of locks.
+pub(crate) fn with_locks(nodes: usize) -> Result<Cluster> {
+    let cluster = formed(nodes)?;
+    succeeds(&mut cman(&cluster, 1, "config level 2")?)?;
+    for node in 1..=nodes {
+        let is_raised = |it: &Cluster| Ok(succeeds(&mut cman(it, node, "config level")?)? == "2\n");
+        cluster.wait_until("the level is in force", SOON, is_raised)?;
+    }
+    Ok(cluster)
+}
+
+/// `cman` with these words on a node, in the directory of the lab.
+pub(crate) fn cman(cluster: &Cluster, node: usize, words: &str) -> Result<Command> {
+    let mut command = cluster.node(node)?.cman_command();
+    command.args(words.split_whitespace()).current_dir(cluster.lab().directory());
+    Ok(command)
+}
+
+/// `cman run` with these options, for a script of the shell.
+fn run(cluster: &Cluster, node: usize, options: &str, script: &str) -> Result<Command> {
+    let mut command = cman(cluster, node, &format!("run {options} -- sh -c"))?;
+    command.arg(script);
+    Ok(command)
+}
+
+fn ends_with(command: &mut Command, status: i32) -> Result<Output> {
+    let output = bounded(command, SOON)?;
+    ensure!(output.status.code() == Some(status), "{}: {}", output.status, printed(&output));
+    Ok(output)
+}
+
+fn succeeds(command: &mut Command) -> Result<String> {
+    Ok(String::from_utf8(ends_with(command, 0)?.stdout)?)
+}
+
+/// The requests that `cman lock list --json` shows on a node.
+pub(crate) fn requests(cluster: &Cluster, node: usize) -> Result<Vec<Value>> {
+    let list: Value =
+        serde_json::from_str(&succeeds(&mut cman(cluster, node, "lock list --json")?)?)?;
+    list["requests"].as_array().cloned().context("no requests")
+}
+
+fn wait_for_requests(cluster: &Cluster, count: usize) -> Result<()> {
+    let are_listed = |it: &Cluster| Ok(requests(it, 1)?.len() == count);
+    cluster.wait_until(&format!("{count} requests are listed"), SOON, are_listed).map(drop)
+}
+
+/// A program in the background, with both channels in one file. It is killed when this is dropped.
+struct Background {
+    child: Child,
+    file: PathBuf,
+}
+
+impl Background {
+    fn start(cluster: &Cluster, mut command: Command) -> Result<Self> {
+        static COUNT: AtomicUsize = AtomicUsize::new(0);
+        let name = format!("output-{}", COUNT.fetch_add(1, Ordering::Relaxed));
+        let file = cluster.lab().directory().join(name);
+        let output = File::options().create(true).append(true).open(&file)?;
+        command.stdin(Stdio::piped()).stdout(output.try_clone()?).stderr(output);
+        Ok(Self { child: command.spawn()?, file })
+    }
+
+    fn output(&self) -> String {
+        String::from_utf8_lossy(&fs::read(&self.file).unwrap_or_default()).into_owned()
+    }
+
+    fn wait_for(&self, cluster: &Cluster, text: &str) -> Result<()> {
+        let waited = cluster.wait_until(text, SOON, |_| Ok(self.output().contains(text)));
+        waited.map(drop).with_context(|| format!("it has printed: {}", self.output()))
+    }
+
+    fn type_in(&mut self, text: &str) -> Result<()> {
+        Ok(self.child.stdin.as_mut().context("no input")?.write_all(text.as_bytes())?)
+    }
+
+    fn signal(&self, signal: Signal) -> Result<()> {
+        Ok(kill_process(Pid::from_child(&self.child), signal)?)
+    }
+
+    /// Its only child.
+    fn supervisor(&self) -> Result<Pid> {
+        let pid = self.child.id();
+        let children = fs::read_to_string(format!("/proc/{pid}/task/{pid}/children"))?;
+        Pid::from_raw(children.trim().parse()?).context("no child")
+    }
+
+    fn end(&mut self, cluster: &Cluster) -> Result<ExitStatus> {
+        cluster.wait_until("the program ends", SOON, |_| Ok(self.child.try_wait()?.is_some()))?;
+        Ok(self.child.wait()?)
+    }
+
+    fn ends_with(&mut self, cluster: &Cluster, status: i32) -> Result<()> {
+        let ended = self.end(cluster)?;
+        ensure!(ended.code() == Some(status), "{ended}: {}", self.output());
+        Ok(())
+    }
+}
+
+impl Drop for Background {
+    fn drop(&mut self) {
+        let _ended = (self.child.kill(), self.child.wait());
+    }
+}

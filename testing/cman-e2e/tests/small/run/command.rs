@@ -1,0 +1,107 @@
+//! What the command of `cman run` sees, and what its caller sees of it.
+
+use super::{Background, LOST, cman, ends_with, run, succeeds, with_locks};
+use anyhow::{Result, ensure};
+use cman_e2e::{
+    attempt::{expect_words, printed},
+    cluster::Cluster,
+};
+use rustix::process::Signal;
+use std::{os::unix::process::ExitStatusExt, process::Command};
+
+/// A script on node 1, in which `cman` is the program under test.
+pub(super) fn script(cluster: &Cluster, text: &str) -> Result<Command> {
+    let node = cluster.node(1)?;
+    let mut path = node.program("").into_os_string();
+    path.extend([":".into(), cman_e2e::command::system_path()]);
+    let mut shell = cluster.lab().command(1, "sh");
+    shell.args(["-c", text]).env("PATH", path).env("CMAN_RUN_DIR", node.run_dir());
+    shell.current_dir(cluster.lab().directory());
+    Ok(shell)
+}
+
+#[test]
+fn the_status_is_that_of_a_shell() -> Result<()> {
+    let cluster = with_locks(1)?;
+    ensure!(printed(&ends_with(&mut run(&cluster, 1, "job", "exit 7")?, 7)?).trim().is_empty());
+    ends_with(&mut run(&cluster, 1, "job", "kill -TERM $$")?, 143)?;
+    let missing = ends_with(&mut cman(&cluster, 1, "run job -- no-such-program")?, 127)?;
+    expect_words(&printed(&missing), &["Cannot run no-such-program"])?;
+    ends_with(&mut cman(&cluster, 1, "run job -- /etc/passwd")?, 126).map(drop)
+}
+
+#[test]
+fn input_arguments_descriptors_and_ignored_signals_reach_the_command() -> Result<()> {
+    let cluster = with_locks(1)?;
+    let text = r#"trap '' HUP; echo in | cman run job -- sh -c '
+        cat; printf "[%s]" "$@" >&3; kill -HUP $$' sh '' 'a b' --json 3>&1"#;
+    let output = succeeds(&mut script(&cluster, text)?)?;
+    ensure!(output == "in\n[][a b][--json]", "{output}");
+    let descriptors = |prefix| succeeds(&mut script(&cluster, &format!("{prefix} ls /dev/fd/"))?);
+    ensure!(descriptors("cman run job --")? == descriptors("")?, "the command has more of them");
+    Ok(())
+}
+
+#[test]
+fn the_command_has_its_own_proc_and_shares_other_mounts() -> Result<()> {
+    let cluster = with_locks(1)?;
+    // The script has a mount namespace of its own, whose mounts are shared as under systemd.
+    let text = r#"mount --make-rprivate / && mount --make-rshared / && mkdir mounted &&
+        cman run job -- sh -c 'cat /proc/1/comm /proc/$$/comm; mount -t tmpfs none mounted' &&
+        cat /proc/$$/comm && stat --file-system --format %T mounted && findmnt -no SOURCE mounted"#;
+    let mut outer = script(&cluster, r#"exec unshare --mount sh -c "$0""#)?;
+    let output = succeeds(outer.arg(text))?;
+    ensure!(output == "cman-supervisor\nsh\nsh\ntmpfs\nnone\n", "{output}");
+    Ok(())
+}
+
+#[test]
+fn without_the_privilege_it_warns_and_ends_what_is_left() -> Result<()> {
+    let cluster = with_locks(1)?;
+    let text = "setpriv --bounding-set -sys_admin cman run job -- \
+        flock witness setsid --fork sleep 120 && flock --nonblock witness echo free";
+    let output = printed(&ends_with(&mut script(&cluster, text)?, 0)?);
+    expect_words(&output, &["Warning: no PID namespace", "--no-namespace", "free"])
+}
+
+#[test]
+fn it_can_be_the_first_process_of_a_container() -> Result<()> {
+    let cluster = with_locks(1)?;
+    let text = r#"exec unshare --pid --fork --kill-child --mount-proc cman run job -- \
+        sh -c 'trap "exit 9" TERM; echo holds; sleep 120 & wait'"#;
+    let mut container = Background::start(&cluster, script(&cluster, text)?)?;
+    container.wait_for(&cluster, "holds")?;
+    rustix::process::kill_process(container.supervisor()?, Signal::TERM)?;
+    container.ends_with(&cluster, 9)
+}
+
+#[test]
+fn signals_are_forwarded() -> Result<()> {
+    let cluster = with_locks(1)?;
+    let text = "for it in HUP INT TERM; do trap \"echo got $it\" $it; done; echo holds
+        until read line; do :; done";
+    let mut holder = Background::start(&cluster, run(&cluster, 1, "job", text)?)?;
+    holder.wait_for(&cluster, "holds")?;
+    for (signal, name) in [(Signal::HUP, "HUP"), (Signal::INT, "INT"), (Signal::TERM, "TERM")] {
+        holder.signal(signal)?;
+        holder.wait_for(&cluster, &format!("got {name}"))?;
+    }
+    let mut waiter = Background::start(&cluster, run(&cluster, 1, "job", "true")?)?;
+    super::wait_for_requests(&cluster, 2)?;
+    waiter.signal(Signal::TERM)?;
+    ensure!(waiter.end(&cluster)?.signal() == Some(Signal::TERM.as_raw()));
+    holder.type_in("\n")?;
+    holder.ends_with(&cluster, 0)
+}
+
+#[test]
+fn a_command_that_is_ended_can_clean_up_and_its_success_does_not_count() -> Result<()> {
+    let mut cluster = with_locks(1)?;
+    let text = "trap 'sleep 0.2; echo cleaned; exit 0' TERM; echo holds; sleep 120 & wait";
+    let mut holder = Background::start(&cluster, run(&cluster, 1, "job", text)?)?;
+    holder.wait_for(&cluster, "holds")?;
+    cluster.node_mut(1)?.kill_daemon()?;
+    holder.ends_with(&cluster, LOST)?;
+    expect_words(&holder.output(), &["cleaned"])?;
+    expect_words(&printed(&ends_with(&mut run(&cluster, 1, "job", "true")?, 1)?), &["not running"])
+}

@@ -1,0 +1,96 @@
+//! The options of `cman run`, and `cman lock list`.
+
+use super::{
+    Background, NOT_OBTAINED, SOON, cman, ends_with, requests, run, succeeds, wait_for_requests,
+    with_locks,
+};
+use anyhow::{Result, ensure};
+use cman_e2e::attempt::{expect_words, printed};
+use rustix::process::Signal;
+use std::time::{Duration, Instant};
+
+#[test]
+fn a_try_and_a_timeout_do_not_run_the_command() -> Result<()> {
+    let mut cluster = with_locks(3)?;
+    let mut holder = Background::start(&cluster, run(&cluster, 1, "job", "echo holds; read x")?)?;
+    holder.wait_for(&cluster, "holds")?;
+    let missed = |cluster: &_, node, options| -> Result<String> {
+        let output = ends_with(&mut run(cluster, node, options, "echo ran")?, NOT_OBTAINED)?;
+        ensure!(output.stdout.is_empty(), "{}", printed(&output));
+        Ok(String::from_utf8(output.stderr)?)
+    };
+    ensure!(missed(&cluster, 2, "job --try")?.is_empty(), "cron would mail this");
+    expect_words(&missed(&cluster, 2, "job --try --verbose")?, &["n1 holds the lock"])?;
+    let begun = Instant::now();
+    expect_words(&missed(&cluster, 2, "job --timeout 0.5")?, &["job was not obtained in"])?;
+    ensure!(begun.elapsed() >= Duration::from_millis(500));
+    succeeds(&mut run(&cluster, 2, "other --try", "true")?)?;
+
+    holder.type_in("\n")?;
+    holder.ends_with(&cluster, 0)?;
+    succeeds(&mut run(&cluster, 2, "job --try", "true")?)?;
+
+    cluster.lab_mut().partition(&[&[1, 2], &[3]])?;
+    cluster.wait_until("n3 has no quorum", SOON, |it| Ok(!it.node(3)?.status()?.quorum.quorate))?;
+    expect_words(&missed(&cluster, 3, "job --try")?, &["no quorum"])
+}
+
+#[test]
+fn a_short_job_keeps_its_lock_for_the_given_time() -> Result<()> {
+    let cluster = with_locks(2)?;
+    let job = "echo done; exit 3";
+    let mut first = Background::start(&cluster, run(&cluster, 1, "job --try --hold-for 1h", job)?)?;
+    first.wait_for(&cluster, "done")?;
+    ends_with(&mut run(&cluster, 2, "job --timeout 3", "true")?, NOT_OBTAINED)?;
+    first.signal(Signal::TERM)?;
+    first.ends_with(&cluster, 3)?;
+
+    let begun = Instant::now();
+    ends_with(&mut run(&cluster, 2, "job --try --hold-for 1s", job)?, 3)?;
+    ensure!(begun.elapsed() >= Duration::from_secs(1));
+    ensure!(requests(&cluster, 2)?.is_empty(), "the lock was not released");
+    Ok(())
+}
+
+#[test]
+fn the_list_has_the_holder_and_then_the_waiters() -> Result<()> {
+    let mut cluster = with_locks(3)?;
+    let holds = "echo holds $CMAN_LOCK_TOKEN; read secret";
+    let holder = Background::start(&cluster, run(&cluster, 2, "größe", holds)?)?;
+    holder.wait_for(&cluster, "\n")?;
+    let mut waiter = Background::start(&cluster, run(&cluster, 3, "größe", "true")?)?;
+    wait_for_requests(&cluster, 2)?;
+    let listed = requests(&cluster, 1)?;
+    let (first, second) = (&listed[0], &listed[1]);
+    ensure!(holder.output() == format!("holds {}\n", first["token"]), "{first}");
+    ensure!(first["lock"] == "größe" && first["state"] == "holds" && first["node_id"] == 2);
+    ensure!(first["note"] == format!("sh, process {}", holder.child.id()), "{first}");
+    ensure!(
+        second["token"].is_null() && second["waits_because"] == "n2 holds the lock",
+        "{second}"
+    );
+    let table = succeeds(&mut cman(&cluster, 1, "lock list")?)?;
+    expect_words(
+        &table,
+        &["Lock   Node  State  Token", "größe  n2    holds", "größe  n3    waits"],
+    )?;
+
+    cluster.node_mut(3)?.stop(SOON)?;
+    waiter.ends_with(&cluster, NOT_OBTAINED)?;
+    expect_words(&waiter.output(), &["the cluster daemon has ended"])
+}
+
+#[test]
+fn bad_words_are_refused() -> Result<()> {
+    let cluster = with_locks(1)?;
+    let long = "x".repeat(129);
+    for (options, words) in [
+        ("service/web", "belong to services"),
+        (&long, "129 bytes"),
+        ("job --try --timeout 1", "cannot be used with"),
+        ("job --hold-for soon", "expected seconds"),
+    ] {
+        expect_words(&printed(&ends_with(&mut run(&cluster, 1, options, "true")?, 1)?), &[words])?;
+    }
+    expect_words(&printed(&ends_with(&mut cman(&cluster, 1, "run job")?, 1)?), &["-- <COMMAND>"])
+}
