@@ -7,6 +7,7 @@
 //! |---|---|
 //! | [`udp`] | the UDP sockets of a node: two lanes, unicast and multicast |
 //! | [`interface`] | network interfaces and their addresses |
+//! | [`ethernet`] | sends frames that no other socket can, such as ARP |
 //! | [`resolve`] | resolves node names to addresses |
 //! | [`clock`] | the boot-time clock as [`cman_types::Instant`], and the wall clock |
 //! | [`waker`] | wakes a thread that waits in poll(2) |
@@ -37,6 +38,7 @@
 
 pub mod clock;
 pub mod disk_thread;
+pub mod ethernet;
 pub mod inherited_fds;
 pub mod interface;
 pub mod kill_timer;

@@ -1,0 +1,103 @@
+//! What needs a reply of the daemon. It may hang, so the main thread calls none of this.
+
+use crate::{
+    PROGRAM,
+    inbox::{Message, Outbox},
+    log,
+};
+use cman_client::{
+    Connection, Error, LockSession, Socket,
+    ipc::Event,
+    locks::{LockName, MoveTarget},
+};
+use cman_config::Parsed;
+use cman_types::NodeId;
+use std::{path::Path, thread, time::Duration};
+
+/// The pause before the next attempt to reach the daemon.
+const CONNECT_PAUSE: Duration = Duration::from_millis(100);
+
+/// The configuration in force, and this node in it.
+#[derive(Debug)]
+pub(crate) struct Situation {
+    pub(crate) parsed: Parsed,
+    pub(crate) own: NodeId,
+}
+
+fn connect(run_dir: &Path) -> Result<Connection, Error> {
+    Connection::open(run_dir, Socket::Admin, PROGRAM)
+}
+
+fn situation(daemon: &mut Connection) -> crate::Result<Box<Situation>> {
+    let parsed = cman_config::parse("the configuration in force", &daemon.configuration()?)?;
+    Ok(Box::new(Situation { parsed, own: daemon.status()?.node }))
+}
+
+/// Reports the changes of each daemon that runs.
+pub(crate) fn follow(run_dir: &Path, outbox: &Outbox) -> ! {
+    let mut said = String::new();
+    loop {
+        if let Err(error) = follow_one(run_dir, outbox) {
+            let is_usual = error.downcast_ref().is_some_and(Error::is_not_running);
+            let text = format!("waiting for the daemon: {error}");
+            if !is_usual && text != said {
+                log(&text);
+                said = text;
+            }
+        }
+        thread::sleep(CONNECT_PAUSE);
+    }
+}
+
+fn follow_one(run_dir: &Path, outbox: &Outbox) -> crate::Result<()> {
+    // The subscription comes first, so that no change is missed.
+    let events = connect(run_dir)?.subscribe()?;
+    outbox.send(Message::Configured(situation(&mut connect(run_dir)?)?));
+    for event in events {
+        match event?.event {
+            Event::Config(change) if change.other.is_none() => {
+                outbox.send(Message::Configured(situation(&mut connect(run_dir)?)?));
+            }
+            Event::View(view) if !view.joined.is_empty() => outbox.send(Message::Merged),
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// Waits for a daemon, and reports a session for locks. The configuration comes first, because a
+/// new daemon may have another one.
+pub(crate) fn open_session(run_dir: &Path, outbox: &Outbox) {
+    let open = || -> crate::Result<()> {
+        let session = LockSession::open(run_dir, Socket::Admin, PROGRAM)?;
+        outbox.send(Message::Configured(situation(&mut connect(run_dir)?)?));
+        outbox.send(Message::Connected(Box::new(session)));
+        Ok(())
+    };
+    // `follow` reports why it fails.
+    while open().is_err() {
+        thread::sleep(CONNECT_PAUSE);
+    }
+}
+
+/// KP-08: moves a service here if it runs on a worse node. The configuration decides, because the
+/// rank in the request of a holder may be that of an earlier version.
+pub(crate) fn fail_back(run_dir: &Path, lock: &LockName) -> crate::Result<()> {
+    let mut daemon = connect(run_dir)?;
+    let Situation { parsed: Parsed { config, .. }, own } = *situation(&mut daemon)?;
+    let service = config.services.iter().find(|it| Some(it.name.as_str()) == lock.service());
+    let rank = |node| service?.rank(config.node(node)?);
+    let requests = daemon.service_locks()?;
+    let mut requests = requests.iter().filter(|it| it.terms.name == *lock && it.terms.is_candidate);
+    let holder = requests.clone().find(|it| it.token.is_some());
+    let is_best = requests.all(|it| it.node == own || rank(it.node) > rank(own));
+    if is_best && holder.is_some_and(|holder| holder.node != own) {
+        daemon.move_lock(lock, MoveTarget::Node(own))?;
+    }
+    Ok(())
+}
+
+/// KP-06: a daemon that holds a unit ends without leaving, so its node counts as lost.
+pub(crate) fn end_membership(run_dir: &Path) -> Result<(), Error> {
+    connect(run_dir)?.leave(false, true)
+}

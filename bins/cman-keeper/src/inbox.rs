@@ -1,0 +1,51 @@
+//! How other threads report to the main thread.
+
+use crate::{daemon::Situation, service::UnitState};
+use cman_client::LockSession;
+use cman_io::waker::Waker;
+use cman_types::Instant;
+use std::{
+    collections::BTreeMap,
+    io,
+    sync::mpsc::{Receiver, Sender, channel},
+};
+
+#[derive(Debug)]
+pub(crate) enum Message {
+    Connected(Box<LockSession>),
+    /// Two threads send this, so an older version may arrive after a newer one.
+    Configured(Box<Situation>),
+    /// Nodes have joined its view.
+    Merged,
+    /// The states of units at `at` or later.
+    Units {
+        states: BTreeMap<String, UnitState>,
+        at: Instant,
+    },
+    /// The start, stop or check with this number has ended.
+    Done {
+        job: u64,
+        result: Result<(), String>,
+    },
+    /// The keeper is to end.
+    Signalled,
+}
+
+/// Each thread sends a few messages for each event, so the queue needs no limit of its own.
+#[derive(Clone, Debug)]
+pub(crate) struct Outbox {
+    sender: Sender<Message>,
+    pub(crate) waker: Waker,
+}
+
+impl Outbox {
+    pub(crate) fn new() -> io::Result<(Self, Receiver<Message>)> {
+        let (sender, receiver) = channel();
+        Ok((Self { sender, waker: Waker::new()? }, receiver))
+    }
+
+    pub(crate) fn send(&self, message: Message) {
+        let _has_ended = self.sender.send(message);
+        self.waker.wake();
+    }
+}

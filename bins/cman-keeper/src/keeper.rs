@@ -1,0 +1,298 @@
+//! The main thread: passes events to the services, and carries out their actions.
+
+use crate::{
+    Cli, Result,
+    daemon::{self, Situation},
+    inbox::{Message, Outbox},
+    log,
+    network::Network,
+    records::Records,
+    service::{Action, Input, Plan, Service, Work},
+    slot::{Slot, Tools},
+    units::watcher::Watcher,
+};
+use cman_io::{clock, kill_timer::KillTimer, lock_file::LockFile, sched};
+use cman_types::{
+    FeatureLevel, Instant,
+    lock::{LockKind, LockName, STOP_TIME},
+};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use signal_hook::{
+    consts::{SIGHUP, SIGINT, SIGTERM},
+    iterator::Signals,
+};
+use std::{fs, sync::mpsc::Receiver, thread, time::Duration};
+
+/// How often the lease is read, and the times of the services are checked.
+const TICK: Duration = Duration::from_millis(100);
+/// KP-07: how often the interfaces are read.
+const SURVEY_INTERVAL: Duration = Duration::from_millis(500);
+/// The daemon may notice the end of a former keeper after the first sweep.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
+
+struct Keeper {
+    tools: Tools,
+    inbox: Receiver<Message>,
+    watcher: Watcher,
+    timer: KillTimer,
+    situation: Option<Box<Situation>>,
+    slots: Vec<Slot>,
+    is_ending: bool,
+    is_realtime: bool,
+    survey_at: Instant,
+    /// The locks that the last sweep has left, and the time of the next one.
+    swept: (Vec<LockName>, Instant),
+}
+
+/// Keeps the services until a signal arrives, and then hands them over.
+pub(crate) fn run(cli: &Cli) -> Result<()> {
+    let failed = |error| format!("cannot use {}: {error}", cli.run_dir.display());
+    fs::create_dir_all(&cli.run_dir).map_err(failed)?;
+    // A second keeper would take the services of the first one for leftovers.
+    let _alone = LockFile::acquire(&cli.run_dir.join("services.lock"))?;
+    let mut keeper = Keeper::start(cli)?;
+    for work in keeper.tools.records.left_over().map_err(failed)? {
+        keeper.add(Service::left_over(work, clock::now()))?;
+    }
+    while !keeper.is_ending || !keeper.slots.iter().all(|slot| slot.service.is_stuck()) {
+        keeper.step()?;
+    }
+    match keeper.slots.first() {
+        Some(slot) => Err(format!("{} has not stopped", slot.service.work().name).into()),
+        None => Ok(()),
+    }
+}
+
+impl Keeper {
+    fn start(cli: &Cli) -> Result<Self> {
+        let (outbox, inbox) = Outbox::new()?;
+        let (mut signals, its_outbox) = (Signals::new([SIGHUP, SIGINT, SIGTERM])?, outbox.clone());
+        let report = move || signals.forever().for_each(|_| its_outbox.send(Message::Signalled));
+        thread::Builder::new().spawn(report)?;
+        let (run_dir, its_outbox) = (cli.run_dir.clone(), outbox.clone());
+        thread::Builder::new().spawn(move || daemon::follow(&run_dir, &its_outbox))?;
+        let keeper = Self {
+            inbox,
+            watcher: Watcher::start(outbox.clone())?,
+            tools: Tools {
+                run_dir: cli.run_dir.clone(),
+                session: None,
+                network: Network::open()?,
+                records: Records::new(&cli.run_dir, &cli.guard_dir),
+                outbox,
+                last_job: 0,
+            },
+            timer: KillTimer::new()?,
+            situation: None,
+            slots: Vec::new(),
+            is_ending: false,
+            is_realtime: false,
+            survey_at: Instant::ZERO,
+            swept: (Vec::new(), Instant::ZERO),
+        };
+        keeper.open_session()?;
+        Ok(keeper)
+    }
+
+    fn open_session(&self) -> Result<()> {
+        let (run_dir, outbox) = (self.tools.run_dir.clone(), self.tools.outbox.clone());
+        thread::Builder::new().spawn(move || daemon::open_session(&run_dir, &outbox))?;
+        Ok(())
+    }
+
+    fn step(&mut self) -> Result<()> {
+        self.wait();
+        self.tools.outbox.waker.clear();
+        self.receive_lock_events()?;
+        while let Ok(message) = self.inbox.try_recv() {
+            self.receive(message)?;
+        }
+        self.act()?;
+        if self.slots.iter().any(|slot| slot.service.has_ended()) {
+            self.slots.retain(|slot| !slot.service.has_ended());
+            self.follow_configuration()?;
+        }
+        self.survey()?;
+        self.sweep();
+        Ok(())
+    }
+
+    fn wait(&mut self) {
+        let now = clock::now();
+        let session = self.tools.session.as_ref();
+        let end = if self.slots.is_empty() {
+            self.timer.clear();
+            self.has_locks().then_some(self.swept.1)
+        } else {
+            self.timer.set(now + self.longest_pause());
+            let lease_end = session.and_then(|it| it.lease_end()).filter(|end| *end > now);
+            let times = self.slots.iter().filter_map(|slot| slot.service.wake_at());
+            times.chain(lease_end).chain([now + TICK]).min()
+        };
+        let timeout = end.and_then(|end| Timespec::try_from(end.since(now)).ok());
+        let mut fds = vec![PollFd::new(&self.tools.outbox.waker, PollFlags::IN)];
+        fds.extend(session.map(|session| PollFd::new(session, PollFlags::IN)));
+        let _interrupted = poll(&mut fds, timeout.as_ref());
+    }
+
+    /// KP-13: only the next keeper can end a unit without fencing in time.
+    fn longest_pause(&self) -> Duration {
+        let is_urgent = self.slots.iter().any(|slot| slot.service.work().kind() == LockKind::Unit);
+        let situation = self.situation.as_ref().filter(|_| !is_urgent);
+        situation.map_or(STOP_TIME, |it| it.parsed.config.token.max(STOP_TIME))
+    }
+
+    fn has_locks(&self) -> bool {
+        let level = self.situation.as_ref().map(|it| it.parsed.config.feature_level);
+        self.tools.session.is_some() && level >= Some(FeatureLevel::SECOND)
+    }
+
+    fn receive_lock_events(&mut self) -> Result<()> {
+        while let Some(session) = &mut self.tools.session {
+            match session.next_event(Some(Duration::ZERO)) {
+                Ok(None) => break,
+                Ok(Some(event)) => {
+                    let slot = self.slots.iter_mut().find(|slot| slot.request == Some(event.id));
+                    if let Some(slot) = slot {
+                        slot.on_lock_change(clock::now(), event.change);
+                    }
+                }
+                Err(_) => {
+                    self.tools.session = None;
+                    self.slots.iter_mut().for_each(|slot| slot.disconnect(clock::now()));
+                    self.act()?;
+                    // The next daemon may have a lower version.
+                    self.situation = None;
+                    self.open_session()?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn tell_all(&mut self, input: impl Fn(&Work) -> Option<Input>) {
+        let now = clock::now();
+        for Slot { service, .. } in &mut self.slots {
+            if let Some(input) = input(service.work()) {
+                service.handle(now, input);
+            }
+        }
+    }
+
+    fn receive(&mut self, message: Message) -> Result<()> {
+        match message {
+            Message::Connected(session) => {
+                (self.tools.session, self.swept.1) = (Some(*session), Instant::ZERO);
+                self.tell_all(|_| Some(Input::Connected));
+            }
+            Message::Configured(new) => {
+                let version = |it: &Situation| it.parsed.config.config_version;
+                if self.situation.as_deref().map(version) <= Some(version(&new)) {
+                    self.situation = Some(new);
+                    self.follow_configuration()?;
+                }
+            }
+            Message::Merged => self.tell_all(|_| Some(Input::Merged)),
+            Message::Units { states, at } => self.tell_all(|work| {
+                Some(Input::Unit { state: states.get(work.unit.as_ref()?)?.clone(), at })
+            }),
+            Message::Done { job, result } => {
+                self.slots.iter_mut().for_each(|slot| slot.on_done(job, &result));
+            }
+            Message::Signalled => {
+                self.is_ending = true;
+                self.tell_all(|_| Some(Input::Planned(None)));
+            }
+        }
+        Ok(())
+    }
+
+    /// KP-11: a service keeps its definition until it has ended, and its successor waits for that.
+    fn follow_configuration(&mut self) -> Result<()> {
+        let Some(situation) = self.situation.as_ref().filter(|_| !self.is_ending) else {
+            return Ok(());
+        };
+        let Situation { parsed, own } = &**situation;
+        let planned = |service| Some((Work::of(service), Plan::of(service, parsed, *own)?));
+        let wanted: Vec<_> = parsed.config.services.iter().filter_map(planned).collect();
+        let now = clock::now();
+        for Slot { service, .. } in &mut self.slots {
+            let plan = wanted.iter().find(|(work, _)| work == service.work());
+            service.handle(now, Input::Planned(plan.map(|(_, plan)| plan.clone())));
+        }
+        for (work, plan) in wanted {
+            if !self.slots.iter().any(|slot| slot.service.work().overlaps(&work)) {
+                let mut service = Service::new(work);
+                service.handle(now, Input::Planned(Some(plan)));
+                self.add(service)?;
+            }
+        }
+        let units = self.slots.iter().filter_map(|slot| slot.service.work().unit.clone());
+        self.watcher.watch(units.collect());
+        Ok(())
+    }
+
+    fn add(&mut self, mut service: Service) -> Result<()> {
+        if !std::mem::replace(&mut self.is_realtime, true) {
+            let refusals = [sched::lock_memory(), sched::make_thread_realtime()];
+            refusals.iter().filter_map(|it| it.as_ref().err()).for_each(|it| log(&it.to_string()));
+        }
+        if let Work { address: Some(address), interface, .. } = service.work().clone() {
+            let failed = |error| format!("cannot remove {address}: {error}");
+            self.tools.network.remove_left_over(address).map_err(failed)?;
+            let problem = self.tools.network.problem(address, interface.as_deref());
+            service.handle(clock::now(), Input::Network(problem));
+        }
+        if self.tools.session.is_some() {
+            service.handle(clock::now(), Input::Connected);
+        }
+        self.slots.push(Slot::new(service)?);
+        self.tools.outbox.waker.wake();
+        Ok(())
+    }
+
+    fn survey(&mut self) -> Result<()> {
+        let now = clock::now();
+        let has_address = |slot: &Slot| slot.service.work().address.is_some();
+        if now < self.survey_at || !self.slots.iter().any(has_address) {
+            return Ok(());
+        }
+        self.survey_at = now + SURVEY_INTERVAL;
+        let network = &mut self.tools.network;
+        network.survey().map_err(|error| format!("cannot list the addresses: {error}"))?;
+        for Slot { service, .. } in &mut self.slots {
+            if let Work { address: Some(address), interface, .. } = service.work() {
+                let problem = network.problem(*address, interface.as_deref());
+                service.handle(now, Input::Network(problem));
+            }
+        }
+        Ok(())
+    }
+
+    fn act(&mut self) -> Result<()> {
+        let mut actions = Vec::new();
+        for (index, slot) in self.slots.iter_mut().enumerate() {
+            slot.read_lease(&self.tools);
+            actions.extend(slot.service.advance(clock::now()).into_iter().map(|it| (index, it)));
+        }
+        // KP-04: no address waits for the threads of other services.
+        actions.sort_by_key(|(_, action)| *action != Action::RemoveAddress);
+        for (index, action) in actions {
+            self.slots[index].perform(action, &mut self.tools)?;
+        }
+        Ok(())
+    }
+
+    /// KP-09: with the configuration, the addresses of former keepers are gone.
+    fn sweep(&mut self) {
+        let (now, has_locks) = (clock::now(), self.has_locks());
+        let Some(session) = self.tools.session.as_mut().filter(|_| has_locks) else { return };
+        let remaining = self.slots.iter().filter(|slot| slot.service.is_left_over());
+        let remaining: Vec<_> = remaining.map(|slot| slot.lock.clone()).collect();
+        if remaining != self.swept.0 || now >= self.swept.1 {
+            // A session that fails here shows that again with its next event.
+            drop(session.sweep(&remaining));
+            self.swept = (remaining, now + SWEEP_INTERVAL);
+        }
+    }
+}

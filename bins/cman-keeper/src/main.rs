@@ -1,0 +1,59 @@
+//! `cman-services`, the keeper: it requests the lock of each service, and runs the address and the
+//! unit while this node holds it. `docs/spec/keeper.md` has the rules.
+//!
+//! | module | content |
+//! |---|---|
+//! | [`service`] | the decisions about one service, without I/O |
+//! | [`keeper`] | the main thread: events in, actions out. It waits for no other process |
+//! | [`slot`] | one service with its request and its threads |
+//! | [`network`] | addresses |
+//! | [`units`] | systemd |
+//! | [`check`] | health checks |
+//! | [`records`] | the files that outlive a keeper |
+//! | [`daemon`] | what needs a reply of the daemon: the configuration, moves, leaving |
+//! | [`inbox`] | how other threads report to the main thread |
+#![forbid(unsafe_code)]
+
+mod check;
+mod daemon;
+mod inbox;
+mod keeper;
+mod network;
+mod records;
+mod service;
+mod slot;
+mod units;
+
+use clap::Parser;
+use cman_cli::background_log;
+use cman_client::ipc::paths;
+use std::{error::Error, path::PathBuf, process::ExitCode};
+
+const PROGRAM: &str = "cman-services";
+
+/// Runs the addresses and units of the services that this node holds.
+#[derive(Parser, Debug)]
+#[command(name = PROGRAM, version)]
+#[command(after_help = "Exit: 0 all services were handed over; 1 error. See cman-services(8).")]
+struct Cli {
+    /// The directory with the daemon's sockets and lease page
+    #[arg(long, value_name = "DIR", default_value = paths::RUN_DIR)]
+    #[arg(env = paths::RUN_DIR_ENV, hide_env_values = true)]
+    run_dir: PathBuf,
+    /// The directory in which a file tells cman-guard that a protected program runs
+    #[arg(long, value_name = "DIR", default_value = "/run/cman-guard/programs")]
+    guard_dir: PathBuf,
+}
+
+type Result<T> = std::result::Result<T, Box<dyn Error>>;
+
+fn main() -> ExitCode {
+    let result = keeper::run(&Cli::parse()).inspect_err(|error| log(&error.to_string()));
+    background_log::flush();
+    if result.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+/// Never waits: a log that is stuck must not delay the end of a service.
+fn log(text: &str) {
+    background_log::write(format!("{PROGRAM}: {text}"));
+}

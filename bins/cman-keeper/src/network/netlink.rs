@@ -1,0 +1,205 @@
+//! Requests to the kernel about links and addresses.
+
+use netlink_packet_core::{
+    NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, NLM_F_REPLACE, NLM_F_REQUEST, NLMSG_DONE, NLMSG_ERROR,
+    NetlinkBuffer, NetlinkMessage, NlasIterator, Parseable,
+};
+use netlink_packet_route::{
+    AddressFamily, RouteNetlinkMessage,
+    address::{AddressAttribute, AddressFlags, AddressMessage, CacheInfo},
+    link::{LinkAttribute, LinkFlags, LinkHeader, LinkLayerType, LinkMessage},
+};
+use rustix::{
+    io::Errno,
+    net::{self, RecvFlags, SendFlags, SocketFlags, SocketType},
+};
+use std::{io, net::IpAddr, os::fd::OwnedFd};
+
+/// KP-02: the seconds after which the kernel removes an address that is not renewed.
+const LIFETIME: u32 = 2;
+/// The kernel sends no larger datagram unless the reader offers more.
+const DATAGRAM_BYTES_MAX: usize = 32 * 1024;
+const LINK_HEADER_BYTES: usize = 16;
+const IFLA_ADDRESS: u16 = 1;
+const IFLA_IFNAME: u16 = 3;
+
+/// An address that an interface has.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Assigned {
+    pub(crate) index: u32,
+    pub(crate) address: IpAddr,
+    pub(crate) prefix: u8,
+    /// Whether it has the prefix and the short lifetime that only a keeper gives.
+    pub(crate) is_of_keeper: bool,
+}
+
+/// An interface.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Link {
+    pub(crate) index: u32,
+    pub(crate) name: String,
+    pub(crate) has_carrier: bool,
+    /// `None` if it is no Ethernet.
+    pub(crate) mac: Option<[u8; 6]>,
+}
+
+/// How an interface is named.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum LinkKey {
+    Index(u32),
+    Name(String),
+}
+
+#[derive(Debug)]
+pub(crate) struct Netlink {
+    socket: OwnedFd,
+    sequence: u32,
+    buffer: Vec<u8>,
+}
+
+impl Netlink {
+    pub(crate) fn open() -> io::Result<Self> {
+        let family = net::AddressFamily::NETLINK;
+        let socket = net::socket_with(family, SocketType::RAW, SocketFlags::CLOEXEC, None)?;
+        Ok(Self { socket, sequence: 0, buffer: vec![0; DATAGRAM_BYTES_MAX] })
+    }
+
+    pub(crate) fn addresses(&mut self) -> io::Result<Vec<Assigned>> {
+        let mut found = Vec::new();
+        let request = RouteNetlinkMessage::GetAddress(AddressMessage::default());
+        self.request(request, NLM_F_DUMP, |payload| found.extend(assigned(payload)))?;
+        Ok(found)
+    }
+
+    /// `None` if there is no such interface.
+    pub(crate) fn link(&mut self, key: &LinkKey) -> io::Result<Option<Link>> {
+        let (mut request, mut found) = (LinkMessage::default(), None);
+        match key {
+            LinkKey::Index(index) => request.header.index = *index,
+            LinkKey::Name(name) => request.attributes.push(LinkAttribute::IfName(name.clone())),
+        }
+        let request = RouteNetlinkMessage::GetLink(request);
+        unless_absent(self.request(request, NLM_F_ACK, |payload| found = link(payload)))?;
+        Ok(found)
+    }
+
+    /// Adds an address, or renews its lifetime. Outgoing connections do not choose it: it has no
+    /// subnet, and for IPv6 it is not preferred.
+    pub(crate) fn put(&mut self, index: u32, address: IpAddr) -> io::Result<()> {
+        let mut request = address_message(index, address);
+        let mut lifetime = CacheInfo::default();
+        lifetime.ifa_valid = LIFETIME;
+        if address.is_ipv4() {
+            lifetime.ifa_preferred = LIFETIME;
+        } else {
+            let flags = AddressFlags::Nodad | AddressFlags::Noprefixroute;
+            request.attributes.push(AddressAttribute::Flags(flags));
+        }
+        request.attributes.push(AddressAttribute::CacheInfo(lifetime));
+        let flags = NLM_F_ACK | NLM_F_CREATE | NLM_F_REPLACE;
+        self.request(RouteNetlinkMessage::NewAddress(request), flags, |_| {})
+    }
+
+    /// Removes an address of a keeper, if it is there.
+    pub(crate) fn remove(&mut self, index: u32, address: IpAddr) -> io::Result<()> {
+        let request = RouteNetlinkMessage::DelAddress(address_message(index, address));
+        unless_absent(self.request(request, NLM_F_ACK, |_| {}))
+    }
+
+    /// The kernel answers within the call that sends, so this waits for no other process.
+    fn request(
+        &mut self,
+        request: RouteNetlinkMessage,
+        flags: u16,
+        mut each: impl FnMut(&[u8]),
+    ) -> io::Result<()> {
+        self.sequence = self.sequence.wrapping_add(1);
+        let mut request = NetlinkMessage::from(request);
+        request.header.flags = NLM_F_REQUEST | flags;
+        request.header.sequence_number = self.sequence;
+        request.finalize();
+        let mut bytes = vec![0; request.buffer_len()];
+        request.serialize(&mut bytes);
+        net::send(&self.socket, &bytes, SendFlags::empty())?;
+        loop {
+            let (size, _) = net::recv(&self.socket, &mut self.buffer[..], RecvFlags::DONTWAIT)?;
+            let mut rest = &self.buffer[..size];
+            while !rest.is_empty() {
+                let reply = NetlinkBuffer::new_checked(rest).map_err(io::Error::other)?;
+                let payload = reply.payload();
+                match reply.message_type() {
+                    _ if reply.sequence_number() != self.sequence => {}
+                    NLMSG_DONE | NLMSG_ERROR => {
+                        let code = payload.first_chunk().map_or(0, |it| i32::from_ne_bytes(*it));
+                        return if code < 0 {
+                            Err(io::Error::from_raw_os_error(-code))
+                        } else {
+                            Ok(())
+                        };
+                    }
+                    _ => each(payload),
+                }
+                rest = rest.get((reply.length() as usize).next_multiple_of(4)..).unwrap_or(&[]);
+            }
+        }
+    }
+}
+
+fn unless_absent(result: io::Result<()>) -> io::Result<()> {
+    match result.as_ref().err().and_then(Errno::from_io_error) {
+        Some(Errno::NODEV | Errno::NXIO | Errno::ADDRNOTAVAIL) => Ok(()),
+        _ => result,
+    }
+}
+
+const fn full_prefix(address: IpAddr) -> u8 {
+    if address.is_ipv4() { 32 } else { 128 }
+}
+
+fn address_message(index: u32, address: IpAddr) -> AddressMessage {
+    let mut message = AddressMessage::default();
+    message.header.family =
+        if address.is_ipv4() { AddressFamily::Inet } else { AddressFamily::Inet6 };
+    (message.header.index, message.header.prefix_len) = (index, full_prefix(address));
+    message.attributes = vec![AddressAttribute::Local(address), AddressAttribute::Address(address)];
+    message
+}
+
+fn assigned(payload: &[u8]) -> Option<Assigned> {
+    let message = AddressMessage::parse(payload).ok()?;
+    let (mut local, mut peer, mut is_short) = (None, None, false);
+    for attribute in message.attributes {
+        match attribute {
+            AddressAttribute::Local(address) => local = Some(address),
+            AddressAttribute::Address(address) => peer = Some(address),
+            AddressAttribute::CacheInfo(lifetime) => is_short = lifetime.ifa_valid <= LIFETIME,
+            _ => {}
+        }
+    }
+    let (address, index, prefix) =
+        (local.or(peer)?, message.header.index, message.header.prefix_len);
+    Some(Assigned {
+        index,
+        address,
+        prefix,
+        is_of_keeper: is_short && prefix == full_prefix(address),
+    })
+}
+
+/// Reads only two attributes, because the others change with each release of the kernel.
+fn link(payload: &[u8]) -> Option<Link> {
+    let header = LinkHeader::parse(payload).ok()?;
+    let has_carrier = header.flags.contains(LinkFlags::Up | LinkFlags::LowerUp);
+    let mut link = Link { index: header.index, name: String::new(), has_carrier, mac: None };
+    for attribute in NlasIterator::new(payload.get(LINK_HEADER_BYTES..)?).map_while(Result::ok) {
+        let value = attribute.value();
+        match attribute.kind() {
+            IFLA_IFNAME => link.name = String::from_utf8_lossy(value).replace('\0', ""),
+            IFLA_ADDRESS if header.link_layer_type == LinkLayerType::Ether => {
+                link.mac = value.try_into().ok();
+            }
+            _ => {}
+        }
+    }
+    Some(link)
+}
