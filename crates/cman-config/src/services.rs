@@ -10,8 +10,6 @@ pub const SERVICES_MAX: usize = 256;
 pub const SERVICE_NAME_MAX: usize = 64;
 /// The last entry of `nodes` that admits all other nodes.
 pub const OTHER_NODES: &str = "*";
-/// What precedes the name of a service in the name of its lock.
-pub const SERVICE_LOCK_PREFIX: &str = "service/";
 
 /// One service. It has an address or a unit, or both.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -50,10 +48,11 @@ pub struct ServiceCheck {
 }
 
 impl ServiceConfig {
-    /// The name of the lock whose holder runs the service.
+    /// Whether two services have the same address or the same unit.
     #[must_use]
-    pub fn lock_name(&self) -> String {
-        format!("{SERVICE_LOCK_PREFIX}{}", self.name)
+    pub fn shares_work_with(&self, other: &Self) -> bool {
+        self.address.is_some() && self.address == other.address
+            || self.unit.is_some() && self.unit == other.unit
     }
 
     /// The place of a node in the order of preference, from 0. `None` if the service is not meant

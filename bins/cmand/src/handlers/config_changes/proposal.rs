@@ -6,7 +6,7 @@ use crate::{
     configuration::{difference_text::difference_text, selection::ReadFile},
     context::Context,
 };
-use cman_config::Parsed;
+use cman_config::{Config, Parsed};
 use cman_ipc::{ErrorCode, Reply};
 use cman_node::Command;
 use std::{sync::Arc, time::Duration};
@@ -92,6 +92,7 @@ async fn propose(context: &Context, mut parsed: Parsed, content: Vec<u8>) -> Res
     }
     let failed = |why| error_reply(ErrorCode::Failed, why, "");
     parsed.config = overridden(context, parsed.config).map_err(failed)?;
+    check_services(&context.configuration.config(), &parsed.config)?;
     let _others_wait = context.configuration.own_proposal.wait_for_turn().await;
     let file = context.keys.seal_proposal(&parsed, &content).map_err(failed)?;
     let decision = context.configuration.own_proposal.next_decision(file.id);
@@ -104,6 +105,18 @@ async fn propose(context: &Context, mut parsed: Parsed, content: Vec<u8>) -> Res
         let text = format!("version {in_force} stays in force on all nodes: {why}");
         error_reply(ErrorCode::Refused, text, "")
     })
+}
+
+/// KP-11: two services have two locks, so one would start while the other one still stops.
+fn check_services(old: &Config, new: &Config) -> Result<(), Reply> {
+    let mut pairs =
+        old.services.iter().flat_map(|old| new.services.iter().map(move |it| (old, it)));
+    let passes = pairs.find(|(old, new)| old.name != new.name && old.shares_work_with(new));
+    let Some((old, new)) = passes else { return Ok(()) };
+    let (old, new) = (&old.name, &new.name);
+    let text = format!("an address or a unit cannot pass from the service {old} to {new} at once");
+    let advice = format!("first run `cman service remove {old}`, which waits until it has stopped");
+    Err(error_reply(ErrorCode::Invalid, text, &advice))
 }
 
 /// Refuses a file that was changed but has the version in force: no node would use the change.
