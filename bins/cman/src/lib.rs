@@ -8,6 +8,7 @@
 //! | [`config`] | changes, checks and explains the configuration | `ccs_tool`, `ccs_config_validate` |
 //! | [`fencing`] | fences nodes | `fence_node` |
 //! | [`locks`] | runs commands under locks, and lists locks | |
+//! | [`service`] | adds, moves and stops services | |
 //! | [`terminal`] | questions, secrets and keys from a person | |
 //!
 //! The package has one executable, and symbolic links for the other names. Cargo makes no links, so
@@ -18,6 +19,7 @@ mod cluster;
 mod config;
 mod fencing;
 mod locks;
+mod service;
 mod terminal;
 mod verbs;
 

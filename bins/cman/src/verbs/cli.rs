@@ -1,7 +1,8 @@
 //! The command line of `cman`.
 
 use super::{
-    configuration::ConfigVerb, fence::FenceVerb, help, lock::LockVerb, node::NodeVerb, setup,
+    configuration::ConfigVerb, fence::FenceVerb, help, lock::LockVerb, node::NodeVerb,
+    service::ServiceVerb, setup,
 };
 use crate::{
     cluster::cli::{Common, Notify, RotateKey},
@@ -85,7 +86,7 @@ pub(super) enum Verb {
     },
     /// Show the networks of this node, and its paths to the others
     Links,
-    /// Show the process groups and their members
+    /// Show the process groups of programs; see also `service list`
     Services,
     /// Wait until this node is a member, has quorum, or may take over
     #[command(after_help = "Example:\n  cman wait --fenced --timeout 120")]
@@ -108,6 +109,9 @@ pub(super) enum Verb {
     },
     /// Run the programs of a directory at each event
     Notify(Notify),
+    /// Addresses and units
+    #[command(subcommand)]
+    Service(ServiceVerb),
     /// Run a command on one node at a time
     #[command(after_help = "Examples:\n  cman run migration -- ./migrate\n  \
                             cman run backup --try --hold-for 5m -- /usr/local/bin/backup\n\n\

@@ -6,7 +6,7 @@ use clap::{Command, Subcommand};
 const GROUPS: &[(&str, &[&str])] = &[
     ("Set up", &["init", "join", "invite", "start", "stop"]),
     ("Watch", &["status", "check", "why", "log", "links", "services", "wait", "metrics", "notify"]),
-    ("Run on one node", &["run", "lock"]),
+    ("Run on one node", &["service", "run", "lock"]),
     ("Change", &["node", "config", "fence", "quorum", "key"]),
     ("Support", &["report", "debug", "version", "completions"]),
 ];
@@ -15,6 +15,7 @@ const END: &str = "Examples:
   cman init alpha n1 n2 n3
   cman status
   cman why n3
+  cman service add web --address 192.0.2.10 --unit nginx
   cman fence watchdog pacemakerd
 
 `cman help COMMAND` describes a command, and `man cman` all of them.

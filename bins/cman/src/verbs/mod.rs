@@ -5,7 +5,7 @@
 //! |---|---|
 //! | [`cli`], [`help`] | the top level, and its help |
 //! | [`setup`] | `init`, `join`, `invite`, `start` and `stop` |
-//! | [`node`], [`configuration`], [`fence`], [`lock`] | the commands below these words |
+//! | [`service`], [`node`], [`configuration`], [`fence`], [`lock`] | the commands below these words |
 
 mod cli;
 mod configuration;
@@ -13,6 +13,7 @@ mod fence;
 mod help;
 mod lock;
 mod node;
+mod service;
 mod setup;
 
 use crate::{
@@ -88,6 +89,7 @@ fn run(global: &Global, verb: Verb) -> Result<(), Failure> {
         Verb::Metrics { http: true } => metrics::run(common, Format::OpenMetrics, true),
         Verb::Metrics { http: false } => metrics::run(common, Format::Prometheus, false),
         Verb::Notify(args) => notify::run(common, &args),
+        Verb::Service(verb) => verb.run(global),
         Verb::Run(args) => args.run(common, || global.cluster()),
         Verb::Lock(verb) => verb.run(global),
         Verb::Node(verb) => verb.run(global),

@@ -1,6 +1,6 @@
 //! `cman node`.
 
-use super::cli::Global;
+use super::{cli::Global, service::Patience};
 use crate::{
     cluster::{
         cli::Status,
@@ -11,6 +11,7 @@ use crate::{
         cli::{Files, Named},
         explain,
     },
+    service::Services,
 };
 use clap::{Subcommand, value_parser};
 use cman_cli::Failure;
@@ -51,6 +52,19 @@ pub(super) enum NodeVerb {
         #[arg(long)]
         force: bool,
     },
+    /// Move the services of a node away, and keep them away
+    #[command(after_help = "Example:\n  cman node drain n2")]
+    Drain {
+        /// Name or id of the node
+        node: String,
+        #[command(flatten)]
+        patience: Patience,
+    },
+    /// Let a drained node run services again
+    Resume {
+        /// Name or id of the node
+        node: String,
+    },
     /// End the daemons of nodes, even if they do not react. This is no fencing
     Kill {
         /// Names or ids of the nodes
@@ -72,6 +86,14 @@ impl NodeVerb {
                 global.print(change::run(&global.cluster(), &Files::default(), add)?)
             }
             Self::Remove { node, force } => remove(global, &node, force),
+            Self::Drain { node, patience } => {
+                let node = configured_name(&global.cluster(), &node)?;
+                global.print(patience.services(global).drain(&node)?)
+            }
+            Self::Resume { node } => {
+                let node = configured_name(&global.cluster(), &node)?;
+                global.print(Services::new(common, global.cluster(), 0).resume(&node)?)
+            }
             Self::Kill { nodes } => {
                 let known = common.connect_admin()?.nodes()?;
                 nodes.iter().try_for_each(|name| kill::find(&known, name).map(drop))?;

@@ -1,0 +1,99 @@
+//! The states of the services, as text and as JSON.
+
+use crate::{cluster::cli::Common, config::answer::Answer};
+use cman_cli::Failure;
+use cman_client::{
+    Connection,
+    ipc::{
+        NodeStatus,
+        nodes::NodeState,
+        services::{ServiceState, ServiceStatus},
+    },
+    locks::ListedLock,
+};
+use cman_overview::{
+    history::name,
+    services::{ServiceRow, table},
+};
+use cman_types::NodeId;
+use serde_json::{Value, json};
+
+/// What the daemon knows about the services.
+#[derive(Debug)]
+pub(super) struct Snapshot {
+    nodes: Vec<NodeStatus>,
+    /// Older than the states, so that a new token never comes with the state of the former holder.
+    requests: Vec<ListedLock>,
+    services: Vec<ServiceStatus>,
+    pub(super) is_quorate: bool,
+}
+
+impl Snapshot {
+    pub(super) fn read(daemon: &mut Connection) -> Result<Self, Failure> {
+        let (nodes, requests) = (daemon.nodes()?.nodes, daemon.service_locks()?);
+        let (services, is_quorate) = (daemon.services()?, daemon.status()?.quorum.quorate);
+        Ok(Self { nodes, requests, services, is_quorate })
+    }
+
+    pub(super) fn requests(&self, service: &str) -> impl Iterator<Item = &ListedLock> {
+        self.requests.iter().filter(move |it| it.terms.name.service() == Some(service))
+    }
+
+    pub(super) fn holder(&self, service: &str) -> Option<&ListedLock> {
+        self.requests(service).filter(|it| it.token.is_some()).max_by_key(|it| it.token)
+    }
+
+    /// Of a service that was removed, only its holder may remain.
+    pub(super) fn status(&self, service: &str) -> ServiceStatus {
+        let removed = || {
+            let holder = self.holder(service);
+            let note = holder.map_or("", |it| it.terms.note.trim_start_matches("stopping: "));
+            ServiceStatus {
+                name: service.to_owned(),
+                resources: Vec::new(),
+                state: holder.map_or(ServiceState::Stopped, |_| ServiceState::Stopping),
+                node: holder.map(|it| it.node),
+                reason: note.to_owned(),
+                standby: Vec::new(),
+                obstacles: Vec::new(),
+            }
+        };
+        self.services.iter().find(|it| it.name == service).cloned().unwrap_or_else(removed)
+    }
+
+    pub(super) fn row(&self, service: &str) -> ServiceRow {
+        ServiceRow::new(&self.status(service), &self.nodes)
+    }
+
+    pub(super) fn is_member(&self, id: NodeId) -> bool {
+        self.nodes.iter().any(|node| node.id == id && node.state == NodeState::Member)
+    }
+
+    pub(super) fn name(&self, node: NodeId) -> String {
+        name(node, &self.nodes)
+    }
+
+    /// Adds the states of these services to the result of a command.
+    pub(super) fn report(&self, answer: Answer, services: &[&str]) -> Answer {
+        let rows: Vec<_> = services.iter().map(|service| self.row(service)).collect();
+        let text: String = rows.iter().map(|row| row.sentence() + ".\n").collect();
+        Answer { text: text.into_bytes(), ..answer }.with_key("services", json!(rows))
+    }
+}
+
+/// `cman service list`.
+pub(crate) fn list(common: &Common) -> Result<Answer, Failure> {
+    let mut daemon = common.connect()?;
+    let (nodes, services) = (daemon.nodes()?.nodes, daemon.services()?);
+    let rows: Vec<_> = services.iter().map(|it| ServiceRow::new(it, &nodes)).collect();
+    let json: Value = json!({ "services": rows });
+    if rows.is_empty() {
+        return Ok(Answer::new("There is no service; `cman service add` adds one.\n", json));
+    }
+    let mut lines = table(&rows);
+    // The reason of a service that runs nowhere has the obstacles already.
+    for row in rows.iter().filter(|row| row.node.is_some() || !row.standby.is_empty()) {
+        lines.extend(row.obstacles.iter().map(|it| format!("{} cannot run on {it}", row.name)));
+    }
+    Ok(Answer::new(lines.join("\n") + "\n", json))
+}

@@ -1,0 +1,130 @@
+//! `cman service`.
+
+use super::{cli::Global, node::configured_name};
+use crate::service::{Services, listing};
+use clap::{ArgGroup, Args, Subcommand, ValueEnum};
+use cman_cli::Failure;
+use cman_edit::NewService;
+
+#[derive(Subcommand, Debug)]
+pub(super) enum ServiceVerb {
+    /// Show where each service runs, or why it runs nowhere
+    List,
+    /// Keep an address, a systemd unit or both on one node
+    #[command(after_help = "Examples:\n  cman service add ip --address 192.0.2.10\n  \
+                            cman service add web --address 192.0.2.10 --unit nginx --nodes n1,n2")]
+    Add(Box<Add>),
+    /// Stop a service, and start it on another node
+    #[command(after_help = "Example:\n  cman service move web n2")]
+    Move {
+        #[command(flatten)]
+        service: Named,
+        /// Name or id of the node; by default the best other one
+        node: Option<String>,
+    },
+    /// Stop a service on all nodes, until `start`
+    Stop(Named),
+    /// Start a service that was stopped
+    Start(Named),
+    /// Stop a service, and remove it from the configuration
+    Remove(Named),
+}
+
+#[derive(Args, Debug)]
+pub(super) struct Named {
+    /// The name of the service
+    name: String,
+    #[command(flatten)]
+    patience: Patience,
+}
+
+#[derive(Args, Debug)]
+pub(super) struct Patience {
+    /// Stop waiting for the result after this time; 0 is no limit
+    #[arg(long, value_name = "SECONDS", default_value_t = 120)]
+    timeout: u64,
+}
+
+#[derive(Args, Debug)]
+#[command(group = ArgGroup::new("work").args(["address", "unit"]).required(true).multiple(true))]
+pub(super) struct Add {
+    /// An IPv4 or IPv6 address that moves with the service
+    #[arg(long)]
+    address: Option<String>,
+    /// The interface for the address; by default the one in its subnet
+    #[arg(long, value_name = "NAME", requires = "address")]
+    interface: Option<String>,
+    /// A systemd unit that runs on one node
+    #[arg(long)]
+    unit: Option<String>,
+    /// Only these nodes, the best one first; a last `*` admits all others
+    #[arg(long, value_name = "NODE,...", value_delimiter = ',')]
+    nodes: Vec<String>,
+    /// Return to a better node when that has been ready for a minute
+    #[arg(long, requires = "nodes")]
+    failback: bool,
+    /// A command line for the shell; after three failures in a row the service moves
+    #[arg(long, value_name = "COMMAND")]
+    check: Option<String>,
+    /// The time between two checks; by default 2
+    #[arg(long, value_name = "SECONDS", requires = "check")]
+    check_interval: Option<u32>,
+    /// The time that a check may take; by default 5
+    #[arg(long, value_name = "SECONDS", requires = "check")]
+    check_timeout: Option<u32>,
+    /// Whether the unit waits until a lost node is fenced; by default on
+    #[arg(long, requires = "unit")]
+    fencing: Option<Switch>,
+    #[command(flatten)]
+    service: Named,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+enum Switch {
+    On,
+    Off,
+}
+
+impl Patience {
+    pub(super) fn services<'a>(&self, global: &'a Global) -> Services<'a> {
+        Services::new(&global.common, global.cluster(), self.timeout)
+    }
+}
+
+impl ServiceVerb {
+    pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
+        let answer = match self {
+            Self::List => listing::list(&global.common),
+            Self::Add(add) => return add.run(global),
+            Self::Move { service: Named { name, patience }, node } => {
+                patience.services(global).move_to(&name, node.as_deref())
+            }
+            Self::Stop(Named { name, patience }) => patience.services(global).stop(&name),
+            Self::Start(Named { name, patience }) => patience.services(global).start(&name),
+            Self::Remove(Named { name, patience }) => patience.services(global).remove(&name),
+        };
+        global.print(answer?)
+    }
+}
+
+impl Add {
+    fn run(self, global: &Global) -> Result<(), Failure> {
+        // The check of the configuration explains a name that is none.
+        let cluster = global.cluster();
+        let name = |node: String| configured_name(&cluster, &node).unwrap_or(node);
+        let nodes: Vec<_> = self.nodes.into_iter().map(name).collect();
+        let service = NewService {
+            name: &self.service.name,
+            address: self.address.as_deref(),
+            interface: self.interface.as_deref(),
+            unit: self.unit.as_deref(),
+            nodes: &nodes,
+            check: self.check.as_deref(),
+            check_interval: self.check_interval,
+            check_timeout: self.check_timeout,
+            fencing: self.fencing.map(|switch| switch == Switch::On),
+            failback: self.failback,
+        };
+        global.print(self.service.patience.services(global).add(&service)?)
+    }
+}
