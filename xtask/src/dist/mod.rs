@@ -34,6 +34,7 @@ const FILES: &[(&str, &str, u32)] = &[
     ("cman", "usr/sbin/cman", 0o755),
     ("cman_bench", "usr/sbin/cman_bench", 0o755),
     ("cman-guard", "usr/sbin/cman-guard", 0o755),
+    ("cman-services", "usr/sbin/cman-services", 0o755),
     ("cman-web", "usr/sbin/cman-web", 0o755),
     ("packaging/cman-run", "usr/bin/cman-run", 0o755),
     ("packaging/cman-libraries", "usr/sbin/cman-libraries", 0o755),
@@ -45,6 +46,7 @@ const FILES: &[(&str, &str, u32)] = &[
         "usr/lib/systemd/system/pacemaker.service.d/cman-guard.conf",
         0o644,
     ),
+    ("packaging/cman-services.service", "usr/lib/systemd/system/cman-services.service", 0o644),
     ("packaging/cman-notify.service", "usr/lib/systemd/system/cman-notify.service", 0o644),
     (
         "packaging/cman-key-rotation.service",
@@ -177,7 +179,8 @@ fn build_programs(how: &Build) -> Result<()> {
     } else {
         let mut cargo = repository::cargo_with(&["build", "--profile", how.programs]);
         // Without the other packages, no feature for tests is built in.
-        cargo.args(programs.clone().flat_map(|program| ["--package", program]));
+        let package = |program| if program == "cman-services" { "cman-keeper" } else { program };
+        cargo.args(programs.clone().flat_map(|program| ["--package", package(program)]));
         cargo
     };
     cargo.args(programs.flat_map(|program| ["--bin", program]));
