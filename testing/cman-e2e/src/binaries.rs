@@ -51,6 +51,8 @@ fn build() -> Result<()> {
             "--package",
             "cman-guard",
             "--package",
+            "cman-keeper",
+            "--package",
             "cman-web",
         ])
         .args(["--profile", name])

@@ -50,6 +50,7 @@ mod random_faults;
 mod recordings;
 mod restart;
 mod run;
+mod services;
 mod shutdown;
 mod stalls;
 mod start;

@@ -1,0 +1,282 @@
+//! Services with an address, kept by real keepers. Units need systemd: see the tests on machines.
+
+use anyhow::{Context, Result, ensure};
+use cman_e2e::{
+    attempt::{bounded, expect_words, printed},
+    binaries,
+    cluster::Cluster,
+    command::run,
+    conf::Conf,
+    cost::processor_ns,
+};
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
+use std::{
+    fs::{self, File},
+    process::Child,
+    time::{Duration, Instant},
+};
+
+/// Bound for steps that take a few seconds.
+const SOON: Duration = Duration::from_secs(30);
+const ALL: [usize; 3] = [1, 2, 3];
+const V4: &str = "10.77.0.200";
+const V6: &str = "fd77::200";
+
+struct Keeper(Child);
+
+impl Drop for Keeper {
+    fn drop(&mut self) {
+        let _has_ended = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
+
+/// Three nodes, each with a keeper.
+struct Site {
+    keepers: Vec<Keeper>,
+    cluster: Cluster,
+}
+
+impl Site {
+    fn new() -> Result<Self> {
+        let mut site = Self { keepers: Vec::new(), cluster: binaries::cluster(&Conf::new(3))? };
+        site.cluster.start_all()?;
+        site.cluster.wait_formed(&ALL, SOON)?;
+        site.keepers = ALL.iter().map(|&node| site.keeper(node)).collect::<Result<_>>()?;
+        Ok(site)
+    }
+
+    /// The service `web`, which prefers the nodes in their order, and runs on the first one.
+    fn with_web(address: &str) -> Result<Self> {
+        let site = Self::new()?;
+        let added = site.done(2, &format!("service add web --address {address} --nodes n1,2,*"))?;
+        expect_words(&added, &["feature level rises to 2", "Service web is running on n1."])?;
+        site.wait_for_list(2, r#""standby":["n2","n3"]"#)?;
+        Ok(site)
+    }
+
+    fn keeper(&self, number: usize) -> Result<Keeper> {
+        let (lab, node) = (self.cluster.lab(), self.cluster.node(number)?);
+        let mut keeper = lab.command(number, node.program("cman-services"));
+        keeper.arg("--run-dir").arg(node.run_dir());
+        keeper.arg("--guard-dir").arg(node.run_dir().join("guard"));
+        Ok(Keeper(keeper.stderr(File::options().append(true).open(node.log_file())?).spawn()?))
+    }
+
+    fn signal_keeper(&self, node: usize, signal: Signal) -> Result<()> {
+        Ok(kill_process(Pid::from_child(&self.keepers[node - 1].0), signal)?)
+    }
+
+    /// Runs `cman`, in whose words `~` stands for a blank. Returns all that it prints.
+    fn cman(&self, node: usize, words: &str, status: i32) -> Result<String> {
+        let mut cman = self.cluster.node(node)?.cman_command();
+        let output = bounded(cman.args(words.split(' ').map(|it| it.replace('~', " "))), 2 * SOON)?;
+        let (printed, logs) = (printed(&output), self.cluster.log_tails());
+        ensure!(output.status.code() == Some(status), "cman {words}: {printed}\n{logs}");
+        Ok(printed)
+    }
+
+    fn done(&self, node: usize, words: &str) -> Result<String> {
+        self.cman(node, words, 0)
+    }
+
+    fn wait_for_list(&self, node: usize, text: &str) -> Result<()> {
+        let shows = |_: &_| Ok(self.done(node, "service list --json")?.contains(text));
+        self.cluster.wait_until(text, SOON, shows).map(drop)
+    }
+
+    fn ip(&self, node: usize, words: &str) -> Result<String> {
+        let namespace = self.cluster.lab().namespace(node);
+        run("ip", &["-n", &namespace].into_iter().chain(words.split(' ')).collect::<Vec<_>>())
+    }
+
+    fn has(&self, node: usize, address: &str) -> Result<bool> {
+        Ok(!self.ip(node, &format!("address show to {address}"))?.is_empty())
+    }
+
+    /// Waits until `new` has the address. By then the other nodes must have removed it.
+    fn expect_on(&self, new: usize, address: &str) -> Result<()> {
+        self.cluster.wait_until("the address has moved", SOON, |_| self.has(new, address))?;
+        for old in ALL.into_iter().filter(|&old| old != new) {
+            ensure!(!self.has(old, address)?, "n{old} and n{new} have {address}");
+        }
+        Ok(())
+    }
+}
+
+/// KP-01, KP-02, KP-03, KP-04
+#[test]
+fn an_address_moves_and_its_neighbours_follow() -> Result<()> {
+    for (address, form) in [(V4, "/32"), (V6, "/128 scope global nodad deprecated")] {
+        let site = Site::with_web(address)?;
+        expect_words(&site.ip(1, "address show dev eth0")?, &[&format!("{address}{form}")])?;
+        site.ip(3, &format!("neigh add {address} lladdr 02:77:00:00:00:01 nud stale dev eth0"))?;
+        expect_words(&site.done(3, "service move web")?, &["Service web is running on n2."])?;
+        site.expect_on(2, address)?;
+        // Node 3 sends nothing to the address, so only an announcement changes its entry.
+        let knows = |_: &_| Ok(site.ip(3, &format!("neigh show to {address}"))?.contains(":00:02"));
+        site.cluster.wait_until("the neighbour has the new holder", SOON, knows)?;
+        ensure!(!site.ip(2, "route get fd77::3")?.contains(V6), "it is the source address");
+
+        site.ip(2, &format!("address flush to {address}"))?;
+        site.expect_on(2, address)?;
+        expect_words(&site.done(1, "service move web n3")?, &["Service web is running on n3."])?;
+        expect_words(&site.done(1, "service move web n3")?, &["Service web is running on n3."])?;
+        site.expect_on(3, address)?;
+    }
+    Ok(())
+}
+
+/// KP-11
+#[test]
+fn the_commands_wait_for_their_result() -> Result<()> {
+    let site = Site::with_web(V4)?;
+    expect_words(&site.done(3, "node drain n1")?, &["Service web is running on n2."])?;
+    expect_words(
+        &site.done(3, "service list")?,
+        &["running  n2", V4, "cannot run on n1: drained"],
+    )?;
+    expect_words(&site.cman(3, "service move web n1", 1)?, &["cannot move: n1: drained"])?;
+    site.done(3, "node drain n3")?;
+    expect_words(&site.cman(3, "node drain n2", 1)?, &["(n1: drained; n2: drained; n3: drained)"])?;
+    site.done(3, "node resume n3")?;
+    site.expect_on(3, V4)?;
+
+    expect_words(&site.done(1, "service stop web")?, &["Service web is stopped."])?;
+    ensure!(!site.has(3, V4)?);
+    let started: Value = serde_json::from_str(&site.done(1, "service start web --json")?)?;
+    ensure!(started["services"][0]["node"] == "n3" && site.has(3, V4)?, "{started}");
+
+    let edit = |script: &str| {
+        let mut cman = site.cluster.node(1)?.cman_command();
+        cman.env("EDITOR", format!("sed -i {script}")).args(["config", "edit"]);
+        anyhow::Ok(printed(&bounded(&mut cman, SOON)?))
+    };
+    expect_words(&edit("s/web/www/")?, &["from the service web to www"])?;
+    edit(&format!("s/{V4}/{V6}/"))?;
+    site.expect_on(3, V6)?;
+    ensure!(!site.has(3, V4)?);
+    site.done(1, "service remove web")?;
+    ensure!(!site.has(3, V6)?);
+    expect_words(&site.done(1, "service list")?, &["no service"])
+}
+
+#[test]
+fn a_service_that_cannot_run_is_refused_or_explained() -> Result<()> {
+    let site = Site::new()?;
+    for (words, complaint) in [
+        ("service add a --address 10.77.0.2", "is the address of n2"),
+        ("service add a --address 10.77.0.9/24", "without the length of its prefix"),
+        ("service add a --address 10.77.0.9 --nodes n1,n4", "\"n4\" in `nodes` is no node"),
+        ("service add a --unit cman-test-absent", "--fencing off"),
+        ("service move a", "There is no service a."),
+        ("service add a --address 10.99.0.9", "n3: no interface is in the subnet"),
+        ("service add a --address 10.77.0.9", "already exists"),
+        ("service add b --address 10.77.0.9 --interface eth7", "eth7 does not exist"),
+    ] {
+        expect_words(&site.cman(1, words, 1)?, &[complaint])?;
+    }
+    site.ip(2, "address add 10.99.0.2/24 dev eth0")?;
+    site.expect_on(2, "10.99.0.9")
+}
+
+/// KP-04
+#[test]
+fn the_address_leaves_a_node_whose_daemon_fails() -> Result<()> {
+    let mut site = Site::with_web(V4)?;
+    site.cluster.node(1)?.pause()?;
+    site.expect_on(2, V4)?;
+    site.cluster.node(1)?.resume()?;
+    site.wait_for_list(3, r#""standby":["n1","n3"]"#)?;
+
+    site.cluster.node_mut(2)?.kill_daemon()?;
+    site.expect_on(1, V4)?;
+    site.cluster.node_mut(2)?.start()?;
+    site.wait_for_list(3, r#""standby":["n2","n3"]"#)?;
+
+    site.done(1, "stop")?;
+    site.expect_on(2, V4)
+}
+
+/// KP-04
+#[test]
+fn the_address_leaves_a_node_that_is_cut_off() -> Result<()> {
+    let mut site = Site::with_web(V4)?;
+    site.cluster.lab_mut().partition(&[&[1], &[2, 3]])?;
+    site.expect_on(2, V4)?;
+    site.cluster.lab_mut().heal()?;
+    site.wait_for_list(3, r#""standby":["n1","n3"]"#)?;
+    site.expect_on(2, V4)
+}
+
+/// KP-09, KP-12, KP-13
+#[test]
+fn the_address_leaves_a_node_whose_keeper_fails() -> Result<()> {
+    let mut site = Site::with_web(V4)?;
+    site.signal_keeper(1, Signal::STOP)?;
+    site.expect_on(2, V4)?;
+    site.keepers[0].0.try_wait()?.context("the frozen keeper is not killed")?;
+    site.keepers[0] = site.keeper(1)?;
+    site.wait_for_list(3, r#""standby":["n1","n3"]"#)?;
+
+    // The sweep of the next keeper releases the lock before the lifetime of the address ends.
+    site.signal_keeper(2, Signal::KILL)?;
+    site.keepers[1].0.wait()?;
+    site.keepers[1] = site.keeper(2)?;
+    site.expect_on(1, V4)?;
+    site.wait_for_list(3, r#""standby":["n2","n3"]"#)?;
+
+    ensure!(!site.keeper(1)?.0.wait()?.success(), "a second keeper runs");
+    site.signal_keeper(1, Signal::TERM)?;
+    ensure!(site.keepers[0].0.wait()?.success() && !site.has(1, V4)?);
+    site.expect_on(2, V4)
+}
+
+/// KP-07
+#[test]
+fn a_failing_check_or_no_carrier_moves_the_address() -> Result<()> {
+    let mut site = Site::new()?;
+    site.cluster.lab_mut().add_networks(2)?;
+    let (address, broken) = ("10.78.0.200", site.cluster.lab().directory().join("broken"));
+    let check = format!("!~ip~link~show~eth0|grep~-qf~{}", broken.display());
+    fs::write(&broken, "")?;
+    let options = format!("--nodes n1,n2,n3 --check-interval 1 --check {check}");
+    site.done(1, &format!("service add web --address {address} {options}"))?;
+    fs::write(&broken, "02:77:00:00:00:01\n")?;
+    site.expect_on(2, address)?;
+    site.wait_for_list(3, "the check failed 3 times: status 1")?;
+    site.ip(2, "link set eth1 down")?;
+    site.expect_on(3, address)?;
+    site.wait_for_list(3, "eth1 has no carrier")
+}
+
+/// Only a loop without a pause, or a process for each service, would exceed the bound.
+#[test]
+fn fifty_addresses_cost_little_and_leave_together() -> Result<()> {
+    let mut site = Site::with_web(V4)?;
+    let service = |n| format!("<service name=\"s{n}\" address=\"10.77.0.{n}\" nodes=\"n1,n2\"/>");
+    let services: String = (101..150).map(service).collect();
+    let node = site.cluster.node(1)?;
+    let text =
+        fs::read_to_string(node.config())?.replace("</services>", &(services + "</services>"));
+    let file = site.cluster.lab().directory().join("fifty.conf");
+    fs::write(&file, text)?;
+    site.done(1, &format!("config apply {}", file.display()))?;
+    let count = |site: &Site, node| anyhow::Ok(site.ip(node, "-4 address")?.matches("/32").count());
+    site.cluster.wait_until("all run", SOON, |_| Ok(count(&site, 1)? == 50))?;
+
+    let keeper = site.keepers[0].0.id();
+    let (before, began) = (processor_ns(keeper)?, Instant::now());
+    while began.elapsed() < Duration::from_secs(5) {
+        ensure!(count(&site, 1)? == 50, "an address has expired");
+        std::thread::sleep(Duration::from_millis(250));
+    }
+    let used = Duration::from_nanos(processor_ns(keeper)? - before);
+    println!("the keeper has used {used:?} in {:?}", began.elapsed());
+    ensure!(used < began.elapsed() / 10, "{used:?}");
+
+    site.cluster.node_mut(1)?.kill_daemon()?;
+    site.cluster.wait_until("one has moved", SOON, |_| Ok(count(&site, 2)? > 0))?;
+    ensure!(count(&site, 1)? == 0, "both nodes have addresses");
+    site.cluster.wait_until("all have moved", SOON, |_| Ok(count(&site, 2)? == 50)).map(drop)
+}
