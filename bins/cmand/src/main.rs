@@ -19,6 +19,7 @@
 //! | [`service`] | the service thread: clients, signals, and events of the engine |
 //! | [`clients`] | client connections and their protocols |
 //! | [`handlers`] | handles client requests |
+//! | [`managed_services`] | where the services of the configuration run |
 //! | [`start`] | command line, run directory, sockets: everything that only a start needs |
 //! | [`context`] | the state that all of these share |
 //! | [`announcements`] | what the daemons of the cluster make known to each other |

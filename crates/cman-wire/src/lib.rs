@@ -22,6 +22,7 @@ pub mod field;
 pub mod frame;
 mod frame_limits;
 pub mod header;
+mod lock_values;
 mod order_records;
 mod part;
 pub mod parts;

@@ -10,9 +10,7 @@ use crate::{
 use cman_types::{
     BarrierName, ConfigId, Declaration, Epoch, ExpectedVotes, GroupName, Incarnation, Majority,
     Member, MemberId, NodeId, NodeSet, Salt, View, ViewId, VoteChange, VoteOverrides, VoteState,
-    VoteVersion,
-    limits::NODES_MAX,
-    lock::{LockKind, LockName, LockTerms, MoveTarget, NOTE_BYTES_MAX, REQUESTS_MAX},
+    VoteVersion, limits::NODES_MAX, lock::LockName,
 };
 use core::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
@@ -114,25 +112,6 @@ macro_rules! name {
 }
 
 name!(GroupName BarrierName LockName);
-
-impl Item<'_> for LockName {
-    const LIST: &'static str = "locks";
-    const COUNT_MAX: usize = REQUESTS_MAX;
-}
-
-choice!(LockKind { 0 = Address, 1 = Process, 2 = Unit, 3 = FencedUnit });
-choice!(MoveTarget { 0 = Node(node), 1 = Elsewhere, 2 = HereIfBetter });
-record!(
-    LockTerms {
-        name: LockName,
-        kind: LockKind,
-        rank: u32,
-        is_try: bool,
-        is_candidate: bool,
-        note: String,
-    },
-    |it| it.note.len() <= NOTE_BYTES_MAX
-);
 
 /// In nanoseconds, so that no lease ever grows by rounding.
 impl Field<'_> for Duration {

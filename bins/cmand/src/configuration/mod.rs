@@ -152,3 +152,8 @@ impl Configuration {
         self.state.lock()
     }
 }
+
+/// The name of a node, also if it is not configured any more.
+pub(crate) fn node_name(node: NodeId, config: &Config) -> String {
+    config.node(node).map_or_else(|| format!("node {node}"), |node| node.name.clone())
+}

@@ -1,5 +1,6 @@
 //! Returns what is known about the fencing of nodes.
 
+pub(super) use crate::configuration::node_name as name;
 use crate::{client_queue::error_replies::error_reply, context::Context, engine::FencingStep};
 use cman_config::{Config, GuardConfig};
 use cman_ipc::{
@@ -136,10 +137,6 @@ pub(super) fn sentence(context: &Context, open: &OpenFencing, config: &Config) -
             open.problem
         ),
     }
-}
-
-pub(crate) fn name(node: NodeId, config: &Config) -> String {
-    config.node(node).map_or_else(|| format!("node {node}"), |node| node.name.clone())
 }
 
 fn fence_status(record: FenceRecord) -> FenceStatus {

@@ -1,7 +1,7 @@
 //! Turns changes of services into events and lines of the log.
 
 use super::status;
-use crate::{context::Context, handlers::fencing::name};
+use crate::{configuration::node_name as name, context::Context};
 use cman_config::Config;
 use cman_io::clock;
 use cman_ipc::{

@@ -1,6 +1,6 @@
 //! Derives the state of each service from the configuration and the requests for its lock.
 
-use crate::{engine::Snapshot, handlers::fencing::name};
+use crate::{configuration::node_name as name, engine::Snapshot};
 use cman_config::{Config, NodeConfig, ServiceConfig};
 use cman_ipc::{
     locks::{Hindrance, ListedLock},

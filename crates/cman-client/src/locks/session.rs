@@ -59,7 +59,7 @@ impl AsFd for LockSession {
 
 impl LockSession {
     /// Connects to the daemon of `run_dir`. `program` appears in the daemon's log. The locks of
-    /// services, and kinds other than [`LockKind::Process`](super::LockKind), need the admin socket.
+    /// services need the admin socket, and so do all kinds but `Process`.
     ///
     /// # Errors
     /// Fails when no daemon runs there, or when the caller may not use the socket.

@@ -1,0 +1,23 @@
+//! The layouts of the values of locks: section 4 of `docs/spec/locks.md`.
+
+use crate::{choice, field::Item, record};
+use cman_types::lock::{LockKind, LockName, LockTerms, MoveTarget, NOTE_BYTES_MAX, REQUESTS_MAX};
+
+impl Item<'_> for LockName {
+    const LIST: &'static str = "locks";
+    const COUNT_MAX: usize = REQUESTS_MAX;
+}
+
+choice!(LockKind { 0 = Address, 1 = Process, 2 = Unit, 3 = FencedUnit });
+choice!(MoveTarget { 0 = Node(node), 1 = Elsewhere, 2 = HereIfBetter });
+record!(
+    LockTerms {
+        name: LockName,
+        kind: LockKind,
+        rank: u32,
+        is_try: bool,
+        is_candidate: bool,
+        note: String,
+    },
+    |it| it.note.len() <= NOTE_BYTES_MAX
+);
