@@ -55,6 +55,12 @@ pub(super) fn all() -> Vec<Scenario> {
             |world, _| with_device(world),
         ),
         Scenario::new(
+            "unstored-votes-and-a-device",
+            "only one node stores that it got most votes: the device does not complete the change",
+            Cluster { device_votes: 2, device_poll: PERIOD, ..Cluster::plain(3) },
+            |world, _| not_stored_with_device(world),
+        ),
+        Scenario::new(
             "undecided-twice",
             "two changes reach one node each, and the first is completed later: it prevails",
             Cluster::plain(5),
@@ -157,6 +163,23 @@ fn with_device(world: &mut World) -> Check {
     until(world, within, "the device votes for the one", |world| all_claim(world, &[hub]))?;
     // The checkers notice if the one still acts then.
     until(world, within, "the device votes for the two", |world| all_claim(world, &rest))?;
+    heal(world)
+}
+
+/// The ballot is decided, and the others forget it with their restart.
+fn not_stored_with_device(world: &mut World) -> Check {
+    settle(world)?;
+    let (hub, span) = (coordinator(world), token(world));
+    let rest = others(world, &[hub]);
+    rest.iter().for_each(|&host| world.trouble_disk(span * 8, host, DiskMode::Fails));
+    give_votes(world, hub, 6)?;
+    world.run_for(span * 2)?;
+    split(world, &[hub]);
+    world.crash_together(&rest);
+    world.run_for(span * 4)?;
+    rest.iter().for_each(|&host| world.start(host));
+    // The checkers notice if the one still acts then.
+    until(world, span * 80, "the device votes for the two", |world| all_claim(world, &rest))?;
     heal(world)
 }
 
