@@ -16,7 +16,7 @@ const LOSS_PERCENT: u32 = 30;
 
 /// What a sandbox without network namespaces lacks.
 pub(crate) const ON_LOOPBACK: &str =
-    "The nodes run on loopback addresses, where they cannot be cut off or lose frames.";
+    "The nodes run on loopback addresses, where they cannot be cut off, and have no service.";
 
 /// The beginning of a script whose argument is a node, as `2` or `n2`. It sets `n` to the number.
 const NODE: &str = r#"cd "$(dirname "$0")"
@@ -89,9 +89,11 @@ pub(crate) fn text(cluster: &Cluster) -> String {
     let (second, third) = (nodes.min(2), nodes.min(3));
     let network_faults = if cluster.lab().has_namespaces() {
         format!(
-            "  ./cut {second}           cut node {second} off\n  \
+            "  ./n{third} why {service}      where the service runs, and why; `service move {service}` moves it\n  \
+             ./cut {second}           cut node {second} off\n  \
              ./lose {third}          lose {LOSS_PERCENT} % of the frames of node {third}\n  \
-             ./heal            end these faults"
+             ./heal            end these faults",
+            service = super::service::NAME,
         )
     } else {
         ON_LOOPBACK.to_owned()

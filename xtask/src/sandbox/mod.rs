@@ -9,10 +9,12 @@
 //! | [`guide`] | commands to talk to the nodes, and to cause faults |
 //! | [`interrupt`] | ends the sandbox on Ctrl-C and other signals |
 //! | [`screen`] | shows the cluster as `cman status` does |
+//! | [`service`] | an address that moves between the nodes |
 
 mod guide;
 pub(crate) mod interrupt;
 mod screen;
+mod service;
 
 use crate::{
     namespaces::{self, Namespaces},
@@ -22,6 +24,7 @@ use anyhow::{Context, Result, ensure};
 use cman_e2e::{cluster::Cluster, lab::Lab, node::Programs};
 use interrupt::Interrupt;
 use screen::Screen;
+use service::Keepers;
 use std::{
     collections::BTreeMap,
     os::unix::process::CommandExt,
@@ -84,10 +87,12 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         interrupt.check()?;
         node.start()?;
     }
+    let mut keepers = Keepers::default();
+    keepers.start(&cluster)?;
     if options.once {
         return once(&mut cluster, &interrupt);
     }
-    let shown = show(&mut cluster, &interrupt);
+    let shown = show(&mut cluster, &mut keepers, &interrupt);
     println!("\nremoving the sandbox");
     // A program that the same Ctrl-C ended is no failure.
     if interrupt.raised() { Ok(()) } else { shown }
@@ -119,7 +124,8 @@ fn build(interrupt: &Interrupt) -> Result<Programs> {
     let first = !directory.join("cmand").exists();
     let patience = if first { ", which takes some minutes the first time" } else { "" };
     println!("building cmand and cman{patience}");
-    let mut cargo = repository::build(&["--bin", "cmand", "--bin", "cman", "--bin", "cman_tool"]);
+    let programs = ["cmand", "cman", "cman_tool", service::KEEPER].map(|name| ["--bin", name]);
+    let mut cargo = repository::build(programs.as_flattened());
     ensure!(interrupt.run(&mut cargo)?.success(), "the build failed");
     Programs::in_directory(&directory)
 }
@@ -130,7 +136,7 @@ fn configuration(lab: &Lab, token_ms: Option<u64>) -> String {
     let nodes: Vec<_> = (1_u32..).zip(names.iter().map(String::as_str)).collect();
     let mut conf = cman_config::template("sandbox", &nodes, token_ms);
     if lab.has_namespaces() {
-        return conf;
+        return service::configured(&conf);
     }
     // Sandboxes that run at the same time need different addresses.
     let ([a, b], c) = (cman_types::address::ONE_MACHINE, std::process::id() % 256);
@@ -188,10 +194,11 @@ fn wait_formed(
     }
 }
 
-fn show(cluster: &mut Cluster, interrupt: &Interrupt) -> Result<()> {
+fn show(cluster: &mut Cluster, keepers: &mut Keepers, interrupt: &Interrupt) -> Result<()> {
     let mut screen = Screen::new(guide::text(cluster));
     let mut ended = BTreeMap::new();
     while !interrupt.raised() {
+        keepers.start(cluster)?;
         restart(cluster, &mut ended)?;
         screen.show(cluster, interrupt)?;
         interrupt.wait(REFRESH);
