@@ -1,5 +1,7 @@
 //! Services with an address, kept by real keepers. Units need systemd: see the tests on machines.
 
+mod display;
+
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     attempt::{bounded, expect_words, printed},

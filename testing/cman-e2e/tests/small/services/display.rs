@@ -1,0 +1,41 @@
+//! What operators and monitoring see of a service.
+
+use super::{Keeper, SOON, Site, V4};
+use anyhow::Result;
+use cman_e2e::attempt::expect_words;
+use std::{fs, os::unix::fs::PermissionsExt};
+
+#[test]
+fn each_place_shows_where_a_service_runs_or_why_nowhere() -> Result<()> {
+    let mut site = Site::with_web(V4)?;
+    let hooks = tempfile::tempdir()?;
+    let (hook, seen) = (hooks.path().join("hook"), hooks.path().join("seen.txt"));
+    fs::write(&hook, format!("#!/bin/sh\necho $CMAN_NOTIFICATION $(cat) >>{}\n", seen.display()))?;
+    fs::set_permissions(&hook, fs::Permissions::from_mode(0o755))?;
+    let mut notify = site.cluster.node(3)?.cman_command();
+    let _notify = Keeper(notify.arg("notify").arg(hooks.path()).spawn()?);
+    let hook_has = |site: &Site, text: &str| {
+        let has = |_: &_| Ok(fs::read_to_string(&seen).unwrap_or_default().contains(text));
+        site.cluster.wait_until(text, SOON, has).map(drop)
+    };
+    hook_has(&site, "CMAN_REASON_STATECHANGE")?;
+    expect_words(&site.done(3, "status")?, &["SERVICE", "web      running  n1    10.77.0.200"])?;
+
+    site.cluster.lab_mut().partition(&[&[1], &[2, 3]])?;
+    let moved = "service web runs on n2; it ran on n1, which is absent";
+    hook_has(&site, moved)?;
+    hook_has(&site, "CMAN_REASON_SERVICE")?;
+    expect_words(&site.done(3, "log")?, &[moved])?;
+    expect_words(&site.done(3, "why web")?, &["running on n2", "It can move to n3.", moved])?;
+    expect_words(&site.done(1, "why web")?, &["is unknown: this node has no quorum"])?;
+    let placed = r#"cman_service_info{service="web",node="n2"} 1"#;
+    expect_words(&site.done(3, "metrics")?, &[placed])?;
+
+    site.keepers.clear();
+    let reason = "runs nowhere: no node can run it (n2: cman-services.service does not run there";
+    hook_has(&site, reason)?;
+    expect_words(&site.done(3, "status")?, &["! service web", reason])?;
+    expect_words(&site.cman(3, "check", 1)?, &[reason])?;
+    expect_words(&site.done(3, "status --json")?, &["managed_services", "\"down\""])?;
+    expect_words(&site.done(3, "metrics")?, &[r#"cman_service_down{service="web"} 1"#])
+}
