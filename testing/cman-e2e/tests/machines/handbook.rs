@@ -140,12 +140,23 @@ fn by_section(steps: &[Step]) -> impl Iterator<Item = (&str, &[Step])> {
     sections.map(|steps| (steps[0].section.title.as_str(), steps))
 }
 
-/// From machines with the package in the home directory to a cluster of three.
+/// From machines with the package in the home directory to a cluster of three, whose service
+/// survives a power cut.
 fn follow_readme(reader: &mut Reader) -> Result<()> {
     let sections = page::read("README.md")?;
     reader.members = 4;
     sections.iter().try_for_each(|section| reader.run(section).map(drop))?;
-    wait_for_members(&reader.machines, 3)
+    let machines = &reader.machines;
+    let has_address = |machine| Ok(machines.run(machine, "ip address")?.contains("10.77.0.50/"));
+    ensure!(has_address(1)?, "the service does not begin on n1");
+    machines.cut_power(1)?;
+    machines.wait("n2 has the address", SOON, || has_address(2))?;
+    machines.wait("the move is explained", SOON, || {
+        Ok(machines.run(3, "cman why ip")?.contains("runs on n2; it ran on n1, which is absent"))
+    })?;
+    machines.boot(&[1])?;
+    wait_for_members(machines, 3)?;
+    machines.run(2, "cman --yes service remove ip").map(drop)
 }
 
 #[test]
