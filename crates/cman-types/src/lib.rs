@@ -48,6 +48,7 @@ pub mod view;
 pub mod vote_options;
 pub mod vote_state;
 pub mod vote_text;
+pub mod witness;
 
 pub use barrier::BarrierName;
 pub use config_id::ConfigId;

@@ -99,8 +99,9 @@ fn is_prose(line: &str, rest: &str) -> bool {
 }
 
 /// The prefixes of rule numbers: core protocol, groups, ports, barriers, fencing record,
-/// configuration, old library, promises of the ordered stream.
-const HEADS: [&str; 11] = ["R-", "G-", "KP-", "PT-", "BR-", "FR-", "LK-", "CF-", "CL-", "AN-", "P"];
+/// configuration, old library, witness, promises of the ordered stream.
+const HEADS: [&str; 12] =
+    ["R-", "G-", "KP-", "PT-", "BR-", "FR-", "LK-", "CF-", "CL-", "AN-", "W-", "P"];
 
 /// The invariants of ARCHITECTURE.md have names instead of numbers.
 const INVARIANT: &str = "INV-";

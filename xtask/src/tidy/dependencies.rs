@@ -59,6 +59,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
         ],
     ),
     ("cman-keymap", &["thiserror"]),
+    ("cman-witness-log", &["cman-types"]),
     ("cman-classic", &["cman-types", "cman-ipc", "bytes", "thiserror"]),
     (
         "cman-client",
@@ -88,7 +89,8 @@ const MAY_USE: &[(&str, &[&str])] = &[
 /// Crates that a crate must not use, even indirectly.
 const NEVER: &[(&str, &[&str])] = &[
     ("cman-io", &["cman-proto", "cman-node"]),
-    ("cman", &["cman-proto", "cman-node"]),
+    ("cman", &["cman-proto", "cman-node", "object_store"]),
+    ("cmand", &["object_store"]),
     ("libcman", &["cman-proto", "cman-node"]),
     ("libcorosync", &["cman-proto", "cman-node"]),
     ("cman-sim", &["cman-io", "tokio"]),

@@ -31,6 +31,7 @@ const LOGIC: &[&str] = &[
     "cman-config",
     "cman-edit",
     "cman-keymap",
+    "cman-witness-log",
 ];
 
 /// A broken rule.

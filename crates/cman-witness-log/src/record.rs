@@ -1,0 +1,144 @@
+//! A record of the log, and its text (W-01).
+
+use cman_types::{NodeId, NodeSet, witness::Question};
+use core::time::Duration;
+
+/// No record is longer, even with the most nodes and the longest ids.
+pub const RECORD_BYTES_MAX: usize = 64 << 10;
+
+const FIRST_LINE: &str = "cman witness record 1";
+
+/// Orders the questions of all nodes: by their views, then by their configurations.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct Stamp {
+    epoch: u64,
+    coordinator: u32,
+    config_version: u64,
+}
+
+impl Stamp {
+    /// The stamp of a question.
+    #[must_use]
+    pub fn of(question: &Question) -> Self {
+        Self {
+            epoch: question.newest.epoch.0,
+            coordinator: question.newest.coordinator.get(),
+            config_version: question.config.version,
+        }
+    }
+}
+
+/// While a record is the last one, its members have the vote.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct Record {
+    /// The question for which it was written.
+    pub stamp: Stamp,
+    /// The nodes that have the vote.
+    pub members: NodeSet,
+    /// For how long they may still act by it when the next record exists.
+    pub hold: Duration,
+    /// For how long after its creation nodes may still act by earlier records.
+    pub earlier: Duration,
+}
+
+impl Record {
+    /// The first record of a log. No node votes by it; each of these may write the second one.
+    #[must_use]
+    pub fn first(members: NodeSet) -> Self {
+        Self { stamp: Stamp::default(), members, hold: Duration::ZERO, earlier: Duration::ZERO }
+    }
+
+    /// The name of the object that holds the record with this number.
+    #[must_use]
+    pub fn name(number: u64) -> String {
+        format!("record-{number:010}")
+    }
+
+    /// The text of this record, as the record `number` of the witness `id`.
+    #[must_use]
+    pub fn encode(&self, id: &str, number: u64) -> Vec<u8> {
+        let Stamp { epoch, coordinator, config_version } = self.stamp;
+        let (hold, earlier) = (self.hold.as_nanos(), self.earlier.as_nanos());
+        let text = format!(
+            "{FIRST_LINE}\nwitness {id}\nnumber {number}\nepoch {epoch}\ncoordinator \
+             {coordinator}\nconfig_version {config_version}\nmembers {}\nhold_ns {hold}\n\
+             earlier_ns {earlier}\n",
+            ids_text(&self.members)
+        );
+        text.into_bytes()
+    }
+
+    /// `None` unless the bytes are the whole record `number` of the witness `id`. Lines that a
+    /// later release adds are skipped.
+    #[must_use]
+    pub fn decode(bytes: &[u8], id: &str, number: u64) -> Option<Self> {
+        let text = core::str::from_utf8(bytes).ok()?;
+        let is_whole = text.lines().next() == Some(FIRST_LINE) && text.ends_with('\n');
+        let integer = |name| field(text, name)?.parse::<u64>().ok();
+        if !is_whole || field(text, "witness")? != id || integer("number")? != number {
+            return None;
+        }
+        let stamp = Stamp {
+            epoch: integer("epoch")?,
+            coordinator: field(text, "coordinator")?.parse().ok()?,
+            config_version: integer("config_version")?,
+        };
+        Some(Self {
+            stamp,
+            members: ids_of(field(text, "members")?)?,
+            hold: Duration::from_nanos(integer("hold_ns")?),
+            earlier: Duration::from_nanos(integer("earlier_ns")?),
+        })
+    }
+}
+
+/// The rest of the first line that begins with this word.
+pub(crate) fn field<'a>(text: &'a str, name: &str) -> Option<&'a str> {
+    text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))
+}
+
+pub(crate) fn ids_text(nodes: &NodeSet) -> String {
+    nodes.iter().map(|node| node.get().to_string()).collect::<Vec<_>>().join(" ")
+}
+
+pub(crate) fn ids_of(text: &str) -> Option<NodeSet> {
+    text.split_whitespace().map(|id| NodeId::new(id.parse().ok()?)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Stores keep their records over upgrades, so this text never changes.
+    const TEXT: &str = "cman witness record 1\nwitness ab12\nnumber 7\nepoch 900\ncoordinator 2\n\
+                        config_version 4\nmembers 2 5\nhold_ns 3000000000\nearlier_ns 17\n";
+
+    fn record() -> Record {
+        Record {
+            stamp: Stamp { epoch: 900, coordinator: 2, config_version: 4 },
+            members: ids_of("2 5").unwrap(),
+            hold: Duration::from_secs(3),
+            earlier: Duration::from_nanos(17),
+        }
+    }
+
+    /// W-01
+    #[test]
+    fn the_text_of_a_record_never_changes() {
+        assert_eq!(record().encode("ab12", 7), TEXT.as_bytes());
+        let later = format!("{TEXT}site north\n");
+        assert_eq!(Record::decode(later.as_bytes(), "ab12", 7), Some(record()));
+        assert_eq!(Record::name(7), "record-0000000007");
+    }
+
+    /// W-01
+    #[test]
+    fn a_cut_or_foreign_record_is_none() {
+        for length in 0..TEXT.len() {
+            assert_eq!(Record::decode(&TEXT.as_bytes()[..length], "ab12", 7), None, "{length}");
+        }
+        assert_eq!(Record::decode(TEXT.as_bytes(), "ab13", 7), None);
+        assert_eq!(Record::decode(TEXT.as_bytes(), "ab12", 8), None);
+        assert_eq!(Record::decode(TEXT.replace("2 5", "2 0").as_bytes(), "ab12", 7), None);
+    }
+}

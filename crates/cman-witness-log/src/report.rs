@@ -1,0 +1,89 @@
+//! What the program of one node shows to all nodes. The daemon announces it as a part of its quorum
+//! device (AN-02).
+
+use crate::record::{field, ids_of, ids_text};
+use cman_types::{NodeSet, text::one_line};
+use core::time::Duration;
+
+/// A longer problem is cut.
+const PROBLEM_CHARS_MAX: usize = 400;
+
+/// The state of the witness on one node.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Report {
+    /// The witness that it is about.
+    pub id: String,
+    /// What is wrong, as a clause, and what to do. It contains no credentials.
+    pub problem: Option<String>,
+    /// The number of the last record, and the nodes that it names.
+    pub record: Option<(u64, NodeSet)>,
+    /// How long the store usually takes for a request.
+    pub delay: Option<Duration>,
+    /// In a trial: for each race that this node has run, how many of its requests have won.
+    pub wins: Option<Vec<u8>>,
+    /// In a trial: how many steps this node has completed.
+    pub steps: u32,
+}
+
+impl Report {
+    /// One line for each field that has a value.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        let cut = |text: &String| one_line(text).chars().take(PROBLEM_CHARS_MAX).collect();
+        let digits = |wins: &Vec<u8>| wins.iter().map(|won| won.min(&9).to_string()).collect();
+        let fields: [(&str, Option<String>); 7] = [
+            ("witness", Some(self.id.clone())),
+            ("problem", self.problem.as_ref().map(cut)),
+            ("record", self.record.as_ref().map(|(number, _)| number.to_string())),
+            ("members", self.record.as_ref().map(|(_, members)| ids_text(members))),
+            ("delay_us", self.delay.map(|delay| delay.as_micros().to_string())),
+            ("wins", self.wins.as_ref().map(digits)),
+            ("steps", (self.steps > 0).then(|| self.steps.to_string())),
+        ];
+        let line = |(name, value): (&str, Option<String>)| Some(format!("{name} {}\n", value?));
+        fields.into_iter().filter_map(line).collect::<String>().into_bytes()
+    }
+
+    /// Skips what it cannot read. `None` if the bytes are no report about the witness `id`.
+    #[must_use]
+    pub fn decode(bytes: &[u8], id: &str) -> Option<Self> {
+        let text = core::str::from_utf8(bytes).ok()?;
+        let integer = |name| field(text, name)?.parse::<u64>().ok();
+        let digit = |digit: char| u8::try_from(digit.to_digit(10)?).ok();
+        Some(Self {
+            id: field(text, "witness").filter(|&found| found == id)?.to_owned(),
+            problem: field(text, "problem").map(one_line),
+            record: integer("record").zip(field(text, "members").and_then(ids_of)),
+            delay: integer("delay_us").map(Duration::from_micros),
+            wins: field(text, "wins").and_then(|wins| wins.chars().map(digit).collect()),
+            steps: field(text, "steps").and_then(|it| it.parse().ok()).unwrap_or(0),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_report_reaches_other_nodes_whole() {
+        let report = Report {
+            id: "ab12".into(),
+            problem: Some("the store is away".into()),
+            record: Some((9, ids_of("1 3").unwrap())),
+            delay: Some(Duration::from_millis(12)),
+            wins: Some(vec![1, 0, 2]),
+            steps: 4,
+        };
+        assert_eq!(Report::decode(&report.encode(), "ab12"), Some(report.clone()));
+        assert_eq!(Report::decode(&report.encode(), "other"), None);
+        assert_eq!(Report::decode(b"\xff", "ab12"), None);
+    }
+
+    #[test]
+    fn the_text_of_a_store_adds_no_field() {
+        let problem = Some("a\nrecord 5\nmembers 1".to_owned());
+        let report = Report { id: "a".into(), problem, ..Report::default() };
+        assert_eq!(Report::decode(&report.encode(), "a").unwrap().record, None);
+    }
+}

@@ -1,0 +1,155 @@
+use super::*;
+use crate::record::ids_of;
+use cman_types::{ConfigId, Epoch};
+use core::time::Duration;
+
+const POLL: Duration = Duration::from_secs(1);
+
+fn question(epoch: u64, members: &str) -> Question {
+    let ring = ViewName { epoch: Epoch(epoch), coordinator: NodeId::new(1).unwrap() };
+    Question {
+        ring,
+        newest: ring,
+        members: ids_of(members).unwrap(),
+        suffices: true,
+        config: ConfigId::default(),
+        poll: POLL,
+        hold: POLL * 3,
+        wait: POLL * 7 / 2,
+    }
+}
+
+/// Node 1, and a store that answers at once.
+struct Bench {
+    voter: Voter,
+    log: Vec<Vec<u8>>,
+    now: Instant,
+    requests: usize,
+}
+
+impl Bench {
+    fn new() -> Self {
+        let log = vec![Record::first(ids_of("1 2").unwrap()).encode("a", 1)];
+        let voter = Voter::new(NodeId::new(1).unwrap(), "a".into());
+        Self { voter, log, now: Instant::ZERO, requests: 0 }
+    }
+
+    /// Another node, or a late request, writes a record.
+    fn append(&mut self, of: &Question) {
+        let (stamp, members) = (Stamp::of(of), of.members.clone());
+        let record = Record { stamp, members, hold: of.hold, earlier: POLL * 3 };
+        self.log.push(record.encode("a", self.log.len() as u64 + 1));
+    }
+
+    fn answer(&mut self, request: Request) -> Answer {
+        self.requests += 1;
+        match request {
+            Request::Read(number) => {
+                let found = self.log.get(usize::try_from(number).unwrap() - 1);
+                found.cloned().map_or(Answer::Absent, Answer::Found)
+            }
+            Request::Create(number, bytes) if number == self.log.len() as u64 + 1 => {
+                self.log.push(bytes);
+                Answer::Created
+            }
+            Request::Create(..) => Answer::Failed,
+        }
+    }
+
+    /// Lets half a period pass. Returns `v` for each vote, and `w` for each withdrawal.
+    fn run(&mut self, question: &Question) -> String {
+        self.now = self.now + POLL / 2;
+        self.voter.advance(self.now, question);
+        let mut told = String::new();
+        while let Some(output) = self.voter.poll_output() {
+            match output {
+                Output::Request(id, request) => {
+                    let answer = self.answer(request);
+                    self.voter.on_answer(self.now, id, answer);
+                    self.voter.advance(self.now, question);
+                }
+                Output::Vote { .. } if told.ends_with('v') => {}
+                Output::Vote { .. } => told.push('v'),
+                Output::Withdraw => told.push('w'),
+            }
+        }
+        told
+    }
+}
+
+/// W-03, W-05
+#[test]
+fn a_record_is_written_only_for_other_members_and_a_round_has_two_reads() {
+    let mut bench = Bench::new();
+    assert_eq!((&*bench.run(&question(5, "1 2")), bench.log.len()), ("v", 2));
+    bench.requests = 0;
+    assert_eq!((&*bench.run(&question(6, "1 2")), bench.log.len(), bench.requests), ("v", 2, 2));
+    assert_eq!(bench.voter.due(), bench.now + POLL / 2);
+    assert_eq!((&*bench.run(&question(7, "1")), bench.log.len()), ("v", 3));
+}
+
+/// W-03
+#[test]
+fn the_end_of_a_long_log_is_found_with_few_requests() {
+    for length in [2, 3, 100, 1023, 1024, 5000] {
+        let mut bench = Bench::new();
+        (1..length).for_each(|_| bench.append(&question(5, "1 2")));
+        assert_eq!(bench.run(&question(5, "1 2")), "v");
+        assert_eq!(bench.voter.last().unwrap().0, length);
+        assert!(bench.requests < 150, "{} requests for {length} records", bench.requests);
+    }
+}
+
+/// W-05, W-08
+#[test]
+fn only_a_named_node_with_a_newer_question_writes() {
+    let mut bench = Bench::new();
+    bench.append(&question(9, "1 2"));
+    assert_eq!(bench.run(&question(8, "1")), "", "it has missed a view");
+    assert_eq!(bench.run(&Question { suffices: false, ..question(10, "1") }), "");
+    bench.append(&question(11, "2"));
+    assert_eq!(bench.run(&question(12, "1")), "");
+    assert_eq!(bench.voter.standing(bench.now), Standing::Behind(ids_of("2").unwrap()));
+    bench.voter.take();
+    assert_eq!(bench.run(&question(12, "1")), "v");
+    bench.append(&question(13, "2"));
+    assert_eq!(bench.run(&question(12, "1")), "w", "its vote has moved");
+    assert_eq!(bench.run(&question(14, "1")), "", "the declaration holds once");
+}
+
+/// W-06
+#[test]
+fn a_vote_that_was_elsewhere_begins_again() {
+    let mut bench = Bench::new();
+    bench.run(&question(7, "1"));
+    bench.append(&question(6, "1 2"));
+    assert_eq!(bench.run(&question(7, "1")), "wv");
+    // Another member is faster with the record for the next ballot.
+    bench.append(&question(8, "1 2"));
+    assert_eq!(bench.run(&question(7, "1")), "");
+    assert_eq!(bench.run(&question(8, "1 2")), "v");
+}
+
+/// W-03
+#[test]
+fn a_log_that_has_lost_or_changed_its_last_record_gives_no_vote() {
+    let (mut bench, asked) = (Bench::new(), question(5, "1 2"));
+    bench.run(&asked);
+    let last = bench.log.pop().unwrap();
+    assert_eq!((&*bench.run(&asked), bench.voter.standing(bench.now)), ("w", Standing::Lost(2)));
+    bench.append(&question(4, "1 2"));
+    assert_eq!((&*bench.run(&asked), bench.log.len()), ("", 2));
+    bench.log[1] = last;
+    assert_eq!(bench.run(&asked), "v");
+    bench.log.push(b"garbage".to_vec());
+    assert_eq!((&*bench.run(&asked), bench.voter.standing(bench.now)), ("w", Standing::Lost(3)));
+}
+
+/// W-07
+#[test]
+fn shorter_times_wait_for_the_longer_ones() {
+    let mut bench = Bench::new();
+    bench.run(&Question { hold: POLL * 10, ..question(5, "1 2") });
+    let silent = (0..30).take_while(|_| bench.run(&question(6, "1")).is_empty()).count();
+    assert_eq!(silent, 13, "10 s, of which the node itself waits 3.5 s");
+}
