@@ -80,6 +80,7 @@ codes! {
     ValueReplaced "CM0210" Warning "A value that is replaced by one that can be used.",
     UnusualClusterName "CM0211" Warning "A cluster name that some programs cannot use.",
     LevelUnknown "CM0212" Error "A feature level that this release does not support.",
+    BadWitness "CM0220" Error "A setting of the witness that cannot be used.",
     RepeatedNodeId "CM0301" Error "Two nodes with one node id.",
     RepeatedNodeName "CM0302" Error "Two nodes with one name.",
     TooManyNodes "CM0303" Error "More nodes than a cluster can have.",

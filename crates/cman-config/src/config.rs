@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 use crate::{
     further_links::LinkConfig, guard::GuardConfig, quorum_device::QuorumDevice,
-    quorum_options::TieBreaker, services::ServiceConfig,
+    quorum_options::TieBreaker, services::ServiceConfig, witness::WitnessConfig,
 };
 
 /// The configuration of a node, unless another file is named.
@@ -110,6 +110,10 @@ pub struct Config {
     pub shutdown_timeout: Duration,
     /// The quorum device on another machine, if there is one.
     pub quorum_device: Option<QuorumDevice>,
+    /// Whether the file has a `quorumd`, of any kind.
+    pub has_quorumd: bool,
+    /// The witness on storage, if there is one.
+    pub witness: Option<WitnessConfig>,
     /// How often the quorum device of this node must be polled: 1 ms to [`DEVICE_POLL_MAX`].
     pub device_poll: Duration,
     /// What runs on one node at a time, in the order of the file.

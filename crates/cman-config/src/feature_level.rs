@@ -39,6 +39,7 @@ impl Levels {
         settings: &[
             LaterSetting { path: "services", level: FeatureLevel::SECOND },
             LaterSetting { path: "clusternodes/clusternode/@drained", level: FeatureLevel::SECOND },
+            LaterSetting { path: "witness", level: FeatureLevel::SECOND },
         ],
     };
 
@@ -170,12 +171,11 @@ mod tests {
     /// CF-08, CF-10
     #[test]
     fn releases_with_and_without_a_setting_read_a_file_of_the_first_level_alike() {
-        const WITNESS: Levels = Levels {
+        const SITES: Levels = Levels {
             highest: FeatureLevel(2),
-            settings: &[LaterSetting { path: "witness", level: FeatureLevel(2) }],
+            settings: &[LaterSetting { path: "sites", level: FeatureLevel(2) }],
         };
-        let [old, new] =
-            [FIRST, WITNESS].map(|it| parse(it, "", "<witness votes=\"2\"/>").unwrap());
+        let [old, new] = [FIRST, SITES].map(|it| parse(it, "", "<sites votes=\"2\"/>").unwrap());
         assert_eq!((&old.config, old.content_hash), (&new.config, new.content_hash));
         assert_eq!([codes(&old.warnings), codes(&new.warnings)], [[Code::UnknownElement]; 2]);
     }

@@ -30,6 +30,7 @@
 //! | `votes` | computes the expected votes |
 //! | `guard` | what resets a machine without quorum: [`GuardConfig`] |
 //! | `quorum_device` | the quorum device on another machine: [`QuorumDevice`] |
+//! | `witness` | the deciding vote on storage: [`WitnessConfig`] |
 //! | `quorum_options` | options for quorum: [`TieBreaker`] |
 //! | `services`, `read_services` | what runs on one node at a time: [`ServiceConfig`] |
 //! | `suggest` | finds the nearest known name for a misspelt one |
@@ -84,6 +85,7 @@ mod text;
 mod unused;
 mod value;
 mod votes;
+mod witness;
 
 pub use code::{Code, Severity};
 pub use config::{
@@ -111,6 +113,7 @@ pub use services::{OTHER_NODES, SERVICE_NAME_MAX, SERVICES_MAX, ServiceCheck, Se
 pub use template::{escape, template};
 pub use text::shown;
 pub use value::{attribute, written_name};
+pub use witness::{Credentials, Location, StoreKind, WitnessConfig};
 
 use content_hash::content_hash;
 use diagnostic::Findings;

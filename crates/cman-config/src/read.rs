@@ -21,7 +21,7 @@ use crate::{
     text::shown,
     unused,
     value::{self, Number, child, children, duration},
-    votes,
+    votes, witness,
 };
 use cman_types::FeatureLevel;
 use core::time::Duration;
@@ -61,6 +61,9 @@ pub(crate) fn config(
 
     read_fencing::report_unfit(root, &fencing, quorum.two_node, findings);
 
+    let witness = witness::read(root, findings);
+    let witness_poll = witness.as_ref().map(|witness| witness.poll);
+
     let name = name?;
     let mut nodes: Vec<NodeConfig> = nodes.iter().filter_map(NodeRead::complete).collect();
     nodes.sort_by_key(|node| node.id);
@@ -93,10 +96,13 @@ pub(crate) fn config(
         token: token.unwrap_or(TOKEN_DEFAULT),
         shutdown_timeout: cman.shutdown_timeout.unwrap_or(SHUTDOWN_TIMEOUT_DEFAULT),
         quorum_device,
-        device_poll: cman.device_poll.unwrap_or(default_poll),
         services,
+        has_quorumd: quorumd.is_some(),
+        witness,
+        device_poll: witness_poll.or(cman.device_poll).unwrap_or(default_poll),
         guard: guard::read(root, findings),
     };
+    witness::check(root, &config, findings);
     Some((config, fencing, quorum.disk_votes))
 }
 

@@ -84,7 +84,7 @@ pub(crate) fn report_unfit(
     report(
         guard.filter(|_| two_node),
         "two nodes alone cannot use the guard: each would take the other one for dead",
-        "add a third node that only votes, or use a power switch; see cman-two-nodes(7)",
+        "add a witness or a third node, or use a power switch; see cman-two-nodes(7)",
     );
     let methods = fencing.nodes.iter().flat_map(|node| &node.methods);
     let mut devices = methods.flat_map(|method| method.devices.iter().flatten());

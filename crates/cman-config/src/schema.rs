@@ -118,6 +118,7 @@ pub(crate) static CLUSTER: Element = Element {
         Known(&FENCE_DAEMON),
         Known(&GUARD),
         Known(&SERVICES),
+        Known(&WITNESS),
         Closed(
             "fence_xvmd",
             NotUsedYet("it concerns the program fence_xvmd, not this version; it may stay"),
@@ -196,6 +197,20 @@ static SERVICE: Element = Element {
         ("enabled", Read),
     ],
     once: false,
+    ..PLAIN
+};
+
+/// The deciding vote on storage.
+static WITNESS: Element = Element {
+    name: "witness",
+    attributes: &[
+        ("credentials", Read),
+        ("endpoint", Read),
+        ("id", Read),
+        ("poll", Read),
+        ("trial", Read),
+        ("url", Read),
+    ],
     ..PLAIN
 };
 
@@ -420,7 +435,7 @@ pub(crate) static FENCEDEVICE: Element = Element {
 };
 
 /// Every element whose content is checked.
-pub(crate) static ELEMENTS: [&Element; 16] = [
+pub(crate) static ELEMENTS: [&Element; 17] = [
     &CLUSTER,
     &CMAN,
     &MULTICAST,
@@ -437,6 +452,7 @@ pub(crate) static ELEMENTS: [&Element; 16] = [
     &GUARD,
     &SERVICES,
     &SERVICE,
+    &WITNESS,
 ];
 
 #[cfg(test)]

@@ -10,6 +10,7 @@
 //! | `fence_devices` | adds and removes fence devices |
 //! | `feature_level` | raises the feature level |
 //! | `fence_methods` | gives nodes fence methods or the guard, and removes them |
+//! | `witness` | adds and removes the witness |
 //! | `replacement` | a whole file that replaces the present one |
 //! | `services` | adds, switches and removes services, and drains nodes |
 //! | `votes` | keeps the expected votes in line with the nodes |
@@ -52,6 +53,7 @@ mod path;
 mod replacement;
 mod services;
 mod votes;
+mod witness;
 
 pub use cman_config::EditableFile;
 pub use compare::{Difference, differences, for_each_difference};
@@ -69,3 +71,4 @@ pub use fence_methods::{
 pub use nodes::{FenceUse, NewNode, add_node, add_node_ids, keep_removed_ids, remove_node};
 pub use replacement::{changed_settings, succeed};
 pub use services::{NewService, add_service, drain_node, enable_service, remove_service};
+pub use witness::{remove_witness, set_witness};

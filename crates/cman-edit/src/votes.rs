@@ -47,7 +47,7 @@ pub(crate) fn follow_removed(
     }
 }
 
-fn is_two_node(cman: Node<'_, '_>) -> bool {
+pub(crate) fn is_two_node(cman: Node<'_, '_>) -> bool {
     find::number(cman, "two_node").is_some_and(|number| number != 0)
 }
 

@@ -1,0 +1,294 @@
+//! The element `witness`: a deciding vote on storage that all nodes reach.
+
+use crate::{
+    code::Code,
+    config::{Config, DEVICE_POLL_MAX},
+    diagnostic::Findings,
+    value::{self, Number, Outside, child, span_of, tag_span},
+};
+use cman_types::{NodeId, NodeSet, secret::HIDDEN};
+use core::{fmt, time::Duration};
+use roxmltree::Node;
+
+/// The period of the polls where none is given.
+const POLL_DEFAULT_MS: u64 = 1000;
+/// With a shorter one, the scheduler alone would make the vote come and go.
+const POLL_MIN_MS: u64 = 200;
+/// The longest id.
+const ID_BYTES_MAX: usize = 64;
+
+/// A witness: see `cman-witness(8)`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct WitnessConfig {
+    /// Where its log is.
+    pub location: Location,
+    /// The server of a bucket, if it is not that of the cloud.
+    pub endpoint: Option<String>,
+    /// Tells its log from all others, and names its directory.
+    pub id: String,
+    /// The keys of a bucket.
+    pub credentials: Option<Credentials>,
+    /// The period P of the polls.
+    pub poll: Duration,
+    /// The nodes that test the store. While there are any, the witness has no vote.
+    pub trial: Option<NodeSet>,
+}
+
+/// The keys of a bucket, in the encoding of `cman-witness`.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Credentials(pub String);
+
+impl fmt::Debug for Credentials {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(HIDDEN)
+    }
+}
+
+/// A kind of storage.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum StoreKind {
+    /// `file://`: a directory that each node has mounted.
+    Directory,
+    /// `s3://`: Amazon S3, or a server with its protocol.
+    S3,
+    /// `az://`: Azure Blob Storage.
+    Azure,
+    /// `gs://`: Google Cloud Storage.
+    Google,
+}
+
+const SCHEMES: [(&str, StoreKind); 4] = [
+    ("file://", StoreKind::Directory),
+    ("s3://", StoreKind::S3),
+    ("az://", StoreKind::Azure),
+    ("gs://", StoreKind::Google),
+];
+
+/// The URL of a witness.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Location {
+    /// The kind of storage.
+    pub kind: StoreKind,
+    /// The bucket or the container; empty for a directory.
+    pub bucket: String,
+    /// The path, without `/` at its ends. It is empty for the top of a bucket.
+    pub path: String,
+}
+
+impl Location {
+    /// Reads a URL.
+    ///
+    /// # Errors
+    /// What is wrong with it, as a clause. It does not repeat the URL, which may contain a key.
+    pub fn parse(url: &str) -> Result<Self, &'static str> {
+        let of_scheme = |&(scheme, kind): &(&str, _)| Some((kind, url.strip_prefix(scheme)?));
+        let (kind, rest) = SCHEMES
+            .iter()
+            .find_map(of_scheme)
+            .ok_or("it does not begin with s3://, az://, gs:// or file://")?;
+        let (bucket, path) = rest.split_once('/').unwrap_or((rest, ""));
+        let path = path.trim_end_matches('/');
+        let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+        if kind == StoreKind::Directory && (!bucket.is_empty() || path.is_empty()) {
+            Err("it names no absolute directory, as file:///mnt/nas/alpha does")
+        } else if kind != StoreKind::Directory
+            && (bucket.is_empty() || !bucket.chars().all(is_plain))
+        {
+            Err("the name of its bucket is not made of letters, digits, `-`, `_` and `.`")
+        } else if path.contains(|c: char| c.is_control() || "?#".contains(c)) {
+            Err("its path contains `?`, `#` or a control character")
+        } else if !path.is_empty() && path.split('/').any(|it| ["", ".", ".."].contains(&it)) {
+            Err("its path contains `//`, `.` or `..`")
+        } else {
+            Ok(Self { kind, bucket: bucket.to_owned(), path: path.to_owned() })
+        }
+    }
+
+    /// Checks the server of a bucket.
+    ///
+    /// # Errors
+    /// What is wrong with it, as a clause.
+    pub fn check_endpoint(&self, endpoint: &str) -> Result<(), &'static str> {
+        let rest = endpoint.strip_prefix("https://").or_else(|| endpoint.strip_prefix("http://"));
+        let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.:/[]".contains(c);
+        match rest {
+            _ if self.kind == StoreKind::Directory => Err("a directory has none"),
+            None => Err("it does not begin with https:// or http://"),
+            Some(rest) if rest.starts_with(['/', ':']) || rest.is_empty() => Err("it has no host"),
+            Some(rest) if rest.chars().all(is_plain) => Ok(()),
+            Some(_) => Err("it has more than a host, a port and a path"),
+        }
+    }
+}
+
+impl fmt::Display for Location {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let scheme = SCHEMES.iter().find(|(_, kind)| *kind == self.kind).map_or("", |it| it.0);
+        let separator = if self.path.is_empty() { "" } else { "/" };
+        write!(f, "{scheme}{}{separator}{}", self.bucket, self.path)
+    }
+}
+
+impl Config {
+    /// The witness, unless it is still on trial.
+    #[must_use]
+    pub fn voting_witness(&self) -> Option<&WitnessConfig> {
+        self.witness.as_ref().filter(|witness| witness.trial.is_none())
+    }
+
+    /// Whether the cluster may go from this configuration to `next` in one step (W-10).
+    ///
+    /// # Errors
+    /// The reason against it, as a clause.
+    pub fn check_next_witness(&self, next: &Self) -> Result<(), &'static str> {
+        let id = |config: &Self| config.voting_witness().map(|witness| witness.id.clone());
+        let has_voter = |config: &Self| id(config).is_some() || config.has_quorumd;
+        if id(self) != id(next) && has_voter(self) && has_voter(next) {
+            return Err("it replaces one deciding vote with another, so a node that misses the \
+                        change could act by the old one; remove that in a change of its own");
+        }
+        Ok(())
+    }
+}
+
+const ADD_HELP: &str = "let `cman witness add` write this element";
+
+/// The witness in a file, if there is one.
+pub(crate) fn read(root: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<WitnessConfig> {
+    let element = child(root, "witness")?;
+    let url = value::required(element, "url", "url=\"s3://BUCKET/NAME\"", findings);
+    let id = value::required(element, "id", "it with `cman witness add`", findings);
+    let help = "leave it out for the default of 1000";
+    let range = POLL_MIN_MS..=u64::try_from(DEVICE_POLL_MAX.as_millis()).unwrap_or(u64::MAX);
+    let poll = Number { range, outside: Outside::Refused, unit: " ms", help };
+    let poll = poll.of(element, "poll", findings).unwrap_or(POLL_DEFAULT_MS);
+    let text = |name| value::attribute(element, name).map(|found| found.value().trim().to_owned());
+    let mut refuse = |name, why: &str| {
+        let message = format!("`{name}` of the witness cannot be used: {why}");
+        findings.report(Code::BadWitness, span_of(element, name), message, ADD_HELP);
+    };
+    let location = Location::parse(url?.value().trim()).map_err(|why| refuse("url", why)).ok()?;
+    let (id, endpoint) = (id?.value().trim().to_owned(), text("endpoint"));
+    if !(1..=ID_BYTES_MAX).contains(&id.len()) || !id.bytes().all(|it| it.is_ascii_alphanumeric()) {
+        refuse("id", "it is not made of 1 to 64 letters and digits");
+    }
+    if let Some(Err(why)) = endpoint.as_ref().map(|it| location.check_endpoint(it)) {
+        refuse("endpoint", why);
+    }
+    let credentials = text("credentials").map(Credentials);
+    match (location.kind, &credentials) {
+        (StoreKind::Directory, Some(_)) => refuse("credentials", "a directory has none"),
+        (StoreKind::Directory, None) | (_, Some(_)) => {}
+        (_, None) => refuse("credentials", "a bucket needs them"),
+    }
+    let trial = text("trial").and_then(|ids| {
+        let ids = ids.split_whitespace().map(|id| NodeId::new(id.parse().ok()?));
+        let nodes = ids.collect::<Option<NodeSet>>().filter(|nodes| !nodes.is_empty());
+        nodes.ok_or_else(|| refuse("trial", "it is no list of node ids")).ok()
+    });
+    let poll = Duration::from_millis(poll);
+    Some(WitnessConfig { location, endpoint, id, credentials, poll, trial })
+}
+
+/// Reports the settings that a witness excludes.
+pub(crate) fn check(root: Node<'_, '_>, config: &Config, findings: &mut Findings<'_>) {
+    let (Some(element), Some(witness)) = (child(root, "witness"), &config.witness) else { return };
+    let others = [
+        ("`two_node`", config.two_node && witness.trial.is_none()),
+        ("`<quorumd>`", config.has_quorumd),
+        ("`auto_tie_breaker`", config.auto_tie_breaker.is_some()),
+        ("`last_man_standing`", config.last_man_standing.is_some()),
+    ];
+    for (other, _) in others.into_iter().filter(|(_, is_set)| *is_set) {
+        let message = format!("a witness together with {other}: only one of them can decide");
+        let help = format!("remove {other}, or the witness");
+        findings.report(Code::OptionsExclude, tag_span(element), message, help);
+    }
+    if witness.credentials.is_some() && !config.encryption {
+        let message = "without encryption, the credentials would travel to the nodes as plain text";
+        let help = "remove encryption=\"off\", or use a directory as the witness";
+        findings.report(Code::BadWitness, tag_span(element), message, help);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DIRECTORY: &str = "<witness url=\"file:///mnt/a\" id=\"a1\"/>";
+
+    fn read(inside: &str) -> Result<Config, Vec<Code>> {
+        let text = format!(
+            "<cluster name=\"a\" config_version=\"1\" feature_level=\"2\">{inside}<clusternodes>\
+             <clusternode name=\"n1\" nodeid=\"1\"/><clusternode name=\"n2\" nodeid=\"2\"/>\
+             </clusternodes></cluster>"
+        );
+        let parsed = crate::parse("cluster.conf", text.as_bytes());
+        parsed.map(|it| it.config).map_err(|found| found.iter().map(|it| it.code).collect())
+    }
+
+    /// W-02
+    #[test]
+    fn a_witness_sets_the_period_and_leaves_the_votes() {
+        let config = read(DIRECTORY).unwrap();
+        assert_eq!((config.expected_votes, config.device_poll.as_millis()), (2, 1000));
+        let bucket = "<witness url=\"s3://b/x/\" id=\"a1\" poll=\"1500\" credentials=\"hush\"/>";
+        let config = read(bucket).unwrap();
+        assert_eq!(config.device_poll.as_millis(), 1500);
+        assert!(!format!("{config:?}").contains("hush"));
+        assert_eq!(config.witness.unwrap().location.to_string(), "s3://b/x");
+    }
+
+    #[test]
+    fn urls_are_checked() {
+        for good in ["file:///a b/ü", "s3://b", "az://c/x/y", "gs://b.example/x"] {
+            assert_eq!(Location::parse(good).unwrap().to_string(), good);
+        }
+        let bad = ["", "/a", "file://a/b", "file:///", "s3://", "s3://k:s@b", "az://c/x?sig=1"];
+        for bad in bad.into_iter().chain(["s3://b/../x", "s3://b//x", "file:///a\n"]) {
+            assert!(Location::parse(bad).is_err(), "{bad}");
+        }
+        let bucket = Location::parse("s3://b").unwrap();
+        assert_eq!(bucket.check_endpoint("http://[::1]:9000/account"), Ok(()));
+        for bad in ["host", "http://", "https://key:secret@host", "http://host/?sig=1"] {
+            assert!(bucket.check_endpoint(bad).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn wrong_settings_are_errors() {
+        for bad in [
+            "url=\"s3://b\" id=\"a\"",
+            "url=\"file:///a\" id=\"../a\"",
+            "url=\"file:///a\" id=\"a\" trial=\"n1\"",
+            "url=\"file:///a\" id=\"a\" endpoint=\"http://h\"",
+        ] {
+            assert_eq!(read(&format!("<witness {bad}/>")), Err(vec![Code::BadWitness]), "{bad}");
+        }
+        let plain =
+            "<cman encryption=\"off\"/><witness url=\"s3://b\" id=\"a\" credentials=\"x\"/>";
+        assert_eq!(read(plain), Err(vec![Code::BadWitness]));
+    }
+
+    /// W-10
+    #[test]
+    fn only_one_thing_decides() {
+        let two_node = "<cman two_node=\"1\"/>";
+        let device = "<quorumd model=\"net\" host=\"q\"/>";
+        for other in [two_node, device, "<cman auto_tie_breaker=\"1\"/>"] {
+            assert_eq!(read(&format!("{other}{DIRECTORY}")), Err(vec![Code::OptionsExclude]));
+        }
+        let on_trial = DIRECTORY.replace("/>", " trial=\"1 2\"/>");
+        assert!(read(&format!("{two_node}{on_trial}")).is_ok());
+        let may = |from: &str, to: &str| read(from).unwrap().check_next_witness(&read(to).unwrap());
+        let moved = DIRECTORY.replace("/mnt", "/srv");
+        for (from, to) in [("", DIRECTORY), (DIRECTORY, ""), (DIRECTORY, &moved), (device, device)]
+        {
+            assert_eq!(may(from, to), Ok(()), "{from} {to}");
+        }
+        let other = DIRECTORY.replace("a1", "a2");
+        for (from, to) in [(DIRECTORY, &*other), (DIRECTORY, device), (device, DIRECTORY)] {
+            assert!(may(from, to).is_err(), "{from} {to}");
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! Adds and removes the witness.
+
+use crate::{
+    draft::{Draft, Edited},
+    element::Element,
+    error::EditError,
+    find,
+    votes::is_two_node,
+};
+use cman_config::{EditableFile, WitnessConfig};
+use cman_types::{FeatureLevel, NodeSet};
+
+/// Adds the witness, or replaces the present one. Unless it is on trial, it replaces `two_node`.
+///
+/// # Errors
+/// The file is no XML.
+pub fn set_witness(file: &EditableFile, witness: &WitnessConfig) -> Result<Edited, EditError> {
+    let document = file.document()?;
+    let root = document.root_element();
+    let ids = |nodes: &NodeSet| nodes.iter().map(|it| it.get().to_string()).collect::<Vec<_>>();
+    let element = Element::new("witness")
+        .with("url", &witness.location)
+        .with_some("endpoint", witness.endpoint.as_ref())
+        .with("id", &witness.id)
+        .with("poll", witness.poll.as_millis())
+        .with_some("trial", witness.trial.as_ref().map(|nodes| ids(nodes).join(" ")))
+        .with_some("credentials", witness.credentials.as_ref().map(|it| &it.0));
+    let mut draft = Draft::new(file);
+    match find::child(root, "witness") {
+        Some(present) => draft.exchange(present, &element),
+        None => draft.insert(root, &element),
+    }
+    draft.require_level(root, FeatureLevel::SECOND);
+    let cman = find::child(root, "cman").filter(|&cman| is_two_node(cman));
+    if let Some(cman) = cman.filter(|_| witness.trial.is_none()) {
+        draft.unset(cman, "two_node");
+        draft.unset(cman, "expected_votes");
+        draft.notes.push("`two_node` was removed: the witness decides in its place.".to_owned());
+    }
+    draft.finish(root)
+}
+
+/// Removes the witness, with its credentials.
+///
+/// # Errors
+/// The file is no XML.
+pub fn remove_witness(file: &EditableFile) -> Result<Edited, EditError> {
+    let document = file.document()?;
+    let root = document.root_element();
+    let mut draft = Draft::new(file);
+    find::children(root, "witness").for_each(|witness| draft.remove(witness));
+    draft.finish(root)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use cman_config::{Config, Credentials, Location};
+    use cman_types::NodeId;
+
+    fn config(edited: &Edited) -> (EditableFile, Config) {
+        let config = cman_config::parse("", &edited.bytes).unwrap().config;
+        (EditableFile::read("", &edited.bytes).unwrap(), config)
+    }
+
+    #[test]
+    fn two_node_stays_until_the_trial_is_over() {
+        let text = cman_config::template("a", &[(1, "n1"), (2, "n2")], None);
+        let two_node = "<cman two_node=\"1\" expected_votes=\"1\"/><clusternodes";
+        let text = text.replacen("<clusternodes", two_node, 1);
+        let file = EditableFile::read("", text.as_bytes()).unwrap();
+        let mut witness = WitnessConfig {
+            location: Location::parse("s3://b/a&b").unwrap(),
+            endpoint: Some("http://127.0.0.1:9000".into()),
+            id: "a1".into(),
+            credentials: Some(Credentials("aHVzaA==".into())),
+            poll: core::time::Duration::from_millis(1100),
+            trial: Some([1, 2].into_iter().filter_map(NodeId::new).collect()),
+        };
+        let (file, tried) = config(&set_witness(&file, &witness).unwrap());
+        assert_eq!((tried.two_node, tried.witness.as_ref()), (true, Some(&witness)));
+        witness.trial = None;
+        let (file, added) = config(&set_witness(&file, &witness).unwrap());
+        assert_eq!((added.two_node, added.expected_votes), (false, 2));
+        assert_eq!(added.voting_witness(), Some(&witness));
+        let (file, removed) = config(&remove_witness(&file).unwrap());
+        assert_eq!((removed.witness, removed.feature_level), (None, FeatureLevel::SECOND));
+        assert!(!cman_config::has_secrets(file.bytes()));
+    }
+}
