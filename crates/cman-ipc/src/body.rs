@@ -16,6 +16,7 @@ use crate::{
     reply::{DaemonMetrics, FileChunk, LogsChunk, MemberEvents, VersionReply},
     services::{ServiceEvent, ServiceStatus},
     status::StatusReply,
+    witness::{WitnessQuestion, WitnessRing},
 };
 use bytes::Bytes;
 use cman_types::{BarrierName, GroupName, NodeId, Process};
@@ -165,6 +166,7 @@ serialized! {
     BarrierChange DeviceStatus FenceStatus FencingStatus GuardState OpenFencing
     KeyChange KeyEntry KeyValue Ring
     LockChange ServiceEvent ServiceStatus
+    WitnessQuestion WitnessRing
     ConfigEvent FencingEvent LinkEvent NodeEvent PortEvent QuorumEvent ShutdownEvent ViewEvent
     ErrorReply FileChunk LogsChunk MemberEvents DaemonMetrics NetworkPathsReply NodesReply
     NodeRelease StatusReply VersionReply

@@ -4,7 +4,7 @@
 //! A *ring* is a view whose members have exchanged the state of their groups. Its id is the
 //! coordinator's node id and the epoch of the view.
 
-use crate::{body::messages, ids};
+use crate::{body::messages, ids, witness::WitnessRing};
 use cman_types::{Epoch, NodeId};
 use serde::{Deserialize, Serialize};
 
@@ -56,6 +56,19 @@ messages! {
             /// now.
             confirmed_at_ns: u64,
         } = 0x0068 => POLL_DEVICE_DATED,
+        /// What this node asks its witness -> `WitnessQuestion`; `Busy` without a view.
+        WitnessAsk = 0x0069 => WITNESS_ASK,
+        /// Register the witness as the quorum device until this connection ends -> `Done`; `Exists`
+        /// if the node has a device.
+        WitnessRegister = 0x006a => WITNESS_REGISTER,
+        /// The witness votes for the ring of a question -> `Done`; `TimedOut` if the vote has
+        /// ended, or the question has changed since.
+        WitnessVote {
+            /// The ring.
+            ring: WitnessRing,
+            /// When the vote was confirmed, by `CLOCK_BOOTTIME`; not after the question was asked.
+            confirmed_at_ns: u64,
+        } = 0x006b => WITNESS_VOTE,
         /// Vote on a shutdown of this node that another client requests -> `Done`. The client
         /// receives [`Notice::TryShutdown`](crate::Notice::TryShutdown) and answers with
         /// [`ShutdownReply`](crate::ClassicRequest::ShutdownReply). A client that ends this agrees.
@@ -284,6 +297,8 @@ impl CorosyncRequest {
                 | Self::PollDevice { .. }
                 | Self::PollDeviceDated { .. }
                 | Self::ShareMemory
+                | Self::WitnessRegister
+                | Self::WitnessVote { .. }
         )
     }
 }

@@ -78,6 +78,7 @@ pub mod services;
 pub mod status;
 #[cfg(test)]
 mod tests;
+pub mod witness;
 
 pub use classic::ClassicRequest;
 pub use corosync::{CorosyncEvent, CorosyncRequest};

@@ -13,6 +13,7 @@ use crate::{
     nodes::{NodeRelease, NodesReply},
     services::ServiceStatus,
     status::StatusReply,
+    witness::WitnessQuestion,
 };
 use cman_types::{NodeId, Process};
 use serde::{Deserialize, Serialize};
@@ -70,6 +71,8 @@ messages! {
         Status(status: Box<StatusReply>) = kind::REPLY | kind::STATUS,
         /// Versions.
         Version(version: VersionReply) = kind::REPLY | kind::VERSION,
+        /// What this node asks its witness.
+        WitnessQuestion(question: WitnessQuestion) = kind::REPLY | kind::WITNESS_ASK,
     } kinds in kinds
 }
 

@@ -5,7 +5,7 @@ use cman_quorum::{ClusterConfig, DeviceError};
 use cman_services::LockRules;
 use cman_types::{
     ConfigId, Epoch, Incarnation, Instant, NodeId, NodeSet, Salt, ViewId, VoteChange, VoteState,
-    lock::LockName,
+    lock::LockName, witness::ViewName,
 };
 use cman_wire::{WIRE_VERSIONS, frame::ConfigFile};
 use core::{fmt, net::SocketAddr};
@@ -222,6 +222,16 @@ pub enum Command {
         /// The ring, as in [`DevicePoll`](Self::DevicePoll).
         ring: ViewId,
         /// When the vote was confirmed. A time in the future counts as now.
+        confirmed_at: Instant,
+    },
+    /// Register the witness as the quorum device. It has one vote, which counts only for a tie.
+    WitnessRegister,
+    /// Report the vote of the witness, as [`DevicePollDated`](Self::DevicePollDated) does. It is
+    /// refused if the question has changed since.
+    WitnessVote {
+        /// The ring of [`Node::witness_question`](crate::Node::witness_question).
+        ring: ViewName,
+        /// When the vote was confirmed; not after that question was asked.
         confirmed_at: Instant,
     },
     /// Clients of this node carry state that must not be merged. This lasts until the node ends

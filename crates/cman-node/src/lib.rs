@@ -22,6 +22,7 @@ mod routing;
 pub mod session_layer;
 mod status;
 mod views;
+mod witness;
 
 pub use client_requests::{PortUnknown, Refused};
 pub use cman_order::{Message, SendError, Stats as StreamStats};

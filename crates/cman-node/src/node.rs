@@ -4,7 +4,7 @@ use cman_crypto::Cipher;
 use cman_proto::{Config, Engine, Via, event::Event as EngineEvent};
 use cman_quorum::{DeviceWatch, ViewVotes};
 use cman_services::Services;
-use cman_types::{Epoch, Instant, Member, MemberId, NodeId, Prng, ViewId, VoteVersion};
+use cman_types::{Epoch, Instant, Member, MemberId, NodeId, NodeSet, Prng, ViewId, VoteVersion};
 use cman_wire::Frame;
 use core::net::SocketAddr;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -63,6 +63,12 @@ pub struct Node {
     /// The availability of the quorum device that was reported last.
     pub(crate) reported_device: bool,
     pub(crate) device_expectation: DeviceExpectation,
+    /// Whether the device is a witness.
+    pub(crate) has_witness: bool,
+    /// The ballot for which the device was asked since the last install, with its members.
+    pub(crate) asked_ballot: Option<(ViewId, NodeSet)>,
+    /// When this node last switched its configuration.
+    pub(crate) config_entered_at: Instant,
     /// Why this node leaves with `remove` although its votes stay expected.
     pub(crate) votes_kept: Option<String>,
     /// A stored configuration that this node may switch to.
@@ -105,6 +111,9 @@ impl Node {
             paths: Paths::new(token),
             reported_device: false,
             device_expectation: DeviceExpectation::default(),
+            has_witness: false,
+            asked_ballot: None,
+            config_entered_at: Instant::ZERO,
             votes_kept: None,
             next_config: None,
             setup,
@@ -200,7 +209,11 @@ impl Node {
             }
             Command::DeviceRegister { name, votes } => Ok(self.register_device(now, name, votes)?),
             Command::DeviceUpdate { name, votes } => Ok(self.update_device(now, name, votes)?),
-            Command::DeviceUnregister => Ok(self.device.unregister()?),
+            Command::DeviceUnregister => Ok(self.unregister_device()?),
+            Command::WitnessRegister => Ok(self.register_witness(now)?),
+            Command::WitnessVote { ring, confirmed_at } => {
+                Ok(self.count_witness_vote(now, ring, confirmed_at)?)
+            }
             Command::DevicePoll { available, ring } => Ok(self.poll_device(now, available, ring)?),
             Command::DevicePollDated { ring, confirmed_at } => {
                 Ok(self.poll_device_dated(now, ring, confirmed_at)?)
@@ -347,6 +360,7 @@ impl Node {
                 }
             }
             EngineEvent::DeviceAsked { ballot, members } => {
+                self.asked_ballot = Some((ballot, members.iter().copied().collect()));
                 self.events.push_back(Event::DeviceAsked { ballot, members });
             }
             EngineEvent::VoteChangeDone { ticket, result } => {

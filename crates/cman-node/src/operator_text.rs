@@ -162,6 +162,8 @@ pub(crate) fn why(quorum_status: &QuorumStatus<'_>) -> String {
     let counted = majorities.first().map_or(0, |majority| majority.device_votes(*device));
     let of_device = match *device {
         0 => String::new(),
+        // One vote breaks a tie, and an odd number of votes has none.
+        1 if counted == 0 => String::new(),
         device if device == counted => format!(" ({counted} of the quorum device)"),
         device => format!(
             " ({counted} of the quorum device: the others of its {device} votes are not expected; \

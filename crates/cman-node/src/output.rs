@@ -9,6 +9,7 @@ use cman_services::{
 };
 use cman_types::{
     ConfigId, Epoch, Incarnation, Instant, MemberId, NodeId, View, ViewId, VoteChange, VoteState,
+    witness::Question,
 };
 use cman_wire::frame::{ConfigFile, MembershipReason};
 use core::{fmt, net::SocketAddr, time::Duration};
@@ -370,6 +371,8 @@ pub struct Status {
     pub nodes: Vec<NodeStatus>,
     /// The quorum device of this node.
     pub device: Option<DeviceStatus>,
+    /// What this node asks a witness.
+    pub witness_question: Option<Question>,
     /// Dropped datagrams by cause.
     pub rejected: Rejected,
     /// How often this node's own timers were late by more than a heartbeat interval.

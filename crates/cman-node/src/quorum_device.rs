@@ -144,7 +144,8 @@ impl Node {
     /// Called while the device votes for this node. Its votes count only if they are expected.
     pub(crate) fn expect_device(&mut self, now: Instant) {
         let expectation = &mut self.device_expectation;
-        if !expectation.requested {
+        // A witness only breaks ties, which needs no expected vote (W-02).
+        if !expectation.requested && !self.has_witness {
             expectation.requested = self.engine.request_device_votes(now, DEVICE_TICKET);
         }
     }

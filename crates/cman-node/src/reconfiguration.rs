@@ -61,6 +61,7 @@ impl Node {
         self.services.set_sync_time_max(token);
         self.device.set_period(cluster.device_poll);
         self.device_expectation = DeviceExpectation::default();
+        self.config_entered_at = now;
         self.session_layer.set_token(token);
         self.paths.set_token(token);
         self.session_layer.set_key(cluster.key);

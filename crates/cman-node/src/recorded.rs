@@ -62,4 +62,6 @@ choice!(Command {
     17 = Resolved { node, address },
     18 = DevicePollDated { ring, confirmed_at },
     30 = HandOverLocks,
+    40 = WitnessRegister,
+    41 = WitnessVote { ring, confirmed_at },
 });

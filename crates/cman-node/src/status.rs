@@ -56,6 +56,7 @@ impl Node {
             removed: engine.removed_nodes().iter().collect(),
             nodes: self.node_statuses(now),
             device: self.device_status(),
+            witness_question: self.witness_question(),
             rejected: self.session_layer.rejected(),
             stalls: engine.stall_count(),
             wire_version: engine.wire_version(),

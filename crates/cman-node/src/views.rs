@@ -28,6 +28,7 @@ impl Node {
         self.votes_recounted |= change.vote_change.is_some() || !change.not_expected.is_empty();
         let switched = change.configuration;
         let ring = self.update_ring(&change);
+        self.asked_ballot = None;
         if !change.is_same_ring() {
             self.end_device_vote(now);
         }

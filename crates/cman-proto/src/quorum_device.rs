@@ -41,6 +41,12 @@ impl Engine {
         self.cfg.device_poll * half_periods / 2 + self.cfg.timing.lease
     }
 
+    /// For how long a new vote for a ring does not count.
+    #[must_use]
+    pub fn ring_vote_wait(&self) -> Duration {
+        self.device_wait(None)
+    }
+
     /// Whether this node is in a ballot whose members have quorum by the device without `others`.
     /// Then the device decides between the two parts.
     pub(crate) fn goes_on_with_device(&self, now: Instant, others: &NodeSet) -> bool {

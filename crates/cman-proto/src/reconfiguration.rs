@@ -444,6 +444,10 @@ impl Engine {
     pub(crate) fn install_config(&mut self, id: ConfigId) {
         let is_it = |stored: &mut StoredConfig| stored.cluster.id == id;
         if let Some(stored) = self.config_updates.stored.take_if(is_it) {
+            // A part that misses this switch would not wait for the longer leases.
+            if stored.cluster.timing.lease > self.cfg.timing.lease {
+                self.votes.device.forget_ring_vote();
+            }
             self.votes.rules = stored.cluster.rules.clone();
             self.cfg.cluster = stored.cluster;
             self.cfg.content = stored.content;

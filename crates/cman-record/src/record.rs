@@ -368,6 +368,8 @@ pub(crate) mod tests {
             Command::DeviceRegister { name: b"disk".to_vec(), votes: 2 },
             Command::DeviceUpdate { name: b"other".to_vec(), votes: 1 },
             Command::DeviceUnregister,
+            Command::WitnessRegister,
+            Command::WitnessVote { ring: ring.into(), confirmed_at: Instant::from_nanos(78) },
             Command::DevicePoll { available: true, ring: None },
             Command::DevicePoll { available: true, ring: Some(ring) },
             Command::DevicePollDated { ring, confirmed_at: Instant::from_nanos(77) },

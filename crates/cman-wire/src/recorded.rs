@@ -1,10 +1,11 @@
 //! The layouts of shared values that recordings contain, but no frame.
 
 use crate::{error::WireError, field::Field, reader::Reader, record};
-use cman_types::{FeatureLevel, Instant, NodeId, Process, VoteOptions};
+use cman_types::{Epoch, FeatureLevel, Instant, NodeId, Process, VoteOptions, witness::ViewName};
 use core::time::Duration;
 
 record!(FeatureLevel(u16));
+record!(ViewName { epoch: Epoch, coordinator: NodeId });
 record!(Process { node: NodeId, pid: u32 });
 record!(VoteOptions { tie_breakers: Vec<NodeId>, last_man_standing: Option<Duration> });
 

@@ -17,7 +17,7 @@ use crate::{
         requests::{group_list, locks, request::NodeRequestKind, session::NodeSession},
     },
     events::subscribers::Topic,
-    handlers::{self, classic, corosync, member_events, quorum_device},
+    handlers::{self, classic, corosync, member_events, quorum_device, witness},
     key_map::statistics::Traffic,
     log::debug,
 };
@@ -125,6 +125,8 @@ struct ClientConnection {
     session: Option<NodeSession>,
     /// The client is the program of a quorum device that votes for rings.
     polls_device: bool,
+    /// The client has registered the witness.
+    has_witness: bool,
     /// A message that arrived while the client waited for a reply.
     next: Option<Message>,
     /// The write position at the end of the last reply.
@@ -167,6 +169,7 @@ impl ClientConnection {
             written_in_vain: None,
             session: None,
             polls_device: false,
+            has_witness: false,
             next: None,
             replies_end: 0,
             traffic,
@@ -182,6 +185,9 @@ impl ClientConnection {
         if self.polls_device {
             // Its server may give the votes to another part of the cluster at once.
             quorum_device::withdraw_votes(&self.context).await;
+        }
+        if self.has_witness {
+            witness::unregister(&self.context).await;
         }
         end
     }
@@ -329,7 +335,9 @@ impl ClientConnection {
             request,
             CorosyncRequest::PollDevice { .. } | CorosyncRequest::PollDeviceDated { .. }
         );
+        let registers = request == CorosyncRequest::WitnessRegister;
         let reply = corosync::handle(&self.context, &self.events, request).await;
+        self.has_witness |= registers && matches!(reply, Ok(Reply::Done));
         // The client may look for an event of its request as soon as it has the reply. If it does
         // not read, earlier events wait for it, and only the first reply waits for them.
         if self.written_in_vain != Some(self.events.quota().written_total()) {

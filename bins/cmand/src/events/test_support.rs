@@ -46,6 +46,7 @@ pub(crate) fn status(epoch: u64, votes: u32) -> node::Status {
     };
     let why_quorate = format!("{votes} of 3");
     node::Status {
+        witness_question: None,
         fencing: FencingStatus {
             node: NodeId::new(1).unwrap(),
             epoch,

@@ -8,7 +8,7 @@ use crate::{
     context::Context,
     engine::{EngineError, EngineHandle},
     events::{Events, subscribers::Topic},
-    handlers::{device_state, kill, quorum_device},
+    handlers::{device_state, kill, quorum_device, witness},
     key_map::SharedKeyMap,
 };
 use cman_ipc::{CorosyncRequest, ErrorCode, Message, Reply, Request, corosync::device_key};
@@ -63,6 +63,13 @@ pub(crate) async fn handle(
             let confirmed_at = Instant::from_nanos(confirmed_at_ns);
             let poll = |ring| Command::DevicePollDated { ring, confirmed_at };
             return quorum_device::poll_for_ring(context, events, &ring, poll).await;
+        }
+        CorosyncRequest::WitnessAsk => return witness::question(context).await,
+        CorosyncRequest::WitnessRegister => {
+            return quorum_device::run(context, Command::WitnessRegister).await;
+        }
+        CorosyncRequest::WitnessVote { ring, confirmed_at_ns } => {
+            return witness::vote(context, ring.into(), confirmed_at_ns).await;
         }
         CorosyncRequest::KeyGet { key } => keys.get(&key).map(Reply::Key),
         CorosyncRequest::KeySet { key, value } => {

@@ -13,6 +13,7 @@ pub(crate) mod quorum_device;
 pub(crate) mod shutdown;
 mod status;
 pub(crate) mod voting;
+pub(crate) mod witness;
 
 use crate::{
     client_queue::{

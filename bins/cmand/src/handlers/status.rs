@@ -5,7 +5,7 @@ use crate::{
     configuration::cluster_keys::ENCRYPTION_IS_OFF,
     context::Context,
     engine::Snapshot,
-    handlers::{fencing, fencing_alarms, quorum_device, voting},
+    handlers::{fencing, fencing_alarms, quorum_device, voting, witness},
     health::{FirstLink, FurtherLinkReport, MULTICAST_BLOCKED, RELAYED, multicast_by_link},
 };
 use cman_io::clock;
@@ -61,6 +61,7 @@ pub(crate) fn status(context: &Context, snapshot: &Snapshot) -> StatusReply {
             .chain(health.other_family.get(*at))
             .chain(health.wrong_key.get(*at))
             .chain(quorum_device::alarm(status, &config))
+            .chain(witness::alarms(context, status, &config))
             .chain(fencing_alarms::all(context, status, &config))
             .collect(),
         disallowed: disallowed(context, status),

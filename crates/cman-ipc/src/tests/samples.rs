@@ -138,6 +138,17 @@ fn classic() -> Vec<ClassicRequest> {
     ]
 }
 
+fn question() -> cman_types::witness::Question {
+    use cman_types::{
+        ConfigId, Epoch,
+        witness::{Question, ViewName},
+    };
+    let [poll, hold, wait] = [1, 2, 3].map(core::time::Duration::from_secs);
+    let [ring, newest] = [5, 6].map(|epoch| ViewName { epoch: Epoch(epoch), coordinator: id(2) });
+    let (members, config) = ([id(2)].into_iter().collect(), ConfigId { version: 7, hash: 8 });
+    Question { ring, newest, members, suffices: true, config, poll, hold, wait }
+}
+
 fn corosync() -> Vec<CorosyncRequest> {
     let key = || "nodelist.node.0.nodeid".to_owned();
     vec![
@@ -156,6 +167,9 @@ fn corosync() -> Vec<CorosyncRequest> {
         CorosyncRequest::KeyNext { prefix: "nodelist.".to_owned(), after: key() },
         CorosyncRequest::KeyTrack { track: u64::MAX, key: key(), changes: change::ADD },
         CorosyncRequest::ShareMemory,
+        CorosyncRequest::WitnessAsk,
+        CorosyncRequest::WitnessRegister,
+        CorosyncRequest::WitnessVote { ring: question().ring.into(), confirmed_at_ns: u64::MAX },
         CorosyncRequest::KeyUntrack { track: u64::MAX },
         CorosyncRequest::KillBecause { node: id(7), reason: key() },
     ]
@@ -229,6 +243,7 @@ fn replies() -> Vec<Reply> {
         Reply::Key(value(7)),
         Reply::KeyEntry(KeyEntry { key: "a.b".to_owned(), kind: 11, size: 300 }),
         Reply::Ring(ring()),
+        Reply::WitnessQuestion(question().into()),
         Reply::Done,
         Reply::Error(ErrorReply {
             code: ErrorCode::Refused,

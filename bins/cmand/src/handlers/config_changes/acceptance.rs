@@ -68,6 +68,9 @@ async fn try_store(
             env!("CARGO_PKG_VERSION")
         ));
     }
+    if !adopts {
+        context.configuration.config().check_next_witness(&parsed.config)?;
+    }
     let own_id = context.startup.own_node.id;
     let is_removed = parsed.config.node(own_id).is_none();
     if is_removed && !(adopts && is_voter) {

@@ -1,0 +1,66 @@
+//! The requests of `cman-witness`, and the alarms about the witness.
+
+use super::{fencing::name, quorum_device};
+use crate::{client_queue::error_replies::error_reply, context::Context, engine::EngineError};
+use cman_config::Config;
+use cman_ipc::{ErrorCode, Reply};
+use cman_node::{Command, Status};
+use cman_types::{Instant, NodeId, witness::ViewName};
+use cman_witness_log::Report;
+
+/// A fault of the store concerns all members. Only the first ones are named.
+const MEMBER_ALARMS_MAX: usize = 4;
+
+/// W-02: the program reads the configuration next, so that must be the one of the question.
+pub(super) async fn question(context: &Context) -> Result<Reply, EngineError> {
+    let question = context.engine.status().await?.status.witness_question;
+    let question = question.filter(|it| it.config.version == context.configuration.version());
+    Ok(question.map_or_else(
+        || error_reply(ErrorCode::Busy, "this node has no view yet", "ask again"),
+        |question| Reply::WitnessQuestion(question.into()),
+    ))
+}
+
+pub(super) async fn vote(
+    context: &Context,
+    ring: ViewName,
+    confirmed_at_ns: u64,
+) -> Result<Reply, EngineError> {
+    let confirmed_at = Instant::from_nanos(confirmed_at_ns);
+    quorum_device::run(context, Command::WitnessVote { ring, confirmed_at }).await
+}
+
+/// The program has ended, so no client receives the replies.
+pub(crate) async fn unregister(context: &Context) {
+    quorum_device::withdraw_votes(context).await;
+    let _reply = quorum_device::run(context, Command::DeviceUnregister).await;
+}
+
+/// A sentence for each member that could not continue by the witness.
+pub(super) fn alarms(context: &Context, status: &Status, config: &Config) -> Vec<String> {
+    let Some(witness) = &config.witness else { return Vec::new() };
+    if witness.trial.is_some() {
+        let text = "the witness is on trial, and has no vote; if `cman witness add` does not run \
+                    any more, run it again, or `cman witness remove`";
+        return vec![text.to_owned()];
+    }
+    let of_member = |node: NodeId| {
+        let name = name(node, config);
+        match Report::decode(&context.key_map.device_extra_info(node), &witness.id) {
+            Some(report) => Some(format!("witness of {name}: {}", report.problem?)),
+            None => {
+                Some(format!("{name} does not ask the witness: start cman-witness.service there"))
+            }
+        }
+    };
+    let own = status.me.node;
+    let is_counting = status.device.as_ref().is_some_and(|it| it.alive && !it.waiting);
+    let own_alarm = of_member(own).or_else(|| {
+        let text = "the vote of the witness does not count yet; stop no other node before this \
+                    alarm has ended";
+        (!is_counting).then(|| text.to_owned())
+    });
+    let others = status.nodes.iter().filter(|node| node.member.is_some() && node.id != own);
+    let others = others.filter_map(|node| of_member(node.id));
+    own_alarm.into_iter().chain(others).take(MEMBER_ALARMS_MAX).collect()
+}
