@@ -1,0 +1,119 @@
+//! The requests to the daemon.
+
+use crate::Result;
+use cman_client::{
+    Connection, Error, EventConnection, RequestConnection, Socket,
+    ipc::{
+        ClassicRequest, CorosyncRequest, ErrorCode, Reply, Request,
+        corosync::{KeyValue, device_key},
+    },
+};
+use cman_config::Config;
+use cman_keymap::Kind;
+use cman_types::{
+    Instant, NodeId,
+    witness::{Question, ViewName},
+};
+use cman_witness_log::Report;
+use rustix::event::{PollFd, PollFlags, poll};
+use std::{
+    path::{Path, PathBuf},
+    thread,
+};
+
+const PROGRAM: &str = "cman-witness";
+
+/// A connection to one daemon. The witness has no vote after its end.
+pub(crate) struct Daemon {
+    requests: RequestConnection,
+    run_dir: PathBuf,
+    pub(crate) node: NodeId,
+}
+
+impl Daemon {
+    pub(crate) fn connect(run_dir: &Path) -> Result<Self> {
+        let requests = RequestConnection::open(run_dir, Socket::Admin, PROGRAM)?;
+        let Reply::Status(status) = requests.request(Request::Status)? else {
+            return Err(Error::Unexpected.into());
+        };
+        Ok(Self { requests, run_dir: run_dir.to_owned(), node: status.node })
+    }
+
+    /// `None` if the daemon refuses with this code.
+    fn request(&self, request: CorosyncRequest, unless: ErrorCode) -> Result<Option<Reply>> {
+        match self.requests.request(Request::Corosync(request)) {
+            Err(error) if error.code() == Some(unless) => Ok(None),
+            reply => Ok(Some(reply?)),
+        }
+    }
+
+    fn execute(&self, request: CorosyncRequest) -> Result<()> {
+        Ok(self.requests.request(Request::Corosync(request)).map(drop)?)
+    }
+
+    /// The configuration in force.
+    pub(crate) fn configuration(&self) -> Result<Config> {
+        let content = Connection::open(&self.run_dir, Socket::Admin, PROGRAM)?.configuration()?;
+        let parsed = cman_config::parse("cluster.conf", &content);
+        Ok(parsed.map_err(|problems| problems.to_string())?.config)
+    }
+
+    /// `None` while the node has no view, or is about to switch its configuration.
+    pub(crate) fn question(&self) -> Result<Option<Question>> {
+        match self.request(CorosyncRequest::WitnessAsk, ErrorCode::Busy)? {
+            Some(Reply::WitnessQuestion(question)) => Ok(Some(question.into())),
+            Some(_) => Err(Error::Unexpected.into()),
+            None => Ok(None),
+        }
+    }
+
+    pub(crate) fn register(&self) -> Result<()> {
+        self.execute(CorosyncRequest::WitnessRegister)
+    }
+
+    /// The next round replaces a vote that comes too late.
+    pub(crate) fn vote(&self, ring: ViewName, confirmed_at: Instant) -> Result<()> {
+        let (ring, confirmed_at_ns) = (ring.into(), confirmed_at.as_nanos());
+        let vote = CorosyncRequest::WitnessVote { ring, confirmed_at_ns };
+        self.request(vote, ErrorCode::TimedOut).map(drop)
+    }
+
+    pub(crate) fn withdraw(&self) -> Result<()> {
+        let poll = ClassicRequest::DevicePoll { available: false };
+        Ok(self.requests.request(Request::Classic(poll)).map(drop)?)
+    }
+
+    /// Shows the state of this node to all nodes.
+    pub(crate) fn report(&self, report: &Report) -> Result<()> {
+        let value = KeyValue { kind: Kind::Binary.number(), bytes: report.encode() };
+        self.execute(CorosyncRequest::KeySet { key: device_key::extra_info(self.node), value })
+    }
+
+    /// What a member has reported about the witness with this id.
+    pub(crate) fn report_of(&self, node: NodeId, id: &str) -> Result<Option<Report>> {
+        let get = CorosyncRequest::KeyGet { key: device_key::extra_info(node) };
+        Ok(match self.request(get, ErrorCode::NotFound)? {
+            Some(Reply::Key(value)) => Report::decode(&value.bytes, id),
+            _ => None,
+        })
+    }
+
+    /// Calls `wake` for each new ring or ballot, and when the connection has ended.
+    pub(crate) fn watch(&self, wake: impl Fn() + Send + 'static) -> Result<()> {
+        let ticket = self.requests.ticket()?;
+        let events = EventConnection::open(&self.run_dir, Socket::Admin, PROGRAM, ticket)?;
+        let (nodes, votes, changes) = (true, true, true);
+        self.execute(CorosyncRequest::TrackQuorum { nodes, votes, current: false, changes })?;
+        thread::Builder::new().spawn(move || {
+            while let Ok(event) = events.take() {
+                match event {
+                    Some(_) => wake(),
+                    // After a signal the loop begins again.
+                    None => _ = poll(&mut [PollFd::new(&events, PollFlags::IN)], None),
+                }
+            }
+            wake();
+        })?;
+        Ok(())
+    }
+}

@@ -1,0 +1,98 @@
+//! Follows the configuration of each daemon that runs.
+
+use crate::{
+    Result,
+    daemon::Daemon,
+    health::Names,
+    log,
+    session::Session,
+    trial::{self, Abandoned},
+};
+use cman_client::{Error, ipc::ErrorCode};
+use cman_config::WitnessConfig;
+use cman_types::{ConfigId, witness::Question};
+use cman_witness_log::Report;
+use std::{path::Path, thread, time::Duration};
+
+/// The pause before the next attempt to reach the daemon.
+const CONNECT_PAUSE: Duration = Duration::from_millis(250);
+/// How often a program without work looks for a new configuration.
+const IDLE_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The witness in the configuration in force.
+#[derive(Default)]
+pub(crate) struct InForce {
+    id: Option<ConfigId>,
+    pub(crate) witness: Option<WitnessConfig>,
+    pub(crate) names: Names,
+}
+
+impl InForce {
+    /// The question of the node. With one, `witness` is that of its configuration.
+    pub(crate) fn ask(&mut self, daemon: &Daemon) -> Result<Option<Question>> {
+        let Some(question) = daemon.question()? else { return Ok(None) };
+        if self.id != Some(question.config) {
+            let config = daemon.configuration()?;
+            if config.config_version != question.config.version {
+                return Ok(None);
+            }
+            let names = config.nodes.into_iter().map(|node| (node.id, node.name)).collect();
+            *self = Self { id: Some(question.config), witness: config.witness, names };
+        }
+        Ok(Some(question))
+    }
+
+    /// Returns when the witness has other settings.
+    fn wait_for_change(&mut self, daemon: &Daemon) -> Result<()> {
+        let before = self.witness.clone();
+        while self.ask(daemon).map(|_| self.witness == before)? {
+            thread::sleep(IDLE_INTERVAL);
+        }
+        Ok(())
+    }
+}
+
+/// Runs until a signal ends the process. The daemon then withdraws the vote.
+pub(crate) fn run(run_dir: &Path) -> ! {
+    let mut logged = String::new();
+    loop {
+        if let Err(error) = serve(run_dir) {
+            let text = error.to_string();
+            // A daemon ends or is of an earlier release, which is no fault of the witness.
+            let is_usual = error.downcast_ref::<Error>().is_some_and(|error| {
+                error.is_not_running()
+                    || matches!(error, Error::Closed | Error::NotListening { .. })
+                    || error.code() == Some(ErrorCode::Unsupported)
+            });
+            if !is_usual && text != logged {
+                log(&text);
+            }
+            logged = text;
+        }
+        thread::sleep(CONNECT_PAUSE);
+    }
+}
+
+/// Serves one witness. The end of the connection unregisters it.
+fn serve(run_dir: &Path) -> Result<()> {
+    let (daemon, mut in_force) = (Daemon::connect(run_dir)?, InForce::default());
+    in_force.wait_for_change(&daemon)?;
+    let Some(witness) = in_force.witness.clone() else { return Ok(()) };
+    daemon.register()?;
+    let problem = match &witness.trial {
+        Some(nodes) if !nodes.contains(daemon.node) => None,
+        Some(nodes) => {
+            let error = trial::together(&daemon, &witness, nodes).err();
+            error.filter(|it| !it.is::<Abandoned>()).map(|it| it.to_string())
+        }
+        None => match Session::new(&daemon, &witness) {
+            Ok(session) => return session.run(&mut in_force),
+            Err(problem) => Some(problem),
+        },
+    };
+    if let Some(text) = &problem {
+        log(text);
+        daemon.report(&Report { id: witness.id, problem, ..Report::default() })?;
+    }
+    in_force.wait_for_change(&daemon)
+}

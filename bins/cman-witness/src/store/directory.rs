@@ -1,0 +1,115 @@
+//! A directory that all nodes have mounted. A record is written under another name, and `link`
+//! makes it visible: that fails if the name exists, also on NFS.
+
+use super::{Store, StoreError, random_name};
+use cman_config::WitnessConfig;
+use cman_witness_log::RECORD_BYTES_MAX;
+use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
+use std::{
+    fs::{self, File},
+    io::{self, ErrorKind, Write},
+    path::{Path, PathBuf},
+};
+
+/// The directory for files that are not complete yet.
+const DRAFTS: &str = "drafts";
+
+pub(super) struct Directory {
+    /// The directory of the URL.
+    named: PathBuf,
+    /// The directory of this witness within it.
+    own: PathBuf,
+}
+
+impl Directory {
+    pub(super) fn new(witness: &WitnessConfig) -> Self {
+        let named = Path::new("/").join(&witness.location.path);
+        Self { own: named.join(&witness.id), named }
+    }
+
+    /// Clients of NFS and SMB remember that a name was absent. The first asks its server again when
+    /// the directory has changed, and the second when it lists the directory.
+    fn look_up(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
+        statx(CWD, &self.own, AtFlags::STATX_FORCE_SYNC, StatxFlags::BASIC_STATS)?;
+        let read = || cman_io::regular_file::read(&self.own.join(name), RECORD_BYTES_MAX as u64);
+        match read() {
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            found => return found.map(Some),
+        }
+        for entry in fs::read_dir(&self.own)? {
+            if entry?.file_name() == name {
+                return read().map(Some);
+            }
+        }
+        Ok(None)
+    }
+
+    fn link(&self, draft: &Path, name: &str, content: &[u8]) -> io::Result<bool> {
+        let mut file = File::create_new(draft)?;
+        file.write_all(content)?;
+        file.sync_all()?;
+        drop(file);
+        match fs::hard_link(draft, self.own.join(name)) {
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(false),
+            Err(error) => Err(error),
+            Ok(()) => File::open(&self.own)?.sync_all().map(|()| true),
+        }
+    }
+
+    fn explain(&self, error: &io::Error) -> StoreError {
+        if error.kind() == ErrorKind::NotFound && !self.own.exists() {
+            return format!("there is no {}; is the file system mounted?", self.own.display());
+        }
+        format!("{}: {error}", self.own.display())
+    }
+}
+
+impl Store for Directory {
+    /// The directory above the named one must exist: it is probably a mount point.
+    fn begin(&self) -> Result<(), StoreError> {
+        [&self.named, &self.own, &self.own.join(DRAFTS)].into_iter().try_for_each(|path| {
+            match fs::create_dir(path) {
+                Err(error) if error.kind() != ErrorKind::AlreadyExists => {
+                    Err(format!("cannot create {}: {error}", path.display()))
+                }
+                _ => Ok(()),
+            }
+        })
+    }
+
+    fn read(&self, name: &str) -> Result<Option<Vec<u8>>, StoreError> {
+        self.look_up(name).map_err(|error| self.explain(&error))
+    }
+
+    fn create(&self, name: &str, content: &[u8]) -> Result<bool, StoreError> {
+        let draft = self.own.join(DRAFTS).join(random_name()?);
+        let linked = self.link(&draft, name, content);
+        let _left_behind = fs::remove_file(&draft);
+        linked.map_err(|error| self.explain(&error))
+    }
+
+    fn discard(&self, name: &str) {
+        let _left_behind = fs::remove_file(self.own.join(name));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_object_is_created_once_and_only_where_the_log_is() {
+        let top = tempfile::tempdir().unwrap();
+        let named = top.path().join("mount/alpha");
+        let store = Directory { own: named.join("a1"), named };
+        assert!(store.begin().unwrap_err().contains("cannot create"));
+        assert!(store.read("x").unwrap_err().contains("mounted"));
+        assert!(store.create("x", b"1").unwrap_err().contains("mounted"));
+        fs::create_dir(top.path().join("mount")).unwrap();
+        store.begin().unwrap();
+        assert_eq!(store.read("x"), Ok(None));
+        assert_eq!((store.create("x", b"1"), store.create("x", b"2")), (Ok(true), Ok(false)));
+        assert_eq!(store.read("x"), Ok(Some(b"1".to_vec())));
+        assert_eq!(fs::read_dir(store.own.join(DRAFTS)).unwrap().count(), 0);
+    }
+}

@@ -1,0 +1,181 @@
+//! Races for objects, before the witness gets a vote (W-09). Two creations in turn would prove
+//! nothing: some servers check the condition first and write later.
+
+use crate::{
+    Result,
+    daemon::Daemon,
+    health::median,
+    session::PROBE,
+    store::{self, Store, StoreError, random_name},
+};
+use cman_config::WitnessConfig;
+use cman_types::NodeSet;
+use cman_witness_log::{
+    Record, Report,
+    trial::{DELAY_MAX, RACES, judge},
+};
+use std::{
+    error::Error,
+    fmt,
+    sync::{Arc, Barrier},
+    thread,
+    time::{Duration, Instant},
+};
+
+/// The requests of one node in one race.
+const RACERS: usize = 4;
+/// How often a request that fails is sent in all.
+const ATTEMPTS_MAX: usize = 5;
+/// How long a node waits for the others before each race.
+const STEP_TIMEOUT: Duration = Duration::from_secs(60);
+/// How often it looks for them. The requests of a race begin within about this time.
+const STEP_INTERVAL: Duration = Duration::from_millis(1);
+
+/// Another node does not go on. It reports the reason, or `cman witness add` names it as silent.
+#[derive(Debug)]
+pub(crate) struct Abandoned;
+
+impl fmt::Display for Abandoned {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("another node has not completed the trial")
+    }
+}
+
+impl Error for Abandoned {}
+
+/// A store, and how long its reads took.
+struct Tried {
+    store: Arc<dyn Store>,
+    delays: Vec<Duration>,
+}
+
+impl Tried {
+    fn new(witness: &WitnessConfig) -> Result<Self> {
+        Ok(Self { store: store::open(witness, DELAY_MAX)?, delays: Vec::new() })
+    }
+
+    fn exists(&mut self, name: &str) -> Result<bool> {
+        Ok(repeat(|| {
+            let start = Instant::now();
+            let found = self.store.read(name)?;
+            self.delays.push(start.elapsed());
+            Ok(found.is_some())
+        })?)
+    }
+
+    /// Makes sure that the object exists.
+    fn put(&self, name: &str, content: &[u8]) -> Result<()> {
+        Ok(repeat(|| self.store.create(name, content)).map(drop)?)
+    }
+
+    /// How many of several requests at one instant have created the object.
+    fn race(&self, name: &str) -> u8 {
+        let start = Barrier::new(RACERS);
+        let run = || {
+            start.wait();
+            self.store.create(name, b"race\n") == Ok(true)
+        };
+        thread::scope(|scope| {
+            let racers = [(); RACERS].map(|()| scope.spawn(run));
+            racers.into_iter().map(|racer| u8::from(racer.join().unwrap_or(false))).sum()
+        })
+    }
+
+    fn discard(&self, names: &[String]) {
+        thread::scope(|scope| {
+            names.iter().for_each(|name| drop(scope.spawn(|| self.store.discard(name))));
+        });
+    }
+}
+
+/// Returns the first success, or the last error.
+fn repeat<T>(
+    mut request: impl FnMut() -> std::result::Result<T, StoreError>,
+) -> std::result::Result<T, StoreError> {
+    (1..ATTEMPTS_MAX).find_map(|_| request().ok()).map_or_else(request, Ok)
+}
+
+/// Tests the store from this node, and returns its delay. With `first`, it begins a log that names
+/// these nodes; otherwise the log must be there.
+pub(crate) fn alone(witness: &WitnessConfig, first: Option<NodeSet>) -> Result<Duration> {
+    let mut tried = Tried::new(witness)?;
+    if first.is_some() {
+        tried.store.begin()?;
+    } else if !tried.exists(&Record::name(1))? {
+        return Err("the log of the present witness is not there; run `cman witness remove` \
+                    first, to begin a new one"
+            .into());
+    }
+    tried.put(PROBE, b"")?;
+    let run = random_name()?;
+    let names: Vec<String> = (0..RACES).map(|race| format!("trial-{run}-{race}")).collect();
+    let mut wins = Vec::new();
+    for name in &names {
+        tried.exists(name)?;
+        wins.push(tried.race(name));
+    }
+    tried.discard(&names);
+    judge([&*wins].into_iter()).map_err(|unfit| unfit.to_string())?;
+    if let Some(nodes) = first {
+        tried.put(&Record::name(1), &Record::first(nodes).encode(&witness.id, 1))?;
+    }
+    Ok(median(tried.delays).unwrap_or_default())
+}
+
+/// Races against the other `nodes`, and reports the wins. In each step one node also creates a
+/// note, which the others have just found absent, and must find in the next step.
+pub(crate) fn together(daemon: &Daemon, witness: &WitnessConfig, nodes: &NodeSet) -> Result<()> {
+    let mut tried = Tried::new(witness)?;
+    let not_shared = "the nodes do not share this store";
+    if !tried.exists(&Record::name(1))? {
+        return Err(format!("it does not find what another node has written: {not_shared}").into());
+    }
+    let mut report = Report { id: witness.id.clone(), ..Report::default() };
+    let (mut wins, mut own_objects) = (Vec::new(), Vec::new());
+    step(daemon, &mut report, nodes)?;
+    for (race, leader) in
+        nodes.iter().collect::<Vec<_>>().into_iter().cycle().take(RACES).enumerate()
+    {
+        let (object, note) = (format!("trial-race-{race}"), format!("trial-note-{race}"));
+        tried.exists(&note)?;
+        step(daemon, &mut report, nodes)?;
+        wins.push(tried.race(&object));
+        if leader == daemon.node {
+            tried.put(&note, b"note\n")?;
+            own_objects.extend([object, note.clone()]);
+        }
+        step(daemon, &mut report, nodes)?;
+        if !tried.exists(&note)? {
+            return Err(format!(
+                "it does not find at once what another node has written: {not_shared}, or a cache \
+                 or a replica is between them"
+            )
+            .into());
+        }
+    }
+    step(daemon, &mut report, nodes)?;
+    tried.discard(&own_objects);
+    daemon.report(&Report { wins: Some(wins), delay: median(tried.delays), ..report })
+}
+
+/// Returns when all nodes have come as far as this one.
+fn step(daemon: &Daemon, report: &mut Report, nodes: &NodeSet) -> Result<()> {
+    report.steps += 1;
+    daemon.report(report)?;
+    let end = Instant::now() + STEP_TIMEOUT;
+    let config = daemon.question()?.map(|question| question.config);
+    for node in nodes.iter() {
+        loop {
+            let other = daemon.report_of(node, &report.id)?.unwrap_or_default();
+            if other.steps >= report.steps {
+                break;
+            }
+            let is_over = daemon.question()?.is_some_and(|it| Some(it.config) != config);
+            if other.problem.is_some() || is_over || Instant::now() >= end {
+                return Err(Abandoned.into());
+            }
+            thread::sleep(if report.steps == 1 { STEP_INTERVAL * 50 } else { STEP_INTERVAL });
+        }
+    }
+    Ok(())
+}
