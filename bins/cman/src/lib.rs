@@ -9,6 +9,7 @@
 //! | [`fencing`] | fences nodes | `fence_node` |
 //! | [`locks`] | runs commands under locks, and lists locks | |
 //! | [`service`] | adds, moves and stops services | |
+//! | [`witness`] | sets up and shows the deciding vote on storage | |
 //! | [`terminal`] | questions, secrets and keys from a person | |
 //!
 //! The package has one executable, and symbolic links for the other names. Cargo makes no links, so
@@ -22,6 +23,7 @@ mod locks;
 mod service;
 mod terminal;
 mod verbs;
+mod witness;
 
 use cman_cli::spelling;
 use std::{

@@ -12,9 +12,9 @@ use serde_json::{Value, json};
 use std::{fmt::Write, fs, io::ErrorKind, time::Duration};
 
 /// Two nodes cannot know which of them is alive.
-pub(crate) const TWO_NODES: &str = "Best add a third small machine that only votes (`cman invite \
-                         --votes-only`, 8 MB of memory), else a quorum device, else use `two_node` \
-                         with a power switch: see cman-two-nodes(7).";
+pub(crate) const TWO_NODES: &str = "When both run, let a bucket or a shared directory decide \
+                         (`cman witness add URL`), and the watchdogs fence (`cman fence \
+                         watchdog`). That needs no third machine: see cman-two-nodes(7).";
 
 /// Writes a new configuration.
 ///

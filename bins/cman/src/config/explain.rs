@@ -11,7 +11,7 @@ use crate::config::{
 use cman_cli::Failure;
 use cman_config::{Config, GuardConfig, Parsed, shown};
 use cman_quorum::{Timing, guard::Guard};
-use cman_submit::Cluster;
+use cman_submit::{Cluster, Membership};
 use cman_types::{NodeId, NodeSet};
 use core::time::Duration;
 use serde_json::{Value, json};
@@ -61,17 +61,55 @@ fn summary(parsed: &Parsed, electorate: &Electorate, is_running: bool) -> String
     if !voters.is_empty() {
         text.push_str(&format!("Votes only: {}\n", names(config, &voters)));
     }
-    text.push_str(&format!("Losses:     {}\n", losses(config, electorate)));
-    let partitions =
-        explain_fencing::survivor(parsed).unwrap_or_else(|| partitions(config, electorate, needed));
-    text.push_str(&format!("Partitions: {partitions}\n"));
-    text.push_str(&format!("Detection:  {}\n", detection(config)));
+    text.push_str(&quorum_lines(parsed, electorate));
     text.extend(
         config.guard.as_ref().map(|guard| format!("Guard:      {}\n", reset(config, guard))),
     );
     text.push_str(&format!("Takeover:   {}\n", explain_fencing::takeover(parsed)));
     text.push_str(&format!("Outage:     {}\n", explain_fencing::outage(parsed)));
     text
+}
+
+/// The lines of the summary about quorum.
+pub(crate) fn survival(parsed: &Parsed, running: Option<&Membership>) -> String {
+    quorum_lines(parsed, &Electorate::new(parsed, running))
+}
+
+fn quorum_lines(parsed: &Parsed, electorate: &Electorate) -> String {
+    let (config, needed) = (&parsed.config, electorate.votes(&electorate.present, 0).needed);
+    let partitions =
+        explain_fencing::survivor(parsed).unwrap_or_else(|| partitions(config, electorate, needed));
+    let witness = config.voting_witness().map(|witness| {
+        format!(
+            "Witness:    {}; half of the votes keeps its quorum by it, and has its new view after \
+             {:.1} s and two requests\n",
+            witness.location,
+            view_by_witness(config).as_secs_f64()
+        )
+    });
+    format!(
+        "Losses:     {}\nPartitions: {partitions}\nDetection:  {}\n{}",
+        losses(config, electorate),
+        detection(config),
+        witness.filter(|_| breaks_ties(electorate)).unwrap_or_default()
+    )
+}
+
+/// The time from a failure to the view of a half that needs the witness (R-172).
+pub(super) fn view_by_witness(config: &Config) -> Duration {
+    let timing = Timing::new(config.token);
+    timing.token + config.device_poll * 5 / 2 + timing.lease + timing.heartbeat_interval
+}
+
+/// Whether the vote of a witness counts: with an odd number of votes there is no tie.
+fn breaks_ties(electorate: &Electorate) -> bool {
+    let present = |device| electorate.votes(&electorate.present, device).present;
+    present(1) > present(0)
+}
+
+/// What the cluster calls its quorum device.
+fn device_name(config: &Config) -> &'static str {
+    if config.voting_witness().is_some() { "the witness" } else { "the quorum disk" }
 }
 
 /// When the others may take over from a node that only its guard fences.
@@ -108,10 +146,12 @@ fn losses(config: &Config, electorate: &Electorate) -> String {
         Some(losses) => format!("any {losses} nodes may fail"),
     };
     let without_disk = may_fail(Fate::Continues);
-    if electorate.disk_votes == 0 {
+    let with_disk = may_fail(Fate::NeedsDisk);
+    let is_idle = config.voting_witness().is_some() && with_disk == without_disk;
+    if electorate.disk_votes == 0 || is_idle {
         return without_disk;
     }
-    format!("{} while the quorum disk works; without it {without_disk}", may_fail(Fate::NeedsDisk))
+    format!("{with_disk} while {} works; without it {without_disk}", device_name(config))
 }
 
 fn partitions(config: &Config, electorate: &Electorate, needed: u32) -> String {
@@ -122,6 +162,11 @@ fn partitions(config: &Config, electorate: &Electorate, needed: u32) -> String {
     }
     let disk = match electorate.disk_votes {
         0 => String::new(),
+        _ if config.voting_witness().is_some() => {
+            let halves = "; of two halves the one continues that reaches the witness first";
+            let idle = "; the witness has no vote, because the votes are odd";
+            if breaks_ties(electorate) { halves } else { idle }.to_owned()
+        }
         votes => format!("; the quorum disk lends {} to one part", votes_of(votes)),
     };
     let tie = match electorate.tie_breaker() {
@@ -249,6 +294,9 @@ impl Question {
                     "continues when it has fenced the other node"
                 }
                 Fate::Continues => "continues",
+                Fate::NeedsDisk if config.voting_witness().is_some() => {
+                    "continues if it has the witness"
+                }
                 Fate::NeedsDisk => "continues if it has the quorum disk",
                 Fate::Stops => "stops",
             };
@@ -308,6 +356,7 @@ fn as_json(
         "losses_survived": electorate.losses_survived(Fate::Continues),
         "losses_survived_with_disk": electorate.losses_survived(Fate::NeedsDisk),
         "token_ms": config.token.as_millis(),
+        "witness": config.voting_witness().map(|witness| witness.location.to_string()),
         "fencing": explain_fencing::as_json(parsed),
         "survives": question.map(Question::survives),
         "parts": parts.collect::<Value>(),

@@ -1,7 +1,10 @@
 //! What `ccs_tool explain` says about fencing: who survives a cut, when the others take over, and
 //! which outage of the network does no harm.
 
-use crate::config::survival::{Electorate, Fate};
+use crate::config::{
+    explain::view_by_witness,
+    survival::{Electorate, Fate},
+};
 use cman_config::{Config, FenceDevice, GUARD_AGENT, GuardConfig, NodeConfig, Parsed, shown};
 use cman_quorum::{Timing, guard::Guard};
 use core::time::Duration;
@@ -51,9 +54,13 @@ fn takeover_time(parsed: &Parsed) -> Option<Duration> {
         Some(devices.iter().map(of_device).sum())
     };
     let wait = pair(parsed).map(|(first, second, _)| fencing.pair_wait(second.id, first.id));
+    // Fencing begins with the new view.
+    let electorate = Electorate::new(parsed, None);
+    let needs_witness =
+        config.voting_witness().is_some() && electorate.losses_survived(Fate::Continues) == Some(0);
+    let view = if needs_witness { view_by_witness(config) } else { config.token };
     Some(
-        config.token
-            + after_loss
+        view + after_loss
             + wait.unwrap_or_default()
             + config.nodes.iter().filter_map(of_node).max()?,
     )
@@ -73,7 +80,8 @@ pub(crate) fn takeover(parsed: &Parsed) -> String {
         config.nodes.iter().find(|it| !it.votes_only && fencing.devices(it.id).next().is_none());
     let exception = unfenced
         .map(|it| format!("; a node without a method, such as {}, never is", shown(&it.name)));
-    let is_fragile = Electorate::new(parsed, None).losses_survived(Fate::Continues) == Some(0);
+    let fate = if config.voting_witness().is_some() { Fate::NeedsDisk } else { Fate::Continues };
+    let is_fragile = Electorate::new(parsed, None).losses_survived(fate) == Some(0);
     let quorum = if is_fragile { ", but only if quorum remains without it" } else { "" };
     format!(
         "a silent node is fenced after up to {}{agent}{quorum}{}",

@@ -16,7 +16,7 @@ pub(crate) struct Electorate {
     survivor_acts: bool,
     /// The nodes that are members, or all of them if the cluster does not run.
     pub(crate) present: NodeSet,
-    /// The votes that a quorum disk lends to one part of the cluster.
+    /// The votes that a quorum disk or a witness lends to one part of the cluster.
     pub(crate) disk_votes: u32,
 }
 
@@ -45,7 +45,7 @@ impl Electorate {
         };
         let vote_state = VoteState::default();
         let present = nodes.iter().map(|node| node.id).collect();
-        let disk_votes = parsed.disk_votes;
+        let disk_votes = parsed.config.voting_witness().map_or(parsed.disk_votes, |_| 1);
         let configured = Self {
             rules,
             vote_state,

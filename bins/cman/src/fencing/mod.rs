@@ -38,7 +38,7 @@ pub(crate) mod perform;
 mod plan;
 mod printed;
 mod process_group;
-mod record;
+pub(crate) mod record;
 mod report;
 mod requests;
 mod service;

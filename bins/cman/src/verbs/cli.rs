@@ -2,7 +2,7 @@
 
 use super::{
     configuration::ConfigVerb, fence::FenceVerb, help, lock::LockVerb, node::NodeVerb,
-    service::ServiceVerb, setup,
+    service::ServiceVerb, setup, witness::WitnessVerb,
 };
 use crate::{
     cluster::cli::{Common, Notify, RotateKey},
@@ -130,6 +130,9 @@ pub(super) enum Verb {
     /// Fencing
     #[command(subcommand)]
     Fence(FenceVerb),
+    /// The deciding vote on storage
+    #[command(subcommand)]
+    Witness(WitnessVerb),
     /// The votes
     #[command(subcommand)]
     Quorum(QuorumVerb),

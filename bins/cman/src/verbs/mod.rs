@@ -6,6 +6,7 @@
 //! | [`cli`], [`help`] | the top level, and its help |
 //! | [`setup`] | `init`, `join`, `invite`, `start` and `stop` |
 //! | [`service`], [`node`], [`configuration`], [`fence`], [`lock`] | the commands below these words |
+//! | [`witness`] | the commands below that word |
 
 mod cli;
 mod configuration;
@@ -15,6 +16,7 @@ mod lock;
 mod node;
 mod service;
 mod setup;
+mod witness;
 
 use crate::{
     cluster::{
@@ -95,6 +97,7 @@ fn run(global: &Global, verb: Verb) -> Result<(), Failure> {
         Verb::Node(verb) => verb.run(global),
         Verb::Config(verb) => verb.run(global),
         Verb::Fence(verb) => verb.run(global),
+        Verb::Witness(verb) => verb.run(global),
         Verb::Quorum(QuorumVerb::Expect { votes }) => expect(global, votes),
         Verb::Quorum(QuorumVerb::Votes { node, votes }) => {
             voting::votes(common, &Votes { votes, name: vec![node] })

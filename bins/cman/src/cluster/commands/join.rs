@@ -150,11 +150,15 @@ fn command(common: &Common, args: &Join) -> Command {
     command
 }
 
-/// The program in the directory of this tool, otherwise the one in `PATH`.
 fn program() -> PathBuf {
+    beside_this_tool(DAEMON)
+}
+
+/// The program in the directory of this tool, otherwise the one in `PATH`.
+pub(crate) fn beside_this_tool(name: &str) -> PathBuf {
     let own = std::env::current_exe().ok();
-    let beside = own.as_deref().and_then(|own| own.parent()).map(|dir| dir.join(DAEMON));
-    beside.filter(|path| path.is_file()).unwrap_or_else(|| PathBuf::from(DAEMON))
+    let beside = own.as_deref().and_then(|own| own.parent()).map(|dir| dir.join(name));
+    beside.filter(|path| path.is_file()).unwrap_or_else(|| PathBuf::from(name))
 }
 
 fn cannot_run(error: &io::Error) -> Failure {

@@ -136,7 +136,7 @@ impl Common {
     }
 
     /// Prints a message for people, unless `--json` puts it into the result.
-    fn tell(&self, text: &str) {
+    pub(crate) fn tell(&self, text: &str) {
         if !self.json {
             output::message(text);
         }

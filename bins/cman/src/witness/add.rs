@@ -1,0 +1,250 @@
+//! `cman witness add`: proves a store, and gives it the vote (W-09).
+//!
+//! The other nodes need the credentials for their part of the proof, and only the configuration
+//! carries secrets safely. So the witness enters it on trial, and gets its vote with a second
+//! change.
+
+use super::{
+    members::{Member, Members},
+    program,
+    take::vote_deadline,
+};
+use crate::{
+    cluster::{cli::Common, deadline::Deadline},
+    config::{answer::Answer, change, check, cli::Files, explain},
+};
+use clap::Args;
+use cman_cli::Failure;
+use cman_config::{Config, Credentials, Location, Severity, StoreKind, WitnessConfig};
+use cman_submit::Cluster;
+use cman_witness_log::{Report, trial};
+use serde_json::{Value, json};
+use std::{
+    ffi::OsStr,
+    path::PathBuf,
+    thread,
+    time::{Duration, Instant},
+};
+
+/// How often the reports of the members are read.
+const REPORT_INTERVAL: Duration = Duration::from_millis(50);
+/// A trial ends if no node completes a step for this long.
+const STEP_TIMEOUT_S: u64 = 30;
+
+#[derive(Args, Debug)]
+pub(crate) struct Add {
+    /// s3://BUCKET/NAME, az://CONTAINER/NAME, gs://BUCKET/NAME or file:///DIRECTORY
+    url: String,
+    /// The file with the keys of the bucket; see cman-witness(8)
+    #[arg(long, value_name = "FILE")]
+    credentials: Option<PathBuf>,
+    /// The server of the bucket, if it is not that of the cloud
+    #[arg(long, value_name = "URL")]
+    endpoint: Option<String>,
+}
+
+pub(crate) fn run(common: &Common, cluster: &Cluster, args: &Add) -> Result<Answer, Failure> {
+    let mut witness = args.witness()?;
+    let mut members = Members::connect(common)?;
+    let config = members.configuration()?.config;
+    let present = check_cluster(&mut members, cluster, &config, &witness)?;
+    common.tell(&format!("Testing {} from this node.", witness.location));
+    let mut delay =
+        prepare(common, args, present, &mut witness).map_err(|it| refused(&witness, it))?;
+    if present.is_none() {
+        witness.trial = Some(members.of(&witness.id)?.iter().map(|it| it.id).collect());
+        set(common, cluster, &witness)?;
+        common.tell("Testing it from all nodes at once.");
+        let tried = run_trial(&mut members, &witness).map_err(|it| refused(&witness, it));
+        delay = delay.max(tried.map_err(|failure| end_trial(cluster, failure))?);
+    }
+    (witness.trial, witness.poll) = (None, trial::poll_for(delay));
+    let changed = set(common, cluster, &witness)?;
+    wait_for_votes(&mut members, &witness)?;
+    let parsed = members.configuration()?;
+    let reads = trial::reads_per_month(witness.poll, delay);
+    let text = format!(
+        "The witness {} votes for all members.\n{}Requests:   {:.1} million reads and 43,000 \
+         writes per month from each node; the store answers in {:.1} ms\n",
+        witness.location,
+        explain::survival(&parsed, cluster.membership().as_ref()),
+        reads as f64 / 1e6,
+        delay.as_secs_f64() * 1e3,
+    );
+    let json = json!({
+        "schema": 1,
+        "changed": changed,
+        "config_version": parsed.config.config_version,
+        "url": witness.location.to_string(),
+        "id": witness.id,
+        "delay_ms": delay.as_secs_f64() * 1e3,
+        "poll_ms": witness.poll.as_millis(),
+        "reads_per_month_per_node": reads,
+    });
+    Ok(Answer::new(text, json))
+}
+
+impl Add {
+    /// The witness of the command line, with placeholders for what the test of the store yields.
+    fn witness(&self) -> Result<WitnessConfig, Failure> {
+        let wrong = |what, why| {
+            let examples = "`cman help witness add` has examples.";
+            Failure::new(format!("The {what} cannot be used: {why}."), examples)
+        };
+        let location = Location::parse(&self.url).map_err(|why| wrong("URL", why))?;
+        if let Some(endpoint) = &self.endpoint {
+            location.check_endpoint(endpoint).map_err(|why| wrong("endpoint", why))?;
+        }
+        match (location.kind, &self.credentials) {
+            (StoreKind::Directory, Some(_)) => Err(wrong("file of keys", "a directory needs none")),
+            (StoreKind::Directory, None) | (_, Some(_)) => Ok(WitnessConfig {
+                location,
+                endpoint: self.endpoint.clone(),
+                id: "new".to_owned(),
+                credentials: self.credentials.as_ref().map(|_| Credentials("unread".to_owned())),
+                poll: trial::POLL_MIN,
+                trial: None,
+            }),
+            (_, None) => Err(Failure::new(
+                "A bucket needs --credentials FILE.",
+                "cman-witness(8) shows what the file contains.",
+            )),
+        }
+    }
+}
+
+/// Refuses what can be known without the store. Returns the witness whose settings change, if the
+/// cluster has this one already.
+fn check_cluster<'c>(
+    members: &mut Members,
+    cluster: &Cluster,
+    config: &'c Config,
+    new: &WitnessConfig,
+) -> Result<Option<&'c WitnessConfig>, Failure> {
+    let present = config.voting_witness();
+    if let Some(other) = present.filter(|it| it.location != new.location) {
+        let text = format!("The cluster has a witness already: {}.", other.location);
+        return Err(Failure::new(text, "Remove it first, with `cman witness remove`."));
+    }
+    let edited = cman_edit::set_witness(&cluster.configuration()?.config, new)?;
+    if let Err(problems) = cman_config::parse("", &edited.bytes) {
+        let errors = problems.iter().filter(|problem| problem.severity == Severity::Error);
+        let errors: Vec<String> = errors.map(check::problem_text).collect();
+        return Err(Failure::new("This cluster cannot have this witness.", errors.join("\n")));
+    }
+    let running = members.of(&new.id)?;
+    let absent = config.nodes.iter().find(|node| running.iter().all(|it| it.id != node.id));
+    if let Some(node) = absent.filter(|_| present.is_none()) {
+        let text = format!("{} is absent, and all nodes have to test the witness.", node.name);
+        return Err(Failure::new(text, "Start it, or remove it with `cman node remove`."));
+    }
+    if config.nodes.len() < 2 {
+        let advice = "Add the second node first, with `cman invite NODE`.";
+        return Err(Failure::new("A single node needs no witness.", advice));
+    }
+    Ok(present)
+}
+
+/// Tests the store from this node, completes the witness, and returns the delay.
+fn prepare(
+    common: &Common,
+    args: &Add,
+    present: Option<&WitnessConfig>,
+    witness: &mut WitnessConfig,
+) -> Result<Duration, Failure> {
+    let options = [
+        ("--endpoint", args.endpoint.as_deref().map(OsStr::new)),
+        ("--credentials", args.credentials.as_deref().map(AsRef::as_ref)),
+        ("--id", present.map(|it| it.id.as_ref())),
+    ];
+    let options = options.into_iter().filter_map(|(name, value)| Some([name.as_ref(), value?]));
+    let mut arguments = vec![OsStr::new("prepare"), args.url.as_ref()];
+    arguments.extend(options.flatten());
+    let result: Value =
+        serde_json::from_slice(&program::run(common, &arguments)?).unwrap_or_default();
+    let (Some(id), Some(delay_us)) = (result["id"].as_str(), result["delay_us"].as_u64()) else {
+        return Err(Failure::of("cman-witness is of another release than this program"));
+    };
+    witness.id = id.to_owned();
+    witness.credentials = result["credentials"].as_str().map(|it| Credentials(it.to_owned()));
+    Ok(Duration::from_micros(delay_us))
+}
+
+fn refused(witness: &WitnessConfig, why: Failure) -> Failure {
+    let sentence = format!("{} cannot be the witness: {}", witness.location, why.sentence);
+    Failure { sentence, ..why }
+}
+
+/// Returns whether that has changed the configuration.
+fn set(common: &Common, cluster: &Cluster, witness: &WitnessConfig) -> Result<bool, Failure> {
+    let answer = change::run(cluster, &Files::default(), |it| cman_edit::set_witness(it, witness))?;
+    answer.messages.iter().for_each(|message| common.tell(message));
+    Ok(answer.json.is_some_and(|json| json["changed"] == true))
+}
+
+/// Waits for the races of all nodes, judges them, and returns the longest delay.
+fn run_trial(members: &mut Members, witness: &WitnessConfig) -> Result<Duration, Failure> {
+    let (mut steps, mut deadline) = (0, Deadline::after(Some(STEP_TIMEOUT_S)));
+    let nodes = witness.trial.clone().unwrap_or_default();
+    loop {
+        let mut all = members.of(&witness.id)?;
+        all.retain(|member| nodes.contains(member.id));
+        if all.len() < nodes.len() {
+            return Err(Failure::of("a node has left during the test"));
+        }
+        let reports: Vec<&Report> = all.iter().filter_map(|it| it.report.as_ref()).collect();
+        let wins: Vec<&[u8]> = reports.iter().filter_map(|it| it.wins.as_deref()).collect();
+        if wins.len() == all.len() {
+            trial::judge(wins.into_iter()).map_err(Failure::of)?;
+            return Ok(reports.iter().filter_map(|it| it.delay).max().unwrap_or_default());
+        }
+        let done = reports.iter().map(|report| report.steps).sum();
+        if done > steps {
+            (steps, deadline) = (done, Deadline::after(Some(STEP_TIMEOUT_S)));
+        }
+        let failed = all.iter().find(|it| it.report.is_some() && it.problem().is_some());
+        let slowest = || all.iter().min_by_key(|it| it.report.as_ref().map(|it| it.steps));
+        if let Some(member) = failed.or_else(|| slowest().filter(|_| deadline.has_passed())) {
+            return Err(Failure::of(on_node(member, "the store does not answer")));
+        }
+        deadline.sleep(REPORT_INTERVAL);
+    }
+}
+
+fn on_node(member: &Member, otherwise: &str) -> String {
+    format!("on {}, {}", member.name, member.problem().unwrap_or(otherwise))
+}
+
+/// Removes the witness that has failed its trial.
+fn end_trial(cluster: &Cluster, failure: Failure) -> Failure {
+    let advice = match change::run(cluster, &Files::default(), cman_edit::remove_witness) {
+        Ok(_) => "It was removed again, and the votes are as before.".to_owned(),
+        Err(error) => {
+            format!("It has no vote, but `cman witness remove` has to remove it: {error}")
+        }
+    };
+    Failure { advice, ..failure }
+}
+
+/// Returns when the vote counts on all members.
+fn wait_for_votes(members: &mut Members, witness: &WitnessConfig) -> Result<(), Failure> {
+    let promise = members.daemon.status()?.promise;
+    let deadline = vote_deadline(witness, promise.token_ms);
+    // The members do not report since when they have the vote.
+    let counts_after = witness.poll * 5 / 2 + Duration::from_millis(promise.token_ms);
+    let mut since = Instant::now();
+    loop {
+        let all = members.of(&witness.id)?;
+        match all.iter().find(|it| !it.has_vote || it.problem().is_some()) {
+            None if since.elapsed() >= counts_after => return Ok(()),
+            None => {}
+            Some(member) if deadline.has_passed() => {
+                let text = on_node(member, "it has no vote");
+                let advice = "It stays in the configuration: see `cman witness status`.";
+                return Err(Failure::new(format!("The witness does not work yet: {text}"), advice));
+            }
+            Some(_) => since = Instant::now(),
+        }
+        thread::sleep(REPORT_INTERVAL);
+    }
+}

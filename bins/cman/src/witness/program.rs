@@ -1,0 +1,40 @@
+//! Runs `cman-witness`.
+
+use crate::cluster::{cli::Common, commands::join, deadline::Deadline};
+use cman_cli::Failure;
+use std::{
+    ffi::OsStr,
+    io,
+    process::{Command, Stdio},
+    time::Duration,
+};
+
+const NAME: &str = "cman-witness";
+/// A mount that hangs would keep the program for ever.
+const TIMEOUT_S: u64 = 180;
+const EXIT_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Returns its standard output. It inherits standard input, which may be the file of credentials.
+pub(super) fn run(common: &Common, arguments: &[&OsStr]) -> Result<Vec<u8>, Failure> {
+    let cannot_run = |error: io::Error| {
+        Failure::new(format!("Cannot run {NAME}: {error}."), "It is a part of the package of cman.")
+    };
+    let mut command = Command::new(join::beside_this_tool(NAME));
+    command.arg("--run-dir").arg(&common.run_dir).args(arguments);
+    let output = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
+    let (mut child, deadline) = (output.map_err(cannot_run)?, Deadline::after(Some(TIMEOUT_S)));
+    // Its output is shorter than a pipe, so it does not wait for a reader.
+    while child.try_wait().map_err(cannot_run)?.is_none() {
+        if deadline.has_passed() {
+            let _has_ended = child.kill();
+            return Err(Failure::of(format!("the store has not answered within {TIMEOUT_S} s")));
+        }
+        deadline.sleep(EXIT_INTERVAL);
+    }
+    let output = child.wait_with_output().map_err(cannot_run)?;
+    match String::from_utf8_lossy(&output.stderr) {
+        _ if output.status.success() => Ok(output.stdout),
+        text if text.trim().is_empty() => Err(Failure::of(format!("{NAME}: {}", output.status))),
+        text => Err(Failure::of(text)),
+    }
+}

@@ -1,0 +1,65 @@
+//! `cman witness status`: what each member knows of the witness.
+
+use super::members::{Member, Members};
+use crate::{cluster::cli::Common, config::answer::Answer};
+use cman_cli::Failure;
+use cman_config::{Config, shown};
+use cman_types::{NodeId, NodeSet};
+use serde_json::{Value, json};
+
+/// The exit status is 0 if the witness votes for all members without a problem.
+pub(crate) fn run(common: &Common) -> Result<Answer, Failure> {
+    let mut daemon = Members::connect(common)?;
+    let witness = daemon.voting_witness()?;
+    let (config, members) = (daemon.configuration()?.config, daemon.of(&witness.id)?);
+    let last = members.iter().filter_map(|it| it.report.as_ref()?.record.as_ref());
+    let last = last.max_by_key(|(number, _)| *number);
+    let endpoint = witness.endpoint.as_ref().map(|it| format!(" at {it}")).unwrap_or_default();
+    let mut text = format!("Witness: {}{endpoint}\n", witness.location);
+    text.extend(
+        last.map(|(number, nodes)| format!("Record:  {number}, for {}\n", names(&config, nodes))),
+    );
+    text.extend(members.iter().map(line));
+    let is_healthy = members.iter().all(|it| it.has_vote && it.problem().is_none());
+    let ids = |nodes: &NodeSet| nodes.iter().map(NodeId::get).collect::<Value>();
+    let json = json!({
+        "schema": 1,
+        "url": witness.location.to_string(),
+        "endpoint": witness.endpoint,
+        "id": witness.id,
+        "poll_ms": witness.poll.as_millis(),
+        "record": last.map(|(number, nodes)| json!({ "number": number, "members": ids(nodes) })),
+        "healthy": is_healthy,
+        "members": members.iter().map(as_json).collect::<Value>(),
+    });
+    Ok(Answer::new(text, json).with_verdict(is_healthy))
+}
+
+fn names(config: &Config, nodes: &NodeSet) -> String {
+    let name = |id: NodeId| config.node(id).map_or_else(|| id.to_string(), |it| shown(&it.name));
+    nodes.iter().map(name).collect::<Vec<_>>().join(", ")
+}
+
+fn delay_ms(member: &Member) -> Option<f64> {
+    Some(member.report.as_ref()?.delay?.as_secs_f64() * 1e3)
+}
+
+fn line(member: &Member) -> String {
+    let vote = if member.has_vote { "has the vote" } else { "has no vote" };
+    let detail = match (member.problem(), delay_ms(member)) {
+        (Some(problem), _) => format!("; {problem}"),
+        (None, Some(delay)) => format!("; the store answers in {delay:.1} ms"),
+        (None, None) => String::new(),
+    };
+    format!("{} {vote}{detail}\n", shown(&member.name))
+}
+
+fn as_json(member: &Member) -> Value {
+    json!({
+        "id": member.id.get(),
+        "name": member.name,
+        "vote": member.has_vote,
+        "delay_ms": delay_ms(member),
+        "problem": member.problem(),
+    })
+}

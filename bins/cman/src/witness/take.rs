@@ -1,0 +1,57 @@
+//! `cman witness take`: makes the witness vote for the members of this node (W-08).
+
+use super::program;
+use crate::cluster::{
+    cli::Common,
+    deadline::{Deadline, timed_out},
+};
+use crate::fencing::record::Fencing;
+use cman_cli::Failure;
+use cman_client::ipc::fencing::Standing;
+use cman_config::{Parsed, WitnessConfig};
+use std::time::Duration;
+
+const QUORUM_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Returns when this node has quorum.
+pub(crate) fn run(common: &Common, witness: &WitnessConfig) -> Result<(), Failure> {
+    program::run(common, &["take".as_ref()])?;
+    common.tell("Waiting until no other node can act by the witness.");
+    let mut daemon = common.connect_admin()?;
+    let deadline = vote_deadline(witness, daemon.status()?.promise.token_ms);
+    while !daemon.status()?.quorum.quorate {
+        if deadline.has_passed() {
+            let text = "The witness names this node, but it has no quorum yet.";
+            return Err(timed_out(text, "`cman status` shows why."));
+        }
+        deadline.sleep(QUORUM_INTERVAL);
+    }
+    Ok(())
+}
+
+/// Records that these nodes are off, as `cman fence confirm` does, so that nothing waits for their
+/// fencing. A node that has joined meanwhile is not.
+pub(crate) fn confirm_off(
+    common: &Common,
+    parsed: &Parsed,
+    names: &[String],
+) -> Result<(), Failure> {
+    let status = common.connect_admin()?.fencing_status()?;
+    let declared = parsed.config.nodes.iter().filter(|node| names.contains(&node.name));
+    for node in declared.filter(|node| !parsed.fencing.methods(node.id).is_empty()) {
+        let state = status.of(node.id);
+        if state.is_none_or(|it| !matches!(it.standing, Standing::Member | Standing::Fenced)) {
+            let (period, by) = (state.map(|it| it.period), "administrator".to_owned());
+            Fencing::now(node.id, period, by, common.run_dir.clone())
+                .record()
+                .map_err(Failure::of)?;
+        }
+    }
+    Ok(())
+}
+
+/// Several times as long as a new vote takes until it counts.
+pub(super) fn vote_deadline(witness: &WitnessConfig, token_ms: u64) -> Deadline {
+    let token = Duration::from_millis(token_ms);
+    Deadline::after(Some(((witness.poll * 3 + token) * 4).as_secs() + 5))
+}
