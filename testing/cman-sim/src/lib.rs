@@ -58,6 +58,7 @@ pub mod text;
 pub mod triggers;
 pub mod view_ends;
 pub mod violation;
+pub mod witness;
 pub mod world;
 
 #[cfg(test)]

@@ -161,5 +161,6 @@ pub const fn is_periodic(command: &Command) -> bool {
         Command::DeviceRegister { .. }
             | Command::DevicePoll { .. }
             | Command::DevicePollDated { .. }
+            | Command::WitnessVote { .. }
     )
 }

@@ -21,6 +21,7 @@ use crate::{
     random_run::{self, Outcome, RunOptions},
     schedules::Schedule,
     violation::Violation,
+    witness,
 };
 
 /// The kind of run for each seed.
@@ -36,6 +37,8 @@ pub enum RunKind {
     Fencing,
     /// Such machines with keepers of locks.
     Locks,
+    /// Clusters with a witness, whose store fails as well.
+    Witness,
 }
 
 /// The seeds to run, and how.
@@ -95,7 +98,9 @@ pub fn run_seed(run: RunKind, order: &RunOptions) -> Outcome {
     let (only, schedule) = match run {
         RunKind::RandomFaults(only) => (only, None),
         RunKind::Schedule(schedule) => (None, Some(schedule)),
-        RunKind::PermanentFault | RunKind::Fencing | RunKind::Locks => (None, None),
+        RunKind::PermanentFault | RunKind::Fencing | RunKind::Locks | RunKind::Witness => {
+            (None, None)
+        }
     };
     let order = RunOptions { only, schedule, ..*order };
     let outcome = catch_unwind(AssertUnwindSafe(|| match run {
@@ -103,6 +108,7 @@ pub fn run_seed(run: RunKind, order: &RunOptions) -> Outcome {
         RunKind::PermanentFault => permanent_faults::run(&order),
         RunKind::Fencing => fencing::runs::run(&order),
         RunKind::Locks => locks::runs::run(&order),
+        RunKind::Witness => witness::runs::run(&order),
     }));
     outcome.unwrap_or_else(|panic| Outcome {
         nodes: order.nodes.unwrap_or_else(|| random_run::draw_nodes(order.seed)),

@@ -17,6 +17,7 @@ const LONG: &[(&str, &str)] = &[
     ("simulation of faults that do not end", "run --only permanent --seeds 10"),
     ("simulation of fencing", "run --only fencing --seeds 100"),
     ("simulation of locks", "run --only locks --seeds 50"),
+    ("simulation of a witness", "run --only witness --seeds 50"),
 ];
 
 /// States up to which each start of the model is explored, counting those reached again: seconds on

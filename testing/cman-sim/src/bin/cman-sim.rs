@@ -98,8 +98,8 @@ struct RunArgs {
     /// Number of nodes; drawn from each seed if not given (2 to 9).
     #[arg(long)]
     nodes: Option<usize>,
-    /// Only faults of this kind, only this schedule (`mixed-files`), `fencing`, `locks`, or
-    /// `permanent` for faults that never end; see `list`.
+    /// Only faults of this kind, only this schedule (`mixed-files`), `fencing`, `locks`,
+    /// `witness`, or `permanent` for faults that never end; see `list`.
     #[arg(long)]
     only: Option<String>,
     /// Nodes send no messages: views and quorum alone, more than twice as fast.
@@ -155,6 +155,7 @@ fn kind_of(only: Option<&str>) -> Result<RunKind, String> {
         None => Ok(RunKind::RandomFaults(None)),
         Some("fencing") => Ok(RunKind::Fencing),
         Some("locks") => Ok(RunKind::Locks),
+        Some("witness") => Ok(RunKind::Witness),
         Some("permanent") => Ok(RunKind::PermanentFault),
         Some(name) => {
             let schedule = schedules::ALL.into_iter().find(|schedule| schedule.name == name);
@@ -344,6 +345,7 @@ fn list() {
     print_text!("  {:<40} faults that never end, to count views", "permanent");
     print_text!("  {:<40} machines with fence agents or guards", "fencing");
     print_text!("  {:<40} keepers of locks on such machines", "locks");
+    print_text!("  {:<40} clusters with a witness on a faulty store", "witness");
 }
 
 #[cfg(test)]

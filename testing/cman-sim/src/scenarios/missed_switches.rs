@@ -92,7 +92,7 @@ pub(super) fn all() -> Vec<Scenario> {
 }
 
 /// The version of the configuration that the node on a host runs on.
-pub(super) fn version(world: &World, host: usize) -> Option<u64> {
+pub(crate) fn version(world: &World, host: usize) -> Option<u64> {
     world.hosts[host].running.as_ref().map(|running| running.node.config_id().version)
 }
 

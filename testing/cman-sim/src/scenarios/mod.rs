@@ -20,7 +20,7 @@ mod locks;
 mod lost_knowledge;
 mod message_helpers;
 mod missed_ends;
-mod missed_switches;
+pub(crate) mod missed_switches;
 mod multicast;
 mod mutant_cases;
 mod no_data;
@@ -39,6 +39,7 @@ mod starts;
 mod undecided_votes;
 mod view_ends;
 mod votes;
+mod witness;
 
 use cman_types::Prng;
 
@@ -123,6 +124,7 @@ pub fn all() -> Vec<Scenario> {
         quorum::all(),
         quorum_device::all(),
         quorum_options::all(),
+        witness::all(),
         votes::all(),
         mutant_cases::all(),
         stale_members::all(),

@@ -61,6 +61,7 @@ use crate::{
     triggers::Triggers,
     view_ends::ViewEnds,
     violation::{Check, Violation},
+    witness::{self, Witness, WitnessEvent},
 };
 use action::Action;
 use config_files::ConfigWrite;
@@ -96,6 +97,8 @@ enum ScheduledEvent {
     Poll { host: usize },
     /// A host sends messages.
     SendMessages { host: usize },
+    /// Something happens to the witness.
+    Witness(Box<WitnessEvent>),
 }
 
 impl ScheduledEvent {
@@ -108,7 +111,7 @@ impl ScheduledEvent {
             | Self::SendMessages { host } => Some(*host),
             Self::Written(written) => Some(written.host),
             Self::ConfigWritten(write) => Some(write.host),
-            Self::Action { .. } => None,
+            Self::Action { .. } | Self::Witness(_) => None,
         }
     }
 }
@@ -178,6 +181,8 @@ pub struct World {
     pub changing_votes: BTreeSet<usize>,
     /// The quorum device, if the cluster has one.
     pub quorum_device: Option<QuorumDevice>,
+    /// The witness, if it takes the place of that device.
+    pub witness: Option<Witness>,
     /// The truth about messages.
     pub messages: Messages,
     /// Checks the events of groups.
@@ -263,6 +268,7 @@ impl World {
             releases: Releases::default(),
             votes: Votes::default(),
             quorum_device: has_device.then(|| QuorumDevice::new(options.seed)),
+            witness: None,
             changing_votes: BTreeSet::new(),
             messages: Messages::default(),
             groups: Groups::default(),
@@ -427,7 +433,12 @@ impl World {
                 self.queue.push(self.now + nanos(POLL_EVERY), ScheduledEvent::Poll { host });
             }
             ScheduledEvent::SendMessages { host } => self.send_messages(host),
+            ScheduledEvent::Witness(event) => witness::handle(self, *event),
         }
+    }
+
+    pub(crate) fn plan_witness(&mut self, at: Real, event: WitnessEvent) {
+        self.queue.push(at, ScheduledEvent::Witness(Box::new(event)));
     }
 
     /// Stops the node on a host.
@@ -741,7 +752,7 @@ impl World {
     }
 
     /// Writes a line to the column log.
-    fn log(&mut self, index: usize, line: impl FnOnce() -> String) {
+    pub(crate) fn log(&mut self, index: usize, line: impl FnOnce() -> String) {
         if self.columns.is_on() || self.script.is_some() {
             let line = format!("{:?} {}", self.hosts[index].node, line());
             self.script_line(&line);

@@ -16,6 +16,7 @@ use crate::{
     coverage::CoveragePoint,
     host::{LeasePage, StopReason},
     violation::{Check, Violation},
+    witness,
 };
 
 impl World {
@@ -99,6 +100,7 @@ impl World {
 
     /// The program of the quorum device learns a ring. A second host of the same node has none.
     fn report_ring(&mut self, index: usize, ring: ViewId) {
+        witness::wake(self, index, self.now + nanos(witness::REACTION));
         let node = self.hosts[index].node;
         let is_first = self.hosts.iter().position(|host| host.node == node) == Some(index);
         if let Some(device) = self.quorum_device.as_mut().filter(|_| is_first) {

@@ -1,0 +1,316 @@
+//! The witness, with its real state machine and a faulty store (W-02 to W-08).
+
+use super::{
+    Scenario,
+    helpers::{
+        all_claim, coordinator, expect, heal, kept_quorum, leave, nothing_changed, others, propose,
+        settle, split, together, until,
+    },
+    missed_switches::version,
+};
+use crate::{
+    clock::nanos,
+    cluster::Cluster,
+    violation::Check,
+    witness::{
+        self, Way,
+        runs::{all_have_votes, withhold_installs},
+        set_way, standing,
+    },
+    world::World,
+};
+use cman_witness_log::Standing;
+use core::time::Duration;
+use std::rc::Rc;
+
+/// The defaults of the product.
+const TOKEN: Duration = Duration::from_millis(1800);
+const POLL: Duration = Duration::from_secs(1);
+/// Longer than all waits of these scenarios.
+const LONG: Duration = Duration::from_secs(40);
+
+const fn ms(count: u64) -> Duration {
+    Duration::from_millis(count)
+}
+
+fn away() -> Way {
+    Way { is_away: true, ..Way::default() }
+}
+
+/// A scenario that begins with a whole cluster on which the vote counts.
+fn scenario(
+    name: &str,
+    text: &'static str,
+    cluster: Cluster,
+    play: impl Fn(&mut World) -> Check + Send + Sync + 'static,
+) -> Scenario {
+    Scenario::new(format!("witness-{name}"), text, cluster, move |world, _| {
+        witness::add(world);
+        settle(world)?;
+        wait_for_votes(world)?;
+        play(world)
+    })
+}
+
+fn pair() -> Cluster {
+    witness::cluster(2, TOKEN, POLL)
+}
+
+pub(super) fn all() -> Vec<Scenario> {
+    let good = Way::default();
+    let stores = [
+        ("fast", good),
+        ("slow", Way { there: ms(150), back: ms(150), ..good }),
+        ("losing", Way { lost: 50_000, ..good }),
+        ("failing", Way { failing: 1_000_000, there: ms(150), back: ms(150), ..good }),
+    ];
+    let text = "one of two nodes fails in each way: one continues in time, and keeps its quorum";
+    let tables = stores.map(|(name, way)| {
+        scenario(&format!("{name}-store"), text, pair(), move |world| each_failure(world, way))
+    });
+    let text = "two equal halves lose each other: one continues, and keeps its quorum";
+    let halves = [4, 6].map(|nodes| {
+        scenario(&format!("halves-of-{nodes}"), text, witness::cluster(nodes, TOKEN, POLL), halves)
+    });
+    tables.into_iter().chain(halves).chain(with_faults()).chain(with_other_times()).collect()
+}
+
+fn with_faults() -> Vec<Scenario> {
+    vec![
+        scenario("away", "the store is away for an hour: nothing happens", pair(), store_away),
+        scenario(
+            "of-a-node-that-was-away",
+            "only the node that went on last gets the vote after a restart, or an operator's word",
+            pair(),
+            was_away,
+        ),
+        scenario(
+            "late-answers",
+            "old answers reach a node whose vote was taken: it stops before the other one acts",
+            pair(),
+            late_answers,
+        ),
+        scenario(
+            "unmounted",
+            "a node sees no next record, because it sees none at all: it has no vote",
+            pair(),
+            unmounted,
+        ),
+        scenario(
+            "of-three-nodes",
+            "with an odd number of votes it changes nothing",
+            witness::cluster(3, TOKEN, POLL),
+            odd_votes,
+        ),
+    ]
+}
+
+/// W-07: in each, one of two nodes misses the switch.
+fn with_other_times() -> Vec<Scenario> {
+    vec![
+        scenario(
+            "and-shorter-times",
+            "the node with the old times loses the store: the other one waits for those",
+            witness::cluster(2, ms(6000), ms(4000)),
+            |world| {
+                missed_switch(world, (ms(400), ms(200)), |world, _, old| {
+                    set_way(world, old, away())
+                })
+            },
+        ),
+        scenario(
+            "and-a-longer-poll",
+            "the node with the new period votes and loses the store: the other one waits for it",
+            pair(),
+            |world| {
+                missed_switch(world, (TOKEN, ms(10_000)), |world, new, _| {
+                    let _broken = world.run_for(ms(100));
+                    set_way(world, new, away());
+                })
+            },
+        ),
+        scenario(
+            "and-a-longer-token",
+            "the node with the new token loses the store: it gets no long lease by the old vote",
+            pair(),
+            |world| {
+                missed_switch(world, (ms(20_000), POLL), |world, new, _| {
+                    set_way(world, new, away())
+                })
+            },
+        ),
+        scenario(
+            "vote-across-a-switch",
+            "a program hangs during the switch to a longer period: its old vote is refused",
+            pair(),
+            |world| {
+                let host = coordinator(world);
+                world.witness.iter_mut().for_each(|witness| witness.hang(host, ms(1000)));
+                world.run_for(POLL / 2)?;
+                missed_switch(world, (TOKEN, ms(10_000)), |world, new, _| {
+                    set_way(world, new, away())
+                })
+            },
+        ),
+    ]
+}
+
+fn wait_for_votes(world: &mut World) -> Check {
+    until(world, LONG, "the vote counts on all nodes", all_have_votes)?;
+    world.installed.clear();
+    world.lost_quorum.clear();
+    Ok(())
+}
+
+fn acts_alone(world: &World, hosts: &[usize]) -> bool {
+    together(world, hosts) && all_claim(world, hosts)
+}
+
+/// One of the parts acts in its own view in time, and has never lost its quorum.
+fn one_continues(world: &mut World, within: Duration, parts: &[&[usize]]) -> Check {
+    until(world, within, "a part acts", |world| parts.iter().any(|it| acts_alone(world, it)))?;
+    world.run_for(LONG / 4)?;
+    let winner = parts.iter().find(|part| acts_alone(world, part)).copied().unwrap_or_default();
+    expect(world, !winner.is_empty(), "it still acts")?;
+    kept_quorum(world, winner)?;
+    heal(world)
+}
+
+/// W-04, W-05.
+fn each_failure(world: &mut World, way: Way) -> Check {
+    for (failure, victim) in (0..6).flat_map(|failure| [(failure, 0), (failure, 1)]) {
+        (0..2).for_each(|host| set_way(world, host, way));
+        world.run_for(LONG / 4 + POLL * failure / 7)?;
+        wait_for_votes(world)?;
+        let other = [1 - victim];
+        let (mut within, mut parts) = (ms(7000), vec![&other[..]]);
+        match failure {
+            0 => world.crash(victim),
+            1 => world.stall(victim, LONG),
+            2 => {
+                set_way(world, victim, away());
+                split(world, &[victim]);
+            }
+            3 => {
+                split(world, &[victim]);
+                parts = vec![&[0], &[1]];
+            }
+            4 => within = leave(world, victim).map(|()| ms(1000))?,
+            _ => {
+                world.kill_daemon(victim);
+                within = ms(1000);
+            }
+        }
+        one_continues(world, within, &parts)?;
+    }
+    Ok(())
+}
+
+fn halves(world: &mut World) -> Check {
+    let half: Vec<usize> = (0..world.hosts.len()).step_by(2).collect();
+    let rest = others(world, &half);
+    split(world, &half);
+    one_continues(world, ms(7000), &[&half, &rest])
+}
+
+/// W-03.
+fn store_away(world: &mut World) -> Check {
+    (0..2).for_each(|host| set_way(world, host, away()));
+    world.run_for(Duration::from_secs(3600))?;
+    expect(world, standing(world, 0) == Some(Standing::Unconfirmed), "that is known")?;
+    (0..2).for_each(|host| set_way(world, host, Way::default()));
+    until(world, ms(5000), "the vote returns", all_have_votes)?;
+    nothing_changed(world)
+}
+
+/// W-05, W-08.
+fn was_away(world: &mut World) -> Check {
+    world.crash(1);
+    until(world, LONG, "one node acts", |world| acts_alone(world, &[0]))?;
+    world.crash(0);
+    world.start(1);
+    world.run_for(LONG)?;
+    let is_behind = matches!(standing(world, 1), Some(Standing::Behind(_)));
+    expect(world, is_behind && !all_claim(world, &[1]), "the node that was away waits")?;
+    world.crash(1);
+    world.start(0);
+    until(world, LONG, "the last node starts alone", |world| acts_alone(world, &[0]))?;
+    split(world, &[0]);
+    world.start(1);
+    world.run_for(LONG / 4)?;
+    taken_by(world, 1, |_| Ok(()))
+}
+
+/// An operator takes the witness although the other node runs. The checkers notice if both act.
+fn taken_by(world: &mut World, host: usize, meanwhile: impl Fn(&mut World) -> Check) -> Check {
+    let records = |world: &World| world.witness.as_ref().map(|witness| witness.records.len());
+    let (before, end) = (records(world), world.now + nanos(LONG));
+    world.witness.iter_mut().for_each(|witness| witness.take(host));
+    world.run_while(end, |world| records(world) == before)?;
+    meanwhile(world)?;
+    until(world, LONG, "the node acts that has taken it", |world| acts_alone(world, &[host]))
+}
+
+/// Only host 0 reaches the store during a split, and then both do.
+fn first_wins(world: &mut World) -> Check {
+    set_way(world, 1, away());
+    split(world, &[0]);
+    until(world, LONG, "one node acts", |world| acts_alone(world, &[0]))?;
+    set_way(world, 1, Way::default());
+    world.run_for(POLL * 2)
+}
+
+/// W-04: the answers come more and more slowly, so a vote by their arrival would never end.
+fn late_answers(world: &mut World) -> Check {
+    first_wins(world)?;
+    for back in [ms(600), ms(1300)] {
+        set_way(world, 0, Way { back, ..Way::default() });
+        world.run_for(POLL * 5)?;
+    }
+    taken_by(world, 1, |world| {
+        world.run_for(ms(1300))?;
+        set_way(world, 0, away());
+        Ok(())
+    })
+}
+
+/// W-03.
+fn unmounted(world: &mut World) -> Check {
+    first_wins(world)?;
+    set_way(world, 0, Way { is_unmounted: true, ..Way::default() });
+    taken_by(world, 1, |_| Ok(()))
+}
+
+/// W-02.
+fn odd_votes(world: &mut World) -> Check {
+    (0..3).for_each(|host| set_way(world, host, away()));
+    world.crash(2);
+    one_continues(world, TOKEN * 2, &[&[0, 1]])?;
+    (0..3).for_each(|host| set_way(world, host, Way::default()));
+    wait_for_votes(world)?;
+    world.crash_together(&[1, 2]);
+    world.run_for(LONG)?;
+    expect(world, !all_claim(world, &[0]), "one of three nodes does not act")
+}
+
+/// The coordinator switches to this token and period, and is cut off before the other node does.
+/// `then` gets the hosts with the new times and with the old ones. The checkers notice if both act.
+fn missed_switch(
+    world: &mut World,
+    (token, device_poll): (Duration, Duration),
+    then: fn(&mut World, usize, usize),
+) -> Check {
+    world.configurations_change = true;
+    world.hosts.iter_mut().for_each(|host| host.observed = false);
+    let (new, end) = (coordinator(world), world.now + nanos(LONG));
+    let next = Cluster { config_version: 2, token, device_poll, ..(*world.cluster()).clone() };
+    withhold_installs(world);
+    propose(world, new, &Rc::new(next))?;
+    world.run_while(end, |world| version(world, new) == Some(1))?;
+    split(world, &[new]);
+    then(world, new, 1 - new);
+    until(world, LONG, "the node with the store acts", |world| {
+        acts_alone(world, &[0]) || acts_alone(world, &[1])
+    })?;
+    expect(world, version(world, 1 - new) == Some(1), "one has missed the switch")
+}

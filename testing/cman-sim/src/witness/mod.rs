@@ -1,0 +1,287 @@
+//! The witness: the real [`Voter`] on each host, and one store with a way of its own to each.
+//!
+//! A program may hang between its question to the node and its vote. The store executes each
+//! request at one instant, and that is all that it does right.
+
+pub(crate) mod runs;
+
+use cman_node::Command;
+use cman_types::{MemberId, NodeSet, Prng};
+use cman_witness_log::{Answer, Output, Record, Request, RequestId, Standing, Voter};
+use core::time::Duration;
+use std::collections::{BTreeMap, VecDeque};
+
+use crate::{
+    clock::{Real, nanos},
+    cluster::Cluster,
+    coverage::CoveragePoint,
+    world::World,
+};
+
+const ID: &str = "sim";
+/// How long a program takes to learn of a new view or ballot.
+pub(crate) const REACTION: Duration = Duration::from_millis(1);
+/// How often a program looks for a node that is stalled, or has no view.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+/// The way from one host to the store.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Way {
+    /// The time until a request is executed.
+    pub there: Duration,
+    /// The time from then until its answer arrives.
+    pub back: Duration,
+    /// Each of the two may be up to this much longer.
+    pub jitter: Duration,
+    /// Of a million answers, so many never arrive.
+    pub lost: u64,
+    /// Of a million writes, so many report an error after they were executed.
+    pub failing: u64,
+    /// If it is not zero, each write reports an error, and is executed up to this much later.
+    pub late_writes: Duration,
+    /// No request arrives.
+    pub is_away: bool,
+    /// The host sees an empty directory in place of the store.
+    pub is_unmounted: bool,
+}
+
+/// Something that happens to the witness at a planned time.
+#[derive(Debug)]
+pub enum WitnessEvent {
+    /// The program of a host has work, or may have.
+    Wake(usize),
+    /// A request reaches the store. Without a sender, its answer has gone already.
+    Execute(Request, Option<Sender>),
+    /// An answer reaches a program.
+    Answer(Sender, Answer),
+}
+
+/// Who waits for an answer.
+#[derive(Clone, Copy, Debug)]
+pub struct Sender {
+    host: usize,
+    /// Which start of the program.
+    start: u64,
+    request: RequestId,
+}
+
+#[derive(Debug)]
+struct Program {
+    voter: Voter,
+    start: u64,
+    /// The daemon to which it is connected.
+    daemon: MemberId,
+    answers: VecDeque<(RequestId, Answer)>,
+    /// What it has decided, and not done yet.
+    outputs: VecDeque<Output>,
+    hangs_until: Real,
+    /// It hangs for this long before its next vote.
+    hangs_before_vote: Duration,
+}
+
+/// The store, and the programs of all hosts.
+#[derive(Debug)]
+pub struct Witness {
+    prng: Prng,
+    /// The objects of the store.
+    pub records: BTreeMap<u64, Vec<u8>>,
+    /// The way of each host.
+    pub ways: Vec<Way>,
+    programs: BTreeMap<usize, Program>,
+    /// The next planned wake of each host. Others that are in the queue are skipped.
+    wake_at: Vec<Real>,
+    starts: u64,
+}
+
+/// These nodes with a witness, which has no expected vote.
+#[must_use]
+pub fn cluster(nodes: usize, token: Duration, poll: Duration) -> Cluster {
+    let plain = Cluster::plain(nodes);
+    Cluster { device_votes: 1, device_configured: false, device_poll: poll, token, ..plain }
+}
+
+/// Makes a new witness the quorum device of a world in which no node runs yet.
+pub fn add(world: &mut World) {
+    let nodes: NodeSet = world.hosts.iter().map(|host| host.node).collect();
+    world.quorum_device = None;
+    world.witness = Some(Witness {
+        prng: Prng::new(world.options.seed ^ 0x0077_6974_6e65_7373),
+        records: [(1, Record::first(nodes).encode(ID, 1))].into(),
+        ways: vec![Way::default(); world.hosts.len()],
+        programs: BTreeMap::new(),
+        wake_at: vec![Real::MAX; world.hosts.len()],
+        starts: 0,
+    });
+}
+
+impl Witness {
+    /// An operator runs `cman witness take` on a host, whether or not the others are off.
+    pub fn take(&mut self, host: usize) {
+        self.programs.entry(host).and_modify(|program| program.voter.take());
+    }
+
+    /// The program of a host hangs for this long, when it is about to report its next vote.
+    pub fn hang(&mut self, host: usize, span: Duration) {
+        self.programs.entry(host).and_modify(|program| program.hangs_before_vote = span);
+    }
+
+    fn delay(&mut self, least: Duration, jitter: Duration) -> Real {
+        nanos(least) + self.prng.below(nanos(jitter) + 1)
+    }
+}
+
+/// Why the program of a host has the vote, or lacks it.
+#[must_use]
+pub fn standing(world: &World, host: usize) -> Option<Standing> {
+    let program = world.witness.as_ref()?.programs.get(&host)?;
+    Some(program.voter.standing(world.hosts[host].clock.local(world.now)))
+}
+
+/// The program of a host is killed, and starts again.
+pub fn restart(world: &mut World, host: usize) {
+    if world.witness.as_mut().and_then(|witness| witness.programs.remove(&host)).is_some() {
+        world.log(host, || "restarts cman-witness".to_owned());
+    }
+}
+
+/// Plans the next run of a program, unless an earlier one is planned.
+pub(crate) fn wake(world: &mut World, host: usize, at: Real) {
+    if let Some(witness) = world.witness.as_mut().filter(|it| at < it.wake_at[host]) {
+        witness.wake_at[host] = at;
+        world.plan_witness(at, WitnessEvent::Wake(host));
+    }
+}
+
+pub(crate) fn handle(world: &mut World, event: WitnessEvent) {
+    let (now, Some(witness)) = (world.now, &mut world.witness) else { return };
+    match event {
+        WitnessEvent::Wake(host) if witness.wake_at[host] == now => {
+            witness.wake_at[host] = Real::MAX;
+            let next = run_program(world, host).unwrap_or(now + nanos(RETRY_PAUSE));
+            wake(world, host, next.max(now + 1));
+        }
+        WitnessEvent::Wake(_) => {}
+        WitnessEvent::Execute(request, sender) => execute(world, request, sender),
+        WitnessEvent::Answer(Sender { host, start, request }, answer) => {
+            if let Some(program) = witness.programs.get_mut(&host).filter(|it| it.start == start) {
+                program.answers.push_back((request, answer));
+                wake(world, host, now);
+            }
+        }
+    }
+}
+
+/// Returns when it must run again; `None` while its node does not answer.
+fn run_program(world: &mut World, index: usize) -> Option<Real> {
+    connect(world, index)?;
+    let (now, host) = (world.now, &world.hosts[index]);
+    let program = world.witness.as_mut()?.programs.get_mut(&index)?;
+    if now < program.hangs_until {
+        return Some(program.hangs_until);
+    }
+    if program.outputs.is_empty() {
+        let (local, voter) = (host.clock.local(now), &mut program.voter);
+        if let Some((request, answer)) = program.answers.pop_front() {
+            voter.on_answer(local, request, answer);
+        }
+        voter.advance(local, &host.running.as_ref()?.node.witness_question()?);
+        program.outputs.extend(core::iter::from_fn(|| voter.poll_output()));
+        if program.outputs.iter().any(|it| matches!(it, Output::Vote { .. })) {
+            program.hangs_until = now + nanos(core::mem::take(&mut program.hangs_before_vote));
+        }
+        if now < program.hangs_until {
+            return Some(program.hangs_until);
+        }
+    }
+    let due =
+        if program.answers.is_empty() { host.clock.real_at(program.voter.due()) } else { now };
+    let (start, outputs) = (program.start, core::mem::take(&mut program.outputs));
+    for output in outputs {
+        match output {
+            Output::Request(request, what) => {
+                send(world, Sender { host: index, start, request }, what)
+            }
+            Output::Vote { ring, confirmed_at } => {
+                if world.command(index, Command::WitnessVote { ring, confirmed_at }).is_ok() {
+                    world.coverage.count_one(CoveragePoint::DeviceVotes);
+                }
+            }
+            Output::Withdraw => withdraw(world, index),
+        }
+    }
+    Some(due)
+}
+
+fn withdraw(world: &mut World, host: usize) {
+    _ = world.command(host, Command::DevicePoll { available: false, ring: None });
+}
+
+/// Each daemon gets a program that knows nothing. `None` while the daemon does not answer.
+fn connect(world: &mut World, index: usize) -> Option<()> {
+    let host = &world.hosts[index];
+    let daemon = host.me().filter(|_| world.now >= host.stalled_until)?;
+    let witness = world.witness.as_mut()?;
+    if witness.programs.get(&index).is_some_and(|program| program.daemon == daemon) {
+        return Some(());
+    }
+    witness.starts += 1;
+    let program = Program {
+        voter: Voter::new(daemon.node, ID.to_owned()),
+        start: witness.starts,
+        daemon,
+        answers: VecDeque::new(),
+        outputs: VecDeque::new(),
+        hangs_until: 0,
+        hangs_before_vote: Duration::ZERO,
+    };
+    witness.programs.insert(index, program);
+    withdraw(world, index);
+    _ = world.command(index, Command::DeviceUnregister);
+    world.command(index, Command::WitnessRegister).ok()
+}
+
+fn send(world: &mut World, sender: Sender, request: Request) {
+    let Some(witness) = &mut world.witness else { return };
+    let way = witness.ways[sender.host];
+    let at = world.now + witness.delay(way.there, way.jitter);
+    let is_write = matches!(request, Request::Create(..));
+    if way.is_unmounted {
+        let answer = if is_write { Answer::Failed } else { Answer::Absent };
+        world.plan_witness(at, WitnessEvent::Answer(sender, answer));
+    } else if is_write && !way.late_writes.is_zero() && !way.is_away {
+        let late = at + witness.delay(Duration::ZERO, way.late_writes);
+        world.plan_witness(late, WitnessEvent::Execute(request, None));
+        world.plan_witness(at, WitnessEvent::Answer(sender, Answer::Failed));
+    } else if !way.is_away {
+        world.plan_witness(at, WitnessEvent::Execute(request, Some(sender)));
+    }
+}
+
+fn execute(world: &mut World, request: Request, sender: Option<Sender>) {
+    let Some(witness) = &mut world.witness else { return };
+    let way = sender.map(|sender| witness.ways[sender.host]).unwrap_or_default();
+    let is_lost = witness.prng.chance(way.lost);
+    let at = world.now + witness.delay(way.back, way.jitter);
+    let answer = match request {
+        Request::Read(number) => {
+            witness.records.get(&number).cloned().map_or(Answer::Absent, Answer::Found)
+        }
+        Request::Create(number, _) if witness.records.contains_key(&number) => Answer::Failed,
+        Request::Create(number, bytes) => {
+            let (record, fails) =
+                (Record::decode(&bytes, ID, number), witness.prng.chance(way.failing));
+            witness.records.insert(number, bytes);
+            world.log_world(&format!("record {number}: {record:?}"));
+            if fails { Answer::Failed } else { Answer::Created }
+        }
+    };
+    if let Some(sender) = sender.filter(|_| !is_lost) {
+        world.plan_witness(at, WitnessEvent::Answer(sender, answer));
+    }
+}
+
+/// Changes the way of a host.
+pub(crate) fn set_way(world: &mut World, host: usize, way: Way) {
+    world.witness.iter_mut().for_each(|witness| witness.ways[host] = way);
+    world.log(host, || format!("reaches the store by {way:?}"));
+}
