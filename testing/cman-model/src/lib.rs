@@ -17,6 +17,7 @@
 //! | [`report`] | explores a model and reports the result |
 //! | [`votes`] | the second model: quorum under all changes of nodes and votes |
 //! | [`guard`] | the third model: fencing by the watchdog |
+//! | [`witness`] | the fourth model: the log of a witness |
 //!
 //! # Simplifications that keep the number of states finite
 //!
@@ -39,4 +40,5 @@ pub mod properties;
 pub mod report;
 pub mod start;
 pub mod votes;
+pub mod witness;
 pub mod world;

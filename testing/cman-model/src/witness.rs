@@ -1,0 +1,263 @@
+//! The log of a witness with three nodes, each with the real voter (W-03 to W-05).
+//!
+//! The nodes begin with a vote for all three, and then ask for other members. The store executes
+//! their requests in any order. A write may report an error after its success, or before it, and
+//! the store may be emptied. The model assumes what R-172 makes of a dated vote.
+
+use crate::report::Describe;
+use cman_types::{
+    ConfigId, Epoch, Instant, NodeId, NodeSet,
+    witness::{Question, ViewName},
+};
+use cman_witness_log::{Answer, Output, Record, Request, RequestId, Voter};
+use core::time::Duration;
+use stateright::{Model, Property};
+use std::collections::BTreeMap;
+
+const ID: &str = "m";
+const POLL: Duration = Duration::from_secs(1);
+
+/// The epoch and the members of a question.
+type Asked = (u64, &'static [u32]);
+const ALL: Asked = (1, &[1, 2, 3]);
+
+/// All orders of events in which the nodes ask these questions in turn.
+#[derive(Clone, Copy, Debug)]
+pub struct Log {
+    /// The questions of each node.
+    pub questions: [&'static [Asked]; 3],
+    /// How many faults the store has.
+    pub faults: u8,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+struct Node {
+    voter: Voter,
+    question: Question,
+    /// How many of its questions it has asked.
+    asked: usize,
+    requests: Vec<(RequestId, Request)>,
+}
+
+/// The nodes and the store.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct Cluster {
+    now: Instant,
+    nodes: Vec<Node>,
+    objects: BTreeMap<u64, Vec<u8>>,
+    /// The first record that had each number, and when it was created.
+    history: BTreeMap<u64, (Record, Instant)>,
+    /// Writes that have reported an error, and are still on their way.
+    late: Vec<(usize, Request)>,
+    faults: u8,
+    has_false_vote: bool,
+    has_false_record: bool,
+    has_moved_vote: bool,
+}
+
+/// What happens next. A request is given by its node and its place in the list.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Step {
+    /// Time passes, once. That tells what was before a record from what was after it.
+    Tick,
+    /// A node asks its next question.
+    Ask(usize),
+    /// The store executes a request, and answers.
+    Serve(usize, usize),
+    /// It executes a write, and reports an error.
+    FailAfter(usize, usize),
+    /// It reports an error for a write that is still on its way.
+    FailBefore(usize, usize),
+    /// Such a write arrives.
+    Land(usize),
+    /// All objects are deleted.
+    Empty,
+}
+
+impl Describe for Cluster {
+    fn describe(&self) -> Vec<String> {
+        self.history.iter().map(|record| format!("{record:?}")).collect()
+    }
+}
+
+fn question((epoch, members): Asked) -> Option<Question> {
+    let members: NodeSet = members.iter().copied().filter_map(NodeId::new).collect();
+    let ring = ViewName { epoch: Epoch(epoch), coordinator: members.iter().next()? };
+    let (config, hold, wait) = (ConfigId::default(), POLL * 3, POLL * 4);
+    Some(Question { ring, newest: ring, members, suffices: true, config, poll: POLL, hold, wait })
+}
+
+impl Cluster {
+    fn execute(&mut self, sender: usize, request: Request) -> Answer {
+        let (number, bytes) = match request {
+            Request::Read(number) => {
+                return self.objects.get(&number).cloned().map_or(Answer::Absent, Answer::Found);
+            }
+            Request::Create(number, _) if self.objects.contains_key(&number) => {
+                return Answer::Failed;
+            }
+            Request::Create(number, bytes) => (number, bytes),
+        };
+        let before = self.history.get(&(number - 1)).map(|(record, _)| record);
+        let record = Record::decode(&bytes, ID, number);
+        let follows = before.zip(record.as_ref()).is_some_and(|(before, record)| {
+            let is_named = before.members.iter().any(|node| node.get() as usize == sender + 1);
+            is_named && before.stamp < record.stamp && record.earlier >= before.hold
+        });
+        self.has_false_record |= !follows;
+        if let Some(record) = record {
+            self.history.entry(number).or_insert((record, self.now));
+        }
+        self.objects.insert(number, bytes);
+        Answer::Created
+    }
+
+    /// Runs the voter of a node, and checks its votes.
+    fn advance(&mut self, index: usize) {
+        let Node { voter, question, requests, .. } = &mut self.nodes[index];
+        voter.advance(self.now, question);
+        while let Some(output) = voter.poll_output() {
+            match output {
+                Output::Request(id, request) => requests.push((id, request)),
+                Output::Withdraw => {}
+                Output::Vote { confirmed_at, .. } => {
+                    let number = voter.last().map_or(0, |(number, _)| number);
+                    let (own, next) = (self.history.get(&number), self.history.get(&(number + 1)));
+                    self.has_false_vote |= own.is_none_or(|(it, _)| it.members != question.members)
+                        || next.is_some_and(|(_, created_at)| *created_at < confirmed_at);
+                    self.has_moved_vote |= number > 2;
+                }
+            }
+        }
+    }
+
+    fn take(&mut self, step: Step, log: &Log) -> Option<()> {
+        match step {
+            Step::Tick => self.now = self.now + POLL / 8,
+            Step::Ask(index) => {
+                let node = &mut self.nodes[index];
+                node.question = question(*log.questions[index].get(node.asked)?)?;
+                node.asked += 1;
+                self.advance(index);
+            }
+            Step::Serve(index, at) | Step::FailAfter(index, at) | Step::FailBefore(index, at) => {
+                let (id, request) = self.nodes[index].requests.remove(at);
+                let mut answer = Answer::Failed;
+                match step {
+                    Step::FailBefore(..) => self.late.push((index, request)),
+                    Step::FailAfter(..) => drop(self.execute(index, request)),
+                    _ => answer = self.execute(index, request),
+                }
+                self.nodes[index].voter.on_answer(self.now, id, answer);
+                self.advance(index);
+            }
+            Step::Land(at) => {
+                let (index, request) = self.late.remove(at);
+                self.execute(index, request);
+            }
+            Step::Empty => self.objects.clear(),
+        }
+        let is_fault = matches!(step, Step::FailAfter(..) | Step::FailBefore(..) | Step::Empty);
+        self.faults = self.faults.checked_sub(is_fault.into())?;
+        Some(())
+    }
+}
+
+impl Log {
+    /// All nodes have the vote, and no request is on its way.
+    fn start(&self) -> Option<Cluster> {
+        let (question, now) = (question(ALL)?, Instant::ZERO);
+        let first = Record::first(question.members.clone());
+        let node = |id| Node {
+            voter: Voter::new(id, ID.to_owned()),
+            question: question.clone(),
+            asked: 0,
+            requests: Vec::new(),
+        };
+        let mut cluster = Cluster {
+            now,
+            nodes: question.members.iter().map(node).collect(),
+            objects: [(1, first.encode(ID, 1))].into(),
+            history: [(1, (first, now))].into(),
+            late: Vec::new(),
+            faults: self.faults,
+            has_false_vote: false,
+            has_false_record: false,
+            has_moved_vote: false,
+        };
+        for index in 0..cluster.nodes.len() {
+            cluster.advance(index);
+            while !cluster.nodes[index].requests.is_empty() {
+                cluster.take(Step::Serve(index, 0), self)?;
+            }
+        }
+        Some(cluster)
+    }
+}
+
+impl Model for Log {
+    type State = Cluster;
+    type Action = Step;
+
+    fn init_states(&self) -> Vec<Cluster> {
+        self.start().into_iter().collect()
+    }
+
+    fn actions(&self, cluster: &Cluster, steps: &mut Vec<Step>) {
+        steps.extend((cluster.now == Instant::ZERO).then_some(Step::Tick));
+        steps.extend((cluster.faults > 0).then_some(Step::Empty));
+        steps.extend((0..cluster.late.len()).map(Step::Land));
+        for (index, node) in cluster.nodes.iter().enumerate() {
+            steps.extend((node.asked < self.questions[index].len()).then_some(Step::Ask(index)));
+            for (at, (_, request)) in node.requests.iter().enumerate() {
+                steps.push(Step::Serve(index, at));
+                if cluster.faults > 0 && matches!(request, Request::Create(..)) {
+                    steps.extend([Step::FailAfter(index, at), Step::FailBefore(index, at)]);
+                }
+            }
+        }
+    }
+
+    fn next_state(&self, cluster: &Cluster, step: Step) -> Option<Cluster> {
+        let mut next = cluster.clone();
+        next.take(step, self).map(|()| next)
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        vec![
+            Property::always(
+                "a vote is for the members of a record that was the last one at its date",
+                |_, it: &Cluster| !it.has_false_vote,
+            ),
+            Property::always(
+                "a record comes from a member of the one before, is newer, and waits for it",
+                |_, it: &Cluster| !it.has_false_record,
+            ),
+            Property::sometimes("the vote moves", |_, it: &Cluster| it.has_moved_vote),
+        ]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::report::explore;
+
+    fn check(questions: [&'static [Asked]; 3], faults: u8) {
+        let report = explore(Log { questions, faults }, None);
+        println!("{report}");
+        assert!(report.complete && report.broken.is_empty(), "{report}");
+    }
+
+    /// W-03, W-04, W-05.
+    #[test]
+    fn of_two_parts_only_one_gets_the_vote() {
+        check([&[(2, &[1, 2])], &[(2, &[1, 2])], &[(2, &[3])]], 1);
+    }
+
+    /// W-04, W-05.
+    #[test]
+    fn the_vote_follows_a_node_from_one_part_to_the_other() {
+        check([&[(2, &[1, 2])], &[(3, &[2, 3])], &[(3, &[2, 3])]], 0);
+    }
+}
