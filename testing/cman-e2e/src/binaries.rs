@@ -54,6 +54,8 @@ fn build() -> Result<()> {
             "cman-keeper",
             "--package",
             "cman-web",
+            "--package",
+            "cman-witness",
         ])
         .args(["--profile", name])
         .arg("--target-dir")

@@ -73,3 +73,4 @@ pub mod requirements;
 pub mod warnings;
 pub mod watch;
 pub mod web_page;
+pub mod witness;

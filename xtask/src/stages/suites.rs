@@ -134,6 +134,10 @@ impl Selection {
         if !packages::is_root() {
             self.leave_out(runner, "one_file_decides_whose_libraries", "it needs root for chroot");
         }
+        if !packages::installed("minio") {
+            let why = "it needs the program minio, such as that of minio-server in conda-forge";
+            self.leave_out(runner, "minio", why);
+        }
         let Err(why) = install_optional() else { return };
         let missing = OPTIONAL.iter().filter(|((program, _), _)| !packages::installed(program));
         let (programs, filters): (Vec<_>, Vec<_>) =

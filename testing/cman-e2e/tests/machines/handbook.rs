@@ -4,8 +4,10 @@
 use crate::{SOON, installed, wait_for_members};
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
+    lab::Lab,
     machines::{Machines, PACKAGE, from_environment},
     page::{self, Place, Section},
+    witness::{Kind, relay::Relay, servers},
 };
 use std::{fs, path::Path, time::Instant};
 
@@ -95,7 +97,9 @@ impl Reader {
     /// Runs a block, and compares its output. A block that only looks is repeated, because the
     /// cluster needs time to notice a failure.
     fn follow(&mut self, Step { section, shown }: &Step) -> Result<()> {
-        let looks = ["cman status", "cman why"].iter().any(|it| section.script.starts_with(it));
+        let looks = ["cman status", "cman why", "cman service list"]
+            .iter()
+            .any(|it| section.script.starts_with(it));
         let end = Instant::now() + SOON;
         loop {
             let printed = self.run(section)?;
@@ -187,12 +191,44 @@ fn the_tutorial_shows_what_its_commands_print() -> Result<()> {
     Ok(())
 }
 
+/// The steps of the first chapter of the page on two nodes have numbers.
+fn is_of_witness(step: &Step) -> bool {
+    step.section.title.starts_with(char::is_numeric)
+}
+
+/// The third machine is only the place of the bucket.
+#[test]
+fn two_nodes_and_a_bucket_of_minio_move_a_service() -> Result<()> {
+    let mut machines = Machines::boot_new(3)?;
+    machines.install(&[1, 2], &from_environment(PACKAGE)?)?;
+    let lab = machines.lab_mut();
+    let _store = (servers::start(lab, 3, Kind::Minio)?, Relay::start(lab, 3)?);
+    let keys = lab.directory().join("keys.txt");
+    machines.copy(1, &keys, "root")?;
+    machines.run_on(&[1, 2], &format!("echo {} nas >>/etc/hosts", Lab::address(3)))?;
+    let mut reader = Reader { machines, members: 2, printed: String::new() };
+    let steps: Vec<_> = steps("two-nodes")?.into_iter().filter(is_of_witness).collect();
+    for (title, steps) in by_section(&steps) {
+        match title {
+            "3. Let the watchdogs fence" => drop(reader.machines.run_on(&[1, 2], FAKE_WATCHDOG)?),
+            "5. Try it" => reader.machines.cut_power(1)?,
+            _ => {}
+        }
+        steps.iter().try_for_each(|step| reader.follow(step))?;
+    }
+    let moved = "pidof nginx && ip address | grep 10.77.0.50 && cman witness status && \
+                 ! journalctl --unit cman | grep 'quorum lost'";
+    reader.machines.run(2, moved).map(drop)
+}
+
 #[test]
 fn two_nodes_get_fencing_and_then_a_third_vote() -> Result<()> {
     let mut reader = Reader { machines: installed(3)?, members: 2, printed: String::new() };
     reader.machines.run_on(&[1, 2], FAKE_AGENT)?;
-    let (fencing, third): (Vec<_>, Vec<_>) =
-        steps("two-nodes")?.into_iter().partition(|step| step.section.title == "Fencing");
+    let (fencing, third): (Vec<_>, Vec<_>) = steps("two-nodes")?
+        .into_iter()
+        .filter(|step| !is_of_witness(step))
+        .partition(|step| step.section.title == "Fencing");
     fencing.iter().chain(&third).try_for_each(|step| reader.follow(step))?;
     wait_for_members(&reader.machines, 3)?;
     reader.machines.run(1, "cman node list | grep 'n3.*votes only' && cman fence test").map(drop)

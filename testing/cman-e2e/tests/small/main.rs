@@ -57,3 +57,4 @@ mod start;
 mod tool;
 mod votes;
 mod web;
+mod witness;

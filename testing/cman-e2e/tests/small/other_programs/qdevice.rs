@@ -6,9 +6,10 @@ use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     attempt::expect_words,
     binaries, c_programs,
-    cluster::{Cluster, Forbidden, ids},
+    cluster::{Cluster, Forbidden, ids, now_ns},
     conf::Conf,
     lab::Lab,
+    witness::{Kind, Site},
 };
 use std::{
     fs::File,
@@ -115,6 +116,37 @@ fn one_of_two_nodes_goes_on_without_a_pause() -> Result<()> {
     cluster.node_mut(1)?.start()?;
     let _after_restart = Daemon::device(&cluster, 1)?;
     wait_for_votes(&cluster, &[1], 2)
+}
+
+/// The time from the death of node 2 to the view of node 1, with all defaults.
+fn takeover_by_qdevice() -> Result<Duration> {
+    let (mut cluster, _server) = with_server(Conf::new(2), "ffsplit")?;
+    [1, 2].into_iter().try_for_each(|node| cluster.node_mut(node)?.start())?;
+    let (_first, second) = (Daemon::device(&cluster, 1)?, Daemon::device(&cluster, 2)?);
+    wait_for_votes(&cluster, &[1, 2], 3)?;
+    let events = cluster.node(1)?.events()?;
+    let since = now_ns();
+    cluster.lab_mut().partition(&[&[1, 3], &[2]])?;
+    cluster.kill_together(&[2])?;
+    drop(second);
+    let view = || {
+        let views = events.of_kind_since("view", since).ok()?;
+        views.into_iter().find(|view| view.members() == Some(ids(&[1])))
+    };
+    cluster.wait_until("the view of node 1", BOUND, |_| Ok(view().is_some()))?;
+    Ok(Duration::from_nanos(view().context("the view is gone")?.monotonic_ns - since))
+}
+
+#[test]
+fn a_witness_is_faster() -> Result<()> {
+    let mut site = Site::with_witness(&Conf::new(2), Kind::Directory)?;
+    let (_, witness) = site.survive(&[&[1]], |site| site.power_off(2))?;
+    drop(site);
+    let qdevice = takeover_by_qdevice()?;
+    let ratio = witness.as_secs_f64() / qdevice.as_secs_f64();
+    println!("witness {witness:.2?}, corosync-qdevice {qdevice:.2?}, ratio {ratio:.2}");
+    ensure!(ratio < 1.0, "the witness takes {witness:?}, corosync-qdevice {qdevice:?}");
+    Ok(())
 }
 
 /// The first view of a node that starts alone takes longer than the library waits by itself.

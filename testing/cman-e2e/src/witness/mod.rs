@@ -1,0 +1,273 @@
+//! Clusters with a witness: the programs on the nodes, and its store on one more machine.
+//!
+//! | module | content |
+//! |---|---|
+//! | [`servers`] | MinIO and Azurite |
+//! | [`relay`] | makes such a server slow or faulty |
+
+pub mod relay;
+pub mod servers;
+
+use crate::{
+    attempt::{bounded, printed},
+    binaries,
+    cluster::{Cluster, Forbidden, ids, now_ns},
+    conf::Conf,
+    lab::Lab,
+    lease,
+};
+use anyhow::{Context, Result, ensure};
+use relay::Relay;
+use std::{
+    collections::BTreeMap,
+    fs::{self, File},
+    path::PathBuf,
+    process::{Child, Command, Stdio},
+    time::Duration,
+};
+
+/// Bound for each step. It covers the delay of a node that was lost several times.
+pub const BOUND: Duration = Duration::from_secs(90);
+
+/// The nice value of `cman-witness.service`. The servers get it too, as they would have a machine
+/// of their own.
+const PRIORITY: i32 = -10;
+
+/// A command on a machine, with that priority if this user may give it.
+fn urgent_command(lab: &Lab, machine: usize, program: &str) -> Command {
+    let mut command = lab.command(machine, "nice");
+    command.args([&format!("--adjustment={PRIORITY}"), program]);
+    command
+}
+
+/// A process that is killed when this is dropped.
+#[derive(Debug)]
+pub struct Process(Child);
+
+impl Process {
+    /// Starts a program whose output goes to a file of the lab.
+    pub fn start(lab: &Lab, log: &str, command: &mut Command) -> Result<Self> {
+        let log = File::options().create(true).append(true).open(lab.directory().join(log))?;
+        command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        command.spawn().map(Self).with_context(|| format!("cannot start {command:?}"))
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ended = (self.0.kill(), self.0.wait());
+    }
+}
+
+/// Where a witness keeps its log.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Kind {
+    /// In a directory that all nodes see.
+    Directory,
+    /// In a bucket of MinIO.
+    Minio,
+    /// In a container of Azurite.
+    Azurite,
+}
+
+/// Running nodes and a store. Dropped in the order of the fields.
+#[derive(Debug)]
+pub struct Site {
+    programs: BTreeMap<usize, Process>,
+    /// The way to the server of a bucket.
+    pub relay: Option<Relay>,
+    _server: Option<Process>,
+    /// The arguments of `cman witness add`.
+    pub arguments: String,
+    /// The nodes. The machine of the store comes after them.
+    pub nodes: Vec<usize>,
+    /// The daemons.
+    pub cluster: Cluster,
+}
+
+impl Site {
+    /// Starts the store and the nodes, which have no witness yet.
+    pub fn new(conf: &Conf, kind: Kind) -> Result<Self> {
+        let (nodes, host): (Vec<usize>, _) = ((1..=conf.nodes).collect(), conf.nodes + 1);
+        let cluster = Cluster::in_lab(Lab::new(host)?, &conf.to_xml(), &binaries::programs()?)?;
+        let directory = cluster.lab().directory().to_owned();
+        let (server, relay, arguments) = match kind {
+            Kind::Directory => (None, None, format!("file://{}/witness", directory.display())),
+            Kind::Minio | Kind::Azurite => {
+                let (server, arguments) = servers::start(cluster.lab(), host, kind)?;
+                (Some(server), Some(Relay::start(cluster.lab(), host)?), arguments)
+            }
+        };
+        let programs = BTreeMap::new();
+        let mut site = Self { programs, relay, _server: server, arguments, nodes, cluster };
+        site.nodes.clone().into_iter().try_for_each(|node| site.start(node))?;
+        site.cluster.wait_formed(&site.nodes, BOUND)?;
+        Ok(site)
+    }
+
+    /// The same with a witness whose vote counts.
+    pub fn with_witness(conf: &Conf, kind: Kind) -> Result<Self> {
+        let site = Self::new(conf, kind)?;
+        site.add()?;
+        Ok(site)
+    }
+
+    /// Runs `cman witness add`, and returns all that it prints.
+    pub fn add(&self) -> Result<String> {
+        self.run(1, &format!("witness add {}", self.arguments))
+    }
+
+    /// The directory of a witness of the kind [`Kind::Directory`].
+    #[must_use]
+    pub fn directory(&self) -> PathBuf {
+        self.cluster.lab().directory().join("witness")
+    }
+
+    /// A command line of `cman` on a node, split at blanks.
+    pub fn cman(&self, node: usize, line: &str) -> Result<Command> {
+        let mut command = self.cluster.node(node)?.cman_command();
+        command.args(line.split_whitespace()).stdin(Stdio::null());
+        Ok(command)
+    }
+
+    /// All that a command prints, which must succeed.
+    pub fn run(&self, node: usize, line: &str) -> Result<String> {
+        let output = bounded(&mut self.cman(node, line)?, BOUND * 2)?;
+        ensure!(output.status.success(), "cman {line}: {}\n{}", printed(&output), self.logs());
+        Ok(printed(&output))
+    }
+
+    /// Starts the daemon of a node and its `cman-witness`, as far as they do not run.
+    pub fn start(&mut self, node: usize) -> Result<()> {
+        let daemon = self.cluster.node_mut(node)?;
+        if !daemon.is_running() {
+            daemon.start()?;
+        }
+        if self.programs.contains_key(&node) {
+            return Ok(());
+        }
+        self.start_program(node, "true")
+    }
+
+    /// Replaces the `cman-witness` of a node by one that runs after a shell command, with mounts of
+    /// its own.
+    pub fn start_program(&mut self, node: usize, before: &str) -> Result<()> {
+        self.end_program(node);
+        let (lab, daemon) = (self.cluster.lab(), self.cluster.node(node)?);
+        let mut command = urgent_command(lab, node, "unshare");
+        command.args(["--mount", "sh", "-c", &format!("{before} && exec \"$0\"")]);
+        command.arg(daemon.program("cman-witness")).env("CMAN_RUN_DIR", daemon.run_dir());
+        let program = Process::start(lab, &format!("witness-{node}.log"), &mut command)?;
+        self.programs.insert(node, program);
+        Ok(())
+    }
+
+    /// Kills the `cman-witness` of a node.
+    pub fn end_program(&mut self, node: usize) {
+        self.programs.remove(&node);
+    }
+
+    /// The machine of a node loses its power.
+    pub fn power_off(&mut self, node: usize) -> Result<()> {
+        self.cluster.node_mut(node)?.kill()?;
+        self.end_program(node);
+        Ok(())
+    }
+
+    /// What the programs of the witness have logged.
+    #[must_use]
+    pub fn logs(&self) -> String {
+        let of = |node| {
+            let path = self.cluster.lab().directory().join(format!("witness-{node}.log"));
+            format!("--- cman-witness of n{node}\n{}", fs::read_to_string(path).unwrap_or_default())
+        };
+        self.nodes.iter().map(of).collect()
+    }
+
+    /// The alarms of a node that concern the witness.
+    pub fn alarms(&self, node: usize) -> Result<String> {
+        let status = self.cluster.node(node)?.status()?;
+        let all =
+            status.raw["alarms"].as_array().into_iter().flatten().filter_map(|it| it.as_str());
+        Ok(all.filter(|alarm| alarm.contains("witness")).collect::<Vec<_>>().join("\n"))
+    }
+
+    /// Waits for an alarm about the witness that contains these words.
+    pub fn wait_for_alarm(&self, node: usize, words: &str) -> Result<()> {
+        let has_alarm = |_: &Cluster| Ok(self.alarms(node)?.contains(words));
+        let what = format!("the alarm `{words}` on n{node}");
+        self.cluster.wait_until(&what, BOUND, has_alarm).map(drop).with_context(|| self.logs())
+    }
+
+    /// Ends all faults of nodes and cables, and waits until the vote counts on all nodes.
+    pub fn recover(&mut self) -> Result<()> {
+        self.cluster.lab_mut().heal()?;
+        for node in self.nodes.clone() {
+            self.start(node)?;
+            self.cluster.node(node)?.resume()?;
+        }
+        self.cluster.wait_formed(&self.nodes, BOUND)?;
+        let is_calm = |_: &Cluster| {
+            for &node in &self.nodes {
+                let alarms = self.alarms(node)?;
+                ensure!(alarms.is_empty(), "n{node}: {alarms}");
+            }
+            Ok(true)
+        };
+        let calm = self.cluster.wait_until("the end of all alarms", BOUND, is_calm);
+        calm.map(drop).with_context(|| self.logs())
+    }
+
+    /// Whether the lease page of a node lets its programs act.
+    pub fn acts(&self, node: usize) -> Result<bool> {
+        Ok(lease::deadline(self.cluster.node(node)?).is_ok_and(|end| end > now_ns()))
+    }
+
+    /// Causes a fault, and waits until one of the `parts` acts in a view of its own. Its members
+    /// must have no quorum event, and no other node may act then. Returns the part, and the time
+    /// until its view.
+    pub fn survive(
+        &mut self,
+        parts: &[&[usize]],
+        fault: impl FnOnce(&mut Self) -> Result<()>,
+    ) -> Result<(Vec<usize>, Duration)> {
+        let watched = parts.iter().flat_map(|part| part.iter());
+        let watched = watched.map(|&node| Ok((node, self.cluster.node(node)?.events()?)));
+        let streams = watched.collect::<Result<BTreeMap<_, _>>>()?;
+        self.cluster.wait_until("the first events", BOUND, |_| {
+            Ok(streams.values().all(|it| it.events().is_ok_and(|events| !events.is_empty())))
+        })?;
+        let since = now_ns();
+        fault(self)?;
+        let mut winner = None;
+        let one_acts = self.cluster.wait_until("a part acts alone", BOUND, |_| {
+            for &part in parts {
+                let mut views = Vec::new();
+                for node in part {
+                    let events = streams[node].of_kind_since("view", since)?;
+                    let view = events.iter().find(|it| it.members() == Some(ids(part)));
+                    views.extend(
+                        view.filter(|_| self.acts(*node).is_ok_and(|it| it))
+                            .map(|it| it.monotonic_ns),
+                    );
+                }
+                if views.len() == part.len() {
+                    winner = views.into_iter().max().map(|at| (part.to_vec(), at));
+                }
+            }
+            let Some((part, _)) = &winner else { return Ok(false) };
+            for &other in self.nodes.iter().filter(|node| !part.contains(node)) {
+                ensure!(!self.acts(other)?, Forbidden("two parts act"));
+            }
+            Ok(true)
+        });
+        one_acts.with_context(|| self.logs())?;
+        let (part, at) = winner.context("no part acts")?;
+        for node in &part {
+            let events = streams[node].of_kind_since("quorum", since)?;
+            let lost = events.iter().any(|event| event.quorate() == Some(false));
+            ensure!(!lost, "n{node} lost quorum\n{}{}", self.cluster.log_tails(), self.logs());
+        }
+        Ok((part, Duration::from_nanos(at - since)))
+    }
+}

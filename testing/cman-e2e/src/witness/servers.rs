@@ -1,0 +1,80 @@
+//! MinIO and Azurite on a machine of a lab, with keys that are valid nowhere else. They listen on
+//! its loopback address, behind the [`relay`](super::relay).
+
+use super::{BOUND, Kind, Process, relay, urgent_command};
+use crate::lab::Lab;
+use anyhow::{Result, ensure};
+use std::{
+    fs,
+    process::Command,
+    thread::sleep,
+    time::{Duration, Instant},
+};
+
+/// The port of the server itself.
+pub(super) const PORT: u16 = 9100;
+
+/// The name of the key, or of the account.
+pub const KEY_ID: &str = "labaccount";
+/// The secret key. Azure needs it in base64, which it is.
+pub const SECRET: &str = "bGFiLXNlY3JldC1ub3QtcmVhbA==";
+
+/// Creates the container, with a request that is signed as Azure specifies it.
+const CREATE_CONTAINER: &str = r#"
+const [account, key, port] = process.argv.slice(1);
+const headers = { "x-ms-date": new Date().toUTCString(), "x-ms-version": "2021-08-06" };
+const signed = ["PUT", ...Array(11).fill(""), ...Object.entries(headers).map(it => it.join(":")),
+    `/${account}/${account}/bucket`, "restype:container"].join("\n");
+const hmac = require("crypto").createHmac("sha256", Buffer.from(key, "base64"));
+headers.authorization = `SharedKey ${account}:${hmac.update(signed).digest("base64")}`;
+fetch(`http://127.0.0.1:${port}/${account}/bucket?restype=container`, { method: "PUT", headers })
+    .then(answer => process.exit(answer.ok ? 0 : 1), () => process.exit(1));
+"#;
+
+/// Starts a server with an empty bucket, and writes its keys to `keys.txt` in the directory of the
+/// lab. Returns it with the arguments of `cman witness add`.
+pub fn start(lab: &Lab, host: usize, kind: Kind) -> Result<(Process, String)> {
+    let port = PORT.to_string();
+    let (data, keys) = (lab.directory().join("store"), lab.directory().join("keys.txt"));
+    let endpoint = format!("http://{}:{}", Lab::address(host), relay::PORT);
+    fs::create_dir_all(data.join("bucket"))?;
+    let (mut server, mut ready): (Command, Command);
+    let (text, url, endpoint) = if kind == Kind::Azurite {
+        server = urgent_command(lab, host, "azurite-blob");
+        server.args(["--disableTelemetry", "--skipApiVersionCheck", "--inMemoryPersistence"]);
+        server.args(["--silent", "--blobHost", "127.0.0.1", "--blobPort", &port]);
+        server.env("AZURITE_ACCOUNTS", format!("{KEY_ID}:{SECRET}")).current_dir(&data);
+        ready = lab.command(host, "node");
+        ready.args(["--eval", CREATE_CONTAINER, KEY_ID, SECRET, &port]);
+        let text = format!("account_name = {KEY_ID}\naccount_key = {SECRET}\n");
+        (text, "az://bucket/alpha", format!("{endpoint}/{KEY_ID}"))
+    } else {
+        server = urgent_command(lab, host, "minio");
+        server.args(["server", "--quiet", "--address", &format!("127.0.0.1:{port}")]).arg(&data);
+        server.envs([("MINIO_ROOT_USER", KEY_ID), ("MINIO_ROOT_PASSWORD", SECRET)]);
+        server
+            .envs([("MINIO_UPDATE", "off"), ("MINIO_BROWSER", "off")])
+            .env("HOME", lab.directory());
+        ready = lab.command(host, "bash");
+        ready.args(["-c", &minio_is_ready(PORT)]);
+        let text = format!("aws_access_key_id = {KEY_ID}\naws_secret_access_key = {SECRET}\n");
+        (text, "s3://bucket/alpha", endpoint)
+    };
+    fs::write(&keys, text)?;
+    let server = Process::start(lab, "store.log", &mut server)?;
+    let end = Instant::now() + BOUND;
+    while !ready.output()?.status.success() {
+        ensure!(Instant::now() < end, "{kind:?} does not answer after {BOUND:?}");
+        sleep(Duration::from_millis(200));
+    }
+    Ok((server, format!("{url} --endpoint {endpoint} --credentials {}", keys.display())))
+}
+
+/// A command for bash that succeeds when the MinIO on this port of its machine takes requests.
+fn minio_is_ready(port: u16) -> String {
+    format!(
+        "exec 3<>/dev/tcp/127.0.0.1/{port} && \
+         printf 'GET /minio/health/cluster HTTP/1.0\\r\\nHost: localhost\\r\\n\\r\\n' >&3 && \
+         head -n 1 <&3 | grep -q 200"
+    )
+}

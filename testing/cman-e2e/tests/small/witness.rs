@@ -1,0 +1,204 @@
+//! The witness with real daemons: on a directory here, and on servers in the modules.
+
+mod azurite;
+mod minio;
+
+use anyhow::{Result, ensure};
+use cman_e2e::{
+    attempt::{expect_words, refused},
+    cluster::now_ns,
+    conf::Conf,
+    witness::{BOUND, Kind, Site},
+};
+use std::{fs, thread::sleep, time::Duration};
+
+/// A view that waits for the witness takes less than 7 s, and one that does not less than 1 s. The
+/// simulator checks these times; here the machine may be busy.
+const WITH_WAIT: Duration = Duration::from_secs(12);
+const WITHOUT_WAIT: Duration = Duration::from_secs(3);
+
+/// What happens to node 2 of two.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Failure {
+    Dies,
+    Freezes,
+    /// It reaches neither the other node nor a server.
+    IsCutOff,
+    /// Both nodes reach the store.
+    CableIsCut,
+    Stops,
+    DaemonIsKilled,
+}
+
+const FAILURES: [Failure; 6] = [
+    Failure::Dies,
+    Failure::Freezes,
+    Failure::IsCutOff,
+    Failure::CableIsCut,
+    Failure::Stops,
+    Failure::DaemonIsKilled,
+];
+
+/// W-04, W-05: after each failure exactly one node continues, without a quorum event. The nodes
+/// take turns, so that the coordinator fails, too.
+fn survives_each_failure(site: &mut Site, failures: &[Failure]) -> Result<()> {
+    for (&failure, victim) in failures.iter().zip([1, 2].into_iter().cycle()) {
+        let other = 3 - victim;
+        // No cable leads to the directory.
+        let is_race =
+            failure == Failure::CableIsCut || failure == Failure::IsCutOff && site.relay.is_none();
+        let parts: &[&[usize]] = if is_race { &[&[1], &[2]] } else { &[&[other]] };
+        let (_, took) = site.survive(parts, |site| match failure {
+            Failure::Dies => site.power_off(victim),
+            Failure::Freezes => site.cluster.node(victim)?.pause(),
+            Failure::IsCutOff => site.cluster.lab_mut().partition(&[&[victim], &[other, 3]]),
+            Failure::CableIsCut => site.cluster.lab_mut().cut(1, 2),
+            Failure::Stops => site.cluster.node_mut(victim)?.stop(BOUND).map(drop),
+            Failure::DaemonIsKilled => site.cluster.node_mut(victim)?.kill_daemon(),
+        })?;
+        println!("{failure:?}: the new view after {took:.2?}");
+        let is_announced = matches!(failure, Failure::Stops | Failure::DaemonIsKilled);
+        ensure!(
+            took < if is_announced { WITHOUT_WAIT } else { WITH_WAIT },
+            "{failure:?}: {took:?}"
+        );
+        // The vote that both had has ended by then.
+        sleep(Duration::from_secs(3));
+        ensure!(site.acts(1)? != site.acts(2)?, "{failure:?}: not one node acts\n{}", site.logs());
+        site.recover()?;
+    }
+    Ok(())
+}
+
+/// Runs `during`, in which no node may see a new view or lose its quorum.
+fn without_events(site: &mut Site, during: impl FnOnce(&mut Site) -> Result<()>) -> Result<()> {
+    let streams = site.nodes.iter().map(|&node| site.cluster.node(node)?.events());
+    let streams = streams.collect::<Result<Vec<_>>>()?;
+    site.cluster.wait_until("the first events", BOUND, |_| {
+        Ok(streams.iter().all(|it| it.of_kind_since("quorum", 0).is_ok_and(|it| !it.is_empty())))
+    })?;
+    let since = now_ns();
+    during(site)?;
+    for stream in streams {
+        let events = [stream.of_kind_since("view", since)?, stream.of_kind_since("quorum", since)?];
+        ensure!(events.iter().all(Vec::is_empty), "{events:?}");
+    }
+    Ok(())
+}
+
+#[test]
+fn one_of_two_nodes_continues_by_a_directory() -> Result<()> {
+    survives_each_failure(&mut Site::with_witness(&Conf::new(2), Kind::Directory)?, &FAILURES)
+}
+
+#[test]
+fn one_of_two_halves_continues() -> Result<()> {
+    for (nodes, halves) in [(4, [&[1, 4][..], &[2, 3]]), (6, [&[1, 2, 3], &[4, 5, 6]])] {
+        let mut site = Site::with_witness(&Conf::new(nodes), Kind::Directory)?;
+        site.survive(&halves, |site| site.cluster.lab_mut().partition(&halves))?;
+        site.recover()?;
+    }
+    Ok(())
+}
+
+/// W-02, W-09
+#[test]
+fn adding_and_removing_costs_no_quorum() -> Result<()> {
+    let conf = Conf { cman: "two_node=\"1\" expected_votes=\"1\"".to_owned(), ..Conf::new(2) };
+    let mut site = Site::new(&conf, Kind::Directory)?;
+    refused(&mut site.cman(1, "witness status")?, 1, &["has no witness"])?;
+    let words = ["`two_node` was removed", "any 1 node may fail while the witness", "million"];
+    expect_words(&site.add()?, &words)?;
+    ensure!(site.alarms(2)?.is_empty(), "the vote counts when the command ends");
+    let status = site.run(2, "witness status")?;
+    expect_words(&status, &["for n1, n2", "n1 has the vote", "n2 has the vote"])?;
+    expect_words(&site.run(2, "config explain --without n1")?, &["if it has the witness"])?;
+    refused(&mut site.cman(2, "witness add file:///other")?, 1, &["has a witness already"])?;
+    refused(&mut site.cman(2, "witness remove")?, 1, &["--yes"])?;
+    site.run(2, "witness remove --yes")?;
+    ensure!(site.alarms(1)?.is_empty(), "no alarm remains");
+    expect_words(&site.run(1, "config explain")?, &["stops the cluster"])?;
+    // No vote remains either.
+    sleep(Duration::from_secs(1));
+    ensure!(site.cluster.nodes().all(|it| !it.log().contains("quorum lost")), "quorum was lost");
+    site.power_off(2)?;
+    site.cluster.wait_until("n1 stops", BOUND, |_| Ok(!site.acts(1)?)).map(drop)
+}
+
+/// W-09
+#[test]
+fn a_directory_that_the_nodes_do_not_share_is_refused() -> Result<()> {
+    let mut site = Site::new(&Conf::new(2), Kind::Directory)?;
+    refused(&mut site.cman(1, "witness add /mnt/a")?, 1, &["does not begin with"])?;
+    refused(&mut site.cman(1, "witness add s3://bucket/a")?, 1, &["--credentials"])?;
+    refused(&mut site.cman(1, "witness add file:///no/such/mount")?, 1, &["cannot create"])?;
+    ensure!(!site.run(1, "config show")?.contains("feature_level"), "nothing has changed");
+    fs::create_dir(site.directory())?;
+    site.start_program(2, &format!("mount -t tmpfs tmpfs {}", site.directory().display()))?;
+    let mut add = site.cman(1, &format!("witness add {}", site.arguments))?;
+    refused(&mut add, 1, &["on n2", "mounted", "removed again"])?;
+    ensure!(!site.run(2, "config show")?.contains("<witness"), "the witness is gone");
+    site.start_program(2, "true")?;
+    site.add().map(drop)
+}
+
+/// W-03
+#[test]
+fn a_directory_that_is_unmounted_or_emptied_is_an_alarm_and_gives_no_vote() -> Result<()> {
+    let mut site = Site::with_witness(&Conf::new(2), Kind::Directory)?;
+    let (directory, elsewhere) = (site.directory(), site.directory().with_extension("away"));
+    without_events(&mut site, |site| {
+        fs::rename(&directory, &elsewhere)?;
+        site.wait_for_alarm(1, "is the file system mounted")?;
+        ensure!(!site.cman(1, "witness status")?.output()?.status.success(), "it is healthy");
+        fs::rename(&elsewhere, &directory)?;
+        site.recover()?;
+        site.end_program(2);
+        site.wait_for_alarm(1, "n2 does not ask the witness")?;
+        site.recover()?;
+        for log in fs::read_dir(&directory)? {
+            for entry in fs::read_dir(log?.path())? {
+                let _is_directory = fs::remove_file(entry?.path());
+            }
+        }
+        site.wait_for_alarm(1, "has lost record-")?;
+        site.start_program(2, "true")?;
+        site.wait_for_alarm(2, "has lost record-0000000001")
+    })?;
+    site.cluster.lab_mut().cut(1, 2)?;
+    sleep(WITH_WAIT);
+    ensure!(!site.acts(1)? && !site.acts(2)?, "a node acts\n{}", site.logs());
+    Ok(())
+}
+
+/// W-05, W-08
+#[test]
+fn a_node_that_was_away_waits_for_the_operator() -> Result<()> {
+    let mut site = Site::with_witness(&Conf::new(2), Kind::Directory)?;
+    site.survive(&[&[1]], |site| site.power_off(2))?;
+    site.power_off(1)?;
+    site.start(2)?;
+    site.wait_for_alarm(2, "went on with n1")?;
+    expect_words(&site.alarms(2)?, &["`cman witness take`"])?;
+    sleep(WITH_WAIT);
+    ensure!(!site.acts(2)?, "it has taken over by itself");
+    refused(&mut site.cman(2, "witness take")?, 1, &["these nodes are off: n1"])?;
+    site.run(2, "witness take --yes")?;
+    ensure!(site.acts(2)?, "the command ends with quorum");
+    // The node that went on last starts alone.
+    site.power_off(2)?;
+    site.start(2)?;
+    site.cluster.wait_formed(&[2], BOUND)?;
+    site.recover()
+}
+
+/// W-10
+#[test]
+fn no_change_replaces_one_witness_with_another() -> Result<()> {
+    let site = Site::with_witness(&Conf::new(2).token(1000), Kind::Directory)?;
+    let file = site.cluster.lab().directory().join("other.conf");
+    let present = fs::read_to_string(site.cluster.node(1)?.config())?;
+    fs::write(&file, present.replace(" id=\"", " id=\"other"))?;
+    let mut apply = site.cman(1, &format!("config apply {}", file.display()))?;
+    refused(&mut apply, 1, &["a change of its own"]).map(drop)
+}

@@ -1,0 +1,15 @@
+//! The witness in a container of Azurite. CONTRIBUTING.md has the command, among the checks
+//! before a release.
+
+use super::{FAILURES, survives_each_failure};
+use anyhow::Result;
+use cman_e2e::{
+    conf::Conf,
+    witness::{Kind, Site},
+};
+
+#[test]
+#[ignore = "needs azurite-blob of the npm package azurite"]
+fn one_of_two_nodes_continues() -> Result<()> {
+    survives_each_failure(&mut Site::with_witness(&Conf::new(2), Kind::Azurite)?, &FAILURES)
+}
