@@ -13,6 +13,7 @@
 //! | [`cluster`] | all guests on one network |
 //! | [`load`] | programs that write, and the proof that nothing was lost |
 //! | [`scenarios`] | what is tested |
+//! | [`witness`] | a witness on NFS, in place of those |
 
 mod agent;
 mod cluster;
@@ -22,11 +23,15 @@ mod load;
 mod patience;
 mod power;
 mod scenarios;
+mod witness;
 
 use crate::{dist, packages, sandbox::interrupt::Interrupt};
 use anyhow::{Context, Result, ensure};
 use cluster::{ALL, Cluster};
-use cman_e2e::{lab::Lab, page};
+use cman_e2e::{
+    lab::Lab,
+    page::{self, Section},
+};
 use load::seconds;
 use scenarios::{Outcome, SCENARIOS, Scenario};
 use std::{
@@ -60,6 +65,9 @@ pub(crate) struct Options {
     /// Instead, let guests fail at random for this time
     #[arg(long, value_name = "MINUTES", conflicts_with = "only")]
     random: Option<u64>,
+    /// Instead, test two guests with a witness on NFS
+    #[arg(long, conflicts_with_all = ["only", "random"])]
+    witness: bool,
     /// Choose other random failures
     #[arg(long, default_value_t = 1)]
     seed: u64,
@@ -77,19 +85,15 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         SCENARIOS.iter().for_each(|scenario| println!("{:14} {}", scenario.name, scenario.about));
         return Ok(());
     }
-    let chosen = if options.random.is_some() { Vec::new() } else { chosen(&options.only)? };
+    let is_special = options.random.is_some() || options.witness;
+    let chosen = if is_special { Vec::new() } else { chosen(&options.only)? };
     packages::ensure_root("`cargo xtask vm`", "run it with sudo")?;
     packages::ensure(NEEDS)?;
     let interrupt = Interrupt::catch()?;
     let start = Instant::now();
     let package = dist::build(if options.release { &dist::RELEASE } else { &dist::TESTED })?;
-    let mut sections = page::read(PAGE)?;
-    page::invite_third(&mut sections);
-    // The steps have numbers. What comes after them concerns other situations.
-    sections.retain(|section| section.title.starts_with(|first: char| first.is_ascii_digit()));
-    let others = sections.split_off(1);
-    // The image contains what the first section of each page installs.
-    sections.extend(page::read(scenarios::volumes::PAGE)?.into_iter().take(1));
+    let (sections, others) =
+        if options.witness { (vec![witness::installation()], Vec::new()) } else { pages()? };
     let prefix = format!("cman-lab-{}-vm", process::id());
     let mut lab = Lab::named(&prefix, ALL.len(), || interrupt.check())?;
     lab.add_networks(guest::NETWORKS)?;
@@ -100,7 +104,11 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     cluster.boot(&ALL)?;
     println!("guests booted: {}", seconds(start.elapsed()));
     let mut results = Results::default();
-    results.add("mounted", || scenarios::form(&mut cluster, &others));
+    if options.witness {
+        results.add("witness", || witness::run(&mut cluster));
+    } else {
+        results.add("mounted", || scenarios::form(&mut cluster, &others));
+    }
     if let Some(minutes) = options.random {
         let time = Duration::from_secs(60 * minutes);
         results.add("random", || scenarios::random::run(&mut cluster, time, options.seed));
@@ -124,6 +132,18 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     println!("{} passed, {} failed, {}", results.passed, results.failed, seconds(start.elapsed()));
     ensure!(results.failed == 0, "a scenario failed");
     Ok(())
+}
+
+/// The sections that install packages, and those that form the cluster.
+fn pages() -> Result<(Vec<Section>, Vec<Section>)> {
+    let mut sections = page::read(PAGE)?;
+    page::invite_third(&mut sections);
+    // The steps have numbers. What comes after them concerns other situations.
+    sections.retain(|section| section.title.starts_with(|first: char| first.is_ascii_digit()));
+    let others = sections.split_off(1);
+    // The image contains what the first section of each page installs.
+    sections.extend(page::read(scenarios::volumes::PAGE)?.into_iter().take(1));
+    Ok((sections, others))
 }
 
 /// The scenarios with these names in this order, or all.
