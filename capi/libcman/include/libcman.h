@@ -384,6 +384,48 @@ int cman_set_dirty(cman_handle_t handle);
 /* Selects the parts of the daemon that log details. */
 int cman_set_debuglog(cman_handle_t handle, int subsystems);
 
+/* ---- Locks: since release 0.3.0, at feature level 2 ---- */
+
+/* A name that one program of the cluster holds at a time. It has a connection
+   of its own, and needs no handle. The value is no address. */
+typedef struct cman_lock *cman_lock_t;
+
+#define CMAN_MAX_LOCK_NAME_LEN 128
+
+/* The work under a lock must have ended this long after the last call that
+   found the lock held. The next holder waits for that. */
+#define CMAN_LOCK_STOP_TIME_MS 2000
+
+#define CMAN_LOCK_NO_WAIT  0 /* as timeout_ms */
+#define CMAN_LOCK_FOREVER -1
+
+/* Waits until this process holds the lock. ETIMEDOUT: not within timeout_ms.
+   With CMAN_LOCK_NO_WAIT, EBUSY: it has a holder; EAGAIN: the node has no
+   quorum, waits for fencing, or leaves. EOPNOTSUPP: the feature level is below
+   2. ENOLCK: the daemon refuses. Also the errors of cman_init(). */
+int cman_lock_acquire(const char *name, int timeout_ms, cman_lock_t *lock);
+
+/* A number that is greater than that of each earlier holder, and below 2^53. */
+int cman_lock_get_token(cman_lock_t lock, uint64_t *token);
+
+/* Returns 1 if the lock is held now, and 0 if it is lost. Never waits. */
+int cman_lock_is_held(cman_lock_t lock);
+
+#define CMAN_LOCK_REVOKED 1 /* still held: end the work, and release */
+#define CMAN_LOCK_LOST    2 /* end the work at once, and release */
+
+/* Waits until the work has to end, and returns why. Returns 0 if the lock is
+   still held after timeout_ms. */
+int cman_lock_wait(cman_lock_t lock, int timeout_ms);
+
+/* Returns a descriptor that is readable when cman_lock_wait() may have news.
+   A daemon that hangs sends nothing, so also call that every 100 ms. */
+int cman_lock_get_fd(cman_lock_t lock);
+
+/* Releases and frees a lock, whether it is held or lost. The work under it
+   must have ended. */
+int cman_lock_release(cman_lock_t lock);
+
 #ifdef __cplusplus
 }
 #endif

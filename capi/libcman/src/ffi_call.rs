@@ -66,10 +66,18 @@ pub(crate) fn call<F>(handle: *mut c_void, what: F) -> c_int
 where
     F: AsyncFnOnce(&Handle) -> Result<c_int, Errno> + 'static,
 {
+    run(async move || what(&*HANDLES.find(number_of(handle))?).await)
+}
+
+/// The same for a function without such a handle.
+pub(crate) fn run<F>(what: F) -> c_int
+where
+    F: AsyncFnOnce() -> Result<c_int, Errno> + 'static,
+{
     const { assert!(!needs_drop::<F>(), "the thread may end before this is dropped") };
     thread_step::cancellation_point();
     let mut program = forbid_cancellation();
-    let mut next = begin(handle, what);
+    let mut next = begin(what);
     loop {
         match next {
             CallState::Return(value) => {
@@ -90,13 +98,12 @@ where
 // These two functions are never inlined, because a thread may end in the frame of their caller.
 
 #[inline(never)]
-fn begin<F>(handle: *mut c_void, what: F) -> CallState
+fn begin<F>(what: F) -> CallState
 where
-    F: AsyncFnOnce(&Handle) -> Result<c_int, Errno> + 'static,
+    F: AsyncFnOnce() -> Result<c_int, Errno> + 'static,
 {
     let state = catch_panic(|| {
-        let handle = HANDLES.find(number_of(handle))?;
-        let call: Call = Box::pin(async move { what(&handle).await });
+        let call: Call = Box::pin(what());
         // Fails only while the thread is ending, and then it cannot be cancelled any more.
         let _ending = END.try_with(|_| ());
         let depth = CALLS.with(|calls| calls.borrow().len());
@@ -133,7 +140,11 @@ fn advance(depth: usize, mut call: Call) -> Result<CallState, Errno> {
 
 /// Creates a handle. Returns the value for C: NULL with `errno` set on failure.
 pub(crate) fn open(open: impl FnOnce() -> Result<Handle, Errno>) -> *mut c_void {
-    let number = or_failed(guarded(|| Ok(HANDLES.add(open()?))), 0);
+    pointer_of(or_failed(guarded(|| Ok(HANDLES.add(open()?))), 0))
+}
+
+/// The value by which a program knows an entry of a table.
+pub(crate) fn pointer_of(number: u64) -> *mut c_void {
     ptr::without_provenance_mut(usize::try_from(number).unwrap_or_default())
 }
 
@@ -152,12 +163,12 @@ pub(crate) fn finish(handle: *mut c_void) -> c_int {
     or_failed(finished, FAILED)
 }
 
-fn number_of(handle: *mut c_void) -> u64 {
+pub(crate) fn number_of(handle: *mut c_void) -> u64 {
     u64::try_from(handle.addr()).unwrap_or_default()
 }
 
 /// Returns the result, or `failed` with `errno` set.
-fn or_failed<T: Copy>(result: Result<T, Errno>, failed: T) -> T {
+pub(crate) fn or_failed<T: Copy>(result: Result<T, Errno>, failed: T) -> T {
     result.unwrap_or_else(|error| {
         set_errno(error.raw_os_error());
         failed

@@ -28,7 +28,7 @@ use std::{
 
 /// The time limit for the daemon's greeting. A healthy daemon answers at once; programs that wait
 /// for a daemon try each second and must not be blocked for long.
-const GREETING_LIMIT: Duration = Duration::from_secs(2);
+pub(crate) const GREETING_LIMIT: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub(crate) struct Handle {

@@ -23,6 +23,7 @@
 //! | `thread_step` | the steps that the calling thread executes: waiting and callbacks |
 //! | `layouts`, `constants` | the C structures and flags |
 //! | `handle`, `callbacks` | one handle |
+//! | `lock` | one lock, with a connection of its own |
 //! | `inbox`, `dispatch` | waiting messages, and passing them to callbacks |
 //! | `error` | converts errors into error numbers |
 //! | `pointer`, `guard`, `handle_table` | the sources in `capi` that `libcorosync` uses too |
@@ -48,6 +49,7 @@ mod handle;
 mod handle_table;
 mod inbox;
 mod layouts;
+mod lock;
 #[expect(dead_code, reason = "only libcorosync has parameters of several types")]
 #[path = "../../pointer.rs"]
 mod pointer;

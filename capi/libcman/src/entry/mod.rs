@@ -6,6 +6,7 @@ mod cluster;
 mod device;
 mod events;
 mod handles;
+mod locks;
 mod messages;
 mod nodes;
 

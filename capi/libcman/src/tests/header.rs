@@ -1,6 +1,6 @@
 //! The header and this library define the same numbers.
 
-use crate::constants::dispatch;
+use crate::{constants::dispatch, lock};
 use cman_classic::{
     address::ADDRESS_ROOM,
     constants::{
@@ -8,7 +8,10 @@ use cman_classic::{
         leave, left, reason, shutdown, state,
     },
 };
-use cman_client::ipc::classic::{barrier, debug};
+use cman_client::{
+    ipc::classic::{barrier, debug},
+    locks::{LockName, STOP_TIME},
+};
 use std::{collections::BTreeSet, ffi::c_int, fs, path::Path};
 
 const HEADER: &str = include_str!("../../include/libcman.h");
@@ -40,6 +43,8 @@ fn flags_and_reasons_agree() {
         ("CMAN_REASON_PORTOPENED", reason::PORTOPENED),
         ("CMAN_REASON_TRY_SHUTDOWN", reason::TRY_SHUTDOWN),
         ("CMAN_REASON_CONFIG_UPDATE", reason::CONFIG_UPDATE),
+        ("CMAN_LOCK_REVOKED", lock::REVOKED),
+        ("CMAN_LOCK_LOST", lock::LOST),
         ("CMAN_DISPATCH_ALL", dispatch::ALL),
         ("CMAN_DISPATCH_BLOCKING", dispatch::BLOCKING),
         ("CMAN_DISPATCH_IGNORE_DATA", dispatch::IGNORE_DATA),
@@ -95,6 +100,8 @@ fn lengths_agree() {
         ("CMAN_MAX_NODENAME_LEN", NODENAME_MAX),
         ("MAX_CLUSTER_NAME_LEN", CLUSTER_NAME_MAX),
         ("CMAN_MAX_FENCE_AGENT_NAME_LEN", AGENT_ROOM),
+        ("CMAN_MAX_LOCK_NAME_LEN", LockName::SIZE_MAX),
+        ("CMAN_LOCK_STOP_TIME_MS", usize::try_from(STOP_TIME.as_millis()).unwrap()),
     ];
     for (name, length) in table {
         assert_eq!(usize::try_from(in_header(name)).unwrap(), length, "{name}");
@@ -118,7 +125,7 @@ fn texts(directory: &str, ending: &str) -> Vec<String> {
 
 #[test]
 fn header_declares_all_exported_functions() {
-    assert_eq!(exported().len(), 47);
+    assert_eq!(exported().len(), 53);
     for name in exported() {
         let declarations = HEADER.matches(&format!(" {name}(")).count();
         assert!(declarations >= 1, "{name}");

@@ -70,7 +70,7 @@ fn ends_with(command: &mut Command, status: i32) -> Result<Output> {
     Ok(output)
 }
 
-fn succeeds(command: &mut Command) -> Result<String> {
+pub(crate) fn succeeds(command: &mut Command) -> Result<String> {
     Ok(String::from_utf8(ends_with(command, 0)?.stdout)?)
 }
 

@@ -48,6 +48,27 @@ fn a_watcher_sees_nodes_come_and_go() -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn the_lead_passes_on_when_a_daemon_leaves_or_hangs() -> Result<()> {
+    let mut cluster = crate::run::with_locks(3)?;
+    let leader = Program::compile(&cluster, "examples/leader", Watched::No)?;
+    let start = |cluster: &Cluster, node| leader.start(cluster.node(node)?, &["report"]);
+    let mut first = start(&cluster, 1)?;
+    let mut tokens = vec![first.wait_for("leading with token")?];
+    let mut second = start(&cluster, 2)?;
+    cluster.node_mut(1)?.stop(BOUND)?;
+    first.wait_for("handing over")?;
+    tokens.push(second.wait_for("leading with token")?);
+    cluster.node_mut(1)?.start()?;
+    cluster.wait_formed(&[1, 2, 3], BOUND)?;
+    let mut third = start(&cluster, 3)?;
+    cluster.node(2)?.pause()?;
+    second.wait_for("lost")?;
+    tokens.push(third.wait_for("leading with token")?);
+    ensure!(tokens.is_sorted_by(|earlier, later| earlier < later), "{tokens:?}");
+    Ok(())
+}
+
 /// One of two nodes keeps quorum alone as long as its device is available.
 #[test]
 fn a_device_keeps_half_a_cluster_alive() -> Result<()> {

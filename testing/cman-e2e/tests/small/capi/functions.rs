@@ -8,7 +8,9 @@ fn alone(watched: Watched) -> Result<()> {
     for program in ["handles", "data", "device", "barriers", "threads"] {
         at_first(&cluster, watched, program, &[])?;
     }
-    Ok(())
+    at_first(&cluster, watched, "locks", &["below-the-level"])?;
+    raise_level(&cluster)?;
+    at_first(&cluster, watched, "locks", &[])
 }
 
 /// On three nodes, one of which stops.

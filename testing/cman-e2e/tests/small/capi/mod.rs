@@ -34,6 +34,10 @@ fn formed_as(conf: &Conf) -> Result<Cluster> {
     Ok(cluster)
 }
 
+fn raise_level(cluster: &Cluster) -> Result<()> {
+    crate::run::succeeds(&mut crate::run::cman(cluster, 1, "config level 2")?).map(drop)
+}
+
 /// Runs a test program at the first node.
 fn at_first(cluster: &Cluster, watched: Watched, program: &str, arguments: &[&str]) -> Result<()> {
     let program = Program::compile(cluster, &format!("tests/{program}"), watched)?;
