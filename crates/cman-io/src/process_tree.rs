@@ -26,7 +26,7 @@ pub fn mount_own_proc() -> io::Result<()> {
 }
 
 fn unshare(flags: libc::c_int) -> io::Result<()> {
-    // SAFETY: needed because no safe wrapper exists. Namespaces do not affect memory or descriptors.
+    // SAFETY: needed because no safe wrapper exists. These flags do not affect memory.
     checked(unsafe { libc::unshare(flags) })
 }
 

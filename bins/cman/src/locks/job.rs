@@ -1,4 +1,4 @@
-//! The processes of a command, as `cman run` sees them through their [supervisor](super::supervisor).
+//! The processes of a command, as `cman run` sees them through their supervisor.
 
 use super::supervisor::{self, Ending, Order};
 use cman_io::{process_tree, signal_queue::SignalQueue};
