@@ -36,6 +36,7 @@ const PACKAGES: &[&str] = &[
     "corosync",
     "corosync-qdevice",
     "corosync-qnetd",
+    "cron",
     "dbus",
     "iproute2",
     "iputils-ping",

@@ -19,6 +19,7 @@ pub(crate) const OTHER_PROGRAMS: &[Need] = &[
     // A library: on other architectures apt-get finds out that it is installed.
     ("/usr/lib/x86_64-linux-gnu/libsam.so.4", "libsam4"),
     ("chromium", "chromium"),
+    ("ctdbd", "ctdb"),
     ("promtool", "prometheus"),
 ];
 

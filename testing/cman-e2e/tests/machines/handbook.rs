@@ -9,7 +9,7 @@ use cman_e2e::{
     page::{self, Place, Section},
     witness::{Kind, relay::Relay, servers},
 };
-use std::{fs, path::Path, time::Instant};
+use std::{collections::BTreeSet, fs, path::Path, time::Instant};
 
 /// The pages on operating that have commands.
 const OPERATING: [&str; 6] =
@@ -232,6 +232,34 @@ fn two_nodes_get_fencing_and_then_a_third_vote() -> Result<()> {
     fencing.iter().chain(&third).try_for_each(|step| reader.follow(step))?;
     wait_for_members(&reader.machines, 3)?;
     reader.machines.run(1, "cman node list | grep 'n3.*votes only' && cman fence test").map(drop)
+}
+
+#[test]
+fn a_job_from_cron_runs_on_one_node() -> Result<()> {
+    let mut reader = Reader { machines: crate::cluster(3)?, members: 3, printed: String::new() };
+    let runs = |machines: &Machines| {
+        let log = "cat /var/log/report.log 2>/dev/null || true";
+        machines.run_on(&machines.all(), log).map(|logs| logs.concat())
+    };
+    for (title, steps) in by_section(&steps("cron")?) {
+        if title == "Watch it" {
+            let has_run = || Ok(!runs(&reader.machines)?.is_empty());
+            reader.machines.wait("cron starts the job", 3 * SOON, has_run)?;
+        }
+        steps.iter().try_for_each(|step| reader.follow(step))?;
+    }
+    let machines = &reader.machines;
+    // What the guide advises for commands in a namespace.
+    machines.run(1, "cman run other -- systemctl restart cron")?;
+    machines.run(1, "cman run other -- runuser -u www-data -- printenv CMAN_LOCK_TOKEN")?;
+    machines.run(1, "cman run other -- mount -t tmpfs none /mnt && umount /mnt")?;
+    machines.wait("the time of --hold-for ends", SOON, || {
+        Ok(!machines.run(2, "cman lock list")?.contains("report"))
+    })?;
+    let runs = runs(machines)?;
+    let minutes: BTreeSet<_> = runs.lines().filter_map(|run| run.split(' ').next()).collect();
+    ensure!(minutes.len() == runs.lines().count(), "the job has run twice in a minute: {runs}");
+    Ok(())
 }
 
 #[test]

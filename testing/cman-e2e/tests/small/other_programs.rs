@@ -2,6 +2,7 @@
 
 mod alerts;
 mod browser;
+mod ctdb;
 mod original;
 mod qdevice;
 mod reload;

@@ -1,0 +1,127 @@
+//! Samba's CTDB elects its leader with `cman lock ctdb`, as `docs/manual/ctdb.md` sets it up.
+
+use crate::run::{requests, succeeds, with_locks};
+use anyhow::{Context, Result, ensure};
+use cman_e2e::{
+    attempt::{bounded, expect_words},
+    cluster::Cluster,
+    command::run,
+    lab::Lab,
+};
+use rustix::process::{Pid, Signal, kill_process};
+use std::{
+    fs::{self, File},
+    path::PathBuf,
+    process::{Child, Command, Stdio},
+    time::Duration,
+};
+
+const GUIDE: &str = include_str!("../../../../../docs/manual/ctdb.md");
+
+/// An election and a recovery of CTDB take some ten seconds.
+const BOUND: Duration = Duration::from_secs(90);
+
+/// A `ctdbd` whose files are all in the lab.
+struct Ctdbd {
+    child: Child,
+    namespace: String,
+}
+
+/// Kills all processes of its node, because its children leave the process group.
+impl Drop for Ctdbd {
+    fn drop(&mut self) {
+        let listed = run("ip", &["netns", "pids", &self.namespace]).unwrap_or_default();
+        for pid in listed.lines().filter_map(|pid| Pid::from_raw(pid.parse().ok()?)) {
+            let _ended = kill_process(pid, Signal::KILL);
+        }
+        let _ended = (self.child.kill(), self.child.wait());
+    }
+}
+
+fn base(cluster: &Cluster, node: usize) -> PathBuf {
+    cluster.lab().directory().join(format!("ctdb{node}"))
+}
+
+/// In the mode for tests, CTDB keeps its sockets below its base directory.
+fn command(cluster: &Cluster, node: usize, program: &str) -> Result<Command> {
+    let mut command = cluster.lab().command(node, program);
+    command.env("CTDB_TEST_MODE", "yes").env("CTDB_BASE", base(cluster, node));
+    command.env("CMAN_RUN_DIR", cluster.node(node)?.run_dir()).stdin(Stdio::null());
+    Ok(command)
+}
+
+fn start(cluster: &Cluster, node: usize) -> Result<Ctdbd> {
+    let base = base(cluster, node);
+    for directory in ["run", "var", "events/legacy", "volatile", "persistent", "state"] {
+        fs::create_dir_all(base.join(directory))?;
+    }
+    fs::write(base.join("nodes"), [1, 2, 3].map(|it| Lab::address(it) + "\n").concat())?;
+    let setting =
+        GUIDE.lines().find(|line| line.contains("cluster lock =")).context("no setting")?;
+    let cman = cluster.node(node)?.program("cman");
+    let setting = setting.replace("/usr/sbin/cman", &cman.to_string_lossy());
+    let databases = ["volatile", "persistent", "state"]
+        .map(|kind| format!("{kind} database directory = {}/{kind}\n", base.display()));
+    let conf = format!(
+        "[logging]\nlog level = NOTICE\n[cluster]\n{setting}\nnode address = {}\n\
+         [database]\n{}[legacy]\nrealtime scheduling = false\n",
+        Lab::address(node),
+        databases.concat()
+    );
+    fs::write(base.join("ctdb.conf"), conf)?;
+    let log = File::create(base.join("log"))?;
+    let mut ctdbd = command(cluster, node, "ctdbd")?;
+    ctdbd.arg("--interactive").stdout(log.try_clone()?).stderr(log);
+    Ok(Ctdbd { child: ctdbd.spawn()?, namespace: cluster.lab().namespace(node) })
+}
+
+/// Waits until these nodes have recovered with one of them as leader, which holds the lock.
+fn leader_of(cluster: &Cluster, nodes: &[usize]) -> Result<usize> {
+    let mut leader = 0;
+    let has_leader = |cluster: &Cluster| {
+        let listed = requests(cluster, nodes[0])?;
+        let holder = listed.iter().find(|it| it["lock"] == "ctdb" && it["state"] == "holds");
+        leader =
+            usize::try_from(holder.and_then(|it| it["node_id"].as_u64()).context("no holder")?)?;
+        for node in nodes {
+            let status = bounded(command(cluster, *node, "ctdb")?.arg("status"), BOUND)?;
+            let status = String::from_utf8(status.stdout)?;
+            // CTDB counts from 0.
+            let expected = ["Recovery mode:NORMAL".to_owned(), format!("Leader:{}", leader - 1)];
+            ensure!(expected.iter().all(|line| status.contains(line)), "n{node}: {status}");
+        }
+        Ok(nodes.contains(&leader))
+    };
+    let logs = || {
+        let log = |node: &usize| fs::read_to_string(base(cluster, *node).join("log"));
+        nodes.iter().flat_map(log).collect::<Vec<_>>().join("\n")
+    };
+    cluster.wait_until("CTDB has a leader", BOUND, has_leader).with_context(logs)?;
+    Ok(leader)
+}
+
+fn without(node: usize) -> Vec<usize> {
+    (1..=3).filter(|other| *other != node).collect()
+}
+
+#[test]
+fn the_leader_of_ctdb_follows_the_lock() -> Result<()> {
+    let mut cluster = with_locks(3)?;
+    let daemons = [start(&cluster, 1)?, start(&cluster, 2)?, start(&cluster, 3)?];
+    let first = leader_of(&cluster, &[1, 2, 3])?;
+
+    cluster.lab_mut().partition(&[&[first], &without(first)])?;
+    leader_of(&cluster, &without(first))?;
+    let words = ["The lock ctdb has ended on this node", "Banning this node"];
+    cluster.wait_until("the former leader has given up", BOUND, |cluster| {
+        let log = fs::read_to_string(base(cluster, first).join("log"))?;
+        expect_words(&log, &words).map(|()| true)
+    })?;
+    cluster.lab_mut().heal()?;
+    cluster.wait_formed(&[1, 2, 3], BOUND)?;
+    succeeds(command(&cluster, first, "ctdb")?.arg("unban"))?;
+    let second = leader_of(&cluster, &[1, 2, 3])?;
+
+    kill_process(Pid::from_child(&daemons[second - 1].child), Signal::TERM)?;
+    leader_of(&cluster, &without(second)).map(drop)
+}
