@@ -18,7 +18,7 @@
 //! | [`dist`] | `dist`: the Debian package |
 //! | [`machines`] | `machines`: machines with systemd and the package |
 //! | [`vm`] | `vm`: the lock manager of the kernel and GFS2, in virtual machines |
-//! | [`mod@bench`] | `bench`: compares cman with corosync |
+//! | [`mod@bench`] | `bench`: compares cman with corosync, keepalived and etcd |
 //! | [`namespaces`] | network namespaces for users without root |
 //! | [`packages`] | installs the programs that a task needs |
 //! | [`tools`] | builds the tools of the Rust ecosystem that a task needs |
@@ -92,7 +92,7 @@ enum Task {
     Machines(machines::Options),
     /// Run GFS2 on cman in virtual machines that fail
     Vm(vm::Options),
-    /// Measure cman beside its peer
+    /// Measure cman beside its peerss
     Bench(bench::Options),
 }
 

@@ -6,9 +6,12 @@
 //!
 //! `bench library`: measures `libcpg` against the Rust client, on the same cluster.
 //!
+//! `bench locks`: measures services and locks beside keepalived and etcd.
+//!
 //! | module | content |
 //! |---|---|
 //! | [`library`] | `bench library` |
+//! | [`locks`] | `bench locks` |
 //! | [`plan`] | the requested measurements |
 //! | [`loss`] | deliberate loss of datagrams |
 //! | [`figure`] | the measured figures, their units and targets |
@@ -25,6 +28,7 @@ mod cman;
 mod corosync;
 mod figure;
 mod library;
+mod locks;
 mod loss;
 mod machine;
 mod plan;
@@ -51,21 +55,31 @@ enum What {
     Peer(plan::Plan),
     /// Measure how fast programs of corosync send through libcpg, compared with cman_bench
     Library(library::Plan),
+    /// Measure how fast an address and a command pass on, beside keepalived and etcd
+    Locks(locks::Plan),
 }
 
 /// Measures and prints.
 pub(crate) fn run(options: &Options) -> Result<()> {
     packages::ensure_root("bench", "run it with sudo")?;
     packages::ensure(packages::LAB)?;
-    packages::ensure(programs::NEEDS)?;
     let interrupt = Interrupt::catch()?;
-    let programs = programs::build(&interrupt)?;
-    let machine = machine::Machine::now();
-    let plan = match &options.what {
-        What::Peer(plan) => plan,
-        What::Library(plan) => return library::measure(plan, &programs, &machine, &interrupt),
+    let with_corosync = || {
+        packages::ensure(programs::NEEDS)?;
+        programs::build(&interrupt)
     };
-    let results = runner::measure(plan, &programs, &interrupt)?;
+    match &options.what {
+        What::Peer(plan) => peer(plan, &with_corosync()?, &interrupt),
+        What::Library(plan) => {
+            library::measure(plan, &with_corosync()?, &machine::Machine::now(), &interrupt)
+        }
+        What::Locks(plan) => locks::measure(plan, &interrupt),
+    }
+}
+
+fn peer(plan: &plan::Plan, programs: &programs::Programs, interrupt: &Interrupt) -> Result<()> {
+    let machine = machine::Machine::now();
+    let results = runner::measure(plan, programs, interrupt)?;
     print!("\n{}{}", machine.text(), results.table());
     if let Some(file) = &plan.json {
         let text = serde_json::to_string_pretty(&results.json(plan, &machine))?;

@@ -41,13 +41,15 @@ pub(crate) fn build(interrupt: &Interrupt) -> Result<Programs> {
     Ok(Programs { cman, cpg_load, wire })
 }
 
-fn build_ours(interrupt: &Interrupt) -> Result<node::Programs> {
+/// Builds the programs of cman, unless `CMAN_BIN_DIR` has them.
+pub(crate) fn build_ours(interrupt: &Interrupt) -> Result<node::Programs> {
     if std::env::var_os("CMAN_BIN_DIR").is_some() {
         return node::Programs::find();
     }
-    println!("building cmand, cman_tool and cman_bench");
+    println!("building cmand, cman, cman-services and cman_bench");
     let mut cargo = repository::cargo();
     cargo.args(["build", "--release", "-p", "cmand", "-p", "cman", "-p", "cman_bench"]);
+    cargo.args(["-p", "cman-keeper"]);
     ensure!(interrupt.run(&mut cargo)?.success(), "the build failed");
     node::Programs::in_directory(&repository::target().join("release"))
 }

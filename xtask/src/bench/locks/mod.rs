@@ -1,0 +1,182 @@
+//! `bench locks`: services and locks, beside keepalived and etcd.
+//!
+//! | module | content |
+//! |---|---|
+//! | [`site`] | three nodes with the daemons of one system |
+//! | [`takeover`] | the time from a fault on the holder until its successor starts |
+//! | [`cost`] | the time for a free lock, and the processor time of an idle node |
+
+mod cost;
+mod site;
+mod takeover;
+
+use super::{machine::Machine, programs};
+use crate::{
+    packages::{self, Need},
+    sandbox::interrupt::Interrupt,
+};
+use anyhow::Result;
+use cman_e2e::cost::median;
+use site::System;
+use takeover::{Fault, Round, Work};
+
+const NEEDS: &[Need] = &[
+    ("keepalived", "keepalived"),
+    ("etcd", "etcd-server"),
+    ("etcdctl", "etcd-client"),
+    ("curl", "curl"),
+];
+
+/// Options of `bench locks`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Plan {
+    /// What to measure
+    #[arg(long, value_delimiter = ',', default_value = "address,command,free,idle")]
+    rows: Vec<Rows>,
+    /// The faults on the holder; by default all
+    #[arg(long, value_delimiter = ',')]
+    faults: Vec<Fault>,
+    /// How often each fault happens, each time in a new cluster
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..))]
+    rounds: u16,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
+enum Rows {
+    /// An address passes on, beside keepalived
+    Address,
+    /// A command that ignores SIGTERM passes on, beside etcd
+    Command,
+    /// A free lock is taken and released, beside etcd
+    Free,
+    /// A node holds 1,000 locks and 50 services
+    Idle,
+}
+
+/// Measures and prints.
+pub(crate) fn measure(plan: &Plan, interrupt: &Interrupt) -> Result<()> {
+    packages::ensure(NEEDS)?;
+    let programs = programs::build_ours(interrupt)?;
+    print!("{}", Machine::now().text());
+    let faults =
+        if plan.faults.is_empty() { clap::ValueEnum::value_variants() } else { &plan.faults[..] };
+    for rows in &plan.rows {
+        let (work, peer) = match rows {
+            Rows::Address => (Work::Address, System::Keepalived),
+            Rows::Command => (Work::Command, System::Etcd),
+            Rows::Free => {
+                cost::free_lock(&programs, interrupt)?;
+                continue;
+            }
+            Rows::Idle => {
+                cost::idle(&programs, interrupt)?;
+                continue;
+            }
+        };
+        print_row(&format!("\n{work:?}, seconds"), "cman", &format!("{peer:?}"), "ratio", "goal");
+        for &fault in faults.iter().filter(|it| **it != Fault::Move || work == Work::Address) {
+            let play =
+                |system| takeover::play(system, work, fault, plan.rounds, &programs, interrupt);
+            let ours = play(System::Cman)?;
+            let theirs = if fault == Fault::Move { Vec::new() } else { play(peer)? };
+            print_takeover(work, fault, &ours, &theirs);
+        }
+    }
+    Ok(())
+}
+
+fn print_row(title: &str, ours: &str, theirs: &str, ratio: &str, goal: &str) {
+    let (blank, title) = title.split_at(usize::from(title.starts_with('\n')));
+    println!("{blank}{title:<32}{ours:<36}{theirs:<36}{ratio:<7}{goal}");
+}
+
+fn verdict(goal: &str, is_met: bool) -> String {
+    format!("{goal}: {}", if is_met { "ok" } else { "FALLS SHORT" })
+}
+
+fn longest(values: &[f64]) -> f64 {
+    values.iter().copied().fold(f64::NAN, f64::max)
+}
+
+/// The median, the least and the greatest value.
+fn spread(values: &[f64]) -> String {
+    let least = values.iter().copied().fold(f64::NAN, f64::min);
+    let text = format!("{:.3} ({least:.3} .. {:.3})", median(values), longest(values));
+    if values.is_empty() { "-".to_owned() } else { text }
+}
+
+fn seconds(rounds: &[Round]) -> Vec<f64> {
+    rounds.iter().map(|round| round.takeover.as_secs_f64()).collect()
+}
+
+fn ratio(ours: &[Round], theirs: &[Round]) -> f64 {
+    median(&seconds(theirs)) / median(&seconds(ours))
+}
+
+fn overlaps(rounds: &[Round]) -> usize {
+    rounds.iter().filter(|round| round.overlaps).count()
+}
+
+fn gaps(rounds: &[Round]) -> Vec<f64> {
+    rounds.iter().filter_map(|round| Some(round.gap?.as_secs_f64())).collect()
+}
+
+/// The goal, and whether cman meets it without an overlap. A time is a limit for each round, and a
+/// comparison with the peer is one of medians.
+fn goal(work: Work, fault: Fault, ours: &[Round], theirs: &[Round]) -> (&'static str, bool) {
+    let (most, ratio) = (longest(&seconds(ours)), ratio(ours, theirs));
+    let (goal, is_met) = match (work, fault) {
+        (Work::Address, Fault::Move | Fault::Stop) => ("0.1", most <= 0.1),
+        (Work::Address, Fault::Kill) => ("0.2", most <= 0.2),
+        (Work::Address, _) => ("2.1, and sooner", most <= 2.1 && ratio > 1.0),
+        (Work::Command, Fault::Move | Fault::Stop) => {
+            ("0.1 after its end", longest(&gaps(ours)) <= 0.1)
+        }
+        (Work::Command, Fault::Kill) => ("3", most <= 3.0),
+        (Work::Command, _) => ("4.5, and half", most <= 4.5 && ratio >= 2.0),
+    };
+    (goal, is_met && overlaps(ours) == 0)
+}
+
+fn print_takeover(work: Work, fault: Fault, ours: &[Round], theirs: &[Round]) {
+    let cell = |rounds: &[Round]| match overlaps(rounds) {
+        0 => spread(&seconds(rounds)),
+        count => format!("{}, {count} overlap", spread(&seconds(rounds))),
+    };
+    let ratio = ratio(ours, theirs);
+    let ratio = if theirs.is_empty() { "-".to_owned() } else { format!("{ratio:.2}") };
+    let (goal, is_met) = goal(work, fault, ours, theirs);
+    print_row(fault.title(), &cell(ours), &cell(theirs), &ratio, &verdict(goal, is_met));
+    if (work, fault) == (Work::Command, Fault::Stop) {
+        print_row(
+            "  from the end of the command",
+            &spread(&gaps(ours)),
+            &spread(&gaps(theirs)),
+            "",
+            "",
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::Duration;
+
+    fn rounds(milliseconds: &[u64], overlaps: bool) -> Vec<Round> {
+        let round = |ms: &u64| Round { takeover: Duration::from_millis(*ms), gap: None, overlaps };
+        milliseconds.iter().map(round).collect()
+    }
+
+    #[test]
+    fn one_slow_round_a_fast_peer_or_an_overlap_misses_the_goal() {
+        let is_met = |ours: &[Round], peer_ms| {
+            goal(Work::Command, Fault::Partition, ours, &rounds(&[peer_ms], true)).1
+        };
+        assert!(is_met(&rounds(&[4000, 4400], false), 9000));
+        assert!(!is_met(&rounds(&[4000, 4000, 4600], false), 20_000));
+        assert!(!is_met(&rounds(&[4000, 4400], false), 8000));
+        assert!(!is_met(&rounds(&[4000], true), 9000));
+        assert!(!goal(Work::Command, Fault::Stop, &rounds(&[10], false), &[]).1, "it never ended");
+    }
+}

@@ -1,0 +1,186 @@
+//! Three nodes with the daemons of one system, all with their default times.
+
+use anyhow::{Context, Result};
+use cman_e2e::{cluster::Cluster, command::run, conf::Conf, lab::Lab, node::Programs};
+use rustix::process::{Pid, Signal, kill_process};
+use std::{
+    ffi::OsStr,
+    fs::{self, File},
+    path::PathBuf,
+    process::{Child, Command, Stdio},
+    time::Duration,
+};
+
+pub(super) const NODES: [usize; 3] = [1, 2, 3];
+
+/// Bound for each step of a preparation, and for a takeover.
+pub(super) const BOUND: Duration = Duration::from_secs(60);
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum System {
+    Cman,
+    Keepalived,
+    Etcd,
+}
+
+/// All processes on its nodes are killed when it is dropped.
+#[derive(Debug)]
+pub(super) struct Site {
+    system: System,
+    /// The daemons of a peer, by node.
+    peers: Vec<Child>,
+    others: Vec<Child>,
+    /// Its daemons run only if the system is cman.
+    pub(super) cluster: Cluster,
+}
+
+/// The address of a service, counted from 0.
+pub(super) fn service_address(index: usize) -> String {
+    Lab::address(100 + index)
+}
+
+impl Site {
+    /// Starts the daemons. cman gets this many addresses, and keepalived one. `best` is the node
+    /// that is preferred for them.
+    pub(super) fn start(
+        system: System,
+        addresses: usize,
+        best: usize,
+        programs: &Programs,
+    ) -> Result<Self> {
+        let service = |index| {
+            let address = service_address(index);
+            format!("<service name=\"s{index}\" address=\"{address}\" nodes=\"n{best},*\"/>\n")
+        };
+        let services: String = (0..addresses).map(service).collect();
+        let conf = Conf { more: format!("<services>{services}</services>\n"), ..Conf::new(3) };
+        let conf = conf.to_xml().replace("<cluster ", "<cluster feature_level=\"2\" ");
+        let cluster = Cluster::in_lab(Lab::new(NODES.len())?, &conf, programs)?;
+        let mut site = Self { system, peers: Vec::new(), others: Vec::new(), cluster };
+        for node in NODES {
+            match system {
+                System::Cman => site.cluster.node_mut(node)?.start()?,
+                System::Keepalived => site.start_keepalived(node, best)?,
+                System::Etcd => site.start_etcd(node)?,
+            }
+        }
+        match system {
+            System::Cman => drop(site.cluster.wait_formed(&NODES, BOUND)?),
+            System::Etcd => site.wait_for_etcd()?,
+            System::Keepalived => {}
+        }
+        Ok(site)
+    }
+
+    pub(super) fn file(&self, name: &str) -> PathBuf {
+        self.cluster.lab().directory().join(name)
+    }
+
+    /// A command on a node, whose output goes to the log of that node.
+    pub(super) fn command(&self, node: usize, program: impl AsRef<OsStr>) -> Result<Command> {
+        let log =
+            File::options().create(true).append(true).open(self.cluster.node(node)?.log_file())?;
+        let mut command = self.cluster.lab().command(node, program);
+        command.env("CMAN_RUN_DIR", self.cluster.node(node)?.run_dir());
+        command.current_dir(self.cluster.lab().directory());
+        command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        Ok(command)
+    }
+
+    /// A program of cman on a node.
+    pub(super) fn ours(&self, node: usize, program: &str) -> Result<Command> {
+        self.command(node, self.cluster.node(node)?.program(program))
+    }
+
+    /// Starts a command that this site awaits at its end.
+    pub(super) fn spawn(&mut self, command: &mut Command) -> Result<&mut Child> {
+        self.others.push(command.spawn()?);
+        self.others.last_mut().context("no process")
+    }
+
+    /// Starts the keeper of the services, and returns its process.
+    pub(super) fn start_keeper(&mut self, node: usize) -> Result<u32> {
+        let mut keeper = self.ours(node, "cman-services")?;
+        keeper.arg("--guard-dir").arg(self.file(&format!("guard{node}")));
+        Ok(self.spawn(&mut keeper)?.id())
+    }
+
+    /// The beginning of a command line that runs a command under a lock, through the node's daemon.
+    pub(super) fn locked(&self, node: usize) -> Result<Command> {
+        let (mut command, verb) = match self.system {
+            System::Cman => (self.ours(node, "cman")?, "run"),
+            _ => (self.command(node, "etcdctl")?, "lock"),
+        };
+        command.args([verb, "bench", "--"]);
+        Ok(command)
+    }
+
+    fn start_keepalived(&mut self, node: usize, best: usize) -> Result<()> {
+        let (priority, address) = (if node == best { 200 } else { 100 + node }, service_address(0));
+        let conf = format!(
+            "vrrp_instance bench {{\n interface eth0\n virtual_router_id 1\n priority {priority}\n \
+             virtual_ipaddress {{\n  {address}\n }}\n}}\n"
+        );
+        let file = |ending| self.file(&format!("keepalived{node}.{ending}"));
+        fs::write(file("conf"), conf)?;
+        let mut keepalived = self.command(node, "keepalived")?;
+        keepalived.args(["--dont-fork", "--log-console", "--no-syslog", "--vrrp"]);
+        keepalived.arg("--use-file").arg(file("conf"));
+        keepalived.arg("--pid").arg(file("pid")).arg("--vrrp_pid").arg(file("vrrp.pid"));
+        self.peers.push(keepalived.spawn()?);
+        Ok(())
+    }
+
+    /// Clients reach it at its default address, on the loopback interface of its node.
+    fn start_etcd(&mut self, node: usize) -> Result<()> {
+        let url = |node| format!("http://{}:2380", Lab::address(node));
+        let all = NODES.map(|node| format!("n{node}={}", url(node))).join(",");
+        let mut etcd = self.command(node, "etcd")?;
+        etcd.args(["--name", &Lab::name(node), "--initial-cluster", &all]);
+        etcd.args(["--listen-peer-urls", &url(node), "--initial-advertise-peer-urls", &url(node)]);
+        self.peers.push(etcd.spawn()?);
+        Ok(())
+    }
+
+    fn wait_for_etcd(&self) -> Result<()> {
+        for node in NODES {
+            let namespace = self.cluster.lab().namespace(node);
+            let health = ["netns", "exec", &namespace, "etcdctl", "endpoint", "health"];
+            self.cluster.wait_until("etcd answers", BOUND, |_| run("ip", &health).map(|_| true))?;
+        }
+        Ok(())
+    }
+
+    /// The processes of a node's daemon, the main one first. keepalived has two.
+    pub(super) fn daemon(&self, node: usize) -> Result<Vec<Pid>> {
+        let main = self.peers.get(node - 1).map(Child::id).or(self.cluster.node(node)?.pid());
+        let mut numbers = main.context("no daemon")?.to_string();
+        if self.system == System::Keepalived {
+            numbers += " ";
+            numbers += &fs::read_to_string(self.file(&format!("keepalived{node}.vrrp.pid")))?;
+        }
+        let pid = |number: &str| Pid::from_raw(number.parse()?).context("no process");
+        numbers.split_whitespace().map(pid).collect()
+    }
+}
+
+/// Sends a signal to those of the processes that still exist.
+pub(super) fn signal(processes: &[Pid], signal: Signal) {
+    for process in processes {
+        let _ended = kill_process(*process, signal);
+    }
+}
+
+impl Drop for Site {
+    fn drop(&mut self) {
+        // A waiting command may start while the others are killed.
+        for with in [Signal::STOP, Signal::KILL] {
+            for node in NODES {
+                signal(&self.cluster.lab().processes(node).unwrap_or_default(), with);
+            }
+        }
+        for child in self.peers.iter_mut().chain(&mut self.others) {
+            let _ended = (child.kill(), child.wait());
+        }
+    }
+}
