@@ -134,7 +134,8 @@ fn start(
     let disk = start_disk(state_dir, engine.clone())?;
     resolve_peers(&prepared, &engine)?;
     let local_addresses = interfaces()?.into_iter().map(|interface| interface.address).collect();
-    let (recorder, record_thread, node) = create_node(args, &prepared)?;
+    let history = History::new(state_dir.locked_path());
+    let (recorder, record_thread, node) = create_node(args, &prepared, &history)?;
     let lease = Arc::new(prepared.lease);
     let companion = Companion::start(&args.run_dir)
         .inspect_err(|error| tracing::warn!("a crash will be noticed late: {error}"))
@@ -170,7 +171,7 @@ fn start(
     let context = Arc::new(Context {
         engine,
         clients: Clients::new(inbox.with_shortcut(running.driver.clone())),
-        events: Events::new(own_node, History::new(state_dir.locked_path())),
+        events: Events::new(own_node, history),
         health: Health::new(state_dir.status(), memory_locked, running.realtime),
         announcements: Default::default(),
         key_map: SharedKeyMap::new(&startup.config, own_node),
@@ -202,8 +203,12 @@ fn resolve_peers(prepared: &Prepared, engine: &EngineHandle) -> io::Result<()> {
 type NodeParts = (Arc<Mutex<Recorder>>, Option<JoinHandle<()>>, Node);
 
 /// Creates the node, with a recorder of its inputs.
-fn create_node(args: &Args, prepared: &Prepared) -> Result<NodeParts, StartError> {
-    let setup = node_setup::setup(prepared, &args.run_dir)?;
+fn create_node(
+    args: &Args,
+    prepared: &Prepared,
+    history: &History,
+) -> Result<NodeParts, StartError> {
+    let setup = node_setup::setup(prepared, &args.run_dir, history)?;
     let (to_file, thread) = match &args.record {
         None => (None, None),
         Some(path) => {

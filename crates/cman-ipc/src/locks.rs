@@ -100,6 +100,9 @@ pub struct Grant {
     pub token: u64,
     /// The lock is held while the lease page shows this tenure and a running lease (LK-03).
     pub tenure: u64,
+    /// The version of the configuration in force. A keeper that follows an earlier one must not
+    /// begin, because its definition of the work may be outdated.
+    pub config_version: u64,
 }
 
 /// Why a request does not get its lock now.

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use cman_quorum::{ClusterConfig, DeviceError};
-use cman_services::LockRules;
+use cman_services::{LockRules, fencing::Sighting};
 use cman_types::{
     ConfigId, Epoch, Incarnation, Instant, NodeId, NodeSet, Salt, ViewId, VoteChange, VoteState,
     lock::LockName, witness::ViewName,
@@ -55,7 +55,9 @@ pub struct NodeConfig {
     /// The configured control addresses, as far as names resolved. A node may have several. Others
     /// are learnt from authenticated datagrams.
     pub addresses: BTreeSet<(NodeId, SocketAddr)>,
-    /// The nodes that can be fenced, and may run programs.
+    /// The nodes that run no programs.
+    pub votes_only: NodeSet,
+    /// The nodes that can be fenced.
     pub fenceable: NodeSet,
 }
 
@@ -68,7 +70,14 @@ impl NodeConfig {
             (node, ([10, 0, high, low], 5405).into())
         };
         let addresses = cluster.rules.votes.keys().copied().map(address).collect();
-        Self { cluster, port: 5405, multicast: true, addresses, fenceable: NodeSet::default() }
+        Self {
+            cluster,
+            port: 5405,
+            multicast: true,
+            addresses,
+            votes_only: NodeSet::default(),
+            fenceable: NodeSet::default(),
+        }
     }
 
     /// All configured nodes.
@@ -79,6 +88,8 @@ impl NodeConfig {
     pub(crate) fn lock_rules(&self) -> LockRules {
         LockRules {
             level: self.cluster.feature_level,
+            version: self.cluster.id.version,
+            working: self.nodes().filter(|node| !self.votes_only.contains(*node)).collect(),
             fenceable: self.fenceable.clone(),
             pair: self.cluster.rules.two_node.then(|| self.nodes().collect()),
         }
@@ -130,6 +141,8 @@ pub struct Setup {
     pub abstains: bool,
     /// The locks of the units that former incarnations may have left running (LK-07).
     pub inherited_locks: Vec<LockName>,
+    /// In which views former incarnations saw the other nodes last (FR-13).
+    pub sightings: Vec<Sighting>,
     /// Whether to report every delivery and transition as an event: for checkers.
     pub observe: bool,
 }
@@ -159,6 +172,7 @@ impl Setup {
             vote_state: VoteState::default(),
             abstains: false,
             inherited_locks: Vec::new(),
+            sightings: Vec::new(),
             observe: false,
         }
     }

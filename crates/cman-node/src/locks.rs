@@ -7,6 +7,7 @@ use cman_types::Instant;
 impl Node {
     pub(crate) fn start_locks(&mut self) {
         self.services.set_lock_rules(self.setup.config.lock_rules());
+        self.services.recall(self.setup.sightings.clone());
         for name in &self.setup.inherited_locks {
             self.services.inherit_lock(name.clone());
         }

@@ -7,6 +7,7 @@ use crate::{
 };
 use bytes::Bytes;
 use cman_quorum::ClusterConfig;
+use cman_services::fencing::Sighting;
 use cman_types::{Epoch, Incarnation, Instant, NodeId, NodeSet, Salt, VoteState, lock::LockName};
 use cman_wire::{choice, record};
 use core::net::SocketAddr;
@@ -31,6 +32,7 @@ record!(Setup {
     vote_state: VoteState,
     abstains: bool,
     inherited_locks: Vec<LockName>,
+    sightings: Vec<Sighting>,
     observe: bool,
 });
 record!(NodeConfig {
@@ -38,6 +40,7 @@ record!(NodeConfig {
     port: u16,
     multicast: bool,
     addresses: BTreeSet<(NodeId, SocketAddr)>,
+    votes_only: NodeSet,
     fenceable: NodeSet,
 });
 record!(Links { numbers: Vec<u8>, passive: bool });

@@ -302,6 +302,7 @@ pub(crate) mod tests {
             port: 5405,
             multicast: true,
             addresses,
+            votes_only: Default::default(),
             fenceable: Default::default(),
         }
     }
@@ -326,6 +327,7 @@ pub(crate) mod tests {
             config_content: "<cluster/>".into(),
             config_agreed: true,
             inherited_locks: Vec::new(),
+            sightings: Vec::new(),
             observe: false,
             keys: vec![Some(1), None],
         };

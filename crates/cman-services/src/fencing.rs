@@ -6,6 +6,7 @@
 //! | `record` | the record of one node, and how two reports are combined |
 //! | `absence`, `presence` | what the members know about an absent node, and about a member |
 //! | `state_machine` | these for all nodes; handles operations, views and syncs |
+//! | `recollection` | which absent nodes were members later than the others know |
 //! | `clients` | requests of this node's clients, and their claims |
 //! | `queries` | what a node knows |
 //! | [`automatic`] | which lost nodes a member fences without a request |
@@ -17,6 +18,7 @@ mod clients;
 mod decision;
 mod presence;
 mod queries;
+mod recollection;
 mod record;
 mod state_machine;
 
@@ -31,6 +33,8 @@ pub(crate) use clients::Fencing;
 pub use cman_ipc::fencing::{FencingStatus, NodeFencing, Standing};
 pub use decision::{Decision, Revoked};
 pub use presence::{GuardPromise, Mark, Presence};
+pub(crate) use recollection::Recollection;
+pub use recollection::Sighting;
 pub use record::FenceRecord;
 pub(crate) use state_machine::Snapshot;
 

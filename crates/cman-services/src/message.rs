@@ -121,6 +121,8 @@ pub(crate) struct Snapshots {
     pub(crate) ports: PortSet,
     pub(crate) announcement: Bytes,
     pub(crate) locks: Vec<locks::Entry>,
+    /// From feature level 2 on.
+    pub(crate) recollection: Option<fencing::Recollection>,
 }
 
 /// The view, then the snapshot of each service, tagged with the first byte of its operations. A
@@ -129,7 +131,8 @@ impl<'a> Field<'a> for Snapshots {
     const SIZE_MIN: usize = ViewId::SIZE_MIN;
 
     fn write(&self, out: &mut Vec<u8>) {
-        let Self { view, barriers, fencing, groups, ports, announcement, locks } = self;
+        let Self { view, barriers, fencing, groups, ports, announcement, locks, recollection } =
+            self;
         view.write(out);
         write_tagged(1, groups, out);
         write_tagged(2, ports, out);
@@ -139,6 +142,9 @@ impl<'a> Field<'a> for Snapshots {
         // So a cluster without locks sends what release 0.2.0 sends.
         if !locks.is_empty() {
             write_tagged(7, locks, out);
+        }
+        if let Some(recollection) = recollection {
+            write_tagged(8, recollection, out);
         }
     }
 
@@ -156,6 +162,7 @@ impl<'a> Field<'a> for Snapshots {
             fencing: services.get(4)?.unwrap_or_default(),
             announcement: Bytes::copy_from_slice(announcement),
             locks: services.get(7)?.unwrap_or_default(),
+            recollection: services.get(8)?,
         })
     }
 }

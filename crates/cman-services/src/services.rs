@@ -4,7 +4,7 @@ use crate::{
     announcements::Announcements,
     barriers::Barriers,
     client::{ClientError, ClientRequest},
-    fencing::{Fencing, Standing},
+    fencing::{Fencing, Recollection, Sighting, Standing},
     groups::Groups,
     locks::{LockName, LockRules, Locks},
     message::{Message, Snapshots},
@@ -13,7 +13,7 @@ use crate::{
     sync::{Sync, SyncRound},
 };
 use bytes::Bytes;
-use cman_types::{FeatureLevel, Instant, MemberId};
+use cman_types::{Epoch, FeatureLevel, Instant, MemberId};
 use cman_wire::field::read_all;
 use core::time::Duration;
 
@@ -31,6 +31,9 @@ pub struct Services {
     pub(crate) locks: Locks,
     pub(crate) ports: Ports,
     pub(crate) sync: Sync,
+    recollection: Recollection,
+    /// Those of the view.
+    epoch: Epoch,
     level: FeatureLevel,
     out: Outbox,
 }
@@ -48,6 +51,8 @@ impl Services {
             locks: Locks::new(me.node),
             ports: Ports::new(me.node),
             sync: Sync::new(me, sync_time_max),
+            recollection: Recollection::default(),
+            epoch: Epoch(0),
             level: FeatureLevel::FIRST,
             out: Outbox::default(),
         }
@@ -70,6 +75,11 @@ impl Services {
         self.locks.inherit(name);
     }
 
+    /// Sets in which views former incarnations of this node saw the other nodes last (FR-13).
+    pub fn recall(&mut self, sightings: Vec<Sighting>) {
+        self.recollection.sightings = sightings;
+    }
+
     /// Asks the holders of this node to release, and grants no more locks here (LK-09).
     pub fn hand_over_locks(&mut self) {
         self.locks.hand_over(&mut self.out);
@@ -78,6 +88,9 @@ impl Services {
     /// Handles the time and the lease of this node. Call it before and after each input of the
     /// node, when the services have the view to which the lease belongs.
     pub fn on_lease(&mut self, now: Instant, lease_end: Instant) {
+        if now < lease_end && !self.is_syncing() {
+            self.recollection.quorate_in = self.epoch;
+        }
         self.locks.advance(now, lease_end, &mut self.out);
     }
 
@@ -107,7 +120,7 @@ impl Services {
         self.barriers.on_view(&kept, any_lost, &mut self.out);
         self.fencing.on_view(info, kept.len() < info.view.members.len());
         self.announcements.on_nodes_lost(&kept, &mut self.out);
-        self.level = info.level;
+        (self.epoch, self.level) = (info.view.id.epoch, info.level);
         let view = info.view.id;
         if self.sync.start(now, view) {
             let snapshots = Snapshots {
@@ -118,6 +131,8 @@ impl Services {
                 ports: self.ports.snapshot(),
                 announcement: self.announcements.own.clone(),
                 locks: self.locks.snapshot(),
+                recollection: (info.level >= FeatureLevel::SECOND)
+                    .then(|| self.recollection.clone()),
             };
             self.out.multicast(&Message::Snapshots(Box::new(snapshots)));
         } else {

@@ -192,6 +192,7 @@ impl Cluster {
             port: PORT,
             multicast: self.multicast,
             addresses,
+            votes_only: Default::default(),
             fenceable: self.votes.iter().map(|(node, _)| *node).collect(),
         }
     }
@@ -223,6 +224,7 @@ impl Cluster {
             config_content: "".into(),
             config_agreed: true,
             inherited_locks: Vec::new(),
+            sightings: Vec::new(),
             observe: true,
             keys,
         }

@@ -278,6 +278,8 @@ pub struct Host {
     pub read: Traffic,
     /// Whether the checkers look at it. Not at hosts of foreign clusters.
     pub observed: bool,
+    /// The last view in which a node of this host saw each node, as its history shows (FR-13).
+    pub sightings: BTreeMap<NodeId, cman_types::Epoch>,
     /// The locks of the units that may run here, which a new daemon inherits (LK-07).
     pub unit_files: BTreeSet<cman_types::lock::LockName>,
 }
@@ -319,6 +321,7 @@ impl Host {
             read: Traffic::default(),
             observed: true,
             unit_files: BTreeSet::new(),
+            sightings: BTreeMap::new(),
         }
     }
 

@@ -127,8 +127,9 @@ fn start(
     {
         output::remark(&format!("Cannot mount /proc: {error}. It shows other process ids."));
     }
-    // An earlier end of the parent has caused no signal.
-    if matches!(rustix::net::recv(link, &mut [0], rustix::net::RecvFlags::PEEK), Ok((0, _))) {
+    // An earlier end of the parent has caused no signal. Its last orders may precede the end.
+    let mut hung_up = [rustix::event::PollFd::new(link, rustix::event::PollFlags::RDHUP)];
+    if rustix::event::poll(&mut hung_up, Some(&rustix::event::Timespec::default())) != Ok(0) {
         return Ok(None);
     }
     match process_tree::supervise(Command::new(program).args(arguments)).spawn() {

@@ -22,10 +22,13 @@ pub(crate) fn node_config(
         let ip = if node.id == own_node { Some(own) } else { node.host().parse().ok() };
         Some((node.id, SocketAddr::new(ip?, config.port)))
     };
-    let is_fenceable =
-        |node: &&cman_config::NodeConfig| !node.votes_only && !fencing.methods(node.id).is_empty();
+    let nodes = || config.nodes.iter();
     NodeConfig {
-        fenceable: config.nodes.iter().filter(is_fenceable).map(|node| node.id).collect(),
+        votes_only: nodes().filter(|node| node.votes_only).map(|node| node.id).collect(),
+        fenceable: nodes()
+            .map(|node| node.id)
+            .filter(|id| !fencing.methods(*id).is_empty())
+            .collect(),
         cluster: cluster_config(config, id, key),
         port: config.port,
         multicast: config.multicast_group(own).is_some(),

@@ -13,8 +13,10 @@ use cman_ipc::{
     Decoder, Message, encode,
     event::{Event, EventMessage, ShutdownEvent},
 };
+use cman_services::fencing::Sighting;
 use data_encoding::BASE64;
 use std::{
+    collections::BTreeMap,
     fs::{self, File},
     io,
     path::{Path, PathBuf},
@@ -70,6 +72,17 @@ impl History {
     /// The latest encoded events, oldest first.
     pub(crate) fn latest(&self) -> Vec<Bytes> {
         self.latest.lock().frames()
+    }
+
+    /// The last view of each node that the events show (FR-13).
+    pub(crate) fn sightings(&self) -> Vec<Sighting> {
+        let mut last = BTreeMap::new();
+        for message in self.latest().iter().filter_map(|event| event_of(event)) {
+            if let Event::View(view) = message.event {
+                last.extend(view.members.into_iter().map(|node| (node, view.epoch)));
+            }
+        }
+        last.into_iter().map(|(node, epoch)| Sighting { node, epoch }).collect()
     }
 
     /// Writes events soon after they happen, until it is aborted.

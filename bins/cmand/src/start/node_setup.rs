@@ -3,6 +3,7 @@
 use crate::{
     configuration::for_node::node_config,
     context::StartupInfo,
+    events::history::History,
     start::{earlier_promises::FormerIncarnations, prepare::Prepared},
     start_error::StartError,
 };
@@ -17,7 +18,11 @@ use std::{fs, net::SocketAddr, path::Path};
 ///
 /// # Errors
 /// The system has no random numbers.
-pub(crate) fn setup(prepared: &Prepared, run_dir: &Path) -> Result<Setup, StartError> {
+pub(crate) fn setup(
+    prepared: &Prepared,
+    run_dir: &Path,
+    history: &History,
+) -> Result<Setup, StartError> {
     let Prepared { startup, state, incarnation, selection, .. } = prepared;
     let StartupInfo { config, own_node, interface, longest_token, .. } = startup;
     let mut salt = [0; 16];
@@ -29,6 +34,7 @@ pub(crate) fn setup(prepared: &Prepared, run_dir: &Path) -> Result<Setup, StartE
         boot_id: &prepared.boot_id,
         system_start: clock::system_start(),
     };
+    let sightings = history.sightings();
     let keys = prepared.keys.ids();
     let parsed = Parsed { config: config.clone(), ..selection.config.clone() };
     let id = prepared.keys.identify(&parsed);
@@ -51,6 +57,7 @@ pub(crate) fn setup(prepared: &Prepared, run_dir: &Path) -> Result<Setup, StartE
         config_content: prepared.keys.seal(&selection.content).map_err(StartError::Random)?.into(),
         config_agreed: selection.agreed,
         inherited_locks: inherited_locks(run_dir),
+        sightings: sightings.into_iter().filter(|it| config.node(it.node).is_some()).collect(),
         observe: false,
     })
 }

@@ -1,9 +1,11 @@
 //! The replicated state of fencing. It depends only on views and delivered operations.
 
-use super::{Absence, Fate, FenceError, FenceRecord, FenceStep, FenceWork, Mark, Presence};
+use super::{
+    Absence, Fate, FenceError, FenceRecord, FenceStep, FenceWork, Mark, Presence, recollection,
+};
 use crate::{message::AllSnapshots, output::ViewInfo};
 use bytes::Bytes;
-use cman_types::{MemberId, NodeId, NodeSet, limits::NODES_MAX};
+use cman_types::{Epoch, MemberId, NodeId, NodeSet, limits::NODES_MAX};
 use cman_wire::record;
 use std::collections::BTreeMap;
 
@@ -209,6 +211,7 @@ impl Replicated {
     /// Combines what all members know (FR-05).
     pub(super) fn on_synced(&mut self, all: AllSnapshots) {
         self.known = Snapshot::default();
+        let unaccounted = recollection::unaccounted(&all);
         for (member, snapshots) in all {
             let Snapshot { records, absent, present, is_settled } = snapshots.fencing;
             self.known.is_settled |= is_settled;
@@ -223,6 +226,15 @@ impl Replicated {
             merge(&mut self.known.records, records, FenceRecord::or_newer);
             let absent = absent.into_iter().map(|(node, it)| (node, it.reported_by(member)));
             merge(&mut self.known.absent, absent, Absence::combined);
+        }
+        // Whether such a node has left or was fenced before says nothing any more (FR-13).
+        for (node, Epoch(period)) in unaccounted {
+            let absence = self.known.absent.get(&node);
+            let is_outdated = absence
+                .map_or(self.known.is_settled, |it| it.period < period && it.work().is_none());
+            if is_outdated {
+                self.known.absent.insert(node, Absence { period, ..Absence::default() });
+            }
         }
         self.normalize();
     }

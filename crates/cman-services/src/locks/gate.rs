@@ -34,7 +34,11 @@ pub(super) fn wait_without_keeper(kind: LockKind) -> Option<Duration> {
 pub struct LockRules {
     /// Its feature level.
     pub level: FeatureLevel,
-    /// The nodes that can be fenced, and may run programs.
+    /// Its version.
+    pub version: u64,
+    /// The nodes that may run programs.
+    pub working: NodeSet,
+    /// The nodes that can be fenced.
     pub fenceable: NodeSet,
     /// Both nodes, if each has quorum without the other (`two_node`).
     pub pair: Option<NodeSet>,
@@ -42,14 +46,20 @@ pub struct LockRules {
 
 impl Default for LockRules {
     fn default() -> Self {
-        Self { level: FeatureLevel::FIRST, fenceable: NodeSet::default(), pair: None }
+        Self {
+            level: FeatureLevel::FIRST,
+            version: 0,
+            working: NodeSet::default(),
+            fenceable: NodeSet::default(),
+            pair: None,
+        }
     }
 }
 
 impl LockRules {
     /// The nodes whose fencing a lock waits for while they are lost (LK-05).
     pub(super) fn fenced_for(&self, kind: LockKind) -> Option<&NodeSet> {
-        self.pair.as_ref().or((kind == LockKind::FencedUnit).then_some(&self.fenceable))
+        self.pair.as_ref().or((kind == LockKind::FencedUnit).then_some(&self.working))
     }
 
     /// Whether the others could never take a lock over from `holder`.

@@ -15,7 +15,12 @@ use cman_types::{
     Epoch, FeatureLevel, Instant, NodeId, NodeSet,
     lock::{NOTE_BYTES_MAX, REQUESTS_MAX},
 };
+use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
+
+/// A request that could take a free lock leaves it to the first one for this time, which is longer
+/// than that one waits by LK-04.
+const OVERTAKE_AFTER: Duration = Duration::from_secs(4);
 
 const NOTE_LEAVING: &str = "the node leaves the cluster";
 const NOTE_ABANDONED: &str = "stopping: its keeper or its daemon has ended";
@@ -27,6 +32,8 @@ struct Own {
     client: Option<(Session, u64)>,
     terms: LockTerms,
     phase: Phase,
+    /// Set while it could take the lock, if another request did not come first.
+    overtakes_at: Option<Instant>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -129,7 +136,7 @@ impl Locks {
     fn add(&mut self, client: Option<(Session, u64)>, terms: LockTerms, phase: Phase) -> u64 {
         self.last_number += 1;
         self.numbers.extend(client.map(|client| (client, self.last_number)));
-        self.own.insert(self.last_number, Own { client, terms, phase });
+        self.own.insert(self.last_number, Own { client, terms, phase, overtakes_at: None });
         self.last_number
     }
 
@@ -348,7 +355,9 @@ impl Locks {
     pub(crate) fn on_operation(&mut self, sender: NodeId, it: LockOperation, out: &mut Outbox) {
         match it {
             _ if sender != self.me => {}
-            LockOperation::Take { number, .. } => self.wait_again(number, Phase::Taking),
+            LockOperation::Take { number, .. } | LockOperation::Overtake { number, .. } => {
+                self.wait_again(number, Phase::Taking)
+            }
             LockOperation::Yield { number, .. } => self.wait_again(number, Phase::Yielding),
             LockOperation::Release { number, .. } => {
                 self.notify(number, LockOutcome::Released, out);
@@ -406,6 +415,12 @@ impl Locks {
     fn examine(&mut self, now: Instant, entry: &Entry, ahead: Option<NodeId>, out: &mut Outbox) {
         let number = entry.number;
         match self.own.get(&number).map(|own| own.phase) {
+            Some(Phase::Waiting) if self.is_overtaking(now, entry) => {
+                self.send(number, Phase::Taking, out, |name| LockOperation::Overtake {
+                    name,
+                    number,
+                });
+            }
             Some(Phase::Waiting) => self.examine_waiting(now, entry, ahead, out),
             // It has inherited the lock meanwhile, which counts only now.
             Some(Phase::Taking) if entry.token.is_some() => {
@@ -421,6 +436,20 @@ impl Locks {
         }
     }
 
+    /// Whether a request has waited in vain for the first one, whose node may have no quorum
+    /// although it is a member (LK-10).
+    fn is_overtaking(&mut self, now: Instant, entry: &Entry) -> bool {
+        let first = self.table.of(&entry.terms.name).first();
+        let could_take = first.is_some_and(|first| first != entry && first.is_waiting())
+            && entry.is_waiting()
+            && self.hindrance(now, entry.terms.kind, false).is_none();
+        let Some(own) = self.own.get_mut(&entry.number) else { return false };
+        own.overtakes_at = could_take.then(|| own.overtakes_at.unwrap_or(now + OVERTAKE_AFTER));
+        let is_due = own.overtakes_at.take_if(|at| *at <= now).is_some();
+        self.due = self.due.min(own.overtakes_at.unwrap_or(Instant::FAR));
+        is_due
+    }
+
     fn examine_waiting(
         &mut self,
         now: Instant,
@@ -433,7 +462,15 @@ impl Locks {
         match (hindrance, entry.token, self.tenure()) {
             (None, Some(token), Some(tenure)) if !entry.is_revoked => {
                 self.set_phase(number, Phase::Holding { is_revoked: false });
-                self.notify(number, LockOutcome::Granted(Grant { token, tenure }), out);
+                self.notify(
+                    number,
+                    LockOutcome::Granted(Grant {
+                        token,
+                        tenure,
+                        config_version: self.gate.rules.version,
+                    }),
+                    out,
+                );
             }
             (_, Some(_), _) => {
                 self.send(number, Phase::Yielding, out, |name| LockOperation::Yield {

@@ -25,6 +25,11 @@ pub(crate) enum LockOperation {
         name: LockName,
         number: u64,
     },
+    /// The same if it does not come first, because the first one has not taken the lock (LK-10).
+    Overtake {
+        name: LockName,
+        number: u64,
+    },
     /// The request waits again. Its client has not learned that it held the lock.
     Yield {
         name: LockName,
@@ -55,6 +60,7 @@ choice!(LockOperation {
     4 = Release { name, number, held_in },
     5 = Update { name, number, is_candidate, note },
     6 = Move { name, target },
+    7 = Overtake { name, number },
 });
 
 impl LockOperation {
@@ -62,6 +68,7 @@ impl LockOperation {
         match self {
             Self::Request { terms, .. } => &terms.name,
             Self::Take { name, .. }
+            | Self::Overtake { name, .. }
             | Self::Yield { name, .. }
             | Self::Release { name, .. }
             | Self::Update { name, .. }
@@ -200,12 +207,17 @@ impl Table {
                     self.grant_to_first(&name, false);
                 }
             }
+            LockOperation::Overtake { number, .. } => self.overtake(&name, sender, number),
             LockOperation::Yield { number, .. } => self.change(&name, sender, number, |entry| {
                 (entry.token, entry.is_heir, entry.is_revoked) = (None, false, false);
             }),
             LockOperation::Release { number, held_in, .. } => {
-                let was_holder = self.remove(&name, sender, number).and_then(|it| it.token);
-                if was_holder.is_some() && held_in == Some(self.epoch) {
+                let holder = self.remove(&name, sender, number).filter(|it| it.token.is_some());
+                // The holder has waited only for what its own kind needs.
+                let next = self.of(&name).first().map(|next| next.terms.kind);
+                if holder.is_some_and(|it| Some(it.terms.kind) == next)
+                    && held_in == Some(self.epoch)
+                {
                     self.grant_to_first(&name, true);
                 }
             }
@@ -228,6 +240,17 @@ impl Table {
             self.grants += 1;
             first.token = Some(self.epoch.0 << GRANT_BITS | self.grants);
             (first.is_heir, first.is_chosen) = (is_heir, false);
+        }
+    }
+
+    fn overtake(&mut self, name: &LockName, node: NodeId, number: u64) {
+        let is_sender = |entry: &Entry| (entry.node, entry.number) == (node, number);
+        let Some(entries) = self.locks.get_mut(name) else { return };
+        let is_free = entries.iter().all(|entry| entry.token.is_none());
+        if is_free && entries.iter().any(|entry| is_sender(entry) && entry.is_waiting()) {
+            entries.iter_mut().for_each(|entry| entry.is_chosen = is_sender(entry));
+            entries.sort_by_key(Entry::order);
+            self.grant_to_first(name, false);
         }
     }
 

@@ -67,6 +67,7 @@ fn snapshots() -> Vec<(&'static str, Message<'static>)> {
         ports: PortSet::default(),
         announcement: Bytes::new(),
         locks: Vec::new(),
+        recollection: None,
     };
     let registration = BarrierRegistration { nodes: 2, enabled: true, waiting: false };
     let membership = |name: &[u8], pid| Membership { group: GroupName::new(name).unwrap(), pid };

@@ -45,6 +45,7 @@ fn snapshots() -> Snapshots {
         ports: PortSet::default(),
         announcement: "value".into(),
         locks: Vec::new(),
+        recollection: None,
     }
 }
 

@@ -7,6 +7,7 @@ mod cluster;
 mod cpg;
 mod fencing;
 mod hostile;
+mod locks;
 mod ports;
 mod ports_random;
 mod random;

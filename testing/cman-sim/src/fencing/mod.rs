@@ -214,13 +214,18 @@ impl Machines {
         for (_, victim) in due {
             if self.method == Method::Power {
                 self.reset(world, victim);
-                continue;
+            } else {
+                self.cut_from_storage(world, victim);
             }
-            world.log_world(&format!("host {victim} loses its storage"));
-            self.machines[victim].cut_from_storage = Some(world.hosts[victim].me());
-            self.machines[victim].writes_with = None;
-            self.fenced.push(victim);
         }
+    }
+
+    /// A device takes the storage from a machine, whose daemon runs on.
+    pub(crate) fn cut_from_storage(&mut self, world: &mut World, victim: usize) {
+        world.log_world(&format!("host {victim} loses its storage"));
+        self.machines[victim].cut_from_storage = Some(world.hosts[victim].me());
+        self.machines[victim].writes_with = None;
+        self.fenced.push(victim);
     }
 
     fn run_machine(&mut self, world: &mut World, index: usize, status: Option<&FencingStatus>) {

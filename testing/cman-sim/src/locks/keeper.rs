@@ -34,8 +34,6 @@ pub(super) struct Work {
     pub(super) began: Real,
     daemon: MemberId,
     tenure: u64,
-    /// The members with which its node had quorum last.
-    witnesses: Vec<MemberId>,
     /// When it ends without a further action of its keeper, on the clock of its host.
     ends_at: Instant,
     /// Its keeper and its lease have failed together, and no kernel ends it in time.
@@ -121,14 +119,9 @@ impl Keeper {
         self.work = None;
     }
 
-    /// Whether the work of this keeper must have ended before `next` begins. The fencing record is
-    /// in memory, so members that never saw the holder may know only an earlier fencing (FR-05).
-    pub(super) fn excludes(&self, next: &Work) -> bool {
-        self.work.as_ref().is_some_and(|work| {
-            let is_known = work.witnesses.iter().any(|it| next.witnesses.contains(it));
-            let is_same_machine = next.witnesses.iter().any(|it| it.node == work.daemon.node);
-            !work.is_excused && (self.kind != LockKind::FencedUnit || is_known || is_same_machine)
-        })
+    /// Whether work of this keeper runs that must have ended before other work begins.
+    pub(super) fn is_working(&self) -> bool {
+        self.work.as_ref().is_some_and(|work| !work.is_excused)
     }
 
     /// What happens to the work also while the keeper does not run.
@@ -143,11 +136,8 @@ impl Keeper {
         let is_attended = world.now >= self.frozen_until
             && matches!(self.phase, Phase::Holding(_) | Phase::Stopping);
         if let Some(work) = &mut self.work {
-            if is_leased(host, world.now, work) {
-                work.witnesses = witnesses(host);
-            } else if !is_attended && matches!(self.kind, LockKind::Address | LockKind::Unit) {
-                work.is_excused = true;
-            }
+            let needs_keeper = matches!(self.kind, LockKind::Address | LockKind::Unit);
+            work.is_excused |= needs_keeper && !is_attended && !is_leased(host, world.now, work);
         } else {
             world.hosts[self.host].unit_files.remove(&self.name);
         }
@@ -248,14 +238,13 @@ impl Keeper {
     }
 
     /// The file of a unit comes before the last look at the lease (LK-07).
-    fn on_grant(&mut self, world: &mut World, Grant { token, tenure }: Grant) -> Option<Work> {
+    fn on_grant(&mut self, world: &mut World, Grant { token, tenure, .. }: Grant) -> Option<Work> {
         let host = &world.hosts[self.host];
         let work = Work {
             token,
             began: world.now,
             daemon: self.connection?.1,
             tenure,
-            witnesses: witnesses(host),
             ends_at: backstop(self.kind, self.ran_at),
             is_excused: false,
         };
@@ -332,8 +321,4 @@ fn backstop(kind: LockKind, held_at: Instant) -> Instant {
 fn is_leased(host: &Host, now: Real, work: &Work) -> bool {
     let running = host.running.as_ref().filter(|running| running.me == work.daemon);
     host.claims_quorum(now) && running.is_some_and(|it| it.node.tenure() == Some(work.tenure))
-}
-
-fn witnesses(host: &Host) -> Vec<MemberId> {
-    host.view().iter().flat_map(|view| view.ids()).collect()
 }

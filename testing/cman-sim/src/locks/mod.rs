@@ -73,6 +73,11 @@ impl Keepers {
         working.max().map(|(_, host)| host)
     }
 
+    /// The keeper of a lock on a host runs another kind of work from its next request on.
+    pub(crate) fn change_kind(&mut self, host: usize, lock: usize, kind: LockKind) {
+        self.keeper(host, lock).into_iter().for_each(|keeper| keeper.kind = kind);
+    }
+
     fn keeper(&mut self, host: usize, lock: usize) -> Option<&mut Keeper> {
         self.keepers.iter_mut().find(|it| (it.host, it.lock) == (host, lock))
     }
@@ -166,7 +171,7 @@ impl Keepers {
         let node = world.hosts[host].node;
         world.log_world(&format!("host {host} begins under lock {lock}, token {:#x}", work.token));
         let mut rivals = self.keepers.iter().filter(|it| it.lock == lock);
-        if let Some(rival) = rivals.find(|it| it.excludes(work)) {
+        if let Some(rival) = rivals.find(|it| it.is_working()) {
             let what = format!("under lock {lock} of kind {:?}", rival.kind);
             let nodes = [node, world.hosts[rival.host].node];
             world.fail(Violation::new("never two holders at one instant", &nodes, what));

@@ -1,17 +1,23 @@
 //! A holder fails, and its work lasts as long as it may (INV-LOCK). Each wait has its case.
 
-use cman_types::lock::LockKind::{self, Address, FencedUnit, Process, Unit};
+use cman_node::{FenceRequest, FenceStep, Session};
+use cman_services::{LockRequest, fencing::Standing};
+use cman_types::lock::{
+    LockKind::{self, Address, FencedUnit, Process, Unit},
+    MoveTarget,
+};
 use core::time::Duration;
 
 use super::{
-    Scenario,
+    PlainPlay, Scenario,
     helpers::{expect, others, settle, split, token},
 };
 use crate::{
     clock::nanos,
     cluster::Cluster,
+    fencing::observe,
     locks::{
-        Keepers, cluster,
+        Keepers, cluster, name,
         runs::{KINDS, leave, random_faults, restart},
     },
     violation::{Check, Violation},
@@ -53,6 +59,12 @@ const CASES: [(&str, &str, LockKind, f64, Fault); 10] = [
     }),
 ];
 
+/// Sequences of several faults.
+const STORIES: [(&str, &str, PlainPlay); 2] = [
+    ("lock-outdated-departure", "only a restarted node saw the holder return", outdated_departure),
+    ("lock-heir-of-another-kind", "an address is released, and a unit waits", heir_of_another_kind),
+];
+
 pub(super) fn all() -> Vec<Scenario> {
     let case = |(name, text, kind, seconds, fault): (&str, &'static str, _, _, Fault)| {
         Scenario::new(name, text, cluster(3), move |world, prng| {
@@ -71,7 +83,57 @@ pub(super) fn all() -> Vec<Scenario> {
         settle(world)?;
         random_faults(&mut Keepers::new(world, &KINDS, prng.next_u64()), world, prng)
     });
-    CASES.into_iter().map(case).chain([two_nodes, random]).collect()
+    let story = |(name, text, play): (&str, &'static str, PlainPlay)| {
+        Scenario::new(name, text, cluster(3), move |world, _| play(world))
+    };
+    let stories = STORIES.into_iter().map(story);
+    CASES.into_iter().map(case).chain(stories).chain([two_nodes, random]).collect()
+}
+
+/// FR-13
+fn outdated_departure(world: &mut World) -> Check {
+    settle(world)?;
+    let mut keepers = Keepers::new(world, &[FencedUnit], 1);
+    keepers.machines.settings.after_loss = Duration::from_secs(600);
+    let (holder, stale, forgetful) = (0, 1, 2);
+    [stale, forgetful].into_iter().for_each(|host| keepers.kill(world, host, 0, PATIENCE));
+    keepers.kill(world, holder, 0, token(world) * 3);
+    leave(world, holder);
+    keepers.run(world, token(world) * 2)?;
+    split(world, &[stale]);
+    keepers.run(world, token(world) * 2)?;
+    world.start(holder);
+    keepers.run(world, token(world) * 4)?;
+    keepers.machines.cut_from_storage(world, stale);
+    let step = FenceStep::Done { at: 1, agent: "operator".into(), period: None };
+    world.client_request(holder, Session(1), FenceRequest { node: world.hosts[stale].node, step });
+    keepers.until(world, token(world) * 4, "a first holder", |it| it.holder(0) == Some(holder))?;
+    world.heal();
+    split(world, &[holder]);
+    restart(&keepers, world, forgetful);
+    keepers.kill(world, stale, 0, Duration::ZERO);
+    // The checker notices if the unit starts while it still stops.
+    keepers.run(world, PATIENCE / 2)?;
+    let is_lost =
+        observe(world, stale).is_some_and(|it| it.nodes[holder].standing == Standing::Lost);
+    expect(world, is_lost, "the holder has to be fenced")
+}
+
+/// LK-06. An address may begin beside the unit, so the checker is of no use here.
+fn heir_of_another_kind(world: &mut World) -> Check {
+    settle(world)?;
+    let mut keepers = Keepers::new(world, &[Address], 1);
+    keepers.machines.settings.after_loss = Duration::from_secs(600);
+    keepers.change_kind(1, 0, FencedUnit);
+    keepers.kill(world, 1, 0, token(world) * 3);
+    keepers.machines.power_off(world, 2);
+    keepers.run(world, token(world) * 5)?;
+    let (name, target) = (name(0), MoveTarget::Elsewhere);
+    let request = name.map(|name| LockRequest::Move { name, target });
+    let is_moved = request.is_some_and(|request| world.client_request(0, Session(1), request));
+    expect(world, is_moved && keepers.holder(0) == Some(0), "the address is to move")?;
+    keepers.run(world, token(world))?;
+    expect(world, keepers.holder(0) != Some(1), "the unit waits for fencing")
 }
 
 fn cut(_: &mut Keepers, world: &mut World, host: usize) {

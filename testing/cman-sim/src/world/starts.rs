@@ -1,6 +1,7 @@
 //! Starts of nodes.
 
 use cman_node::{Command, ConfigSource, FoundState, Links, Node, Setup};
+use cman_services::fencing::Sighting;
 use cman_types::{Incarnation, MemberId, NodeId, Prng, Salt};
 use std::{collections::BTreeMap, rc::Rc, sync::Arc};
 
@@ -54,6 +55,11 @@ impl World {
             config_content,
             config_agreed: host.config_agreed,
             abstains,
+            sightings: host
+                .sightings
+                .iter()
+                .map(|(&node, &epoch)| Sighting { node, epoch })
+                .collect(),
             inherited_locks: host.unit_files.iter().cloned().collect(),
             ..host.cluster.setup(host.node, index, keys, &birth)
         };
