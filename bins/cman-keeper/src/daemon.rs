@@ -16,6 +16,8 @@ use std::{path::Path, thread, time::Duration};
 
 /// The pause before the next attempt to reach the daemon.
 const CONNECT_PAUSE: Duration = Duration::from_millis(100);
+/// A daemon that starts or ends causes fewer failures in a row.
+const SILENT_FAILURES_MAX: u32 = 30;
 
 /// The configuration in force, and this node in it.
 #[derive(Debug)]
@@ -35,15 +37,13 @@ fn situation(daemon: &mut Connection) -> crate::Result<Box<Situation>> {
 
 /// Reports the changes of each daemon that runs.
 pub(crate) fn follow(run_dir: &Path, outbox: &Outbox) -> ! {
-    let mut said = String::new();
+    let mut failures = 0_u32;
     loop {
-        if let Err(error) = follow_one(run_dir, outbox) {
-            let is_usual = error.downcast_ref().is_some_and(Error::is_not_running);
-            let text = format!("waiting for the daemon: {error}");
-            if !is_usual && text != said {
-                log(&text);
-                said = text;
-            }
+        let error = follow_one(run_dir, outbox).err();
+        let error = error.filter(|it| !it.downcast_ref().is_some_and(Error::is_not_running));
+        failures = if error.is_some() { failures.saturating_add(1) } else { 0 };
+        if let Some(error) = error.filter(|_| failures == SILENT_FAILURES_MAX) {
+            log(&format!("waiting for the daemon: {error}"));
         }
         thread::sleep(CONNECT_PAUSE);
     }

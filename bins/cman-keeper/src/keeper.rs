@@ -201,7 +201,7 @@ impl Keeper {
             }
             Message::Signalled => {
                 self.is_ending = true;
-                self.tell_all(|_| Some(Input::Planned(None)));
+                self.tell_all(|_| Some(Input::KeeperEnds));
             }
         }
         Ok(())
@@ -223,6 +223,9 @@ impl Keeper {
         for (work, plan) in wanted {
             if !self.slots.iter().any(|slot| slot.service.work().overlaps(&work)) {
                 let mut service = Service::new(work);
+                if self.tools.session.is_some() {
+                    service.handle(now, Input::Connected);
+                }
                 service.handle(now, Input::Planned(Some(plan)));
                 self.add(service)?;
             }
@@ -242,9 +245,6 @@ impl Keeper {
             self.tools.network.remove_left_over(address).map_err(failed)?;
             let problem = self.tools.network.problem(address, interface.as_deref());
             service.handle(clock::now(), Input::Network(problem));
-        }
-        if self.tools.session.is_some() {
-            service.handle(clock::now(), Input::Connected);
         }
         self.slots.push(Slot::new(service)?);
         self.tools.outbox.waker.wake();

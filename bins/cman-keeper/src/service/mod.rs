@@ -72,6 +72,7 @@ pub(crate) struct Service {
     work: Work,
     /// `None` if the service has no future here: it was changed or removed, or the keeper ends.
     plan: Option<Plan>,
+    is_keeper_ending: bool,
     is_connected: bool,
     request: Claim,
     request_from: Instant,
@@ -122,6 +123,7 @@ impl Service {
         Self {
             work,
             plan: None,
+            is_keeper_ending: false,
             is_connected: false,
             request: Claim::None,
             request_from: Instant::ZERO,
@@ -177,6 +179,10 @@ impl Service {
     pub(crate) fn handle(&mut self, now: Instant, input: Input) {
         match input {
             Input::Planned(plan) => self.follow(now, plan),
+            Input::KeeperEnds => {
+                self.is_keeper_ending = true;
+                self.follow(now, None);
+            }
             Input::Connected => self.is_connected = true,
             Input::Disconnected => (self.is_connected, self.request) = (false, Claim::None),
             Input::Granted => {
@@ -227,7 +233,7 @@ impl Service {
     fn follow(&mut self, now: Instant, plan: Option<Plan>) {
         let is_enabled = |plan: &&Plan| plan.is_enabled;
         let (old, new) = (self.plan.as_ref().filter(is_enabled), plan.as_ref().filter(is_enabled));
-        if let (None, Some(new)) = (old, new) {
+        if let (None, Some(new), true) = (old, new, self.is_connected) {
             self.request_from = now + HEAD_START * new.rank.min(HEAD_STARTS_MAX);
         }
         if old.map(|it| &it.check) != new.map(|it| &it.check) {
@@ -257,9 +263,7 @@ impl Service {
     }
 
     fn observed(&mut self, state: UnitState) {
-        if let (Phase::Running { .. }, UnitState::Down(problem) | UnitState::Unusable(problem)) =
-            (&self.phase, &state)
-        {
+        if let (Phase::Running { .. }, Some(problem)) = (&self.phase, state.problem()) {
             self.fail(problem.clone());
         }
         self.unit = Some(state);
@@ -278,7 +282,7 @@ impl Service {
     fn stopped(&mut self, now: Instant, result: Result<(), String>) {
         self.settled_at = now;
         let Err(problem) = result else {
-            self.unit.take_if(|state| *state == UnitState::Up);
+            self.unit.take_if(|state| state.runs_anything());
             self.unit.get_or_insert_with(|| UnitState::Down(String::new()));
             return self.finish(now);
         };
@@ -323,7 +327,8 @@ impl Service {
             }
             (Claim::Held { is_revoked: true }, _) => Some("it is handed over"),
             (Claim::Held { .. }, Some(_)) => Some("the operator has stopped it"),
-            (Claim::Held { .. }, None) => Some("its definition or its keeper has ended"),
+            (Claim::Held { .. }, None) if self.is_keeper_ending => Some("cman-services ends"),
+            (Claim::Held { .. }, None) => Some("the configuration has changed"),
             _ => Some("this node does not hold its lock"),
         }
     }
@@ -364,11 +369,12 @@ impl Service {
 
     /// KP-10
     fn stop_stray(&mut self) {
-        let is_stray = self.plan.is_some() && self.unit == Some(UnitState::Up);
+        let is_stray =
+            self.plan.is_some() && self.unit.as_ref().is_some_and(UnitState::runs_anything);
         if let Some(unit) = self.work.unit.as_ref().filter(|_| is_stray) {
             self.log(format!(
-                "{unit} runs without the lock, and is stopped; keep systemd from starting it: \
-                 `systemctl disable {unit}`"
+                "{unit} or a part of it runs without the lock, and is stopped; keep systemd from \
+                 starting it, for example by `systemctl disable {unit}`"
             ));
             self.stop_unit();
         }

@@ -66,15 +66,33 @@ impl Plan {
 pub(crate) enum UnitState {
     /// It runs, or systemd is starting, stopping or restarting it.
     Up,
+    /// It is down or a part has failed, and another part runs.
+    PartlyUp(String),
     Down(String),
     /// It does not exist, or cannot be started.
     Unusable(String),
+}
+
+impl UnitState {
+    pub(crate) const fn problem(&self) -> Option<&String> {
+        match self {
+            Self::Up => None,
+            Self::PartlyUp(problem) | Self::Down(problem) | Self::Unusable(problem) => {
+                Some(problem)
+            }
+        }
+    }
+
+    pub(crate) const fn runs_anything(&self) -> bool {
+        matches!(self, Self::Up | Self::PartlyUp(_))
+    }
 }
 
 /// What has happened.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Input {
     Planned(Option<Plan>),
+    KeeperEnds,
     Connected,
     /// The connection has ended, and the request with it.
     Disconnected,

@@ -3,7 +3,6 @@
 mod systemctl;
 pub(crate) mod watcher;
 
-use crate::service::UnitState;
 use std::{
     sync::mpsc::{Receiver, RecvTimeoutError},
     time::Duration,
@@ -32,10 +31,7 @@ pub(crate) fn start(name: &str, cancel: &Receiver<()>) -> Result<(), String> {
         } else if let Ok(family) = Family::read(name)
             && !family.units().iter().any(Unit::has_job)
         {
-            return match family.state() {
-                UnitState::Up => Ok(()),
-                UnitState::Down(problem) | UnitState::Unusable(problem) => Err(problem),
-            };
+            return family.state().problem().cloned().map_or(Ok(()), Err);
         }
         pause = (pause * 2).clamp(POLL_MIN, POLL_MAX);
     }

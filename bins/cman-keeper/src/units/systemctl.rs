@@ -139,15 +139,15 @@ impl Family {
         let Some(main) = self.0.first() else { return UnitState::Up };
         let (id, is_down) = (main.id(), main.is_down() && !main.has_job());
         let failed = self.0.iter().find(|it| it.active_state() == "failed" && !it.has_job());
+        let down =
+            if self.0.iter().all(Unit::is_down) { UnitState::Down } else { UnitState::PartlyUp };
         match (main.value("LoadState"), failed) {
             ("not-found", _) if is_down => UnitState::Unusable(format!("{id} does not exist")),
             (state, _) if is_down && state != "loaded" => {
                 UnitState::Unusable(format!("{id} is not loaded: {state}"))
             }
-            (_, Some(unit)) => {
-                UnitState::Down(format!("{} has failed: {}", unit.id(), unit.value("Result")))
-            }
-            _ if is_down => UnitState::Down(format!("{id} is not active")),
+            (_, Some(unit)) => down(format!("{} has failed: {}", unit.id(), unit.value("Result"))),
+            _ if is_down => down(format!("{id} is not active")),
             _ => UnitState::Up,
         }
     }
@@ -173,10 +173,13 @@ mod tests {
     #[test]
     fn a_family_is_down_if_its_unit_is_or_a_part_has_failed() {
         let down = |text: &str| UnitState::Down(text.to_owned());
+        let partly = |text: &str| UnitState::PartlyUp(text.to_owned());
         let target = "Id=a.target, ActiveState=active";
         assert_eq!(family(&[target, "Id=b, ActiveState=inactive"]).state(), UnitState::Up);
         let failed = "Id=b, ActiveState=failed, Result=signal";
-        assert_eq!(family(&[target, failed]).state(), down("b has failed: signal"));
+        assert_eq!(family(&[target, failed]).state(), partly("b has failed: signal"));
+        let part = ["Id=a, ActiveState=inactive", "Id=b, ActiveState=active"];
+        assert_eq!(family(&part).state(), partly("a is not active"));
         assert_eq!(family(&["Id=a, ActiveState=inactive, Job=7"]).state(), UnitState::Up);
         assert_eq!(family(&["Id=a, ActiveState=inactive, Job="]).state(), down("a is not active"));
         let missing = family(&["Id=a, ActiveState=inactive, LoadState=not-found"]);

@@ -32,6 +32,8 @@ const POLL_MIN: Duration = Duration::from_millis(5);
 const POLL_MAX: Duration = Duration::from_millis(100);
 /// A keeper that runs has made its request within this time.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// KP-01: the last keeper requests a new service within this time, unless it is very slow.
+const HEAD_START_MAX: Duration = Duration::from_secs(3);
 
 const ADVICE: &str = "The change stays in force, and the nodes keep trying. See `cman service \
                       list`, and `journalctl -u cman-services` on the nodes.";
@@ -187,12 +189,20 @@ impl<'a> Services<'a> {
         names: &[&str],
         goal: Goal<'_>,
     ) -> Result<Snapshot, Failure> {
-        let (mut pause, mut active_at) = (POLL_MIN, Instant::now());
+        let began = Instant::now();
+        let (mut pause, mut active_at) = (POLL_MIN, began);
         loop {
             let now = Snapshot::read(daemon)?;
             let missed: Vec<_> = names.iter().filter(|name| !goal.is_reached(&now, name)).collect();
-            if missed.is_empty() {
+            // The next command may move the service, so the other nodes get a moment to be ready.
+            let is_over = began.elapsed() > HEAD_START_MAX || self.deadline.has_passed();
+            let is_complete = names.iter().all(|name| have_all_answered(&now, name));
+            if missed.is_empty() && (is_complete || is_over) {
                 return Ok(now);
+            }
+            if missed.is_empty() {
+                self.deadline.sleep(pause);
+                continue;
             }
             if !missed.iter().all(|name| has_no_candidate(&now, name)) {
                 active_at = Instant::now();
@@ -233,10 +243,14 @@ fn has_no_candidate(now: &Snapshot, name: &str) -> bool {
 /// Whether its holder cannot stop it, or each of its nodes has said why it cannot run it.
 fn has_failed(now: &Snapshot, name: &str) -> bool {
     let status = now.status(name);
-    let has_answered =
-        |node| now.requests(name).any(|it| it.node == node && !it.terms.is_candidate);
     status.state == ServiceState::Stopping && status.reason.starts_with("cannot stop")
-        || has_no_candidate(now, name) && status.obstacles.iter().all(|it| has_answered(it.node))
+        || has_no_candidate(now, name) && have_all_answered(now, name)
+}
+
+/// Whether each member for which a service is meant has a request for it.
+fn have_all_answered(now: &Snapshot, name: &str) -> bool {
+    let declines = |node| now.requests(name).any(|it| it.node == node && !it.terms.is_candidate);
+    now.status(name).obstacles.iter().all(|obstacle| declines(obstacle.node))
 }
 
 /// Why a service cannot move to this node, or to any other one.
