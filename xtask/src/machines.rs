@@ -30,18 +30,20 @@ pub(crate) const NEEDS: &[packages::Need] = &[
 
 /// The packages of each machine besides the essential ones. The tests need corosync and needrestart
 /// because they look after services too, and pcs because it manages clusters. The quorum device of
-/// corosync is set up by `ssh`.
+/// corosync is set up by `ssh`. The guide for a service uses nginx and curl.
 const PACKAGES: &[&str] = &[
     "apt",
     "corosync",
     "corosync-qdevice",
     "corosync-qnetd",
     "cron",
+    "curl",
     "dbus",
     "iproute2",
     "iputils-ping",
     "needrestart",
     "nftables",
+    "nginx",
     "openssh-server",
     "pacemaker",
     "pacemaker-cli-utils",
@@ -66,6 +68,9 @@ const OPTIONS: &[&str] = &[
     // first boot enables all units that no preset disables.
     "--customize-hook=mkdir -p \"$1/etc/systemd/system-preset\" && \
      echo disable corosync-qdevice.service >\"$1/etc/systemd/system-preset/50-tests.preset\"",
+    // Only the tests of services start it.
+    "--customize-hook=systemctl --root=\"$1\" disable nginx && \
+     echo disable nginx.service >>\"$1/etc/systemd/system-preset/50-tests.preset\"",
     "--customize-hook=rm -f \"$1/etc/apt/sources.list\" \"$1/etc/resolv.conf\"",
 ];
 

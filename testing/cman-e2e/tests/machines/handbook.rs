@@ -1,7 +1,7 @@
 //! The commands of the README, the tutorial, the pages on operating and on two nodes, exactly as
 //! printed. Between them these tests only cause the situations that the sections are for.
 
-use crate::{SOON, installed, wait_for_members};
+use crate::{SOON, cluster, installed, wait_for_members};
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     lab::Lab,
@@ -19,7 +19,7 @@ const OPERATING: [&str; 6] =
 const CONFIRM: &str = "cman() { echo secret | command cman --yes \"$@\"; }";
 
 /// The watchdog of a container is a file, which `strace` lets accept the requests of a driver.
-const FAKE_WATCHDOG: &str = "set -e
+pub(crate) const FAKE_WATCHDOG: &str = "set -e
 test ! -e /dev/watchdog; touch /dev/watchdog
 mkdir /etc/systemd/system/cman-guard.service.d
 cat >/etc/systemd/system/cman-guard.service.d/test.conf <<END
@@ -267,4 +267,10 @@ fn shown_output_may_differ_only_in_numbers_and_blanks() {
     let shown = "n3  left after 1800 ms\njoin cman-invite...\n";
     assert_eq!(missing_line(shown, "a\nn3 left after 2012 ms\njoin cman-invite-1-a\n"), None);
     assert_eq!(missing_line(shown, "n2 left after 1800 ms"), shown.lines().next());
+}
+
+#[test]
+fn the_guide_for_a_service_works_as_printed() -> Result<()> {
+    let mut reader = Reader { machines: cluster(3)?, members: 3, printed: String::new() };
+    steps("service")?.iter().try_for_each(|step| reader.follow(step))
 }

@@ -10,6 +10,7 @@ mod quorum_device;
 mod removal;
 mod service;
 mod setup;
+mod units;
 mod upgrade;
 
 use anyhow::Result;

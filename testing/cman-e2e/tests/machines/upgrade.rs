@@ -4,6 +4,7 @@
 use crate::{SOON, cluster, configure, daemon, wait_for_members};
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
+    attempt::expect_words,
     conf::Conf,
     machines::{Machines, PACKAGE, RELEASE, STOP_RELEASE, STOP_WIRE_VERSIONS, from_environment},
     ordered::{Load, Member, check},
@@ -102,6 +103,30 @@ fn from_the_last_release_a_mixed_cluster_changes_its_configuration_and_key() -> 
     }
     machines.run(3, "cman_tool key rotate")?;
     wait_for_members(&machines, 3)
+}
+
+/// CF-10
+#[test]
+fn from_the_last_release_services_and_locks_wait_for_the_last_node() -> Result<()> {
+    let machines = cluster_of_release(&from_environment(RELEASE)?)?;
+    let upgrade = |upgraded| {
+        machines.install(&[upgraded], &from_environment(PACKAGE)?)?;
+        machines.run(upgraded, "systemctl restart cman")?;
+        wait_for_members(&machines, 3)
+    };
+    [1, 2].into_iter().try_for_each(upgrade)?;
+    let files = || machines.run_on(&machines.all(), "cat /etc/cluster/cluster.conf");
+    let before = files()?;
+    let commands = ["cman service add ip --address 10.77.0.50", "cman run job -- touch ran"];
+    for command in commands.into_iter().chain(["cman node drain n2"]) {
+        expect_words(&machines.run(1, &format!("! {command} 2>&1"))?, &["n3", "level"])?;
+        ensure!(files()? == before, "`{command}` has changed a file");
+    }
+    machines.run(1, "test ! -e ran && ! ping -c 1 -W 1 10.77.0.50")?;
+    upgrade(3)?;
+    machines
+        .run(1, &format!("{} && rm ran && ping -c 1 10.77.0.50", commands.join(" && ")))
+        .map(drop)
 }
 
 #[test]

@@ -252,6 +252,18 @@ fn a_failing_check_or_no_carrier_moves_the_address() -> Result<()> {
     site.wait_for_list(3, "eth1 has no carrier")
 }
 
+/// KP-08
+#[test]
+fn a_service_with_failback_returns_after_a_minute() -> Result<()> {
+    let site = Site::new()?;
+    site.done(1, &format!("service add web --address {V4} --nodes n1,n2 --failback"))?;
+    let moved = Instant::now();
+    expect_words(&site.done(1, "service move web")?, &["running on n2", "returns"])?;
+    site.cluster.wait_until("it returns", 4 * SOON, |_| site.has(1, V4))?;
+    ensure!(moved.elapsed() >= Duration::from_secs(60) && !site.has(2, V4)?);
+    Ok(())
+}
+
 /// Only a loop without a pause, or a process for each service, would exceed the bound.
 #[test]
 fn fifty_addresses_cost_little_and_leave_together() -> Result<()> {

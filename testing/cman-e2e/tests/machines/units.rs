@@ -1,0 +1,224 @@
+//! Services with units of systemd. `handbook` follows their guide.
+
+use crate::{SOON, cluster, configure, handbook::FAKE_WATCHDOG, installed, wait_for_members};
+use anyhow::{Context, Result, ensure};
+use cman_e2e::{attempt::expect_words, conf::Conf, machines::Machines};
+
+const NODES: [usize; 3] = [1, 2, 3];
+const CLIENT: usize = 4;
+
+/// Asks without a pause, and writes the time and the machine of each answer.
+const ASK: &str = "setsid --fork sh -c 'while :; do \
+    name=$(curl --fail --silent --max-time 0.5 http://10.77.0.50/) && echo $(date +%s.%N) $name; \
+    done' >answers 2>&1";
+
+/// A target with a program and the file system that it uses. The program ignores SIGTERM while
+/// `/root/stubborn` exists.
+const TARGET: &str = r#"set -e; cd /etc/systemd/system; cp /bin/sleep /usr/bin/database
+printf '[Unit]\nWants=db.service\n' >db.target
+cat >db.service <<END
+[Unit]
+PartOf=db.target
+Requires=srv-my\\x2ddata.mount
+After=srv-my\\x2ddata.mount
+[Service]
+EnvironmentFile=/run/cman/services/db
+WorkingDirectory=/srv/my-data
+ExecStart=sh -c 'test -e /root/stubborn && trap "" TERM; echo \$CMAN_LOCK_TOKEN >token; \
+    exec database 999'
+ExecStopPost=sleep 0.3
+END
+printf '[Unit]\nPartOf=db.service\n[Mount]\nWhat=tmpfs\nType=tmpfs\nWhere=/srv/my-data\n' \
+    >'srv-my\x2ddata.mount'
+systemctl daemon-reload"#;
+
+/// A node gets no lock in its first seconds (LK-04), so the next restart waits for one.
+const RESTART: &str = "systemctl restart cman && cman run ready -- true";
+
+const RUNS: &str = "pidof database && mountpoint /srv/my-data";
+const IS_CLEAN: &str = "! pidof database && ! mountpoint /srv/my-data";
+
+fn wait(machines: &Machines, machine: usize, script: &str) -> Result<()> {
+    let log = || machines.run(machine, "cman service list; journalctl -n 30 -u cman-services");
+    let waited = machines.wait(script, SOON, || Ok(machines.run(machine, script).is_ok()));
+    waited.with_context(|| log().unwrap_or_default())
+}
+
+/// Waits until a service runs on `holder`, and these others are ready for it.
+fn wait_for(machines: &Machines, holder: usize, candidates: &[usize]) -> Result<()> {
+    let names: Vec<_> = candidates.iter().map(|node| format!("\"n{node}\"")).collect();
+    let state = format!("\"running\",\"node\":\"n{holder}\".*\"standby\":.{}]", names.join(","));
+    wait(machines, holder, &format!("cman service list --json | grep '{state}'"))
+}
+
+/// The nodes that have answered in turn, each with the seconds without an answer before.
+fn answers(machines: &Machines) -> Result<Vec<(String, f64)>> {
+    let text = machines.run(CLIENT, "cat answers")?;
+    let lines = text.lines().filter_map(|line| line.split_once(' '));
+    let (mut turns, mut last) = (Vec::<(String, f64)>::new(), None);
+    for (time, name) in lines {
+        let time: f64 = time.parse()?;
+        if turns.last().is_none_or(|(before, _)| before != name) {
+            turns.push((name.to_owned(), time - last.unwrap_or(time)));
+        }
+        last = Some(time);
+    }
+    Ok(turns)
+}
+
+#[test]
+fn nginx_answers_through_failures_and_maintenance() -> Result<()> {
+    let mut machines = installed(4)?;
+    configure(&machines, &Conf::new(3))?;
+    machines.run_on(&NODES, "hostname >/var/www/html/index.html; systemctl start cman")?;
+    wait_for_members(&machines, 3)?;
+    machines.run_on(&NODES, FAKE_WATCHDOG)?;
+    machines.run(1, "cman --yes fence watchdog pacemakerd")?;
+    let add = "cman service add web --address 10.77.0.50 --unit nginx --nodes n1,n2,n3 \
+               --check 'curl -fs http://$CMAN_ADDRESS/' --check-interval 1";
+    machines.run(1, add)?;
+    machines.run(CLIENT, ASK)?;
+    let mut expected = Vec::new();
+    let mut served_by = |machines: &Machines, after, holder, candidates: &[usize]| {
+        expected.push((after, format!("n{holder}")));
+        wait_for(machines, holder, candidates)?;
+        wait(machines, CLIENT, &format!("tail -n 1 answers | grep n{holder}"))
+    };
+    served_by(&machines, "the start", 1, &[2, 3])?;
+
+    machines.lab_mut().plug(1, false)?;
+    served_by(&machines, "a cut cable", 2, &[3])?;
+    machines.run(1, "! pidof nginx && ! journalctl -u cman-guard | grep 'machine is reset'")?;
+    machines.lab_mut().plug(1, true)?;
+    wait_for(&machines, 2, &[1, 3])?;
+
+    machines.run(2, "mv /var/www/html /var/www/away")?;
+    served_by(&machines, "a failing check", 1, &[3])?;
+    expect_words(
+        &machines.run(3, "cman service list")?,
+        &["cannot run on n2: the check failed 3"],
+    )?;
+    machines.run(2, "mv /var/www/away /var/www/html")?;
+    wait_for(&machines, 1, &[2, 3])?;
+
+    machines.run(3, "cman node drain n1")?;
+    served_by(&machines, "a drain", 2, &[3])?;
+    machines.run(3, "cman node resume n1")?;
+    wait_for(&machines, 2, &[1, 3])?;
+
+    machines.run(3, RESTART)?;
+    wait_for(&machines, 2, &[1, 3])?;
+    for (restarted, next) in [(2, 1), (1, 2)] {
+        machines.run(restarted, RESTART)?;
+        served_by(&machines, "a restart", next, &[restarted, 3])?;
+    }
+
+    machines.cut_power(2)?;
+    wait(&machines, 3, "cman service list | grep 'n2 must be fenced first'")?;
+    served_by(&machines, "a power cut", 1, &[3])?;
+
+    let turns = answers(&machines)?;
+    let names = turns.iter().map(|(name, _)| name);
+    ensure!(names.eq(expected.iter().map(|(_, name)| name)), "{turns:?}, expected {expected:?}");
+    for ((after, _), (name, gap)) in expected.iter().zip(&turns).skip(1) {
+        println!("after {after}, {name} answered with a gap of {gap:.2} s");
+    }
+    Ok(())
+}
+
+/// KP-05, KP-07, KP-09, KP-12
+#[test]
+fn a_target_ends_with_all_its_parts_before_it_starts_elsewhere() -> Result<()> {
+    let mut machines = cluster(3)?;
+    machines.run_on(&[1, 2], TARGET)?;
+    machines.run(3, "cman service add db --unit db.target --fencing off --nodes n1,n2,n3")?;
+    wait(&machines, 3, "cman service list | grep 'cannot run on n3: db.target does not exist'")?;
+    let moves = |machines: &Machines, old, new| {
+        wait(machines, new, RUNS)?;
+        machines.run(old, IS_CLEAN).map(drop)
+    };
+    let token = |machines: &Machines, node| {
+        anyhow::Ok(machines.run(node, "cat /srv/my-data/token")?.trim().parse::<u64>()?)
+    };
+    wait_for(&machines, 1, &[2])?;
+    let first = token(&machines, 1)?;
+    machines.run(1, "systemctl restart db.target && sleep 1 && cman service list | grep ' n1 '")?;
+    ensure!(token(&machines, 1)? == first, "a restart of the unit has moved the service");
+
+    // The next keeper stops the unit, and its node is still the best one.
+    machines.run(1, "systemctl kill --signal=KILL cman-services")?;
+    wait(&machines, 1, &format!("test $(cat /srv/my-data/token) -gt {first}"))?;
+    wait_for(&machines, 1, &[2])?;
+
+    machines.run(2, "touch stubborn")?;
+    machines.run(1, "systemctl kill --signal=KILL db.service")?;
+    moves(&machines, 1, 2)?;
+    wait(&machines, 3, "cman service list | grep 'on n1: db.service has failed: signal'")?;
+    wait_for(&machines, 2, &[1])?;
+
+    machines.lab_mut().partition(&[&[2], &[1, 3]])?;
+    wait(&machines, 1, RUNS)?;
+    machines.run(2, "! pidof database && rm stubborn")?;
+    machines.lab_mut().heal()?;
+    wait_for(&machines, 1, &[2])?;
+
+    machines.shut_down(1)?;
+    wait_for(&machines, 2, &[])?;
+    let lost = machines.run(2, "cman node list --json")?;
+    ensure!(lost.contains("\"left_reason\":\"left\""), "n1 has not left in order: {lost}");
+    Ok(())
+}
+
+/// KP-06, KP-10
+#[test]
+fn a_unit_without_its_lock_is_stopped_and_one_that_cannot_stop_is_fenced() -> Result<()> {
+    let machines = cluster(3)?;
+    machines.run_on(&NODES, &format!("{TARGET}\n{FAKE_WATCHDOG}\nsystemctl start nginx"))?;
+    machines.run(1, "cman --yes fence watchdog pacemakerd")?;
+    machines.run(1, "cman service add web --unit nginx --nodes n1,n2")?;
+    wait(&machines, 2, "! pidof nginx")?;
+    expect_words(&machines.run(2, "journalctl -u cman-services")?, &["systemctl disable nginx"])?;
+    machines.run(3, "pidof nginx && cman service remove web")?;
+    machines.run(1, "! pidof nginx")?;
+
+    machines.run(1, "cman service add db --unit db.target --nodes n1,n2")?;
+    wait_for(&machines, 1, &[2])?;
+    machines.run(2, "systemctl start /srv/my-data")?;
+    wait(&machines, 2, IS_CLEAN)?;
+    machines.run(1, "cd /srv/my-data && setsid --fork sleep 999 >/dev/null 2>&1")?;
+    machines.run(2, "cman service move db --timeout 1 || true")?;
+    wait(&machines, 2, "cman service list | grep 'n1 must be fenced first'")?;
+    machines.run(2, IS_CLEAN)?;
+    wait(&machines, 1, "journalctl -u cman-guard | grep 'machine is reset (service-db)'")?;
+    machines.cut_power(1)?;
+    wait(&machines, 2, RUNS)
+}
+
+/// Makes fifty services with a unit and an address each.
+const FIFTY: &str = r#"set -e
+printf '[Service]\nExecStart=sleep 999\n' >/etc/systemd/system/idle@.service
+systemctl daemon-reload
+cman service add first --unit idle@100 --address 10.77.0.100 --fencing off
+for n in $(seq 101 149); do
+    echo "<service name='s$n' unit='idle@$n' address='10.77.0.$n' fencing='off'/>"
+done >more
+cman config show | sed '/<services>/r more' >fifty.conf
+cman config apply fifty.conf"#;
+
+/// Prints the ticks of 10 ms that systemd, and the keeper with its children, use in 20 s.
+const TICKS: &str = r#"
+ticks() { cat /proc/1/stat /proc/$(pidof cman-services)/stat |
+    awk '{ sum += $14 + $15 + $16 + $17 } END { print sum }'; }
+before=$(ticks); sleep 20; echo $(($(ticks) - before))"#;
+
+/// Only a process for each unit, or a loop without a pause, would exceed the bound.
+#[test]
+fn fifty_units_cost_little() -> Result<()> {
+    let machines = cluster(1)?;
+    machines.run(1, FIFTY)?;
+    wait(&machines, 1, "test $(cman service list | grep -c running) = 50 && sleep 6")?;
+    let percent = machines.run(1, TICKS)?.trim().parse::<f64>()? / 20.0;
+    println!("the keeper and systemd have used {percent:.2} % of a core");
+    ensure!(percent < 5.0, "{percent} %");
+    machines.run(1, "systemctl stop cman && ! systemctl is-active 'idle@*'").map(drop)
+}
