@@ -16,6 +16,7 @@ use std::{
 /// The packages of a machine on which the how-to pages begin.
 const PACKAGES: &[&str] = &[
     "apt",
+    "e2fsprogs",
     "iproute2",
     "linux-image-amd64",
     "openssh-client",
@@ -133,7 +134,7 @@ pub(super) fn build(directory: &Path, package: &Path, sections: &[Section]) -> R
     let (kernel, initrd) = (take("vmlinuz", "kernel")?, take("initrd.img", "initrd")?);
     let key = take("root/.ssh/id_ed25519", "key")?;
     fs::remove_dir_all(&root)?;
-    let shared = vec![directory.join("vdb"), directory.join("vdc")];
+    let shared = ["vdb", "vdc", "vdd"].map(|name| directory.join(name)).to_vec();
     for disk in &shared {
         run("truncate", &["--size", SHARED_SIZE, &text(disk)?])?;
     }

@@ -37,6 +37,11 @@ impl Load {
         Ok(load)
     }
 
+    /// The load that a service is about to run in this directory.
+    pub(super) fn of_service(directory: &str) -> Self {
+        Self { directory: directory.to_owned(), start: Instant::now() }
+    }
+
     /// Starts it on one guest.
     pub(super) fn start_on(&self, cluster: &mut Cluster<'_>, number: usize) -> Result<()> {
         let directory = &self.directory;

@@ -9,6 +9,7 @@ mod pacemaker;
 mod peer;
 pub(super) mod random;
 mod restart;
+mod service;
 pub(super) mod volumes;
 
 use super::cluster::Cluster;
@@ -53,6 +54,11 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         name: "guard",
         about: "a guest is cut off, and its watchdog resets it; there is no power switch",
         run: guard::run,
+    },
+    Scenario {
+        name: "service",
+        about: "a unit that mounts ext4 moves after a power cut and a cut; only the guard fences",
+        run: service::run,
     },
     Scenario {
         name: "pacemaker",
