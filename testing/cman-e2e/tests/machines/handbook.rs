@@ -236,7 +236,7 @@ fn two_nodes_get_fencing_and_then_a_third_vote() -> Result<()> {
 
 #[test]
 fn a_job_from_cron_runs_on_one_node() -> Result<()> {
-    let mut reader = Reader { machines: crate::cluster(3)?, members: 3, printed: String::new() };
+    let mut reader = Reader { machines: cluster(3)?, members: 3, printed: String::new() };
     let runs = |machines: &Machines| {
         let log = "cat /var/log/report.log 2>/dev/null || true";
         machines.run_on(&machines.all(), log).map(|logs| logs.concat())
