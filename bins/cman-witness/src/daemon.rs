@@ -61,7 +61,7 @@ impl Daemon {
     /// `None` while the node has no view, or is about to switch its configuration.
     pub(crate) fn question(&self) -> Result<Option<Question>> {
         match self.request(CorosyncRequest::WitnessAsk, ErrorCode::Busy)? {
-            Some(Reply::WitnessQuestion(question)) => Ok(Some(question.into())),
+            Some(Reply::WitnessQuestion(question)) => Ok(Some((*question).into())),
             Some(_) => Err(Error::Unexpected.into()),
             None => Ok(None),
         }

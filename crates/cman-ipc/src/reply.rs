@@ -72,7 +72,7 @@ messages! {
         /// Versions.
         Version(version: VersionReply) = kind::REPLY | kind::VERSION,
         /// What this node asks its witness.
-        WitnessQuestion(question: WitnessQuestion) = kind::REPLY | kind::WITNESS_ASK,
+        WitnessQuestion(question: Box<WitnessQuestion>) = kind::REPLY | kind::WITNESS_ASK,
     } kinds in kinds
 }
 

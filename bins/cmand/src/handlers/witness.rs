@@ -17,7 +17,7 @@ pub(super) async fn question(context: &Context) -> Result<Reply, EngineError> {
     let question = question.filter(|it| it.config.version == context.configuration.version());
     Ok(question.map_or_else(
         || error_reply(ErrorCode::Busy, "this node has no view yet", "ask again"),
-        |question| Reply::WitnessQuestion(question.into()),
+        |question| Reply::WitnessQuestion(Box::new(question.into())),
     ))
 }
 

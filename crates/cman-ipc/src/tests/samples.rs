@@ -243,7 +243,7 @@ fn replies() -> Vec<Reply> {
         Reply::Key(value(7)),
         Reply::KeyEntry(KeyEntry { key: "a.b".to_owned(), kind: 11, size: 300 }),
         Reply::Ring(ring()),
-        Reply::WitnessQuestion(question().into()),
+        Reply::WitnessQuestion(Box::new(question().into())),
         Reply::Done,
         Reply::Error(ErrorReply {
             code: ErrorCode::Refused,
