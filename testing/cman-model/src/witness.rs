@@ -133,7 +133,7 @@ impl Cluster {
 
     fn take(&mut self, step: Step, log: &Log) -> Option<()> {
         match step {
-            Step::Tick => self.now = self.now + POLL / 8,
+            Step::Tick => self.now += POLL / 8,
             Step::Ask(index) => {
                 let node = &mut self.nodes[index];
                 node.question = question(*log.questions[index].get(node.asked)?)?;

@@ -58,7 +58,7 @@ impl Bench {
 
     /// Lets half a period pass. Returns `v` for each vote, and `w` for each withdrawal.
     fn run(&mut self, question: &Question) -> String {
-        self.now = self.now + POLL / 2;
+        self.now += POLL / 2;
         self.voter.advance(self.now, question);
         let mut told = String::new();
         while let Some(output) = self.voter.poll_output() {

@@ -63,7 +63,9 @@ pub(crate) fn run(order: &RunOptions) -> Outcome {
 fn play(world: &mut World, prng: &mut Prng) -> Check {
     settle(world)?;
     let changes_times = prng.below(2) == 0;
-    if changes_times {
+    // INV-MAJORITY expects calm three tokens after a fault, but a ballot waits for the witness.
+    let waits_long = world.cluster().device_poll > world.cluster().token * 2;
+    if changes_times || waits_long {
         world.configurations_change = true;
         world.hosts.iter_mut().for_each(|host| host.observed = false);
     }
@@ -196,6 +198,19 @@ fn recover(world: &mut World) -> Check {
         world.run_for(token * 3)?;
     }
     heal(world);
+    let hosts = others(world, &[]);
+    if hosts.iter().any(|&host| version(world, host) != version(world, 0)) {
+        // A half that has missed a switch and acts by the witness refuses the newer nodes. The
+        // operator stops its programs, so that it takes their configuration over (W-07).
+        hosts
+            .iter()
+            .for_each(|&host| set_way(world, host, Way { is_away: true, ..Way::default() }));
+        for _ in 0..4 {
+            world.run_for(token * 6)?;
+            hosts.iter().for_each(|&host| world.start(host));
+        }
+        heal(world);
+    }
     remain_whole(world, liveness_bound(token))
 }
 
