@@ -33,7 +33,14 @@ const PROGRAMS: [&[&str]; 5] = [
     &["ip", "route", "show", "table", "all"],
     &["ip", "maddress"],
     &["systemctl", "status", "--no-pager", "cman"],
-    &["journalctl", "--no-pager", "--lines=5000", "--unit=cman", "--unit=cman-services"],
+    &[
+        "journalctl",
+        "--no-pager",
+        "--lines=5000",
+        "--unit=cman",
+        "--unit=cman-services",
+        "--unit=cman-witness",
+    ],
 ];
 
 /// Collects all of them. A missing part is replaced by the error.
