@@ -154,6 +154,50 @@ impl Store for Bucket {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use cman_config::{Credentials, Location};
+    use std::{
+        io::{BufRead, BufReader, Write},
+        net::TcpListener,
+    };
+
+    /// No server of Google's protocol is at hand, so this one only answers with these statuses. It
+    /// returns the heads of the requests.
+    fn serve(listener: &TcpListener, statuses: &[&str]) -> String {
+        let serve = |status: &&str| {
+            let (client, _) = listener.accept().unwrap();
+            let lines = BufReader::new(&client).lines().map(Result::unwrap);
+            let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+            let headers = "ETag: \"1\"\r\nContent-Length: 0\r\nConnection: close";
+            write!(&client, "HTTP/1.1 {status}\r\n{headers}\r\n\r\n").unwrap();
+            head.join("\n") + "\n"
+        };
+        statuses.iter().map(serve).collect()
+    }
+
+    #[test]
+    fn google_gets_the_condition_and_no_request_twice() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let account = r#"{"private_key":"","private_key_id":"","client_email":"",
+                          "disable_oauth":true}"#;
+        let keys = serde_json::json!({ credentials::SERVICE_ACCOUNT: account }).to_string();
+        let witness = WitnessConfig {
+            location: Location::parse("gs://bucket/alpha").unwrap(),
+            endpoint: Some(format!("http://{}", listener.local_addr().unwrap())),
+            id: "a1".into(),
+            credentials: Some(Credentials(data_encoding::BASE64.encode(keys.as_bytes()))),
+            poll: Duration::from_secs(1),
+            trial: None,
+        };
+        let statuses = ["200 OK", "412 Failed", "503 Busy", "404 Absent"];
+        let server = thread::spawn(move || serve(&listener, &statuses));
+        let bucket = Bucket::new(&witness, Duration::from_secs(60)).unwrap();
+        assert_eq!((bucket.create("x", b""), bucket.create("x", b"")), (Ok(true), Ok(false)));
+        assert!(bucket.create("x", b"").unwrap_err().contains("503"));
+        assert_eq!(bucket.read("x"), Ok(None));
+        let requests = server.join().unwrap();
+        assert_eq!(requests.matches("x-goog-if-generation-match: 0").count(), 3, "{requests}");
+        assert!(requests.contains("GET /bucket/alpha%2Fa1%2Fx "), "{requests}");
+    }
 
     #[test]
     fn errors_contain_no_keys() {

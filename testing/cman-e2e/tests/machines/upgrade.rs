@@ -102,6 +102,9 @@ fn from_the_last_release_a_mixed_cluster_changes_its_configuration_and_key() -> 
         machines.wait("the change arrives", SOON, || Ok(machines.run(other, &arrived).is_ok()))?;
     }
     machines.run(3, "cman_tool key rotate")?;
+    let refused = machines.run(3, "! cman witness add file:///root/witness 2>&1")?;
+    ensure!(refused.contains("feature level"), "{refused}");
+    machines.run_on(&machines.all(), "! grep witness /etc/cluster/cluster.conf")?;
     wait_for_members(&machines, 3)
 }
 

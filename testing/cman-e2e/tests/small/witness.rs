@@ -175,6 +175,8 @@ fn a_directory_that_is_unmounted_or_emptied_is_an_alarm_and_gives_no_vote() -> R
 #[test]
 fn a_node_that_was_away_waits_for_the_operator() -> Result<()> {
     let mut site = Site::with_witness(&Conf::new(2), Kind::Directory)?;
+    // The method stays, although this is no agent that passes its test.
+    site.cman(1, "fence add n1 /bin/false")?.output()?;
     site.survive(&[&[1]], |site| site.power_off(2))?;
     site.power_off(1)?;
     site.start(2)?;
@@ -185,6 +187,7 @@ fn a_node_that_was_away_waits_for_the_operator() -> Result<()> {
     refused(&mut site.cman(2, "witness take")?, 1, &["these nodes are off: n1"])?;
     site.run(2, "witness take --yes")?;
     ensure!(site.acts(2)?, "the command ends with quorum");
+    expect_words(&site.cluster.node(2)?.tool_prints(&["nodes", "-f"])?, &["administrator"])?;
     // The node that went on last starts alone.
     site.power_off(2)?;
     site.start(2)?;
