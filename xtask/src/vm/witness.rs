@@ -24,9 +24,9 @@ const MOUNT: &str =
 /// An emulated processor is slow, and other programs of this machine stop it for seconds.
 const LONG_TOKEN: &str =
     r#"EDITOR="sed -i 's|  <clusternodes>|<totem token=\"6000\"/>&|'" cman config edit"#;
-const LONG_POLL: &str = r#"EDITOR="sed -i 's|poll=.[0-9]*.|poll=\"4000\"|'" cman config edit"#;
+const LONG_POLL: &str = r#"EDITOR="sed -i 's|poll=.[0-9]*.|poll=\"10000\"|'" cman config edit"#;
 /// The vote that both nodes had has ended after this time.
-const SHARED_VOTE: Duration = Duration::from_secs(15);
+const SHARED_VOTE: Duration = Duration::from_secs(30);
 
 const IS_HEALTHY: &str = "cman check && cman witness status";
 const ACTS_ALONE: &str =
@@ -35,7 +35,8 @@ const LOSSES: &str = "journalctl --boot --unit cman | grep -c 'quorum lost' || t
 
 /// What the image needs.
 pub(super) fn installation() -> Section {
-    let script = "apt-get install --no-install-recommends ./cmand_*.deb nfs-kernel-server
+    let script = "apt-get update
+        apt-get install --no-install-recommends ./cmand_*.deb nfs-kernel-server
         systemctl disable nfs-server";
     Section { title: "cman and NFS".to_owned(), place: Place::Every, script: script.to_owned() }
 }
