@@ -11,6 +11,7 @@ use crate::{
     slot::{Slot, Tools},
     units::watcher::Watcher,
 };
+use cman_client::locks::{LockChange, LockEvent};
 use cman_io::{clock, kill_timer::KillTimer, lock_file::LockFile, sched};
 use cman_types::{
     FeatureLevel, Instant,
@@ -37,6 +38,8 @@ struct Keeper {
     timer: KillTimer,
     situation: Option<Box<Situation>>,
     slots: Vec<Slot>,
+    /// Events that no service has got yet.
+    lock_events: Vec<LockEvent>,
     is_ending: bool,
     is_realtime: bool,
     survey_at: Instant,
@@ -85,6 +88,7 @@ impl Keeper {
             timer: KillTimer::new()?,
             situation: None,
             slots: Vec::new(),
+            lock_events: Vec::new(),
             is_ending: false,
             is_realtime: false,
             survey_at: Instant::ZERO,
@@ -107,6 +111,7 @@ impl Keeper {
         while let Ok(message) = self.inbox.try_recv() {
             self.receive(message)?;
         }
+        self.pass_on_lock_events();
         self.act()?;
         if self.slots.iter().any(|slot| slot.service.has_ended()) {
             self.slots.retain(|slot| !slot.service.has_ended());
@@ -151,14 +156,10 @@ impl Keeper {
         while let Some(session) = &mut self.tools.session {
             match session.next_event(Some(Duration::ZERO)) {
                 Ok(None) => break,
-                Ok(Some(event)) => {
-                    let slot = self.slots.iter_mut().find(|slot| slot.request == Some(event.id));
-                    if let Some(slot) = slot {
-                        slot.on_lock_change(clock::now(), event.change);
-                    }
-                }
+                Ok(Some(event)) => self.lock_events.push(event),
                 Err(_) => {
                     self.tools.session = None;
+                    self.lock_events.clear();
                     self.slots.iter_mut().for_each(|slot| slot.disconnect(clock::now()));
                     self.act()?;
                     // The next daemon may have a lower version.
@@ -168,6 +169,22 @@ impl Keeper {
             }
         }
         Ok(())
+    }
+
+    /// KP-11: a grant waits until this keeper has the configuration under which it was given, and
+    /// the later events of its request wait behind it.
+    fn pass_on_lock_events(&mut self) {
+        let version = self.situation.as_ref().map(|it| it.parsed.config.config_version);
+        for event in std::mem::take(&mut self.lock_events) {
+            let slot = self.slots.iter_mut().find(|slot| slot.request == Some(event.id));
+            let Some(slot) = slot else { continue };
+            let is_early = matches!(event.change, LockChange::Granted(it) if Some(it.config_version) > version);
+            if is_early || self.lock_events.iter().any(|waiting| waiting.id == event.id) {
+                self.lock_events.push(event);
+            } else {
+                slot.on_lock_change(clock::now(), event.change);
+            }
+        }
     }
 
     fn tell_all(&mut self, input: impl Fn(&Work) -> Option<Input>) {

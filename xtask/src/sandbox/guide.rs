@@ -89,7 +89,7 @@ pub(crate) fn text(cluster: &Cluster) -> String {
     let (second, third) = (nodes.min(2), nodes.min(3));
     let network_faults = if cluster.lab().has_namespaces() {
         format!(
-            "  ./n{third} why {service}      where the service runs, and why; `service move {service}` moves it\n  \
+            "  ./n{third} why {service}      where the service runs, and why\n  \
              ./cut {second}           cut node {second} off\n  \
              ./lose {third}          lose {LOSS_PERCENT} % of the frames of node {third}\n  \
              ./heal            end these faults",

@@ -346,7 +346,7 @@ impl Service {
         // KP-05
         let must_end = self.is_responsible && !self.work.fencing && !self.holds();
         let is_due = now >= self.held_at + KILL_AFTER && now >= self.killed_at + KILL_INTERVAL;
-        if must_end && is_due && self.phase == Phase::Stopping {
+        if must_end && is_due && matches!(self.phase, Phase::Stopping | Phase::Stuck { .. }) {
             self.killed_at = now;
             self.actions.push(Action::KillUnit);
         }

@@ -13,7 +13,7 @@ use crate::{
 use cman_cli::Failure;
 use cman_client::{
     Connection,
-    ipc::services::ServiceState,
+    ipc::{fencing::Standing, services::ServiceState},
     locks::{LockName, MoveTarget},
 };
 use cman_config::{Config, ServiceConfig, shown};
@@ -76,14 +76,36 @@ impl<'a> Services<'a> {
 
     /// `cman service stop`.
     pub(crate) fn stop(&self, name: &str) -> Result<Answer, Failure> {
-        let answer = self.change(|file| cman_edit::enable_service(file, name, false))?;
-        self.conclude(answer, &[name], Goal::Gone)
+        self.end(name, |file| cman_edit::enable_service(file, name, false))
     }
 
     /// `cman service remove`.
     pub(crate) fn remove(&self, name: &str) -> Result<Answer, Failure> {
-        let answer = self.change(|file| cman_edit::remove_service(file, name))?;
-        self.conclude(answer, &[name], Goal::Gone)
+        self.end(name, |file| cman_edit::remove_service(file, name))
+    }
+
+    /// Makes a change that ends a service. Its unit may still run on a node that is not fenced.
+    fn end(
+        &self,
+        name: &str,
+        edit: impl Fn(&EditableFile) -> Result<Edited, EditError>,
+    ) -> Result<Answer, Failure> {
+        let config = self.configuration()?;
+        let service = config.services.iter().find(|it| it.name == name && it.fencing);
+        let answer = self.conclude(self.change(edit)?, &[name], Goal::Gone)?;
+        let Some((service, mut daemon)) = service.zip(self.daemon()?) else { return Ok(answer) };
+        let fencing = daemon.fencing_status()?;
+        let mut lost = fencing.with(Standing::Lost).filter_map(|lost| config.node(lost.node));
+        let Some(node) = lost.find(|node| service.rank(node).is_some()) else {
+            return Ok(answer);
+        };
+        let node = &node.name;
+        let sentence =
+            format!("Service {name} has stopped on all members, but may still run on {node}.");
+        let advice = format!(
+            "The change stays in force. Wait until {node} is fenced: see `cman fence status`."
+        );
+        Err(Failure::new(sentence, &advice))
     }
 
     /// `cman service move`.

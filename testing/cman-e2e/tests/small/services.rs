@@ -144,7 +144,10 @@ fn the_commands_wait_for_their_result() -> Result<()> {
     site.done(3, "node resume n3")?;
     site.expect_on(3, V4)?;
 
+    let starts = || site.cluster.nodes().map(|it| it.log().matches("web: starts").count()).sum();
+    let starts_before: usize = starts();
     expect_words(&site.done(1, "service stop web")?, &["Service web is stopped."])?;
+    ensure!(starts() == starts_before, "it has started on a node with the former version");
     ensure!(!site.has(3, V4)?);
     let started: Value = serde_json::from_str(&site.done(1, "service start web --json")?)?;
     ensure!(started["services"][0]["node"] == "n3" && site.has(3, V4)?, "{started}");

@@ -2,8 +2,25 @@
 
 use super::{Keeper, SOON, Site, V4};
 use anyhow::Result;
-use cman_e2e::attempt::expect_words;
+use cman_e2e::attempt::{bounded, expect_words, printed};
 use std::{fs, os::unix::fs::PermissionsExt};
+
+/// KP-11: the removed service may have the address that the new one needs.
+#[test]
+fn no_service_is_added_while_a_removed_one_has_not_stopped() -> Result<()> {
+    let mut site = Site::with_web(V4)?;
+    // The lock outlives the keeper until the kernel has removed the address.
+    site.keepers.remove(0);
+    let mut cman = site.cluster.node(2)?.cman_command();
+    cman.env("EDITOR", "sed -i /\"web\"/d").args(["config", "edit"]);
+    bounded(&mut cman, SOON)?;
+    let mut cman = site.cluster.node(2)?.cman_command();
+    let added = bounded(cman.args(["service", "add", "www", "--address", V4]), SOON)?;
+    if added.status.success() {
+        return site.expect_on(2, V4).or_else(|_| site.expect_on(3, V4));
+    }
+    expect_words(&printed(&added), &["the service web still stops on n1"])
+}
 
 #[test]
 fn each_place_shows_where_a_service_runs_or_why_nowhere() -> Result<()> {
