@@ -141,7 +141,11 @@ impl Config {
     /// # Errors
     /// The reason against it, as a clause.
     pub fn check_next_witness(&self, next: &Self) -> Result<(), &'static str> {
-        let id = |config: &Self| config.voting_witness().map(|witness| witness.id.clone());
+        // A copy of the log at another place is another witness.
+        let id = |config: &Self| {
+            let witness = config.voting_witness()?.clone();
+            Some((witness.id, witness.location, witness.endpoint))
+        };
         let has_voter = |config: &Self| id(config).is_some() || config.has_quorumd;
         if id(self) != id(next) && has_voter(self) && has_voter(next) {
             return Err("it replaces one deciding vote with another, so a node that misses the \
@@ -282,12 +286,13 @@ mod tests {
         assert!(read(&format!("{two_node}{on_trial}")).is_ok());
         let may = |from: &str, to: &str| read(from).unwrap().check_next_witness(&read(to).unwrap());
         let moved = DIRECTORY.replace("/mnt", "/srv");
-        for (from, to) in [("", DIRECTORY), (DIRECTORY, ""), (DIRECTORY, &moved), (device, device)]
-        {
+        for (from, to) in [("", DIRECTORY), (DIRECTORY, ""), (device, device)] {
             assert_eq!(may(from, to), Ok(()), "{from} {to}");
         }
         let other = DIRECTORY.replace("a1", "a2");
-        for (from, to) in [(DIRECTORY, &*other), (DIRECTORY, device), (device, DIRECTORY)] {
+        for (from, to) in
+            [(DIRECTORY, &*other), (DIRECTORY, &moved), (DIRECTORY, device), (device, DIRECTORY)]
+        {
             assert!(may(from, to).is_err(), "{from} {to}");
         }
     }

@@ -37,6 +37,7 @@ pub struct WitnessQuestion {
     #[serde(with = "ids::nodes")]
     members: Vec<NodeId>,
     suffices: bool,
+    is_declared: bool,
     config_version: u64,
     config_hash: u64,
     poll: Duration,
@@ -46,18 +47,32 @@ pub struct WitnessQuestion {
 
 impl From<Question> for WitnessQuestion {
     fn from(question: Question) -> Self {
-        let Question { ring, newest, members, suffices, config, poll, hold, wait } = question;
+        let Question { ring, newest, members, suffices, is_declared, config, poll, hold, wait } =
+            question;
         let (ring, newest, members) = (ring.into(), newest.into(), members.iter().collect());
         let ConfigId { version: config_version, hash: config_hash } = config;
-        Self { ring, newest, members, suffices, config_version, config_hash, poll, hold, wait }
+        Self {
+            ring,
+            newest,
+            members,
+            suffices,
+            is_declared,
+            config_version,
+            config_hash,
+            poll,
+            hold,
+            wait,
+        }
     }
 }
 
 impl From<WitnessQuestion> for Question {
     fn from(message: WitnessQuestion) -> Self {
-        let WitnessQuestion { ring, newest, members, suffices, poll, hold, wait, .. } = message;
+        let WitnessQuestion {
+            ring, newest, members, suffices, is_declared, poll, hold, wait, ..
+        } = message;
         let (ring, newest, members) = (ring.into(), newest.into(), members.into_iter().collect());
         let config = ConfigId { version: message.config_version, hash: message.config_hash };
-        Self { ring, newest, members, suffices, config, poll, hold, wait }
+        Self { ring, newest, members, suffices, is_declared, config, poll, hold, wait }
     }
 }

@@ -17,7 +17,9 @@ impl Node {
         Some(Question {
             ring: ring.into(),
             newest: newest.into(),
-            suffices: votes.is_majority(&members, 1) && !votes.waiting_for_all,
+            // A record may name a node that has lost its state since, which must not write (W-05).
+            suffices: votes.is_majority(&members, 1) && !votes.waiting_for_all && !self.abstains(),
+            is_declared: self.engine.has_declaration(),
             members,
             config: config.id,
             poll: config.device_poll,

@@ -235,7 +235,11 @@ impl Overview {
         votes.sort_unstable_by_key(|votes| Reverse(*votes));
         // One of two nodes continues alone, at the latest when it has fenced the other one.
         let needed = if self.status.flags.contains(&Flag::TwoNode) { 1 } else { quorum.needed };
-        let spare = quorum.votes.saturating_sub(needed);
+        // A witness helps only if it works for whichever node remains.
+        let is_in_doubt = self.status.alarms.iter().any(|alarm| alarm.contains("witness"));
+        let of_nodes = votes.iter().fold(0_u32, |sum, votes| sum.saturating_add(*votes));
+        let present = if is_in_doubt { quorum.votes.min(of_nodes) } else { quorum.votes };
+        let spare = present.saturating_sub(needed);
         let lost = votes.iter().scan(0_u32, |sum, votes| {
             *sum = sum.saturating_add(*votes);
             Some(*sum)

@@ -33,6 +33,8 @@ pub struct Question {
     pub members: NodeSet,
     /// Whether they are a majority with the witness.
     pub suffices: bool,
+    /// Whether an operator has declared that the absent nodes are off.
+    pub is_declared: bool,
     /// The configuration in force.
     pub config: ConfigId,
     /// The period P of the polls.

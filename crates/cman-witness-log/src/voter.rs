@@ -188,6 +188,8 @@ impl Voter {
     /// (W-07).
     pub fn advance(&mut self, now: Instant, question: &Question) {
         if self.question.as_ref() != Some(question) {
+            // W-08: otherwise a node that the last record names would start alone and act.
+            self.takes |= question.is_declared;
             (self.question, self.round_at) = (Some(question.clone()), None);
         }
         if let Some(last) = &mut self.last {

@@ -84,7 +84,17 @@ fn question((epoch, members): Asked) -> Option<Question> {
     let members: NodeSet = members.iter().copied().filter_map(NodeId::new).collect();
     let ring = ViewName { epoch: Epoch(epoch), coordinator: members.iter().next()? };
     let (config, hold, wait) = (ConfigId::default(), POLL * 3, POLL * 4);
-    Some(Question { ring, newest: ring, members, suffices: true, config, poll: POLL, hold, wait })
+    Some(Question {
+        ring,
+        newest: ring,
+        members,
+        suffices: true,
+        is_declared: false,
+        config,
+        poll: POLL,
+        hold,
+        wait,
+    })
 }
 
 impl Cluster {

@@ -36,6 +36,7 @@ use cli::{Cli, Global, KeyVerb, QuorumVerb, Verb};
 use cman_cli::{FAILED, Failure, arguments, spelling};
 use cman_config::CONFIG_FILE;
 use cman_submit::Cluster;
+use cman_types::witness::DEVICE_NAME;
 use std::{ffi::OsString, path::PathBuf, process::ExitCode};
 
 pub(crate) fn main() -> ExitCode {
@@ -121,9 +122,13 @@ fn expect(global: &Global, votes: u32) -> Result<(), Failure> {
     let absent = wait::missing(&mut daemon, own);
     // With all nodes present, quorum stays a majority of their votes (R-141).
     if !absent.is_empty() {
+        let has_witness = daemon.quorum_device()?.is_some_and(|it| it.name == DEVICE_NAME);
+        let of_witness = " Until the witness has recorded this, one that starts may get quorum by \
+                          itself. `cman witness take` is safer.";
+        let of_witness = if has_witness { of_witness } else { "" };
         global.confirm(&format!(
             "You declare that these nodes are off: {}. If one of them runs, both sides may act, \
-             and damage shared data.",
+             and damage shared data.{of_witness}",
             absent.join(", ")
         ))?;
     }

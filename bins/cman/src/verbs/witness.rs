@@ -21,7 +21,7 @@ pub(super) enum WitnessVerb {
     /// Show what each member knows of the witness
     #[command(after_help = "Exit: 0 it votes for all members; 1 it does not, or there is none.")]
     Status,
-    /// Remove the witness and its credentials
+    /// Remove the witness
     Remove,
     /// Declare that the absent nodes are off, so that the witness votes for the members
     Take,
@@ -50,6 +50,10 @@ fn remove(global: &Global) -> Result<(), Failure> {
     let mut answer = change::run(&cluster, &Files::default(), cman_edit::remove_witness)?;
     let (url, id) = (&witness.location, &witness.id);
     answer.messages.push(format!("Its records stay in {url}/{id}, and may be deleted."));
+    if witness.credentials.is_some() {
+        let advice = "Revoke its keys: earlier versions of the configuration still contain them.";
+        answer.messages.push(advice.to_owned());
+    }
     global.print(answer)
 }
 

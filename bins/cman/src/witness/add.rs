@@ -58,7 +58,9 @@ pub(crate) fn run(common: &Common, cluster: &Cluster, args: &Add) -> Result<Answ
         let tried = run_trial(&mut members, &witness).map_err(|it| refused(&witness, it));
         delay = delay.max(tried.map_err(|failure| end_trial(cluster, failure))?);
     }
-    (witness.trial, witness.poll) = (None, trial::poll_for(delay));
+    // An operator may have raised it.
+    let poll_before = present.map(|it| it.poll).unwrap_or_default();
+    (witness.trial, witness.poll) = (None, trial::poll_for(delay).max(poll_before));
     let changed = set(common, cluster, &witness)?;
     wait_for_votes(&mut members, &witness)?;
     let parsed = members.configuration()?;
@@ -122,8 +124,10 @@ fn check_cluster<'c>(
     new: &WitnessConfig,
 ) -> Result<Option<&'c WitnessConfig>, Failure> {
     let present = config.voting_witness();
-    if let Some(other) = present.filter(|it| it.location != new.location) {
-        let text = format!("The cluster has a witness already: {}.", other.location);
+    let is_other = |it: &&WitnessConfig| it.location != new.location || it.endpoint != new.endpoint;
+    if let Some(other) = present.filter(is_other) {
+        let server = other.endpoint.as_ref().map(|it| format!(" at {it}")).unwrap_or_default();
+        let text = format!("The cluster has a witness already: {}{server}.", other.location);
         return Err(Failure::new(text, "Remove it first, with `cman witness remove`."));
     }
     let edited = cman_edit::set_witness(&cluster.configuration()?.config, new)?;

@@ -7,7 +7,7 @@ use crate::cluster::{
 };
 use crate::fencing::record::Fencing;
 use cman_cli::Failure;
-use cman_client::ipc::fencing::Standing;
+use cman_client::ipc::fencing::{NodeFencing, Standing};
 use cman_config::{Parsed, WitnessConfig};
 use std::time::Duration;
 
@@ -30,7 +30,8 @@ pub(crate) fn run(common: &Common, witness: &WitnessConfig) -> Result<(), Failur
 }
 
 /// Records that these nodes are off, as `cman fence confirm` does, so that nothing waits for their
-/// fencing. A node that has joined meanwhile is not.
+/// fencing. A node that has joined meanwhile is not, and neither is one with a known guard: that
+/// proves it within seconds, also if the operator is wrong.
 pub(crate) fn confirm_off(
     common: &Common,
     parsed: &Parsed,
@@ -40,7 +41,10 @@ pub(crate) fn confirm_off(
     let declared = parsed.config.nodes.iter().filter(|node| names.contains(&node.name));
     for node in declared.filter(|node| !parsed.fencing.methods(node.id).is_empty()) {
         let state = status.of(node.id);
-        if state.is_none_or(|it| !matches!(it.standing, Standing::Member | Standing::Fenced)) {
+        let is_open = |it: &NodeFencing| {
+            !matches!(it.standing, Standing::Member | Standing::Fenced) && it.guard_ms.is_none()
+        };
+        if state.is_none_or(is_open) {
             let (period, by) = (state.map(|it| it.period), "administrator".to_owned());
             Fencing::now(node.id, period, by, common.run_dir.clone())
                 .record()

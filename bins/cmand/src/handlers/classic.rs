@@ -29,8 +29,7 @@ pub(crate) async fn handle(
             Ok(error_reply(ErrorCode::Invalid, text, "register a barrier for each step"))
         }
         ClassicRequest::DeviceRegister { name, votes } => {
-            let command = |name| Command::DeviceRegister { name, votes };
-            quorum_device::name_device(context, &name, command).await
+            quorum_device::register(context, &name, votes).await
         }
         ClassicRequest::DeviceUpdate { name, votes } => {
             let command = |name| Command::DeviceUpdate { name, votes };

@@ -21,6 +21,19 @@ use cman_types::ViewId;
 
 const REGISTER_FIRST: &str = "register it first";
 
+/// W-10: only one thing may decide between two halves.
+pub(super) async fn register(
+    context: &Context,
+    name: &[u8],
+    votes: u32,
+) -> Result<Reply, EngineError> {
+    if context.configuration.config().voting_witness().is_some() {
+        let text = "the cluster has a witness, so it can have no other quorum device";
+        return Ok(error_reply(ErrorCode::Refused, text, "remove it with `cman witness remove`"));
+    }
+    name_device(context, name, |name| Command::DeviceRegister { name, votes }).await
+}
+
 /// Runs a command about the device.
 pub(super) async fn run(context: &Context, command: Command) -> Result<Reply, EngineError> {
     Ok(match context.engine.run_command(command).await? {

@@ -146,7 +146,7 @@ fn question() -> cman_types::witness::Question {
     let [poll, hold, wait] = [1, 2, 3].map(core::time::Duration::from_secs);
     let [ring, newest] = [5, 6].map(|epoch| ViewName { epoch: Epoch(epoch), coordinator: id(2) });
     let (members, config) = ([id(2)].into_iter().collect(), ConfigId { version: 7, hash: 8 });
-    Question { ring, newest, members, suffices: true, config, poll, hold, wait }
+    Question { ring, newest, members, suffices: true, is_declared: false, config, poll, hold, wait }
 }
 
 fn corosync() -> Vec<CorosyncRequest> {

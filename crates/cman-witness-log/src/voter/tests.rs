@@ -12,6 +12,7 @@ fn question(epoch: u64, members: &str) -> Question {
         newest: ring,
         members: ids_of(members).unwrap(),
         suffices: true,
+        is_declared: false,
         config: ConfigId::default(),
         poll: POLL,
         hold: POLL * 3,
@@ -115,6 +116,7 @@ fn only_a_named_node_with_a_newer_question_writes() {
     bench.append(&question(13, "2"));
     assert_eq!(bench.run(&question(12, "1")), "w", "its vote has moved");
     assert_eq!(bench.run(&question(14, "1")), "", "the declaration holds once");
+    assert_eq!(bench.run(&Question { is_declared: true, ..question(15, "1") }), "v");
 }
 
 /// W-06
