@@ -59,7 +59,16 @@ fn dangers(before: &Parsed, after: &Parsed) -> Vec<String> {
         (!nodes.is_empty()).then(|| format!("This file removes {begin}{}{end}.", nodes.join(", ")))
     };
     let removed = sentence(&removed, "", " from the cluster");
-    removed.into_iter().chain(sentence(&unfenced, "all fencing of ", "")).collect()
+    let has_witness = |file: &Parsed| file.config.voting_witness().is_some();
+    let witness = (has_witness(before) && !has_witness(after))
+        .then(|| "This file removes the witness.".to_owned());
+    let services = before.config.services.iter().map(|service| &*service.name);
+    let ended = services.filter(|name| after.config.services.iter().all(|it| it.name != *name));
+    let ended = sentence(&ended.collect::<Vec<_>>(), "and stops these services: ", "");
+    [removed, sentence(&unfenced, "all fencing of ", ""), witness, ended]
+        .into_iter()
+        .flatten()
+        .collect()
 }
 
 /// Gives a machine its first configuration.
