@@ -8,6 +8,7 @@ use std::{collections::BTreeMap, rc::Rc, sync::Arc};
 use super::{WALL_BEGIN_MS, World, clients::Clients};
 use crate::{
     cipher::SimCipher,
+    clock::Real,
     cluster::NodeStart,
     coverage::CoveragePoint,
     disk::StateIntegrity,
@@ -71,27 +72,7 @@ impl World {
             // It is possible in every state.
             let _never = node.handle_command(local, Command::SetLinks(links));
         }
-        host.running = Some(RunningNode {
-            node,
-            file: host.file.clone(),
-            me,
-            started_at: self.now,
-            long_frames: LongFrames::default(),
-            view: None,
-            earlier_view: None,
-            config_of_view: None,
-            left: BTreeMap::new(),
-            views: 0,
-            reported_quorate: false,
-            stored: Vec::new(),
-            stop_expected: false,
-            has_rejected: false,
-            leaving: false,
-            is_handing_over: false,
-            dirty: false,
-            removing: false,
-            clients: Clients::default(),
-        });
+        host.running = Some(running_node(node, host, me, self.now));
         let clock_back = host.wall_behind_ms > 0;
         let removed = birth.vote_state.removed.contains(me.node);
         self.note_start(index, me, memory, (clock_back, removed));
@@ -142,6 +123,30 @@ impl World {
         self.stalled_nodes.begin(index);
         self.history.begin(me, self.now);
         self.log(index, || format!("starts as {me:?}, state {memory:?}"));
+    }
+}
+
+fn running_node(node: Node, host: &Host, me: MemberId, now: Real) -> RunningNode {
+    RunningNode {
+        node,
+        file: host.file.clone(),
+        me,
+        started_at: now,
+        long_frames: LongFrames::default(),
+        view: None,
+        earlier_view: None,
+        config_of_view: None,
+        left: BTreeMap::new(),
+        views: 0,
+        reported_quorate: false,
+        stored: Vec::new(),
+        stop_expected: false,
+        has_rejected: false,
+        leaving: false,
+        is_handing_over: false,
+        dirty: false,
+        removing: false,
+        clients: Clients::default(),
     }
 }
 
