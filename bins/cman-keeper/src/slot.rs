@@ -183,6 +183,10 @@ impl Slot {
                 let terms = LockTerms { kind, rank, is_candidate, note, ..LockTerms::new(lock) };
                 self.request = session.request(terms).ok();
             }
+            (Action::Occupy(note), _) => {
+                let terms = LockTerms { is_candidate: false, note, ..LockTerms::new(lock) };
+                self.request = session.request(LockTerms { is_occupied: true, ..terms }).ok();
+            }
             (Action::Describe(note), Some(id)) => drop(session.describe(id, &note)),
             (Action::Release, Some(id)) => {
                 (self.request, self.grant) = (None, None);

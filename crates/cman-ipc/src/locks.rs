@@ -165,7 +165,7 @@ pub struct LockListChunk {
 }
 
 fields!(LockListChunk { requests, last });
-fields!(LockTerms { name, kind, rank, is_try, is_candidate, note });
+fields!(LockTerms { name, kind, rank, is_try, is_candidate, is_occupied, note });
 
 impl Field for LockName {
     fn write(&self, to: Vec<u8>) -> Result<Vec<u8>> {

@@ -146,6 +146,8 @@ pub struct LockTerms {
     pub is_try: bool,
     /// Whether the request can win. One that cannot only shows its note.
     pub is_candidate: bool,
+    /// Whether such work runs on this node without the lock, so that no request may win.
+    pub is_occupied: bool,
     /// Text for operators, of at most [`NOTE_BYTES_MAX`] bytes.
     pub note: String,
 }
@@ -155,7 +157,7 @@ impl LockTerms {
     #[must_use]
     pub fn new(name: LockName) -> Self {
         let (kind, note) = (LockKind::Process, String::new());
-        Self { name, kind, rank: 0, is_try: false, is_candidate: true, note }
+        Self { name, kind, rank: 0, is_try: false, is_candidate: true, is_occupied: false, note }
     }
 }
 

@@ -17,6 +17,7 @@ record!(
         rank: u32,
         is_try: bool,
         is_candidate: bool,
+        is_occupied: bool,
         note: String,
     },
     |it| it.note.len() <= NOTE_BYTES_MAX

@@ -32,6 +32,8 @@ const FAILBACK_AFTER: Duration = Duration::from_secs(60);
 /// KP-01: the head start of each of the first nodes over the next one.
 const HEAD_START: Duration = Duration::from_millis(500);
 const HEAD_STARTS_MAX: u32 = 3;
+/// KP-10: in this time the other nodes report that the unit of a new service runs there.
+const STRAY_REPORT_TIME: Duration = Duration::from_secs(1);
 /// The pause after the daemon has refused a request.
 const REQUEST_RETRY: Duration = Duration::from_secs(1);
 
@@ -234,7 +236,9 @@ impl Service {
         let is_enabled = |plan: &&Plan| plan.is_enabled;
         let (old, new) = (self.plan.as_ref().filter(is_enabled), plan.as_ref().filter(is_enabled));
         if let (None, Some(new), true) = (old, new, self.is_connected) {
-            self.request_from = now + HEAD_START * new.rank.min(HEAD_STARTS_MAX);
+            let for_strays =
+                if self.work.unit.is_some() { STRAY_REPORT_TIME } else { Duration::ZERO };
+            self.request_from = now + for_strays + HEAD_START * new.rank.min(HEAD_STARTS_MAX);
         }
         if old.map(|it| &it.check) != new.map(|it| &it.check) {
             // The operator may have repaired the cause.
@@ -369,8 +373,10 @@ impl Service {
 
     /// KP-10
     fn stop_stray(&mut self) {
-        let is_stray =
-            self.plan.is_some() && self.unit.as_ref().is_some_and(UnitState::runs_anything);
+        // Without a daemon, this node may have been removed from the cluster.
+        let is_stray = self.is_connected
+            && self.plan.is_some()
+            && self.unit.as_ref().is_some_and(UnitState::runs_anything);
         if let Some(unit) = self.work.unit.as_ref().filter(|_| is_stray) {
             self.log(format!(
                 "{unit} or a part of it runs without the lock, and is stopped; keep systemd from \
@@ -444,6 +450,11 @@ impl Service {
         }
     }
 
+    /// Whether a unit is being stopped that no keeper has started.
+    const fn has_stray(&self) -> bool {
+        !self.is_responsible && matches!(self.phase, Phase::Stopping | Phase::Stuck { .. })
+    }
+
     /// Why this node is no candidate.
     fn obstacle(&self, now: Instant) -> Option<String> {
         let of_unit = match &self.unit {
@@ -454,7 +465,7 @@ impl Service {
         let of_network = self.network_problem.as_ref().map(|(problem, _)| problem.as_str());
         let failure = self.stand_back.as_ref().filter(|(until, _)| now < *until);
         let failure = failure.map(|(_, note)| note.as_str());
-        let of_stop = self.stop_problem.as_deref();
+        let of_stop = self.stop_problem.as_deref().or(self.has_stray().then_some(STRAY));
         of_stop.or(of_plan).or(of_unit).or(of_network).or(failure).map(str::to_owned)
     }
 
@@ -478,7 +489,13 @@ impl Service {
         }
         let is_known = self.work.unit.is_none() || self.unit.is_some();
         let is_ready = self.is_connected && is_known && !self.is_responsible;
+        let has_stray = self.has_stray();
         match (&mut self.request, wanted) {
+            (Claim::None, Some((rank, Some(note)))) if is_ready && has_stray => {
+                self.actions.push(Action::Occupy(note.clone()));
+                let (obstacle, failback_at) = (Some(note), Instant::FAR);
+                self.request = Claim::Waiting { rank, obstacle, failback_at };
+            }
             (Claim::None, Some((rank, obstacle))) if is_ready && now >= self.request_from => {
                 self.note = obstacle.clone().unwrap_or_else(|| STARTING.to_owned());
                 let (is_candidate, note) = (obstacle.is_none(), self.note.clone());
@@ -515,3 +532,4 @@ impl Service {
 
 /// The note of a candidate, so that a new holder does not seem to run before it does.
 const STARTING: &str = "starting";
+const STRAY: &str = "its unit ran here without the lock, and is being stopped";

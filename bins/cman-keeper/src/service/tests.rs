@@ -227,7 +227,7 @@ fn a_node_requests_when_it_knows_its_unit_and_better_nodes_had_their_turn() {
     assert_eq!(bench.on(Input::Planned(Some(Plan { is_enabled: false, ..plan() }))), [Release]);
     assert_eq!(bench.on(Input::Planned(Some(Plan { rank: 2, ..plan() }))), []);
     let request = Request { rank: 2, is_candidate: true, note: STARTING.to_owned() };
-    assert_eq!(bench.times_of(&request, 3000), [1000]);
+    assert_eq!(bench.times_of(&request, 3000), [2000]);
 }
 
 /// KP-08
@@ -257,10 +257,9 @@ fn what_a_former_keeper_left_is_stopped_before_the_sweep() {
 #[test]
 fn a_unit_that_runs_without_the_lock_is_stopped_and_fences_no_node() {
     let mut bench = Bench::waiting(work(false, true, true), plan());
-    assert_eq!(bench.sees(UnitState::Up), [StopUnit]);
-    assert_eq!(bench.on(Input::Granted), []);
+    assert_eq!(bench.sees(UnitState::Up), [StopUnit, Release, Occupy(STRAY.to_owned())]);
     let stuck = bench.on(Input::Stopped(Err("busy".to_owned())));
-    assert_eq!(stuck, [Release, no_candidate("cannot stop: busy")]);
+    assert_eq!(stuck, [Release, Occupy("cannot stop: busy".to_owned())]);
     assert_eq!(bench.after(5000), [StopUnit]);
     assert_eq!(bench.on(Input::Stopped(Ok(()))), [Release, candidate()]);
 }

@@ -125,6 +125,8 @@ pub(crate) enum Action {
         is_candidate: bool,
         note: String,
     },
+    /// A request that keeps the lock from all nodes, with this note.
+    Occupy(String),
     Describe(String),
     /// Ends the request. Its further events are not passed on.
     Release,

@@ -33,7 +33,7 @@ const POLL_MAX: Duration = Duration::from_millis(100);
 /// A keeper that runs has made its request within this time.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// KP-01: the last keeper requests a new service within this time, unless it is very slow.
-const HEAD_START_MAX: Duration = Duration::from_secs(3);
+const HEAD_START_MAX: Duration = Duration::from_secs(4);
 
 const ADVICE: &str = "The change stays in force, and the nodes keep trying. See `cman service \
                       list`, and `journalctl -u cman-services` on the nodes.";
@@ -90,10 +90,11 @@ impl<'a> Services<'a> {
         name: &str,
         edit: impl Fn(&EditableFile) -> Result<Edited, EditError>,
     ) -> Result<Answer, Failure> {
-        let config = self.configuration()?;
+        // A change of the file alone would leave the service running on the other nodes.
+        let (mut daemon, config) = (self.common.connect_admin()?, self.configuration()?);
         let service = config.services.iter().find(|it| it.name == name && it.fencing);
         let answer = self.conclude(self.change(edit)?, &[name], Goal::Gone)?;
-        let Some((service, mut daemon)) = service.zip(self.daemon()?) else { return Ok(answer) };
+        let Some(service) = service else { return Ok(answer) };
         let fencing = daemon.fencing_status()?;
         let mut lost = fencing.with(Standing::Lost).filter_map(|lost| config.node(lost.node));
         let Some(node) = lost.find(|node| service.rank(node).is_some()) else {
@@ -147,9 +148,8 @@ impl<'a> Services<'a> {
     pub(crate) fn drain(&self, node: &str) -> Result<Answer, Failure> {
         let config = self.configuration()?;
         let id = explain::node(&config, node)?;
-        let before = self.daemon()?.as_mut().map(Snapshot::read).transpose()?;
+        let before = Snapshot::read(&mut self.common.connect_admin()?)?;
         let answer = self.change(|file| cman_edit::drain_node(file, node, true))?;
-        let Some(before) = before else { return Ok(answer) };
         let enabled = config.services.iter().filter(|it| it.enabled).map(|it| it.name.as_str());
         let moving: Vec<_> = enabled.filter(|name| before.status(name).node == Some(id)).collect();
         let mut answer = self.conclude(answer, &moving, Goal::RunsAnew(&before))?;

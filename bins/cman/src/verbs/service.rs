@@ -9,6 +9,7 @@ use cman_edit::NewService;
 #[derive(Subcommand, Debug)]
 pub(super) enum ServiceVerb {
     /// Show where each service runs, or why it runs nowhere
+    #[command(alias = "status")]
     List,
     /// Keep an address, a systemd unit or both on one node
     #[command(after_help = "Examples:\n  cman service add ip --address 192.0.2.10\n  \

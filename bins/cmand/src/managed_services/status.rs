@@ -48,6 +48,10 @@ impl Facts<'_> {
             (None, Some(Hindrance::Waiting)) => {
                 (ServiceState::Waiting, Hindrance::Waiting.to_string())
             }
+            (None, Some(Hindrance::Held(node))) => {
+                let reason = format!("its unit still stops on {}", name(*node, self.config));
+                (ServiceState::Waiting, reason)
+            }
             (None, Some(hindrance)) => (ServiceState::Down, self.named(&hindrance.to_string())),
             (None, None) => (ServiceState::Down, self.no_candidate(&obstacles)),
         };

@@ -11,7 +11,7 @@ impl Services {
         let (table, gate) = (&self.locks.table, &self.locks.gate);
         let listed = |entry: &Entry| {
             let Entry { node, terms, token, .. } = entry.clone();
-            let holder = table.of(&terms.name).first().filter(|first| first.token.is_some());
+            let holder = table.of(&terms.name).first().filter(|first| !first.is_waiting());
             let hindrance = entry.is_waiting().then(|| match holder {
                 Some(holder) => Hindrance::Held(holder.node),
                 // The node of the request may wait for longer than this one.

@@ -122,15 +122,16 @@ impl Entry {
         Self { node, number, terms, arrival, token: None, is_heir, is_chosen, is_revoked }
     }
 
-    /// Holders come first, then candidates in the order in which they win (LK-01).
+    /// Holders and occupiers come first, then candidates in the order in which they win (LK-01).
     fn order(&self) -> impl Ord + use<> {
         let Self { terms, .. } = self;
-        let class = (self.token.is_none(), !terms.is_candidate, !self.is_chosen);
+        let class =
+            (self.token.is_none(), !terms.is_occupied, !terms.is_candidate, !self.is_chosen);
         (class, terms.rank, self.arrival, self.node, self.number)
     }
 
     pub(super) const fn is_waiting(&self) -> bool {
-        self.token.is_none() && self.terms.is_candidate
+        self.token.is_none() && self.terms.is_candidate && !self.terms.is_occupied
     }
 }
 
@@ -246,7 +247,7 @@ impl Table {
     fn overtake(&mut self, name: &LockName, node: NodeId, number: u64) {
         let is_sender = |entry: &Entry| (entry.node, entry.number) == (node, number);
         let Some(entries) = self.locks.get_mut(name) else { return };
-        let is_free = entries.iter().all(|entry| entry.token.is_none());
+        let is_free = entries.first().is_some_and(Entry::is_waiting);
         if is_free && entries.iter().any(|entry| is_sender(entry) && entry.is_waiting()) {
             entries.iter_mut().for_each(|entry| entry.is_chosen = is_sender(entry));
             entries.sort_by_key(Entry::order);

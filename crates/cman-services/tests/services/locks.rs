@@ -13,7 +13,7 @@ fn member(id: u32) -> MemberId {
 }
 
 /// Two members that have installed a view, and each requested the lock.
-fn requesting() -> [Services; 2] {
+fn requesting(is_second_occupied: bool) -> [Services; 2] {
     let address = ([10, 0, 0, 1], 5405).into();
     let members = [1, 2].map(|id| Member { id: member(id), address }).into();
     let view = View { id: ViewId { epoch: Epoch(1), coordinator: member(1) }, members };
@@ -23,7 +23,11 @@ fn requesting() -> [Services; 2] {
         services.set_lock_rules(LockRules { level, ..LockRules::default() });
         let info = ViewInfo { view: &view, transitional: &[node_id(id)], departed: &[], level };
         services.on_view(Instant::ZERO, &info);
-        let terms = LockTerms { rank: id, ..LockTerms::new(LockName::new("a").unwrap()) };
+        let terms = LockTerms {
+            rank: id,
+            is_occupied: is_second_occupied && id == 2,
+            ..LockTerms::new(LockName::new("a").unwrap())
+        };
         let request = LockRequest::Acquire { id: 1, terms };
         services.on_client(Instant::ZERO, Session(1), request.into()).unwrap();
         services
@@ -31,8 +35,8 @@ fn requesting() -> [Services; 2] {
 }
 
 /// The node that gets the lock, and the second in which it does.
-fn first_grant(lease_ends: [Instant; 2]) -> Option<(u32, u64)> {
-    let mut nodes = requesting();
+fn first_grant(lease_ends: [Instant; 2], is_second_occupied: bool) -> Option<(u32, u64)> {
+    let mut nodes = requesting(is_second_occupied);
     for tenth in 0..200 {
         let now = Instant::ZERO + Duration::from_millis(100 * tenth);
         for (index, id) in [(0, 1), (1, 2)] {
@@ -57,7 +61,8 @@ fn first_grant(lease_ends: [Instant; 2]) -> Option<(u32, u64)> {
 /// LK-01, LK-04, LK-10
 #[test]
 fn the_better_request_wins_unless_its_node_has_no_quorum() {
-    assert_eq!(first_grant([Instant::FAR, Instant::FAR]), Some((1, 2)));
-    assert_eq!(first_grant([Instant::ZERO, Instant::FAR]), Some((2, 6)));
-    assert_eq!(first_grant([Instant::ZERO, Instant::ZERO]), None);
+    assert_eq!(first_grant([Instant::FAR, Instant::FAR], false), Some((1, 2)));
+    assert_eq!(first_grant([Instant::FAR, Instant::FAR], true), None);
+    assert_eq!(first_grant([Instant::ZERO, Instant::FAR], false), Some((2, 6)));
+    assert_eq!(first_grant([Instant::ZERO, Instant::ZERO], false), None);
 }
