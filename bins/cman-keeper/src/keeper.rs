@@ -178,7 +178,10 @@ impl Keeper {
         for event in std::mem::take(&mut self.lock_events) {
             let slot = self.slots.iter_mut().find(|slot| slot.request == Some(event.id));
             let Some(slot) = slot else { continue };
-            let is_early = matches!(event.change, LockChange::Granted(it) if Some(it.config_version) > version);
+            let is_early = match event.change {
+                LockChange::Granted(grant) => Some(grant.config_version) > version,
+                _ => false,
+            };
             if is_early || self.lock_events.iter().any(|waiting| waiting.id == event.id) {
                 self.lock_events.push(event);
             } else {
