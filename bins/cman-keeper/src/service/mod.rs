@@ -228,6 +228,11 @@ impl Service {
         matches!(self.phase, Phase::Starting | Phase::Running { .. })
     }
 
+    /// KP-01
+    const fn awaits_systemd(&self) -> bool {
+        self.work.unit.is_some() && self.unit.is_none()
+    }
+
     fn log(&mut self, text: impl Into<String>) {
         self.actions.push(Action::Log(text.into()));
     }
@@ -339,8 +344,10 @@ impl Service {
 
     fn advance_work(&mut self, now: Instant) {
         let reason = self.reason_to_stop().map(str::to_owned);
+        let is_up = self.unit.as_ref().is_some_and(UnitState::runs_anything);
         match (&self.phase, reason) {
-            (Phase::Idle, None) if self.obstacle(now).is_none() => self.start(now),
+            (Phase::Idle, None) if self.awaits_systemd() => {}
+            (Phase::Idle, None) if !is_up && self.obstacle(now).is_none() => self.start(now),
             (Phase::Idle, _) => self.stop_stray(),
             (Phase::Running { .. }, None) => self.run_check(now),
             (Phase::Starting | Phase::Running { .. }, Some(reason)) => self.stop(now, &reason),
@@ -478,6 +485,7 @@ impl Service {
             Claim::Waiting { rank, obstacle, .. } => {
                 wanted.as_ref().is_none_or(|wanted| (&wanted.0, &wanted.1) != (rank, obstacle))
             }
+            Claim::Held { .. } if self.awaits_systemd() && self.reason_to_stop().is_none() => false,
             // KP-04: a holder that is idle here has stopped, or could not start.
             Claim::Held { .. } | Claim::Lost => {
                 self.phase == Phase::Idle || self.is_stuck() && !self.is_responsible
@@ -487,8 +495,7 @@ impl Service {
             self.request = Claim::None;
             self.actions.push(Action::Release);
         }
-        let is_known = self.work.unit.is_none() || self.unit.is_some();
-        let is_ready = self.is_connected && is_known && !self.is_responsible;
+        let is_ready = self.is_connected && !self.is_responsible;
         let has_stray = self.has_stray();
         match (&mut self.request, wanted) {
             (Claim::None, Some((rank, Some(note)))) if is_ready && has_stray => {

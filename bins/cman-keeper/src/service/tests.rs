@@ -218,11 +218,13 @@ fn an_observation_from_before_the_start_ends_nothing() {
 
 /// KP-01
 #[test]
-fn a_node_requests_when_it_knows_its_unit_and_better_nodes_had_their_turn() {
+fn a_node_starts_when_it_knows_its_unit_and_gives_better_nodes_a_head_start() {
     let mut bench = Bench::new(work(false, true, true));
     bench.on(Input::Planned(Some(plan())));
-    assert_eq!(bench.on(Input::Connected), []);
-    assert_eq!(bench.sees(UnitState::Unusable("missing".to_owned())), [no_candidate("missing")]);
+    assert_eq!(bench.on(Input::Connected), [candidate()]);
+    assert_eq!((bench.on(Input::Granted), bench.after(60_000)), (vec![], vec![]));
+    let missing = UnitState::Unusable("missing".to_owned());
+    assert_eq!(bench.sees(missing), [Release, no_candidate("missing")]);
     assert_eq!(bench.sees(down()), [Release, candidate()]);
     assert_eq!(bench.on(Input::Planned(Some(Plan { is_enabled: false, ..plan() }))), [Release]);
     assert_eq!(bench.on(Input::Planned(Some(Plan { rank: 2, ..plan() }))), []);
@@ -262,6 +264,17 @@ fn a_unit_that_runs_without_the_lock_is_stopped_and_fences_no_node() {
     assert_eq!(stuck, [Release, Occupy("cannot stop: busy".to_owned())]);
     assert_eq!(bench.after(5000), [StopUnit]);
     assert_eq!(bench.on(Input::Stopped(Ok(()))), [Release, candidate()]);
+}
+
+/// KP-10
+#[test]
+fn a_holder_that_finds_its_unit_running_stops_it_before_the_start() {
+    let mut bench = Bench::new(work(false, true, true));
+    bench.on(Input::Planned(Some(plan())));
+    bench.on(Input::Connected);
+    bench.on(Input::Granted);
+    assert_eq!(bench.sees(UnitState::Up), [StopUnit]);
+    assert_eq!(bench.on(Input::Stopped(Ok(()))), [StartUnit]);
 }
 
 /// KP-11
