@@ -41,11 +41,13 @@ impl Engine {
             | NackReason::Other(_) => {
                 proposer.refused.insert(named);
                 proposer.leave_out_at.get_or_insert(now + pause / 2);
-                // Hellos show when the other side is gone.
-                if nack.reason != NackReason::QuorumElsewhere {
-                    let delay = self.cfg.timing.refusing_member_delay();
-                    self.admission.rejoin_backoff.pause(now, from.node, delay);
-                }
+                // The other side may be gone with its next hello. Without any delay, a member that
+                // alone receives that side would be proposed again every few milliseconds.
+                let delay = match nack.reason {
+                    NackReason::QuorumElsewhere => self.cfg.timing.coordinator_hello_interval(),
+                    _ => self.cfg.timing.refusing_member_delay(),
+                };
+                self.admission.rejoin_backoff.pause(now, from.node, delay);
                 self.propose_without_refusing(now);
             }
         }
