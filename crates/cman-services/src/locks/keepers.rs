@@ -91,8 +91,10 @@ impl Locks {
     }
 
     /// The next [`Self::advance`] examines all requests.
-    const fn examine_all(&mut self) {
-        self.due = Instant::ZERO;
+    fn examine_all(&mut self) {
+        if !self.own.is_empty() {
+            self.due = Instant::ZERO;
+        }
         self.service_changes += 1;
     }
 

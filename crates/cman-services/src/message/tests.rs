@@ -101,7 +101,7 @@ fn bytes_are_as_specified() {
 fn snapshots_of_unknown_services_are_skipped() {
     let known = with_snapshots(|_| {});
     let (before, announcement) = known.split_at(known.len() - b"\x06\0\0\0\x05value".len());
-    let bytes = [before, b"\x05\0\0\0\x02ab", announcement, b"\x07\0\0\0\x05later"].concat();
+    let bytes = [before, b"\x05\0\0\0\x02ab", announcement, b"\x7f\0\0\0\x05later"].concat();
     assert_eq!(read_all(&bytes), Ok(Message::Snapshots(Box::new(snapshots()))));
 }
 
