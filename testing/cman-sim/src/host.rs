@@ -261,6 +261,8 @@ pub struct Host {
     pub last_will: Option<LastWill>,
     /// Until when promises of its nodes hold, on its own clock. It outlives them.
     pub promised_until: Instant,
+    /// What that was at the last boot. It stands for the longest token on the daemon's disk.
+    pub forgotten_promise: Instant,
     /// Until when it claimed quorum, at any time.
     pub claimed_until: Real,
     /// Nodes of other clusters that have had quorum beside it, both without a pause.
@@ -313,6 +315,7 @@ impl Host {
             last_will: None,
             // Nothing proves that no daemon ran here before.
             promised_until: Instant::FAR,
+            forgotten_promise: Instant::ZERO,
             claimed_until: 0,
             other_clusters: BTreeSet::new(),
             disallowed: false,
@@ -327,7 +330,20 @@ impl Host {
 
     /// The next node does not know what the last one promised: the machine was switched off.
     pub fn forget_promises(&mut self) {
-        self.promised_until = Instant::FAR;
+        let known = core::mem::replace(&mut self.promised_until, Instant::FAR);
+        if known < Instant::FAR {
+            self.forgotten_promise = known;
+        }
+    }
+
+    /// Until when a starting node has to assume promises. Like the daemon, it relies on what the
+    /// last node has published, which may have had a longer token.
+    #[must_use]
+    pub fn earlier_promises(&self, now: Real) -> Instant {
+        let published = Some(self.promised_until).filter(|until| *until < Instant::FAR);
+        published.unwrap_or_else(|| {
+            self.forgotten_promise.max(self.clock.local(now) + self.cluster.lease())
+        })
     }
 
     /// A node starts: nothing is left of the last one but its promises. A starting daemon clears

@@ -44,9 +44,7 @@ impl World {
             seed: self.prng.next_u64(),
             epoch_ceiling: content.and_then(|content| content.epoch_ceiling),
             wall_seconds: wall_ms / 1000,
-            promised_until: host
-                .promised_until
-                .min(host.clock.local(self.now) + host.cluster.lease()),
+            promised_until: host.earlier_promises(self.now),
             vote_state: content.map(|content| content.vote_state.clone()).unwrap_or_default(),
         };
         let (release, is_other_release) = self.releases.start(index, me);
