@@ -254,6 +254,7 @@ impl Engine {
         self.install_config(id);
         // Its last view counts by the earlier configuration, and must not get quorum again.
         self.give_up_lease();
+        self.votes.grants.forget_grants(now);
         self.cfg.agreed = agreed;
         self.set_abstains(self.durable.abstains || abstains);
         self.config_updates.adopting_until = now;
