@@ -178,11 +178,13 @@ impl Table {
         entries.insert(entries.partition_point(|it| it.order() < entry.order()), entry);
     }
 
-    /// Drops the requests of lost nodes (G-10).
+    /// Drops the requests of lost nodes (G-10). The last messages of a view may have another order
+    /// on another side, and so another heir (LK-06).
     pub(super) fn on_view(&mut self, epoch: Epoch, kept: &NodeSet) {
         (self.epoch, self.requests, self.grants) = (epoch, 0, 0);
         self.locks.retain(|_, entries| {
             entries.retain(|entry| kept.contains(entry.node));
+            entries.iter_mut().for_each(|entry| entry.is_heir = false);
             !entries.is_empty()
         });
     }

@@ -1,16 +1,16 @@
 //! A holder fails, and its work lasts as long as it may (INV-LOCK). Each wait has its case.
 
-use cman_node::{FenceRequest, FenceStep, Session};
+use cman_node::{Command, FenceRequest, FenceStep, Session};
 use cman_services::{LockRequest, fencing::Standing};
 use cman_types::lock::{
     LockKind::{self, Address, FencedUnit, Process, Unit},
-    MoveTarget,
+    MoveTarget, STOP_TIME,
 };
 use core::time::Duration;
 
 use super::{
     PlainPlay, Scenario,
-    helpers::{expect, others, settle, split, token},
+    helpers::{coordinator, expect, others, settle, split, token},
 };
 use crate::{
     clock::nanos,
@@ -60,9 +60,10 @@ const CASES: [(&str, &str, LockKind, f64, Fault); 10] = [
 ];
 
 /// Sequences of several faults.
-const STORIES: [(&str, &str, PlainPlay); 2] = [
+const STORIES: [(&str, &str, PlainPlay); 3] = [
     ("lock-outdated-departure", "only a restarted node saw the holder return", outdated_departure),
     ("lock-heir-of-another-kind", "an address is released, and a unit waits", heir_of_another_kind),
+    ("lock-two-heirs", "a release reaches both sides of a split, with other requests", two_heirs),
 ];
 
 pub(super) fn all() -> Vec<Scenario> {
@@ -134,6 +135,29 @@ fn heir_of_another_kind(world: &mut World) -> Check {
     expect(world, is_moved && keepers.holder(0) == Some(0), "the address is to move")?;
     keepers.run(world, token(world))?;
     expect(world, keepers.holder(0) != Some(1), "the unit waits for fencing")
+}
+
+/// LK-06. The coordinator still receives the others, and orders a request of its own that they
+/// never see.
+fn two_heirs(world: &mut World) -> Check {
+    let ms = Duration::from_millis;
+    settle(world)?;
+    let mut keepers = Keepers::new(world, &[Process], 1);
+    let first = coordinator(world);
+    let rest = others(world, &[first]);
+    // The end of the view orders their messages by sender, and the request must come first.
+    let (second, holder) = (rest[0], rest[1]);
+    [first, second].into_iter().for_each(|host| keepers.kill(world, host, 0, PATIENCE));
+    keepers.until(world, PATIENCE, "a first holder", |it| it.holder(0) == Some(holder))?;
+    let is_revoked = world.command(holder, Command::HandOverLocks).is_ok();
+    expect(world, is_revoked, "the holder is asked to release")?;
+    keepers.run(world, STOP_TIME - ms(700))?;
+    world.cut(&world.paths_of(first, true, false));
+    keepers.kill(world, first, 0, ms(100));
+    keepers.kill(world, second, 0, ms(400));
+    keepers
+        .until(world, token(world), "the coordinator inherits", |it| it.holder(0) == Some(first))?;
+    keepers.until(world, PATIENCE, "the majority continues", |it| it.holder(0) == Some(second))
 }
 
 fn cut(_: &mut Keepers, world: &mut World, host: usize) {
