@@ -16,6 +16,7 @@ const COMMANDS: &[&[&str]] = &[
     &["sim", "run", "--seeds", "100000", "--keep-going"],
     &["sim", "run", "--only", "permanent", "--seeds", "400", "--keep-going"],
     &["sim", "run", "--only", "fencing", "--seeds", "3000", "--keep-going"],
+    &["sim", "run", "--only", "locks", "--seeds", "3000", "--keep-going"],
     &["sim", "run", "--only", "witness", "--seeds", "3000", "--keep-going"],
     &["sim", "scale", "--nodes", "100,1000"],
     &["sim", "scenario", "thousand-nodes-idle"],
