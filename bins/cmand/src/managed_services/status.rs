@@ -41,7 +41,11 @@ impl Facts<'_> {
         let nodes = self.config.nodes.iter().filter(|_| service.enabled);
         let obstacles: Vec<_> =
             nodes.filter_map(|node| self.obstacle(service, node, &requests)).collect();
-        let (state, reason) = match (holder, waiting.clone().find_map(|it| it.hindrance.as_ref())) {
+        // A node that stops a unit without the lock is a candidate afterwards.
+        let occupier = requests.iter().find(|it| it.terms.is_occupied);
+        let hindrance = waiting.clone().find_map(|it| it.hindrance.clone());
+        let hindrance = hindrance.or(occupier.map(|it| Hindrance::Held(it.node)));
+        let (state, reason) = match (holder, hindrance) {
             (Some(holder), _) => of_holder(&holder.terms.note),
             _ if !service.enabled => (ServiceState::Stopped, String::new()),
             _ if !self.is_quorate => (ServiceState::Unknown, "this node has no quorum".to_owned()),
@@ -49,7 +53,7 @@ impl Facts<'_> {
                 (ServiceState::Waiting, Hindrance::Waiting.to_string())
             }
             (None, Some(Hindrance::Held(node))) => {
-                let reason = format!("its unit still stops on {}", name(*node, self.config));
+                let reason = format!("its unit still stops on {}", name(node, self.config));
                 (ServiceState::Waiting, reason)
             }
             (None, Some(hindrance)) => (ServiceState::Down, self.named(&hindrance.to_string())),
@@ -152,6 +156,9 @@ pub(super) mod tests {
         assert_eq!(shown(&[fencing], true), ("down", None, "n3 must be fenced first".into()));
         let reason = format!("no node can run it (n1: the check failed; n2: {NO_KEEPER})");
         assert_eq!(shown(&[request(1, None, None, "the check failed")], true).2, reason);
+        let mut stray = request(1, None, None, "its unit ran here without the lock");
+        stray.terms.is_occupied = true;
+        assert_eq!(shown(&[stray], true), ("waiting", None, "its unit still stops on n1".into()));
         assert_eq!(shown(&[], false).0, "unknown");
     }
 
