@@ -185,6 +185,7 @@ fn a_unit_without_its_lock_is_stopped_and_one_that_cannot_stop_is_fenced() -> Re
     wait_for(&machines, 1, &[2])?;
     machines.run(2, "systemctl start /srv/my-data")?;
     wait(&machines, 2, IS_CLEAN)?;
+    wait_for(&machines, 1, &[2])?;
     machines.run(1, "cd /srv/my-data && setsid --fork sleep 999 >/dev/null 2>&1")?;
     machines.run(2, "cman service move db --timeout 1 || true")?;
     wait(&machines, 2, "cman service list | grep 'n1 must be fenced first'")?;
