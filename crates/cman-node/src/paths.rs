@@ -212,9 +212,9 @@ impl Paths {
         limits?.into_iter().max_by_key(|limit| limit.bytes)
     }
 
-    /// The state of the paths to a member, by link.
+    /// The state of the paths to a member, by link. It is unknown while they are not probed.
     pub(crate) fn status(&self, node: NodeId) -> Vec<PathStatus> {
-        let found = self.nodes.get(&node).filter(|node| node.is_member);
+        let found = self.nodes.get(&node).filter(|node| node.is_member && self.probes_members());
         let Some(PeerPaths { paths, chosen, .. }) = found else { return Vec::new() };
         let carries = |link: u8| chosen.is_none_or(|chosen| chosen == link);
         paths.iter().map(|(&link, path)| path.status(link, carries(link))).collect()
@@ -374,6 +374,7 @@ mod tests {
             assert!(network.now <= end);
             network.run(1);
         }
+        assert_eq!(network.works(2), [false; 0], "a failure would be shown for ever");
     }
 
     #[test]
