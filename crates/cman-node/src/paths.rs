@@ -40,6 +40,8 @@ pub(crate) struct Paths {
     links: Links,
     /// The time between two probes of a path, for few nodes.
     interval: Duration,
+    /// The longest round trip that the token bears.
+    round_trip_max: Duration,
     nodes: BTreeMap<NodeId, PeerPaths>,
     next_probes: Instant,
     /// The paths of the only link are probed until then.
@@ -69,7 +71,9 @@ const MEASURED_FOR: Duration = Duration::from_secs(10);
 impl Paths {
     /// Those of a node that has only the first link.
     pub(crate) fn new(token: Duration) -> Self {
-        Self { interval: Timing::new(token).path_probe_interval(), ..Self::default() }
+        let mut paths = Self::default();
+        paths.set_token(token);
+        paths
     }
 
     /// The links are these from now on. Paths on links that stay keep their state.
@@ -97,7 +101,9 @@ impl Paths {
 
     /// Sets the token, from which the interval of probes is derived: R-200.
     pub(crate) fn set_token(&mut self, token: Duration) {
-        self.interval = Timing::new(token).path_probe_interval();
+        let timing = Timing::new(token);
+        (self.interval, self.round_trip_max) =
+            (timing.path_probe_interval(), timing.round_trip_max());
     }
 
     /// When [`Self::tick`] must be called at the latest.
@@ -138,6 +144,9 @@ impl Paths {
             node.is_member = is_member;
             for &link in &self.links.numbers {
                 let path = node.paths.entry(link).or_insert_with(|| Path::new(now));
+                if !path.may_probe(now, self.round_trip_max) {
+                    continue;
+                }
                 self.probes += 2;
                 let (number, second) = (self.probes - 1, self.probes);
                 path.probe(now, number);
@@ -224,6 +233,7 @@ impl Paths {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::collections::VecDeque;
 
     const TOKEN: Duration = Duration::from_secs(2);
 
@@ -357,6 +367,31 @@ mod tests {
         network.carries_multicast = |_, _| true;
         network.run(10);
         assert_eq!(lacking(&network, false), []);
+    }
+
+    /// The token bears 167 ms.
+    #[test]
+    fn a_long_path_works_and_has_its_latency() {
+        for round_trip in [20, 62, 66, 100, 160, 400].map(Duration::from_millis) {
+            let mut paths = Paths::new(TOKEN);
+            paths.set_links(Instant::ZERO, Links { numbers: vec![0, 1], passive: true });
+            let mut replies = VecDeque::<(Instant, u8, DataProbe)>::new();
+            for now in (0..30_000).map(|ms| Instant::ZERO + Duration::from_millis(ms)) {
+                while replies.front().is_some_and(|(at, ..)| *at <= now) {
+                    let (_, link, reply) = replies.pop_front().unwrap();
+                    paths.on_reply(now, node(2), link, reply);
+                }
+                for PathProbe { link, probe, .. } in paths.tick(now, [node(2)].into_iter(), &[]) {
+                    replies.extend(probe.replies().map(|reply| (now + round_trip, link, reply)));
+                }
+                let is_borne = round_trip < TOKEN / 12;
+                let is_down = paths.status(node(2)).iter().any(PathStatus::is_down);
+                assert!(!(is_borne && is_down), "{round_trip:?} at {now:?}");
+            }
+            let path = paths.status(node(2))[0];
+            let found = (path.works, path.loss_percent, path.is_narrow, path.latency);
+            assert_eq!(found, (true, 0, false, Some(round_trip)));
+        }
     }
 
     ///

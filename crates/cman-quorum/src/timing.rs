@@ -267,6 +267,8 @@ timers! {
     session_timeout = token * 10;
     /// The time between the probes of one path.
     path_probe_interval = token / 32;
+    /// The longest round trip between members for which the other timers are made.
+    round_trip_max = heartbeat_interval;
     /// How long the last frame of a node shows the state of its path.
     path_evidence_valid = token / 2;
 }

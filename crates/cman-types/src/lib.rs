@@ -18,6 +18,7 @@
 //! | [`vote_text`] | the vote state as text |
 //! | [`vote_options`] | options of the configuration for quorum |
 //! | [`time`] | instants on a node's own monotonic clock |
+//! | [`round_trip`] | the estimate of the time until another node answers |
 //! | [`span`] | durations as text for operators |
 //! | [`hash`] | a hash that is the same in every build |
 //! | [`secret`] | which settings no output shows |
@@ -40,6 +41,7 @@ pub mod message_sizes;
 pub mod node;
 pub mod node_set;
 pub mod prng;
+pub mod round_trip;
 pub mod secret;
 pub mod span;
 pub mod text;
@@ -58,6 +60,7 @@ pub use majority::Majority;
 pub use node::{Incarnation, Member, MemberId, NodeId, Salt};
 pub use node_set::NodeSet;
 pub use prng::Prng;
+pub use round_trip::RoundTrip;
 pub use span::Span;
 pub use time::Instant;
 pub use view::{Epoch, View, ViewId};

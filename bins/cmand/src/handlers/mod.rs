@@ -34,6 +34,8 @@ use std::time::Duration;
 
 /// In this time the other nodes answer the first probes of their paths.
 const FIRST_ANSWERS: Duration = Duration::from_millis(250);
+/// How often that time passes while a path has no answer.
+const ANSWER_WAITS_MAX: u32 = 3;
 
 /// The state after the paths were measured. If there is only one link, this begins now.
 async fn measured_paths(context: &Context) -> Result<Snapshot, EngineError> {
@@ -43,6 +45,14 @@ async fn measured_paths(context: &Context) -> Result<Snapshot, EngineError> {
     }
     // It is possible in every state.
     let _never = context.engine.run_command(Command::MeasurePaths).await?;
+    // A distant member needs longer.
+    for _ in 1..ANSWER_WAITS_MAX {
+        tokio::time::sleep(FIRST_ANSWERS).await;
+        let now = context.engine.status().await?;
+        if now.status.nodes.iter().flat_map(|node| &node.paths).all(|it| it.latency.is_some()) {
+            return Ok(now);
+        }
+    }
     tokio::time::sleep(FIRST_ANSWERS).await;
     context.engine.status().await
 }

@@ -1,8 +1,9 @@
 //! The state of one path.
 
 use super::size_search::{SizeLimit, SizeSearch};
-use cman_types::Instant;
+use cman_types::{Instant, RoundTrip};
 use core::time::Duration;
+use std::collections::VecDeque;
 
 /// A path stopped to work when so many probes in a row have no answer.
 const UNANSWERED_MAX: u32 = 3;
@@ -12,6 +13,9 @@ const UNANSWERED_SUSPECT: u32 = 2;
 const LOST_MAX: u32 = 4;
 /// Messages return to a path when it has lost at most so many of them.
 const CLEAN_LOST_MAX: u32 = 1;
+
+/// The answers to so many probes are awaited. Late ones show that the round trip has grown.
+const AWAITED_MAX: usize = 16;
 
 /// The state of a path, for tools.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -52,8 +56,9 @@ impl PathStatus {
 pub(super) struct Path {
     works: bool,
     since: Instant,
-    /// The last probe, and when it was sent.
-    last: Option<(u64, Instant)>,
+    /// The probes since the last answered one, and when they were sent.
+    awaited: VecDeque<(u64, Instant)>,
+    probed_at: Option<Instant>,
     /// One bit for each of the last 32 probes that were due for an answer: whether there was one.
     answers: u32,
     /// How many of these bits are valid.
@@ -61,8 +66,7 @@ pub(super) struct Path {
     unanswered: u32,
     /// Since when it has lost hardly anything.
     clean_since: Option<Instant>,
-    latency: Option<Duration>,
-    jitter: Duration,
+    round_trip: Option<RoundTrip>,
     sizes: SizeSearch,
     /// The last multicast probe, if it is not answered yet.
     multicast_probe: Option<u64>,
@@ -76,13 +80,13 @@ impl Path {
         Self {
             works: false,
             since: now,
-            last: None,
+            awaited: VecDeque::new(),
+            probed_at: None,
             answers: 0,
             counted: 0,
             unanswered: 0,
             clean_since: None,
-            latency: None,
-            jitter: Duration::ZERO,
+            round_trip: None,
             sizes: SizeSearch::new(),
             multicast_probe: None,
             multicasts_lost: 0,
@@ -105,15 +109,26 @@ impl Path {
         self.works && self.carries_multicast == Some(false)
     }
 
+    /// Whether the answers to the last probes have had their time. `longest`: the longest round trip
+    /// that the token bears. A stall must not slow down the probes of a short path beyond it.
+    pub(super) fn may_probe(&self, now: Instant, longest: Duration) -> bool {
+        let limited = |it: RoundTrip| it.timeout().min(longest.max(it.least * 2));
+        self.probed_at.is_none_or(|at| now.since(at) >= self.round_trip.map_or(longest, limited))
+    }
+
     /// The next probe is sent. The last one counts as lost if it has no answer yet.
     pub(super) fn probe(&mut self, now: Instant, number: u64) {
-        if self.last.is_some() {
+        if !self.awaited.is_empty() {
             self.count(now, false);
             if self.unanswered >= UNANSWERED_MAX {
                 self.set_works(now, false);
             }
         }
-        self.last = Some((number, now));
+        if self.awaited.len() == AWAITED_MAX {
+            self.awaited.pop_front();
+        }
+        self.awaited.push_back((number, now));
+        self.probed_at = Some(now);
     }
 
     /// The size of a further probe with this number, if one is due.
@@ -121,21 +136,22 @@ impl Path {
         if self.works { self.sizes.next(number) } else { None }
     }
 
-    /// An answer arrived. Only that to the last probe counts. `returned`: it had the size of a
-    /// probe of [`Self::probe_size`].
+    /// An answer arrived. A late one only corrects the round trip. `returned`: it had the size
+    /// of a probe of [`Self::probe_size`].
     pub(super) fn on_reply(&mut self, now: Instant, number: u64, returned: bool) {
         if self.multicast_probe.take_if(|last| *last == number).is_some() {
             (self.multicasts_lost, self.carries_multicast) = (0, Some(true));
             return;
         }
         self.sizes.on_reply(number, returned);
-        let Some((_, sent)) = self.last.take_if(|(last, _)| *last == number) else { return };
-        self.count(now, true);
-        self.set_works(now, true);
-        let latency = now.since(sent);
-        let before = *self.latency.get_or_insert(latency);
-        self.latency = Some((before * 7 + latency) / 8);
-        self.jitter = (self.jitter * 7 + before.abs_diff(latency)) / 8;
+        let Some(at) = self.awaited.iter().position(|(it, _)| *it == number) else { return };
+        if let Some((_, sent)) = self.awaited.drain(..=at).next_back() {
+            self.round_trip = Some(RoundTrip::with_sample(self.round_trip, now.since(sent)));
+        }
+        if self.awaited.is_empty() {
+            self.count(now, true);
+            self.set_works(now, true);
+        }
     }
 
     fn count(&mut self, now: Instant, answered: bool) {
@@ -199,8 +215,8 @@ impl Path {
             link,
             works: self.works,
             since: self.since,
-            latency: self.latency,
-            jitter: self.jitter,
+            latency: self.round_trip.map(|it| it.smoothed),
+            jitter: self.round_trip.map_or(Duration::ZERO, |it| it.variation),
             loss_percent: u8::try_from(percent).unwrap_or(100),
             // The search begins with a small size.
             size_max: self.sizes.carries_all().map_or(0, |_| self.size_max()),

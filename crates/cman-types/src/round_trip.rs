@@ -1,0 +1,58 @@
+//! The smoothed round trip to another node, as TCP and QUIC estimate it (RFC 9002, section 5).
+
+use core::time::Duration;
+
+/// An estimate from at least one sample.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub struct RoundTrip {
+    /// The moving average.
+    pub smoothed: Duration,
+    /// The moving average of the deviation from it.
+    pub variation: Duration,
+    /// The shortest sample, which a stall of either node does not falsify.
+    pub least: Duration,
+}
+
+impl RoundTrip {
+    /// The estimate after another sample.
+    #[must_use]
+    pub fn with_sample(before: Option<Self>, sample: Duration) -> Self {
+        let first = Self { smoothed: sample, variation: sample / 8, least: sample };
+        before.map_or(first, |before| Self {
+            smoothed: (before.smoothed * 7 + sample) / 8,
+            variation: (before.variation * 3 + before.smoothed.abs_diff(sample)) / 4,
+            least: before.least.min(sample),
+        })
+    }
+
+    /// The time within which an answer is expected.
+    #[must_use]
+    pub fn timeout(&self) -> Duration {
+        self.smoothed + (self.variation * 4).max(self.smoothed / 8)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn after(samples_ms: impl IntoIterator<Item = u64>) -> RoundTrip {
+        let samples = samples_ms.into_iter().map(Duration::from_millis);
+        samples.fold(None, |before, sample| Some(RoundTrip::with_sample(before, sample))).unwrap()
+    }
+
+    #[test]
+    fn the_timeout_leaves_room_for_the_variation() {
+        assert_eq!(after([80]).timeout(), Duration::from_millis(120));
+        assert_eq!(after([80; 20]).timeout(), Duration::from_millis(90));
+        let varying = after([60, 100].repeat(20));
+        assert!(varying.timeout() > Duration::from_millis(140), "{varying:?}");
+    }
+
+    #[test]
+    fn a_stall_is_forgotten() {
+        let stalled = after([1, 900].into_iter().chain([1; 60]));
+        assert_eq!(stalled.least, Duration::from_millis(1));
+        assert!(stalled.timeout() < Duration::from_millis(2), "{stalled:?}");
+    }
+}
