@@ -7,7 +7,7 @@
 
 use cman_client::{
     Connection, Error, Socket,
-    ipc::{ErrorCode, Event, event::ConfigEvent, nodes::NodeState},
+    ipc::{ErrorCode, Event, NetworkPath, event::ConfigEvent, nodes::NodeState},
 };
 use cman_config::{
     Diagnostic, Diagnostics, Parsed, Severity,
@@ -308,6 +308,13 @@ impl Cluster {
             )));
         }
         Ok(daemon.kill(node.id)?)
+    }
+
+    /// The measured paths from this node to the other members; none if no daemon answers here.
+    #[must_use]
+    pub fn paths(&self) -> Vec<NetworkPath> {
+        let daemon = Connection::open(&self.run_dir, Socket::Public, self.program);
+        daemon.and_then(|mut it| it.network_paths()).map(|it| it.paths).unwrap_or_default()
     }
 
     /// Who is a member now; `None` if no daemon answers here.

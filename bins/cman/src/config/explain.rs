@@ -5,6 +5,7 @@ use crate::config::{
     answer::Answer,
     check::counted,
     cli::Explain,
+    explain_distance::Farthest,
     explain_fencing, files,
     survival::{Electorate, Fate},
 };
@@ -28,10 +29,17 @@ pub(crate) fn run(cluster: &Cluster, args: &Explain, json: bool) -> Result<Answe
     let electorate = Electorate::new(&parsed, running.as_ref());
     let config = &parsed.config;
     let question = Question::new(&parsed, args, &electorate)?;
+    // Measuring takes a moment, and no question depends on it.
+    let farthest = if question.is_none() { Farthest::of(&cluster.paths()) } else { None };
     let answer = match &question {
-        _ if json => Answer::new("", as_json(file.name(), &parsed, &electorate, question.as_ref())),
+        _ if json => {
+            Answer::new("", as_json(file.name(), &parsed, &electorate, question.as_ref(), farthest))
+        }
         Some(question) => Answer::text(question.text(config, &electorate)),
-        None => Answer::text(summary(&parsed, &electorate, running.is_some())),
+        None => {
+            let distance = farthest.and_then(|it| it.warning(config)).unwrap_or_default();
+            Answer::text(summary(&parsed, &electorate, running.is_some()) + &distance)
+        }
     };
     Ok(answer.with_verdict(question.is_none_or(|question| question.survives())))
 }
@@ -332,6 +340,7 @@ fn as_json(
     parsed: &Parsed,
     electorate: &Electorate,
     question: Option<&Question>,
+    farthest: Option<Farthest>,
 ) -> Value {
     let config = &parsed.config;
     let ids = |nodes: &NodeSet| nodes.iter().map(NodeId::get).collect::<Value>();
@@ -356,6 +365,8 @@ fn as_json(
         "losses_survived": electorate.losses_survived(Fate::Continues),
         "losses_survived_with_disk": electorate.losses_survived(Fate::NeedsDisk),
         "token_ms": config.token.as_millis(),
+        "round_trip_us": farthest.map(|it| it.round_trip.as_micros()),
+        "round_trip_max_us": Timing::new(config.token).round_trip_max().as_micros(),
         "witness": config.voting_witness().map(|witness| witness.location.to_string()),
         "fencing": explain_fencing::as_json(parsed),
         "survives": question.map(Question::survives),

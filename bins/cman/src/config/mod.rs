@@ -14,6 +14,7 @@
 //! | [`listing`], [`query`], [`compare`] | show a configuration, a part of it, and differences |
 //! | [`convert`] | from and to `corosync.conf` |
 //! | [`explain`], [`survival`] | which losses and partitions the cluster survives |
+//! | [`explain_distance`] | whether the token bears the round trips |
 //! | [`explain_fencing`] | when nodes are fenced or reset |
 //! | [`files`], [`answer`] | the files that commands name, and their results |
 
@@ -28,6 +29,7 @@ pub(crate) mod convert;
 pub(crate) mod create;
 pub(crate) mod edit;
 pub(crate) mod explain;
+mod explain_distance;
 mod explain_fencing;
 pub(crate) mod files;
 pub(crate) mod level;
