@@ -30,6 +30,15 @@ impl Timer {
         &self.descriptor
     }
 
+    /// Makes the descriptor readable at `deadline` at the latest. An earlier deadline stays until
+    /// it has passed: one needless wake-up costs less than a system call for each of many changes.
+    pub fn set_at_latest(&mut self, now: Instant, deadline: Option<Instant>) {
+        let is_early_enough = |set| now < set && deadline.is_none_or(|wanted| set <= wanted);
+        if !self.deadline.is_some_and(is_early_enough) {
+            self.set(deadline);
+        }
+    }
+
     /// Replaces the deadline.
     pub fn set(&mut self, deadline: Option<Instant>) {
         if std::mem::replace(&mut self.deadline, deadline) == deadline {
@@ -55,6 +64,18 @@ mod tests {
     fn is_due_within(timer: &Timer, tv_sec: i64) -> bool {
         let mut polled = [PollFd::new(timer.descriptor(), PollFlags::IN)];
         poll(&mut polled, Some(&Timespec { tv_sec, tv_nsec: 0 })).unwrap() == 1
+    }
+
+    #[test]
+    fn a_later_deadline_is_set_only_when_the_earlier_one_has_passed() {
+        let at = |seconds| Instant::ZERO + Duration::from_secs(seconds);
+        let mut timer = Timer::new().unwrap();
+        let steps = [(1, Some(5)), (2, Some(9)), (2, None), (3, Some(4)), (4, Some(9)), (9, None)];
+        let set = steps.map(|(now, wanted)| {
+            timer.set_at_latest(at(now), wanted.map(at));
+            timer.deadline
+        });
+        assert_eq!(set, [Some(5), Some(5), Some(5), Some(4), Some(9), None].map(|it| it.map(at)));
     }
 
     #[test]

@@ -14,7 +14,7 @@ pub use error::UdpError;
 pub use socket_options::listen_by_other_family;
 
 use crate::interface::Interface;
-use offload::{PACKET_MAX, Packets};
+use offload::{BUFFER_BYTES, Packets};
 use rustix::event::PollFd;
 use socket_options::{
     open_group, open_unicast, set_multicast_interface, set_multicast_loop, set_multicast_options,
@@ -163,7 +163,7 @@ impl UdpSockets {
         let control = LaneSockets::open(config, config.port, &open, &mut warnings)?;
         let data_port = config.port.saturating_sub(1);
         let data = LaneSockets::open(config, data_port, &open, &mut warnings)?;
-        let buffer = vec![0; PACKET_MAX].into();
+        let buffer = vec![0; BUFFER_BYTES].into();
         Ok((Self { config: config.clone(), control, data, buffer }, warnings))
     }
 
@@ -208,7 +208,7 @@ impl UdpSockets {
     }
 
     /// Receives the waiting datagrams of a lane: at most `budget` from each socket, plus those that
-    /// arrived in one packet with the last one. Own multicasts are skipped. Never blocks. `empty`
+    /// arrived in the same system call as the last one. Own multicasts are skipped. Never blocks. `empty`
     /// names the sockets that are not read, and those that were read to their end afterwards.
     ///
     /// # Errors
@@ -232,25 +232,26 @@ impl UdpSockets {
             }
             let mut left = budget;
             while left > 0 {
-                let received = match offload::receive(fd, &mut self.buffer) {
-                    Ok(Some(received)) => received,
-                    Ok(None) => {
+                let received = offload::receive(fd, &mut self.buffer, left, |source, bytes| {
+                    left = left.saturating_sub(1);
+                    // The interface, which a link-local address contains, is no part of its
+                    // identity.
+                    let source = SocketAddr::new(source.ip(), source.port());
+                    if source != sockets.own {
+                        let kept = bytes.len().min(DATAGRAM_BYTES);
+                        let bytes = bytes.get_mut(..kept).unwrap_or_default();
+                        each(Datagram { source, multicast, bytes });
+                    }
+                });
+                match received {
+                    Ok(false) => {}
+                    Ok(true) => {
                         empty.0.push(fd.as_raw_fd());
                         break;
                     }
                     Err(error) => {
                         failure = Some(error);
                         break;
-                    }
-                };
-                // The interface, which a link-local address contains, is no part of its identity.
-                let source = SocketAddr::new(received.source.ip(), received.source.port());
-                for bytes in received.datagrams(&mut self.buffer) {
-                    left = left.saturating_sub(1);
-                    if source != sockets.own {
-                        let kept = bytes.len().min(DATAGRAM_BYTES);
-                        let bytes = bytes.get_mut(..kept).unwrap_or_default();
-                        each(Datagram { source, multicast, bytes });
                     }
                 }
                 if left == 0 {

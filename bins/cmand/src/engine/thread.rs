@@ -7,13 +7,14 @@
 
 use crate::engine::{Outcome, driver::NodeDriver};
 use cman_io::{
+    clock,
     lock::Lock,
     sched::{self, SchedError},
     udp::EmptySockets,
     waker::Waker,
 };
 use rustix::{
-    event::{PollFd, PollFlags, poll},
+    event::{PollFd, PollFlags, Timespec, poll},
     io::Errno,
 };
 use std::{
@@ -79,6 +80,13 @@ impl SharedDriver {
         loop {
             let mut held = self.0.lock();
             let Some(driver) = held.as_mut() else { return Outcome::Stopped };
+            // A socket may have received something since. That matters only if time has passed, and
+            // then a deadline is due. One more poll costs less than reading each socket.
+            if driver.is_due(clock::now()) {
+                empty = wait(&descriptors, waker, Some(&Timespec::default()));
+            }
+            // The run may close sockets, and open others with their ports.
+            descriptors.clear();
             if let Some(outcome) = driver.run_once(empty) {
                 let driver = held.take();
                 drop(held);
@@ -87,9 +95,7 @@ impl SharedDriver {
             }
             driver.prepare_wait(&mut descriptors);
             drop(held);
-            empty = wait(&descriptors, waker);
-            // The next run may close sockets, and open others with their ports.
-            descriptors.clear();
+            empty = wait(&descriptors, waker, None);
         }
     }
 
@@ -102,10 +108,10 @@ impl SharedDriver {
 }
 
 /// Waits until a descriptor is readable. Returns those that are not.
-fn wait(descriptors: &[Arc<OwnedFd>], waker: &Waker) -> EmptySockets {
+fn wait(descriptors: &[Arc<OwnedFd>], waker: &Waker, timeout: Option<&Timespec>) -> EmptySockets {
     let polled = descriptors.iter().map(|descriptor| PollFd::new(descriptor, PollFlags::IN));
     let mut polled: Vec<_> = polled.chain([PollFd::new(waker, PollFlags::IN)]).collect();
-    match poll(&mut polled, None) {
+    match poll(&mut polled, timeout) {
         Ok(_) => EmptySockets::of(&polled),
         Err(error) => {
             // The only other error is missing memory. Continue, but do not spin.

@@ -18,6 +18,7 @@ use std::{
     mem::{MaybeUninit, offset_of, size_of},
     net::SocketAddr,
     os::fd::{AsRawFd, OwnedFd},
+    ptr::null_mut,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -32,7 +33,12 @@ const SENT_MAX: usize = 64_000;
 /// forgotten costs one refused system call.
 const REFUSING_MAX: usize = 1024;
 /// The largest packet that is received, in bytes.
-pub(crate) const PACKET_MAX: usize = 1 << 16;
+const PACKET_MAX: usize = 1 << 16;
+/// With room for a second packet, the call that receives a single one also shows that the socket is
+/// empty.
+const PACKETS_PER_CALL: usize = 2;
+/// The room that [`receive`] needs.
+pub(crate) const BUFFER_BYTES: usize = PACKETS_PER_CALL * PACKET_MAX;
 
 /// Combines the datagrams of one socket into packets.
 #[derive(Debug, Default)]
@@ -137,78 +143,74 @@ fn packet_length(datagrams: &[IoSlice<'_>]) -> usize {
     if shorter && same < most { same + 1 } else { same }
 }
 
-/// The result of one system call: at least one datagram, which may be empty.
-#[derive(Debug)]
-pub(crate) struct Received {
-    pub(crate) source: SocketAddr,
-    /// The length of all datagrams together.
-    length: usize,
-    /// The length of each datagram except the last, which may be shorter.
-    size: usize,
-}
-
-impl Received {
-    /// The received datagrams in `buffer`.
-    pub(crate) fn datagrams<'b>(
-        &self,
-        buffer: &'b mut [u8],
-    ) -> impl Iterator<Item = &'b mut [u8]> + use<'b> {
-        let mut rest = buffer.get_mut(..self.length);
-        let size = self.size;
-        std::iter::from_fn(move || {
-            let bytes = rest.take()?;
-            let (datagram, others) = bytes.split_at_mut(size.min(bytes.len()));
-            rest = Some(others).filter(|others| !others.is_empty());
-            Some(datagram)
-        })
-    }
-}
-
-/// Receives a packet into a buffer of [`PACKET_MAX`] bytes; `None` if there is none.
-pub(crate) fn receive(fd: &OwnedFd, buffer: &mut [u8]) -> io::Result<Option<Received>> {
-    loop {
-        match receive_once(fd, buffer) {
-            Ok(Some(received)) => return Ok(Some(received)),
-            // A datagram without a source address.
-            Ok(None) | Err(Errno::INTR) => {}
-            Err(Errno::AGAIN) => return Ok(None),
-            Err(error) => return Err(error.into()),
-        }
-    }
-}
-
 /// The room for the control message with the segment size.
 #[repr(C, align(8))]
-#[derive(Default)]
+#[derive(Clone, Copy, Default)]
 struct Control([u8; 32]);
 
-fn receive_once(fd: &OwnedFd, buffer: &mut [u8]) -> rustix::io::Result<Option<Received>> {
-    let mut source = MaybeUninit::<SocketAddrStorage>::zeroed();
-    let mut control = Control::default();
-    let mut part = libc::iovec { iov_base: buffer.as_mut_ptr().cast(), iov_len: buffer.len() };
+/// Receives at most `wanted` packets into a buffer of [`BUFFER_BYTES`], and calls `each` with every
+/// datagram and its source. Returns whether the socket is empty now.
+pub(crate) fn receive(
+    fd: &OwnedFd,
+    buffer: &mut [u8],
+    wanted: usize,
+    mut each: impl FnMut(SocketAddr, &mut [u8]),
+) -> io::Result<bool> {
+    let wanted = wanted.min(PACKETS_PER_CALL);
+    let mut sources = [const { MaybeUninit::<SocketAddrStorage>::zeroed() }; PACKETS_PER_CALL];
+    let mut controls = [Control::default(); PACKETS_PER_CALL];
+    let mut rooms = buffer.chunks_mut(PACKET_MAX);
+    let mut parts = [(); PACKETS_PER_CALL].map(|()| {
+        let room = rooms.next().unwrap_or_default();
+        libc::iovec { iov_base: room.as_mut_ptr().cast(), iov_len: room.len() }
+    });
     // SAFETY: needed because the structure has private padding. Zeros are a value of it.
-    let mut header: libc::msghdr = unsafe { MaybeUninit::zeroed().assume_init() };
-    header.msg_name = source.as_mut_ptr().cast();
-    header.msg_namelen = u32::try_from(size_of::<SocketAddrStorage>()).unwrap_or(0);
-    header.msg_iov = &raw mut part;
-    header.msg_iovlen = 1;
-    header.msg_control = control.0.as_mut_ptr().cast();
-    header.msg_controllen = control.0.len() as _;
+    let mut headers: [libc::mmsghdr; PACKETS_PER_CALL] =
+        unsafe { MaybeUninit::zeroed().assume_init() };
+    let targets = sources.iter_mut().zip(&mut controls).zip(&mut parts);
+    for (header, ((source, control), part)) in headers.iter_mut().zip(targets) {
+        let header = &mut header.msg_hdr;
+        header.msg_name = source.as_mut_ptr().cast();
+        header.msg_namelen = u32::try_from(size_of::<SocketAddrStorage>()).unwrap_or(0);
+        (header.msg_iov, header.msg_iovlen) = (part, 1);
+        header.msg_control = control.0.as_mut_ptr().cast();
+        header.msg_controllen = control.0.len() as _;
+    }
+    let (list, length) = (headers.as_mut_ptr(), u32::try_from(wanted).unwrap_or(1));
     // SAFETY: needed because no safe wrapper returns this control message. The descriptor is open;
     // all pointers are to live memory of the given lengths, and nothing else refers to it during
     // the call.
-    let length = unsafe { libc::recvmsg(fd.as_raw_fd(), &raw mut header, libc::MSG_DONTWAIT) };
-    let Ok(length) = usize::try_from(length) else { return Err(last_error()) };
-    let name_length = header.msg_namelen;
-    if name_length == 0 {
-        return Ok(None);
+    let count = unsafe {
+        libc::recvmmsg(fd.as_raw_fd(), list, length, libc::MSG_DONTWAIT as _, null_mut())
+    };
+    let Ok(count) = usize::try_from(count) else {
+        return match last_error() {
+            Errno::AGAIN => Ok(true),
+            Errno::INTR => Ok(false),
+            error => Err(error.into()),
+        };
+    };
+    let results = headers.iter().zip(&sources).zip(&controls).take(count);
+    for (((header, source), control), room) in results.zip(buffer.chunks_mut(PACKET_MAX)) {
+        let Some(source) = source_of(header, source) else { continue };
+        let packet = room.get_mut(..header.msg_len as usize).unwrap_or_default();
+        match segment_size(&control.0).filter(|size| *size < packet.len()) {
+            Some(size) => packet.chunks_mut(size).for_each(|datagram| each(source, datagram)),
+            None => each(source, packet),
+        }
     }
+    Ok(count < wanted)
+}
+
+/// `None` for a datagram without a source address.
+fn source_of(
+    header: &libc::mmsghdr,
+    source: &MaybeUninit<SocketAddrStorage>,
+) -> Option<SocketAddr> {
+    let length = Some(header.msg_hdr.msg_namelen).filter(|length| *length > 0)?;
     // SAFETY: needed to convert the address that the kernel wrote. All of the storage is
     // initialised, and the length comes from the kernel.
-    let source = unsafe { SocketAddrAny::read(source.as_ptr(), name_length) };
-    let Ok(source) = SocketAddr::try_from(source) else { return Ok(None) };
-    let size = segment_size(&control.0).unwrap_or(length).max(1);
-    Ok(Some(Received { source, length, size }))
+    SocketAddr::try_from(unsafe { SocketAddrAny::read(source.as_ptr(), length) }).ok()
 }
 
 /// Returns the segment size; `None` for a single datagram. No other control message is enabled, so

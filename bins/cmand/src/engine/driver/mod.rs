@@ -89,14 +89,9 @@ impl NodeDriver {
     /// Handles everything that one wake-up is about; `empty` is what it was not about. The node
     /// requires this order: queued datagrams are read before timers are evaluated, and the lease is
     /// published before anything is sent. Returns the outcome if the thread has to end.
-    pub(super) fn run_once(&mut self, mut empty: EmptySockets) -> Option<Outcome> {
+    pub(super) fn run_once(&mut self, empty: EmptySockets) -> Option<Outcome> {
         if self.progress.outcome.is_some() {
             return self.progress.outcome.take();
-        }
-        // A socket may have received something since. That matters only if time has passed, and
-        // then a deadline is due.
-        if self.is_due(clock::now()) {
-            empty = EmptySockets::default();
         }
         if !empty.contains(&self.waker) {
             self.waker.clear();
@@ -124,7 +119,7 @@ impl NodeDriver {
         self.dispatch_requests(now);
         self.run_timers(now);
         self.end_run((0, 0));
-        self.set_timer();
+        self.set_timer(now);
         if self.progress.outcome.is_some() {
             self.waker.wake();
         }
@@ -133,12 +128,13 @@ impl NodeDriver {
 
     /// Sets the timer, and adds it to `descriptors` together with the sockets to wait for.
     pub(super) fn prepare_wait(&mut self, descriptors: &mut Vec<Arc<OwnedFd>>) {
+        let now = clock::now();
         let lanes: &[_];
-        (lanes, self.progress.data_paused_until) = match self.dispatcher.read_budget(clock::now()) {
+        (lanes, self.progress.data_paused_until) = match self.dispatcher.read_budget(now) {
             ReadBudget::Datagrams(_) => (&udp::Lane::ALL[..], None),
             ReadBudget::PausedUntil(end) => (&[udp::Lane::Control][..], Some(end)),
         };
-        self.set_timer();
+        self.set_timer(now);
         descriptors.extend(lanes.iter().flat_map(|lane| self.network.descriptors(*lane)).cloned());
         descriptors.push(self.timer.descriptor().clone());
     }
@@ -156,12 +152,12 @@ impl NodeDriver {
         }
     }
 
-    fn set_timer(&mut self) {
+    fn set_timer(&mut self, now: Instant) {
         let deadlines = self.node.poll_timeout().into_iter();
-        self.timer.set(deadlines.chain(self.progress.data_paused_until).min());
+        self.timer.set_at_latest(now, deadlines.chain(self.progress.data_paused_until).min());
     }
 
-    fn is_due(&self, now: Instant) -> bool {
+    pub(super) fn is_due(&self, now: Instant) -> bool {
         self.node.poll_timeout().is_some_and(|deadline| deadline <= now)
     }
 
