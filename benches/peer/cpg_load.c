@@ -4,12 +4,13 @@
  * `cargo xtask bench peer`.
  *
  *   cpg_load GROUP MEMBERS SENDERS SIZE flood SECONDS yes|no
+ *   cpg_load GROUP MEMBERS SENDERS SIZE wait  SECONDS yes|no
  *   cpg_load GROUP MEMBERS SENDERS SIZE RATE  COUNT   yes|no
  *
  * Begins when MEMBERS processes are in GROUP. Of these, SENDERS were started with "yes": they send
- * messages of SIZE bytes as fast as they are taken, or COUNT of them at 100 a second, and after
- * these a farewell. A sender's messages come in the order in which it sent them, so whoever has
- * all farewells has everything, and ends.
+ * messages of SIZE bytes as fast as they are taken, or each when the one before has come back (one
+ * sender only), or COUNT of them at RATE a second, and after these a farewell. A sender's messages
+ * come in the order in which it sent them, so whoever has all farewells has everything, and ends.
  */
 #include <corosync/cpg.h>
 #include <errno.h>
@@ -35,7 +36,7 @@ static const uint64_t FAREWELL = UINT64_MAX;
 
 static struct options {
 	size_t members, senders, size;
-	bool paced, sends;
+	bool paced, waits, sends;
 	uint64_t rate; /* messages a second, if paced */
 	uint64_t amount;
 } options;
@@ -156,6 +157,24 @@ static void *send_all(void *nothing)
 	return NULL;
 }
 
+/* Sends the next message if the last one has come back, in the thread that receives. */
+static bool send_in_turn(void)
+{
+	static unsigned char *message;
+	static uint64_t begin;
+	if (delivered < sent)
+		return true;
+	if (message == NULL) {
+		begin = now_ns();
+		if ((message = calloc(1, options.size)) == NULL)
+			return false;
+	}
+	if (now_ns() - begin < options.amount * 1000000000ull)
+		return send_one(message, options.size, sent++);
+	options.sends = false;
+	return send_one(message, sizeof(struct stamp), FAREWELL);
+}
+
 static bool join(void)
 {
 	cpg_callbacks_t callbacks = { .cpg_deliver_fn = on_message, .cpg_confchg_fn = on_change };
@@ -188,7 +207,10 @@ static bool receive_all(void)
 				return false;
 			}
 		}
-		if (everybody_here && options.sends && !begun) {
+		if (everybody_here && options.sends && options.waits) {
+			if (!send_in_turn())
+				return false;
+		} else if (everybody_here && options.sends && !begun) {
 			if (pthread_create(&sender, NULL, send_all, NULL) != 0)
 				return false;
 			begun = true;
@@ -239,6 +261,7 @@ static bool parse(int count, char **words)
 	options.size = strtoul(words[4], NULL, 10);
 	options.rate = strtoull(words[5], NULL, 10);
 	options.paced = options.rate > 0;
+	options.waits = strcmp(words[5], "wait") == 0;
 	options.amount = strtoull(words[6], NULL, 10);
 	options.sends = strcmp(words[7], "yes") == 0;
 	if (options.members == 0 || options.senders == 0 || options.amount == 0)
@@ -255,7 +278,7 @@ static bool parse(int count, char **words)
 int main(int count, char **words)
 {
 	if (!parse(count, words)) {
-		fprintf(stderr, "usage: cpg_load GROUP MEMBERS SENDERS SIZE flood SECONDS yes|no\n"
+		fprintf(stderr, "usage: cpg_load GROUP MEMBERS SENDERS SIZE flood|wait SECONDS yes|no\n"
 				"       cpg_load GROUP MEMBERS SENDERS SIZE RATE COUNT yes|no\n"
 				"SIZE is at least 16.\n");
 		return 2;

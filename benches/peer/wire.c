@@ -6,7 +6,6 @@
  *   wire receive OWN SIZE            count them until none comes for a while
  *   wire echo OWN                    return each datagram to its sender, for ever
  *   wire ping OWN PEER SIZE COUNT    send a datagram to an echo and wait for it, COUNT times
- *   wire chain RATE COUNT            pass COUNT messages, RATE a second, through four wake-ups
  *   wire bare OWN ROLE RATE COUNT    a client, and a daemon that only forwards its messages;
  *                                    ROLE is sender, coordinator or receiver
  *
@@ -34,7 +33,6 @@
 #define GROUP_PORT 7001
 #define ECHO_PORT 7002
 #define WARM_UP 100
-#define WAKE_UPS 4
 #define REALTIME_PRIORITY 49
 
 static unsigned char data[BATCH][DATAGRAM_MAX];
@@ -200,50 +198,6 @@ static void pace(uint64_t begin, uint64_t rate, size_t index)
 	clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &until, NULL);
 }
 
-/* The first process of a chain sends the time of the moment, at a pace. */
-static void send_times(int to, uint64_t rate, size_t count)
-{
-	uint64_t begin = now_ns();
-	for (size_t i = 0; i < count; i++) {
-		pace(begin, rate, i);
-		uint64_t at = now_ns();
-		if (write(to, &at, sizeof at) < 0)
-			fail("wire: cannot begin the chain");
-	}
-}
-
-/* Processes that do nothing but wake the next one. Each ends when the one before has ended. */
-static int chain(uint64_t rate, size_t count)
-{
-	uint64_t sent, *times = calloc(count, sizeof *times);
-	int from = -1, pair[2];
-	for (int i = 0; i < WAKE_UPS; i++) {
-		pid_t child;
-		if (socketpair(AF_UNIX, SOCK_SEQPACKET, 0, pair) < 0 || (child = fork()) < 0)
-			fail("wire: cannot make a chain");
-		if (child == 0) {
-			close(pair[0]);
-			if (i == 0)
-				send_times(pair[1], rate, count);
-			while (read(from, &sent, sizeof sent) > 0 && write(pair[1], &sent, sizeof sent) > 0)
-				;
-			return 0;
-		}
-		close(pair[1]);
-		close(from);
-		from = pair[0];
-	}
-	for (size_t i = 0; i < count; i++) {
-		if (times == NULL || read(from, &sent, sizeof sent) <= 0)
-			fail("wire: the chain is broken");
-		times[i] = now_ns() - sent;
-	}
-	while (wait(NULL) > 0)
-		;
-	print_times(times, count);
-	return 0;
-}
-
 /* A message of 64 bytes between bare daemons. */
 struct message {
 	uint64_t sent;
@@ -321,12 +275,10 @@ int main(int count, char **words)
 		echo(words[2]);
 	if (count == 6 && fits && atoi(words[5]) > 0 && strcmp(verb, "ping") == 0)
 		return ping(words[2], words[3], size, (size_t)atoi(words[5]));
-	if (count == 4 && size > 0 && atoi(words[2]) > 0 && strcmp(verb, "chain") == 0)
-		return chain((uint64_t)atoi(words[2]), size);
 	if (count == 6 && atoi(words[4]) > 0 && atoi(words[5]) > 0 && strcmp(verb, "bare") == 0)
 		return bare(words[2], words[3], (uint64_t)atoi(words[4]), (size_t)atoi(words[5]));
 	fprintf(stderr, "usage: wire send OWN SIZE SECONDS | receive OWN SIZE | echo OWN |\n"
-			"       ping OWN PEER SIZE COUNT | chain RATE COUNT | bare OWN ROLE RATE COUNT\n"
+			"       ping OWN PEER SIZE COUNT | bare OWN ROLE RATE COUNT\n"
 			"SIZE is at most %d\n",
 		DATAGRAM_MAX);
 	return 2;

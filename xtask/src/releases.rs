@@ -69,18 +69,44 @@ impl Release {
         if let Some(package) = self.built_package() {
             return Ok(package);
         }
-        let directory = directory();
         let package = self.path();
-        fs::create_dir_all(&directory)?;
-        let (sources, target) = (directory.join("sources"), directory.join("target"));
+        let built =
+            self.with_sources(|sources| self.build(sources, &directory().join("target")))?;
+        fs::rename(built, &package)?;
+        Ok(package)
+    }
+
+    /// A directory with the optimised programs of these packages. They are built in the target
+    /// directory of the checkout, which has their dependencies, and overwrite its programs there.
+    pub(crate) fn programs(&self, packages: &[&str]) -> Result<PathBuf> {
+        let kept = directory().join(&self.commit);
+        if kept.exists() {
+            return Ok(kept);
+        }
+        self.with_sources(|sources| {
+            let mut cargo = repository::cargo();
+            cargo.args(["build", "--release"]).args(packages.iter().flat_map(|it| ["-p", it]));
+            in_terminal(cargo.current_dir(sources).env("CARGO_TARGET_DIR", repository::target()))
+        })?;
+        let new = kept.with_extension("new");
+        fs::create_dir_all(&new)?;
+        for program in packages.iter().chain(&["cman_tool"]) {
+            fs::copy(repository::target().join("release").join(program), new.join(program))?;
+        }
+        fs::rename(new, &kept)?;
+        Ok(kept)
+    }
+
+    fn with_sources<T>(&self, build: impl FnOnce(&Path) -> Result<T>) -> Result<T> {
+        fs::create_dir_all(directory())?;
+        let sources = directory().join("sources");
         println!("building release {} ({}), which takes some minutes", self.version, self.commit);
         check_out(&self.commit, &sources)
             .context("a shallow clone needs `git fetch --unshallow`")?;
-        let built = self.build(&sources, &target);
+        let built = build(&sources);
         let git = ["worktree", "remove", "--force"];
         run("git", &[&git[..], &[text(&sources)?]].concat())?;
-        fs::rename(built?, &package)?;
-        Ok(package)
+        built
     }
 
     /// Its package, if it was built before.

@@ -124,6 +124,12 @@ impl Corosync {
         Ok(())
     }
 
+    /// The process ids of the running daemons.
+    #[must_use]
+    pub fn pids(&self) -> Vec<u32> {
+        self.daemons.values().map(|daemon| daemon.process.id()).collect()
+    }
+
     /// `kill -9`: the daemon is gone when this returns.
     pub fn kill(&mut self, node: usize) {
         self.daemons.remove(&node);

@@ -10,6 +10,7 @@
 //! | [`lab`] | namespaces on one bridge, their counters and their faults |
 //! | `address` | addresses and neighbour entries of the nodes of a lab |
 //! | [`faults`] | frames that the bridge drops, as one nftables transaction |
+//! | [`delay`] | distance between the nodes of a lab |
 //! | [`conf`] | the `cluster.conf` and the key of a test cluster |
 //! | [`node`] | one daemon: start, kill, stop, and the output of its tools |
 //! | [`cluster`] | a lab with a daemon on each node, and bounded waiting |
@@ -57,6 +58,7 @@ pub mod command;
 pub mod conf;
 pub mod corosync;
 pub mod cost;
+pub mod delay;
 pub mod events;
 pub mod faults;
 pub mod figure;

@@ -18,7 +18,7 @@ use cman_e2e::{
     node::Node,
     watch::{Watch, ms_between},
 };
-use std::{path::Path, process::Command, time::Duration};
+use std::{process::Command, time::Duration};
 
 /// Receivers run for this number of seconds after the senders, so that the last messages arrive,
 /// also at a client that starts late on a machine with more clients than processors.
@@ -31,51 +31,68 @@ const LOOK_MAX: Duration = Duration::from_millis(500);
 #[derive(Debug)]
 pub(crate) struct CmanCluster {
     cluster: Cluster,
+    programs: Programs,
 }
 
 impl CmanCluster {
-    /// The same load by `cpg_load`, the client for corosync, with these libraries.
-    pub(crate) fn clients_of_library(
-        &self,
-        cpg_load: &Path,
-        libraries: &Path,
-        group: &str,
-        load: Load,
-    ) -> Vec<Client> {
-        let nodes = self.cluster.lab().nodes();
+    /// Forms a cluster with other settings than the defaults.
+    pub(crate) fn with_conf(
+        conf: &Conf,
+        programs: &Programs,
+        interrupt: &Interrupt,
+    ) -> Result<Self> {
+        let mut cluster = Cluster::in_lab(Lab::new(conf.nodes)?, &conf.to_xml(), &programs.cman)?;
+        cluster.start_all()?;
+        let all: Vec<_> = (1..=conf.nodes).collect();
+        wait("cluster of cman", FORMED_MAX, interrupt, || {
+            Ok(cluster.wait_formed(&all, LOOK_MAX).ok())
+        })?;
+        Ok(Self { cluster, programs: programs.clone() })
+    }
+
+    /// Follows the events of these nodes.
+    pub(crate) fn watch(&self, nodes: &[usize]) -> Result<Watch> {
+        Watch::start(&self.cluster, nodes)
+    }
+
+    /// The load by `cpg_load`, the client for corosync, with our libraries.
+    pub(crate) fn clients_of_library(&self, group: &str, load: Load) -> Result<Vec<Client>> {
+        let (nodes, sender) = (self.cluster.lab().nodes(), self.sender(load)?);
+        let Programs { cpg_load, libraries, .. } = &self.programs;
         let client = |node: &Node| {
             let mut command = Command::new(cpg_load);
             command.env("LD_LIBRARY_PATH", libraries).env("CMAN_RUN_DIR", node.run_dir());
-            corosync::client(command, node.number(), nodes, group, load)
+            corosync::client(command, (node.number(), sender), nodes, group, load)
         };
-        self.cluster.nodes().map(client).collect()
+        Ok(self.cluster.nodes().map(client).collect())
+    }
+
+    /// The only sender. Any node may be the coordinator, and its messages need one wake-up less.
+    fn sender(&self, load: Load) -> Result<usize> {
+        let is_timed = !matches!(load, Load::Flood { .. });
+        Ok(if is_timed && coordinator_as_seen_by(&self.cluster, 1)? == 1 { 2 } else { 1 })
     }
 }
 
 impl System for CmanCluster {
     fn form(nodes: usize, programs: &Programs, interrupt: &Interrupt) -> Result<Self> {
-        let conf = Conf::new(nodes).to_xml();
-        let mut cluster = Cluster::in_lab(Lab::new(nodes)?, &conf, &programs.cman)?;
-        cluster.start_all()?;
-        let all: Vec<_> = (1..=nodes).collect();
-        wait("cluster of cman", FORMED_MAX, interrupt, || {
-            Ok(cluster.wait_formed(&all, LOOK_MAX).ok())
-        })?;
-        Ok(Self { cluster })
+        Self::with_conf(&Conf::new(nodes), programs, interrupt)
     }
 
     fn clients(&self, group: &str, load: Load) -> Result<Vec<Client>> {
-        let nodes = self.cluster.lab().nodes();
-        // Any node may be the coordinator, and its messages need one wake-up less.
-        let is_paced = matches!(load, Load::Pace { .. });
-        let sender = if is_paced && coordinator_as_seen_by(&self.cluster, 1)? == 1 { 2 } else { 1 };
-        let mut clients = Vec::new();
-        for node in self.cluster.nodes() {
+        let Some((send, receive)) = arguments(load) else {
+            return self.clients_of_library(group, load);
+        };
+        let (nodes, sender) = (self.cluster.lab().nodes(), self.sender(load)?);
+        let of_node = |node: &Node| {
             let sends = node.number() == sender || is_all(load);
-            let words = if sends { send(load) } else { receive(load) };
-            clients.push(client(node, group, nodes, &words));
-        }
-        Ok(clients)
+            client(node, group, nodes, if sends { &send } else { &receive })
+        };
+        Ok(self.cluster.nodes().map(of_node).collect())
+    }
+
+    fn daemons(&self) -> Vec<u32> {
+        self.cluster.nodes().filter_map(Node::pid).collect()
     }
 
     fn lab_mut(&mut self) -> &mut Lab {
@@ -86,7 +103,7 @@ impl System for CmanCluster {
         let last = self.cluster.lab().nodes();
         let survivors: Vec<_> = (1..last).collect();
         let members = ids(&survivors);
-        let watch = Watch::start(&self.cluster, &survivors)?;
+        let watch = self.watch(&survivors)?;
         let killed = now_ns();
         self.cluster.node_mut(last)?.kill()?;
         let noticed = wait("new membership", NOTICED_MAX, interrupt, || {
@@ -106,26 +123,21 @@ const fn is_all(load: Load) -> bool {
     matches!(load, Load::Flood { senders: Senders::All, .. })
 }
 
-fn send(load: Load) -> String {
+/// The arguments of `cman_bench` for a sender and for a receiver; `None` for a load of `cpg_load`.
+fn arguments(load: Load) -> Option<(String, String)> {
     match load {
-        Load::Flood { size, seconds, senders: Senders::One } => {
-            format!("send --size {size} --seconds {seconds}")
+        Load::Flood { size, seconds, .. } => {
+            let mut send = format!("send --size {size} --seconds {seconds}");
+            // Without this option a member ends when its own messages have arrived, and measures
+            // nothing.
+            send.extend(is_all(load).then(|| format!(" --stay {REST_SECONDS}")));
+            Some((send, format!("receive --seconds {}", seconds + REST_SECONDS)))
         }
-        // Without this option a member ends when its own messages have arrived, and measures
-        // nothing.
-        Load::Flood { size, seconds, senders: Senders::All } => {
-            format!("send --size {size} --seconds {seconds} --stay {REST_SECONDS}")
-        }
-        Load::Pace { rate, messages } => {
-            format!("send --size {PACED_SIZE} --rate {rate} --count {messages}")
-        }
-    }
-}
-
-fn receive(load: Load) -> String {
-    match load {
-        Load::Flood { seconds, .. } => format!("receive --seconds {}", seconds + REST_SECONDS),
-        Load::Pace { messages, .. } => format!("receive --count {messages}"),
+        Load::Pace { rate, messages } => Some((
+            format!("send --size {PACED_SIZE} --rate {rate} --count {messages}"),
+            format!("receive --count {messages}"),
+        )),
+        Load::InTurn { .. } => None,
     }
 }
 

@@ -43,9 +43,13 @@ impl System for CorosyncCluster {
     fn clients(&self, group: &str, load: Load) -> Result<Vec<Client>> {
         let client = |node| {
             let command = self.corosync.client(node, &self.cpg_load)?;
-            Ok(client(command, node, self.nodes, group, load))
+            Ok(client(command, (node, 1), self.nodes, group, load))
         };
         (1..=self.nodes).map(client).collect()
+    }
+
+    fn daemons(&self) -> Vec<u32> {
+        self.corosync.pids()
     }
 
     fn lab_mut(&mut self) -> &mut Lab {
@@ -65,7 +69,7 @@ impl System for CorosyncCluster {
 /// The part of a node in a load: `cpg_load`, started by this command.
 pub(crate) fn client(
     mut command: Command,
-    node: usize,
+    (node, sender): (usize, usize),
     nodes: usize,
     group: &str,
     load: Load,
@@ -75,9 +79,10 @@ pub(crate) fn client(
             (senders == Senders::All, format!("{size} flood {seconds}"))
         }
         Load::Pace { rate, messages } => (false, format!("{PACED_SIZE} {rate} {messages}")),
+        Load::InTurn { seconds } => (false, format!("{PACED_SIZE} wait {seconds}")),
     };
     let senders = if all { nodes } else { 1 };
-    let sends = if all || node == 1 { "yes" } else { "no" };
+    let sends = if all || node == sender { "yes" } else { "no" };
     let words = format!("{group} {nodes} {senders} {words} {sends}");
     command.args(words.split(' '));
     Client { name: format!("node {node}: cpg_load {words}"), command }

@@ -3,6 +3,7 @@
 use super::{
     loss::Loss,
     plan::{Load, Senders},
+    wire::BARE_NODES,
 };
 use cman_e2e::cases::lossy;
 use std::fmt;
@@ -12,10 +13,10 @@ use std::fmt;
 pub(crate) enum Wanted {
     /// So many times as good as corosync.
     Ratio(f64),
-    /// At least this part of what it is without loss.
-    KeptUnderLoss(f64),
-    /// At most so many times what it is without loss.
-    GrownUnderLoss(f64),
+    /// At least this part of its [reference](Figure::reference).
+    Kept(f64),
+    /// At most so many times its reference.
+    Grown(f64),
     /// At most this.
     AtMost(f64),
     /// Any value at all.
@@ -29,12 +30,22 @@ pub(crate) enum Figure {
     Rate { nodes: usize, size: usize, senders: Senders, loss: Loss },
     /// The latency that so many in a hundred do not exceed, at the slowest receiver.
     Latency { nodes: usize, rate: u32, percent: u8, loss: Loss },
-    /// The median time for four wake-ups in a row.
-    WakeUps { rate: u32 },
+    /// Messages a second of a sender that waits for each.
+    InTurn { nodes: usize, loss: Loss },
+    /// The time that all daemons run for each message.
+    ProcessorTime { nodes: usize, rate: u32 },
+    /// The system calls of all daemons for each message.
+    SystemCalls { nodes: usize, rate: u32 },
+    /// The median latency between distant nodes.
+    DistantLatency { nodes: usize, round_trip_ms: u32 },
+    /// What all nodes send for each message.
+    Bytes { nodes: usize, round_trip_ms: u32 },
     /// The median latency of three daemons that only forward messages.
     BareDaemons { rate: u32 },
     /// From kill -9 to the new membership at the last survivor.
-    Failover { nodes: usize },
+    Failover { nodes: usize, token_ms: Option<u64> },
+    /// Views and changes of quorum under full load, beside so many busy processes.
+    Disturbances { nodes: usize, token_ms: u64, busy: usize },
     /// Plain multicast datagrams a second at the slowest receiver.
     Multicast { nodes: usize },
     /// Round trip of one plain datagram.
@@ -49,33 +60,47 @@ impl Figure {
             Load::Pace { rate, .. } => {
                 [50, 99].map(|percent| Self::Latency { nodes, rate, percent, loss }).to_vec()
             }
+            Load::InTurn { .. } => vec![Self::InTurn { nodes, loss }],
         }
     }
 
-    /// The same while nothing is lost on purpose.
-    pub(crate) const fn without_loss(mut self) -> Self {
-        if let Self::Rate { loss, .. } | Self::Latency { loss, .. } = &mut self {
-            *loss = Loss::NONE;
+    /// The figure to which its target refers, and the words for that one.
+    pub(crate) const fn reference(mut self) -> (Self, &'static str) {
+        match &mut self {
+            &mut Self::Latency { loss: Loss::NONE, rate, .. } => {
+                (Self::BareDaemons { rate }, "bare daemons")
+            }
+            Self::Bytes { round_trip_ms, .. } => {
+                *round_trip_ms = 0;
+                (self, "no distance")
+            }
+            Self::Rate { loss, .. } | Self::Latency { loss, .. } => {
+                *loss = Loss::NONE;
+                (self, "lossless")
+            }
+            _ => (self, "itself"),
         }
-        self
     }
 
     /// The unit of its values.
     pub(crate) const fn unit(self) -> &'static str {
         match self {
-            Self::Rate { .. } | Self::Multicast { .. } => "1/s",
+            Self::Rate { .. } | Self::InTurn { .. } | Self::Multicast { .. } => "1/s",
             Self::Latency { .. }
-            | Self::WakeUps { .. }
+            | Self::DistantLatency { .. }
+            | Self::ProcessorTime { .. }
             | Self::BareDaemons { .. }
             | Self::RoundTrip { .. } => "us",
             Self::Failover { .. } => "ms",
+            Self::Bytes { .. } => "B",
+            Self::SystemCalls { .. } | Self::Disturbances { .. } => "",
         }
     }
 
     /// How many times as good as `theirs` a value of `ours` is.
     pub(crate) fn advantage(self, cman: f64, theirs: f64) -> f64 {
         match self {
-            Self::Rate { .. } | Self::Multicast { .. } => cman / theirs,
+            Self::Rate { .. } | Self::InTurn { .. } | Self::Multicast { .. } => cman / theirs,
             _ => theirs / cman,
         }
     }
@@ -83,16 +108,20 @@ impl Figure {
     /// Its target.
     pub(crate) const fn wanted(self) -> Option<Wanted> {
         match self {
-            Self::Latency { loss: Loss::NONE, percent: 50, .. } => Some(Wanted::Ratio(2.5)),
+            Self::Latency { nodes: BARE_NODES, loss: Loss::NONE, percent: 50, .. } => {
+                Some(Wanted::Grown(1.4))
+            }
+            Self::InTurn { loss: Loss::NONE, .. } => Some(Wanted::Ratio(2.5)),
+            Self::SystemCalls { nodes: 3, .. } => Some(Wanted::AtMost(30.0)),
+            Self::Bytes { round_trip_ms: 1.., .. } => Some(Wanted::Grown(1.5)),
             Self::Rate { loss: Loss::NONE, size: 64 | 1024, .. }
-            | Self::Latency { loss: Loss::NONE, .. }
-            | Self::Failover { nodes: 3 } => Some(Wanted::Ratio(3.0)),
+            | Self::Failover { nodes: 3, token_ms: None } => Some(Wanted::Ratio(3.0)),
             Self::Rate { loss: Loss::NONE, size: 65_536, .. } => Some(Wanted::Ratio(2.0)),
-            Self::Rate { loss: Loss::ONE, .. } => Some(Wanted::KeptUnderLoss(lossy::KEPT_AT_ONE)),
-            Self::Rate { loss: Loss::FIVE, .. } => Some(Wanted::KeptUnderLoss(lossy::KEPT_AT_FIVE)),
+            Self::Rate { loss: Loss::ONE, .. } => Some(Wanted::Kept(lossy::KEPT_AT_ONE)),
+            Self::Rate { loss: Loss::FIVE, .. } => Some(Wanted::Kept(lossy::KEPT_AT_FIVE)),
             Self::Rate { loss: Loss::THIRTY, .. } => Some(Wanted::Anything),
             Self::Latency { loss: Loss::ONE, percent: 50, .. } => {
-                Some(Wanted::GrownUnderLoss(lossy::MEDIAN_MAX))
+                Some(Wanted::Grown(lossy::MEDIAN_MAX))
             }
             Self::Latency { loss: Loss::FIVE, percent: 99, .. } => {
                 Some(Wanted::AtMost(lossy::P99_MS * 1e3))
@@ -115,9 +144,29 @@ impl fmt::Display for Figure {
             Self::Latency { nodes, rate, percent, loss } => {
                 write!(f, "{nodes} nodes, latency p{percent} at {rate}/s{}", under(*loss))
             }
-            Self::WakeUps { rate } => write!(f, "four wake-ups, p50 at {rate}/s"),
+            Self::InTurn { nodes, loss } => {
+                write!(f, "{nodes} nodes, send and wait{}", under(*loss))
+            }
+            Self::ProcessorTime { nodes, rate } => {
+                write!(f, "{nodes} nodes, processor time a message at {rate}/s")
+            }
+            Self::SystemCalls { nodes, rate } => {
+                write!(f, "{nodes} nodes, system calls a message at {rate}/s")
+            }
+            Self::DistantLatency { nodes, round_trip_ms } => {
+                write!(f, "{nodes} nodes {round_trip_ms} ms apart, latency p50")
+            }
+            Self::Bytes { nodes, round_trip_ms } => {
+                write!(f, "{nodes} nodes {round_trip_ms} ms apart, sent a message")
+            }
             Self::BareDaemons { rate } => write!(f, "3 bare daemons, p50 at {rate}/s"),
-            Self::Failover { nodes } => write!(f, "{nodes} nodes, kill -9 to new membership"),
+            Self::Failover { nodes, token_ms } => {
+                let token = token_ms.map(|ms| format!(", token {ms}")).unwrap_or_default();
+                write!(f, "{nodes} nodes{token}, kill -9 to new membership")
+            }
+            Self::Disturbances { nodes, token_ms, busy } => {
+                write!(f, "{nodes} nodes, token {token_ms}, changes under load and {busy} busy")
+            }
             Self::Multicast { nodes } => write!(f, "{nodes} nodes, multicast of 1400 B"),
             Self::RoundTrip { nodes, percent } => {
                 write!(f, "{nodes} nodes, round trip of 64 B p{percent}")

@@ -10,11 +10,11 @@ use super::{
     programs::Programs,
     system::{self, System},
 };
-use crate::{capi, sandbox::interrupt::Interrupt};
+use crate::sandbox::interrupt::Interrupt;
 use anyhow::{Result, ensure};
 use clap::{builder::RangedU64ValueParser, value_parser};
 use cman_e2e::cost::median;
-use std::{env, path::PathBuf, time::Duration};
+use std::time::Duration;
 
 /// The least part of the Rust client's rate that programs of corosync must reach.
 const WANTED: f64 = 0.8;
@@ -48,10 +48,6 @@ pub(crate) fn measure(
     machine: &Machine,
     interrupt: &Interrupt,
 ) -> Result<()> {
-    let libraries = match env::var_os("CMAN_CAPI_DIR") {
-        Some(directory) => PathBuf::from(directory),
-        None => capi::build(capi::INSTALLED)?,
-    };
     let cluster = CmanCluster::form(plan.nodes, programs, interrupt)?;
     interrupt.wait(REST);
     print!("\n{}", machine.text());
@@ -62,8 +58,7 @@ pub(crate) fn measure(
         for run in 0..plan.repeat {
             let group = format!("rust{size}x{run}");
             rust.extend(system::load(cluster.clients(&group, load)?, load, interrupt)?);
-            let (group, lib) = (format!("library{size}x{run}"), libraries.join("lib"));
-            let clients = cluster.clients_of_library(&programs.cpg_load, &lib, &group, load);
+            let clients = cluster.clients_of_library(&format!("library{size}x{run}"), load)?;
             library.extend(system::load(clients, load, interrupt)?);
         }
         let (rust, library) = (median(&rust), median(&library));

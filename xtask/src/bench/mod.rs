@@ -19,6 +19,8 @@
 //! | [`task`] | running programs and their output |
 //! | [`system`] | a cluster under load |
 //! | [`cman`], [`corosync`] | the two kinds of clusters |
+//! | [`cost`] | processor time, system calls and bytes of a load |
+//! | [`short_token`] | cman with a token of 300 ms |
 //! | [`wire`] | the capacity of the network |
 //! | [`runner`] | runs all measurements |
 //! | [`machine`] | the machine of the measurement, and its other load |
@@ -26,6 +28,7 @@
 
 mod cman;
 mod corosync;
+mod cost;
 mod figure;
 mod library;
 mod locks;
@@ -35,6 +38,7 @@ mod plan;
 mod programs;
 mod results;
 mod runner;
+mod short_token;
 mod system;
 mod task;
 mod wire;
@@ -69,7 +73,13 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         programs::build(&interrupt)
     };
     match &options.what {
-        What::Peer(plan) => peer(plan, &with_corosync()?, &interrupt),
+        What::Peer(plan) => {
+            // Its build overwrites the programs of the checkout, so it comes first.
+            let release = plan.last_release.then(programs::build_last_release).transpose()?;
+            let programs = with_corosync()?;
+            let release = release.map(|cman| programs::Programs { cman, ..programs.clone() });
+            peer(plan, &programs, release.as_ref(), &interrupt)
+        }
         What::Library(plan) => {
             library::measure(plan, &with_corosync()?, &machine::Machine::now(), &interrupt)
         }
@@ -77,9 +87,14 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     }
 }
 
-fn peer(plan: &plan::Plan, programs: &programs::Programs, interrupt: &Interrupt) -> Result<()> {
+fn peer(
+    plan: &plan::Plan,
+    programs: &programs::Programs,
+    release: Option<&programs::Programs>,
+    interrupt: &Interrupt,
+) -> Result<()> {
     let machine = machine::Machine::now();
-    let results = runner::measure(plan, programs, interrupt)?;
+    let results = runner::measure(plan, programs, release, interrupt)?;
     print!("\n{}{}", machine.text(), results.table());
     if let Some(file) = &plan.json {
         let text = serde_json::to_string_pretty(&results.json(plan, &machine))?;

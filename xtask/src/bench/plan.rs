@@ -11,6 +11,14 @@ pub(crate) enum Row {
     Throughput,
     /// From sending a message to having it, and what the machine needs for that without a protocol
     Latency,
+    /// Messages a second of a program that uses libcpg, and waits for each of its own
+    Wait,
+    /// Processor time and system calls of the daemons for each message
+    Cost,
+    /// Latency and bytes sent between distant nodes
+    Distance,
+    /// cman with a token of 300 ms: a dead machine, and full load
+    Token,
     /// From kill -9 of one node to the new membership at all others
     Failover,
     /// The network by itself
@@ -31,10 +39,11 @@ pub(crate) enum Senders {
 pub(crate) struct Plan {
     /// What to measure
     #[arg(long, value_delimiter = ',', value_name = "ROW,...")]
-    #[arg(default_value = "throughput,latency,failover,wire")]
+    #[arg(default_value = "throughput,latency,wait,cost,distance,token,failover,wire")]
     pub(crate) rows: Vec<Row>,
-    /// With how many nodes (2 to 64)
-    #[arg(long, value_delimiter = ',', default_value = "3,8", value_name = "N,...")]
+    /// With how many nodes (2 to 64). The rows wait, cost, distance and token use the first number.
+    /// Above 16 there is one kind of throughput and latency, and nothing else
+    #[arg(long, value_delimiter = ',', default_value = "3,8,32", value_name = "N,...")]
     #[arg(value_parser = RangedU64ValueParser::<usize>::new().range(2..=64))]
     pub(crate) nodes: Vec<usize>,
     /// Throughput: with messages of how many bytes (16 to 1000000)
@@ -58,6 +67,13 @@ pub(crate) struct Plan {
     /// Name 0 as well to compare with it
     #[arg(long, value_delimiter = ',', default_value = "0", value_name = "PERCENT,...")]
     pub(crate) loss: Vec<Loss>,
+    /// Distance: with which round trips in milliseconds (4 to 148, a multiple of 4)
+    #[arg(long, value_delimiter = ',', default_value = "20,100", value_name = "MS,...")]
+    #[arg(value_parser = round_trip)]
+    pub(crate) round_trips: Vec<u32>,
+    /// Also measure the last release, which is built from git
+    #[arg(long)]
+    pub(crate) last_release: bool,
     /// How often; the medians count
     #[arg(long, default_value_t = 5, value_parser = value_parser!(u32).range(1..=100))]
     pub(crate) repeat: u32,
@@ -73,37 +89,59 @@ pub(crate) enum Load {
     Flood { size: usize, senders: Senders, seconds: u32 },
     /// So many small messages from one node, `rate` a second.
     Pace { rate: u32, messages: u32 },
+    /// Small messages from one node, each when the one before has come back.
+    InTurn { seconds: u32 },
+}
+
+/// Larger clusters take long to form, and get only few loads.
+const SMALL_CLUSTER_MAX: usize = 16;
+
+/// Each of four cables gets whole milliseconds, and the default token bears 150.
+fn round_trip(text: &str) -> Result<u32, &'static str> {
+    let is_possible = |ms: &u32| (4..=148).contains(ms) && ms.is_multiple_of(4);
+    text.parse().ok().filter(is_possible).ok_or("expected a multiple of 4, from 4 to 148")
 }
 
 /// Bytes of the messages whose latency is measured.
 pub(crate) const PACED_SIZE: usize = 64;
 
 impl Plan {
-    /// Whether these rows are requested.
-    pub(crate) fn includes(&self, row: Row) -> bool {
+    /// Whether these rows are measured with so many nodes.
+    pub(crate) fn includes(&self, row: Row, nodes: usize) -> bool {
         self.rows.contains(&row)
+            && match row {
+                Row::Throughput | Row::Latency => true,
+                Row::Failover | Row::Wire => nodes <= SMALL_CLUSTER_MAX,
+                Row::Wait | Row::Cost | Row::Distance | Row::Token => {
+                    self.nodes.first() == Some(&nodes)
+                }
+            }
+    }
+
+    /// The rate of the rows that use only one.
+    pub(crate) fn least_rate(&self) -> u32 {
+        self.rates.iter().copied().min().unwrap_or(100)
     }
 
     /// All loads that a cluster gets, in turn, and what is lost meanwhile.
-    pub(crate) fn loads(&self) -> Vec<(Loss, Load)> {
-        let under = |&loss| self.kinds_of_load().into_iter().map(move |load| (loss, load));
+    pub(crate) fn loads(&self, nodes: usize) -> Vec<(Loss, Load)> {
+        let under = |&loss| self.kinds_of_load(nodes).into_iter().map(move |load| (loss, load));
         self.loss.iter().flat_map(under).collect()
     }
 
-    fn kinds_of_load(&self) -> Vec<Load> {
-        let mut loads = Vec::new();
-        if self.includes(Row::Throughput) {
-            for &size in &self.sizes {
-                for &senders in &self.senders {
-                    loads.push(Load::Flood { size, senders, seconds: self.seconds });
-                }
-            }
-        }
-        if self.includes(Row::Latency) {
-            // First: a cluster that was just under full load may not have come to rest.
-            let paced = |&rate| Load::Pace { rate, messages: self.messages };
-            loads.splice(..0, self.rates.iter().map(paced));
-        }
-        loads
+    /// The floods come last: a cluster that was just under full load may not have come to rest.
+    fn kinds_of_load(&self, nodes: usize) -> Vec<Load> {
+        let Self { seconds, messages, .. } = *self;
+        let kinds = if nodes > SMALL_CLUSTER_MAX { 1 } else { usize::MAX };
+        let count = |row| if self.includes(row, nodes) { kinds } else { 0 };
+        let paced = self.rates.iter().map(|&rate| Load::Pace { rate, messages });
+        let floods = self.sizes.iter().flat_map(|&size| {
+            self.senders.iter().map(move |&senders| Load::Flood { size, senders, seconds })
+        });
+        paced
+            .take(count(Row::Latency))
+            .chain([Load::InTurn { seconds }].into_iter().take(count(Row::Wait)))
+            .chain(floods.take(count(Row::Throughput)))
+            .collect()
     }
 }

@@ -1,6 +1,6 @@
 //! Builds and installs the programs of the comparison.
 
-use crate::{packages::Need, repository, sandbox::interrupt::Interrupt};
+use crate::{capi, packages::Need, releases, repository, sandbox::interrupt::Interrupt};
 use anyhow::{Context, Result, ensure};
 use cman_e2e::node;
 use std::{
@@ -14,6 +14,9 @@ pub(crate) const NEEDS: &[Need] = &[
     ("corosync", "corosync"),
     ("cc", "gcc libc6-dev"),
     ("nsenter", "util-linux"),
+    ("strace", "strace"),
+    ("vde_switch", "vde-switch"),
+    ("wirefilter", "vde-wirefilter"),
     ("/usr/include/corosync/cpg.h", "libcpg-dev"),
 ];
 
@@ -24,11 +27,13 @@ pub(crate) struct Programs {
     pub(crate) cman: node::Programs,
     /// A member of one of corosync's groups that loads and counts.
     pub(crate) cpg_load: PathBuf,
+    /// The directory with our `libcpg`.
+    pub(crate) libraries: PathBuf,
     /// The network by itself.
     pub(crate) wire: PathBuf,
 }
 
-/// Builds everything. `CMAN_BIN_DIR` replaces the build of our own programs.
+/// Builds everything. `CMAN_BIN_DIR` and `CMAN_CAPI_DIR` replace our own builds.
 pub(crate) fn build(interrupt: &Interrupt) -> Result<Programs> {
     let cman = build_ours(interrupt)?;
     let beside = cman.cmand.with_file_name("cman_bench");
@@ -38,7 +43,17 @@ pub(crate) fn build(interrupt: &Interrupt) -> Result<Programs> {
         .with_context(|| format!("cannot make {}", directory.display()))?;
     let cpg_load = compile("cpg_load", &["-lcpg", "-lpthread"], &directory, interrupt)?;
     let wire = compile("wire", &[], &directory, interrupt)?;
-    Ok(Programs { cman, cpg_load, wire })
+    let libraries = match std::env::var_os("CMAN_CAPI_DIR") {
+        Some(directory) => PathBuf::from(directory),
+        None => capi::build(capi::INSTALLED)?,
+    };
+    Ok(Programs { cman, cpg_load, libraries: libraries.join("lib"), wire })
+}
+
+/// Builds the optimised programs of the last release, unless they were built before.
+pub(crate) fn build_last_release() -> Result<node::Programs> {
+    let directory = releases::last()?.programs(&["cmand", "cman", "cman_bench"])?;
+    node::Programs::in_directory(&directory)
 }
 
 /// Builds the programs of cman, unless `CMAN_BIN_DIR` has them.

@@ -2,7 +2,6 @@
 
 use super::{
     figure::{Figure, Wanted},
-    loss::Loss,
     machine::Machine,
     plan::Plan,
 };
@@ -13,9 +12,6 @@ use std::{
     fmt::{self, Write},
 };
 
-/// A message of three nodes shall need at most so many times as long as four wake-ups.
-const FLOORS_MAX: f64 = 1.5;
-
 /// The measured system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Measured {
@@ -23,6 +19,8 @@ pub(crate) enum Measured {
     Cman,
     /// The peer.
     Corosync,
+    /// The last release of ours.
+    Release,
     /// The network and the kernel by themselves.
     Wire,
 }
@@ -32,6 +30,7 @@ impl fmt::Display for Measured {
         f.write_str(match self {
             Self::Cman => "cman",
             Self::Corosync => "corosync",
+            Self::Release => "release",
             Self::Wire => "network",
         })
     }
@@ -94,43 +93,31 @@ impl Results {
 
     /// For people.
     pub(crate) fn table(&self) -> String {
-        let mut rows = vec![
-            ["figure", "unit", "cman", "corosync", "ratio", "wanted"].map(str::to_owned).to_vec(),
-        ];
+        let mut heads = vec!["figure", "unit", "cman", "corosync", "ratio"];
+        let has_release = self.0.values().any(|sides| sides.contains_key(&Measured::Release));
+        heads.extend(["last release", "ratio"].into_iter().filter(|_| has_release));
+        let mut rows = vec![heads.into_iter().chain(["wanted"]).map(str::to_owned).collect()];
         for (&figure, sides) in &self.0 {
             let text = |measured| sides.get(&measured).map_or_else(String::new, Runs::text);
             let (name, unit) = (figure.to_string(), figure.unit().to_owned());
-            rows.push(if sides.contains_key(&Measured::Wire) {
-                vec![format!("machine: {name}"), unit, text(Measured::Wire)]
-            } else {
-                let ratio =
-                    ratio(figure, sides).map_or_else(|| "-".to_owned(), |r| format!("{r:.2}"));
-                let wanted = self.verdict(figure).unwrap_or_default();
-                vec![name, unit, text(Measured::Cman), text(Measured::Corosync), ratio, wanted]
-            });
-        }
-        rows.extend(self.0.keys().filter_map(|&figure| {
-            let (name, floors) = (format!("{figure}, by four wake-ups"), self.floors(figure)?);
-            let holds = if floors <= FLOORS_MAX { "yes" } else { "FALLS SHORT" };
-            let (ratio, wanted) =
-                (format!("{floors:.2}"), format!("at most {FLOORS_MAX}: {holds}"));
-            Some(vec![name, String::new(), String::new(), String::new(), ratio, wanted])
-        }));
-        aligned(&rows)
-    }
-
-    /// How many times as long as four wake-ups a message of cman or of bare daemons needs, by the
-    /// medians.
-    fn floors(&self, figure: Figure) -> Option<f64> {
-        let (rate, measured) = match figure {
-            Figure::Latency { nodes: 3, rate, percent: 50, loss: Loss::NONE } => {
-                (rate, Measured::Cman)
+            if sides.contains_key(&Measured::Wire) {
+                rows.push(vec![format!("machine: {name}"), unit, text(Measured::Wire)]);
+                continue;
             }
-            Figure::BareDaemons { rate } => (rate, Measured::Wire),
-            _ => return None,
-        };
-        let median = |figure, measured| self.0.get(&figure)?.get(&measured)?.median();
-        Some(median(figure, measured)? / median(Figure::WakeUps { rate }, Measured::Wire)?)
+            let mut row = vec![name, unit, text(Measured::Cman)];
+            for other in
+                [Measured::Corosync].into_iter().chain(has_release.then_some(Measured::Release))
+            {
+                let ratio = ratio(figure, sides, other);
+                row.extend([
+                    text(other),
+                    ratio.map_or_else(|| "-".into(), |it| format!("{it:.2}")),
+                ]);
+            }
+            row.extend(self.verdict(figure));
+            rows.push(row);
+        }
+        aligned(&rows)
     }
 
     /// The target of a figure, and whether it is reached.
@@ -148,22 +135,22 @@ impl Results {
     fn judge(&self, figure: Figure, wanted: Wanted) -> (String, Option<bool>) {
         let cman = |figure| self.0.get(&figure)?.get(&Measured::Cman);
         let value = cman(figure).and_then(Runs::median);
-        let lossless = cman(figure.without_loss()).and_then(Runs::median);
-        let of_lossless = value.zip(lossless).map(|(value, lossless)| value / lossless);
-        let is = |factor: Option<f64>| factor.map_or_else(String::new, |f| format!(" (is {f:.2})"));
+        let (reference, name) = figure.reference();
+        let reference = cman(reference).or_else(|| self.0.get(&reference)?.get(&Measured::Wire));
+        let factor = value.zip(reference.and_then(Runs::median)).map(|(value, base)| value / base);
+        let is = factor.map_or_else(String::new, |f| format!(" (is {f:.2})"));
         let (text, holds) = match wanted {
             Wanted::Ratio(least) => {
-                let ratio = self.0.get(&figure).and_then(|sides| ratio(figure, sides));
+                let ratio =
+                    self.0.get(&figure).and_then(|sides| ratio(figure, sides, Measured::Corosync));
                 (format!("{least}"), ratio.map(|ratio| ratio >= least))
             }
-            Wanted::KeptUnderLoss(least) => (
-                format!("{least} of lossless{}", is(of_lossless)),
-                of_lossless.map(|kept| kept >= least),
-            ),
-            Wanted::GrownUnderLoss(most) => (
-                format!("at most {most} of lossless{}", is(of_lossless)),
-                of_lossless.map(|grown| grown <= most),
-            ),
+            Wanted::Kept(least) => {
+                (format!("{least} of {name}{is}"), factor.map(|kept| kept >= least))
+            }
+            Wanted::Grown(most) => {
+                (format!("at most {most} of {name}{is}"), factor.map(|grown| grown <= most))
+            }
             Wanted::AtMost(most) => (format!("at most {most}"), value.map(|value| value <= most)),
             Wanted::Anything => ("more than 0".to_owned(), value.map(|value| value > 0.0)),
         };
@@ -180,7 +167,7 @@ impl Results {
             if !sides.contains_key(&Measured::Wire) {
                 let judged = figure.wanted().map(|wanted| self.judge(figure, wanted));
                 let (wanted, holds) = judged.unzip();
-                entry.insert("ratio".to_owned(), json!(ratio(figure, sides)));
+                entry.insert("ratio".to_owned(), json!(ratio(figure, sides, Measured::Corosync)));
                 entry.insert("wanted".to_owned(), json!(wanted));
                 entry.insert("holds".to_owned(), json!(holds.flatten()));
             }
@@ -200,9 +187,9 @@ impl Results {
 }
 
 /// How many times as good we are, by the medians.
-fn ratio(figure: Figure, sides: &BTreeMap<Measured, Runs>) -> Option<f64> {
+fn ratio(figure: Figure, sides: &BTreeMap<Measured, Runs>, other: Measured) -> Option<f64> {
     let cman = sides.get(&Measured::Cman)?.median()?;
-    let theirs = sides.get(&Measured::Corosync)?.median()?;
+    let theirs = sides.get(&other)?.median()?;
     Some(figure.advantage(cman, theirs))
 }
 
@@ -227,9 +214,12 @@ fn aligned(rows: &[Vec<String>]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::plan::Senders, *};
+    use super::{
+        super::{loss::Loss, plan::Senders},
+        *,
+    };
 
-    const FAILOVER: Figure = Figure::Failover { nodes: 3 };
+    const FAILOVER: Figure = Figure::Failover { nodes: 3, token_ms: None };
 
     #[test]
     fn the_table_has_medians_ratios_and_failures() {
@@ -265,17 +255,23 @@ mod tests {
     }
 
     #[test]
-    fn latency_is_compared_with_the_wake_ups_at_its_rate() {
+    fn latency_is_compared_with_the_bare_daemons_at_its_rate() {
         let mut results = Results::default();
         let latency = Figure::Latency { nodes: 3, rate: 100, percent: 50, loss: Loss::NONE };
         results.value(latency, Measured::Cman, 280.0);
-        results.value(Figure::WakeUps { rate: 1000 }, Measured::Wire, 70.0);
-        assert!(!results.table().contains("at most 1.5"), "{}", results.table());
-        results.value(Figure::WakeUps { rate: 100 }, Measured::Wire, 200.0);
-        assert!(results.table().contains("1.40   at most 1.5: yes"), "{}", results.table());
-        results.value(Figure::BareDaemons { rate: 100 }, Measured::Wire, 320.0);
-        let table = results.table();
-        assert!(table.contains("1.60   at most 1.5: FALLS SHORT"), "{table}");
+        results.value(Figure::BareDaemons { rate: 1000 }, Measured::Wire, 70.0);
+        assert!(results.table().contains("of bare daemons\n"), "{}", results.table());
+        results.value(Figure::BareDaemons { rate: 100 }, Measured::Wire, 250.0);
+        assert!(results.table().contains("(is 1.12): yes"), "{}", results.table());
+    }
+
+    #[test]
+    fn the_last_release_has_columns_only_if_it_was_measured() {
+        let mut results = Results::default();
+        results.value(FAILOVER, Measured::Cman, 1000.0);
+        assert!(!results.table().contains("last release"), "{}", results.table());
+        results.value(FAILOVER, Measured::Release, 1230.0);
+        assert!(results.table().contains("1230          1.23"), "{}", results.table());
     }
 
     #[test]

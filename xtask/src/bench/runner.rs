@@ -3,120 +3,206 @@
 use super::{
     cman::CmanCluster,
     corosync::CorosyncCluster,
+    cost::{self, CallCounter},
     figure::Figure,
-    plan::{Plan, Row},
+    plan::{Load, Plan, Row},
     programs::Programs,
     results::{Measured, Results},
+    short_token,
     system::{self, System},
     wire,
 };
 use crate::sandbox::interrupt::Interrupt;
 use anyhow::Result;
+use cman_e2e::delay::Delay;
 use std::time::Duration;
 
 /// How long a new cluster is left alone.
 const REST: Duration = Duration::from_secs(1);
 
 /// Measures everything in the plan. A failed measurement is a result, an interrupt is an error.
-pub(crate) fn measure(plan: &Plan, programs: &Programs, interrupt: &Interrupt) -> Result<Results> {
-    let mut runner =
-        BenchRunner { plan, programs, interrupt, results: Results::default(), groups: 0 };
+/// `release`: the same programs with those of the last release.
+pub(crate) fn measure(
+    plan: &Plan,
+    programs: &Programs,
+    release: Option<&Programs>,
+    interrupt: &Interrupt,
+) -> Result<Results> {
+    let mut results = Results::default();
+    let mut systems = vec![(Measured::Cman, programs), (Measured::Corosync, programs)];
+    systems.extend(release.map(|programs| (Measured::Release, programs)));
     for run in 1..=plan.repeat {
-        for &rate in plan.rates.iter().filter(|_| plan.includes(Row::Latency)) {
-            runner.latency_of_machine(rate)?;
-        }
         for &nodes in &plan.nodes {
             eprintln!("run {run} of {}, {nodes} nodes", plan.repeat);
-            if plan.includes(Row::Wire) {
-                runner.wire(nodes)?;
-            }
-            // Each is first as often as the other.
-            if run % 2 == 1 {
-                runner.system::<CmanCluster>(Measured::Cman, nodes)?;
-                runner.system::<CorosyncCluster>(Measured::Corosync, nodes)?;
-            } else {
-                runner.system::<CorosyncCluster>(Measured::Corosync, nodes)?;
-                runner.system::<CmanCluster>(Measured::Cman, nodes)?;
+            let all = [(Measured::Wire, programs)].into_iter().chain(systems.iter().copied());
+            for (measured, programs) in all {
+                let results = &mut results;
+                Turn { plan, programs, interrupt, measured, nodes, results, groups: 0 }.run()?;
             }
         }
+        // Each is first as often as the others.
+        systems.rotate_left(1);
     }
-    Ok(runner.results)
+    Ok(results)
 }
 
-struct BenchRunner<'a> {
+/// The measurements of one system with one number of nodes.
+struct Turn<'a> {
     plan: &'a Plan,
     programs: &'a Programs,
     interrupt: &'a Interrupt,
-    results: Results,
+    measured: Measured,
+    nodes: usize,
+    results: &'a mut Results,
     /// Groups used so far: each load has one of its own.
     groups: u32,
 }
 
-impl BenchRunner<'_> {
-    fn latency_of_machine(&mut self, rate: u32) -> Result<()> {
-        let Self { plan, programs, interrupt, .. } = *self;
-        let chain = wire::wake_ups(rate, plan.messages, programs, interrupt);
-        self.note(&[Figure::WakeUps { rate }], Measured::Wire, &chain.map(|us| vec![us]))?;
-        let bare = wire::bare_daemons(rate, plan.messages, programs, interrupt);
-        self.note(&[Figure::BareDaemons { rate }], Measured::Wire, &bare.map(|us| vec![us]))
+impl Turn<'_> {
+    fn run(&mut self) -> Result<()> {
+        match self.measured {
+            Measured::Wire => self.machine(),
+            Measured::Corosync => self.system::<CorosyncCluster>(),
+            Measured::Release => self.system::<CmanCluster>(),
+            Measured::Cman => self.system::<CmanCluster>().and_then(|()| self.short_token()),
+        }
     }
 
-    fn wire(&mut self, nodes: usize) -> Result<()> {
-        let measured = wire::measure(nodes, self.plan.seconds, self.programs, self.interrupt);
+    fn includes(&self, row: Row) -> bool {
+        self.plan.includes(row, self.nodes)
+    }
+
+    fn machine(&mut self) -> Result<()> {
+        let Self { plan, programs, interrupt, nodes, .. } = *self;
+        if self.includes(Row::Latency) && nodes == wire::BARE_NODES {
+            for &rate in &plan.rates {
+                let bare = wire::bare_daemons(rate, plan.messages, programs, interrupt);
+                self.note(&[Figure::BareDaemons { rate }], &bare.map(|us| vec![us]))?;
+            }
+        }
+        if !self.includes(Row::Wire) {
+            return Ok(());
+        }
+        let measured = wire::measure(nodes, plan.seconds, programs, interrupt);
         let figures = [
             Figure::Multicast { nodes },
             Figure::RoundTrip { nodes, percent: 50 },
             Figure::RoundTrip { nodes, percent: 99 },
         ];
-        let values = measured.map(|wire| vec![wire.multicast, wire.p50_us, wire.p99_us]);
-        self.note(&figures, Measured::Wire, &values)
+        self.note(&figures, &measured.map(|wire| vec![wire.multicast, wire.p50_us, wire.p99_us]))
     }
 
-    /// All of one side. A load that fails may leave a sick cluster, so the next one gets a new
-    /// one.
-    fn system<S: System>(&mut self, measured: Measured, nodes: usize) -> Result<()> {
-        let mut cluster = None;
-        for (loss, load) in self.plan.loads() {
-            self.groups += 1;
-            let group = format!("load{}", self.groups);
-            let outcome = match self.formed::<S>(cluster.take(), nodes) {
-                Ok(mut formed) => {
-                    formed.lab_mut().loss_all(loss.percent())?;
-                    let clients = formed.clients(&group, load)?;
-                    let values = system::load(clients, load, self.interrupt);
-                    formed.lab_mut().heal()?;
-                    cluster = values.is_ok().then_some(formed);
-                    values
-                }
-                Err(error) => Err(error),
-            };
-            self.note(&Figure::of_load(nodes, load, loss), measured, &outcome)?;
+    fn system<S: System>(&mut self) -> Result<()> {
+        let Self { plan, interrupt, nodes, .. } = *self;
+        let mut cluster = None::<S>;
+        if self.includes(Row::Cost) {
+            self.cost(&mut cluster)?;
         }
-        if self.plan.includes(Row::Failover) {
-            let formed = self.formed::<S>(cluster, nodes);
-            let outcome = formed.and_then(|mut formed| formed.kill_last(self.interrupt));
-            self.note(&[Figure::Failover { nodes }], measured, &outcome.map(|ms| vec![ms]))?;
+        for (loss, load) in plan.loads(nodes) {
+            let figures = Figure::of_load(nodes, load, loss);
+            self.on(&mut cluster, &figures, |turn, cluster| {
+                cluster.lab_mut().loss_all(loss.percent())?;
+                let values = turn.load(cluster, load);
+                cluster.lab_mut().heal().and(values)
+            })?;
+        }
+        if self.includes(Row::Failover) {
+            let figures = [Figure::Failover { nodes, token_ms: None }];
+            self.on(&mut cluster, &figures, |_, cluster| Ok(vec![cluster.kill_last(interrupt)?]))?;
+        }
+        drop(cluster);
+        if self.includes(Row::Distance) {
+            let mut round_trips = [0].iter().chain(&plan.round_trips);
+            round_trips.try_for_each(|&ms| self.distance::<S>(ms))?;
         }
         Ok(())
     }
 
-    fn formed<S: System>(&self, cluster: Option<S>, nodes: usize) -> Result<S> {
-        if let Some(cluster) = cluster {
-            return Ok(cluster);
+    /// `strace` slows the daemons down, so the two figures have a load each.
+    fn cost<S: System>(&mut self, cluster: &mut Option<S>) -> Result<()> {
+        let (nodes, messages) = (self.nodes, self.plan.messages);
+        for rate in self.plan.rates.clone() {
+            self.on(cluster, &[Figure::ProcessorTime { nodes, rate }], |turn, cluster| {
+                let before = cost::processor_us(&cluster.daemons())?;
+                turn.load(cluster, Load::Pace { rate, messages })?;
+                Ok(vec![(cost::processor_us(&cluster.daemons())? - before) / f64::from(messages)])
+            })?;
         }
-        let formed = S::form(nodes, self.programs, self.interrupt)?;
-        self.interrupt.wait(REST);
-        Ok(formed)
+        let rate = self.plan.least_rate();
+        self.on(cluster, &[Figure::SystemCalls { nodes, rate }], |turn, cluster| {
+            let daemons = cluster.daemons();
+            let counter = CallCounter::attach(cluster.lab_mut(), &daemons, turn.interrupt)?;
+            turn.load(cluster, Load::Pace { rate, messages })?;
+            Ok(vec![counter.finish()? / f64::from(messages)])
+        })
     }
 
-    fn note(
+    fn distance<S: System>(&mut self, round_trip_ms: u32) -> Result<()> {
+        let (nodes, rate, messages) = (self.nodes, self.plan.least_rate(), self.plan.messages);
+        let figures = [
+            Figure::DistantLatency { nodes, round_trip_ms },
+            Figure::Bytes { nodes, round_trip_ms },
+        ];
+        self.on(&mut None::<S>, &figures, |turn, cluster| {
+            let round_trip = Duration::from_millis(round_trip_ms.into());
+            let delay = (round_trip_ms > 0).then(|| Delay::insert(cluster.lab_mut(), round_trip));
+            let _delay = delay.transpose()?;
+            turn.interrupt.wait(REST);
+            let before = cost::bytes_sent(cluster.lab_mut())?;
+            let mut values = turn.load(cluster, Load::Pace { rate, messages })?;
+            values.truncate(1);
+            values.push((cost::bytes_sent(cluster.lab_mut())? - before) / f64::from(messages));
+            Ok(values)
+        })
+    }
+
+    fn short_token(&mut self) -> Result<()> {
+        let Self { programs, interrupt, nodes, .. } = *self;
+        if !self.includes(Row::Token) {
+            return Ok(());
+        }
+        let token_ms = short_token::TOKEN_MS;
+        let noticed = short_token::failover(nodes, programs, interrupt);
+        let figure = Figure::Failover { nodes, token_ms: Some(token_ms) };
+        self.note(&[figure], &noticed.map(|ms| vec![ms]))?;
+        for busy in short_token::BUSY_PROCESSES {
+            let count = short_token::disturbances(nodes, busy, programs, interrupt);
+            self.note(
+                &[Figure::Disturbances { nodes, token_ms, busy }],
+                &count.map(|it| vec![it]),
+            )?;
+        }
+        Ok(())
+    }
+
+    fn load(&mut self, cluster: &impl System, load: Load) -> Result<Vec<f64>> {
+        self.groups += 1;
+        system::load(cluster.clients(&format!("load{}", self.groups), load)?, load, self.interrupt)
+    }
+
+    /// Measures figures on the cluster, which is formed if there is none. A measurement that fails
+    /// may leave a sick cluster, so the next one gets a new one.
+    fn on<S: System>(
         &mut self,
+        cluster: &mut Option<S>,
         figures: &[Figure],
-        measured: Measured,
-        outcome: &Result<Vec<f64>>,
+        measure: impl FnOnce(&mut Self, &mut S) -> Result<Vec<f64>>,
     ) -> Result<()> {
+        let form = || {
+            let formed = S::form(self.nodes, self.programs, self.interrupt);
+            formed.inspect(|_| _ = self.interrupt.wait(REST))
+        };
+        let outcome = cluster
+            .take()
+            .map_or_else(form, Ok)
+            .and_then(|mut formed| measure(self, &mut formed).inspect(|_| *cluster = Some(formed)));
+        self.note(figures, &outcome)
+    }
+
+    fn note(&mut self, figures: &[Figure], outcome: &Result<Vec<f64>>) -> Result<()> {
         // An interrupted measurement did not fail.
         self.interrupt.check()?;
+        let measured = self.measured;
         match outcome {
             Ok(values) => {
                 for (&figure, &value) in figures.iter().zip(values) {

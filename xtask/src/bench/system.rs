@@ -31,6 +31,9 @@ pub(crate) trait System: Sized {
     /// The programs that are this load, to be run at the same time in a group of this name.
     fn clients(&self, group: &str, load: Load) -> Result<Vec<Client>>;
 
+    /// The process ids of its daemons.
+    fn daemons(&self) -> Vec<u32>;
+
     /// Where its nodes are.
     fn lab_mut(&mut self) -> &mut Lab;
 
@@ -54,14 +57,16 @@ pub(crate) fn load(clients: Vec<Client>, load: Load, interrupt: &Interrupt) -> R
         tasks.push(Task::start(client.name, &mut client.command)?);
     }
     let bound = match load {
-        Load::Flood { .. } => FLOOD_MAX,
+        Load::Flood { .. } | Load::InTurn { .. } => FLOOD_MAX,
         Load::Pace { rate, messages } => PACE_MORE + Duration::from_secs((messages / rate).into()),
     };
     let reports = gather(tasks, bound, interrupt)?;
     let sent = reports.iter().filter_map(|report| report.get("sent")?.as_u64()).sum();
     check(sent, &reports)?;
     match load {
-        Load::Flood { .. } => Ok(vec![extreme(&reports, "per_second", f64::min)?]),
+        Load::Flood { .. } | Load::InTurn { .. } => {
+            Ok(vec![extreme(&reports, "per_second", f64::min)?])
+        }
         Load::Pace { .. } => {
             Ok(vec![extreme(&reports, "p50_us", f64::max)?, extreme(&reports, "p99_us", f64::max)?])
         }

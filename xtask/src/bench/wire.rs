@@ -8,7 +8,10 @@ use super::{
 use crate::sandbox::interrupt::Interrupt;
 use anyhow::Result;
 use cman_e2e::lab::Lab;
-use std::{process::Command, time::Duration};
+use std::time::Duration;
+
+/// The number of bare daemons.
+pub(crate) const BARE_NODES: usize = 3;
 
 /// Bytes of a datagram of ours that is full.
 const DATAGRAM: &str = "1400";
@@ -64,19 +67,6 @@ pub(crate) fn measure(
     })
 }
 
-/// The median time for four wake-ups in a row, in microseconds, at this rate a second.
-pub(crate) fn wake_ups(
-    rate: u32,
-    count: u32,
-    programs: &Programs,
-    interrupt: &Interrupt,
-) -> Result<f64> {
-    let mut command = Command::new(&programs.wire);
-    command.args(["chain", &rate.to_string(), &count.to_string()]);
-    let task = Task::start("wire chain".to_owned(), &mut command)?;
-    median_latency(vec![task], rate, count, interrupt)
-}
-
 /// The median latency, in microseconds, of three daemons that only forward messages, without
 /// protocol and encryption.
 pub(crate) fn bare_daemons(
@@ -85,7 +75,7 @@ pub(crate) fn bare_daemons(
     programs: &Programs,
     interrupt: &Interrupt,
 ) -> Result<f64> {
-    let lab = Lab::new(3)?;
+    let lab = Lab::new(BARE_NODES)?;
     let start = |node, role| {
         start_on(&lab, node, programs, "bare", &[role, &rate.to_string(), &count.to_string()])
     };

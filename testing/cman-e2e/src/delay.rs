@@ -1,0 +1,84 @@
+//! Distance between the nodes of a lab. Not every kernel has netem, so each cable passes through
+//! `wirefilter` of VDE, between two tap devices.
+
+use crate::{
+    command::run_with_input,
+    lab::{Lab, command_in},
+};
+use anyhow::{Context, Result, ensure};
+use std::{
+    fmt::Write,
+    process::{Child, Stdio},
+    thread::sleep,
+    time::{Duration, Instant},
+};
+
+/// How long a program may take to open its sockets and devices.
+const START_MAX: Duration = Duration::from_secs(10);
+
+/// The programs that delay the cables. The nodes are cut off when this is dropped.
+#[derive(Debug, Default)]
+pub struct Delay(Vec<Child>);
+
+impl Delay {
+    /// Gives all pairs of nodes this round trip on the first network. A round trip passes four
+    /// cables, each with a delay of whole milliseconds. The lab's faults do not work afterwards.
+    pub fn insert(lab: &Lab, round_trip: Duration) -> Result<Self> {
+        let (bridge, delay_ms) = (lab.bridge(), (round_trip / 4).as_millis().to_string());
+        let (mut delay, mut rewire) = (Self::default(), String::new());
+        for node in 1..=lab.nodes() {
+            let (near, far) = (format!("near{node}"), format!("far{node}"));
+            let devices = format!(
+                "tuntap add {near} mode tap\ntuntap add {far} mode tap\n\
+                 link add cable{node} type bridge mcast_snooping 0\nlink set cable{node} up\n\
+                 link set {near} master cable{node} up\nlink set {far} master br0 up\n"
+            );
+            run_with_input("ip", &["-n", &bridge, "-batch", "-"], &devices)?;
+            let hub = lab.directory().join(&near);
+            let socket = hub.to_str().context("the lab's directory is not UTF-8")?;
+            delay.start(&bridge, "vde_switch", &["--hub", "--tap", &near, "--sock", socket])?;
+            wait("vde_switch", || hub.join("ctl").exists())?;
+            let ends = format!("{socket}:tap://{far}");
+            delay.start(&bridge, "wirefilter", &["-v", &ends, "-d", &delay_ms])?;
+            wait("wirefilter", || has_carrier(&bridge, &far))?;
+            writeln!(rewire, "link set v{node} master cable{node}")?;
+        }
+        run_with_input("ip", &["-n", &bridge, "-batch", "-"], &rewire)?;
+        Ok(delay)
+    }
+
+    /// Both programs end with their input, so it stays open.
+    fn start(&mut self, namespace: &str, program: &str, arguments: &[&str]) -> Result<()> {
+        let mut command = command_in(namespace, program);
+        command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+        self.0.push(command.spawn().with_context(|| format!("cannot start {program}"))?);
+        Ok(())
+    }
+}
+
+impl Drop for Delay {
+    fn drop(&mut self) {
+        for process in &mut self.0 {
+            // It may have ended with its lab.
+            let _ = process.kill();
+            let _ = process.wait();
+        }
+    }
+}
+
+fn has_carrier(namespace: &str, device: &str) -> bool {
+    let shown = crate::command::run("ip", &["-n", namespace, "link", "show", device]);
+    shown.is_ok_and(|text| text.contains("LOWER_UP"))
+}
+
+fn wait(program: &str, is_ready: impl Fn() -> bool) -> Result<()> {
+    let deadline = Instant::now() + START_MAX;
+    while !is_ready() {
+        ensure!(
+            Instant::now() < deadline,
+            "{program} does not start; it is in the package vde-switch or vde-wirefilter"
+        );
+        sleep(Duration::from_millis(10));
+    }
+    Ok(())
+}
