@@ -3,10 +3,23 @@
 use cman_types::Instant;
 use core::time::Duration;
 
-/// Repeats an action until it succeeds. The wait doubles from `first` to `longest`.
+/// The waits before the repetitions of an action: `first`, then 2 `step`, 4 `step`, and so on.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(crate) struct Schedule {
+    pub(crate) first: Duration,
+    pub(crate) step: Duration,
+}
+
+impl Schedule {
+    pub(crate) const fn doubling(first: Duration) -> Self {
+        Self { first, step: first }
+    }
+}
+
+/// Repeats an action until it succeeds. The wait doubles up to `longest`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Backoff {
-    first: Duration,
+    step: Duration,
     longest: Duration,
     /// When the action is due next; `None` if there is nothing to repeat.
     due: Option<Instant>,
@@ -17,24 +30,19 @@ pub(crate) struct Backoff {
 }
 
 impl Backoff {
-    pub(crate) fn new(first: Duration, longest: Duration) -> Self {
-        Self { first, longest: longest.max(first), due: None, tries: 0, since: Instant::ZERO }
+    pub(crate) const fn new(longest: Duration) -> Self {
+        Self { step: Duration::ZERO, longest, due: None, tries: 0, since: Instant::ZERO }
     }
 
     /// Starts again with the first wait.
-    pub(crate) fn restart(&mut self, now: Instant) {
-        (self.due, self.tries, self.since) = (Some(now + self.first), 0, now);
+    pub(crate) fn restart(&mut self, now: Instant, Schedule { first, step }: Schedule) {
+        (self.due, self.step, self.tries, self.since) = (Some(now + first), step, 0, now);
     }
 
     /// Starts unless it is running.
-    pub(crate) fn start(&mut self, now: Instant) {
-        self.start_in(now, self.first);
-    }
-
-    /// Starts unless it is running, with a special first wait.
-    pub(crate) fn start_in(&mut self, now: Instant, wait: Duration) {
+    pub(crate) fn start(&mut self, now: Instant, schedule: impl FnOnce() -> Schedule) {
         if self.due.is_none() {
-            (self.due, self.tries, self.since) = (Some(now + wait), 0, now);
+            self.restart(now, schedule());
         }
     }
 
@@ -62,15 +70,15 @@ impl Backoff {
         let is_due = self.due() <= now;
         if is_due {
             self.tries = self.tries.saturating_add(1);
-            self.due = Some(now + wait_after(self.first, self.longest, self.tries));
+            self.due = Some(now + wait_after(self.step, self.longest, self.tries));
         }
         is_due
     }
 }
 
-/// The wait after `tries` repetitions.
+/// The wait after `tries` repetitions. It is never shorter than the `first` one.
 pub(crate) fn wait_after(first: Duration, longest: Duration, tries: u32) -> Duration {
-    first.saturating_mul(1 << tries.min(16)).min(longest)
+    first.saturating_mul(1 << tries.min(16)).min(longest.max(first))
 }
 
 #[cfg(test)]
@@ -80,9 +88,9 @@ mod tests {
     #[test]
     fn waits_double_up_to_the_longest() {
         let ms = Duration::from_millis;
-        let mut backoff = Backoff::new(ms(2), ms(9));
+        let mut backoff = Backoff::new(ms(9));
         assert_eq!(backoff.due(), Instant::FAR);
-        backoff.start(Instant::ZERO);
+        backoff.start(Instant::ZERO, || Schedule::doubling(ms(2)));
         let mut times = Vec::new();
         for _ in 0..4 {
             let due = backoff.due();

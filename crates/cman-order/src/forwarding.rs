@@ -2,7 +2,10 @@
 //! down. Members that hold such units forward one of them to the coordinator, which then requests
 //! the others.
 
-use crate::{backoff::wait_after, store::Store, stream_limits::FORWARD_WAIT};
+use crate::{
+    backoff::{Schedule, wait_after},
+    store::Store,
+};
 use cman_types::Instant;
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,15 +37,20 @@ impl UnorderedUnits {
     }
 
     /// Records that a contiguous unit of `sender` without a record arrived.
-    pub(crate) fn on_unit(&mut self, now: Instant, sender: u16, last_ordered: u64) {
+    pub(crate) fn on_unit(
+        &mut self,
+        now: Instant,
+        sender: u16,
+        last_ordered: u64,
+        waits: Schedule,
+    ) {
         if !self.watches.contains_key(&sender) {
-            self.watch(now, sender, Watch { last_ordered, tries: 0, since: now });
+            self.watch(now + waits.first, sender, Watch { last_ordered, tries: 0, since: now });
         }
     }
 
-    fn watch(&mut self, now: Instant, sender: u16, watch: Watch) {
-        let wait = wait_after(FORWARD_WAIT, self.longest, watch.tries);
-        self.schedule.insert((now + wait, sender));
+    fn watch(&mut self, due: Instant, sender: u16, watch: Watch) {
+        self.schedule.insert((due, sender));
         self.watches.insert(sender, watch);
     }
 
@@ -53,7 +61,12 @@ impl UnorderedUnits {
     }
 
     /// The last contiguous units of the senders whose units stay unordered.
-    pub(crate) fn overdue(&mut self, now: Instant, store: &Store) -> Vec<(u16, u64)> {
+    pub(crate) fn overdue(
+        &mut self,
+        now: Instant,
+        store: &Store,
+        waits: Schedule,
+    ) -> Vec<(u16, u64)> {
         let mut overdue = Vec::new();
         while let Some((_, sender)) = self.schedule.first().copied().filter(|(due, _)| *due <= now)
         {
@@ -67,9 +80,10 @@ impl UnorderedUnits {
             if last_ordered == watch.last_ordered {
                 overdue.push((sender, contiguous));
                 let tries = watch.tries.saturating_add(1);
-                self.watch(now, sender, Watch { tries, ..watch });
+                let due = now + wait_after(waits.step, self.longest, tries);
+                self.watch(due, sender, Watch { tries, ..watch });
             } else {
-                self.on_unit(now, sender, last_ordered);
+                self.on_unit(now, sender, last_ordered, waits);
             }
         }
         overdue
@@ -89,25 +103,30 @@ impl UnorderedUnits {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::stream_limits::FORWARD_WAIT;
     use bytes::Bytes;
     use cman_wire::frame::{OrderRecord, Run};
 
     #[test]
     fn only_who_waits_in_vain_is_passed_on_and_ever_more_seldom() {
         let mut unordered_units = UnorderedUnits::new(FORWARD_WAIT * 3);
-        let mut store = Store::new(3);
+        let (mut store, waits) = (Store::new(3), Schedule::doubling(FORWARD_WAIT));
         for (sender, unit) in [(1, 1), (1, 2), (2, 1)] {
             store.insert(sender, unit, &Bytes::new());
-            unordered_units.on_unit(Instant::ZERO, sender, 0);
+            unordered_units.on_unit(Instant::ZERO, sender, 0, waits);
         }
         store.order(OrderRecord { first: 1, run: Run { sender: 1, from: 1, count: 1 } });
         let at = |waits| Instant::ZERO + FORWARD_WAIT * waits;
         assert_eq!(unordered_units.due(), at(1));
-        assert_eq!(unordered_units.overdue(at(1), &store), [(2, 1)]);
-        assert_eq!(unordered_units.overdue(at(2), &store), [(1, 2)]);
-        assert_eq!(unordered_units.overdue(at(3), &store), [(2, 1)]);
-        assert_eq!(unordered_units.overdue(at(5), &store), [(1, 2)]);
-        assert_eq!(unordered_units.overdue(at(6), &store), [(2, 1)], "no more than three waits");
+        assert_eq!(unordered_units.overdue(at(1), &store, waits), [(2, 1)]);
+        assert_eq!(unordered_units.overdue(at(2), &store, waits), [(1, 2)]);
+        assert_eq!(unordered_units.overdue(at(3), &store, waits), [(2, 1)]);
+        assert_eq!(unordered_units.overdue(at(5), &store, waits), [(1, 2)]);
+        assert_eq!(
+            unordered_units.overdue(at(6), &store, waits),
+            [(2, 1)],
+            "no more than three waits"
+        );
         assert_eq!(unordered_units.due(), at(7).max(unordered_units.due()));
         unordered_units.clear();
         assert_eq!(unordered_units.due(), Instant::FAR);

@@ -5,9 +5,9 @@
 //!
 //! 1. passes in messages of clients ([`Stream::send`]) and frames of other members
 //!    ([`Stream::on_data`], [`Stream::on_sequence`], [`Stream::on_repair_request`],
-//!    [`Stream::on_ack`]),
+//!    [`Stream::on_ack`], [`Stream::on_probe_reply`]),
 //! 2. calls [`Stream::flush`] after all pending input, and at the latest at [`Stream::due`],
-//! 3. handles [`Stream::poll_frame`] and [`Stream::poll_delivery`],
+//! 3. handles [`Stream::poll_frame`], [`Stream::poll_probe`] and [`Stream::poll_delivery`],
 //! 4. ends the stream with its view: [`Stream::freeze`]; [`Stream::holdings`] for the proposer,
 //!    which computes a [`plan`] from those of all members; [`Stream::recover`]; [`Stream::close`].
 //!
@@ -26,6 +26,7 @@
 //! | `forwarding`, `tail_relay` | help for members without a path to or from the coordinator |
 //! | `delivery`, `reassembly` | units back to messages, in sequence |
 //! | `recovery`, `ranges` | how the sequence of a view ends |
+//! | `waits` | measures round trips, and derives the waits for repairs from them |
 //! | `stream` | combines all of these |
 //! | `stream_limits`, `setup`, `backoff` | limits and intervals, with their reasons |
 //!
@@ -95,6 +96,7 @@ pub mod stream_limits;
 mod tail_relay;
 mod unit_requests;
 mod units;
+mod waits;
 mod window;
 
 pub use delivery::Delivery;

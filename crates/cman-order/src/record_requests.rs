@@ -1,10 +1,10 @@
 //! Tracks missing order records and requests them. R-51o, R-52o.
 
 use crate::{
-    backoff::Backoff,
+    backoff::{Backoff, Schedule},
     peers::Peers,
     store::Store,
-    stream_limits::{ORDER_WAIT, REORDER_WAIT, RESPONSE_WAIT},
+    waits::Waits,
 };
 use cman_types::{Instant, Prng};
 use core::time::Duration;
@@ -30,9 +30,8 @@ impl RecordRequests {
         Self {
             helper: coordinator,
             last_helper: coordinator,
-            // The first wait is twice as long.
-            gap: Backoff::new(RESPONSE_WAIT / 2, longest),
-            unordered: Backoff::new(ORDER_WAIT, longest),
+            gap: Backoff::new(longest),
+            unordered: Backoff::new(longest),
             tries: 0,
         }
     }
@@ -52,17 +51,20 @@ impl RecordRequests {
         store: &Store,
         peers: &Peers,
         prng: &mut Prng,
+        waits: &Waits,
     ) -> Option<(u16, (u64, u64))> {
         let missing_to = store.records().missing_to();
         if store.has_unordered() && missing_to.is_none() {
-            self.unordered.start(now);
+            self.unordered.start(now, || waits.order(now));
         } else {
             self.unordered.stop();
         }
         let first = store.records().end() + 1;
         let last = match missing_to {
             Some(last) => {
-                self.gap.start_in(now, REORDER_WAIT);
+                // The wait after the first request is two steps.
+                let step = || waits.response(self.helper) / 2;
+                self.gap.start(now, || Schedule { first: waits.reorder(), step: step() });
                 self.gap.is_due(now).then_some(last)?
             }
             None => {

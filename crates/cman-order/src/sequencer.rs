@@ -5,7 +5,8 @@ use crate::{
     records::Added,
     setup::Setup,
     store::Store,
-    stream_limits::{FLOW_UPDATE_UNITS, ORDER_WAIT, REMINDERS_MAX, SLOW_AFTER},
+    stream_limits::{FLOW_UPDATE_UNITS, REMINDERS_MAX},
+    waits::Waits,
 };
 use cman_types::Instant;
 use cman_wire::frame::{OrderRecord, Run};
@@ -19,6 +20,7 @@ pub(crate) struct Sequencer {
     token: Duration,
     lag_timeout: Duration,
     ack_interval: Duration,
+    ack_delay_max: Duration,
     /// Senders with unordered units in order of arrival, and a flag for each member in that list.
     senders_with_units: Vec<u16>,
     is_queued: Vec<bool>,
@@ -35,6 +37,8 @@ pub(crate) struct Sequencer {
     /// The values of `stable` and `flow_limit` that were announced last, and when.
     announced: (u64, u64),
     announced_at: Instant,
+    /// Whether the window has needed the next announcement since then.
+    is_awaited: bool,
     /// Repeats the end of the sequence until all members hold it.
     tail: Backoff,
     /// Members that need the last announcement by unicast.
@@ -58,6 +62,7 @@ impl Sequencer {
             token,
             lag_timeout,
             ack_interval: setup.ack_interval(),
+            ack_delay_max: setup.ack_delay_max(),
             senders_with_units: Vec::new(),
             is_queued: vec![false; members],
             members: vec![Progress { held: 0, progress_at: now }; members],
@@ -68,7 +73,8 @@ impl Sequencer {
             lag_check_due: Instant::FAR,
             announced: (0, 0),
             announced_at: now,
-            tail: Backoff::new(ORDER_WAIT, heartbeat_interval),
+            is_awaited: false,
+            tail: Backoff::new(heartbeat_interval),
             reminders: BTreeSet::new(),
         }
     }
@@ -93,7 +99,12 @@ impl Sequencer {
 
     /// Assigns sequence numbers to all units that are contiguous (R-50o). Returns the first number
     /// and the runs.
-    pub(crate) fn order(&mut self, now: Instant, store: &mut Store) -> Option<(u64, Vec<Run>)> {
+    pub(crate) fn order(
+        &mut self,
+        now: Instant,
+        store: &mut Store,
+        waits: &Waits,
+    ) -> Option<(u64, Vec<Run>)> {
         let begin = store.records().end() + 1;
         let mut runs = Vec::new();
         for sender in core::mem::take(&mut self.senders_with_units) {
@@ -122,8 +133,8 @@ impl Sequencer {
                 member.progress_at = now;
             }
         }
-        self.lag_check_due = self.lag_check_due.min(now + SLOW_AFTER);
-        self.tail.restart(now);
+        self.lag_check_due = self.lag_check_due.min(now + waits.progress());
+        self.tail.restart(now, waits.acknowledgements(now));
         Some((begin, runs))
     }
 
@@ -147,7 +158,7 @@ impl Sequencer {
     }
 
     /// Computes `stable` and `flow_limit` from the progress of all members.
-    pub(crate) fn advance(&mut self, now: Instant, store: &Store) {
+    pub(crate) fn advance(&mut self, now: Instant, store: &Store, waits: &Waits) {
         let (held, end) = (store.held(), store.records().end());
         let alone = self.is_alone();
         if let Some(me) = self.members.get_mut(usize::from(self.me)) {
@@ -161,7 +172,7 @@ impl Sequencer {
         let (mut stable, mut flow, mut lag_check_due) = (end, end, Instant::FAR);
         for member in &self.members {
             stable = stable.min(member.held);
-            let until = member.progress_at + SLOW_AFTER;
+            let until = member.progress_at + waits.progress();
             if member.held < end && now < until {
                 flow = flow.min(member.held);
                 lag_check_due = lag_check_due.min(until);
@@ -185,7 +196,7 @@ impl Sequencer {
     /// The members to remove: one that made no progress for two tokens, or for which the repair
     /// buffer is full. With it go all others without progress for a token, because the view change
     /// would wait for them in vain. R-56o.
-    pub(crate) fn lagging(&self, now: Instant, store: &Store) -> Vec<u16> {
+    pub(crate) fn lagging(&self, now: Instant, store: &Store, waits: &Waits) -> Vec<u16> {
         let end = store.records().end();
         if self.stable == end {
             return Vec::new();
@@ -195,7 +206,7 @@ impl Sequencer {
                 *index != self.me && member.held < end && now - member.progress_at >= limit
             })
         };
-        let limit = if store.is_overfull() { SLOW_AFTER } else { self.lag_timeout };
+        let limit = if store.is_overfull() { waits.progress() } else { self.lag_timeout };
         let Some((last, _)) = behind(limit).min_by_key(|(_, member)| member.held) else {
             return Vec::new();
         };
@@ -210,6 +221,11 @@ impl Sequencer {
             member.progress_at = now.min(member.progress_at + stall);
         }
         self.progress_changed = true;
+    }
+
+    /// Senders may soon wait for the flow limit, so the next announcement must not be put off.
+    pub(crate) const fn on_pressure(&mut self) {
+        self.is_awaited = true;
     }
 
     /// Whether to announce `stable` and `flow_limit` although there is nothing to order: at once if
@@ -230,15 +246,17 @@ impl Sequencer {
     fn announce_due(&self) -> Instant {
         if self.announced == (self.stable, self.flow_limit) || self.is_alone() {
             Instant::FAR
-        } else {
+        } else if self.is_awaited {
             self.announced_at + self.ack_interval
+        } else {
+            self.announced_at + self.ack_delay_max
         }
     }
 
     /// Records that all members were sent the current values.
     pub(crate) fn mark_announced(&mut self, now: Instant) {
         self.announced = (self.stable, self.flow_limit);
-        self.announced_at = now;
+        (self.announced_at, self.is_awaited) = (now, false);
         self.reminders.clear();
     }
 

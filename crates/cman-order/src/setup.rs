@@ -1,6 +1,6 @@
 //! The parameters of a stream, and what follows from them.
 
-use crate::stream_limits::{ACK_INTERVAL_MIN, ACK_SPACING, ORDER_RUNS_MAX};
+use crate::stream_limits::{ACK_DELAY_MAX, ACK_INTERVAL_MIN, ACK_SPACING, ORDER_RUNS_MAX};
 use cman_types::ViewId;
 use core::time::Duration;
 
@@ -37,6 +37,16 @@ impl Setup {
     /// Time between two acknowledgements of a member while none is urgent.
     pub(crate) fn ack_interval(&self) -> Duration {
         ACK_INTERVAL_MIN.max(self.ack_spacing())
+    }
+
+    /// The longest delay of an acknowledgement or a report that nothing waits for.
+    pub(crate) fn ack_delay_max(&self) -> Duration {
+        ACK_DELAY_MAX.min(self.heartbeat_interval / 2).max(self.ack_interval())
+    }
+
+    /// Least time between two measurements of the round trip to a member.
+    pub(crate) fn probe_interval(&self) -> Duration {
+        self.token / 2
     }
 
     /// Most runs of a sequence frame that fits a datagram.

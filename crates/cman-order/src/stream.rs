@@ -27,9 +27,10 @@ use crate::{
     setup::Setup,
     stats::Stats,
     store::Store,
-    stream_limits::{ORDER_WAIT, ROOM_BYTES_MIN},
+    stream_limits::ROOM_BYTES_MIN,
     tail_relay::TailRelay,
     unit_requests::UnitRequests,
+    waits::Waits,
     window::Window,
 };
 use bytes::Bytes;
@@ -58,6 +59,7 @@ pub struct Stream {
     phase: Phase,
     peers: Peers,
     prng: Prng,
+    waits: Waits,
 
     queue: Queue,
     fragmenter: Fragmenter,
@@ -103,12 +105,13 @@ impl Stream {
             phase: Phase::Open,
             peers: Peers::new((0..).take(members), me),
             prng: Prng::new(setup.seed),
+            waits: Waits::new(setup),
             queue,
             fragmenter: Fragmenter::new(setup.room),
             window: Window::new(now, me, members),
             sent: 0,
             packing: None,
-            resend: Backoff::new(ORDER_WAIT, heartbeat_interval),
+            resend: Backoff::new(heartbeat_interval),
             resend_number: 0,
             store: Store::new(members),
             deliverer: Deliverer::new(members),
@@ -168,6 +171,11 @@ impl Stream {
         self.frames.pop_front()
     }
 
+    /// The next member to which a `DataProbe` has to be sent, and its number. R-171.
+    pub fn poll_probe(&mut self) -> Option<(u16, u64)> {
+        self.waits.poll_probe()
+    }
+
     /// The next message to deliver after a flush.
     pub fn poll_delivery(&mut self) -> Option<Delivery> {
         self.deliveries.pop_front()
@@ -183,7 +191,9 @@ impl Stream {
     #[must_use]
     pub fn lagging(&self, now: Instant) -> Vec<u16> {
         let sequencer = self.sequencer.as_ref().filter(|_| self.phase == Phase::Open);
-        sequencer.map(|sequencer| sequencer.lagging(now, &self.store)).unwrap_or_default()
+        sequencer
+            .map(|sequencer| sequencer.lagging(now, &self.store, &self.waits))
+            .unwrap_or_default()
     }
 
     /// Whether the repair buffer is full, so that the senders wait for the slowest member. R-56o.

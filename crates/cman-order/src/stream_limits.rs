@@ -88,6 +88,8 @@ pub(crate) const MULTICAST_REPAIR_REQUESTS: u8 = 3;
 /// The period for [`MULTICAST_REPAIR_REQUESTS`].
 pub(crate) const MULTICAST_REPAIR_PERIOD: Duration = Duration::from_millis(5);
 
+// `Waits` adds the measured round trip to the following times.
+
 /// Frames may overtake each other, especially on different paths: an order record may arrive before
 /// its unit. A unit or record counts as lost only after this time. A false alarm costs one request
 /// and one duplicate; a longer wait would cost more than the response takes.
@@ -109,6 +111,17 @@ pub(crate) const ORDER_WAIT: Duration = Duration::from_millis(2);
 /// Time without an order record after which other members forward a unit to the coordinator. The
 /// time doubles up to one heartbeat interval. R-166.
 pub(crate) const FORWARD_WAIT: Duration = Duration::from_millis(6);
+
+/// The longest delay of an acknowledgement or a report that nothing waits for: that of QUIC, and
+/// half of [`SLOW_AFTER`]. R-54o.
+pub(crate) const ACK_DELAY_MAX: Duration = Duration::from_millis(25);
+
+/// The window needs acknowledgements when the units that are not stable fill this part of a
+/// sender's share. R-54o.
+pub(crate) const PRESSURE_DIVISOR: usize = 16;
+
+/// For this time after a loss, the stream expects the next one. R-173.
+pub(crate) const LOSS_MEMORY: Duration = Duration::from_secs(2);
 
 /// Least time between two acknowledgements of a member while none is urgent. R-54o.
 pub(crate) const ACK_INTERVAL_MIN: Duration = Duration::from_millis(2);

@@ -4,7 +4,8 @@ use crate::{
     backoff::wait_after,
     peers::Peers,
     store::Store,
-    stream_limits::{GAP_UNITS_MAX, OUTSTANDING_MAX, RESPONSE_WAIT},
+    stream_limits::{GAP_UNITS_MAX, OUTSTANDING_MAX},
+    waits::Waits,
 };
 use cman_types::{Instant, Prng};
 use core::time::Duration;
@@ -191,6 +192,7 @@ impl UnitRequests {
         peers: &Peers,
         prng: &mut Prng,
         store: &Store,
+        waits: &Waits,
     ) -> Wanted {
         let mut wanted = Wanted::new();
         for sender in core::mem::take(&mut self.unchecked) {
@@ -217,7 +219,8 @@ impl UnitRequests {
                         of.helper = peers.instead_of(gap.last_helper, gap.tries, prng);
                     }
                     gap.last_helper = peers.or_another(of.helper, prng);
-                    gap.due = now + wait_after(RESPONSE_WAIT, self.longest, gap.tries);
+                    let response = waits.response(gap.last_helper);
+                    gap.due = now + wait_after(response, self.longest, gap.tries);
                     gap.tries = gap.tries.saturating_add(1);
                     let ranges = wanted.entry(gap.last_helper).or_default();
                     let missing = units.missing(gap.first, gap.last);

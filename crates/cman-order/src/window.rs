@@ -3,7 +3,9 @@
 use crate::{
     records::Cursor,
     store::{Store, memory_cost},
-    stream_limits::{SENDER_ACTIVE_FOR, SENDER_COUNT_PERIOD, WINDOW_BYTES, WINDOW_UNITS_MIN},
+    stream_limits::{
+        PRESSURE_DIVISOR, SENDER_ACTIVE_FOR, SENDER_COUNT_PERIOD, WINDOW_BYTES, WINDOW_UNITS_MIN,
+    },
 };
 use cman_types::Instant;
 
@@ -76,10 +78,19 @@ impl Window {
         if self.units < WINDOW_UNITS_MIN {
             return true;
         }
-        self.count_active(now);
-        let share = WINDOW_BYTES / self.active.max(1);
+        let share = self.share(now);
         let need = begins.map_or(0, |size| size / 4).min(share / 2);
         self.bytes + need < share
+    }
+
+    /// Whether so much is not stable that a sender may soon wait for acknowledgements. R-54o.
+    pub(crate) fn is_under_pressure(&mut self, now: Instant, store: &Store) -> bool {
+        store.bytes() >= self.share(now) / PRESSURE_DIVISOR
+    }
+
+    fn share(&mut self, now: Instant) -> usize {
+        self.count_active(now);
+        WINDOW_BYTES / self.active.max(1)
     }
 
     fn count_active(&mut self, now: Instant) {

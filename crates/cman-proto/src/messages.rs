@@ -5,7 +5,7 @@ use cman_order::{Delivery, Message, Queue, SendError, Setup, Stream};
 use cman_types::{Instant, MemberId, NodeSet, ViewId};
 use cman_wire::{
     Frame,
-    frame::{Holdings, Plan, ViewEnd},
+    frame::{DataProbe, Holdings, Plan, ViewEnd},
 };
 
 use crate::{
@@ -81,6 +81,15 @@ impl Engine {
         self.messages.has_input = true;
     }
 
+    /// Passes a round trip to the stream, unless it includes a stall of this node. R-171.
+    pub(crate) fn on_short_probe_reply(&mut self, now: Instant, from: MemberId, nonce: u64) {
+        let view = self.view.as_ref().filter(|_| !self.detection.stall.in_backlog());
+        let index = view.and_then(|view| self.index_in(view.id, &from));
+        if let Some((index, stream)) = index.zip(self.messages.stream_mut()) {
+            stream.on_probe_reply(now, index, nonce);
+        }
+    }
+
     fn index_in(&self, view: ViewId, member: &MemberId) -> Option<u16> {
         let ours = self.view.as_ref().filter(|ours| ours.id == view)?;
         u16::try_from(ours.index_of(member)?).ok()
@@ -117,6 +126,11 @@ impl Engine {
                 }
                 Some(Some(id)) => self.send(id, frame),
                 Some(None) => {}
+            }
+        }
+        while let Some((index, nonce)) = self.messages.stream_mut().and_then(Stream::poll_probe) {
+            if let Some(id) = self.id_at(index) {
+                self.push(To::Member(id), Frame::DataProbe(DataProbe::new(nonce, 0)));
             }
         }
         while let Some(delivery) = self.messages.stream_mut().and_then(Stream::poll_delivery) {

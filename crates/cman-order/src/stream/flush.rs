@@ -2,6 +2,7 @@
 
 use super::{Phase, Stream};
 use crate::{
+    ack_schedule::Demand,
     sequencer::Sequencer,
     stream_limits::{BURST_UNITS, PACKING_WAIT, REQUEST_RANGES_MAX},
 };
@@ -87,7 +88,10 @@ impl Stream {
     fn advance(&mut self, now: Instant) {
         self.store.advance();
         if let Some(sequencer) = &mut self.sequencer {
-            sequencer.advance(now, &self.store);
+            if self.window.is_under_pressure(now, &self.store) {
+                sequencer.on_pressure();
+            }
+            sequencer.advance(now, &self.store, &self.waits);
             self.stable = sequencer.stable();
             self.flow_limit = sequencer.flow_limit();
         } else {
@@ -138,6 +142,12 @@ impl Stream {
             sequencer.on_unit(me);
         }
         self.multicast(self.data_frame(me, self.sent, payload));
+        // A multicast takes no relay, so it is not enough on a path that loses frames. R-54o.
+        if self.ack_schedule.may_ride(now) && !self.waits.is_lossy(now) {
+            self.ack_schedule.sent(now, self.store.held());
+            let ack = self.ack_frame(now);
+            self.multicast(ack);
+        }
     }
 
     fn multicast(&mut self, frame: Frame) {
@@ -149,7 +159,9 @@ impl Stream {
     /// At the coordinator: orders the received units and sends their records. R-50o.
     fn order(&mut self, now: Instant) {
         let Some(sequencer) = &mut self.sequencer else { return };
-        let Some((mut first, runs)) = sequencer.order(now, &mut self.store) else { return };
+        let Some((mut first, runs)) = sequencer.order(now, &mut self.store, &self.waits) else {
+            return;
+        };
         sequencer.mark_announced(now);
         for runs in runs.chunks(self.setup.runs_max()) {
             self.multicast(self.sequence_frame(first, runs.to_vec()));
@@ -171,13 +183,18 @@ impl Stream {
     /// The coordinator announces the progress of all members; a member acknowledges what it holds.
     /// R-54o.
     fn report_progress(&mut self, now: Instant, was_urgent: bool) {
-        let urgent = self.deliverer.blocked_at();
         let next = self.store.records().end() + 1;
         let Some(sequencer) = &mut self.sequencer else {
-            self.ack_schedule.update(now, self.store.held(), self.stable, urgent);
+            let demand = Demand {
+                held: self.store.held(),
+                stable: self.stable,
+                safe: self.deliverer.blocked_at(),
+                is_window_pressed: self.window.is_under_pressure(now, &self.store),
+            };
+            self.ack_schedule.update(now, demand, &self.waits);
             if self.ack_schedule.due() <= now {
                 self.acknowledge(now);
-                self.ack_schedule.update(now, self.store.held(), self.stable, urgent);
+                self.ack_schedule.update(now, demand, &self.waits);
             }
             if self.tail_relay.should_relay(self.store.held(), self.setup.members)
                 && self.peers.is_helper(&mut self.prng)
@@ -200,7 +217,7 @@ impl Stream {
 
     fn acknowledge(&mut self, now: Instant) {
         self.ack_schedule.sent(now, self.store.held());
-        self.send_ack();
+        self.send_ack(now);
         // Repeated acknowledgements have three causes: this node does not receive the coordinator,
         // the coordinator does not receive this node, or it waits for another member. In the first
         // two cases other members may hold more records.
@@ -208,13 +225,18 @@ impl Stream {
             && let Some(peer) = self.peers.any(&mut self.prng)
         {
             let next = self.store.records().end() + 1;
-            self.request_records(peer, (next, u64::MAX));
+            self.request_records(now, peer, (next, u64::MAX));
         }
     }
 
-    fn send_ack(&mut self) {
-        let ack = Ack { view: self.setup.view, held: self.store.held(), sent: self.sent };
-        self.frames.push_back((Some(self.setup.coordinator), Frame::Ack(ack)));
+    fn send_ack(&mut self, now: Instant) {
+        let ack = self.ack_frame(now);
+        self.frames.push_back((Some(self.setup.coordinator), ack));
+    }
+
+    fn ack_frame(&mut self, now: Instant) -> Frame {
+        self.waits.measure(now, self.setup.coordinator);
+        Frame::Ack(Ack { view: self.setup.view, held: self.store.held(), sent: self.sent })
     }
 
     /// Resends the first own unit without an order record: either the coordinator did not receive
@@ -227,16 +249,17 @@ impl Stream {
         }
         if self.resend_number != ordered + 1 {
             self.resend_number = ordered + 1;
-            self.resend.restart(now);
+            self.resend.stop();
         }
-        self.resend.start(now);
+        self.resend.start(now, || self.waits.order(now));
         if self.resend.is_due(now) {
+            self.waits.on_loss(now);
             self.stats.resent_units += 1;
             // From the second time on the unit goes to all members, which can forward it if the
             // path to the coordinator is down.
             let to_all = self.resend.tries() > 1;
             self.resend_unit(self.setup.me, ordered + 1, to_all);
-            self.send_ack();
+            self.send_ack(now);
         }
     }
 
@@ -252,17 +275,23 @@ impl Stream {
         if self.sequencer.is_some() {
             return;
         }
-        let wanted = self.record_requests.wanted(now, &self.store, &self.peers, &mut self.prng);
-        if let Some((of, range)) = wanted {
-            self.request_records(of, range);
+        let Self { record_requests, store, peers, prng, waits, .. } = self;
+        if let Some((of, range)) = record_requests.wanted(now, store, peers, prng, waits) {
+            self.request_records(now, of, range);
         }
         self.forward_unordered(now);
     }
 
-    fn request_records(&mut self, of: u16, range: (u64, u64)) {
+    fn request_records(&mut self, now: Instant, of: u16, range: (u64, u64)) {
         self.stats.requested_records += 1;
         let request =
             RepairRequest { view: self.setup.view, units: Vec::new(), records: Some(range) };
+        self.request(now, of, request);
+    }
+
+    fn request(&mut self, now: Instant, of: u16, request: RepairRequest) {
+        self.waits.on_loss(now);
+        self.waits.measure(now, of);
         self.frames.push_back((Some(of), Frame::RepairRequest(request)));
     }
 
@@ -274,13 +303,15 @@ impl Stream {
         if peers.is_empty() {
             return;
         }
-        for (of, ranges) in self.unit_requests.wanted(now, peers, &mut self.prng, &self.store) {
+        let wanted =
+            self.unit_requests.wanted(now, peers, &mut self.prng, &self.store, &self.waits);
+        for (of, ranges) in wanted {
             for units in ranges.chunks(REQUEST_RANGES_MAX) {
                 let count = units.iter().map(|(_, first, last)| last - first + 1);
                 self.stats.requested_units += count.sum::<u64>();
                 let request =
                     RepairRequest { view: self.setup.view, units: units.to_vec(), records: None };
-                self.frames.push_back((Some(of), Frame::RepairRequest(request)));
+                self.request(now, of, request);
             }
         }
     }
@@ -292,7 +323,9 @@ impl Stream {
         if self.store.has_all_ordered() {
             return self.unordered_units.clear();
         }
-        for (sender, unit) in self.unordered_units.overdue(now, &self.store) {
+        for (sender, unit) in
+            self.unordered_units.overdue(now, &self.store, self.waits.forward(now))
+        {
             if self.peers.is_helper(&mut self.prng) {
                 self.stats.forwarded_units += 1;
                 self.resend_unit(sender, unit, false);

@@ -4,7 +4,7 @@
 use super::{Phase, Stream};
 use crate::{
     records::{Added, last_unit},
-    stream_limits::{REORDER_WAIT, UNITS_AHEAD_MAX},
+    stream_limits::UNITS_AHEAD_MAX,
     units::Inserted,
 };
 use cman_types::{Instant, ViewId};
@@ -34,13 +34,15 @@ impl Stream {
             self.unit_requests.fill(sender, data.unit, from);
             return;
         }
-        self.unit_requests.on_unit(now + REORDER_WAIT, sender, data.unit, from, &self.store);
+        let missed_at = now + self.waits.reorder();
+        self.unit_requests.on_unit(missed_at, sender, data.unit, from, &self.store);
         self.window.on_unit(now, sender);
         self.ack_schedule.on_unit(data.payload.len());
         if let Some(sequencer) = &mut self.sequencer {
             sequencer.on_unit(sender);
         } else {
-            self.unordered_units.on_unit(now, sender, self.store.records().last_ordered(sender));
+            let last_ordered = self.store.records().last_ordered(sender);
+            self.unordered_units.on_unit(now, sender, last_ordered, self.waits.forward(now));
         }
     }
 
@@ -52,7 +54,7 @@ impl Stream {
         if unit > units.contiguous().saturating_add(UNITS_AHEAD_MAX) {
             self.stats.refused += 1;
         } else if sender != self.setup.me {
-            self.unit_requests.note_existing(now + REORDER_WAIT, sender, unit, &self.store);
+            self.unit_requests.note_existing(now + self.waits.reorder(), sender, unit, &self.store);
         }
     }
 
@@ -74,6 +76,7 @@ impl Stream {
         self.store.note_end(end);
         if from == self.setup.coordinator && order.runs.is_empty() && order.stable < end {
             self.tail_relay.on_announcement(end);
+            self.ack_schedule.on_reminder(end);
         }
         // Neither value can exceed the end of the sequence.
         self.announced_stable = self.announced_stable.max(order.stable.min(end));
@@ -106,6 +109,7 @@ impl Stream {
             self.stats.refused += 1;
             return;
         }
+        self.waits.on_loss(now);
         self.repair_responses.on_request(now, from);
         if let Some(range) = request.records.filter(|_| self.phase == Phase::Open) {
             let runs_max = self.setup.runs_max();
@@ -147,9 +151,15 @@ impl Stream {
         }
         let Some(sequencer) = &mut self.sequencer else { return };
         sequencer.on_ack(now, from, ack.held, self.store.records().end());
+        self.waits.measure(now, from);
         if self.store.contiguous(from) < ack.sent {
             self.note_unit_exists(now, from, ack.sent);
         }
+    }
+
+    /// Handles the reply to a probe of [`Self::poll_probe`], and ignores those to others. R-171.
+    pub fn on_probe_reply(&mut self, now: Instant, from: u16, number: u64) {
+        self.waits.on_probe_reply(now, from, number);
     }
 
     /// Whether a frame is of this view, and came from another member.

@@ -197,8 +197,7 @@ fn a_flush_orders_all_that_came() {
 }
 
 /// the coordinator repeats the end of the sequence at growing intervals until all members
-/// hold it. Then it announces once that all is stable. After 50 ms it also announces that the flow
-/// limit no longer waits for the member that lags behind.
+/// hold it. Then it announces once that all is stable. R-173: the first wait has slack.
 #[test]
 fn the_end_is_repeated_until_all_hold_it() {
     let mut stream = Stream::open(Instant::ZERO, setup(0, 2), Queue::new());
@@ -211,7 +210,7 @@ fn the_end_is_repeated_until_all_hold_it() {
     }
     assert!(sent[1..].iter().all(|(_, order)| order.first == 2 && order.runs.is_empty()));
     let waits = sent.windows(2).map(|pair| (pair[1].0 - pair[0].0).as_millis());
-    assert_eq!(waits.collect::<Vec<_>>(), [2, 4, 8, 16, 20, 12, 64, 128, 167, 167]);
+    assert_eq!(waits.collect::<Vec<_>>(), [27, 4, 8, 16, 32, 64, 128, 167, 167]);
     stream.on_ack(now, 1, &Ack { view: view(), held: 1, sent: 0 });
     stream.flush(now);
     let last = orders(&mut stream);

@@ -59,8 +59,11 @@ impl Engine {
 
     /// The caller answers probes. A short reply shows only that one direction works.
     pub(crate) fn on_data_probe(&mut self, now: Instant, from: MemberId, probe: DataProbe) {
-        if !probe.is_reply || probe.padding == 0 {
+        if !probe.is_reply {
             return;
+        }
+        if probe.padding == 0 {
+            return self.on_short_probe_reply(now, from, probe.nonce);
         }
         if self.record_answer(now, from, probe.nonce, |answers| &mut answers.data) {
             self.admission.data_path_failures.remove(from.node);

@@ -8,6 +8,7 @@ mod carried_lease;
 mod copied_files;
 mod deaths;
 mod dirty;
+mod distance;
 pub(crate) mod failing_hubs;
 mod fencing;
 mod group_load;
@@ -134,6 +135,7 @@ pub fn all() -> Vec<Scenario> {
         view_ends::all(),
         dirty::all(),
         load::all(),
+        distance::all(),
         no_data::all(),
         bad_member::all(),
         copied_files::all(),

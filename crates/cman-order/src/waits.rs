@@ -1,0 +1,203 @@
+//! How long the stream waits for what others have to send: by the measured round trips, and
+//! by whether it has lost anything lately.
+
+use crate::{
+    backoff::Schedule,
+    setup::Setup,
+    stream_limits::{
+        FORWARD_WAIT, LOSS_MEMORY, ORDER_WAIT, REORDER_WAIT, RESPONSE_WAIT, SLOW_AFTER,
+    },
+};
+use cman_types::{Instant, RoundTrip};
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+/// The measurements of one member, and the waits that follow from them.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(crate) struct Waits {
+    setup: Setup,
+    measurements: BTreeMap<u16, Measurement>,
+    /// The members whose probes have not been sent yet.
+    to_probe: Vec<u16>,
+    /// The longest timeout of all measured members, and the longest of their least round trips.
+    farthest: (Duration, Duration),
+    lossy_until: Instant,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+struct Measurement {
+    probed_at: Instant,
+    is_answered: bool,
+    round_trip: Option<RoundTrip>,
+}
+
+/// The probes of paths count upwards from zero, so they never have this number.
+const fn nonce(probed_at: Instant) -> u64 {
+    !probed_at.as_nanos()
+}
+
+impl Waits {
+    pub(crate) const fn new(setup: Setup) -> Self {
+        Self {
+            setup,
+            measurements: BTreeMap::new(),
+            to_probe: Vec::new(),
+            farthest: (Duration::ZERO, Duration::ZERO),
+            lossy_until: Instant::ZERO,
+        }
+    }
+
+    /// The stream has to do with this member, so it probes the member unless it has done so lately.
+    pub(crate) fn measure(&mut self, now: Instant, member: u16) {
+        let last = self.measurements.get(&member);
+        if last.is_some_and(|last| now - last.probed_at < self.setup.probe_interval()) {
+            return;
+        }
+        let round_trip = last.and_then(|last| last.round_trip);
+        let probed = Measurement { probed_at: now, is_answered: false, round_trip };
+        self.measurements.insert(member, probed);
+        if !self.to_probe.contains(&member) {
+            self.to_probe.push(member);
+        }
+    }
+
+    /// A member to probe, and the number for its reply.
+    pub(crate) fn poll_probe(&mut self) -> Option<(u16, u64)> {
+        let member = self.to_probe.pop()?;
+        Some((member, nonce(self.measurements.get(&member)?.probed_at)))
+    }
+
+    /// Takes a sample from the first reply to the last probe.
+    pub(crate) fn on_probe_reply(&mut self, now: Instant, from: u16, number: u64) {
+        let is_awaited = |it: &&mut Measurement| !it.is_answered && nonce(it.probed_at) == number;
+        let Some(it) = self.measurements.get_mut(&from).filter(is_awaited) else { return };
+        it.round_trip = Some(RoundTrip::with_sample(it.round_trip, now - it.probed_at));
+        it.is_answered = true;
+        let all = self.measurements.values().filter_map(|it| it.round_trip);
+        self.farthest = all.fold(Default::default(), |(timeout, least), it| {
+            (it.timeout().max(timeout), it.least.max(least))
+        });
+    }
+
+    /// This member or another one had to request or resend something.
+    pub(crate) fn on_loss(&mut self, now: Instant) {
+        self.lossy_until = now + LOSS_MEMORY;
+    }
+
+    pub(crate) fn is_lossy(&self, now: Instant) -> bool {
+        now < self.lossy_until
+    }
+
+    /// A member that is not measured yet is assumed to be as far as the coordinator.
+    fn timeout(&self, member: u16) -> Duration {
+        let of = |member| self.measurements.get(&member)?.round_trip;
+        let round_trip = of(member).or_else(|| of(self.setup.coordinator));
+        round_trip.map_or(Duration::ZERO, |it| it.timeout())
+    }
+
+    /// Other rules rely on a repetition within each heartbeat interval.
+    fn limited(&self, wait: Duration) -> Duration {
+        wait.min(self.setup.heartbeat_interval)
+    }
+
+    /// For a loss that only the time shows.
+    fn silence(&self, now: Instant, wait: Duration) -> Schedule {
+        let slack = if self.is_lossy(now) { Duration::ZERO } else { self.setup.ack_delay_max() };
+        Schedule { first: self.limited(wait + slack), step: self.limited(wait) }
+    }
+
+    /// Until a frame that was overtaken counts as lost. R-51o.
+    pub(crate) fn reorder(&self) -> Duration {
+        REORDER_WAIT + self.limited(self.timeout(self.setup.coordinator)) / 8
+    }
+
+    /// For the response of a member. R-51o.
+    pub(crate) fn response(&self, member: u16) -> Duration {
+        self.limited(RESPONSE_WAIT + self.timeout(member))
+    }
+
+    /// For the order record of a unit. The record takes at most one round trip to the coordinator
+    /// longer than the unit, wherever the sender is. R-52o.
+    pub(crate) fn order(&self, now: Instant) -> Schedule {
+        self.silence(now, ORDER_WAIT + self.timeout(self.setup.coordinator))
+    }
+
+    /// Before a unit of another member is forwarded. R-166.
+    pub(crate) fn forward(&self, now: Instant) -> Schedule {
+        self.silence(now, FORWARD_WAIT + self.timeout(self.setup.coordinator) * 3)
+    }
+
+    /// At the coordinator: for the acknowledgements of all members. R-164.
+    pub(crate) fn acknowledgements(&self, now: Instant) -> Schedule {
+        self.silence(now, ORDER_WAIT + self.farthest.0)
+    }
+
+    /// For the report that acknowledged units are stable. Unless it `is_needed`, the other members
+    /// and the coordinator may each delay it. R-54o.
+    pub(crate) fn stability(&self, is_needed: bool) -> Schedule {
+        let slack = if is_needed { Duration::ZERO } else { self.setup.ack_delay_max() * 2 };
+        let least = self.setup.ack_interval() * 2;
+        let wait = self.limited(least + self.timeout(self.setup.coordinator) + slack).max(least);
+        Schedule::doubling(wait)
+    }
+
+    /// At the coordinator: for the progress of a member that keeps up. R-55o.
+    pub(crate) fn progress(&self) -> Duration {
+        SLOW_AFTER + self.limited(self.farthest.1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::stream::tests::setup;
+
+    const MS: Duration = Duration::from_millis(1);
+
+    /// Member 1, which has measured these members.
+    fn measured(round_trips_ms: &[(u16, u32)]) -> Waits {
+        let mut waits = Waits::new(setup(1, 4));
+        for &(member, ms) in round_trips_ms {
+            waits.measure(Instant::ZERO, member);
+            let (probed, nonce) = waits.poll_probe().unwrap();
+            waits.on_probe_reply(Instant::ZERO + MS * ms, probed, nonce);
+        }
+        waits
+    }
+
+    ///
+    #[test]
+    fn each_wait_follows_the_member_that_has_to_answer() {
+        let waits = measured(&[(0, 8), (2, 80)]);
+        let responses = [0, 2, 3].map(|member| waits.response(member));
+        assert_eq!(responses, [15 * MS, 123 * MS, 15 * MS]);
+        assert_eq!(waits.order(Instant::ZERO).step, 14 * MS);
+        assert_eq!(waits.acknowledgements(Instant::ZERO).step, 122 * MS);
+        assert_eq!(waits.progress(), 130 * MS);
+        assert_eq!(measured(&[(0, 900)]).order(Instant::ZERO).first, 167 * MS);
+    }
+
+    ///
+    #[test]
+    fn a_member_is_probed_rarely_and_only_its_first_reply_counts() {
+        let mut waits = measured(&[(0, 8)]);
+        waits.on_probe_reply(Instant::ZERO + 50 * MS, 0, nonce(Instant::ZERO));
+        waits.measure(Instant::ZERO + 999 * MS, 0);
+        assert_eq!(waits.poll_probe(), None);
+        waits.measure(Instant::ZERO + 1000 * MS, 0);
+        assert!(waits.poll_probe().is_some());
+        waits.on_probe_reply(Instant::ZERO + 1050 * MS, 0, nonce(Instant::ZERO));
+        assert_eq!(waits.response(0), 15 * MS);
+    }
+
+    ///
+    #[test]
+    fn the_first_wait_is_short_only_after_a_loss() {
+        let mut waits = measured(&[]);
+        let (lost_at, later) = (Instant::ZERO, Instant::ZERO + LOSS_MEMORY);
+        assert_eq!(waits.order(lost_at), Schedule { first: 27 * MS, step: 2 * MS });
+        waits.on_loss(lost_at);
+        assert_eq!(waits.order(later.before(MS)), Schedule::doubling(2 * MS));
+        assert_eq!(waits.order(later).first, 27 * MS);
+    }
+}
