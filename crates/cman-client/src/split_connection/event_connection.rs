@@ -20,6 +20,8 @@ use std::{
 const READ_MAX: usize = 16 << 10;
 /// The same when later messages may be read, too.
 const READ_AHEAD_MAX: usize = 64 << 10;
+/// The first read of these only copies so many bytes, which is enough for a single small message.
+const PEEK_MAX: usize = 2 << 10;
 
 /// A connection on which the daemon sends events.
 #[derive(Debug)]
@@ -44,8 +46,8 @@ enum Reading {
 #[derive(Debug, Default)]
 struct Frames {
     decoder: Decoder,
-    /// The last received byte was also left in the socket, to keep that readable.
-    holds_byte: bool,
+    /// So many of the last received bytes were also left in the socket, to keep that readable.
+    held: usize,
 }
 
 impl EventConnection {
@@ -167,6 +169,7 @@ impl EventConnection {
             let has_read = match reading {
                 Reading::One => frames.receive(&self.socket, room)?,
                 Reading::OneAndHold => frames.receive_and_hold(&self.socket, room)?,
+                Reading::Ahead if frames.held == 0 => frames.peek(&self.socket)?,
                 Reading::Ahead => frames.receive_and_hold(&self.socket, READ_AHEAD_MAX)?,
             };
             if !has_read {
@@ -196,9 +199,17 @@ impl Frames {
         socket.feed(&mut self.decoder, room, RecvFlags::empty())
     }
 
+    /// Does the same with one system call, but leaves all in the socket. Nothing must be held.
+    fn peek(&mut self, socket: &DaemonSocket) -> Result<bool, Error> {
+        let before = self.decoder.buffer(PEEK_MAX).len();
+        let has_read = socket.feed(&mut self.decoder, PEEK_MAX, RecvFlags::PEEK)?;
+        self.held = self.decoder.buffer(0).len().saturating_sub(before);
+        Ok(has_read)
+    }
+
     /// Does the same, but leaves the last byte in the socket, which is never empty meanwhile.
     fn receive_and_hold(&mut self, socket: &DaemonSocket, room: usize) -> Result<bool, Error> {
-        let held = usize::from(self.holds_byte);
+        let held = self.held;
         let waiting = ioctl_fionread(socket).map_err(|error| socket.failed(error))?;
         let waiting = usize::try_from(waiting).unwrap_or(usize::MAX);
         if waiting <= held {
@@ -212,18 +223,21 @@ impl Frames {
         if !socket.feed(&mut self.decoder, 1, RecvFlags::PEEK)? {
             return Ok(false);
         }
-        // The byte that was held is part of an earlier read.
+        // The bytes that were held are part of an earlier read.
         let bytes = self.decoder.buffer(0);
         bytes.copy_within(before.saturating_add(held).., before);
         bytes.truncate(bytes.len().saturating_sub(held));
-        self.holds_byte = true;
+        self.held = 1;
         Ok(true)
     }
 
     fn release(&mut self, socket: &DaemonSocket) {
-        if core::mem::take(&mut self.holds_byte) {
-            // The byte is in the socket, unless this side has closed it.
-            let _closed = socket.read(&mut [0], RecvFlags::empty());
+        let held = core::mem::take(&mut self.held);
+        if held > 0 {
+            let before = self.decoder.buffer(held).len();
+            // The bytes are in the socket, unless this side has closed it.
+            let _closed = socket.feed(&mut self.decoder, held, RecvFlags::empty());
+            self.decoder.buffer(0).truncate(before);
         }
     }
 }
