@@ -89,6 +89,23 @@ pub enum Destination {
     Node(SocketAddr),
 }
 
+/// A socket and a destination, for a thread that has no access to the [`UdpSockets`].
+#[derive(Clone, Debug)]
+pub struct Route {
+    socket: Arc<OwnedFd>,
+    address: SocketAddr,
+}
+
+impl Route {
+    /// Sends one datagram. Never blocks.
+    ///
+    /// # Errors
+    /// Returns the error of the system.
+    pub fn send(&self, datagram: &[u8]) -> io::Result<()> {
+        Ok(offload::send_single(&self.socket, &self.address, datagram)?)
+    }
+}
+
 /// Whether datagrams may be left after [`UdpSockets::receive`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Pending {
@@ -269,13 +286,21 @@ impl UdpSockets {
     /// Returns the last error; the other datagrams were sent. [`io::ErrorKind::Unsupported`] for a
     /// multicast in a cluster without a group.
     pub fn send(&self, lane: Lane, to: Destination, datagrams: &[IoSlice<'_>]) -> io::Result<()> {
+        let Route { socket, address } = self.route(lane, to)?;
+        Ok(self.lane(lane).packets.send(&socket, &address, datagrams)?)
+    }
+
+    /// The way of datagrams to a destination.
+    ///
+    /// # Errors
+    /// [`io::ErrorKind::Unsupported`] for a multicast in a cluster without a group.
+    pub fn route(&self, lane: Lane, to: Destination) -> io::Result<Route> {
         let lane = self.lane(lane);
         let address = match (to, &lane.group) {
-            (Destination::Node(address), _) => self.config.interface.scope(address),
-            (Destination::Group, Some((group, _))) => self.config.interface.scope(*group),
+            (Destination::Node(address), _) | (Destination::Group, &Some((address, _))) => address,
             (Destination::Group, None) => return Err(io::ErrorKind::Unsupported.into()),
         };
-        Ok(lane.packets.send(&lane.unicast, &address, datagrams)?)
+        Ok(Route { socket: lane.unicast.clone(), address: self.config.interface.scope(address) })
     }
 
     fn lane(&self, lane: Lane) -> &LaneSockets {
@@ -294,14 +319,12 @@ impl LaneSockets {
         warnings: &mut Vec<UdpError>,
     ) -> Result<Self, UdpError> {
         let own = SocketAddr::new(config.interface.address, port);
-        let (unicast, packets) = match open.iter().find(|other| other.own == own) {
-            Some(other) => {
-                let shared = share_unicast(&other.unicast, own, config)
-                    .map_err(|source| UdpError::Io { address: own, source })?;
-                (shared, other.packets.for_duplicate())
-            }
-            None => (open_unicast(own, config)?, Packets::default()),
+        let unicast = match open.iter().find(|other| other.own == own) {
+            Some(other) => share_unicast(&other.unicast, own, config)
+                .map_err(|source| UdpError::Io { address: own, source })?,
+            None => open_unicast(own, config)?,
         };
+        let packets = Packets::of(&unicast);
         let group = config.group.map(|ip| {
             let group = SocketAddr::new(ip, port);
             let shared = open.iter().find_map(|other| other.group_socket(group));

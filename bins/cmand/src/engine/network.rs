@@ -5,7 +5,9 @@ use super::further_links::{self, FurtherLink, LinkSetup};
 use cman_io::{
     clock,
     interface::Interface,
-    udp::{Datagram, Destination, EmptySockets, Lane, Pending, UdpConfig, UdpError, UdpSockets},
+    udp::{
+        Datagram, Destination, EmptySockets, Lane, Pending, Route, UdpConfig, UdpError, UdpSockets,
+    },
 };
 use cman_node::{LinkSet, Status};
 use cman_types::{ConfigId, Instant};
@@ -159,8 +161,7 @@ impl Network {
         result
     }
 
-    /// Sends on these links; see [`UdpSockets::send`]. All nodes use one port, so a datagram leaves
-    /// through the sockets of the port to which it goes: the answer comes back there.
+    /// Sends on these links; see [`UdpSockets::send`].
     pub(crate) fn send(
         &self,
         links: LinkSet,
@@ -168,17 +169,38 @@ impl Network {
         to: Destination,
         datagrams: &[IoSlice<'_>],
     ) -> io::Result<()> {
-        for FurtherLink { setup, sockets } in &self.further_links {
-            if links.contains(setup.number)
-                && let Some(to) = setup.destination_here(to, self.current.config().port)
-            {
-                // What cannot be sent on one link is lost there.
-                let _lost = sockets.send(lane, to, datagrams);
-            }
+        for (sockets, to) in self.on_further_links(links, to) {
+            // What cannot be sent on one link is lost there.
+            let _lost = sockets.send(lane, to, datagrams);
         }
-        if !links.contains(0) {
-            return Ok(());
-        }
+        self.on_first_link(links, to).map_or(Ok(()), |sockets| sockets.send(lane, to, datagrams))
+    }
+
+    /// The routes that [`Self::send`] would take.
+    pub(crate) fn routes(
+        &self,
+        links: LinkSet,
+        lane: Lane,
+        to: Destination,
+    ) -> impl Iterator<Item = Route> {
+        let first = self.on_first_link(links, to).map(|sockets| (sockets, to));
+        let all = first.into_iter().chain(self.on_further_links(links, to));
+        all.filter_map(move |(sockets, to)| sockets.route(lane, to).ok())
+    }
+
+    fn on_further_links(
+        &self,
+        links: LinkSet,
+        to: Destination,
+    ) -> impl Iterator<Item = (&UdpSockets, Destination)> {
+        let used = self.further_links.iter().filter(move |link| links.contains(link.setup.number));
+        let port = self.current.config().port;
+        used.filter_map(move |link| Some((&link.sockets, link.setup.destination_here(to, port)?)))
+    }
+
+    /// All nodes use one port, so a datagram leaves through the sockets of the port to which it
+    /// goes: the answer comes back there.
+    fn on_first_link(&self, links: LinkSet, to: Destination) -> Option<&UdpSockets> {
         let has_port = |sockets: &&UdpSockets| match to {
             Destination::Node(address) => {
                 let ports = Lane::ALL.map(|lane| sockets.own_address(lane).port());
@@ -186,7 +208,7 @@ impl Network {
             }
             Destination::Group => true,
         };
-        self.first_link().find(has_port).unwrap_or(&self.current).send(lane, to, datagrams)
+        links.contains(0).then(|| self.first_link().find(has_port).unwrap_or(&self.current))
     }
 
     /// The address of another node on the first link, as any socket of this machine needs it.

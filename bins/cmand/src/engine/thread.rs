@@ -5,7 +5,7 @@
 //! bounded, and this thread never waits for them. While it waits, the service thread may run the
 //! driver for a few requests of clients, which saves a wake-up.
 
-use crate::engine::{Outcome, driver::NodeDriver};
+use crate::engine::{Outcome, driver::NodeDriver, transmit::Deferred};
 use cman_io::{
     clock,
     lock::Lock,
@@ -102,8 +102,15 @@ impl SharedDriver {
     /// Passes the requests of the inbox to the node, without waiting. Returns false if the engine
     /// thread must do it.
     pub(super) fn try_dispatch(&self) -> bool {
-        let mut held = self.0.try_lock();
-        held.as_deref_mut().and_then(Option::as_mut).is_some_and(NodeDriver::run_requests)
+        let Some(mut held) = self.0.try_lock() else { return false };
+        let now = clock::now();
+        let Some(driver) = held.as_mut().filter(|it| it.may_run_requests(now)) else {
+            return false;
+        };
+        let deferred = driver.run_requests(now);
+        drop(held);
+        deferred.into_iter().for_each(Deferred::send);
+        true
     }
 }
 

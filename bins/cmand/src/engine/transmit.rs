@@ -14,6 +14,24 @@ pub(crate) struct Transmitter {
     failures: RateLimitedLog,
 }
 
+/// A single datagram that is sent after the driver was unlocked. Its answer may arrive before the
+/// sending thread runs again, and the engine thread must not wait for that one.
+#[derive(Debug)]
+#[must_use]
+pub(crate) struct Deferred {
+    routes: Vec<udp::Route>,
+    transmit: Transmit,
+}
+
+impl Deferred {
+    pub(crate) fn send(self) {
+        for route in self.routes {
+            // This counts as loss. The repetition reports a lasting failure.
+            let _lost = route.send(&self.transmit.bytes);
+        }
+    }
+}
+
 impl Transmitter {
     /// Queues a datagram. Datagrams for the same destination are sent together, when one for
     /// another destination follows or [`Self::flush`] is called.
@@ -27,21 +45,22 @@ impl Transmitter {
         self.pending.push(transmit);
     }
 
+    /// Takes the queued datagram, if there is exactly one, and it carries messages.
+    pub(crate) fn defer(&mut self, network: &Network) -> Option<Deferred> {
+        let is_alone = self.pending.len() == 1;
+        let transmit = self.pending.pop_if(|it| is_alone && it.lane == Lane::Data)?;
+        let (socket, destination) = socket_and_destination(transmit.lane, transmit.to);
+        let routes = network.routes(transmit.links, socket, destination).collect();
+        Some(Deferred { routes, transmit })
+    }
+
     /// Sends all queued datagrams.
     pub(crate) fn flush(&mut self, network: &Network) {
         let Some(&Transmit { to, lane, links, .. }) = self.pending.first() else { return };
-        let (socket, destination) = match to {
-            Destination::Multicast => (lane, udp::Destination::Group),
-            Destination::Unicast(control) => {
-                (lane, udp::Destination::Node(lane.address_of(control)))
-            }
-            Destination::DataPort(control) => {
-                (Lane::Control, udp::Destination::Node(Lane::Data.address_of(control)))
-            }
-        };
+        let (socket, destination) = socket_and_destination(lane, to);
         let datagrams: Vec<_> =
             self.pending.iter().map(|transmit| IoSlice::new(&transmit.bytes)).collect();
-        let result = network.send(links, io_lane(socket), destination, &datagrams);
+        let result = network.send(links, socket, destination, &datagrams);
         self.pending.clear();
         match result {
             Ok(()) => {}
@@ -63,6 +82,17 @@ impl Transmitter {
     pub(crate) fn warn(&mut self, now: Instant, what: &str, error: &io::Error) {
         self.failures.warn(now, || format!("{what}: {error}"));
     }
+}
+
+fn socket_and_destination(lane: Lane, to: Destination) -> (udp::Lane, udp::Destination) {
+    let (socket, destination) = match to {
+        Destination::Multicast => (lane, udp::Destination::Group),
+        Destination::Unicast(control) => (lane, udp::Destination::Node(lane.address_of(control))),
+        Destination::DataPort(control) => {
+            (Lane::Control, udp::Destination::Node(Lane::Data.address_of(control)))
+        }
+    };
+    (io_lane(socket), destination)
 }
 
 pub(crate) fn io_lane(lane: Lane) -> udp::Lane {

@@ -9,7 +9,7 @@
 use super::socket_options::{last_error, set_option};
 use rustix::{
     io::Errno,
-    net::{SendAncillaryBuffer, SendFlags, SocketAddrAny, addr::SocketAddrStorage, sendmsg_addr},
+    net::{SendFlags, SocketAddrAny, addr::SocketAddrStorage, sendto},
 };
 use std::{
     cell::RefCell,
@@ -19,10 +19,6 @@ use std::{
     net::SocketAddr,
     os::fd::{AsRawFd, OwnedFd},
     ptr::null_mut,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering},
-    },
 };
 
 /// The largest number of datagrams in a packet that all kernels accept.
@@ -40,25 +36,21 @@ const PACKETS_PER_CALL: usize = 2;
 /// The room that [`receive`] needs.
 pub(crate) const BUFFER_BYTES: usize = PACKETS_PER_CALL * PACKET_MAX;
 
-/// Combines the datagrams of one socket into packets.
-#[derive(Debug, Default)]
+/// Combines the datagrams of one socket into packets. The segment size belongs to each call and not
+/// to the socket, so other threads may send single datagrams at the same time.
+#[derive(Debug)]
 pub(crate) struct Packets {
-    /// The segment size that is set on the socket; 0 for none. All duplicates of the socket share
-    /// the option.
-    segment: Arc<AtomicUsize>,
+    /// A kernel that does not know the option would ignore it, and send one long datagram.
+    is_supported: bool,
     /// Destinations whose path refuses segmentation, for example because of IPsec or, with older
     /// kernels, a small MTU.
     refusing: RefCell<BTreeSet<SocketAddr>>,
 }
 
 impl Packets {
-    /// For a duplicate of the same socket.
-    pub(crate) fn for_duplicate(&self) -> Self {
-        Self { segment: Arc::clone(&self.segment), ..Self::default() }
-    }
-
-    fn segment(&self) -> usize {
-        self.segment.load(Ordering::Relaxed)
+    pub(crate) fn of(fd: &OwnedFd) -> Self {
+        let is_supported = set_option(fd, libc::SOL_UDP, libc::UDP_SEGMENT, 0).is_ok();
+        Self { is_supported, refusing: RefCell::default() }
     }
 
     /// Sends datagrams in order. A datagram that cannot be sent does not stop the later ones.
@@ -73,18 +65,17 @@ impl Packets {
     ) -> rustix::io::Result<()> {
         let mut result = Ok(());
         let mut rest = datagrams;
-        let mut segmented = !self.refusing.borrow().contains(to);
+        let mut segmented = self.is_supported && !self.refusing.borrow().contains(to);
         while !rest.is_empty() {
             let length = if segmented { packet_length(rest) } else { 1 };
             let (packet, others) = rest.split_at(length);
-            if !segmented {
-                self.cut_into(fd, 0)?;
-            }
-            match self.send_packet(fd, to, packet) {
+            let sent = match packet {
+                [datagram] => send_single(fd, to, datagram),
+                _ => send_segmented(fd, to, packet),
+            };
+            match sent {
                 Ok(()) => {}
-                // A path that refuses segmentation also refuses a single datagram while the socket
-                // has a segment size.
-                Err(error) if (length > 1 || self.segment() > 0) && is_for_good(error) => {
+                Err(error) if length > 1 && is_for_good(error) => {
                     let mut refusing = self.refusing.borrow_mut();
                     if refusing.len() == REFUSING_MAX {
                         refusing.pop_first();
@@ -99,31 +90,41 @@ impl Packets {
         }
         result
     }
+}
 
-    fn send_packet(
-        &self,
-        fd: &OwnedFd,
-        to: &SocketAddr,
-        packet: &[IoSlice<'_>],
-    ) -> rustix::io::Result<()> {
-        let size = packet.first().map_or(0, |datagram| datagram.len());
-        if packet.len() > 1 {
-            self.cut_into(fd, size)?;
-        } else if size > self.segment() {
-            self.cut_into(fd, 0)?;
-        }
-        let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
-        sendmsg_addr(fd, to, packet, &mut SendAncillaryBuffer::default(), flags)?;
-        Ok(())
-    }
+pub(crate) fn send_single(
+    fd: &OwnedFd,
+    to: &SocketAddr,
+    datagram: &[u8],
+) -> rustix::io::Result<()> {
+    sendto(fd, datagram, SendFlags::DONTWAIT | SendFlags::NOSIGNAL, to).map(drop)
+}
 
-    fn cut_into(&self, fd: &OwnedFd, size: usize) -> rustix::io::Result<()> {
-        if self.segment() != size {
-            set_option(fd, libc::SOL_UDP, libc::UDP_SEGMENT, size)?;
-            self.segment.store(size, Ordering::Relaxed);
-        }
-        Ok(())
-    }
+/// The control message with the size into which the kernel cuts a packet.
+#[repr(C)]
+struct SegmentSize {
+    header: libc::cmsghdr,
+    bytes: u16,
+}
+
+fn send_segmented(fd: &OwnedFd, to: &SocketAddr, packet: &[IoSlice<'_>]) -> rustix::io::Result<()> {
+    let size = packet.first().map_or(0, |datagram| datagram.len());
+    let to = SocketAddrAny::from(*to);
+    // SAFETY: needed because the structures have private padding. Zeros are a value of both.
+    let (mut control, mut header): (SegmentSize, libc::msghdr) =
+        unsafe { MaybeUninit::zeroed().assume_init() };
+    (control.header.cmsg_level, control.header.cmsg_type) = (libc::SOL_UDP, libc::UDP_SEGMENT);
+    control.header.cmsg_len = (offset_of!(SegmentSize, bytes) + size_of::<u16>()) as _;
+    control.bytes = u16::try_from(size).map_err(|_| Errno::MSGSIZE)?;
+    (header.msg_name, header.msg_namelen) = (to.as_ptr().cast_mut().cast(), to.addr_len());
+    (header.msg_iov, header.msg_iovlen) = (packet.as_ptr().cast_mut().cast(), packet.len() as _);
+    header.msg_control = (&raw mut control).cast();
+    header.msg_controllen = size_of::<SegmentSize>() as _;
+    let flags = libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL;
+    // SAFETY: needed because no safe wrapper knows this control message. The descriptor is open; an
+    // `IoSlice` has the layout of an `iovec`; the kernel only reads the live memory that is named.
+    let sent = unsafe { libc::sendmsg(fd.as_raw_fd(), &raw const header, flags) };
+    if sent < 0 { Err(last_error()) } else { Ok(()) }
 }
 
 /// Returns whether the error means that segmentation is not supported: single datagrams may still
@@ -289,20 +290,22 @@ mod tests {
     #[test]
     fn a_path_that_refuses_segmentation_loses_nothing() {
         let sender = OwnedFd::from(UdpSocket::bind("127.0.0.1:0").unwrap());
-        let packets = Packets::default();
+        let packets = Packets::of(&sender);
         let datagrams = [IoSlice::new(b"one"), IoSlice::new(b"two")];
         let send = |to: &SocketAddr, datagrams: &[IoSlice<'_>]| {
             packets.send(&sender, to, datagrams).unwrap();
         };
         assert_eq!(arriving(|to| send(to, &datagrams)), [b"one", b"two"]);
-        assert_eq!(packets.segment(), 3, "the kernel segments");
+        assert!(
+            packets.is_supported && packets.refusing.borrow().is_empty(),
+            "the kernel segments"
+        );
         // The kernel refuses segmentation without checksums, as it does with IPsec.
         set_option(&sender, libc::SOL_SOCKET, libc::SO_NO_CHECK, 1).unwrap();
         assert_eq!(arriving(|to| send(to, &datagrams[..1])), [b"one"], "a single datagram");
         assert_eq!(arriving(|to| send(to, &datagrams)), [b"one", b"two"]);
         set_option(&sender, libc::SOL_SOCKET, libc::SO_NO_CHECK, 0).unwrap();
         assert_eq!(arriving(|to| send(to, &datagrams)), [b"one", b"two"]);
-        assert_eq!(packets.segment(), 3, "the other paths still segment");
-        assert_eq!(packets.refusing.borrow().len(), 2);
+        assert_eq!(packets.refusing.borrow().len(), 1, "the other paths still segment");
     }
 }

@@ -10,7 +10,7 @@ use crate::{
         EngineCommand, EngineControl, Outcome,
         network::Network,
         requests::dispatcher::{ReadBudget, RequestDispatcher},
-        transmit::{Transmitter, io_lane},
+        transmit::{Deferred, Transmitter, io_lane},
     },
 };
 use cman_io::{
@@ -101,29 +101,34 @@ impl NodeDriver {
         self.handle_commands();
         self.run_timers(clock::now());
         self.network.follow(self.node.config_id(), || self.node.has_all_members());
+        self.publish_lease();
+        self.queue_datagrams();
         self.end_run(read);
         self.control.progress.fetch_add(1, Ordering::Relaxed);
         let is_stopped = self.control.stopping.load(Ordering::Relaxed);
         self.progress.outcome.take().or(is_stopped.then_some(Outcome::Stopped))
     }
 
-    /// Handles the requests of clients, for a thread that reads no datagrams. Returns false, and
-    /// does nothing, if a deadline is due: the node must not judge the silence of others before the
-    /// sockets were read.
-    pub(super) fn run_requests(&mut self) -> bool {
-        // With one time for everything, the only new deadline is that of the requests.
-        let now = clock::now();
-        if self.is_due(now) || self.progress.outcome.is_some() {
-            return false;
-        }
+    /// Whether a thread that reads no datagrams may run the node. It must not if a deadline is due:
+    /// the node must not judge the silence of others before the sockets were read.
+    pub(super) fn may_run_requests(&self, now: Instant) -> bool {
+        !self.is_due(now) && self.progress.outcome.is_none()
+    }
+
+    /// Handles the requests of clients in such a thread. With one time for everything, the only new
+    /// deadline is that of the requests.
+    pub(super) fn run_requests(&mut self, now: Instant) -> Option<Deferred> {
         self.dispatch_requests(now);
         self.run_timers(now);
+        self.publish_lease();
+        self.queue_datagrams();
+        let deferred = self.transmitter.defer(&self.network);
         self.end_run((0, 0));
         self.set_timer(now);
         if self.progress.outcome.is_some() {
             self.waker.wake();
         }
-        true
+        deferred
     }
 
     /// Sets the timer, and adds it to `descriptors` together with the sockets to wait for.
@@ -142,7 +147,8 @@ impl NodeDriver {
     /// Ends the lease, and stores what is left.
     pub(super) fn finish(mut self, outcome: &Outcome) {
         self.lease.publish(None);
-        self.send_datagrams();
+        self.queue_datagrams();
+        self.transmitter.flush(&self.network);
         if let Some(companion) = self.companion.filter(|_| *outcome != Outcome::Stopped) {
             companion.forget_will();
         }
@@ -170,8 +176,7 @@ impl NodeDriver {
 
     /// Passes on the outputs of a run that has read so many data datagrams and bytes.
     fn end_run(&mut self, (datagrams, bytes): (usize, usize)) {
-        self.publish_lease();
-        self.send_datagrams();
+        self.transmitter.flush(&self.network);
         self.progress.outcome = self.drain_events();
         self.report_fencings();
         self.report_services();
@@ -268,12 +273,11 @@ impl NodeDriver {
         (pending, datagrams, read)
     }
 
-    fn send_datagrams(&mut self) {
+    fn queue_datagrams(&mut self) {
         while let Some(transmit) = self.node.poll_transmit() {
             self.record_output(|| Record::transmit(&transmit));
             self.transmitter.send(&self.network, transmit);
         }
-        self.transmitter.flush(&self.network);
     }
 
     fn record(&self, now: Instant, record: &Record<'_>) {
