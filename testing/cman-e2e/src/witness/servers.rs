@@ -1,5 +1,5 @@
 //! MinIO and Azurite on a machine of a lab, with keys that are valid nowhere else. They listen on
-//! its loopback address, behind the [`relay`](super::relay).
+//! its loopback address, behind the [`relay`].
 
 use super::{BOUND, Kind, Process, relay, urgent_command};
 use crate::lab::Lab;
