@@ -225,8 +225,8 @@ impl UdpSockets {
     }
 
     /// Receives the waiting datagrams of a lane: at most `budget` from each socket, plus those that
-    /// arrived in the same system call as the last one. Own multicasts are skipped. Never blocks. `empty`
-    /// names the sockets that are not read, and those that were read to their end afterwards.
+    /// arrived in the same system call as the last one. Own multicasts are skipped. Never blocks.
+    /// `empty` names the sockets that are not read, and afterwards also those that were drained.
     ///
     /// # Errors
     /// Returns the error of one socket; the other sockets were read nevertheless.

@@ -109,8 +109,8 @@ impl Path {
         self.works && self.carries_multicast == Some(false)
     }
 
-    /// Whether the answers to the last probes have had their time. `longest`: the longest round trip
-    /// that the token bears. A stall must not slow down the probes of a short path beyond it.
+    /// Whether the answers to the last probes have had their time. `longest`: the longest round
+    /// trip that the token bears. A stall must not slow down the probes of a short path beyond it.
     pub(super) fn may_probe(&self, now: Instant, longest: Duration) -> bool {
         let limited = |it: RoundTrip| it.timeout().min(longest.max(it.least * 2));
         self.probed_at.is_none_or(|at| now.since(at) >= self.round_trip.map_or(longest, limited))
