@@ -190,7 +190,7 @@ impl Turn<'_> {
     ) -> Result<()> {
         let form = || {
             let formed = S::form(self.nodes, self.programs, self.interrupt);
-            formed.inspect(|_| _ = self.interrupt.wait(REST))
+            formed.inspect(|_| self.interrupt.wait(REST))
         };
         let outcome = cluster
             .take()
