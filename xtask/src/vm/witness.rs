@@ -113,6 +113,8 @@ fn survive(cluster: &mut Cluster<'_>, failure: Failure) -> Result<Duration> {
         Failure::Dies => cluster.boot(&[2])?,
         _ => {}
     }
-    cluster.run_on(2, &format!("{MOUNT}; chmod +x /usr/sbin/cmand; systemctl start cman"))?;
+    // A start that waits would report the failure of an attempt that systemd has already begun.
+    let start = "chmod +x /usr/sbin/cmand; systemctl --no-block start cman";
+    cluster.run_on(2, &format!("{MOUNT}; {start}"))?;
     Ok(took)
 }
