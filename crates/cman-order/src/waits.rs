@@ -36,6 +36,12 @@ const fn nonce(probed_at: Instant) -> u64 {
     !probed_at.as_nanos()
 }
 
+/// A stall of the member causes a probe, and the average would remember that sample for minutes on
+/// a quiet stream. So one good sample ends its effect.
+fn timeout_of(round_trip: RoundTrip) -> Duration {
+    round_trip.timeout().min(round_trip.latest * 2 + Duration::from_millis(1))
+}
+
 impl Waits {
     pub(crate) const fn new(setup: Setup) -> Self {
         Self {
@@ -75,7 +81,7 @@ impl Waits {
         it.is_answered = true;
         let all = self.measurements.values().filter_map(|it| it.round_trip);
         self.farthest = all.fold(Default::default(), |(timeout, least), it| {
-            (it.timeout().max(timeout), it.least.max(least))
+            (timeout_of(it).max(timeout), it.least.max(least))
         });
     }
 
@@ -92,7 +98,7 @@ impl Waits {
     fn timeout(&self, member: u16) -> Duration {
         let of = |member| self.measurements.get(&member)?.round_trip;
         let round_trip = of(member).or_else(|| of(self.setup.coordinator));
-        round_trip.map_or(Duration::ZERO, |it| it.timeout())
+        round_trip.map_or(Duration::ZERO, timeout_of)
     }
 
     /// Other rules rely on a repetition within each heartbeat interval.
@@ -188,6 +194,17 @@ mod tests {
         assert!(waits.poll_probe().is_some());
         waits.on_probe_reply(Instant::ZERO + 1050 * MS, 0, nonce(Instant::ZERO));
         assert_eq!(waits.response(0), 15 * MS);
+    }
+
+    ///
+    #[test]
+    fn one_good_sample_ends_the_effect_of_a_stall() {
+        let mut waits = measured(&[(0, 400)]);
+        let probed_at = Instant::ZERO + 1000 * MS;
+        waits.measure(probed_at, 0);
+        waits.on_probe_reply(probed_at + MS, 0, nonce(probed_at));
+        assert_eq!(waits.response(0), RESPONSE_WAIT + 3 * MS);
+        assert_eq!(waits.acknowledgements(probed_at).step, ORDER_WAIT + 3 * MS);
     }
 
     ///

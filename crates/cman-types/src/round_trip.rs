@@ -11,17 +11,20 @@ pub struct RoundTrip {
     pub variation: Duration,
     /// The shortest sample, which a stall of either node does not falsify.
     pub least: Duration,
+    /// The last sample.
+    pub latest: Duration,
 }
 
 impl RoundTrip {
     /// The estimate after another sample.
     #[must_use]
     pub fn with_sample(before: Option<Self>, sample: Duration) -> Self {
-        let first = Self { smoothed: sample, variation: sample / 8, least: sample };
+        let first = Self { smoothed: sample, variation: sample / 8, least: sample, latest: sample };
         before.map_or(first, |before| Self {
             smoothed: (before.smoothed * 7 + sample) / 8,
             variation: (before.variation * 3 + before.smoothed.abs_diff(sample)) / 4,
             least: before.least.min(sample),
+            latest: sample,
         })
     }
 
