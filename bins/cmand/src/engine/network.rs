@@ -176,16 +176,11 @@ impl Network {
         self.on_first_link(links, to).map_or(Ok(()), |sockets| sockets.send(lane, to, datagrams))
     }
 
-    /// The routes that [`Self::send`] would take.
-    pub(crate) fn routes(
-        &self,
-        links: LinkSet,
-        lane: Lane,
-        to: Destination,
-    ) -> impl Iterator<Item = Route> {
-        let first = self.on_first_link(links, to).map(|sockets| (sockets, to));
-        let all = first.into_iter().chain(self.on_further_links(links, to));
-        all.filter_map(move |(sockets, to)| sockets.route(lane, to).ok())
+    /// The route that [`Self::send`] would take, unless it uses a further link. A route keeps its
+    /// socket open, and a further link may need the port of a closed socket at once.
+    pub(crate) fn only_route(&self, links: LinkSet, lane: Lane, to: Destination) -> Option<Route> {
+        let is_alone = self.on_further_links(links, to).next().is_none();
+        self.on_first_link(links, to).filter(|_| is_alone)?.route(lane, to).ok()
     }
 
     fn on_further_links(

@@ -19,16 +19,14 @@ pub(crate) struct Transmitter {
 #[derive(Debug)]
 #[must_use]
 pub(crate) struct Deferred {
-    routes: Vec<udp::Route>,
+    route: udp::Route,
     transmit: Transmit,
 }
 
 impl Deferred {
     pub(crate) fn send(self) {
-        for route in self.routes {
-            // This counts as loss. The repetition reports a lasting failure.
-            let _lost = route.send(&self.transmit.bytes);
-        }
+        // This counts as loss. The repetition reports a lasting failure.
+        let _lost = self.route.send(&self.transmit.bytes);
     }
 }
 
@@ -47,11 +45,10 @@ impl Transmitter {
 
     /// Takes the queued datagram, if there is exactly one, and it carries messages.
     pub(crate) fn defer(&mut self, network: &Network) -> Option<Deferred> {
-        let is_alone = self.pending.len() == 1;
-        let transmit = self.pending.pop_if(|it| is_alone && it.lane == Lane::Data)?;
-        let (socket, destination) = socket_and_destination(transmit.lane, transmit.to);
-        let routes = network.routes(transmit.links, socket, destination).collect();
-        Some(Deferred { routes, transmit })
+        let [Transmit { lane: Lane::Data, to, links, .. }] = self.pending[..] else { return None };
+        let (socket, destination) = socket_and_destination(Lane::Data, to);
+        let route = network.only_route(links, socket, destination)?;
+        Some(Deferred { route, transmit: self.pending.pop()? })
     }
 
     /// Sends all queued datagrams.
