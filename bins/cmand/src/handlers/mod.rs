@@ -28,14 +28,14 @@ use cman_ipc::{
     ErrorCode, Reply, Request,
     reply::{CHUNK_MAX, FileChunk, LogsChunk},
 };
-use cman_node::Command;
+use cman_node::{Command, Timing};
 use cman_types::NodeId;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// In this time the other nodes answer the first probes of their paths.
 const FIRST_ANSWERS: Duration = Duration::from_millis(250);
-/// How often that time passes while a path has no answer.
-const ANSWER_WAITS_MAX: u32 = 3;
+/// Clients wait for their reply, however long the token is.
+const ANSWERS_MAX: Duration = Duration::from_secs(3);
 
 /// The state after the paths were measured. If there is only one link, this begins now.
 async fn measured_paths(context: &Context) -> Result<Snapshot, EngineError> {
@@ -45,16 +45,17 @@ async fn measured_paths(context: &Context) -> Result<Snapshot, EngineError> {
     }
     // It is possible in every state.
     let _never = context.engine.run_command(Command::MeasurePaths).await?;
-    // A distant member needs longer.
-    for _ in 1..ANSWER_WAITS_MAX {
+    // A distant member needs longer, and `explain` has to see one that is too far for the token.
+    let borne = Timing::new(context.configuration.config().token).round_trip_max();
+    let end = Instant::now() + (borne * 3).clamp(FIRST_ANSWERS * 3, ANSWERS_MAX);
+    loop {
         tokio::time::sleep(FIRST_ANSWERS).await;
         let now = context.engine.status().await?;
-        if now.status.nodes.iter().flat_map(|node| &node.paths).all(|it| it.latency.is_some()) {
+        let mut paths = now.status.nodes.iter().flat_map(|node| &node.paths);
+        if paths.all(|it| it.latency.is_some()) || Instant::now() >= end {
             return Ok(now);
         }
     }
-    tokio::time::sleep(FIRST_ANSWERS).await;
-    context.engine.status().await
 }
 
 /// Returns all replies to a request, in order. The connection itself handles `Subscribe`.

@@ -136,8 +136,8 @@ impl Path {
         if self.works { self.sizes.next(number) } else { None }
     }
 
-    /// An answer arrived. A late one only corrects the round trip. `returned`: it had the size
-    /// of a probe of [`Self::probe_size`].
+    /// An answer arrived. Unless it is the first, a late one only corrects the round trip.
+    /// `returned`: it had the size of a probe of [`Self::probe_size`].
     pub(super) fn on_reply(&mut self, now: Instant, number: u64, returned: bool) {
         if self.multicast_probe.take_if(|last| *last == number).is_some() {
             (self.multicasts_lost, self.carries_multicast) = (0, Some(true));
@@ -145,10 +145,15 @@ impl Path {
         }
         self.sizes.on_reply(number, returned);
         let Some(at) = self.awaited.iter().position(|(it, _)| *it == number) else { return };
+        let is_first = self.round_trip.is_none();
         if let Some((_, sent)) = self.awaited.drain(..=at).next_back() {
             self.round_trip = Some(RoundTrip::with_sample(self.round_trip, now.since(sent)));
         }
-        if self.awaited.is_empty() {
+        if is_first && !self.awaited.is_empty() {
+            // The round trip was unknown, so the probes until now were given up too early.
+            (self.answers, self.counted) = (0, 0);
+        }
+        if is_first || self.awaited.is_empty() {
             self.count(now, true);
             self.set_works(now, true);
         }
@@ -225,5 +230,20 @@ impl Path {
             multicast: self.carries_multicast,
             carries_messages: carries_messages && self.works,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn probes_that_were_given_up_before_the_first_answer_are_no_loss() {
+        let at = |ms| Instant::ZERO + Duration::from_millis(ms);
+        let mut path = Path::new(at(0));
+        (0..4).for_each(|number| path.probe(at(number * 150), number));
+        path.on_reply(at(500), 0, false);
+        let PathStatus { works, loss_percent, latency, .. } = path.status(0, true);
+        assert_eq!((works, loss_percent, latency), (true, 0, Some(Duration::from_millis(500))));
     }
 }
