@@ -42,7 +42,7 @@ pub(crate) struct Plan {
     #[arg(default_value = "throughput,latency,wait,cost,distance,token,failover,wire")]
     pub(crate) rows: Vec<Row>,
     /// With how many nodes (2 to 64). The rows wait, cost, distance and token use the first number.
-    /// Above 16 there is one kind of throughput and latency, and nothing else
+    /// Above 16 there is one kind of throughput and latency, and no corosync
     #[arg(long, value_delimiter = ',', default_value = "3,8,32", value_name = "N,...")]
     #[arg(value_parser = RangedU64ValueParser::<usize>::new().range(2..=64))]
     pub(crate) nodes: Vec<usize>,
@@ -94,7 +94,7 @@ pub(crate) enum Load {
 }
 
 /// Larger clusters take long to form, and get only few loads.
-const SMALL_CLUSTER_MAX: usize = 16;
+pub(crate) const SMALL_CLUSTER_MAX: usize = 16;
 
 /// Each of four cables gets whole milliseconds, and the default token bears 150.
 fn round_trip(text: &str) -> Result<u32, &'static str> {

@@ -5,7 +5,7 @@ use super::{
     corosync::CorosyncCluster,
     cost::{self, CallCounter},
     figure::Figure,
-    plan::{Load, Plan, Row},
+    plan::{Load, Plan, Row, SMALL_CLUSTER_MAX},
     programs::Programs,
     results::{Measured, Results},
     short_token,
@@ -62,6 +62,8 @@ impl Turn<'_> {
     fn run(&mut self) -> Result<()> {
         match self.measured {
             Measured::Wire => self.machine(),
+            // On two processors, 32 of its daemons form no cluster within two minutes.
+            Measured::Corosync if self.nodes > SMALL_CLUSTER_MAX => Ok(()),
             Measured::Corosync => self.system::<CorosyncCluster>(),
             Measured::Release => self.system::<CmanCluster>(),
             Measured::Cman => self.system::<CmanCluster>().and_then(|()| self.short_token()),
