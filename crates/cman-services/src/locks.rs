@@ -11,6 +11,8 @@
 mod gate;
 mod keepers;
 mod queries;
+#[cfg(test)]
+mod release_tests;
 mod table;
 
 use cman_types::NodeId;

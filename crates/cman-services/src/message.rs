@@ -1,7 +1,7 @@
 //! The messages that members multicast: "Encoding" on the page of each service in `docs/spec`.
 
 #[cfg(test)]
-mod release_tests;
+pub(crate) mod release_tests;
 #[cfg(test)]
 mod tests;
 

@@ -58,8 +58,8 @@ fn fencing_snapshot() -> fencing::Snapshot {
     }
 }
 
-fn snapshots() -> Vec<(&'static str, Message<'static>)> {
-    let empty = Snapshots {
+pub(crate) fn empty_snapshots() -> Snapshots {
+    Snapshots {
         view: ViewId { epoch: Epoch(4), coordinator: member(1) },
         barriers: NodeRegistrations::new(),
         fencing: fencing::Snapshot::default(),
@@ -68,7 +68,11 @@ fn snapshots() -> Vec<(&'static str, Message<'static>)> {
         announcement: Bytes::new(),
         locks: Vec::new(),
         recollection: None,
-    };
+    }
+}
+
+fn snapshots() -> Vec<(&'static str, Message<'static>)> {
+    let empty = empty_snapshots();
     let registration = BarrierRegistration { nodes: 2, enabled: true, waiting: false };
     let membership = |name: &[u8], pid| Membership { group: GroupName::new(name).unwrap(), pid };
     let mut full = Snapshots {
@@ -124,17 +128,22 @@ fn operations() -> Vec<(&'static str, Message<'static>)> {
     ]
 }
 
-#[test]
-fn the_messages_of_release_0_2_0_are_read_and_written_alike() {
+/// The samples have the stored bytes, and are read from them.
+pub(crate) fn assert_alike(samples: Vec<(&str, Message<'_>)>, stored: &str) {
     let mut written = Vec::new();
-    for (name, message) in [snapshots(), operations()].concat() {
+    for (name, message) in samples {
         let bytes = message.to_bytes();
         let digits: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
         written.push(format!("{name} {digits}"));
         assert_eq!(read_all(&bytes), Ok(message));
     }
-    let stored: Vec<_> = STORED.lines().filter(|line| !line.starts_with('#')).collect();
+    let stored: Vec<_> = stored.lines().filter(|line| !line.starts_with('#')).collect();
     assert_eq!(written, stored);
+}
+
+#[test]
+fn the_messages_of_release_0_2_0_are_read_and_written_alike() {
+    assert_alike([snapshots(), operations()].concat(), STORED);
 }
 
 /// FR-05: members of different releases must come to the same record.

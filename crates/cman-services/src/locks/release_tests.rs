@@ -1,0 +1,66 @@
+//! The messages that release 0.3.0 added, which each later release must read and write alike
+//! (G-27). The fields of a request are private to this module.
+
+use super::*;
+use crate::{
+    fencing::{Recollection, Sighting},
+    message::{
+        Message, Snapshots,
+        release_tests::{assert_alike, empty_snapshots},
+    },
+};
+use cman_types::Epoch;
+
+const STORED: &str = include_str!("../../../../testing/releases/0.3.0/service-messages.txt");
+
+fn node() -> NodeId {
+    NodeId::new(3).unwrap()
+}
+
+fn name() -> LockName {
+    LockName::new("ab").unwrap()
+}
+
+/// Each flag is set once, so that two of them cannot change places.
+fn requests() -> Vec<Entry> {
+    let request = |(number, kind)| {
+        let terms = LockTerms {
+            kind,
+            rank: 5,
+            is_try: number == 1,
+            is_candidate: number == 2,
+            is_occupied: number == 3,
+            note: "note".into(),
+            ..LockTerms::new(name())
+        };
+        let (is_heir, is_chosen, is_revoked) = (number == 1, number == 2, number == 3);
+        let (node, arrival, token) = (node(), (4, number), (number == 1).then_some(9));
+        Entry { node, number, terms, arrival, token, is_heir, is_chosen, is_revoked }
+    };
+    let kinds = [LockKind::Address, LockKind::Process, LockKind::Unit, LockKind::FencedUnit];
+    (1..).zip(kinds).map(request).collect()
+}
+
+#[test]
+fn the_messages_of_release_0_3_0_are_read_and_written_alike() {
+    let (number, terms) = (7, LockTerms::new(name()));
+    let to = |target| LockOperation::Move { name: name(), target };
+    let note = "note".into();
+    let operations = [
+        ("lock-request", LockOperation::Request { number, terms }),
+        ("lock-take", LockOperation::Take { name: name(), number }),
+        ("lock-overtake", LockOperation::Overtake { name: name(), number }),
+        ("lock-yield", LockOperation::Yield { name: name(), number }),
+        ("lock-release", LockOperation::Release { name: name(), number, held_in: Some(Epoch(4)) }),
+        ("lock-update", LockOperation::Update { name: name(), number, is_candidate: true, note }),
+        ("lock-move-to-node", to(MoveTarget::Node(node()))),
+        ("lock-move-elsewhere", to(MoveTarget::Elsewhere)),
+        ("lock-move-here", to(MoveTarget::HereIfBetter)),
+    ];
+    let sightings = vec![Sighting { node: node(), epoch: Epoch(2) }];
+    let recollection = Some(Recollection { quorate_in: Epoch(3), sightings });
+    let snapshots = Snapshots { locks: requests(), recollection, ..empty_snapshots() };
+    let mut samples = operations.map(|(name, it)| (name, Message::Lock(it))).to_vec();
+    samples.push(("snapshot-locks", Message::Snapshots(Box::new(snapshots))));
+    assert_alike(samples, STORED);
+}
