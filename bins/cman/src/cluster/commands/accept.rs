@@ -4,6 +4,7 @@ use super::{
     earlier_cluster, join,
     keygen::directory_of,
     own_node::{self, OWN_NAME_TIMEOUT},
+    unit,
     wait::Goal,
 };
 use crate::cluster::{
@@ -63,6 +64,7 @@ pub(crate) fn run(common: &Common, args: &Accept) -> Result<(), Failure> {
         legacy: LegacyOptions::default(),
     };
     let goal = Goal::of(&args.join).or(args.waits_for_others.then_some(Goal::Together));
+    unit::enable(common, &join);
     join::start_until(common, &join, goal)?;
     common.announce(&arrival(common, goal)?)
 }

@@ -6,6 +6,7 @@ use super::{
     join,
     keygen::{self, directory_of},
     own_node::{self, OWN_NAME_TIMEOUT},
+    unit,
 };
 use crate::{
     cluster::{
@@ -42,6 +43,7 @@ pub(crate) fn run(
     if config.nodes.len() == 2 && !config.two_node {
         output::message(&format!("Two nodes stop when one fails. {}", create::TWO_NODES));
     }
+    unit::enable(common, start);
     join::start_until(common, start, None).map_err(|failure| {
         then(failure, "The files are written: continue with `cman start` and `cman invite NODE`.")
     })?;

@@ -34,6 +34,19 @@ pub(super) fn start_command(common: &Common, args: &Join) -> Option<Command> {
     Some(command)
 }
 
+/// Lets the daemon of a new node start at boot. Only the Debian package enables the unit itself.
+pub(super) fn enable(common: &Common, args: &Join) {
+    if start_command(common, args).is_none() || show("UnitFileState").as_deref() != Some("disabled") {
+        return;
+    }
+    let status = Command::new("systemctl").args(["--quiet", "enable", UNIT]).status();
+    common.tell(if status.is_ok_and(|status| status.success()) {
+        "Enabled cman.service, so the daemon starts at boot."
+    } else {
+        "The daemon does not start at boot yet: run `systemctl enable cman`."
+    });
+}
+
 /// Why the unit has not started.
 pub(super) fn failure() -> Failure {
     let reason = show("StatusText").filter(|text| !text.is_empty());
