@@ -63,10 +63,10 @@ pub use lease::Lease;
 pub use locks::{Lock, LockSession};
 pub use split_connection::{EventConnection, RequestConnection};
 
-/// Compiles the examples of the manual.
+/// Compiles the example of the README.
 #[cfg(doctest)]
-#[doc = include_str!("../../../docs/manual/rust-client.md")]
-struct Manual;
+#[doc = include_str!("../README.md")]
+struct Readme;
 
 /// The former name of [`EventConnection`].
 #[deprecated(since = "0.1.0", note = "renamed to EventConnection")]

@@ -76,3 +76,8 @@ pub mod warnings;
 pub mod watch;
 pub mod web_page;
 pub mod witness;
+
+/// Compiles the examples of the manual, which the published client does not contain.
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/manual/rust-client.md")]
+struct Manual;
