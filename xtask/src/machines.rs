@@ -4,7 +4,7 @@
 //! laboratory stays until `down`. [`cman_e2e::machines`] runs them.
 
 use crate::{
-    dist::{self, fresh},
+    dist::{self, Format, Order, fresh},
     packages, releases, repository,
     runner::in_terminal,
     stages::nextest,
@@ -12,7 +12,7 @@ use crate::{
 use anyhow::{Context, Result, bail, ensure};
 use cman_e2e::{
     lab::Lab,
-    machines::{BASE, Machines, PACKAGE, RELEASE, STOP_RELEASE, STOP_WIRE_VERSIONS},
+    machines::{BASE, Machines, PACKAGE, RELEASE, RPM, STOP_RELEASE, STOP_WIRE_VERSIONS, TARBALL},
 };
 use std::{
     path::{Path, PathBuf},
@@ -30,7 +30,8 @@ pub(crate) const NEEDS: &[packages::Need] = &[
 
 /// The packages of each machine besides the essential ones. The tests need corosync and needrestart
 /// because they look after services too, and pcs because it manages clusters. The quorum device of
-/// corosync is set up by `ssh`. The guide for a service uses nginx and curl.
+/// corosync is set up by `ssh`. The guide for a service uses nginx and curl. `rpm` installs
+/// the package for other distributions.
 const PACKAGES: &[&str] = &[
     "apt",
     "corosync",
@@ -50,6 +51,7 @@ const PACKAGES: &[&str] = &[
     "passwd",
     "pcs",
     "procps",
+    "rpm",
     "strace",
     "systemd-sysv",
 ];
@@ -129,7 +131,7 @@ enum Action {
     Down,
     /// Run the tests of the installed package whose names contain one of these words, or all
     Test { words: Vec<String> },
-    /// Upgrade a cluster from the last release, and one from 0.1.0. Both are built first
+    /// Upgrade clusters from the last release, from 0.2.0 and from 0.1.0, which are built first
     Upgrade {
         /// Only upgrade node by node, and from this package
         #[arg(long, value_name = "PACKAGE")]
@@ -153,10 +155,15 @@ fn parse_machine(text: &str) -> Result<usize, String> {
     number.ok_or_else(|| "expected a machine such as n2".to_owned())
 }
 
+/// Fails if this process cannot run machines.
+pub(crate) fn ensure() -> Result<()> {
+    packages::ensure_root("a test on machines", "run it with sudo")?;
+    packages::ensure(NEEDS)
+}
+
 /// Does what the command line requests.
 pub(crate) fn run(options: &Options) -> Result<()> {
-    packages::ensure_root("`cargo xtask machines`", "run it with sudo")?;
-    packages::ensure(NEEDS)?;
+    ensure()?;
     let prefix = format!("cman-machines-{}", options.lab);
     match &options.action {
         Action::Up { count, plain, include } => up(&prefix, usize::from(*count), *plain, include),
@@ -201,7 +208,7 @@ fn act(machines: &Machines, action: &Action) -> Result<()> {
 
 fn up(prefix: &str, count: usize, plain: bool, include: &[String]) -> Result<()> {
     ensure!(Lab::find(prefix)?.is_none(), "there are machines already: `down` ends them");
-    let package = if plain { None } else { Some(dist::build(&dist::TESTED)?) };
+    let package = if plain { None } else { Some(dist::deb(&dist::TESTED)?) };
     let base = base(include)?;
     let lab = Lab::named(prefix, count, || Ok(()))?;
     std::os::unix::fs::symlink(&base, lab.directory().join("base"))?;
@@ -234,38 +241,47 @@ pub(crate) fn make_base() -> Command {
 
 /// Builds everything that the tests on machines need, and tells them where it is.
 pub(crate) fn prepare(tests: &mut Command) -> Result<()> {
-    tests.env(PACKAGE, dist::build(&dist::TESTED)?).env(BASE, base(&[])?);
+    let packages = Order::for_host(&Format::ALL).build(&dist::TESTED)?;
+    tests.envs([PACKAGE, RPM, TARBALL].into_iter().zip(packages)).env(BASE, base(&[])?);
     Ok(())
 }
 
 /// Runs tests on machines.
 fn test(words: &[String]) -> Result<()> {
-    in_terminal(tests("binary(machines) - test(/^upgrade::from_/)")?.args(words))
+    in_terminal(tests("not test(/^(upgrade::from_|portable::|from_source::)/)")?.args(words))
 }
 
-/// Runs the tests that need the packages of releases, or only that from a given package.
+/// Runs the tests that need the packages of releases, or only those from a given package.
 fn upgrade(from: Option<&Path>) -> Result<()> {
+    let from_any = |package| in_terminal(tests("test(/^upgrade::from_a_/)")?.env(RELEASE, package));
     if let Some(package) = from {
-        let package = package.canonicalize().context("--from names no file")?;
-        let mut tests = tests("binary(machines) & test(/^upgrade::from_the_last/)")?;
-        return in_terminal(tests.env(RELEASE, package));
+        return from_any(package.canonicalize().context("--from names no file")?);
     }
-    let mut tests = tests("binary(machines) & test(/^upgrade::from_/)")?;
+    let mut tests = tests("test(/^upgrade::from_/)")?;
     add_release(&mut tests)?;
     let release = releases::last_before_mixing()?;
     let versions = format!("{} {}", release.wire_version, releases::wire_version()?);
-    in_terminal(tests.env(STOP_RELEASE, release.package()?).env(STOP_WIRE_VERSIONS, versions))
+    in_terminal(tests.env(STOP_RELEASE, release.package()?).env(STOP_WIRE_VERSIONS, versions))?;
+    let last = releases::last()?;
+    if last == releases::first_mixing()? { Ok(()) } else { from_any(last.package()?) }
 }
 
-/// Builds the package of the last release, and tells the tests where it is.
+/// Builds the package of the oldest release that mixes, and tells the tests where it is.
 pub(crate) fn add_release(tests: &mut Command) -> Result<()> {
-    tests.env(RELEASE, releases::last()?.package()?);
+    tests.env(RELEASE, releases::first_mixing()?.package()?);
     Ok(())
 }
 
-fn tests(filter: &str) -> Result<Command> {
+/// The tests on machines that match a filter, without any package.
+pub(crate) fn plain_tests(filter: &str) -> Result<Command> {
     nextest::ensure()?;
     let mut tests = nextest::command();
-    prepare(tests.args(["--filterset", filter]))?;
+    tests.args(["--filterset", &format!("binary(machines) & ({filter})")]).env(BASE, base(&[])?);
+    Ok(tests)
+}
+
+fn tests(filter: &str) -> Result<Command> {
+    let mut tests = plain_tests(filter)?;
+    prepare(&mut tests)?;
     Ok(tests)
 }

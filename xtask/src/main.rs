@@ -15,12 +15,13 @@
 //! | [`sandbox`] | `sandbox`: a cluster on this machine |
 //! | [`capi`] | `capi`: the C libraries |
 //! | [`book`] | `book`: the manual as a web site |
-//! | [`dist`] | `dist`: the Debian package |
+//! | [`dist`] | `dist`: the packages; `dist-check`: their checks |
 //! | [`machines`] | `machines`: machines with systemd and the package |
 //! | [`vm`] | `vm`: the lock manager of the kernel and GFS2, in virtual machines |
 //! | [`mod@bench`] | `bench`: compares cman with corosync, keepalived and etcd |
 //! | [`namespaces`] | network namespaces for users without root |
 //! | [`packages`] | installs the programs that a task needs |
+//! | [`toolchain`] | the compilers of this machine, and portable ones |
 //! | [`tools`] | builds the tools of the Rust ecosystem that a task needs |
 //! | [`repository`] | paths and commands in the repository |
 #![forbid(unsafe_code)]
@@ -44,6 +45,7 @@ mod spec;
 mod stages;
 mod test_counts;
 mod tidy;
+mod toolchain;
 mod tools;
 mod vm;
 
@@ -86,13 +88,15 @@ enum Task {
     Capi(capi::Options),
     /// Build the manual as a web site, in target/book
     Book,
-    /// Build the Debian package
-    Dist,
+    /// Build the package for this machine, or packages for others, in target/dist
+    Dist(dist::Options),
+    /// Check the packages, the crates, or the build with the oldest Rust
+    DistCheck(dist::checks::Options),
     /// Run Debian machines with systemd and the package of this checkout
     Machines(machines::Options),
     /// Run GFS2 on cman in virtual machines that fail
     Vm(vm::Options),
-    /// Measure cman beside its peerss
+    /// Measure cman beside its peers
     Bench(bench::Options),
 }
 
@@ -121,7 +125,8 @@ fn run(task: &Task) -> Result<ExitCode> {
         Task::Spec(options) => spec::run(options),
         Task::Capi(options) => capi::run(options),
         Task::Book => book::run(),
-        Task::Dist => dist::run(),
+        Task::Dist(options) => dist::run(options),
+        Task::DistCheck(options) => dist::checks::run(options),
         Task::Bench(options) => bench::run(options),
         Task::Machines(options) => machines::run(options),
         Task::Vm(options) => vm::run(options),

@@ -1,4 +1,5 @@
-//! `release-checks`: all simulations and models at the length that a release needs, and upgrades.
+//! `release-checks`: all simulations and models at the length that a release needs, upgrades,
+//! and the packages.
 //!
 //! It runs a list of commands that can also be typed one by one. `cargo xtask test --all` runs the
 //! same commands for a much shorter time.
@@ -27,6 +28,10 @@ const COMMANDS: &[&[&str]] = &[
     &["mutants"],
     &["mutants", "--model"],
     &["machines", "upgrade"],
+    &["dist-check", "oldest-rust"],
+    &["dist-check", "crates"],
+    &["dist-check", "install"],
+    &["dist-check", "packages"],
 ];
 
 /// The result of one command.

@@ -28,7 +28,7 @@ struct Releases {
 }
 
 /// A version that people use.
-#[derive(Debug, Deserialize)]
+#[derive(PartialEq, Eq, Debug, Deserialize)]
 pub(crate) struct Release {
     version: String,
     commit: String,
@@ -47,6 +47,12 @@ fn read() -> Result<Releases> {
 /// The last release.
 pub(crate) fn last() -> Result<Release> {
     read()?.release.pop().with_context(|| format!("{FILE} names no release"))
+}
+
+/// The oldest release with which these sources form a cluster.
+pub(crate) fn first_mixing() -> Result<Release> {
+    let found = read()?.release.into_iter().find(|release| release.version != BEFORE_MIXING);
+    found.with_context(|| format!("{FILE} names no release after {BEFORE_MIXING}"))
 }
 
 /// The last release whose upgrade needs a stop of all nodes.

@@ -199,10 +199,10 @@ impl Counting {
     }
 }
 
-/// Runs a command of cargo that keeps the terminal.
+/// Runs a command that keeps the terminal.
 pub(crate) fn in_terminal(command: &mut Command) -> Result<()> {
-    let status = command.status().context("cannot run cargo")?;
-    if !status.success() {
+    let status = command.status();
+    if !status.with_context(|| format!("cannot run {}", command.get_program().display()))?.success() {
         bail!("`{}` failed", in_shell(command));
     }
     Ok(())

@@ -21,7 +21,22 @@ pub const BASE: &str = "CMAN_MACHINES_BASE";
 /// The variable that names the package under test.
 pub const PACKAGE: &str = "CMAN_PACKAGE";
 
-/// The variable that names the package of the last release.
+/// The variable that names the same package as an RPM.
+pub const RPM: &str = "CMAN_RPM";
+
+/// The variable that names the same package as a tarball.
+pub const TARBALL: &str = "CMAN_TARBALL";
+
+/// The variable that names the tarball for aarch64.
+pub const ARM_TARBALL: &str = "CMAN_ARM_TARBALL";
+
+/// The variable that names a directory with the glibc for aarch64.
+pub const ARM_SYSROOT: &str = "CMAN_ARM_SYSROOT";
+
+/// The variable that names the directory with the programs of `cargo install`.
+pub const FROM_SOURCE: &str = "CMAN_FROM_SOURCE";
+
+/// The variable that names the package of an earlier release.
 pub const RELEASE: &str = "CMAN_RELEASE_PACKAGE";
 
 /// The variable that names the package of a release whose upgrade needs a stop of all nodes.
@@ -262,7 +277,7 @@ impl Machines {
         Ok(())
     }
 
-    /// Installs a package whose dependencies are there.
+    /// Installs a package of any format whose dependencies are there.
     ///
     /// # Errors
     /// Fails when the package cannot be installed.
@@ -272,7 +287,13 @@ impl Machines {
         }
         let name = package.file_name().context("the package has no name")?;
         let name = name.to_string_lossy();
-        self.run_on(machines, &format!("dpkg --install {name}")).map(drop)
+        let command = match name.rsplit('.').next() {
+            // The packages of Debian are not in the database of `rpm`.
+            Some("rpm") => format!("rpm --upgrade --nodeps {name}"),
+            Some("gz") => format!("tar xf {name} && cmand-*/install"),
+            _ => format!("dpkg --install {name}"),
+        };
+        self.run_on(machines, &command).map(drop)
     }
 
     /// Ends a machine without warning. Its disk keeps what was written.

@@ -12,8 +12,8 @@
 mod check;
 
 use crate::{
-    packages,
-    repository::{self, cargo_with},
+    packages, repository,
+    toolchain::Toolchain,
 };
 use anyhow::{Context, Result, ensure};
 use cman_e2e::command::run as run_command;
@@ -123,14 +123,19 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 
 /// Builds and checks all of them, with this profile. Returns where they are.
 pub(crate) fn build(profile: &str) -> Result<PathBuf> {
+    build_with(Toolchain::Host, profile)
+}
+
+/// The same with these compilers.
+pub(crate) fn build_with(toolchain: Toolchain, profile: &str) -> Result<PathBuf> {
     packages::ensure(NEEDS)?;
-    let archives = repository::target().join(profile);
-    let target = directory(profile);
+    let archives = toolchain.output(profile);
+    let target = if toolchain == Toolchain::Host { directory(profile) } else { archives.join("capi") };
     for libraries in [LIBRARIES, COROSYNC] {
         let Some(first) = libraries.first() else { continue };
-        build_archive(first, profile)?;
+        build_archive(toolchain, first, profile)?;
         for library in libraries {
-            build_library(library, &archives, &target)
+            build_library(toolchain, library, &archives, &target)
                 .with_context(|| format!("lib{} cannot be built", library.name))?;
             check::library(library, &target)?;
         }
@@ -145,9 +150,9 @@ pub(crate) fn directory(profile: &str) -> PathBuf {
     if profile == INSTALLED { target.join("capi") } else { target.join(profile).join("capi") }
 }
 
-fn build_archive(library: &Library, profile: &str) -> Result<()> {
+fn build_archive(toolchain: Toolchain, library: &Library, profile: &str) -> Result<()> {
     let mut command = if profile == INSTALLED {
-        cargo_with(&["build", "--profile", profile, "--lib", "--package", library.package])
+        toolchain.cargo(&["build", "--profile", profile, "--lib", "--package", library.package])?
     } else {
         repository::build(&["--lib"])
     };
@@ -157,12 +162,12 @@ fn build_archive(library: &Library, profile: &str) -> Result<()> {
 }
 
 /// Links the archive once under each name, and puts beside it what programs are built with.
-fn build_library(library: &Library, archives: &Path, target: &Path) -> Result<()> {
+fn build_library(toolchain: Toolchain, library: &Library, archives: &Path, target: &Path) -> Result<()> {
     let (lib, include) = (target.join("lib"), target.join("include"));
     fs::create_dir_all(lib.join("pkgconfig"))?;
     let archive = archives.join(format!("lib{}.a", library.archive));
     for soname in library.sonames() {
-        replace(&lib.join(&soname), |to| link(&archive, &library.map(), &soname, to))?;
+        replace(&lib.join(&soname), |to| link(toolchain, &archive, &library.map(), &soname, to))?;
     }
     let newest = library.sonames().next().context("a library without a version")?;
     replace(&lib.join(library.link_name()), |to| Ok(symlink(newest, to)?))?;
@@ -198,7 +203,7 @@ pub(crate) fn package_config(library: &Library, prefix: &str, lib: &str) -> Resu
     Ok(text.replace("@PREFIX@", prefix).replace("@LIBDIR@", &format!("${{prefix}}/{lib}")))
 }
 
-fn link(archive: &Path, map: &Path, soname: &str, to: &Path) -> Result<()> {
+fn link(toolchain: Toolchain, archive: &Path, map: &Path, soname: &str, to: &Path) -> Result<()> {
     let option = |name: &str, value: &Path| format!("-Wl,{name}{}", value.display());
     let (script, archive) = (option("--version-script=", map), archive.display().to_string());
     let (soname, to) = (format!("-Wl,-soname,{soname}"), to.display().to_string());
@@ -215,10 +220,12 @@ fn link(archive: &Path, map: &Path, soname: &str, to: &Path) -> Result<()> {
         // symbols at once.
         "-Wl,--gc-sections,--strip-all,--as-needed",
         "-Wl,-z,defs,-z,relro,-z,now,-z,noexecstack",
+        // SUSE expects the old table of symbols, too.
+        "-Wl,--hash-style=both",
         // So that it needs no more than the library of C.
         "-static-libgcc",
     ];
-    run_command("cc", &arguments).map(drop)
+    run_command(&toolchain.program("cc"), &arguments).map(drop)
 }
 
 #[cfg(test)]

@@ -1,56 +1,40 @@
 //! The C libraries in the package: what programs run with, and what they are built with.
 
-use super::{install, text_of};
+use super::{install, layout::Layout, text_of, write};
 use crate::capi;
 use anyhow::{Context, Result};
-use cman_e2e::command::run as run_command;
-use std::{
-    fs,
-    os::unix::fs::symlink,
-    path::{Path, PathBuf},
-};
-
-/// Has the loader look again at what libraries there are, once the package is installed.
-const TRIGGERS: &str = "activate-noawait ldconfig\n";
+use std::{fs, os::unix::fs::symlink, path::Path};
 
 /// Where the libraries with corosync's names are installed. They have a directory of their own, so
 /// that the package can be installed together with corosync: `cman-run` and `cman-libraries` use
 /// them.
 const PRIVATE: &str = "usr/lib/cman";
 
-/// Builds the libraries with this profile, and puts them and their headers into the package.
-/// Returns the libraries.
-pub(super) fn fill(tree: &Path, profile: &str) -> Result<Vec<PathBuf>> {
-    let built = capi::build(profile)?;
-    let triplet = run_command("dpkg-architecture", &["-q", "DEB_HOST_MULTIARCH"])?;
-    let lib = format!("lib/{}", triplet.trim());
-    let mut libraries = Vec::new();
+/// Puts the libraries and their headers from the directory `built` into the package.
+pub(super) fn fill(tree: &Path, layout: &Layout, built: &Path) -> Result<()> {
+    let (private, mode) = (layout.adapted(PRIVATE), layout.library_mode());
     for library in capi::LIBRARIES {
-        libraries.extend(install_library(library, &built, tree, "usr", &lib)?);
+        install_library(library, built, tree, "usr", &layout.lib, mode)?;
     }
     for library in capi::COROSYNC {
-        libraries.extend(install_library(library, &built, tree, PRIVATE, "lib")?);
+        install_library(library, built, tree, &private, "lib", mode)?;
     }
-    examples(tree)?;
-    Ok(libraries)
+    examples(tree)
 }
 
 /// Puts a library and what programs are built with below `prefix`, and nothing else that is in the
-/// directory of the build: an interrupted build leaves incomplete files there. Returns the library
-/// under each of its names.
+/// directory of the build: an interrupted build leaves incomplete files there.
 fn install_library(
     library: &capi::Library,
     built: &Path,
     tree: &Path,
     prefix: &str,
     lib: &str,
-) -> Result<Vec<PathBuf>> {
+    mode: u32,
+) -> Result<()> {
     let (to, include) = (tree.join(prefix).join(lib), tree.join(prefix).join("include"));
-    let mut installed = Vec::new();
     for soname in library.sonames() {
-        let file = to.join(&soname);
-        install(&built.join("lib").join(&soname), &file, 0o644)?;
-        installed.push(file);
+        install(&built.join("lib").join(&soname), &to.join(&soname), mode)?;
     }
     let newest = library.sonames().next().context("a library without a version")?;
     symlink(newest, to.join(library.link_name()))?;
@@ -58,9 +42,7 @@ fn install_library(
         install(&built.join("include").join(header), &include.join(header), 0o644)?;
     }
     let file = to.join(format!("pkgconfig/lib{}.pc", library.name));
-    fs::create_dir_all(file.parent().unwrap_or(tree))?;
-    fs::write(file, capi::package_config(library, &format!("/{prefix}"), lib)?)?;
-    Ok(installed)
+    write(&file, capi::package_config(library, &format!("/{prefix}"), lib)?, 0o644)
 }
 
 /// The examples, as people expect them to lie.
@@ -75,19 +57,6 @@ fn examples(tree: &Path) -> Result<()> {
             install(&example.path(), &to, 0o644)?;
         }
     }
-    Ok(())
-}
-
-/// Informs the package manager about the libraries.
-pub(super) fn write_control(control: &Path) -> Result<()> {
-    fs::write(control.join("triggers"), TRIGGERS)?;
-    let of = |library: &capi::Library| {
-        let name = library.name;
-        let lines = library.versions.iter().map(|v| format!("lib{name} {v} cmand\n"));
-        lines.collect::<String>()
-    };
-    let shlibs: String = capi::LIBRARIES.iter().map(of).collect();
-    fs::write(control.join("shlibs"), shlibs)?;
     Ok(())
 }
 
@@ -121,13 +90,13 @@ mod tests {
             fs::create_dir_all(file.parent().unwrap()).unwrap();
             fs::write(file, "").unwrap();
         }
-        let installed = install_library(library, &built, &tree, PRIVATE, "lib");
+        let installed = install_library(library, &built, &tree, PRIVATE, "lib", 0o644);
         let lib = tree.join("usr/lib/cman/lib");
         let entries = fs::read_dir(&lib).unwrap();
         let mut names: Vec<_> = entries.map(|entry| entry.unwrap().file_name()).collect();
         names.sort();
         fs::remove_dir_all(&base).unwrap();
-        assert_eq!(installed.unwrap(), [lib.join("libcpg.so.4")]);
+        installed.unwrap();
         assert_eq!(names, ["libcpg.so", "libcpg.so.4", "pkgconfig"]);
     }
 

@@ -4,7 +4,7 @@
 //! `cman-NAME` of section 7. Links between documents become names of pages, because the package has
 //! the pages at other places, and not all documents.
 
-use super::{compress, library, text_of};
+use super::{compress, layout::Layout, library, text_of};
 use crate::repository;
 use anyhow::{Context, Result};
 use cman_e2e::command::run_with_input;
@@ -13,12 +13,15 @@ use std::{fs, path::Path};
 /// Where the manual pages are.
 const MANUAL: &str = "docs/manual";
 
+/// The page that names the places of each format.
+const ALL_LAYOUTS: &str = "installation.md";
+
 /// The documents that the package contains as such.
 const DOCUMENTS: &[&str] = &["README.md", "SECURITY.md"];
 
 /// Writes everything into the package.
-pub(super) fn fill(tree: &Path) -> Result<()> {
-    write_pages(tree)?;
+pub(super) fn fill(tree: &Path, layout: &Layout) -> Result<()> {
+    write_pages(tree, layout)?;
     for name in DOCUMENTS {
         let text = fs::read_to_string(repository::root().join(name))?;
         let to = tree.join("usr/share/doc/cmand").join(name);
@@ -28,13 +31,16 @@ pub(super) fn fill(tree: &Path) -> Result<()> {
     Ok(())
 }
 
-fn write_pages(tree: &Path) -> Result<()> {
+fn write_pages(tree: &Path, layout: &Layout) -> Result<()> {
     let directory = repository::root().join(MANUAL);
     for entry in fs::read_dir(&directory).with_context(|| format!("no manual in {MANUAL}"))? {
         let path = entry?.path();
         let file = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let Some((page, number)) = page_of(&file) else { continue };
-        let text = fs::read_to_string(&path)?;
+        let mut text = fs::read_to_string(&path)?;
+        if file != ALL_LAYOUTS {
+            text = layout.adapted(&text);
+        }
         let target = tree.join(format!("usr/share/man/man{number}/{page}.{number}"));
         fs::create_dir_all(target.parent().unwrap_or(tree))?;
         fs::write(&target, in_roff(&page, &number, &text)?)

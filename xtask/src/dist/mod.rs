@@ -1,122 +1,94 @@
-//! `dist`: the Debian package.
+//! `dist`: the packages.
 //!
-//! It consists of the files in the table [`FILES`], the manual pages in `docs/manual`, and the
-//! control files in `packaging/debian`. The building machine adds only the compiler, and the names
-//! of the packages that the programs need.
+//! The files of [`files`] are put into a tree, at the places of a [`layout`]. The tools of each
+//! format make the package from that tree, and from the scripts in `packaging`.
 //!
 //! | module | content |
 //! |---|---|
+//! | [`programs`] | builds the programs and libraries |
+//! | [`files`] | the list of files, and the tree |
+//! | [`layout`] | the places that differ between the formats |
 //! | [`library`] | the C libraries in the package |
 //! | [`manual`] | manual pages and documents, made from those of the repository |
-//! | [`fresh`] | a fresh system in a directory |
+//! | [`mod@deb`], [`rpm`], [`tarball`] | the formats |
 //! | [`version`] | the version of the package |
+//! | [`checks`] | `dist-check`: what is checked before a release |
+//! | [`fresh`] | a fresh system in a directory |
 
+pub(crate) mod checks;
+mod deb;
+mod files;
 pub(crate) mod fresh;
+mod layout;
 mod library;
 mod manual;
+mod programs;
+mod rpm;
 #[cfg(test)]
 mod scripts_tests;
+mod tarball;
 mod version;
 
-use crate::{capi, packages, repository};
-use anyhow::{Context, Result, bail, ensure};
-use cman_e2e::command::{run as run_command, system_command};
+use crate::{
+    capi,
+    packages::{self, Need},
+    repository,
+    toolchain::{Architecture, Toolchain},
+};
+use anyhow::{Context, Result};
+use cman_e2e::command::run as run_command;
+use programs::Programs;
+use rustix::fs::Mode;
 use std::{
     fs,
-    os::unix::fs::{PermissionsExt, symlink},
+    os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
 };
 
-/// The files that the package contains unchanged: the source (relative to the repository, or to the
-/// release build if it has no directory), the destination, and the mode.
-const FILES: &[(&str, &str, u32)] = &[
-    ("cmand", "usr/sbin/cmand", 0o755),
-    ("cman", "usr/sbin/cman", 0o755),
-    ("cman_bench", "usr/sbin/cman_bench", 0o755),
-    ("cman-guard", "usr/sbin/cman-guard", 0o755),
-    ("cman-services", "usr/sbin/cman-services", 0o755),
-    ("cman-web", "usr/sbin/cman-web", 0o755),
-    ("cman-witness", "usr/sbin/cman-witness", 0o755),
-    ("packaging/cman-run", "usr/bin/cman-run", 0o755),
-    ("packaging/cman-libraries", "usr/sbin/cman-libraries", 0o755),
-    ("packaging/cman.service", "usr/lib/systemd/system/cman.service", 0o644),
-    ("packaging/cman-fence.service", "usr/lib/systemd/system/cman-fence.service", 0o644),
-    ("packaging/cman-guard.service", "usr/lib/systemd/system/cman-guard.service", 0o644),
-    (
-        "packaging/pacemaker-guard.conf",
-        "usr/lib/systemd/system/pacemaker.service.d/cman-guard.conf",
-        0o644,
-    ),
-    ("packaging/cman-services.service", "usr/lib/systemd/system/cman-services.service", 0o644),
-    ("packaging/cman-notify.service", "usr/lib/systemd/system/cman-notify.service", 0o644),
-    (
-        "packaging/cman-key-rotation.service",
-        "usr/lib/systemd/system/cman-key-rotation.service",
-        0o644,
-    ),
-    ("packaging/cman-key-rotation.timer", "usr/lib/systemd/system/cman-key-rotation.timer", 0o644),
-    ("packaging/cman-metrics.socket", "usr/lib/systemd/system/cman-metrics.socket", 0o644),
-    ("packaging/cman-metrics@.service", "usr/lib/systemd/system/cman-metrics@.service", 0o644),
-    ("packaging/cman-web.service", "usr/lib/systemd/system/cman-web.service", 0o644),
-    ("packaging/cman-witness.service", "usr/lib/systemd/system/cman-witness.service", 0o644),
-    ("packaging/corosync-generator", "usr/lib/systemd/system-generators/cman-corosync", 0o755),
-    ("packaging/corosync.service", "usr/lib/cman/corosync.service", 0o644),
-    ("packaging/policy-rc.d", "usr/lib/cman/policy-rc.d", 0o755),
-    ("packaging/preset", "usr/lib/systemd/system-preset/80-cman.preset", 0o644),
-    ("packaging/sysusers.conf", "usr/lib/sysusers.d/cman.conf", 0o644),
-    ("packaging/needrestart.conf", "etc/needrestart/conf.d/cman.conf", 0o644),
-    ("packaging/tmpfiles.conf", "usr/lib/tmpfiles.d/cman.conf", 0o644),
-    ("docs/monitoring/grafana.json", "usr/share/doc/cmand/examples/grafana.json", 0o644),
-    ("docs/monitoring/alerts.yml", "usr/share/doc/cmand/examples/alerts.yml", 0o644),
-    ("packaging/debian/copyright", "usr/share/doc/cmand/copyright", 0o644),
-];
+/// The programs that all formats need.
+const NEEDS: &[Need] = &[("gzip", "gzip"), ("lowdown", "lowdown"), ("strip", "binutils")];
 
-/// Files that belong to the administrator as soon as they are changed.
-const CONFIGURATION: &[&str] = &["/etc/needrestart/conf.d/cman.conf"];
+/// Options of `cargo xtask dist`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Options {
+    /// Build all formats for both architectures, against glibc 2.28
+    #[arg(long, conflicts_with_all = ["arch", "format"])]
+    all: bool,
+    /// Build for these architectures, against glibc 2.28, instead of for this machine
+    #[arg(long, value_delimiter = ',')]
+    arch: Vec<Architecture>,
+    /// Build these formats instead of the format of this machine
+    #[arg(long, value_delimiter = ',')]
+    format: Vec<Format>,
+}
 
-/// Other names of programs: the link, and what it leads to.
-const LINKS: &[(&str, &str)] = &[
-    ("usr/sbin/ccs_config_validate", "cman"),
-    ("usr/sbin/ccs_tool", "cman"),
-    ("usr/sbin/cman_tool", "cman"),
-    ("usr/sbin/fence_node", "cman"),
-    ("usr/sbin/fence_cman", "cman-guard"),
-];
+/// A kind of package.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
+pub(crate) enum Format {
+    Deb,
+    Rpm,
+    Tar,
+}
 
-/// The programs that print completion scripts, with the option for that.
-const COMPLETED: &[(&str, &str)] = &[
-    ("cman", "completions"),
-    ("cman_tool", "completions"),
-    ("ccs_tool", "completions"),
-    ("fence_node", "--completions"),
-];
+impl Format {
+    pub(crate) const ALL: [Self; 3] = [Self::Deb, Self::Rpm, Self::Tar];
 
-/// The shells, and the paths where they expect the scripts for `@`.
-const COMPLETIONS: &[(&str, &str)] = &[
-    ("bash", "usr/share/bash-completion/completions/@"),
-    ("fish", "usr/share/fish/vendor_completions.d/@.fish"),
-    ("zsh", "usr/share/zsh/vendor-completions/_@"),
-];
+    fn of_this_machine() -> Self {
+        match (Path::new("/etc/debian_version").exists(), packages::installed("rpm")) {
+            (true, _) => Self::Deb,
+            (false, true) => Self::Rpm,
+            (false, false) => Self::Tar,
+        }
+    }
 
-/// Directories that the package owns, and their modes.
-const DIRECTORIES: &[(&str, u32)] =
-    &[("etc/cluster", 0o755), ("etc/cluster/notify.d", 0o755), ("var/lib/cman", 0o700)];
-
-/// Where the control files are: `control` with fields to fill in, and the scripts.
-const CONTROL: &str = "packaging/debian";
-
-/// Scripts that Debian runs, as far as they exist.
-const SCRIPTS: &[&str] = &["preinst", "postinst", "prerm", "postrm"];
-
-/// The programs that the build of the package needs.
-const NEEDS: &[packages::Need] = &[
-    ("dpkg-deb", "dpkg"),
-    ("cc", "gcc"),
-    ("dpkg-shlibdeps", "dpkg-dev"),
-    ("gzip", "gzip"),
-    ("lowdown", "lowdown"),
-    ("strip", "binutils"),
-];
+    const fn needs(self) -> &'static [Need] {
+        match self {
+            Self::Deb => &[("dh_builddeb", "debhelper")],
+            Self::Rpm => &[("rpmbuild", "rpm")],
+            Self::Tar => &[("tar", "tar")],
+        }
+    }
+}
 
 /// How a package is built, and where in the target directory it goes.
 #[derive(Debug)]
@@ -126,177 +98,141 @@ pub(crate) struct Build {
     /// The profile of the C libraries.
     libraries: &'static str,
     directory: &'static str,
+    /// From 1 to 9. The best one takes longer than a test.
+    compression: u8,
 }
 
 /// The package that is installed.
 pub(crate) const RELEASE: Build =
-    Build { programs: "release", libraries: capi::INSTALLED, directory: "dist" };
+    Build { programs: "release", libraries: capi::INSTALLED, directory: "dist", compression: 6 };
 
 /// The same package with assertions, built in the profile of all tests.
 pub(crate) const TESTED: Build = Build {
     programs: repository::PROFILE,
     libraries: repository::PROFILE,
     directory: "dist-tested",
+    compression: 1,
 };
 
-/// Builds the package. `cargo xtask machines` tests it.
-pub(crate) fn run() -> Result<()> {
-    let package = build(&RELEASE)?;
-    println!("{}", package.display());
-    Ok(())
+/// What a format needs to make its package.
+struct Job<'a> {
+    programs: &'a Programs,
+    version: &'a str,
+    compression: u8,
+    /// An empty directory.
+    work: PathBuf,
+    /// Where the package goes.
+    output: &'a Path,
 }
 
-/// Builds the package. Returns its file.
-pub(crate) fn build(how: &Build) -> Result<PathBuf> {
-    packages::ensure(NEEDS)?;
-    build_programs(how)?;
-    let version = version::current()?;
-    let architecture = run_command("dpkg", &["--print-architecture"])?.trim().to_owned();
-    let base = repository::target().join(how.directory);
-    let name = format!("cmand_{version}_{architecture}");
-    let tree = base.join(&name);
-    // Packages of earlier builds go too, so that `cmand_*.deb` names one.
-    if base.exists() {
-        fs::remove_dir_all(&base).with_context(|| format!("cannot clear {}", base.display()))?;
-    }
-    fill(&tree, &repository::target().join(how.programs))?;
-    let libraries = library::fill(&tree, how.libraries)?;
-    manual::fill(&tree)?;
-    write_control(&tree, &base, &version, &architecture, &libraries)?;
-    let package = base.join(format!("{name}.deb"));
-    let (from, to) = (text_of(&tree)?, text_of(&package)?);
-    let mut arguments = vec!["--root-owner-group", "--build", from, to];
-    if how.programs == repository::PROFILE {
-        // The best compression takes longer than the installation.
-        arguments.splice(0..0, ["-Zgzip", "-z1"]);
-    }
-    run_command("dpkg-deb", &arguments)?;
-    Ok(package)
+/// The packages to build.
+#[derive(Debug)]
+pub(crate) struct Order {
+    toolchains: Vec<Toolchain>,
+    formats: Vec<Format>,
 }
 
-fn build_programs(how: &Build) -> Result<()> {
-    let programs = FILES.iter().map(|(from, ..)| *from).filter(|from| !from.contains(['/', '.']));
-    let mut cargo = if how.programs == repository::PROFILE {
-        repository::build(&[])
-    } else {
-        let mut cargo = repository::cargo_with(&["build", "--profile", how.programs]);
-        // Without the other packages, no feature for tests is built in.
-        let package = |program| if program == "cman-services" { "cman-keeper" } else { program };
-        cargo.args(programs.clone().flat_map(|program| ["--package", package(program)]));
-        cargo
-    };
-    cargo.args(programs.flat_map(|program| ["--bin", program]));
-    let status = cargo.status().context("cannot run cargo")?;
-    ensure!(status.success(), "the programs do not build");
-    Ok(())
-}
-
-fn fill(tree: &Path, programs: &Path) -> Result<()> {
-    for &(directory, mode) in DIRECTORIES {
-        let directory = tree.join(directory);
-        fs::create_dir_all(&directory)?;
-        fs::set_permissions(&directory, fs::Permissions::from_mode(mode))?;
+impl Order {
+    /// These formats, for this machine.
+    pub(crate) fn for_host(formats: &[Format]) -> Self {
+        Self { toolchains: vec![Toolchain::Host], formats: formats.to_vec() }
     }
-    for &(from, to, mode) in FILES {
-        let program = !from.contains(['/', '.']);
-        let source = if program { programs.join(from) } else { repository::root().join(from) };
-        install(&source, &tree.join(to), mode)?;
-        if program {
-            run_command("strip", &["--strip-unneeded", text_of(&tree.join(to))?])?;
+
+    /// All packages of a release.
+    fn all() -> Self {
+        let toolchains = Architecture::ALL.map(Toolchain::Portable).to_vec();
+        Self { toolchains, formats: Format::ALL.to_vec() }
+    }
+
+    fn of(options: &Options) -> Self {
+        let mut order =
+            if options.all { Self::all() } else { Self::for_host(&[Format::of_this_machine()]) };
+        if !options.arch.is_empty() {
+            let asked = Architecture::ALL.into_iter().filter(|it| options.arch.contains(it));
+            order.toolchains = asked.map(Toolchain::Portable).collect();
         }
-    }
-    for (link, target) in LINKS {
-        symlink(target, tree.join(link)).with_context(|| format!("cannot link {link}"))?;
-    }
-    for (program, request) in COMPLETED {
-        for (shell, to) in COMPLETIONS {
-            let installed = tree.join("usr/sbin").join(program);
-            let script = run_command(text_of(&installed)?, &[request, shell])?;
-            let to = tree.join(to.replace('@', program));
-            fs::create_dir_all(to.parent().unwrap_or(tree))?;
-            fs::write(&to, script).with_context(|| format!("cannot write {}", to.display()))?;
+        if !options.format.is_empty() {
+            let asked = Format::ALL.into_iter().filter(|it| options.format.contains(it));
+            order.formats = asked.collect();
         }
+        order
+    }
+
+    /// Builds the packages, and the list of their checksums. Returns their files: all formats of
+    /// the first toolchain, then those of the next one.
+    pub(crate) fn build(&self, how: &Build) -> Result<Vec<PathBuf>> {
+        packages::ensure(NEEDS)?;
+        self.formats.iter().try_for_each(|format| packages::ensure(format.needs()))?;
+        // Before the long build, so that sources without git fail at once.
+        let version = version::current()?;
+        let built = self.toolchains.iter().map(|&toolchain| Programs::build(toolchain, how));
+        let built = built.collect::<Result<Vec<_>>>()?;
+        // The modes in a package must not depend on the user who builds it.
+        rustix::process::umask(Mode::WGRP | Mode::WOTH);
+        let output = &repository::target().join(how.directory);
+        // Packages of earlier builds go too, so that `cmand_*.deb` names one.
+        make_empty(output)?;
+        let (version, compression, mut made) = (&version, how.compression, Vec::new());
+        for programs in &built {
+            for format in &self.formats {
+                let job = Job { programs, version, compression, work: output.join("work"), output };
+                make_empty(&job.work)?;
+                made.push(match format {
+                    Format::Deb => deb::make(&job),
+                    Format::Rpm => rpm::make(&job),
+                    Format::Tar => tarball::make(&job),
+                }?);
+                fs::remove_dir_all(&job.work)?;
+            }
+        }
+        let list = "cd \"$0\" && sha256sum cmand* >SHA256SUMS";
+        run_command("sh", &["-c", list, text_of(output)?])?;
+        Ok(made)
+    }
+}
+
+/// Builds the requested packages. `cargo xtask machines` tests them.
+pub(crate) fn run(options: &Options) -> Result<()> {
+    for package in Order::of(options).build(&RELEASE)? {
+        println!("{}", package.display());
     }
     Ok(())
+}
+
+/// Builds the Debian package for this machine. Returns its file.
+pub(crate) fn deb(how: &Build) -> Result<PathBuf> {
+    Order::for_host(&[Format::Deb]).build(how)?.pop().context("no package was built")
+}
+
+fn make_empty(directory: &Path) -> Result<()> {
+    if directory.exists() {
+        let removed = fs::remove_dir_all(directory);
+        removed.with_context(|| format!("cannot clear {}", directory.display()))?;
+    }
+    fs::create_dir_all(directory).with_context(|| format!("cannot make {}", directory.display()))
+}
+
+/// A text file of the repository.
+fn source(name: &str) -> Result<String> {
+    fs::read_to_string(repository::root().join(name)).with_context(|| format!("cannot read {name}"))
+}
+
+/// Writes a file, and the directories above it.
+fn write(to: &Path, content: impl AsRef<[u8]>, mode: u32) -> Result<()> {
+    fs::create_dir_all(to.parent().unwrap_or(to))?;
+    fs::write(to, content).with_context(|| format!("cannot write {}", to.display()))?;
+    Ok(fs::set_permissions(to, fs::Permissions::from_mode(mode))?)
 }
 
 fn install(from: &Path, to: &Path, mode: u32) -> Result<()> {
-    fs::create_dir_all(to.parent().unwrap_or(to))?;
-    fs::copy(from, to).with_context(|| format!("cannot install {}", from.display()))?;
-    fs::set_permissions(to, fs::Permissions::from_mode(mode))?;
-    Ok(())
+    let content = fs::read(from).with_context(|| format!("cannot read {}", from.display()))?;
+    write(to, content, mode)
 }
 
 /// Compresses a file as Debian requires: with the best compression, and without the time of the
 /// build.
 fn compress(file: &Path) -> Result<()> {
     run_command("gzip", &["-9", "--no-name", "--force", text_of(file)?]).map(drop)
-}
-
-fn write_control(
-    tree: &Path,
-    base: &Path,
-    version: &str,
-    architecture: &str,
-    libraries: &[PathBuf],
-) -> Result<()> {
-    let control = tree.join("DEBIAN");
-    fs::create_dir_all(&control)?;
-    library::write_control(&control)?;
-    let files: String = CONFIGURATION.iter().map(|file| format!("{file}\n")).collect();
-    fs::write(control.join("conffiles"), files)?;
-    fs::write(control.join("md5sums"), checksums(tree)?)?;
-    let template = repository::root().join(CONTROL).join("control");
-    let template = fs::read_to_string(&template)
-        .with_context(|| format!("cannot read {}", template.display()))?;
-    let kilobytes = run_command("du", &["--summarize", "--apparent-size", "-k", text_of(tree)?])?;
-    let kilobytes = kilobytes.split_whitespace().next().unwrap_or("0").to_owned();
-    let filled = template
-        .replace("@VERSION@", version)
-        .replace("@ARCHITECTURE@", architecture)
-        .replace("@DEPENDS@", &depends(tree, base, libraries)?)
-        .replace("@SIZE@", &kilobytes);
-    let field = |part: &&str| !part.is_empty() && part.chars().all(|c| c.is_ascii_uppercase());
-    if let Some(unknown) = filled.split('@').find(field) {
-        bail!("{CONTROL}/control asks for @{unknown}@, which is unknown");
-    }
-    fs::write(control.join("control"), filled)?;
-    for script in SCRIPTS {
-        let source = repository::root().join(CONTROL).join(script);
-        if source.exists() {
-            install(&source, &control.join(script), 0o755)?;
-        }
-    }
-    Ok(())
-}
-
-/// The list with which `dpkg --verify` finds damaged files. dpkg makes that of `etc` itself.
-fn checksums(tree: &Path) -> Result<String> {
-    let script = "cd \"$0\" && find usr -type f -print0 | sort -z | xargs -0 md5sum";
-    run_command("sh", &["-c", script, text_of(tree)?])
-}
-
-/// The packages that bring the shared libraries the programs need.
-fn depends(tree: &Path, base: &Path, libraries: &[PathBuf]) -> Result<String> {
-    // The tool insists on being run in a source package.
-    let fake = base.join("shlibdeps");
-    fs::create_dir_all(fake.join("debian"))?;
-    fs::write(fake.join("debian/control"), "Source: cman\n\nPackage: cman\nArchitecture: any\n")?;
-    let mut command = system_command("dpkg-shlibdeps");
-    command.arg("-O").current_dir(&fake);
-    for (from, to, _) in FILES {
-        if !from.contains(['/', '.']) {
-            command.arg(format!("-e{}", tree.join(to).display()));
-        }
-    }
-    for library in libraries {
-        command.arg(format!("-e{}", library.display()));
-    }
-    let output = command.output().context("cannot run dpkg-shlibdeps")?;
-    let printed = String::from_utf8_lossy(&output.stdout);
-    let found = printed.lines().find_map(|line| line.strip_prefix("shlibs:Depends="));
-    let complaint = String::from_utf8_lossy(&output.stderr);
-    found.map(str::to_owned).with_context(|| format!("dpkg-shlibdeps found nothing: {complaint}"))
 }
 
 fn text_of(path: &Path) -> Result<&str> {

@@ -1,7 +1,6 @@
 //! Runs the scripts of the package and the commands of its unit with a root directory of their own
 //! (`DPKG_ROOT`), and with programs that only record their arguments.
 
-use super::CONTROL;
 use crate::{packages, repository};
 use cman_e2e::command::run as run_command;
 use std::{
@@ -27,13 +26,17 @@ struct System {
 impl System {
     fn new(name: &str) -> Self {
         let root = std::env::temp_dir().join(format!("cman-dist-{name}-{}", std::process::id()));
-        for directory in ["bin", "run/systemd/system", "usr/sbin", "var/lib/cman"] {
+        for directory in ["bin", "run/systemd/system", "usr/lib/cman", "usr/sbin", "var/lib/cman"] {
             fs::create_dir_all(root.join(directory)).unwrap();
         }
         for program in RECORDED {
             let file = root.join("bin").join(program);
             fs::write(&file, "#!/bin/sh\necho \"${0##*/} $*\" >>\"$DPKG_ROOT/calls\"\n").unwrap();
             fs::set_permissions(&file, fs::Permissions::from_mode(0o755)).unwrap();
+        }
+        for file in ["package-steps", "policy-rc.d"] {
+            let from = repository::root().join("packaging").join(file);
+            fs::copy(from, root.join("usr/lib/cman").join(file)).unwrap();
         }
         Self { root }
     }
@@ -42,7 +45,7 @@ impl System {
     fn script(&self, name: &str, arguments: &[&str]) -> String {
         let calls = self.root.join("calls");
         fs::write(&calls, "").unwrap();
-        let output = self.run(&format!("{CONTROL}/{name}"), arguments);
+        let output = self.run(&format!("packaging/debian/{name}"), arguments);
         assert!(output.status.success(), "{name} {arguments:?}: {output:?}");
         fs::read_to_string(&calls).unwrap()
     }

@@ -6,6 +6,16 @@ use anyhow::{Context, Result};
 use cman_e2e::command::run as run_command;
 use std::path::Path;
 
+/// The author of the packages.
+pub(super) const MAINTAINER: &str = "The cman developers <cman@example.invalid>";
+
+/// The time of the last commit in UTC, in this format of `strftime`, with English names.
+pub(super) fn date(format: &str) -> Result<String> {
+    let (root, format) = (super::text_of(repository::root())?, format!("--date=format-local:{format}"));
+    let git = ["TZ=UTC", "LC_ALL=C", "git", "-C", root, "log", "-1", "--format=%cd", &format];
+    Ok(run_command("env", &git)?.trim().to_owned())
+}
+
 /// The version of a package that is built from the sources as they are now.
 pub(super) fn current() -> Result<String> {
     of_sources(env!("CARGO_PKG_VERSION"), repository::root())

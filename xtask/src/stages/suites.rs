@@ -47,8 +47,9 @@ pub(super) const ALONE: Suite = Suite {
 
 pub(super) const OTHER_PROGRAMS: Suite = Suite {
     name: "the package on machines, and the programs of others",
-    // The upgrade from 0.1.0 would need a second release to be built: `machines upgrade` runs it.
-    filter: "(binary(machines) - test(/^upgrade::from_0_1_0/)) | test(/^other_programs::/)",
+    // The others need further builds: `machines upgrade` and `dist-check` run them.
+    filter: "(binary(machines) - test(/^(upgrade::from_0_1_0|portable::|from_source::)/)) \
+             | test(/^other_programs::/)",
     threads: "6",
     again: FURTHER,
 };

@@ -91,7 +91,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     packages::ensure(NEEDS)?;
     let interrupt = Interrupt::catch()?;
     let start = Instant::now();
-    let package = dist::build(if options.release { &dist::RELEASE } else { &dist::TESTED })?;
+    let package = dist::deb(if options.release { &dist::RELEASE } else { &dist::TESTED })?;
     let (sections, others) =
         if options.witness { (vec![witness::installation()], Vec::new()) } else { pages()? };
     let prefix = format!("cman-lab-{}-vm", process::id());

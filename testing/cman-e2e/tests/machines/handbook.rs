@@ -183,7 +183,12 @@ fn its_commands_work_as_printed() -> Result<()> {
 
 #[test]
 fn the_tutorial_shows_what_its_commands_print() -> Result<()> {
-    let mut reader = Reader { machines: installed(3)?, members: 3, printed: String::new() };
+    follow_tutorial(installed(3)?)
+}
+
+/// Follows the tutorial on three machines that have cman.
+pub(crate) fn follow_tutorial(machines: Machines) -> Result<()> {
+    let mut reader = Reader { machines, members: 3, printed: String::new() };
     for (title, steps) in by_section(&steps("tutorial")?) {
         reader.prepare(title)?;
         steps.iter().try_for_each(|step| reader.follow(step))?;

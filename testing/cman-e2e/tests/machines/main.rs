@@ -1,11 +1,14 @@
 //! The package on machines with systemd. `cargo xtask machines test` builds it and runs these.
 
 mod documents;
+mod formats;
+mod from_source;
 mod guard;
 mod handbook;
 mod other_packages;
 mod pacemaker;
 mod pcs;
+mod portable;
 mod quorum_device;
 mod removal;
 mod service;
@@ -25,8 +28,13 @@ const SOON: Duration = Duration::from_secs(60);
 
 /// Machines on which the package is installed, and nothing more.
 fn installed(count: usize) -> Result<Machines> {
+    installed_from(PACKAGE, count)
+}
+
+/// The same with the package that this variable names.
+fn installed_from(variable: &str, count: usize) -> Result<Machines> {
     let machines = Machines::boot_new(count)?;
-    machines.install(&machines.all(), &from_environment(PACKAGE)?)?;
+    machines.install(&machines.all(), &from_environment(variable)?)?;
     Ok(machines)
 }
 

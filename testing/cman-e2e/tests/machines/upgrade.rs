@@ -61,7 +61,7 @@ fn nodes_are_upgraded_one_after_the_other_while_programs_run() -> Result<()> {
 }
 
 #[test]
-fn from_the_last_release_node_by_node_and_one_step_back() -> Result<()> {
+fn from_a_release_node_by_node_and_one_step_back() -> Result<()> {
     let (old, new) = (from_environment(RELEASE)?, from_environment(PACKAGE)?);
     let mut machines = cluster_of_release(&old)?;
     let before = Before::record(&machines)?;
@@ -91,7 +91,7 @@ fn from_the_last_release_node_by_node_and_one_step_back() -> Result<()> {
 
 /// Both releases must check, store and switch to what the other one proposes.
 #[test]
-fn from_the_last_release_a_mixed_cluster_changes_its_configuration_and_key() -> Result<()> {
+fn from_a_release_a_mixed_cluster_changes_its_configuration_and_key() -> Result<()> {
     let machines = cluster_of_release(&from_environment(RELEASE)?)?;
     machines.install(&[3], &from_environment(PACKAGE)?)?;
     machines.run(3, "systemctl restart cman")?;
@@ -102,15 +102,12 @@ fn from_the_last_release_a_mixed_cluster_changes_its_configuration_and_key() -> 
         machines.wait("the change arrives", SOON, || Ok(machines.run(other, &arrived).is_ok()))?;
     }
     machines.run(3, "cman_tool key rotate")?;
-    let refused = machines.run(3, "! cman witness add file:///root/witness 2>&1")?;
-    ensure!(refused.contains("feature level"), "{refused}");
-    machines.run_on(&machines.all(), "! grep witness /etc/cluster/cluster.conf")?;
     wait_for_members(&machines, 3)
 }
 
 /// CF-10
 #[test]
-fn from_the_last_release_services_and_locks_wait_for_the_last_node() -> Result<()> {
+fn from_0_2_0_the_features_of_level_2_wait_for_the_last_node() -> Result<()> {
     let machines = cluster_of_release(&from_environment(RELEASE)?)?;
     let upgrade = |upgraded| {
         machines.install(&[upgraded], &from_environment(PACKAGE)?)?;
@@ -121,7 +118,8 @@ fn from_the_last_release_services_and_locks_wait_for_the_last_node() -> Result<(
     let files = || machines.run_on(&machines.all(), "cat /etc/cluster/cluster.conf");
     let before = files()?;
     let commands = ["cman service add ip --address 10.77.0.50", "cman run job -- touch ran"];
-    for command in commands.into_iter().chain(["cman node drain n2"]) {
+    let others = ["cman node drain n2", "cman witness add file:///root/witness"];
+    for command in commands.into_iter().chain(others) {
         expect_words(&machines.run(1, &format!("! {command} 2>&1"))?, &["n3", "level"])?;
         ensure!(files()? == before, "`{command}` has changed a file");
     }

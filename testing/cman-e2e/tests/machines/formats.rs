@@ -1,0 +1,63 @@
+//! The RPM and the tarball. The other tests use the Debian package.
+
+use crate::{daemon, handbook::follow_tutorial, installed_from};
+use anyhow::{Result, ensure};
+use cman_e2e::{
+    attempt::expect_words,
+    machines::{Machines, PACKAGE, RPM, TARBALL, from_environment},
+};
+
+/// The files that have to do with cman.
+const FILES: &str = "find /etc /usr -xdev ! -type d \\( -path '*cman*' -o -name 'ccs_*' \\) | sort";
+
+#[test]
+fn the_tutorial_runs_from_the_rpm() -> Result<()> {
+    follow_tutorial(installed_from(RPM, 3)?)
+}
+
+#[test]
+fn the_tutorial_runs_from_the_tarball() -> Result<()> {
+    follow_tutorial(installed_from(TARBALL, 3)?)
+}
+
+/// Only `cman init` enables the daemon, another installation leaves it running, and the removal
+/// ends it and leaves the configuration.
+fn install_again_and_remove(machines: &Machines, again: &str, remove: &str) -> Result<()> {
+    machines.run(1, "! ls /etc/systemd/system/*.wants | grep cman && getent group cman")?;
+    machines.run(1, "cman init alpha n1 && systemctl is-enabled cman && cman-libraries enable")?;
+    let before = daemon(machines, 1)?;
+    expect_words(&machines.run(1, again)?, &["systemctl restart cman"])?;
+    ensure!(daemon(machines, 1)? == before, "the installation restarted the daemon");
+    machines.run(1, &format!("{remove} && ! pidof cmand && ls /var/lib/cman/state"))?;
+    let left = machines.run(1, FILES)?;
+    ensure!(left == "/etc/cluster/cman.key\n", "the removal leaves {left}");
+    Ok(())
+}
+
+#[test]
+fn the_rpm_follows_its_distributions() -> Result<()> {
+    let machines = installed_from(RPM, 1)?;
+    let provides = machines.run(1, "rpm --query --provides cmand")?;
+    let is_private = ["cpg", "quorum", "cmap", "corosync"].iter().all(|it| !provides.contains(it));
+    ensure!(provides.contains("libcman.so.3") && is_private, "{provides}");
+    machines.run(1, "rpm --verify --nodeps cmand && ls /usr/lib64/libcman.so.3")?;
+    let places_of_debian = "! rpm --query --list cmand | grep -v cman-installation |
+        xargs zgrep -ls -e /etc/default/cman -e /usr/lib/cman | grep .";
+    machines.run(1, places_of_debian)?;
+    let libraries = machines.run(1, "cman-run ldd /usr/sbin/pacemakerd")?;
+    expect_words(&libraries, &["/usr/lib64/cman/lib/libcpg.so.4"])?;
+    let again = "rpm --upgrade --replacepkgs --nodeps cmand-*.rpm";
+    install_again_and_remove(&machines, again, "rpm --erase cmand")
+}
+
+#[test]
+fn the_tarball_is_upgraded_and_removed() -> Result<()> {
+    let machines = installed_from(TARBALL, 1)?;
+    machines.run(1, "ldconfig -p | grep libcman.so.3")?;
+    // The file of an earlier release goes.
+    let again = "touch /usr/sbin/cman-old && echo /usr/sbin/cman-old >>/usr/lib/cman/installed-files
+        cmand-*/install && test ! -e /usr/sbin/cman-old";
+    install_again_and_remove(&machines, again, "/usr/lib/cman/uninstall")?;
+    machines.install(&[1], &from_environment(PACKAGE)?)?;
+    expect_words(&machines.run(1, "! cmand-*/install 2>&1")?, &["remove it first"])
+}

@@ -1,0 +1,44 @@
+//! The programs for another processor. `cargo xtask dist-check packages` runs this.
+
+use crate::{configure, installed, wait_for_members};
+use anyhow::{Result, ensure};
+use cman_e2e::{
+    command::run,
+    conf::Conf,
+    machines::{ARM_SYSROOT, ARM_TARBALL, from_environment},
+};
+use serde_json::Value;
+use std::path::Path;
+
+const EMULATOR: &str = "/usr/bin/qemu-aarch64-static";
+
+/// Prefixes the name of a program of aarch64, which then runs with the oldest supported glibc.
+const EMULATED: &str = "/root/qemu-aarch64-static -L /root/sysroot /root/arm/files/usr/sbin/";
+
+#[test]
+fn a_daemon_for_aarch64_exchanges_messages_with_two_for_x86_64() -> Result<()> {
+    let machines = installed(3)?;
+    configure(&machines, &Conf::new(3).token(5000))?;
+    machines.copy(3, Path::new(EMULATOR), "root")?;
+    machines.copy(3, &from_environment(ARM_TARBALL)?, "root")?;
+    let (from, to) = (from_environment(ARM_SYSROOT)?, machines.path(3, "root/sysroot")?);
+    run("cp", &["-a", &from.to_string_lossy(), &to.to_string_lossy()])?;
+    machines.run(3, "mkdir arm && tar xf cmand-*.tar.gz --strip-components=1 -C arm")?;
+    machines.run(3, "! arm/install")?;
+    machines.run_on(&[1, 2], "systemctl start cman")?;
+    machines.run(3, &format!("systemd-run --unit=arm {EMULATED}cmand --foreground"))?;
+    let formed = wait_for_members(&machines, 3);
+    formed.inspect_err(|_| println!("{:?}", machines.run(3, "journalctl --unit=arm")))?;
+    machines.run(3, &format!("{EMULATED}cman wait --quorum --timeout 60"))?;
+
+    let send = format!(
+        "if test -d arm; then emulated='{EMULATED}'; fi
+        ${{emulated}}cman_bench send --group g --members 3 --size 5000 --count 200 --stay 10"
+    );
+    let reports = machines.run_on(&machines.all(), &send)?;
+    let reports = reports.iter().map(|it| serde_json::from_str(it));
+    let reports: Vec<Value> = reports.collect::<Result<_, _>>()?;
+    let is_whole = |it: &Value| it["delivered"] == 600 && it["order_hash"] == reports[0]["order_hash"];
+    ensure!(reports.iter().all(is_whole), "{reports:?}");
+    Ok(())
+}

@@ -1,0 +1,95 @@
+//! `dist-check`: checks the ways in which cman reaches its users. They take too long for CI.
+
+use super::{Order, RELEASE, make_empty, source, text_of};
+use crate::{
+    machines,
+    packages::{self, Need},
+    repository::{self, PROFILE, cargo_with},
+    runner::in_terminal,
+    toolchain::{Architecture, Toolchain},
+};
+use anyhow::{Context, Result, anyhow};
+use cman_e2e::{
+    command::system_command,
+    machines::{ARM_SYSROOT, ARM_TARBALL, FROM_SOURCE, PACKAGE, RPM, TARBALL},
+};
+use std::path::{Path, PathBuf};
+
+const NEEDS: &[Need] =
+    &[("lintian", "lintian"), ("rpmlint", "rpmlint"), ("qemu-aarch64-static", "qemu-user-static")];
+
+/// The crates that can be published, each after its dependencies.
+const PUBLISHED: [&str; 4] = ["cman-types", "cman-io", "cman-ipc", "cman-client"];
+
+/// Options of `cargo xtask dist-check`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Options {
+    what: Check,
+}
+
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+enum Check {
+    /// Build all packages, run lintian and rpmlint, and try the packages on machines
+    Packages,
+    /// Compile all code with the oldest supported Rust
+    OldestRust,
+    /// Package the crates of the client, and compile them from their packages
+    Crates,
+    /// Make a cluster with the programs of `cargo install --git`
+    Install,
+}
+
+/// Runs one check.
+pub(crate) fn run(options: &Options) -> Result<()> {
+    match options.what {
+        Check::Packages => all_packages(),
+        Check::OldestRust => oldest_rust(),
+        Check::Crates => {
+            let selected = PUBLISHED.iter().flat_map(|name| ["--package", name]);
+            in_terminal(cargo_with(&["package", "--all-features", "--allow-dirty"]).args(selected))
+        }
+        Check::Install => install(),
+    }
+}
+
+fn all_packages() -> Result<()> {
+    machines::ensure()?;
+    packages::ensure(NEEDS)?;
+    let built: Result<[PathBuf; 6], _> = Order::all().build(&RELEASE)?.try_into();
+    let [deb, rpm, tarball, arm_deb, arm_rpm, arm_tarball] =
+        built.map_err(|built| anyhow!("unexpected packages: {built:?}"))?;
+    lint([&deb, &arm_deb], [&rpm, &arm_rpm])?;
+    let mut tests = machines::plain_tests("test(/^formats::|^portable::|the_tutorial_shows/)")?;
+    tests.envs([(PACKAGE, deb), (RPM, rpm), (TARBALL, tarball), (ARM_TARBALL, arm_tarball)]);
+    in_terminal(tests.env(ARM_SYSROOT, Architecture::Aarch64.sysroot()))
+}
+
+fn lint(debs: [&Path; 2], rpms: [&Path; 2]) -> Result<()> {
+    in_terminal(system_command("lintian").args(["--allow-root", "--fail-on", "error"]).args(debs))?;
+    let mut rpmlint = system_command("rpmlint");
+    rpmlint.arg("--config").arg(repository::root().join("packaging/rpm/rpmlint.toml"));
+    in_terminal(rpmlint.args(rpms))
+}
+
+fn oldest_rust() -> Result<()> {
+    let toolchain = Toolchain::Portable(Architecture::X86_64);
+    toolchain.ensure()?;
+    let check = ["check", "--profile", PROFILE, "--workspace", "--all-targets"];
+    in_terminal(&mut toolchain.cargo(&check)?)
+}
+
+/// Runs the command of the manual on the last commit of this repository.
+fn install() -> Result<()> {
+    machines::ensure()?;
+    let page = source("docs/manual/installation.md")?;
+    let printed = page.lines().find_map(|line| line.strip_prefix("cargo install "));
+    let printed = printed.context("the page on installation has no `cargo install`")?;
+    let url = format!("file://{}", text_of(repository::root())?);
+    let root = repository::target().join("dist-installed");
+    make_empty(&root)?;
+    let mut cargo = cargo_with(&["install", "--root", text_of(&root)?]);
+    cargo.args(printed.split(' ').map(|word| if word.starts_with("file:") { &url } else { word }));
+    // The dependencies may have been built there.
+    in_terminal(cargo.env("CARGO_TARGET_DIR", repository::target()))?;
+    in_terminal(machines::plain_tests("test(/^from_source::/)")?.env(FROM_SOURCE, root.join("bin")))
+}

@@ -1,0 +1,45 @@
+//! The places that differ between the formats. The sources name those of Debian.
+
+use super::Format;
+
+/// The places of Debian, and those of the distributions with RPM.
+const IN_RPM: &[(&str, &str)] = &[
+    ("etc/default/cman", "etc/sysconfig/cman"),
+    ("usr/lib/cman", "usr/lib64/cman"),
+    ("usr/share/zsh/vendor-completions", "usr/share/zsh/site-functions"),
+];
+
+/// Where a format has its files.
+#[derive(Debug)]
+pub(super) struct Layout {
+    pub(super) format: Format,
+    /// The directory of `libcman` below `usr`.
+    pub(super) lib: String,
+}
+
+impl Layout {
+    /// A path or a text of the sources, with the places of this format.
+    pub(super) fn adapted(&self, text: &str) -> String {
+        let moved = if self.format == Format::Rpm { IN_RPM } else { &[] };
+        moved.iter().fold(text.to_owned(), |text, (from, to)| text.replace(from, to))
+    }
+
+    /// RPM looks for dependencies only in executable files, and Debian forbids that mode.
+    pub(super) fn library_mode(&self) -> u32 {
+        if self.format == Format::Rpm { 0o755 } else { 0o644 }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_rpm_has_other_places() {
+        let text = "EnvironmentFile=-/etc/default/cman\n/usr/lib/cman/lib /usr/lib/systemd";
+        let adapted = |format| Layout { format, lib: String::new() }.adapted(text);
+        assert_eq!([adapted(Format::Deb), adapted(Format::Tar)], [text, text]);
+        let wanted = "EnvironmentFile=-/etc/sysconfig/cman\n/usr/lib64/cman/lib /usr/lib/systemd";
+        assert_eq!(adapted(Format::Rpm), wanted);
+    }
+}

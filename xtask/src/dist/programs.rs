@@ -1,0 +1,84 @@
+//! Builds the programs and libraries of a package.
+
+use super::{Build, files, text_of};
+use crate::{
+    capi, repository,
+    runner::in_terminal,
+    toolchain::{GLIBC, Toolchain},
+};
+use anyhow::{Context, Result, ensure};
+use cman_e2e::command::run as run_command;
+use std::path::{Path, PathBuf};
+
+/// The results of one toolchain.
+#[derive(Debug)]
+pub(super) struct Programs {
+    pub(super) toolchain: Toolchain,
+    /// The directory of the programs.
+    pub(super) directory: PathBuf,
+    /// The directory with `lib` and `include`.
+    pub(super) libraries: PathBuf,
+    /// A `cman` that runs on this machine, and prints the completion scripts.
+    pub(super) native_cman: PathBuf,
+}
+
+impl Programs {
+    pub(super) fn build(toolchain: Toolchain, how: &Build) -> Result<Self> {
+        toolchain.ensure()?;
+        let mut cargo = if how.programs == repository::PROFILE {
+            repository::build(&[])
+        } else {
+            let mut cargo = toolchain.cargo(&["build", "--profile", how.programs])?;
+            // Without the other packages, no feature for tests is built in.
+            let package = |name| if name == "cman-services" { "cman-keeper" } else { name };
+            cargo.args(files::PROGRAMS.iter().flat_map(|&name| ["--package", package(name)]));
+            cargo
+        };
+        cargo.args(files::PROGRAMS.iter().flat_map(|name| ["--bin", name]));
+        in_terminal(&mut cargo).context("the programs do not build")?;
+        let directory = toolchain.output(how.programs);
+        let libraries = capi::build_with(toolchain, how.libraries)?;
+        if toolchain != Toolchain::Host {
+            let programs = files::PROGRAMS.iter().map(|name| directory.join(name));
+            let names = capi::LIBRARIES.iter().chain(capi::COROSYNC).flat_map(|it| it.sonames());
+            let mut all = programs.chain(names.map(|name| libraries.join("lib").join(name)));
+            all.try_for_each(|file| ensure_portable(&file))?;
+        }
+        let native_cman = if toolchain.architecture() == Toolchain::Host.architecture() {
+            directory.join("cman")
+        } else {
+            in_terminal(&mut repository::build(&["--bin", "cman"]))?;
+            Toolchain::Host.output(repository::PROFILE).join("cman")
+        };
+        Ok(Self { toolchain, directory, libraries, native_cman })
+    }
+}
+
+fn ensure_portable(file: &Path) -> Result<()> {
+    let shown = run_command("readelf", &["--dynamic", "--version-info", "--wide", text_of(file)?])?;
+    let obstacles = obstacles(&shown);
+    ensure!(obstacles.is_empty(), "{} is not portable: it has {obstacles:?}", file.display());
+    Ok(())
+}
+
+/// The words of `readelf` that tie a file to a newer glibc, or to a directory of this machine.
+fn obstacles(shown: &str) -> Vec<&str> {
+    let numbers = |version: &str| -> Vec<u32> {
+        version.split('.').map(|number| number.parse().unwrap_or(u32::MAX)).collect()
+    };
+    let is_newer = |word: &str| {
+        word.strip_prefix("GLIBC_").is_some_and(|version| numbers(version) > numbers(GLIBC))
+    };
+    let is_obstacle = |word: &&str| is_newer(word) || matches!(*word, "(RPATH)" | "(RUNPATH)");
+    shown.split_whitespace().filter(is_obstacle).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn newer_symbols_and_search_paths_are_not_portable() {
+        let shown = "Name: GLIBC_2.3.4 Name: GLIBC_2.28 Name: GLIBC_2.34 Name: GCC_4.2.0\n\
+                     Name: GLIBC_ABI_DT_RELR 0x1d (RUNPATH) Library runpath: [/a]";
+        assert_eq!(super::obstacles(shown), ["GLIBC_2.34", "GLIBC_ABI_DT_RELR", "(RUNPATH)"]);
+    }
+}

@@ -1,0 +1,30 @@
+//! The RPM, made by `rpmbuild` from the tree and `packaging/rpm`.
+
+use super::{Format, Job, files, layout::Layout, source, text_of, version, write};
+use anyhow::Result;
+use cman_e2e::command::run as run_command;
+use std::{fs, path::PathBuf};
+
+pub(super) fn make(job: &Job<'_>) -> Result<PathBuf> {
+    let (tree, spec) = (job.work.join("tree"), job.work.join("cmand.spec"));
+    let architecture = job.programs.toolchain.architecture();
+    let layout = Layout { format: Format::Rpm, lib: "lib64".to_owned() };
+    files::fill(&tree, &layout, job.programs)?;
+    write(&spec, source("packaging/rpm/cmand.spec")?, 0o644)?;
+    let definitions = [
+        format!("_topdir {}", text_of(&job.work)?),
+        format!("_binary_payload w{}.gzdio", job.compression),
+        format!("cman_tree {}", text_of(&tree)?),
+        format!("cman_version {}", job.version),
+        format!("cman_date {}", version::date("%a %b %d %Y")?),
+        format!("cman_maintainer {}", version::MAINTAINER),
+    ];
+    let target = format!("{architecture}-linux");
+    let mut arguments = vec!["-bb", "--quiet", "--nodeps", "--target", &target, text_of(&spec)?];
+    arguments.extend(definitions.iter().flat_map(|it| ["--define", it]));
+    run_command("rpmbuild", &arguments)?;
+    let name = format!("cmand-{}-1.{architecture}.rpm", job.version);
+    let package = job.output.join(&name);
+    fs::rename(job.work.join("RPMS").join(architecture).join(name), &package)?;
+    Ok(package)
+}

@@ -1,0 +1,162 @@
+//! The compilers: those of this machine, or portable ones.
+//!
+//! The portable ones come from conda-forge: the oldest supported Rust, and for each architecture a
+//! C compiler that links against glibc 2.28, that of RHEL 8.
+
+use crate::{packages, repository, runner::in_terminal};
+use anyhow::{Context, Result, ensure};
+use cman_e2e::command::{system_command, system_path};
+use std::{
+    env::{join_paths, split_paths},
+    fs,
+    path::PathBuf,
+    process::Command,
+};
+
+/// The oldest glibc on which portable programs run.
+pub(crate) const GLIBC: &str = "2.28";
+
+const RUST: &str = env!("CARGO_PKG_RUST_VERSION");
+const GCC: &str = "14";
+
+/// A kind of processor.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
+pub(crate) enum Architecture {
+    #[value(name = "x86_64")]
+    X86_64,
+    Aarch64,
+}
+
+impl Architecture {
+    pub(crate) const ALL: [Self; 2] = [Self::X86_64, Self::Aarch64];
+
+    /// The name that Rust, RPM and the kernel use.
+    const fn name(self) -> &'static str {
+        match self {
+            Self::X86_64 => "x86_64",
+            Self::Aarch64 => "aarch64",
+        }
+    }
+
+    const fn debian_name(self) -> &'static str {
+        match self {
+            Self::X86_64 => "amd64",
+            Self::Aarch64 => "arm64",
+        }
+    }
+
+    fn triple(self) -> String {
+        format!("{}-unknown-linux-gnu", self.name())
+    }
+
+    fn conda_packages(self) -> [String; 3] {
+        let platform = if self == Self::X86_64 { "linux-64" } else { "linux-aarch64" };
+        [
+            format!("rust-std-{}={RUST}", self.triple()),
+            format!("gcc_impl_{platform}={GCC}"),
+            format!("sysroot_{platform}={GLIBC}"),
+        ]
+    }
+
+    /// The directory with its glibc, after [`Toolchain::ensure`].
+    pub(crate) fn sysroot(self) -> PathBuf {
+        prefix().join(format!("{}-conda-linux-gnu/sysroot", self.name()))
+    }
+}
+
+/// What builds the programs.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Toolchain {
+    /// The programs run on this machine, and on others with its distribution.
+    Host,
+    /// They run on every distribution with [`GLIBC`] or a later one.
+    Portable(Architecture),
+}
+
+impl Toolchain {
+    /// Installs the portable compilers in `target/tools`, unless they are there.
+    pub(crate) fn ensure(self) -> Result<()> {
+        let mut wanted = vec![format!("rust={RUST}")];
+        wanted.extend(Architecture::ALL.into_iter().flat_map(Architecture::conda_packages));
+        let (recipe, listed) = (prefix().join("recipe"), wanted.join("\n"));
+        if self == Self::Host || fs::read_to_string(&recipe).is_ok_and(|made| made == listed) {
+            return Ok(());
+        }
+        ensure!(
+            packages::installed("micromamba"),
+            "the portable compilers come from conda-forge: put `micromamba` into the PATH"
+        );
+        println!("fetching Rust {RUST} and the C compilers once");
+        let mut create = system_command("micromamba");
+        create.args(["create", "--quiet", "--yes", "--channel", "conda-forge", "--prefix"]);
+        in_terminal(create.arg(prefix()).args(wanted))?;
+        fs::write(recipe, listed).context("cannot record the portable compilers")
+    }
+
+    /// The processor of its programs, as Rust, RPM and the kernel name it.
+    pub(crate) const fn architecture(self) -> &'static str {
+        match self {
+            Self::Host => std::env::consts::ARCH,
+            Self::Portable(architecture) => architecture.name(),
+        }
+    }
+
+    /// That processor as Debian names it, and the directory of its libraries there.
+    pub(crate) fn debian_architecture(self) -> Result<(String, String)> {
+        let ask = |variable| {
+            let answer = cman_e2e::command::run("dpkg-architecture", &["--query", variable])?;
+            anyhow::Ok(answer.trim().to_owned())
+        };
+        match self {
+            Self::Host => Ok((ask("DEB_HOST_ARCH")?, ask("DEB_HOST_MULTIARCH")?)),
+            Self::Portable(it) => Ok((it.debian_name().into(), format!("{}-linux-gnu", it.name()))),
+        }
+    }
+
+    /// A program of the C toolchain, such as `cc` or `strip`.
+    pub(crate) fn program(self, name: &str) -> String {
+        match self {
+            Self::Host => name.to_owned(),
+            Self::Portable(it) => {
+                format!("{}/bin/{}-conda-linux-gnu-{name}", prefix().display(), it.name())
+            }
+        }
+    }
+
+    /// Cargo with these arguments, which build something.
+    pub(crate) fn cargo(self, arguments: &[&str]) -> Result<Command> {
+        let Self::Portable(architecture) = self else {
+            return Ok(repository::cargo_with(arguments));
+        };
+        let (bin, triple) = (prefix().join("bin"), architecture.triple());
+        let path = join_paths([bin.clone()].into_iter().chain(split_paths(&system_path())))?;
+        let target = triple.replace('-', "_");
+        let mut cargo = Command::new(bin.join("cargo"));
+        cargo.current_dir(repository::root()).args(arguments);
+        cargo.args(["--locked", "--target", &triple, "--target-dir"]).arg(target_directory());
+        cargo.env("PATH", path).env("RUSTC", bin.join("rustc")).env_remove("LD_LIBRARY_PATH");
+        cargo.env(format!("CARGO_TARGET_{}_LINKER", target.to_uppercase()), self.program("cc"));
+        cargo.env(format!("CC_{target}"), self.program("cc"));
+        cargo.env(format!("AR_{target}"), self.program("ar"));
+        // The packages have no debug information.
+        cargo.env("CARGO_PROFILE_RELEASE_DEBUG", "false");
+        Ok(cargo)
+    }
+
+    /// Where that cargo puts the results of a profile.
+    pub(crate) fn output(self, profile: &str) -> PathBuf {
+        match self {
+            Self::Host => repository::target().join(profile),
+            Self::Portable(it) => target_directory().join(it.triple()).join(profile),
+        }
+    }
+}
+
+fn prefix() -> PathBuf {
+    repository::target().join("tools/portable")
+}
+
+/// Two compilers in one directory would rebuild each other's results.
+fn target_directory() -> PathBuf {
+    repository::target().join("portable")
+}
