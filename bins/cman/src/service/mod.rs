@@ -104,7 +104,7 @@ impl<'a> Services<'a> {
         let sentence =
             format!("Service {name} has stopped on all members, but may still run on {node}.");
         let advice = format!(
-            "The change stays in force. Wait until {node} is fenced: see `cman fence status`."
+            "The change stays in force. Wait until {node} is fenced: see `cman status`."
         );
         Err(Failure::new(sentence, &advice))
     }

@@ -69,6 +69,7 @@ pub(super) enum Verb {
     #[command(after_help = "Examples:\n  cman why n3\n  cman why web")]
     Why {
         /// Name or id of the node, or name of the service
+        #[arg(value_name = "NAME")]
         node: String,
     },
     /// Show the events of the whole cluster

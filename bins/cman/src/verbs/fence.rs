@@ -254,7 +254,7 @@ impl Watchdog {
         let has_third_vote = config.quorum_device.is_some() || config.voting_witness().is_some();
         if config.two_node || config.nodes.len() < 3 && !has_third_vote {
             return Err(Failure::new(
-                "Fencing by the watchdog needs three nodes, or two and a quorum device.",
+                "Fencing by the watchdog needs three nodes, or two and a third vote.",
                 "Add a witness with `cman witness add URL`, or a small machine with `cman invite \
                  --votes-only NODE`, or use a power switch: cman-two-nodes(7).",
             ));
