@@ -202,7 +202,8 @@ impl Counting {
 /// Runs a command that keeps the terminal.
 pub(crate) fn in_terminal(command: &mut Command) -> Result<()> {
     let status = command.status();
-    if !status.with_context(|| format!("cannot run {}", command.get_program().display()))?.success() {
+    if !status.with_context(|| format!("cannot run {}", command.get_program().display()))?.success()
+    {
         bail!("`{}` failed", in_shell(command));
     }
     Ok(())

@@ -11,10 +11,7 @@
 
 mod check;
 
-use crate::{
-    packages, repository,
-    toolchain::Toolchain,
-};
+use crate::{packages, repository, toolchain::Toolchain};
 use anyhow::{Context, Result, ensure};
 use cman_e2e::command::run as run_command;
 use std::{
@@ -130,7 +127,8 @@ pub(crate) fn build(profile: &str) -> Result<PathBuf> {
 pub(crate) fn build_with(toolchain: Toolchain, profile: &str) -> Result<PathBuf> {
     packages::ensure(NEEDS)?;
     let archives = toolchain.output(profile);
-    let target = if toolchain == Toolchain::Host { directory(profile) } else { archives.join("capi") };
+    let target =
+        if toolchain == Toolchain::Host { directory(profile) } else { archives.join("capi") };
     for libraries in [LIBRARIES, COROSYNC] {
         let Some(first) = libraries.first() else { continue };
         build_archive(toolchain, first, profile)?;
@@ -162,7 +160,12 @@ fn build_archive(toolchain: Toolchain, library: &Library, profile: &str) -> Resu
 }
 
 /// Links the archive once under each name, and puts beside it what programs are built with.
-fn build_library(toolchain: Toolchain, library: &Library, archives: &Path, target: &Path) -> Result<()> {
+fn build_library(
+    toolchain: Toolchain,
+    library: &Library,
+    archives: &Path,
+    target: &Path,
+) -> Result<()> {
     let (lib, include) = (target.join("lib"), target.join("include"));
     fs::create_dir_all(lib.join("pkgconfig"))?;
     let archive = archives.join(format!("lib{}.a", library.archive));

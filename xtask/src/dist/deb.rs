@@ -20,7 +20,11 @@ pub(super) fn make(job: &Job<'_>) -> Result<PathBuf> {
     let layout = Layout { format: Format::Deb, lib: format!("lib/{triplet}") };
     files::fill(&debian.join("cmand"), &layout, job.programs)?;
     for name in CONTROL {
-        install(&repository::root().join("packaging/debian").join(name), &debian.join(name), 0o644)?;
+        install(
+            &repository::root().join("packaging/debian").join(name),
+            &debian.join(name),
+            0o644,
+        )?;
     }
     write(&debian.join("changelog"), changelog(job.version)?, 0o644)?;
 

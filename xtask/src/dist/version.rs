@@ -11,7 +11,8 @@ pub(super) const MAINTAINER: &str = "The cman developers <cman@example.invalid>"
 
 /// The time of the last commit in UTC, in this format of `strftime`, with English names.
 pub(super) fn date(format: &str) -> Result<String> {
-    let (root, format) = (super::text_of(repository::root())?, format!("--date=format-local:{format}"));
+    let (root, format) =
+        (super::text_of(repository::root())?, format!("--date=format-local:{format}"));
     let git = ["TZ=UTC", "LC_ALL=C", "git", "-C", root, "log", "-1", "--format=%cd", &format];
     Ok(run_command("env", &git)?.trim().to_owned())
 }

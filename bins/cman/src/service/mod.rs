@@ -103,9 +103,8 @@ impl<'a> Services<'a> {
         let node = &node.name;
         let sentence =
             format!("Service {name} has stopped on all members, but may still run on {node}.");
-        let advice = format!(
-            "The change stays in force. Wait until {node} is fenced: see `cman status`."
-        );
+        let advice =
+            format!("The change stays in force. Wait until {node} is fenced: see `cman status`.");
         Err(Failure::new(sentence, &advice))
     }
 

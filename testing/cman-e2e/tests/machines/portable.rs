@@ -38,7 +38,8 @@ fn a_daemon_for_aarch64_exchanges_messages_with_two_for_x86_64() -> Result<()> {
     let reports = machines.run_on(&machines.all(), &send)?;
     let reports = reports.iter().map(|it| serde_json::from_str(it));
     let reports: Vec<Value> = reports.collect::<Result<_, _>>()?;
-    let is_whole = |it: &Value| it["delivered"] == 600 && it["order_hash"] == reports[0]["order_hash"];
+    let is_whole =
+        |it: &Value| it["delivered"] == 600 && it["order_hash"] == reports[0]["order_hash"];
     ensure!(reports.iter().all(is_whole), "{reports:?}");
     Ok(())
 }

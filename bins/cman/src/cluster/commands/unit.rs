@@ -36,7 +36,8 @@ pub(super) fn start_command(common: &Common, args: &Join) -> Option<Command> {
 
 /// Lets the daemon of a new node start at boot. Only the Debian package enables the unit itself.
 pub(super) fn enable(common: &Common, args: &Join) {
-    if start_command(common, args).is_none() || show("UnitFileState").as_deref() != Some("disabled") {
+    if start_command(common, args).is_none() || show("UnitFileState").as_deref() != Some("disabled")
+    {
         return;
     }
     let status = Command::new("systemctl").args(["--quiet", "enable", UNIT]).status();
