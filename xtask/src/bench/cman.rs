@@ -21,8 +21,9 @@ use cman_e2e::{
 use std::{process::Command, time::Duration};
 
 /// Receivers run for this number of seconds after the senders, so that the last messages arrive,
-/// also at a client that starts late on a machine with more clients than processors.
-const REST_SECONDS: u32 = 8;
+/// also at a client that starts late on a machine with more clients than processors. Larger
+/// clusters get one second for each node.
+const REST_SECONDS_MIN: usize = 8;
 
 /// How long one look at the whole cluster may take.
 const LOOK_MAX: Duration = Duration::from_millis(500);
@@ -80,7 +81,7 @@ impl System for CmanCluster {
     }
 
     fn clients(&self, group: &str, load: Load) -> Result<Vec<Client>> {
-        let Some((send, receive)) = arguments(load) else {
+        let Some((send, receive)) = arguments(load, self.cluster.lab().nodes()) else {
             return self.clients_of_library(group, load);
         };
         let (nodes, sender) = (self.cluster.lab().nodes(), self.sender(load)?);
@@ -124,14 +125,15 @@ const fn is_all(load: Load) -> bool {
 }
 
 /// The arguments of `cman_bench` for a sender and for a receiver; `None` for a load of `cpg_load`.
-fn arguments(load: Load) -> Option<(String, String)> {
+fn arguments(load: Load, nodes: usize) -> Option<(String, String)> {
     match load {
         Load::Flood { size, seconds, .. } => {
+            let rest = nodes.max(REST_SECONDS_MIN);
             let mut send = format!("send --size {size} --seconds {seconds}");
             // Without this option a member ends when its own messages have arrived, and measures
             // nothing.
-            send.extend(is_all(load).then(|| format!(" --stay {REST_SECONDS}")));
-            Some((send, format!("receive --seconds {}", seconds + REST_SECONDS)))
+            send.extend(is_all(load).then(|| format!(" --stay {rest}")));
+            Some((send, format!("receive --seconds {}", seconds as usize + rest)))
         }
         Load::Pace { rate, messages } => Some((
             format!("send --size {PACED_SIZE} --rate {rate} --count {messages}"),

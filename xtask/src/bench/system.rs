@@ -11,7 +11,7 @@ use cman_e2e::lab::Lab;
 use serde_json::Value;
 use std::{process::Command, time::Duration};
 
-/// How long a flood may take, start and end included.
+/// How long a flood may take, start and end included, plus one second for each client.
 const FLOOD_MAX: Duration = Duration::from_secs(30);
 
 /// How long messages at a pace may take beyond the time that they need.
@@ -57,7 +57,9 @@ pub(crate) fn load(clients: Vec<Client>, load: Load, interrupt: &Interrupt) -> R
         tasks.push(Task::start(client.name, &mut client.command)?);
     }
     let bound = match load {
-        Load::Flood { .. } | Load::InTurn { .. } => FLOOD_MAX,
+        Load::Flood { .. } | Load::InTurn { .. } => {
+            FLOOD_MAX + Duration::from_secs(tasks.len() as u64)
+        }
         Load::Pace { rate, messages } => PACE_MORE + Duration::from_secs((messages / rate).into()),
     };
     let reports = gather(tasks, bound, interrupt)?;
