@@ -1,7 +1,7 @@
 //! File descriptors that this process inherited.
 
 use std::{
-    io,
+    fs, io,
     os::fd::{FromRawFd, OwnedFd, RawFd},
     sync::Mutex,
 };
@@ -25,13 +25,18 @@ pub fn take(number: RawFd) -> Option<OwnedFd> {
 /// hold the pipes of the process that started the daemon.
 ///
 /// # Errors
-/// Fails when the kernel is older than 5.11.
+/// Fails when `/proc` is missing.
 pub fn keep_from_children() -> io::Result<()> {
-    let flags = libc::c_int::try_from(libc::CLOSE_RANGE_CLOEXEC).unwrap_or(0);
-    // SAFETY: needed because no safe wrapper exists. With this flag the call closes nothing now, so
-    // no descriptor disappears while its owner uses it.
-    let result = unsafe { libc::close_range(3, libc::c_uint::MAX, flags) };
-    if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+    // `close_range` would need Linux 5.11 and glibc 2.34.
+    for entry in fs::read_dir("/proc/self/fd")? {
+        let number = entry?.file_name().to_str().and_then(|name| name.parse::<RawFd>().ok());
+        if let Some(number) = number.filter(|number| *number > libc::STDERR_FILENO) {
+            // SAFETY: needed because safe wrappers take only open descriptors. The call closes
+            // nothing, and only fails if another thread has closed this one meanwhile.
+            unsafe { libc::fcntl(number, libc::F_SETFD, libc::FD_CLOEXEC) };
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]
