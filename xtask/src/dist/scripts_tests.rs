@@ -96,11 +96,11 @@ fn first_library(system: &System, name: &str) -> Option<String> {
 }
 
 /// Makes a shared library that has nothing but its name.
-fn placeholder(system: &System, directory: &str) {
+fn placeholder(system: &System, directory: &str, name: &str) {
     let directory = system.root.join(directory);
     fs::create_dir_all(&directory).unwrap();
-    let file = directory.join("libcpg.so.4");
-    let arguments = ["-shared", "-nostdlib", "-Wl,-soname,libcpg.so.4", "-x", "c", "/dev/null"];
+    let (file, soname) = (directory.join(name), format!("-Wl,-soname,{name}"));
+    let arguments = ["-shared", "-nostdlib", &soname, "-x", "c", "/dev/null"];
     run_command("cc", &[&arguments[..], &["-o", file.to_str().unwrap()]].concat()).unwrap();
 }
 
@@ -113,7 +113,8 @@ fn one_file_decides_whose_libraries_programs_get() {
     let system = System::new("libraries");
     let (ours, others) = ("/usr/lib/cman/lib/libcpg.so.4", "/usr/lib/libcpg.so.4");
     for library in [ours, others] {
-        placeholder(&system, library.trim_start_matches('/').trim_end_matches("/libcpg.so.4"));
+        let (directory, name) = library.trim_start_matches('/').rsplit_once('/').unwrap();
+        placeholder(&system, directory, name);
     }
     fs::create_dir_all(system.root.join("etc/ld.so.conf.d")).unwrap();
     fs::write(system.root.join("etc/ld.so.conf"), "include /etc/ld.so.conf.d/*.conf\n").unwrap();
@@ -162,6 +163,20 @@ fn one_file_decides_whose_libraries_programs_get() {
     system.script("prerm", &["remove"]);
     assert!(!switch.exists());
     assert_eq!(fs::read(&policy).unwrap(), b"of the administrator");
+}
+
+#[test]
+fn one_file_decides_whose_libraries_are_used_only_beside_corosync_3() {
+    if !rustix::process::geteuid().is_root() || !packages::installed("cc") {
+        return;
+    }
+    let system = System::new("corosync2");
+    placeholder(&system, "usr/lib", "libcfg.so.6");
+    fs::create_dir_all(system.root.join("etc")).unwrap();
+    run_command("ldconfig", &["-r", system.root.to_str().unwrap()]).unwrap();
+    let refused = system.run("packaging/cman-libraries", &["enable"]);
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("corosync 2"), "{refused:?}");
+    assert!(!refused.status.success() && !system.root.join("etc/ld.so.conf.d").exists());
 }
 
 #[test]
