@@ -29,6 +29,12 @@ libraries with which programs for corosync run on cman.
 mkdir -p "%{buildroot}"
 cp -a "%{cman_tree}/." "%{buildroot}"
 
+%pre
+if [ -e /usr/lib/cman/installed-files ]; then
+    echo "cman: the tarball is installed; run /usr/lib/cman/uninstall first" >&2
+    exit 1
+fi
+
 %post
 /sbin/ldconfig
 /usr/lib64/cman/package-steps after-unpacking

@@ -1,7 +1,7 @@
 //! The RPM and the tarball. The other tests use the Debian package.
 
 use crate::{daemon, handbook::follow_tutorial, installed_from};
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     attempt::expect_words,
     machines::{Machines, PACKAGE, RPM, TARBALL, from_environment},
@@ -58,7 +58,22 @@ fn the_tarball_is_upgraded_and_removed() -> Result<()> {
     let again =
         "touch /usr/sbin/cman-old && echo /usr/sbin/cman-old >>/usr/lib/cman/installed-files
         cmand-*/install && test ! -e /usr/sbin/cman-old";
-    install_again_and_remove(&machines, again, "/usr/lib/cman/uninstall")?;
-    machines.install(&[1], &from_environment(PACKAGE)?)?;
-    expect_words(&machines.run(1, "! cmand-*/install 2>&1")?, &["remove it first"])
+    // The policy is for the packages of Debian.
+    let remove = "rm /usr/sbin/policy-rc.d && echo exit 101 >/usr/sbin/policy-rc.d && \
+        chmod +x /usr/sbin/policy-rc.d && /usr/lib/cman/uninstall";
+    install_again_and_remove(&machines, again, remove)?;
+    expect_words(&machines.run(1, "cmand-*/install")?, &["systemctl enable --now cman"])
+}
+
+#[test]
+fn no_format_damages_another_one() -> Result<()> {
+    let machines = installed_from(PACKAGE, 1)?;
+    let refusal = |variable| {
+        let refused = machines.install(&[1], &from_environment(variable)?).err();
+        refused.map(|error| error.to_string()).context("it was installed")
+    };
+    expect_words(&refusal(TARBALL)?, &["remove it first"])?;
+    machines.run(1, "dpkg --remove cmand && cmand-*/install && cman init alpha n1")?;
+    machines.run(1, "dpkg --purge cmand && ls /var/lib/cman /run/cman && cman wait --quorum")?;
+    [PACKAGE, RPM].into_iter().try_for_each(|it| expect_words(&refusal(it)?, &["uninstall first"]))
 }
