@@ -1,12 +1,14 @@
-//! Formatting, tidy, clippy, rustdoc and the book.
+//! Formatting, tidy, clippy, shellcheck, rustdoc and the book.
 
 use crate::{
     book, packages,
-    repository::{PROFILE, cargo_with},
+    repository::{self, PROFILE, cargo_with},
     runner::{Counting, Runner},
     tidy,
 };
 use anyhow::Result;
+use cman_e2e::command::system_command;
+use std::fs;
 
 /// The lints that take seconds after a small change.
 pub(super) fn quick(runner: &mut Runner) -> Result<()> {
@@ -18,9 +20,27 @@ pub(super) fn quick(runner: &mut Runner) -> Result<()> {
     runner.command("clippy", Counting::One, clippy)
 }
 
+/// Checks the scripts that the packages run as root.
+fn scripts(runner: &mut Runner) -> Result<()> {
+    if let Err(why) = packages::ensure(&[("shellcheck", "shellcheck")]) {
+        runner.leave_out("the scripts of the packages", &format!("{why:#}"));
+        return Ok(());
+    }
+    let root = repository::root();
+    let mut files = repository::files()?;
+    files.retain(|file| {
+        file.starts_with("packaging")
+            && fs::read(root.join(file)).is_ok_and(|it| it.starts_with(b"#!"))
+    });
+    let mut shellcheck = system_command("shellcheck");
+    shellcheck.current_dir(root).args(files);
+    runner.command("scripts of the packages", Counting::One, shellcheck)
+}
+
 /// All lints.
 pub(super) fn all(runner: &mut Runner) -> Result<()> {
     quick(runner)?;
+    scripts(runner)?;
     let mut rustdoc = cargo_with(&["doc", "--quiet", "--profile", PROFILE, "--workspace"]);
     // The documentation is for developers, so it includes private items.
     rustdoc.args(["--no-deps", "--document-private-items"]);
