@@ -119,7 +119,12 @@ fn the_leader_of_ctdb_follows_the_lock() -> Result<()> {
     })?;
     cluster.lab_mut().heal()?;
     cluster.wait_formed(&[1, 2, 3], BOUND)?;
-    succeeds(command(&cluster, first, "ctdb")?.arg("unban"))?;
+    // A request that comes too early has no effect.
+    cluster.wait_until("the former leader is not banned", BOUND, |cluster| {
+        succeeds(command(cluster, first, "ctdb")?.arg("unban"))?;
+        let status = bounded(command(cluster, first, "ctdb")?.arg("status"), BOUND)?;
+        Ok(!String::from_utf8(status.stdout)?.contains("BANNED"))
+    })?;
     let second = leader_of(&cluster, &[1, 2, 3])?;
 
     kill_process(Pid::from_child(&daemons[second - 1].child), Signal::TERM)?;
