@@ -5,8 +5,15 @@ use anyhow::{Context, Result, ensure};
 use cman_e2e::command::run as run_command;
 use std::{collections::BTreeSet, fs, path::Path};
 
-/// Libraries that any program has loaded anyway: that of C, and the loader itself.
-const ALWAYS_THERE: &[&str] = &["libc.so.6", "ld-linux-x86-64.so.2", "ld-linux-aarch64.so.1"];
+/// Libraries that any machine has: the parts of that of C, and the loader itself.
+const ALWAYS_THERE: &[&str] = &[
+    "libc.so.6",
+    "libdl.so.2",
+    "libpthread.so.0",
+    "librt.so.1",
+    "ld-linux-x86-64.so.2",
+    "ld-linux-aarch64.so.1",
+];
 
 /// As which languages a header must compile.
 const LANGUAGES: &[&[&str]] = &[

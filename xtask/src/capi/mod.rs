@@ -227,6 +227,10 @@ fn link(toolchain: Toolchain, archive: &Path, map: &Path, soname: &str, to: &Pat
         "-Wl,--hash-style=both",
         // So that it needs no more than the library of C.
         "-static-libgcc",
+        // Before version 2.34, glibc has these parts in files of their own.
+        "-lpthread",
+        "-ldl",
+        "-lrt",
     ];
     run_command(&toolchain.program("cc"), &arguments).map(drop)
 }

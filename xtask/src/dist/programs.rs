@@ -2,7 +2,7 @@
 
 use super::{Build, files, text_of};
 use crate::{
-    capi, repository,
+    capi, packages, repository,
     runner::in_terminal,
     toolchain::{GLIBC, Toolchain},
 };
@@ -25,6 +25,9 @@ pub(super) struct Programs {
 impl Programs {
     pub(super) fn build(toolchain: Toolchain, how: &Build) -> Result<Self> {
         toolchain.ensure()?;
+        if toolchain != Toolchain::Host {
+            packages::ensure(&[("patchelf", "patchelf")])?;
+        }
         let mut cargo = if how.programs == repository::PROFILE {
             repository::build(&[])
         } else {
@@ -42,7 +45,7 @@ impl Programs {
             let programs = files::PROGRAMS.iter().map(|name| directory.join(name));
             let names = capi::LIBRARIES.iter().chain(capi::COROSYNC).flat_map(|it| it.sonames());
             let mut all = programs.chain(names.map(|name| libraries.join("lib").join(name)));
-            all.try_for_each(|file| ensure_portable(&file))?;
+            all.try_for_each(|file| make_portable(&file))?;
         }
         let native_cman = if toolchain.architecture() == Toolchain::Host.architecture() {
             directory.join("cman")
@@ -54,7 +57,9 @@ impl Programs {
     }
 }
 
-fn ensure_portable(file: &Path) -> Result<()> {
+fn make_portable(file: &Path) -> Result<()> {
+    // The compilers of conda-forge add their own directory to the search path of each program.
+    run_command("patchelf", &["--remove-rpath", text_of(file)?])?;
     let shown = run_command("readelf", &["--dynamic", "--version-info", "--wide", text_of(file)?])?;
     let obstacles = obstacles(&shown);
     ensure!(obstacles.is_empty(), "{} is not portable: it has {obstacles:?}", file.display());
