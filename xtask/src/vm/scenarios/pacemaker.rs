@@ -19,6 +19,9 @@ const ADDRESS: &str = "10.77.0.50";
 
 const HEALTHY: &str = "until cman_tool check >/dev/null; do sleep 1; done";
 
+/// The file with the id of the process that reports the address.
+const WATCHER: &str = "/run/address-watcher.pid";
+
 /// The guests are slow.
 const MOVE_MAX: Duration = Duration::from_secs(400);
 
@@ -59,6 +62,8 @@ pub(super) fn run(cluster: &mut Cluster<'_>) -> Outcome {
         times.push(format!("{failure:?} {}", seconds(moved)));
         start = Instant::now();
     }
+    // Only one process can open the port for reports, and the next scenario needs it.
+    cluster.run(&WORKERS, &format!("kill $(cat {WATCHER})"))?;
     cluster.run(&WORKERS, "systemctl disable --now pacemaker")?;
     guard::edit(cluster, "-e 's/ votes_only=.1.//'")?;
     cluster
@@ -83,7 +88,8 @@ fn test_watchdog(cluster: &mut Cluster<'_>) -> Result<String> {
 /// A guest reports all the time while it has the address.
 fn watch(cluster: &mut Cluster<'_>, guest: usize) -> Result<()> {
     let script = format!(
-        "while true; do ! ip -4 address show | grep -q {ADDRESS} || echo 1; sleep 0.3; done \
+        "echo $$ >{WATCHER}
+         while true; do ! ip -4 address show | grep -q {ADDRESS} || echo 1; sleep 0.3; done \
          >/dev/virtio-ports/org.cman.reports"
     );
     cluster.guest(guest)?.agent()?.start(&script).map(drop)
