@@ -9,7 +9,7 @@ use cman_e2e::command::{system_command, system_path};
 use std::{
     env::{join_paths, split_paths},
     fs,
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::Command,
 };
 
@@ -57,11 +57,6 @@ impl Architecture {
             format!("sysroot_{platform}={GLIBC}"),
         ]
     }
-
-    /// The directory with its glibc, after [`Toolchain::ensure`].
-    pub(crate) fn sysroot(self) -> PathBuf {
-        prefix().join(format!("{}-conda-linux-gnu/sysroot", self.name()))
-    }
 }
 
 /// What builds the programs.
@@ -78,19 +73,7 @@ impl Toolchain {
     pub(crate) fn ensure(self) -> Result<()> {
         let mut wanted = vec![format!("rust={RUST}")];
         wanted.extend(Architecture::ALL.into_iter().flat_map(Architecture::conda_packages));
-        let (recipe, listed) = (prefix().join("recipe"), wanted.join("\n"));
-        if self == Self::Host || fs::read_to_string(&recipe).is_ok_and(|made| made == listed) {
-            return Ok(());
-        }
-        ensure!(
-            packages::installed("micromamba"),
-            "the portable compilers come from conda-forge: put `micromamba` into the PATH"
-        );
-        println!("fetching Rust {RUST} and the C compilers once");
-        let mut create = system_command("micromamba");
-        create.args(["create", "--quiet", "--yes", "--channel", "conda-forge", "--prefix"]);
-        in_terminal(create.arg(prefix()).args(wanted))?;
-        fs::write(recipe, listed).context("cannot record the portable compilers")
+        if self == Self::Host { Ok(()) } else { fetch(&prefix(), &wanted) }
     }
 
     /// The processor of its programs, as Rust, RPM and the kernel name it.
@@ -150,6 +133,35 @@ impl Toolchain {
             Self::Portable(it) => target_directory().join(it.triple()).join(profile),
         }
     }
+}
+
+/// A directory with `bin/qemu-execve-aarch64`, and in `sysroot` the libraries for portable programs.
+pub(crate) fn arm_emulator() -> Result<PathBuf> {
+    let directory = repository::target().join("tools/emulator");
+    // The qemu-user 7 of Debian 12 refuses an option of multicast sockets.
+    fetch(&directory, &["qemu-execve-aarch64=10".to_owned()])?;
+    let script = "mkdir -p \"$1/lib64\" && ln -sfn lib64 \"$1/lib\" && cd \"$0\" && \
+        cp -L aarch64-*/sysroot/lib64/*.so* lib/gcc/aarch64-*/*/libgcc_s.so.1 \"$1/lib64\"";
+    let directories = [prefix(), directory.join("sysroot")];
+    in_terminal(system_command("sh").args(["-c", script]).args(directories))?;
+    Ok(directory)
+}
+
+/// Installs packages of conda-forge into a directory, unless they are there.
+fn fetch(directory: &Path, wanted: &[String]) -> Result<()> {
+    let (recipe, listed) = (directory.join("recipe"), wanted.join("\n"));
+    if fs::read_to_string(&recipe).is_ok_and(|made| made == listed) {
+        return Ok(());
+    }
+    ensure!(
+        packages::installed("micromamba"),
+        "this needs packages of conda-forge: put `micromamba` into the PATH"
+    );
+    println!("fetching {} once", wanted.join(", "));
+    let mut create = system_command("micromamba");
+    create.args(["create", "--quiet", "--yes", "--channel", "conda-forge", "--prefix"]);
+    in_terminal(create.arg(directory).args(wanted))?;
+    fs::write(&recipe, listed).with_context(|| format!("cannot write {}", recipe.display()))
 }
 
 fn prefix() -> PathBuf {

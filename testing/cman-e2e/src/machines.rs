@@ -30,8 +30,8 @@ pub const TARBALL: &str = "CMAN_TARBALL";
 /// The variable that names the tarball for aarch64.
 pub const ARM_TARBALL: &str = "CMAN_ARM_TARBALL";
 
-/// The variable that names a directory with the glibc for aarch64.
-pub const ARM_SYSROOT: &str = "CMAN_ARM_SYSROOT";
+/// The variable that names a directory with the emulator and the libraries for aarch64.
+pub const ARM_EMULATOR: &str = "CMAN_ARM_EMULATOR";
 
 /// The variable that names the directory with the programs of `cargo install`.
 pub const FROM_SOURCE: &str = "CMAN_FROM_SOURCE";

@@ -6,17 +6,16 @@ use crate::{
     packages::{self, Need},
     repository::{self, PROFILE, cargo_with},
     runner::in_terminal,
-    toolchain::{Architecture, Toolchain},
+    toolchain::{self, Architecture, Toolchain},
 };
 use anyhow::{Context, Result, anyhow};
 use cman_e2e::{
     command::system_command,
-    machines::{ARM_SYSROOT, ARM_TARBALL, FROM_SOURCE, PACKAGE, RPM, TARBALL},
+    machines::{ARM_EMULATOR, ARM_TARBALL, FROM_SOURCE, PACKAGE, RPM, TARBALL},
 };
 use std::path::{Path, PathBuf};
 
-const NEEDS: &[Need] =
-    &[("lintian", "lintian"), ("rpmlint", "rpmlint"), ("qemu-aarch64-static", "qemu-user-static")];
+const NEEDS: &[Need] = &[("lintian", "lintian"), ("rpmlint", "rpmlint")];
 
 /// The crates that can be published, each after its dependencies.
 const PUBLISHED: [&str; 4] = ["cman-types", "cman-io", "cman-ipc", "cman-client"];
@@ -61,7 +60,7 @@ fn all_packages() -> Result<()> {
     lint([&deb, &arm_deb], [&rpm, &arm_rpm])?;
     let mut tests = machines::plain_tests("test(/^formats::|^portable::|the_tutorial_shows/)")?;
     tests.envs([(PACKAGE, deb), (RPM, rpm), (TARBALL, tarball), (ARM_TARBALL, arm_tarball)]);
-    in_terminal(tests.env(ARM_SYSROOT, Architecture::Aarch64.sysroot()))
+    in_terminal(tests.env(ARM_EMULATOR, toolchain::arm_emulator()?))
 }
 
 fn lint(debs: [&Path; 2], rpms: [&Path; 2]) -> Result<()> {

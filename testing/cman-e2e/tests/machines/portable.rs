@@ -5,23 +5,20 @@ use anyhow::{Result, ensure};
 use cman_e2e::{
     command::run,
     conf::Conf,
-    machines::{ARM_SYSROOT, ARM_TARBALL, from_environment},
+    machines::{ARM_EMULATOR, ARM_TARBALL, from_environment},
 };
 use serde_json::Value;
-use std::path::Path;
-
-const EMULATOR: &str = "/usr/bin/qemu-aarch64-static";
 
 /// Prefixes the name of a program of aarch64, which then runs with the oldest supported glibc.
-const EMULATED: &str = "/root/qemu-aarch64-static -L /root/sysroot /root/arm/files/usr/sbin/";
+const EMULATED: &str =
+    "/root/qemu/bin/qemu-execve-aarch64 -L /root/qemu/sysroot /root/arm/files/usr/sbin/";
 
 #[test]
 fn a_daemon_for_aarch64_exchanges_messages_with_two_for_x86_64() -> Result<()> {
     let machines = installed(3)?;
     configure(&machines, &Conf::new(3).token(5000))?;
-    machines.copy(3, Path::new(EMULATOR), "root")?;
     machines.copy(3, &from_environment(ARM_TARBALL)?, "root")?;
-    let (from, to) = (from_environment(ARM_SYSROOT)?, machines.path(3, "root/sysroot")?);
+    let (from, to) = (from_environment(ARM_EMULATOR)?, machines.path(3, "root/qemu")?);
     run("cp", &["-a", &from.to_string_lossy(), &to.to_string_lossy()])?;
     machines.run(3, "mkdir arm && tar xf cmand-*.tar.gz --strip-components=1 -C arm")?;
     machines.run(3, "! arm/install")?;
