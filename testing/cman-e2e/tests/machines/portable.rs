@@ -1,6 +1,6 @@
 //! The programs for another processor. `cargo xtask dist-check packages` runs this.
 
-use crate::{configure, installed, wait_for_members};
+use crate::{SOON, configure, installed, wait_for_members};
 use anyhow::{Result, ensure};
 use cman_e2e::{
     command::run,
@@ -24,7 +24,9 @@ fn a_daemon_for_aarch64_exchanges_messages_with_two_for_x86_64() -> Result<()> {
     machines.run(3, "! arm/install")?;
     machines.run_on(&[1, 2], "systemctl start cman")?;
     machines.run(3, &format!("systemd-run --unit=arm {EMULATED}cmand --foreground"))?;
-    let formed = wait_for_members(&machines, 3);
+    let answers = || Ok(machines.run(3, "cman_tool status").is_ok());
+    let started = machines.wait("the emulated daemon answers", SOON, answers);
+    let formed = started.and_then(|()| wait_for_members(&machines, 3));
     formed.inspect_err(|_| println!("{:?}", machines.run(3, "journalctl --unit=arm")))?;
     machines.run(3, &format!("{EMULATED}cman wait --quorum --timeout 60"))?;
 
