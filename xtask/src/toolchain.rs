@@ -135,7 +135,7 @@ impl Toolchain {
     }
 }
 
-/// A directory with `bin/qemu-execve-aarch64`, and in `sysroot` the libraries for portable programs.
+/// A directory with `bin/qemu-execve-aarch64`, and in `sysroot` the libraries for its programs.
 pub(crate) fn arm_emulator() -> Result<PathBuf> {
     let directory = repository::target().join("tools/emulator");
     // The qemu-user 7 of Debian 12 refuses an option of multicast sockets.
