@@ -73,7 +73,7 @@ fn lint(debs: [&Path; 2], rpms: [&Path; 2]) -> Result<()> {
 fn oldest_rust() -> Result<()> {
     let toolchain = Toolchain::Portable(Architecture::X86_64);
     toolchain.ensure()?;
-    let check = ["check", "--profile", PROFILE, "--workspace", "--all-targets"];
+    let check = ["check", "--keep-going", "--profile", PROFILE, "--workspace", "--all-targets"];
     in_terminal(&mut toolchain.cargo(&check)?)
 }
 

@@ -37,7 +37,8 @@ proptest! {
         let whole = decode_long(WIRE_VERSION, codec::kind(&frame), body);
         prop_assert_eq!(whole, Ok(Some(frame.clone())));
         if let Ok(length) = u16::try_from(body.len()) {
-            prop_assert_eq!(bytes.get(1..FRAME_HEAD), Some(&length.to_be_bytes()[..]));
+            let length = length.to_be_bytes();
+            prop_assert_eq!(bytes.get(1..FRAME_HEAD), Some(&length[..]));
             let decoded = decode(WIRE_VERSION, &bytes);
             prop_assert_eq!(decoded.map(|decoded| decoded.frames), Ok(vec![frame]));
         }
