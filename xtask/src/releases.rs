@@ -1,6 +1,9 @@
 //! The releases in `releases.toml`, and their packages.
 
-use crate::{repository, runner::in_terminal};
+use crate::{
+    repository::{self, text_of},
+    runner::in_terminal,
+};
 use anyhow::{Context, Result, ensure};
 use cman_e2e::command::run;
 use serde::Deserialize;
@@ -111,7 +114,7 @@ impl Release {
             .context("a shallow clone needs `git fetch --unshallow`")?;
         let built = build(&sources);
         let git = ["worktree", "remove", "--force"];
-        run("git", &[&git[..], &[text(&sources)?]].concat())?;
+        run("git", &[&git[..], &[text_of(&sources)?]].concat())?;
         built
     }
 
@@ -128,7 +131,7 @@ impl Release {
         let (file, optimized) = OPTIMIZED;
         // Changed sources get the time of the build as their version, which is above that of any
         // later commit.
-        run("git", &["-C", text(sources)?, "update-index", "--assume-unchanged", file])?;
+        run("git", &["-C", text_of(sources)?, "update-index", "--assume-unchanged", file])?;
         let file = sources.join(file);
         let code = fs::read_to_string(&file)?;
         ensure!(code.contains(optimized), "release {} has another `dist`", self.commit);
@@ -154,12 +157,8 @@ fn check_out(commit: &str, sources: &Path) -> Result<()> {
         fs::remove_dir_all(sources)?;
     }
     run("git", &["worktree", "prune"])?;
-    let root = text(repository::root())?;
-    run("git", &["-C", root, "worktree", "add", "--detach", text(sources)?, commit]).map(drop)
-}
-
-fn text(path: &Path) -> Result<&str> {
-    path.to_str().with_context(|| format!("{} is not UTF-8", path.display()))
+    let root = text_of(repository::root())?;
+    run("git", &["-C", root, "worktree", "add", "--detach", text_of(sources)?, commit]).map(drop)
 }
 
 #[cfg(test)]

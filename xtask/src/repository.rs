@@ -94,3 +94,8 @@ pub(crate) fn files() -> Result<Vec<PathBuf>> {
     files.dedup();
     Ok(files)
 }
+
+/// A path as the argument of a command.
+pub(crate) fn text_of(path: &Path) -> Result<&str> {
+    path.to_str().with_context(|| format!("{} is not UTF-8", path.display()))
+}

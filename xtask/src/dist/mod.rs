@@ -32,7 +32,7 @@ mod version;
 use crate::{
     capi,
     packages::{self, Need},
-    repository,
+    repository::{self, text_of},
     toolchain::{Architecture, Toolchain},
 };
 use anyhow::{Context, Result};
@@ -233,8 +233,4 @@ fn install(from: &Path, to: &Path, mode: u32) -> Result<()> {
 /// build.
 fn compress(file: &Path) -> Result<()> {
     run_command("gzip", &["-9", "--no-name", "--force", text_of(file)?]).map(drop)
-}
-
-fn text_of(path: &Path) -> Result<&str> {
-    path.to_str().with_context(|| format!("{} is not UTF-8", path.display()))
 }
