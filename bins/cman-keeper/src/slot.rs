@@ -218,7 +218,12 @@ impl Slot {
             Ok(()) if self.held_at(tools).is_none() => return Ok(()),
             Ok(()) => {
                 let (cancel, cancelled) = channel();
-                let (number, thread) = tools.spawn(move || units::start(&unit, &cancelled))?;
+                let killer = self.killer.take();
+                let (number, thread) = tools.spawn(move || {
+                    // KP-05: a kill that has outlasted its stop would hit the new processes.
+                    let _has_ended = killer.map(JoinHandle::join);
+                    units::start(&unit, &cancelled)
+                })?;
                 self.job = Some((number, Job::Start(cancel, thread)));
                 return Ok(());
             }

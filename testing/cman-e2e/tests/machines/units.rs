@@ -169,6 +169,31 @@ fn a_target_ends_with_all_its_parts_before_it_starts_elsewhere() -> Result<()> {
     Ok(())
 }
 
+/// A stop takes so long that the keeper kills, and the kill takes longer than the stop.
+const SLOW_SYSTEMCTL: &str = r#"cat >/usr/local/bin/systemctl <<'END'
+#!/bin/sh
+case $1 in stop) sleep 1.5 ;; kill) sleep 3 ;; esac
+/bin/systemctl "$@"; status=$?
+echo "$*" >>/run/systemctl-calls; exit $status
+END
+chmod +x /usr/local/bin/systemctl"#;
+
+/// KP-05
+#[test]
+fn a_late_kill_does_not_hit_the_next_start() -> Result<()> {
+    let machines = cluster(1)?;
+    machines.run(1, TARGET)?;
+    machines.run(1, "cman service add db --unit db.target --fencing off")?;
+    wait_for(&machines, 1, &[])?;
+    machines.run(1, SLOW_SYSTEMCTL)?;
+    machines.run(1, "/bin/systemctl kill --signal=KILL cman-services")?;
+    wait(&machines, 1, "grep '^kill.*db.service' /run/systemctl-calls")?;
+    wait(&machines, 1, RUNS)?;
+    let changes = machines.run(1, "grep -o '^kill\\|^start' /run/systemctl-calls | uniq")?;
+    ensure!(changes.lines().eq(["kill", "start"]), "{changes}");
+    Ok(())
+}
+
 /// KP-06, KP-10
 #[test]
 fn a_unit_without_its_lock_is_stopped_and_one_that_cannot_stop_is_fenced() -> Result<()> {
