@@ -2,7 +2,7 @@
 
 use crate::{SOON, configure, daemon, installed, wait_for_members};
 use anyhow::{Result, ensure};
-use cman_e2e::conf::Conf;
+use cman_e2e::{attempt::expect_words, conf::Conf};
 
 #[test]
 fn an_accepted_invitation_starts_the_unit() -> Result<()> {
@@ -31,6 +31,16 @@ fn a_join_starts_the_unit_unless_its_options_say_otherwise() -> Result<()> {
     machines.run(1, "cman_tool join --wait")?;
     ensure!(daemon(&machines, 1)? != "0", "the daemon was started beside its unit");
     Ok(())
+}
+
+#[test]
+fn a_start_fails_if_the_unit_runs_without_its_run_directory() -> Result<()> {
+    let machines = installed(1)?;
+    configure(&machines, &Conf::new(1))?;
+    machines.run(1, "cman start --quorum && rm -r /run/cman/*")?;
+    let refusal = machines.run(1, "! cman start 2>&1")?;
+    expect_words(&refusal, &["has no socket", "systemctl restart cman"])?;
+    machines.run(1, "systemctl restart cman && cman_tool wait").map(drop)
 }
 
 /// The daemon finds its node by the address, so the unit needs no option.

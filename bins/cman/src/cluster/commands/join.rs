@@ -88,10 +88,14 @@ fn start(
     exit_reason: &ExitReason,
 ) -> Result<(), Failure> {
     if let Some(mut systemctl) = unit::start_command(common, args) {
+        let was_active = unit::is_active();
         let mut child = systemctl
             .spawn()
             .map_err(|error| Failure::new(format!("Cannot run systemctl: {error}."), ""))?;
         let status = wait_for_exit(&mut child, deadline, thread::sleep)?;
+        if was_active && common.connect().is_err_and(|error| error.is_not_running()) {
+            return Err(unit::without_socket());
+        }
         return if status.success() { Ok(()) } else { Err(unit::failure()) };
     }
     let mut child = command(common, args)

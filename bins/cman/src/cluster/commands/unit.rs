@@ -58,6 +58,19 @@ pub(super) fn failure() -> Failure {
     }
 }
 
+/// Whether the unit runs. A start then succeeds without doing anything.
+pub(super) fn is_active() -> bool {
+    show("ActiveState").is_some_and(|state| state == "active")
+}
+
+/// The unit runs, but clients cannot reach its daemon.
+pub(super) fn without_socket() -> Failure {
+    Failure::new(
+        format!("{UNIT} is already active, but its daemon has no socket in {RUN_DIR}."),
+        "If the files there were deleted, `systemctl restart cman` makes new ones.",
+    )
+}
+
 /// Whether systemd is about to start the daemon of this run directory.
 pub(super) fn is_starting(common: &Common) -> bool {
     let has_job = || show("Job").is_some_and(|job| !job.is_empty());
