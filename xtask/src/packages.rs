@@ -21,6 +21,8 @@ pub(crate) const OTHER_PROGRAMS: &[Need] = &[
     ("chromium", "chromium"),
     ("ctdbd", "ctdb"),
     ("promtool", "prometheus"),
+    ("vde_switch", "vde-switch"),
+    ("wirefilter", "vde-wirefilter"),
 ];
 
 /// Installs missing packages if this is root on a Debian machine. Otherwise the error contains

@@ -1,6 +1,6 @@
 //! `cman config apply`: a file that states how the configuration should be.
 
-use super::{answer::Answer, change, cli::Files, compare, explain_distance::Farthest};
+use super::{answer::Answer, change, cli::Files, compare, explain_distance::warning_of_change};
 use cman_cli::Failure;
 use cman_config::Parsed;
 use cman_edit::EditableFile;
@@ -27,13 +27,13 @@ pub(crate) fn run(
         let successor = cman_edit::succeed(&present, new)?;
         let after = cman_config::parse(new.name(), &successor.bytes)?;
         let before = cman_config::parse("", present.bytes());
-        // Afterwards a distant node is no member, and cannot be measured.
-        let is_shorter = before.as_ref().is_ok_and(|it| after.config.token < it.config.token);
-        let farthest = if is_shorter { Farthest::of(&cluster.paths()) } else { None };
         let mut answer = if differences.is_empty() {
             change::unchanged()
         } else if is_dry_run {
-            Answer::new("", json!({ "schema": 1, "changed": true }))
+            let warning =
+                before.ok().and_then(|it| warning_of_change(cluster, &it.config, &after.config));
+            let messages = warning.into_iter().collect();
+            Answer { messages, ..Answer::new("", json!({ "schema": 1, "changed": true })) }
         } else {
             let dangers = before.map(|before| dangers(&before, &after)).unwrap_or_default();
             if !dangers.is_empty() {
@@ -41,8 +41,6 @@ pub(crate) fn run(
             }
             change::finish(cluster, &Files::default(), &present, &successor)?
         };
-        let warning = farthest.and_then(|it| it.warning(&after.config));
-        answer.messages.extend(warning.map(|line| line.trim_end().to_owned()));
         answer.text = differences.iter().map(compare::line).collect::<String>().into_bytes();
         Ok(answer.with_key("differences", compare::as_json(&differences)))
     };

@@ -4,6 +4,7 @@ use crate::config::{
     answer::Answer,
     check,
     cli::{AddNode, Files, Named},
+    explain_distance::warning_of_change,
     files,
 };
 use cman_cli::{Failure, spelling};
@@ -76,6 +77,9 @@ pub(crate) fn finish(
         )));
     }
     let new = cman_submit::new_problems(check::problems(&before), check::problems(&after));
+    let configs = before.as_ref().ok().zip(after.as_ref().ok());
+    let warning =
+        configs.and_then(|(old, new)| warning_of_change(cluster, &old.config, &new.config));
     let written = write(cluster, files, old, &edited.bytes)?;
     let nodes = edited.nodes.iter();
     let numbered = nodes.clone().map(|node| format!("Node {} now has id {}", node.name, node.id));
@@ -83,6 +87,7 @@ pub(crate) fn finish(
     if let Some(Submitted { in_force, messages: more }) = &written.submitted {
         let is_in_force = format!("Version {} is in force.", edited.config_version);
         messages.extend(in_force.then_some(is_in_force).into_iter().chain(more.iter().cloned()));
+        messages.extend(warning);
     }
     if after.is_err() {
         messages.push(format!("{} cannot be used yet; see `cman config check`.", old.name()));

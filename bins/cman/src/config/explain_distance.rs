@@ -1,8 +1,9 @@
-//! The part of `explain` that compares the token with the measured round trips.
+//! Compares the token with the measured round trips, for `explain` and for changes.
 
 use cman_client::ipc::NetworkPath;
 use cman_config::{Config, shown};
 use cman_quorum::Timing;
+use cman_submit::Cluster;
 use cman_types::{NodeId, Span};
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -45,6 +46,16 @@ impl Farthest {
             needed.as_millis().next_multiple_of(100)
         ))
     }
+}
+
+/// A warning if a change shortens the token too much. It has to be asked for before the change:
+/// afterwards a distant node is no member, and cannot be measured.
+pub(super) fn warning_of_change(cluster: &Cluster, old: &Config, new: &Config) -> Option<String> {
+    if new.token >= old.token {
+        return None;
+    }
+    let line = Farthest::of(&cluster.paths())?.warning(new)?;
+    Some(line.trim_end().to_owned())
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 mod alerts;
 mod browser;
 mod ctdb;
+mod distance;
 mod original;
 mod qdevice;
 mod reload;
