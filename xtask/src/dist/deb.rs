@@ -55,7 +55,7 @@ pub(super) fn make(job: &Job<'_>) -> Result<PathBuf> {
 
 /// The tools take the version from it.
 fn changelog(version: &str) -> Result<String> {
-    let (maintainer, date) = (version::MAINTAINER, version::date("%a, %d %b %Y %T +0000")?);
+    let (maintainer, date) = (version::maintainer()?, version::date("%a, %d %b %Y %T +0000")?);
     Ok(format!(
         "cmand ({version}) unstable; urgency=medium\n\n  * Built from the sources of cman.\n\n \
          -- {maintainer}  {date}\n"

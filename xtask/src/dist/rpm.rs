@@ -17,7 +17,7 @@ pub(super) fn make(job: &Job<'_>) -> Result<PathBuf> {
         format!("cman_tree {}", text_of(&tree)?),
         format!("cman_version {}", job.version),
         format!("cman_date {}", version::date("%a %b %d %Y")?),
-        format!("cman_maintainer {}", version::MAINTAINER),
+        format!("cman_maintainer {}", version::maintainer()?),
     ];
     let target = format!("{architecture}-linux");
     let mut arguments = vec!["-bb", "--quiet", "--nodeps", "--target", &target, text_of(&spec)?];

@@ -6,8 +6,12 @@ use anyhow::{Context, Result};
 use cman_e2e::command::run as run_command;
 use std::path::Path;
 
-/// The author of the packages.
-pub(super) const MAINTAINER: &str = "The cman developers <cman@example.invalid>";
+/// The author of all packages.
+pub(super) fn maintainer() -> Result<String> {
+    let control = super::source("packaging/debian/control")?;
+    let maintainer = control.lines().find_map(|line| line.strip_prefix("Maintainer: "));
+    Ok(maintainer.context("packaging/debian/control names no maintainer")?.to_owned())
+}
 
 /// The time of the last commit in UTC, in this format of `strftime`, with English names.
 pub(super) fn date(format: &str) -> Result<String> {
