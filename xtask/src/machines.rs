@@ -239,10 +239,16 @@ pub(crate) fn make_base() -> Command {
     command
 }
 
-/// Builds everything that the tests on machines need, and tells them where it is.
-pub(crate) fn prepare(tests: &mut Command) -> Result<()> {
+/// Builds the packages of this checkout, and tells the tests where they are.
+pub(crate) fn add_packages(tests: &mut Command) -> Result<()> {
     let packages = Order::for_host(&Format::ALL).build(&dist::TESTED)?;
-    tests.envs([PACKAGE, RPM, TARBALL].into_iter().zip(packages)).env(BASE, base(&[])?);
+    tests.envs([PACKAGE, RPM, TARBALL].into_iter().zip(packages));
+    Ok(())
+}
+
+/// Makes the file system of the machines, and tells the tests where it is.
+pub(crate) fn add_base(tests: &mut Command) -> Result<()> {
+    tests.env(BASE, base(&[])?);
     Ok(())
 }
 
@@ -276,12 +282,13 @@ pub(crate) fn add_release(tests: &mut Command) -> Result<()> {
 pub(crate) fn plain_tests(filter: &str) -> Result<Command> {
     nextest::ensure()?;
     let mut tests = nextest::command();
-    tests.args(["--filterset", &format!("binary(machines) & ({filter})")]).env(BASE, base(&[])?);
+    tests.args(["--filterset", &format!("binary(machines) & ({filter})")]);
+    add_base(&mut tests)?;
     Ok(tests)
 }
 
 fn tests(filter: &str) -> Result<Command> {
     let mut tests = plain_tests(filter)?;
-    prepare(&mut tests)?;
+    add_packages(&mut tests)?;
     Ok(tests)
 }

@@ -162,7 +162,8 @@ fn further_tests(runner: &mut Runner, options: &TestOptions, selection: &Selecti
     runner.finish(base).and(simulated)?;
     suites::OTHER_PROGRAMS.run(runner, selection, |mut tests| {
         machines::add_release(&mut tests)?;
-        machines::prepare(&mut tests)?;
+        machines::add_packages(&mut tests)?;
+        machines::add_base(&mut tests)?;
         Ok(tests)
     })?;
     suites::UNDER_LOAD.run(runner, selection, Ok)
