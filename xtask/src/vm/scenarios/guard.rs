@@ -79,13 +79,22 @@ pub(super) fn run(cluster: &mut Cluster<'_>) -> Outcome {
     let printed = Duration::from_secs_f64(printed.context("ccs_tool explain prints no time")?);
     let mut results = Vec::new();
     for failure in [Failure::Disconnected, Failure::DaemonStopped, Failure::Killed] {
+        let earlier_stalls = stalls(cluster)?;
         let (resumed, count) = fail(cluster, failure)?;
-        let time = seconds(resumed);
-        ensure!(resumed <= printed + RECOVERY_MAX, "{failure:?}: writing resumed after {time}");
-        results.push(format!("{failure:?} {time} ({count} numbers are there)"));
+        let (time, stalls) = (seconds(resumed), stalls(cluster)?.saturating_sub(earlier_stalls));
+        // FR-09: a node that could not observe its quorum waits anew.
+        let bound = printed * (1 + stalls) + RECOVERY_MAX;
+        ensure!(resumed <= bound, "{failure:?}: writing resumed after {time}, {stalls} stalls");
+        results.push(format!("{failure:?} {time} ({stalls} stalls, {count} numbers are there)"));
     }
     unprotect(cluster)?;
     Ok(format!("{} are printed; writing resumed after: {}", seconds(printed), results.join(", ")))
+}
+
+/// How often the emulator has stopped a survivor for so long that its daemon noticed.
+fn stalls(cluster: &mut Cluster<'_>) -> Result<u32> {
+    let count = "journalctl --unit cman | grep 'this node was stopped for' | wc -l";
+    SURVIVORS.iter().map(|guest| Ok(cluster.run_on(*guest, count)?.trim().parse::<u32>()?)).sum()
 }
 
 /// A guest fails while all write, and comes back. Returns when the others wrote again, and how many
