@@ -17,12 +17,22 @@ const GAP_MAX: Duration = Duration::from_secs(20);
 /// After this time a guest that did not leave would have been fenced.
 const WATCHED: Duration = Duration::from_secs(10);
 
+/// The programs of the scenario belong to the unit of the agent. Until the next boot, that has the
+/// line which the page requires of each unit that uses the file system.
+const ORDER_UNIT: &str = "set -e; unit=/run/systemd/system/qemu-guest-agent.service.d; mkdir $unit
+    printf '[Unit]\nRequiresMountsFor=/srv/shared\n' >$unit/mount.conf; systemctl daemon-reload";
+
+/// Without that line, the file system would still be busy when systemd unmounts it.
+const SLOW_PROGRAM: &str =
+    "cd /srv/shared; trap 'sleep 5; exit' TERM; while true; do sleep 1; done 2>/dev/null";
+
 /// A guest is switched off in the usual way. Nobody fences it, and the others continue.
 pub(super) fn power_off(cluster: &mut Cluster<'_>) -> Outcome {
     const VICTIM: usize = 2;
+    cluster.run_on(VICTIM, ORDER_UNIT)?;
+    cluster.guest(VICTIM)?.agent()?.start(SLOW_PROGRAM)?;
     let load = Load::start(cluster, "poweroff")?;
     let start = Instant::now();
-    // Programs that use the file system are stopped by systemd.
     cluster.guest(VICTIM)?.agent()?.start("systemctl poweroff")?;
     cluster.wait("the guest is off", COMMAND_MAX, |c| Ok(c.power.process(VICTIM).is_none()))?;
     let off = start.elapsed();
