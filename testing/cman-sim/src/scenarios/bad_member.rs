@@ -327,11 +327,16 @@ fn removal_after_a_restart(world: &mut World) -> Check {
 
 /// An administrator removes the nodes of some hosts.
 pub(super) fn propose_removal(world: &mut World, removed: &[usize], by: usize) -> Check {
+    propose(world, by, &Rc::new(without(world, removed)))
+}
+
+/// The second version of the configuration, without the nodes of some hosts.
+pub(super) fn without(world: &World, removed: &[usize]) -> Cluster {
     let removed: Vec<NodeId> = removed.iter().map(|&host| world.hosts[host].node).collect();
     let mut changed = Cluster { config_version: 2, ..(*world.cluster()).clone() };
     changed.votes.retain(|(configured, _)| !removed.contains(configured));
     changed.hosts = Some(world.hosts.iter().map(|host| host.node).collect());
-    propose(world, by, &Rc::new(changed))
+    changed
 }
 
 fn removal_interrupted(world: &mut World) -> Check {

@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use super::{
     Scenario,
-    bad_member::propose_removal,
+    bad_member::{propose_removal, without},
     helpers::{
         all_claim, coordinator, expect, member, others, propose, settle, split, together, token,
         until, wait_together,
@@ -39,6 +39,12 @@ pub(super) fn all() -> Vec<Scenario> {
             "only a minority gets the plan of a switch: it does not switch, and rejoins",
             Cluster::plain(5),
             missed_by_the_majority,
+        ),
+        scenario(
+            "missed-by-the-absent",
+            "a node without quorum is told to remove the others: it does not switch, and rejoins",
+            Cluster::plain(3),
+            missed_by_the_absent,
         ),
         scenario(
             "missed-by-the-removed",
@@ -126,6 +132,20 @@ fn missed_by_the_majority(world: &mut World) -> Check {
     world.run_for(token(world) * 8)?;
     world.start(hub);
     act_together(world, &removed)?;
+    world.mend(&paths);
+    act_together(world, &others(world, &[]))
+}
+
+/// By the new configuration the node alone would have quorum.
+fn missed_by_the_absent(world: &mut World) -> Check {
+    let alone = member(world);
+    let absent = others(world, &[alone]);
+    let paths = split(world, &[alone]);
+    world.run_for(token(world) * 8)?;
+    let file = world.config_file(&Rc::new(without(world, &absent)), world.hosts[alone].keys[0]);
+    let _judged_below = world.command(alone, Command::ProposeConfig(file));
+    world.run_for(token(world) * 8)?;
+    expect(world, version(world, alone) == Some(1), "the node keeps its configuration")?;
     world.mend(&paths);
     act_together(world, &others(world, &[]))
 }
