@@ -62,11 +62,12 @@ fn steps(name: &str) -> Result<Vec<Step>> {
     Ok(sections.into_iter().zip(shown).map(step).collect())
 }
 
-/// The first line that a page shows and a command did not print. Numbers and blanks may differ, and
-/// `...` stands for any text.
+/// The first line that a page shows and a command did not print. Numbers, their units of time and
+/// blanks may differ, and `...` stands for any text.
 fn missing_line<'a>(shown: &'a str, printed: &str) -> Option<&'a str> {
+    let may_differ = |word: &str| word.starts_with(char::is_numeric) || matches!(word, "s" | "ms");
     let without_numbers = |text: &str| -> String {
-        text.split_whitespace().filter(|word| !word.starts_with(char::is_numeric)).collect()
+        text.split_whitespace().filter(|word| !may_differ(word)).collect()
     };
     let printed = without_numbers(printed);
     shown.lines().find(|line| !line.split("...").all(|it| printed.contains(&without_numbers(it))))
