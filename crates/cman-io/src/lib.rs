@@ -28,6 +28,7 @@
 //! | [`signals`] | ignores the signals that end programs |
 //! | [`signal_queue`] | signals as a descriptor |
 //! | [`process_tree`] | ends all descendants of a process with it |
+//! | [`control_group`] | lists and kills the processes of a control group |
 //! | [`watchdog`] | the device that resets the machine |
 //! | [`privileges`] | whether the process has more rights than its user |
 #![deny(
@@ -37,6 +38,7 @@
 )]
 
 pub mod clock;
+pub mod control_group;
 pub mod disk_thread;
 pub mod ethernet;
 pub mod inherited_fds;
