@@ -11,6 +11,7 @@
 //! | [`group`] | named sets of processes |
 //! | [`barrier`] | named places where nodes wait for each other |
 //! | [`lock`] | names that one program of the cluster holds at a time |
+//! | [`holder_state`] | what the holder of a service reports |
 //! | [`config_id`] | the identity of a configuration |
 //! | [`feature_level`] | which features a cluster may use |
 //! | [`vote_state`] | what members agree on to count votes |
@@ -34,6 +35,7 @@ pub mod config_id;
 pub mod feature_level;
 pub mod group;
 pub mod hash;
+pub mod holder_state;
 pub mod limits;
 pub mod lock;
 pub mod majority;
