@@ -27,7 +27,11 @@ impl Connection {
         self.locks_below(SERVICE_PREFIX)
     }
 
-    fn locks_below(&mut self, prefix: &str) -> Result<Vec<ListedLock>, Error> {
+    /// The same for the locks whose names begin with `prefix`.
+    ///
+    /// # Errors
+    /// Fails without such a reply.
+    pub fn locks_below(&mut self, prefix: &str) -> Result<Vec<ListedLock>, Error> {
         let listed =
             self.request_chunks(Request::LockList { prefix: prefix.into() }, |reply| match reply {
                 Reply::LockList(chunk) => Some((chunk.requests, chunk.last)),
