@@ -14,8 +14,11 @@ impl FeatureLevel {
     /// The level that adds locks, services and the witness.
     pub const SECOND: Self = Self(2);
 
+    /// The level that adds the stop time and the grace time of services.
+    pub const THIRD: Self = Self(3);
+
     /// The highest level that this release supports.
-    pub const HIGHEST: Self = Self(2);
+    pub const HIGHEST: Self = Self::THIRD;
 }
 
 impl fmt::Display for FeatureLevel {

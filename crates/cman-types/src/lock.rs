@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 /// The work under a lock has ended this long after its keeper last saw that it holds (LK-03).
 ///
-/// This is no setting, because a successor cannot know which value an absent node has.
+/// Only the unit of a service can have a longer time, which the configuration states.
 pub const STOP_TIME: Duration = Duration::from_secs(2);
 
 /// The longest note of a request, in bytes.
