@@ -1,6 +1,7 @@
 //! The commands for services. Each changes the configuration or moves a lock, and then waits until
 //! the keepers have followed.
 
+mod drain;
 pub(crate) mod listing;
 
 use crate::{
@@ -141,26 +142,6 @@ impl<'a> Services<'a> {
             answer.messages.push("With `failback` it returns to a better node in a minute.".into());
         }
         Ok(answer)
-    }
-
-    /// `cman node drain`.
-    pub(crate) fn drain(&self, node: &str) -> Result<Answer, Failure> {
-        let config = self.configuration()?;
-        let id = explain::node(&config, node)?;
-        let before = Snapshot::read(&mut self.common.connect_admin()?)?;
-        let answer = self.change(|file| cman_edit::drain_node(file, node, true))?;
-        let enabled = config.services.iter().filter(|it| it.enabled).map(|it| it.name.as_str());
-        let moving: Vec<_> = enabled.filter(|name| before.status(name).node == Some(id)).collect();
-        let mut answer = self.conclude(answer, &moving, Goal::RunsAnew(&before))?;
-        let drained = format!("{node} runs no service until `cman node resume {node}`.\n");
-        answer.text.extend(drained.bytes());
-        Ok(answer)
-    }
-
-    /// `cman node resume`.
-    pub(crate) fn resume(&self, node: &str) -> Result<Answer, Failure> {
-        let answer = self.change(|file| cman_edit::drain_node(file, node, false))?;
-        Ok(Answer { text: format!("{node} may run services.\n").into_bytes(), ..answer })
     }
 
     /// `None` if no daemon runs here, so that a change only goes into the file.
