@@ -40,6 +40,8 @@ impl Levels {
             LaterSetting { path: "services", level: FeatureLevel::SECOND },
             LaterSetting { path: "clusternodes/clusternode/@drained", level: FeatureLevel::SECOND },
             LaterSetting { path: "witness", level: FeatureLevel::SECOND },
+            LaterSetting { path: "services/service/@check_grace", level: FeatureLevel::THIRD },
+            LaterSetting { path: "services/service/@stop_time", level: FeatureLevel::THIRD },
         ],
     };
 

@@ -12,7 +12,7 @@ use crate::{
         self, Number, Outside, attribute, child, children, choice, optional, span_of, tag_span,
     },
 };
-use cman_types::NodeId;
+use cman_types::{NodeId, lock::STOP_TIME};
 use core::{net::IpAddr, time::Duration};
 use roxmltree::Node;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,8 +25,13 @@ const INTERFACE_NAME_MAX: usize = 15;
 const UNIT_SUFFIXES: [&str; 8] =
     ["service", "target", "mount", "automount", "socket", "timer", "path", "swap"];
 
-/// Units that must run on every node.
+/// Units that must run on every node. The list cannot grow, because a file keeps its meaning.
 const OWN_UNITS: [&str; 5] = ["cman", "cman-services", "cman-guard", "cman-fence", "corosync"];
+
+/// The longest of all times of a service, in seconds.
+const SECONDS_MAX: u64 = 3600;
+/// The default of `check_grace` for a unit, whose program may answer late. An address has none.
+const UNIT_GRACE_SECONDS: u64 = 30;
 
 const SWITCH: [(&str, bool); 2] = [("1", true), ("0", false)];
 
@@ -83,6 +88,8 @@ fn service(
         ("failback", "nodes"),
         ("check_interval", "check"),
         ("check_timeout", "check"),
+        ("check_grace", "check"),
+        ("stop_time", "unit"),
     ];
     for (given, needed) in needs.into_iter().filter(|&(given, needed)| has(given) && !has(needed)) {
         let message = format!("`{given}` has no effect in a service without `{needed}`");
@@ -90,14 +97,22 @@ fn service(
     }
     let (nodes, admits_others) = nodes(element, by_name, findings);
     let fencing = choice(element, "fencing", &[("on", true), ("off", false)], findings);
+    let fencing = has("unit") && fencing.unwrap_or(true);
+    if fencing && has("stop_time") {
+        let message = "`stop_time` has no effect in a service whose successor waits for fencing";
+        let help = "remove it; or, if the unit writes no shared data, write fencing=\"off\"";
+        findings.report(Code::ServiceOptionUnused, span_of(element, "stop_time"), message, help);
+    }
+    let stop_time = stop_time(element, findings).filter(|_| has("unit") && !fencing);
     Some(ServiceConfig {
         address: address(element, findings),
         interface: interface(element, findings),
         unit: unit(element, findings),
         nodes,
         admits_others,
-        check: check(element, findings),
-        fencing: has("unit") && fencing.unwrap_or(true),
+        check: check(element, has("unit"), findings),
+        fencing,
+        stop_time: stop_time.unwrap_or(STOP_TIME),
         failback: choice(element, "failback", &SWITCH, findings).unwrap_or(false),
         enabled: choice(element, "enabled", &SWITCH, findings).unwrap_or(true),
         name: name?,
@@ -187,15 +202,29 @@ fn unit(element: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<String> {
     None
 }
 
-fn check(element: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<ServiceCheck> {
-    let mut seconds = |name, default, help| {
-        let number = Number { range: 1..=3600, outside: Outside::Refused, unit: " s", help };
-        Duration::from_secs(number.of(element, name, findings).unwrap_or(default))
+fn stop_time(element: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<Duration> {
+    let help = "write the seconds that the unit may need to stop, such as 15";
+    seconds(STOP_TIME.as_secs(), help).of(element, "stop_time", findings).map(Duration::from_secs)
+}
+
+const fn seconds(least: u64, help: &'static str) -> Number<u64> {
+    Number { range: least..=SECONDS_MAX, outside: Outside::Refused, unit: " s", help }
+}
+
+fn check(
+    element: Node<'_, '_>,
+    has_unit: bool,
+    findings: &mut Findings<'_>,
+) -> Option<ServiceCheck> {
+    let mut time = |name, least, default, help| {
+        Duration::from_secs(seconds(least, help).of(element, name, findings).unwrap_or(default))
     };
-    let interval = seconds("check_interval", 2, "write the seconds between two checks, such as 2");
-    let timeout = seconds("check_timeout", 5, "write the seconds that a check may take, such as 5");
+    let interval = time("check_interval", 1, 2, "write the seconds between two checks, such as 2");
+    let timeout = time("check_timeout", 1, 5, "write the seconds that a check may take, such as 5");
+    let help = "write the seconds from a start until the check must pass, such as 30";
+    let grace = time("check_grace", 0, if has_unit { UNIT_GRACE_SECONDS } else { 0 }, help);
     let command = optional(element, "check", findings)?.value().to_owned();
-    Some(ServiceCheck { command, interval, timeout })
+    Some(ServiceCheck { command, interval, timeout, grace })
 }
 
 /// The named nodes, and whether the others are admitted.

@@ -30,6 +30,9 @@ pub struct ServiceConfig {
     pub check: Option<ServiceCheck>,
     /// Whether a successor waits until a lost node is fenced. Only a service with a unit does.
     pub fencing: bool,
+    /// Its unit has ended this long after its node has lost the lock, and a successor waits for
+    /// that (LK-12). Only a unit without fencing has more than [`cman_types::lock::STOP_TIME`].
+    pub stop_time: Duration,
     /// Whether it returns to a better node.
     pub failback: bool,
     /// Whether it is to run.
@@ -45,6 +48,8 @@ pub struct ServiceCheck {
     pub interval: Duration,
     /// A run that takes longer has failed.
     pub timeout: Duration,
+    /// For this time after a start, failed runs do not count. The first pass ends it.
+    pub grace: Duration,
 }
 
 impl ServiceConfig {

@@ -12,6 +12,20 @@ use roxmltree::Node;
 
 const LIST: &str = "services";
 
+/// The units of the package, without suffix and instance. Each belongs to its own node.
+const OWN_UNITS: [&str; 10] = [
+    "cman",
+    "cman-fence",
+    "cman-guard",
+    "cman-key-rotation",
+    "cman-metrics",
+    "cman-notify",
+    "cman-services",
+    "cman-web",
+    "cman-witness",
+    "corosync",
+];
+
 /// A service to add. [`cman_config::parse`] checks the values.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct NewService<'a> {
@@ -31,6 +45,10 @@ pub struct NewService<'a> {
     pub check_interval: Option<u32>,
     /// The seconds that a check may take.
     pub check_timeout: Option<u32>,
+    /// The seconds after a start in which failed checks do not count.
+    pub check_grace: Option<u32>,
+    /// The seconds in which its unit ends after a lost lock.
+    pub stop_time: Option<u32>,
     /// Whether a successor waits for fencing, if that is to be written.
     pub fencing: Option<bool>,
     /// Whether it returns to a better node.
@@ -40,13 +58,16 @@ pub struct NewService<'a> {
 /// Adds a service.
 ///
 /// # Errors
-/// Its name is in use.
+/// Its name is in use, or its unit is one of cman's own.
 pub fn add_service(file: &EditableFile, service: &NewService<'_>) -> Result<Edited, EditError> {
     let document = file.document()?;
     let root = document.root_element();
     if find_service(file, root, service.name).is_ok() {
         let (name, file) = (shown(service.name), file.name().to_owned());
         return Err(EditError::Exists { what: "service", name, file });
+    }
+    if let Some(unit) = service.unit.filter(|unit| is_own_unit(unit)) {
+        return Err(EditError::OwnUnit(shown(unit)));
     }
     let element = Element::new("service")
         .with("name", service.name)
@@ -57,12 +78,21 @@ pub fn add_service(file: &EditableFile, service: &NewService<'_>) -> Result<Edit
         .with_some("check", service.check)
         .with_some("check_interval", service.check_interval)
         .with_some("check_timeout", service.check_timeout)
+        .with_some("check_grace", service.check_grace)
         .with_some("fencing", service.fencing.map(|is_on| if is_on { "on" } else { "off" }))
+        .with_some("stop_time", service.stop_time)
         .with_some("failback", service.failback.then_some(1));
     let mut draft = Draft::new(file);
     draft.insert_into_list(root, LIST, element);
-    draft.require_level(root, FeatureLevel::SECOND);
+    let has_times = service.check_grace.or(service.stop_time).is_some();
+    draft.require_level(root, if has_times { FeatureLevel::THIRD } else { FeatureLevel::SECOND });
     draft.finish(root)
+}
+
+fn is_own_unit(unit: &str) -> bool {
+    let unit = unit.trim();
+    let stem = [".service", ".socket", ".timer"].iter().find_map(|it| unit.strip_suffix(it));
+    stem.unwrap_or(unit).split('@').next().is_some_and(|name| OWN_UNITS.contains(&name))
 }
 
 /// Removes a service.
@@ -197,6 +227,34 @@ mod tests {
         assert!(matches!(add_service(&file(&added.bytes), &again), Err(EditError::Exists { .. })));
         let unknown = remove_service(&file(&added.bytes), "wbe").unwrap_err().to_string();
         assert!(unknown.ends_with("there are web"), "{unknown}");
+    }
+
+    /// CF-10
+    #[test]
+    fn only_its_times_need_the_third_level() {
+        let (unit, fencing, check) = (Some("app"), Some(false), Some("true"));
+        let app = NewService { name: "app", unit, fencing, check, ..NewService::default() };
+        let added = |service| {
+            let config = config(&add_service(&file(&with_web(&[]).bytes), &service).unwrap());
+            let app = &config.services[1];
+            let grace = app.check.as_ref().unwrap().grace;
+            (config.feature_level.0, app.stop_time.as_secs(), grace.as_secs())
+        };
+        assert_eq!(added(app), (2, 2, 30));
+        assert_eq!(added(NewService { stop_time: Some(15), ..app }), (3, 15, 30));
+        assert_eq!(added(NewService { check_grace: Some(0), ..app }), (3, 2, 0));
+    }
+
+    #[test]
+    fn units_of_cman_are_refused() {
+        let is_refused = |unit| {
+            let service = NewService { name: "a", unit: Some(unit), ..NewService::default() };
+            matches!(add_service(&file(&with_web(&[]).bytes), &service), Err(EditError::OwnUnit(_)))
+        };
+        for own in ["cman-witness", "cman-key-rotation.timer", "cman-metrics@1.service"] {
+            assert!(is_refused(own), "{own}");
+        }
+        assert!(!is_refused("cman-backup") && !is_refused("cman.mount"));
     }
 
     #[test]

@@ -38,3 +38,6 @@ pub const DIRTY_FILE: &str = "dirty";
 pub const SERVICES_DIR: &str = "services";
 /// The files that keepers of services create for the guard have this beginning.
 pub const GUARDED_SERVICE_PREFIX: &str = "service-";
+/// A daemon creates this empty file in the run directory before it ends because the cluster has
+/// removed its node. The next daemon deletes it.
+pub const REMOVED_FILE: &str = "removed";

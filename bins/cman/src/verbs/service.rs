@@ -73,9 +73,15 @@ pub(super) struct Add {
     /// The time that a check may take; by default 5
     #[arg(long, value_name = "SECONDS", requires = "check")]
     check_timeout: Option<u32>,
+    /// The time after a start in which failed checks do not count; by default 30 with a unit
+    #[arg(long, value_name = "SECONDS", requires = "check")]
+    check_grace: Option<u32>,
     /// Whether the unit waits until a lost node is fenced; by default on
     #[arg(long, requires = "unit")]
     fencing: Option<Switch>,
+    /// With `--fencing off`: the time that the unit of a lost node has to stop; by default 2
+    #[arg(long, value_name = "SECONDS", requires = "unit")]
+    stop_time: Option<u32>,
     #[command(flatten)]
     service: Named,
 }
@@ -110,6 +116,13 @@ impl ServiceVerb {
 
 impl Add {
     fn run(self, global: &Global) -> Result<(), Failure> {
+        // The setting would raise the feature level for nothing, and that never falls.
+        if self.stop_time.is_some() && self.fencing != Some(Switch::Off) {
+            return Err(Failure::new(
+                "`--stop-time` has no effect in a service whose successor waits for fencing.",
+                "Leave it out; or, if the unit writes no shared data, add `--fencing off`.",
+            ));
+        }
         // The check of the configuration explains a name that is none.
         let cluster = global.cluster();
         let name = |node: String| configured_name(&cluster, &node).unwrap_or(node);
@@ -123,6 +136,8 @@ impl Add {
             check: self.check.as_deref(),
             check_interval: self.check_interval,
             check_timeout: self.check_timeout,
+            check_grace: self.check_grace,
+            stop_time: self.stop_time,
             fencing: self.fencing.map(|switch| switch == Switch::On),
             failback: self.failback,
         };
