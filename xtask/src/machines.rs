@@ -25,13 +25,15 @@ pub(crate) const NEEDS: &[packages::Need] = &[
     ("nft", "nftables"),
     ("mmdebstrap", "mmdebstrap"),
     ("systemd-nspawn", "systemd-container"),
+    ("losetup", "mount"),
+    ("mkfs.ext4", "e2fsprogs"),
     ("nsenter", "util-linux"),
 ];
 
 /// The packages of each machine besides the essential ones. The tests need corosync and needrestart
 /// because they look after services too, and pcs because it manages clusters. The quorum device of
 /// corosync is set up by `ssh`. The guide for a service uses nginx and curl. `rpm` installs
-/// the package for other distributions.
+/// the package for other distributions. The databases become services.
 const PACKAGES: &[&str] = &[
     "apt",
     "corosync",
@@ -42,6 +44,7 @@ const PACKAGES: &[&str] = &[
     "dbus",
     "iproute2",
     "iputils-ping",
+    "mariadb-server",
     "needrestart",
     "nftables",
     "nginx",
@@ -50,19 +53,21 @@ const PACKAGES: &[&str] = &[
     "pacemaker-cli-utils",
     "passwd",
     "pcs",
+    "postgresql",
     "procps",
+    "redis-server",
     "rpm",
     "strace",
     "systemd-sysv",
 ];
 
-/// Options for `mmdebstrap`. The machines have no connection to package servers, so the package
-/// that a test installs again is there as a file.
+/// Options for `mmdebstrap`. The machines have no connection to package servers, so the packages
+/// that tests install again are there as files.
 const OPTIONS: &[&str] = &[
     "--dpkgopt=force-unsafe-io",
     "--dpkgopt=path-exclude=/usr/share/locale/*",
     "--customize-hook=cd \"$1/root\" && \
-     APT_CONFIG=$MMDEBSTRAP_APT_CONFIG apt-get download corosync",
+     APT_CONFIG=$MMDEBSTRAP_APT_CONFIG apt-get download corosync redis-server",
     // Only the tests of pcs and of the quorum device start these.
     "--customize-hook=systemctl --root=\"$1\" mask \
      corosync-qnetd pacemaker pcsd pcsd-ruby ssh",
@@ -70,9 +75,10 @@ const OPTIONS: &[&str] = &[
     // first boot enables all units that no preset disables.
     "--customize-hook=mkdir -p \"$1/etc/systemd/system-preset\" && \
      echo disable corosync-qdevice.service >\"$1/etc/systemd/system-preset/50-tests.preset\"",
-    // Only the tests of services start it.
-    "--customize-hook=systemctl --root=\"$1\" disable nginx && \
-     echo disable nginx.service >>\"$1/etc/systemd/system-preset/50-tests.preset\"",
+    // Only the tests of services start these. The pattern covers sockets. MariaDB brings rsync.
+    "--customize-hook=for name in mariadb nginx postgresql redis-server rsync; do \
+     systemctl --root=\"$1\" disable $name && \
+     echo \"disable $name*\" >>\"$1/etc/systemd/system-preset/50-tests.preset\"; done",
     "--customize-hook=rm -f \"$1/etc/apt/sources.list\" \"$1/etc/resolv.conf\"",
 ];
 
