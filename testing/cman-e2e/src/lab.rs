@@ -465,7 +465,7 @@ fn existing_namespaces() -> Result<Vec<String>> {
     Ok(first_line.map(str::to_owned).collect())
 }
 
-fn processes_in(namespace: &str) -> Result<Vec<Pid>> {
+pub(crate) fn processes_in(namespace: &str) -> Result<Vec<Pid>> {
     Ok(run("ip", &["netns", "pids", namespace])?.lines().filter_map(parse_pid).collect())
 }
 

@@ -1,6 +1,7 @@
 //! The package on machines with systemd. `cargo xtask machines test` builds it and runs these.
 
 mod documents;
+mod exactly_one;
 mod formats;
 mod from_source;
 mod guard;
@@ -21,7 +22,7 @@ use cman_e2e::{
     conf::Conf,
     machines::{Machines, PACKAGE, from_environment},
 };
-use std::{fs, time::Duration};
+use std::time::Duration;
 
 /// Bound for steps that take a few seconds on a machine with nothing else to do.
 const SOON: Duration = Duration::from_secs(60);
@@ -41,24 +42,10 @@ fn installed_from(variable: &str, count: usize) -> Result<Machines> {
 /// Machines that form a cluster.
 fn cluster(count: usize) -> Result<Machines> {
     let machines = installed(count)?;
-    configure(&machines, &Conf::new(count))?;
+    machines.configure(&Conf::new(count))?;
     machines.run_on(&machines.all(), "systemctl start cman")?;
     wait_for_members(&machines, count)?;
     Ok(machines)
-}
-
-/// Gives all machines this configuration and one key.
-fn configure(machines: &Machines, conf: &Conf) -> Result<()> {
-    let directory = tempfile::tempdir()?;
-    let (file, key) = (directory.path().join("cluster.conf"), directory.path().join("cman.key"));
-    fs::write(&file, conf.to_xml())?;
-    machines.run(1, "cman_tool keygen")?;
-    fs::write(&key, machines.run(1, "cat /etc/cluster/cman.key")?)?;
-    for machine in machines.all() {
-        machines.copy(machine, &file, "etc/cluster")?;
-        machines.copy(machine, &key, "etc/cluster")?;
-    }
-    machines.run_on(&machines.all(), "chmod 600 /etc/cluster/cman.key").map(drop)
 }
 
 /// Waits until these machines are one cluster with quorum.

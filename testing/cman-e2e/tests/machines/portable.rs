@@ -1,6 +1,6 @@
 //! The programs for another processor. `cargo xtask dist-check packages` runs this.
 
-use crate::{SOON, configure, installed, wait_for_members};
+use crate::{SOON, installed, wait_for_members};
 use anyhow::{Result, ensure};
 use cman_e2e::{
     command::run,
@@ -16,7 +16,7 @@ const EMULATED: &str =
 #[test]
 fn a_daemon_for_aarch64_exchanges_messages_with_two_for_x86_64() -> Result<()> {
     let machines = installed(3)?;
-    configure(&machines, &Conf::new(3).token(5000))?;
+    machines.configure(&Conf::new(3).token(5000))?;
     machines.copy(3, &from_environment(ARM_TARBALL)?, "root")?;
     let (from, to) = (from_environment(ARM_EMULATOR)?, machines.path(3, "root/qemu")?);
     run("cp", &["-a", &from.to_string_lossy(), &to.to_string_lossy()])?;

@@ -1,6 +1,6 @@
 //! The unmodified quorum device of corosync, as the manual sets it up.
 
-use crate::{SOON, configure, installed, wait_for_members};
+use crate::{SOON, installed, wait_for_members};
 use anyhow::{Context, Result};
 use cman_e2e::{
     conf::Conf,
@@ -18,7 +18,7 @@ const KEY: &str = "mkdir -p .ssh && echo 'StrictHostKeyChecking accept-new' >.ss
 fn the_steps_for_a_quorum_device_work_as_printed() -> Result<()> {
     let machines = installed(3)?;
     let conf = Conf { cluster: "alpha".to_owned(), ..Conf::new(2) };
-    configure(&machines, &conf)?;
+    machines.configure(&conf)?;
     machines.run_on(&machines.all(), "echo 10.77.0.3 qnetd.example.org >>/etc/hosts")?;
     machines.run(3, SERVER)?;
     let key = machines.run(1, KEY)?;

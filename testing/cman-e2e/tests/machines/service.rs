@@ -1,6 +1,6 @@
 //! systemd starts, restarts and stops the daemon.
 
-use crate::{SOON, cluster, configure, daemon, installed, wait_for_members};
+use crate::{SOON, cluster, daemon, installed, wait_for_members};
 use anyhow::{Result, ensure};
 use cman_e2e::conf::Conf;
 use std::time::{Duration, Instant};
@@ -53,7 +53,7 @@ fn new_keys_and_configurations_reach_the_files_of_all_nodes() -> Result<()> {
     // A cluster of corosync that `ccs_tool convert` has taken over keeps its key file.
     let machines = installed(2)?;
     let key = "/etc/corosync/authkey";
-    configure(&machines, &Conf { cman: format!("keyfile=\"{key}\""), ..Conf::new(2) })?;
+    machines.configure(&Conf { cman: format!("keyfile=\"{key}\""), ..Conf::new(2) })?;
     let start = format!("mv /etc/cluster/cman.key {key} && systemctl start cman");
     machines.run_on(&[1, 2], &start)?;
     wait_for_members(&machines, 2)?;

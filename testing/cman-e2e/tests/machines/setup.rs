@@ -1,6 +1,6 @@
 //! A machine joins by an invitation.
 
-use crate::{SOON, configure, daemon, installed, wait_for_members};
+use crate::{SOON, daemon, installed, wait_for_members};
 use anyhow::{Result, ensure};
 use cman_e2e::{attempt::expect_words, conf::Conf};
 
@@ -24,7 +24,7 @@ fn an_accepted_invitation_starts_the_unit() -> Result<()> {
 #[test]
 fn a_join_starts_the_unit_unless_its_options_say_otherwise() -> Result<()> {
     let machines = installed(1)?;
-    configure(&machines, &Conf::new(1))?;
+    machines.configure(&Conf::new(1))?;
     // The unit does not have this option.
     machines.run(1, "cman_tool join --wait --no-realtime && cman_tool leave --wait")?;
     ensure!(daemon(&machines, 1)? == "0", "the unit started a daemon without the option");
@@ -36,7 +36,7 @@ fn a_join_starts_the_unit_unless_its_options_say_otherwise() -> Result<()> {
 #[test]
 fn a_start_fails_if_the_unit_runs_without_its_run_directory() -> Result<()> {
     let machines = installed(1)?;
-    configure(&machines, &Conf::new(1))?;
+    machines.configure(&Conf::new(1))?;
     machines.run(1, "cman start --quorum && rm -r /run/cman/*")?;
     let refusal = machines.run(1, "! cman start 2>&1")?;
     expect_words(&refusal, &["has no socket", "systemctl restart cman"])?;
@@ -59,7 +59,7 @@ fn nodes_that_are_named_by_their_addresses_start_by_the_unit() -> Result<()> {
 #[test]
 fn a_wait_outlasts_the_start_of_the_unit() -> Result<()> {
     let machines = installed(1)?;
-    configure(&machines, &Conf::new(1))?;
+    machines.configure(&Conf::new(1))?;
     let script = "mkdir /etc/systemd/system/cman.service.d && \
                   printf '[Service]\\nExecStartPre=sleep 2\\n' \
                   >/etc/systemd/system/cman.service.d/slow.conf && systemctl daemon-reload && \

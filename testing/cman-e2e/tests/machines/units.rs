@@ -1,8 +1,12 @@
 //! Services with units of systemd. `handbook` follows their guide.
 
-use crate::{SOON, cluster, configure, handbook::FAKE_WATCHDOG, installed, wait_for_members};
+use crate::{SOON, cluster, handbook::FAKE_WATCHDOG, installed, wait_for_members};
 use anyhow::{Context, Result, ensure};
-use cman_e2e::{attempt::expect_words, conf::Conf, machines::Machines};
+use cman_e2e::{
+    attempt::expect_words,
+    conf::Conf,
+    machines::{Machines, many_units::idle_percents},
+};
 
 const NODES: [usize; 3] = [1, 2, 3];
 const CLIENT: usize = 4;
@@ -69,7 +73,7 @@ fn answers(machines: &Machines) -> Result<Vec<(String, f64)>> {
 #[test]
 fn nginx_answers_through_failures_and_maintenance() -> Result<()> {
     let mut machines = installed(4)?;
-    configure(&machines, &Conf::new(3))?;
+    machines.configure(&Conf::new(3))?;
     machines.run_on(&NODES, "hostname >/var/www/html/index.html; systemctl start cman")?;
     wait_for_members(&machines, 3)?;
     machines.run_on(&NODES, FAKE_WATCHDOG)?;
@@ -169,55 +173,35 @@ fn a_target_ends_with_all_its_parts_before_it_starts_elsewhere() -> Result<()> {
     Ok(())
 }
 
-/// A stop takes so long that the keeper kills, and the kill takes longer than the stop.
-const SLOW_SYSTEMCTL: &str = r#"cat >/usr/local/bin/systemctl <<'END'
-#!/bin/sh
-case $1 in stop) sleep 1.5 ;; kill) sleep 3 ;; esac
-/bin/systemctl "$@"; status=$?
-echo "$*" >>/run/systemctl-calls; exit $status
-END
-chmod +x /usr/local/bin/systemctl"#;
-
 /// KP-05
 #[test]
-fn a_late_kill_does_not_hit_the_next_start() -> Result<()> {
+fn the_kill_of_a_former_holding_does_not_hit_the_next_start() -> Result<()> {
     let machines = cluster(1)?;
-    machines.run(1, TARGET)?;
+    machines.run(1, &format!("touch stubborn; {TARGET}"))?;
     machines.run(1, "cman service add db --unit db.target --fencing off")?;
+    wait(&machines, 1, "pidof database >first")?;
+    machines.run(1, "systemctl kill --signal=KILL cman-services")?;
+    wait(&machines, 1, "pidof database >second && ! cmp first second")?;
     wait_for(&machines, 1, &[])?;
-    machines.run(1, SLOW_SYSTEMCTL)?;
-    machines.run(1, "/bin/systemctl kill --signal=KILL cman-services")?;
-    wait(&machines, 1, "grep '^kill.*db.service' /run/systemctl-calls")?;
-    wait(&machines, 1, RUNS)?;
-    let changes = machines.run(1, "grep -o '^kill\\|^start' /run/systemctl-calls | uniq")?;
-    ensure!(changes.lines().eq(["kill", "start"]), "{changes}");
-    Ok(())
+    machines.run(1, "sleep 3; pidof database | cmp second").map(drop)
 }
 
-/// KP-06, KP-10
+/// KP-10
 #[test]
-fn a_unit_without_its_lock_is_stopped_and_one_that_cannot_stop_is_fenced() -> Result<()> {
+fn a_unit_without_its_lock_is_stopped() -> Result<()> {
     let machines = cluster(3)?;
-    machines.run_on(&NODES, &format!("{TARGET}\n{FAKE_WATCHDOG}\nsystemctl start nginx"))?;
-    machines.run(1, "cman --yes fence watchdog pacemakerd")?;
-    machines.run(1, "cman service add web --unit nginx --nodes n1,n2")?;
-    wait(&machines, 2, "! pidof nginx")?;
-    expect_words(&machines.run(2, "journalctl -u cman-services")?, &["systemctl disable nginx"])?;
+    machines.run_on(&NODES, &format!("{TARGET}\nsystemctl start nginx"))?;
+    machines.run(1, "cman service add web --unit nginx --nodes n1,n2 --fencing off")?;
+    machines.run(2, "! pidof nginx")?;
+    wait(&machines, 2, "journalctl -u cman-services | grep 'runs without the lock'")?;
     machines.run(3, "pidof nginx && cman service remove web")?;
     machines.run(1, "! pidof nginx")?;
 
-    machines.run(1, "cman service add db --unit db.target --nodes n1,n2")?;
+    machines.run(1, "cman service add db --unit db.target --nodes n1,n2 --fencing off")?;
     wait_for(&machines, 1, &[2])?;
-    machines.run(2, "systemctl start /srv/my-data")?;
+    machines.run(2, "mkdir -p /srv/my-data && mount -t tmpfs tmpfs /srv/my-data")?;
     wait(&machines, 2, IS_CLEAN)?;
-    wait_for(&machines, 1, &[2])?;
-    machines.run(1, "cd /srv/my-data && setsid --fork sleep 999 >/dev/null 2>&1")?;
-    machines.run(2, "cman service move db --timeout 1 || true")?;
-    wait(&machines, 2, "cman service list | grep 'n1 must be fenced first'")?;
-    machines.run(2, IS_CLEAN)?;
-    wait(&machines, 1, "journalctl -u cman-guard | grep 'machine is reset (service-db)'")?;
-    machines.cut_power(1)?;
-    wait(&machines, 2, RUNS)
+    wait_for(&machines, 1, &[2])
 }
 
 /// Makes fifty services with a unit and an address each.
@@ -231,19 +215,14 @@ done >more
 cman config show | sed '/<services>/r more' >fifty.conf
 cman config apply fifty.conf"#;
 
-/// Prints the ticks of 10 ms that systemd, and the keeper with its children, use in 20 s.
-const TICKS: &str = r#"
-ticks() { cat /proc/1/stat /proc/$(pidof cman-services)/stat |
-    awk '{ sum += $14 + $15 + $16 + $17 } END { print sum }'; }
-before=$(ticks); sleep 20; echo $(($(ticks) - before))"#;
-
 /// Only a process for each unit, or a loop without a pause, would exceed the bound.
 #[test]
 fn fifty_units_cost_little() -> Result<()> {
     let machines = cluster(1)?;
     machines.run(1, FIFTY)?;
     wait(&machines, 1, "test $(cman service list | grep -c running) = 50 && sleep 6")?;
-    let percent = machines.run(1, TICKS)?.trim().parse::<f64>()? / 20.0;
+    let (keeper, systemd) = idle_percents(&machines, &[1])?[0];
+    let percent = keeper + systemd;
     println!("the keeper and systemd have used {percent:.2} % of a core");
     ensure!(percent < 5.0, "{percent} %");
     machines.run(1, "systemctl stop cman && ! systemctl is-active 'idle@*'").map(drop)

@@ -1,7 +1,7 @@
 //! A cluster receives another version of the package (`docs/manual/releases.md`). The tests whose
 //! names begin with `from_` need the package of a release: `cargo xtask machines upgrade`.
 
-use crate::{SOON, cluster, configure, daemon, wait_for_members};
+use crate::{SOON, cluster, daemon, wait_for_members};
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     attempt::expect_words,
@@ -164,7 +164,7 @@ fn from_0_1_0_after_a_stop_of_all_nodes() -> Result<()> {
 fn cluster_of_release(package: &Path) -> Result<Machines> {
     let machines = Machines::boot_new(3)?;
     machines.install(&machines.all(), package)?;
-    configure(&machines, &Conf::new(3))?;
+    machines.configure(&Conf::new(3))?;
     machines.run_on(&machines.all(), "systemctl start cman")?;
     wait_for_members(&machines, 3)?;
     machines.run(1, "ccs_tool addfence apc fence_apc ip=10.0.9.1")?;

@@ -16,16 +16,13 @@ const DIRECTORY: &str = "/srv/data";
 /// The units of the guide for a service. The program reports each number that is on the disk.
 const UNITS: &str = r#"set -e; cd /etc/systemd/system
 cat >srv-data.mount <<END
-[Unit]
-PartOf=database.service
 [Mount]
 What=/dev/vdd
 Where=/srv/data
 END
 cat >database.service <<END
 [Unit]
-Requires=srv-data.mount
-After=srv-data.mount
+RequiresMountsFor=/srv/data
 [Service]
 ExecStart=shared_counter flock /srv/data 1000000 %H
 StandardOutput=file:/dev/virtio-ports/org.cman.reports

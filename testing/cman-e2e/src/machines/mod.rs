@@ -3,7 +3,15 @@
 //! All machines begin with the same file system, the *base*. A machine stores what it changes in a
 //! directory of its own, as on a disk: it is still there after a power cut.
 
-use crate::{command::system_command, lab::Lab};
+pub mod many_units;
+pub mod overlaps;
+pub mod shared_disk;
+
+use crate::{
+    command::system_command,
+    conf::Conf,
+    lab::{Lab, processes_in},
+};
 use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use std::{
@@ -86,6 +94,7 @@ const ENVIRONMENT: [&str; 4] = [
 pub struct Machines {
     lab: Lab,
     base: PathBuf,
+    unified: Vec<usize>,
 }
 
 impl Machines {
@@ -102,7 +111,14 @@ impl Machines {
     /// The machines of this lab. None of them is started.
     #[must_use]
     pub fn new(lab: Lab, base: &Path) -> Self {
-        Self { lab, base: base.to_owned() }
+        Self { lab, base: base.to_owned(), unified: Vec::new() }
+    }
+
+    /// Lets these machines boot with the unified layout of control groups. The others have the
+    /// layout of the host.
+    #[must_use]
+    pub fn with_unified_groups(self, machines: &[usize]) -> Self {
+        Self { unified: machines.to_vec(), ..self }
     }
 
     /// The network of the machines, with its faults.
@@ -156,11 +172,14 @@ impl Machines {
         }
         let console = fs::File::create(directory.join("console"))?;
         let (name, namespace) = (Lab::name(machine), self.lab.namespace(machine));
+        let layout =
+            self.unified.contains(&machine).then_some(("SYSTEMD_NSPAWN_UNIFIED_HIERARCHY", "1"));
         // It runs without this process, so that a kept machine survives it.
         let started = system_command("setsid")
             .args(["--fork", "unshare", "--mount", "sh", "-euc", START, "sh"])
             .args([&self.base, &directory])
             .args([format!("{}-{name}", self.lab.prefix()), namespace])
+            .envs(layout)
             .stdin(Stdio::null())
             .stdout(console.try_clone()?)
             .stderr(console)
@@ -296,6 +315,44 @@ impl Machines {
         self.run_on(machines, &command).map(drop)
     }
 
+    /// Gives all machines this configuration and one key.
+    ///
+    /// # Errors
+    /// Fails when a machine lacks the package.
+    pub fn configure(&self, conf: &Conf) -> Result<()> {
+        self.run(1, "cman_tool keygen")?;
+        let key = fs::read(self.path(1, "etc/cluster/cman.key")?)?;
+        for machine in self.all() {
+            fs::write(self.path(machine, "etc/cluster/cluster.conf")?, conf.to_xml())?;
+            fs::write(self.path(machine, "etc/cluster/cman.key")?, &key)?;
+        }
+        self.run_on(&self.all(), "chmod 600 /etc/cluster/cman.key").map(drop)
+    }
+
+    /// Sends a signal to systemd. Only a process outside of the machine can stop it.
+    ///
+    /// # Errors
+    /// Fails when the machine is off.
+    pub fn signal_systemd(&self, machine: usize, signal: Signal) -> Result<()> {
+        Ok(kill_process(self.running(machine)?, signal)?)
+    }
+
+    /// Repeats a script until it succeeds. The loop runs on the machine, which costs less.
+    ///
+    /// # Errors
+    /// Fails after the limit, or when the machine is off.
+    pub fn repeat(&self, machine: usize, script: &str, limit: Duration) -> Result<()> {
+        let repeated = format!(
+            "end=$(($(date +%s) + {})); until last=$( ({script}) 2>&1); do \
+             test $(date +%s) -lt $end || {{ echo \"$last\"; exit 1; }}; sleep 0.5; done",
+            limit.as_secs()
+        );
+        let output = self.command(machine, &repeated)?.stdin(Stdio::null()).output()?;
+        let last = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        ensure!(output.status.success(), "n{machine}: `{script}` fails for {limit:?}: {last}");
+        Ok(())
+    }
+
     /// Ends a machine without warning. Its disk keeps what was written.
     ///
     /// # Errors
@@ -343,9 +400,13 @@ impl Machines {
 
     /// The process that has the number 1 on a machine that runs.
     fn first_process(&self, machine: usize) -> Result<Option<Pid>> {
-        let is_first = |pid: &Pid| field(*pid, "NSpid:").is_some_and(|ids| ids.ends_with("\t1"));
-        Ok(self.lab.processes(machine)?.into_iter().find(is_first))
+        first_process_in(&self.lab.namespace(machine))
     }
+}
+
+fn first_process_in(namespace: &str) -> Result<Option<Pid>> {
+    let is_first = |pid: &Pid| field(*pid, "NSpid:").is_some_and(|ids| ids.ends_with("\t1"));
+    Ok(processes_in(namespace)?.into_iter().find(is_first))
 }
 
 /// The file or directory that this variable names.

@@ -1,0 +1,115 @@
+//! Finds processes and mounts that are on n1 and n2 at once, without asking cman or systemd.
+//!
+//! A *trace* is the name of a process, or the directory of a mount.
+
+use super::{Machines, first_process_in, is_running};
+use rustix::process::Pid;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    thread,
+    time::{Duration, Instant},
+};
+
+/// The pause between two readings. An overlap must last twice as long to be found for certain.
+const PERIOD: Duration = Duration::from_millis(40);
+
+/// Reads both machines until it is dropped, also while they boot and shut down.
+#[derive(Debug)]
+pub struct OverlapWatch(Arc<Mutex<Findings>>);
+
+#[derive(Debug, Default)]
+struct Findings {
+    /// The first and the last reading with a trace, by machine.
+    seen: BTreeMap<(usize, String), (Instant, Instant)>,
+    /// The number of readings with a trace on both machines.
+    overlaps: BTreeMap<String, u32>,
+}
+
+impl OverlapWatch {
+    /// Begins to read.
+    #[must_use]
+    pub fn start(machines: &Machines) -> Self {
+        let findings = Arc::default();
+        let (weak, readers) =
+            (Arc::downgrade(&findings), [1, 2].map(|it| Reader::new(machines, it)));
+        thread::spawn(move || watch(readers, &weak));
+        Self(findings)
+    }
+
+    /// About how long a trace was on both machines since the last call, if it was.
+    #[must_use]
+    pub fn take_overlap(&self, trace: &str) -> Option<Duration> {
+        lock(&self.0).overlaps.remove(trace).map(|readings| PERIOD * readings)
+    }
+
+    /// The seconds from the last reading of a trace on `old` to its first one on `new`. An overlap
+    /// is negative.
+    #[must_use]
+    pub fn gap(&self, trace: &str, old: usize, new: usize) -> Option<f64> {
+        let seen = |machine| lock(&self.0).seen.get(&(machine, trace.to_owned())).copied();
+        let ((_, end), (start, _)) = (seen(old)?, seen(new)?);
+        Some(start.duration_since(end).as_secs_f64() - end.duration_since(start).as_secs_f64())
+    }
+}
+
+fn lock(findings: &Mutex<Findings>) -> MutexGuard<'_, Findings> {
+    findings.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn watch(mut readers: [Reader; 2], findings: &Weak<Mutex<Findings>>) {
+    let mut suspects = BTreeSet::new();
+    while let Some(findings) = findings.upgrade() {
+        let readings = readers.each_mut().map(|reader| (reader.traces(), Instant::now()));
+        let [(first, _), (second, _)] = &readings;
+        let mut findings = lock(&findings);
+        // A trace may move between the readings of n1 and n2. Then the next one of n1 lacks it.
+        for trace in suspects.intersection(first).cloned() {
+            *findings.overlaps.entry(trace).or_default() += 1;
+        }
+        suspects = first & second;
+        for (machine, (traces, now)) in (1..).zip(readings) {
+            for trace in traces {
+                findings.seen.entry((machine, trace)).or_insert((now, now)).1 = now;
+            }
+        }
+        drop(findings);
+        thread::sleep(PERIOD);
+    }
+}
+
+/// Reads the traces of one machine.
+#[derive(Debug)]
+pub struct Reader {
+    namespace: String,
+    /// The search for it takes a process, so it is repeated only after its end.
+    systemd: Option<Pid>,
+}
+
+impl Reader {
+    /// The machine may be off.
+    #[must_use]
+    pub fn new(machines: &Machines, machine: usize) -> Self {
+        Self { namespace: machines.lab.namespace(machine), systemd: None }
+    }
+
+    /// The present traces. A machine that is off has none.
+    pub fn traces(&mut self) -> BTreeSet<String> {
+        let known = self.systemd.filter(|pid| is_running(*pid));
+        self.systemd = known.or_else(|| first_process_in(&self.namespace).ok().flatten());
+        let Some(pid) = self.systemd.map(Pid::as_raw_nonzero) else { return BTreeSet::new() };
+        let mounts = fs::read_to_string(format!("/proc/{pid}/mounts")).unwrap_or_default();
+        let mounts = mounts.lines().filter_map(|line| line.split(' ').nth(1)).map(str::to_owned);
+        let entries =
+            fs::read_dir(format!("/proc/{pid}/root/proc")).into_iter().flatten().flatten();
+        entries.filter_map(|entry| living_process(&entry)).chain(mounts).collect()
+    }
+}
+
+fn living_process(entry: &fs::DirEntry) -> Option<String> {
+    entry.file_name().to_str()?.parse::<u32>().ok()?;
+    let status = fs::read_to_string(entry.path().join("stat")).ok()?;
+    let (name, state) = status.split_once('(')?.1.rsplit_once(") ")?;
+    (!state.starts_with(['Z', 'X'])).then(|| name.to_owned())
+}
