@@ -30,7 +30,7 @@ const IDLE_SERVICES: usize = 50;
 /// The announcements of new addresses end before this time.
 const IDLE_AFTER: Duration = Duration::from_secs(4);
 const IDLE_TIME: Duration = Duration::from_secs(10);
-const IDLE_PERCENT_MAX: f64 = 2.0;
+pub(super) const IDLE_PERCENT_MAX: f64 = 2.0;
 
 /// Prints the times for taking and releasing a lock. Each node takes it in turn, so that the
 /// coordinator of cman and the leader of etcd have their share.

@@ -5,10 +5,12 @@
 //! | [`site`] | three nodes with the daemons of one system |
 //! | [`takeover`] | the time from a fault on the holder until its successor starts |
 //! | [`cost`] | the time for a free lock, and the processor time of an idle node |
+//! | [`units`] | the most units that a cluster can have, on machines with systemd |
 
 mod cost;
 mod site;
 mod takeover;
+mod units;
 
 use super::{machine::Machine, programs};
 use crate::{
@@ -31,7 +33,7 @@ const NEEDS: &[Need] = &[
 #[derive(Debug, clap::Args)]
 pub(crate) struct Plan {
     /// What to measure
-    #[arg(long, value_delimiter = ',', default_value = "address,command,free,idle")]
+    #[arg(long, value_delimiter = ',', default_value = "address,command,free,idle,units")]
     rows: Vec<Rows>,
     /// The faults on the holder; by default all
     #[arg(long, value_delimiter = ',')]
@@ -51,11 +53,15 @@ enum Rows {
     Free,
     /// A node holds 1,000 locks and 50 services
     Idle,
+    /// A machine with 256 units that ignore SIGTERM idles, and is cut off
+    Units,
 }
 
 /// Measures and prints.
 pub(crate) fn measure(plan: &Plan, interrupt: &Interrupt) -> Result<()> {
-    packages::ensure(NEEDS)?;
+    if plan.rows.iter().any(|rows| !matches!(rows, Rows::Idle | Rows::Units)) {
+        packages::ensure(NEEDS)?;
+    }
     let programs = programs::build_ours(interrupt)?;
     print!("{}", Machine::now().text());
     let faults =
@@ -66,6 +72,10 @@ pub(crate) fn measure(plan: &Plan, interrupt: &Interrupt) -> Result<()> {
             Rows::Command => (Work::Command, System::Etcd),
             Rows::Free => {
                 cost::free_lock(&programs, interrupt)?;
+                continue;
+            }
+            Rows::Units => {
+                units::measure(plan.rounds, interrupt)?;
                 continue;
             }
             Rows::Idle => {

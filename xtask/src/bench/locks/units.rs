@@ -1,0 +1,49 @@
+//! The most units that a cluster can have, on machines with systemd.
+
+use super::{cost::IDLE_PERCENT_MAX, print_row, spread, verdict};
+use crate::{dist, machines, sandbox::interrupt::Interrupt};
+use anyhow::Result;
+use cman_e2e::{
+    conf::Conf,
+    lab::Lab,
+    machines::{
+        Machines, PACKAGE, from_environment,
+        many_units::{self, ManyUnits},
+    },
+};
+use std::time::Duration;
+
+const COUNT: usize = 256;
+
+/// systemd has finished its work for the starts before this time.
+const IDLE_AFTER: Duration = Duration::from_secs(6);
+
+/// Prints the gaps after cuts, and the processor time. [`PACKAGE`] replaces our own build.
+pub(super) fn measure(rounds: u16, interrupt: &Interrupt) -> Result<()> {
+    machines::ensure()?;
+    let package = from_environment(PACKAGE).or_else(|_| dist::deb(&dist::RELEASE))?;
+    let base = machines::base(&[])?;
+    let mut machines = Machines::new(Lab::new(3)?, &base).with_unified_groups(&[2]);
+    let all = machines.all();
+    machines.boot(&all)?;
+    machines.install(&all, &package)?;
+    machines.configure(&Conf::new(3))?;
+    machines.run_on(&all, "systemctl start cman")?;
+    let mut units = ManyUnits::add(&machines, COUNT)?;
+    interrupt.wait(IDLE_AFTER);
+    interrupt.check()?;
+    let idle = many_units::idle_percents(&machines, &[1, 2])?;
+    let cuts = (0..rounds).map(|_| interrupt.check().and_then(|()| units.cut(&mut machines)));
+    let gaps = cuts.collect::<Result<Vec<_>>>()?;
+
+    print_row(&format!("\n{COUNT} units that ignore SIGTERM"), "cman", "", "", "goal");
+    let goal = verdict("no overlap", gaps.iter().all(|gap| *gap > 0.0));
+    print_row("gap after a cut, seconds", &spread(&gaps), "", "", &goal);
+    for (role, (keeper, systemd)) in ["holder", "standby"].into_iter().zip(idle) {
+        let sum = keeper + systemd;
+        let cell = format!("keeper {keeper:.2} + systemd {systemd:.2} = {sum:.2}");
+        let goal = verdict(&IDLE_PERCENT_MAX.to_string(), sum < IDLE_PERCENT_MAX);
+        print_row(&format!("idle {role}, % of a core"), &cell, "", "", &goal);
+    }
+    Ok(())
+}
