@@ -20,14 +20,21 @@
 //!
 //! The next daemon uses the same file and it is never removed, so a client's mapping stays valid
 //! after a restart. While no daemon runs, the page shows an expired lease.
+//!
+//! Processes of one boot may see different boot ids, or none: a container manager mounts its own
+//! over that of the kernel, and a new `/proc` lacks that mount. So the daemon also keeps a write
+//! lock on the file. No lock survives a reboot, so a locked page is valid with any boot id.
 
 use crate::{clock, mapping::Mapping, regular_file};
 use cman_types::{Instant, NodeId};
 use rustix::mm::ProtFlags;
 use std::{
     fs::{File, OpenOptions},
-    io,
-    os::unix::fs::{FileExt, OpenOptionsExt},
+    io, mem,
+    os::{
+        fd::AsRawFd,
+        unix::fs::{FileExt, OpenOptionsExt},
+    },
     path::{Path, PathBuf},
     sync::atomic::Ordering,
 };
@@ -66,7 +73,8 @@ pub enum LeaseError {
         path: PathBuf,
     },
     /// The page was written before the machine booted.
-    #[error("{} is from before this machine booted; no daemon has run since", .path.display())]
+    #[error("{} is from before this machine booted, or from another container; \
+        start the daemon", .path.display())]
     OtherBoot {
         /// The file.
         path: PathBuf,
@@ -78,6 +86,7 @@ pub enum LeaseError {
 pub struct LeaseWriter {
     page: Page,
     promised_before: Option<Instant>,
+    _locked: File,
 }
 
 impl LeaseWriter {
@@ -111,7 +120,8 @@ impl LeaseWriter {
         file.write_all_at(&header(node)?, 0)?;
         file.set_len(offset(PAGE_BYTES))?;
         let page = Page::new(&file, ProtFlags::READ | ProtFlags::WRITE)?;
-        Ok(Self { page, promised_before })
+        let _boot_id_remains = write_lock(&file, libc::F_OFD_SETLK);
+        Ok(Self { page, promised_before, _locked: file })
     }
 
     /// Until when promises of former daemons of this boot hold; `None` if the page does not tell.
@@ -213,7 +223,7 @@ impl LeaseReader {
         if !long_enough || file.read_exact_at(&mut head, 0).is_err() || !is_ours(&head) {
             return Err(LeaseError::Foreign { path });
         }
-        if head.get(BOOT_ID_AT..) != Some(boot_id().map_err(io)?.as_slice()) {
+        if !has_writer(&file) && head.get(BOOT_ID_AT..) != Some(boot_id().map_err(io)?.as_slice()) {
             return Err(LeaseError::OtherBoot { path });
         }
         Page::new(&file, ProtFlags::READ).map(Self).map_err(io)
@@ -246,6 +256,22 @@ impl LeaseReader {
         // "no".
         self.deadline().is_some_and(|deadline| clock::now() < deadline)
     }
+}
+
+/// Whether a daemon has the page. A client cannot pretend that, because it may not write the file.
+fn has_writer(file: &File) -> bool {
+    write_lock(file, libc::F_OFD_GETLK).is_ok_and(|found| found == libc::F_WRLCK)
+}
+
+/// Takes or tests a write lock on the whole file. A test returns the type of the lock in its way.
+fn write_lock(file: &File, operation: libc::c_int) -> io::Result<libc::c_int> {
+    // SAFETY: needed because the fields differ between systems. All of them may be zero.
+    let mut lock: libc::flock = unsafe { mem::zeroed() };
+    lock.l_type = libc::F_WRLCK.try_into().map_err(io::Error::other)?;
+    // SAFETY: needed because safe wrappers have only the locks that any close(2) of the file
+    // releases. The pointer is valid during the call.
+    let result = unsafe { libc::fcntl(file.as_raw_fd(), operation, &raw mut lock) };
+    if result == 0 { Ok(lock.l_type.into()) } else { Err(io::Error::last_os_error()) }
 }
 
 /// The promises in the page of a former daemon, if it ran in this boot.
