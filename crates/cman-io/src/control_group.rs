@@ -6,7 +6,9 @@ use rustix::process::{Pid, Signal, kill_process};
 use std::{
     fs::{self, File},
     io::{self, Write},
+    os::unix::process::CommandExt,
     path::{Path, PathBuf},
+    process::Command,
 };
 
 /// Where the hierarchy is mounted: in the unified layout, the hybrid one, and the legacy one.
@@ -21,6 +23,20 @@ impl ControlGroup {
     #[must_use]
     pub fn root() -> Option<Self> {
         ROOTS.iter().map(PathBuf::from).find(|root| root.join("cgroup.procs").exists()).map(Self)
+    }
+
+    /// The group of this process; `None` if that is outside of what is mounted.
+    #[must_use]
+    pub fn own() -> Option<Self> {
+        let (root, listed) = (Self::root()?, fs::read_to_string("/proc/self/cgroup").ok()?);
+        let is_unified = root.0.join("cgroup.controllers").exists();
+        Some(root.below(path_in(&listed, is_unified)?)).filter(|own| own.0.is_dir())
+    }
+
+    /// The group with this directory.
+    #[must_use]
+    pub const fn at(directory: PathBuf) -> Self {
+        Self(directory)
     }
 
     /// The group at this path below this one, such as `/system.slice/cron.service`.
@@ -40,16 +56,44 @@ impl ControlGroup {
     /// # Errors
     /// Fails if the group exists, and cannot be read.
     pub fn processes(&self) -> io::Result<Vec<Pid>> {
-        let (mut found, mut groups) = (Vec::new(), vec![self.0.clone()]);
+        let (mut found, mut groups) = (Vec::new(), vec![self.clone()]);
         while let Some(group) = groups.pop() {
-            let listed = unless_absent(fs::read_to_string(group.join("cgroup.procs")))?;
+            let listed = unless_absent(fs::read_to_string(group.0.join("cgroup.procs")))?;
             let lines = listed.iter().flat_map(|text| text.lines());
             found.extend(lines.filter_map(|line| Pid::from_raw(line.parse().ok()?)));
-            let entries = unless_absent(fs::read_dir(group))?.into_iter().flatten().flatten();
-            let children = entries.filter(|entry| entry.file_type().is_ok_and(|it| it.is_dir()));
-            groups.extend(children.map(|entry| entry.path()));
+            groups.extend(group.children()?);
         }
         Ok(found)
+    }
+
+    /// The groups directly below it.
+    ///
+    /// # Errors
+    /// As [`processes`](Self::processes).
+    pub fn children(&self) -> io::Result<Vec<Self>> {
+        let entries = unless_absent(fs::read_dir(&self.0))?.into_iter().flatten().flatten();
+        let children = entries.filter(|entry| entry.file_type().is_ok_and(|it| it.is_dir()));
+        Ok(children.map(|entry| Self(entry.path())).collect())
+    }
+
+    /// Lets a command enter the group before its program runs. If it cannot, its start fails.
+    ///
+    /// # Errors
+    /// The group does not exist, or belongs to another user.
+    pub fn enclose<'a>(&self, command: &'a mut Command) -> io::Result<&'a mut Command> {
+        let mut members = File::options().write(true).open(self.0.join("cgroup.procs"))?;
+        // SAFETY: needed to act between fork and exec. The closure only makes a system call.
+        Ok(unsafe { command.pre_exec(move || members.write_all(b"0")) })
+    }
+
+    /// Removes it.
+    ///
+    /// # Errors
+    /// A process is left, or the group belongs to another user.
+    pub fn remove(&self) -> io::Result<()> {
+        self.children()?.iter().try_for_each(Self::remove)?;
+        // A read-only mount reports another error than the absence.
+        fs::remove_dir(&self.0).or_else(|error| if self.0.exists() { Err(error) } else { Ok(()) })
     }
 
     /// Sends a signal to each process.
@@ -74,6 +118,13 @@ impl ControlGroup {
     }
 }
 
+/// Finds a group in the text of `/proc/PID/cgroup`, unless it is outside of the namespace.
+fn path_in(listed: &str, is_unified: bool) -> Option<&str> {
+    let hierarchy = if is_unified { ":" } else { "name=systemd:" };
+    let path = listed.lines().find_map(|line| line.split_once(':')?.1.strip_prefix(hierarchy))?;
+    path.split('/').all(|part| part != "..").then_some(path)
+}
+
 /// A group may vanish while it is read, and a group of threads lists no processes.
 fn unless_absent<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result.as_ref().err().and_then(io::Error::raw_os_error) {
@@ -85,7 +136,15 @@ fn unless_absent<T>(result: io::Result<T>) -> io::Result<Option<T>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::{os::unix::process::ExitStatusExt, process::Command};
+    use std::os::unix::process::ExitStatusExt;
+
+    #[test]
+    fn the_group_of_a_process_is_found_in_both_hierarchies() {
+        let listed = "3:cpu:/other\n1:name=systemd:/old.service\n0::/a:b.service\n";
+        assert_eq!(path_in(listed, true), Some("/a:b.service"));
+        assert_eq!(path_in(listed, false), Some("/old.service"));
+        assert_eq!(path_in("0::/../..\n", true), None);
+    }
 
     #[test]
     fn without_the_switch_of_the_kernel_each_process_of_each_subgroup_is_killed() {

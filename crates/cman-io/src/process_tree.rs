@@ -1,7 +1,7 @@
 //! Keeps all descendants of a process within reach, and ends them with it.
 
-use crate::signal_queue;
-use rustix::process::{Pid, Signal, getpid, kill_process, set_parent_process_death_signal};
+use crate::{signal_queue, signals};
+use rustix::process::{Pid, Signal, getpid, kill_process, set_parent_process_death_signal, setsid};
 use std::{ffi::CStr, fs, io, os::unix::process::CommandExt, process::Command, ptr};
 
 /// Makes the next child of this thread the first process of a new PID namespace. When that child
@@ -58,6 +58,18 @@ pub fn supervise(command: &mut Command) -> &mut Command {
     unsafe { command.pre_exec(prepare) }
 }
 
+/// Lets a command outlive this thread: it has a session of its own, ignores requests to end, and
+/// continues at the end of this thread if it was stopped.
+pub fn detach(command: &mut Command) -> &mut Command {
+    let prepare = || {
+        setsid()?;
+        signals::ignore_requests_to_end();
+        Ok(set_parent_process_death_signal(Some(Signal::CONT))?)
+    };
+    // SAFETY: needed to act between fork and exec. The closure only makes system calls.
+    unsafe { command.pre_exec(prepare) }
+}
+
 /// Sends a signal to all descendants; in process 1, to all other processes of its namespace. In any
 /// other process this misses those that begin meanwhile.
 pub fn signal_descendants(signal: Signal) {
@@ -67,15 +79,30 @@ pub fn signal_descendants(signal: Signal) {
         return;
     }
     // All are listed first, because the children of a process that ends get another parent.
-    let mut found = children_of(getpid());
+    for process in descendants(getpid()) {
+        let _ended_or_of_another_user = kill_process(process, signal);
+    }
+}
+
+/// The descendants of a process, parents first.
+#[must_use]
+pub fn descendants(ancestor: Pid) -> Vec<Pid> {
+    let mut found = children_of(ancestor);
     let mut examined = 0;
     while let Some(&parent) = found.get(examined) {
         found.extend(children_of(parent));
         examined += 1;
     }
-    for process in found {
-        let _ended_or_of_another_user = kill_process(process, signal);
-    }
+    found
+}
+
+/// The name of a process, without its arguments; `None` if it has ended.
+#[must_use]
+pub fn name_of(process: Pid) -> Option<String> {
+    let stat = fs::read(format!("/proc/{}/stat", process.as_raw_pid())).ok()?;
+    let stat = String::from_utf8_lossy(&stat);
+    let (name, state) = stat.split_once('(')?.1.rsplit_once(") ")?;
+    (!state.starts_with('Z')).then(|| name.to_owned())
 }
 
 /// Checks that [`signal_descendants`] can find them.
