@@ -58,12 +58,10 @@ fn obtain(
     }
     let note = format!("CTDB, process {}", process::id());
     let terms = LockTerms { is_try: true, note, ..LockTerms::new(name.clone()) };
-    match Keeper::obtain(&common.run_dir, cluster, &terms, clock::now() + REPLY_TIMEOUT)? {
+    match Keeper::obtain(&common.run_dir, cluster, &terms, None, clock::now() + REPLY_TIMEOUT)? {
         Ok(keeper) => Ok(Ok(keeper)),
         Err(Miss::Busy(why)) => Ok(Err(why)),
-        Err(Miss::TimedOut | Miss::Closed) => {
-            Err(Failure::new("The cluster daemon gave no answer.", "Its log says why."))
-        }
+        Err(_) => Err(Failure::new("The cluster daemon gave no answer.", "Its log says why.")),
     }
 }
 

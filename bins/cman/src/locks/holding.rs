@@ -20,11 +20,11 @@ use std::{fs::File, os::fd::AsFd, time::Duration};
 /// the release, before the timer kills this process too.
 const GRACE_TIME: Duration = STOP_TIME.saturating_sub(Duration::from_millis(300));
 
-/// How long processes may outlive the command before SIGTERM, so that `>(tee log)` can finish.
-const LINGER_TIME: Duration = Duration::from_millis(200);
+/// How long processes may outlive an interrupted command, so that `>(tee log)` can finish.
+const INTERRUPTED_LINGER_TIME: Duration = Duration::from_millis(200);
 
 /// What has happened to a job.
-#[derive(Debug)]
+#[derive(Default, Debug)]
 pub(super) struct Outcome {
     /// How the command has ended; `None` if it was killed together with its supervisor.
     pub(super) ending: Option<Ending>,
@@ -34,6 +34,18 @@ pub(super) struct Outcome {
     pub(super) interrupt: Option<Signal>,
     /// Whether all processes have certainly ended.
     pub(super) is_clean: bool,
+    /// The processes that had outlived the command, and were ended.
+    pub(super) leftovers: Vec<String>,
+}
+
+impl Outcome {
+    /// How long the remaining processes may go on; `None` while the command runs.
+    fn linger_time(&self, usual: Duration) -> Option<Duration> {
+        self.ending.map(|ending| match (ending, self.interrupt) {
+            (Ending::Exited(_), None) => usual,
+            _ => usual.min(INTERRUPTED_LINGER_TIME),
+        })
+    }
 }
 
 /// The next step towards the end of a job.
@@ -44,9 +56,9 @@ enum Next {
     Nothing,
 }
 
-/// Returns when the job has ended.
-pub(super) fn run(keeper: &mut Keeper, mut job: Job) -> Outcome {
-    let mut outcome = Outcome { ending: None, cut_short: None, interrupt: None, is_clean: false };
+/// Returns when the job has ended. Its other processes may outlive the command for `linger`.
+pub(super) fn run(keeper: &mut Keeper, mut job: Job, linger: Duration) -> Outcome {
+    let mut outcome = Outcome::default();
     let mut next = Next::Terminate(Instant::FAR);
     let mut needs_terminal = false;
     loop {
@@ -68,22 +80,27 @@ pub(super) fn run(keeper: &mut Keeper, mut job: Job) -> Outcome {
             needs_terminal = false;
             job.order(Order::SignalAll(Signal::CONT));
         }
-        next = next.advance(&job, end.is_some(), keeper.held_at);
+        if let Some(time_left) = end.map(|_| Duration::ZERO).or(outcome.linger_time(linger))
+            && let Next::Terminate(at) = &mut next
+        {
+            *at = (clock::now() + time_left).min(*at);
+        }
+        next = next.advance(&job, keeper.held_at, &mut outcome);
         keeper.sleep(Some(job.as_fd()), next.due());
     }
 }
 
 impl Next {
-    fn advance(self, job: &Job, must_end: bool, held_at: Instant) -> Self {
+    fn advance(self, job: &Job, held_at: Instant, outcome: &mut Outcome) -> Self {
         let now = clock::now();
         match self {
-            Self::Terminate(at) if must_end || at <= now => {
+            Self::Terminate(at) if at <= now => {
+                if job.ending.is_some() {
+                    outcome.leftovers = job.processes();
+                }
                 job.order(Order::SignalAll(Signal::TERM));
                 job.order(Order::SignalAll(Signal::CONT));
                 Self::Kill(held_at + GRACE_TIME)
-            }
-            Self::Terminate(at) if job.ending.is_some() => {
-                Self::Terminate(at.min(now + LINGER_TIME))
             }
             Self::Kill(at) if at <= now => {
                 job.kill();

@@ -1,7 +1,12 @@
 //! The processes of a command, as `cman run` sees them through their supervisor.
 
-use super::supervisor::{self, Ending, Order};
+use super::{
+    containment::Containment,
+    job_mark::TOKEN_VARIABLE,
+    supervisor::{self, Ending, Order},
+};
 use cman_io::{process_tree, signal_queue::SignalQueue};
+use cman_types::text::one_line;
 use rustix::{
     io::{FdFlags, fcntl_setfd},
     process::{Pid, Signal, kill_process},
@@ -24,7 +29,7 @@ pub(super) struct Job {
     link: UnixStream,
     is_link_open: bool,
     children: SignalQueue,
-    has_namespace: bool,
+    containment: Containment,
     /// How the command itself has ended.
     pub(super) ending: Option<Ending>,
 }
@@ -35,28 +40,40 @@ pub(super) enum Progress {
     Running,
     /// No process is left.
     Ended,
-    /// The supervisor was killed, and no namespace has ended the others.
+    /// The supervisor was killed, and no containment has ended the others.
     Unknown,
 }
 
 impl Job {
-    /// `has_namespace`: whether [`process_tree::enclose_next_child`] has succeeded.
-    pub(super) fn start(command: &[OsString], token: u64, has_namespace: bool) -> io::Result<Self> {
+    pub(super) fn start(
+        command: &[OsString],
+        token: u64,
+        containment: Containment,
+    ) -> io::Result<Self> {
         let (link, other_end) = UnixStream::pair()?;
         link.set_nonblocking(true)?;
         fcntl_setfd(&other_end, FdFlags::empty())?;
-        process_tree::keep_exit_statuses();
         let children = SignalQueue::new(&[Signal::CHILD])?;
         // This path also works after an upgrade has replaced the file.
         let mut supervisor = Command::new("/proc/self/exe");
-        supervisor.arg0(supervisor::NAME).arg(other_end.as_raw_fd().to_string()).args(command);
-        supervisor.env("CMAN_LOCK_TOKEN", token.to_string());
-        if has_namespace {
+        supervisor.arg0(supervisor::NAME).arg(other_end.as_raw_fd().to_string());
+        match &containment {
+            Containment::Group(it) => supervisor.arg(it.group.path()),
             // systemctl refuses the private socket of a manager whose process it cannot see.
-            supervisor.env("SYSTEMCTL_FORCE_BUS", "1");
-        }
-        let supervisor = supervisor.spawn()?;
-        Ok(Self { supervisor, link, is_link_open: true, children, has_namespace, ending: None })
+            Containment::Namespace => supervisor.arg("").env("SYSTEMCTL_FORCE_BUS", "1"),
+            Containment::SupervisorOnly => supervisor.arg(""),
+        };
+        let supervisor = supervisor.args(command).env(TOKEN_VARIABLE, token.to_string()).spawn()?;
+        Ok(Self { supervisor, link, is_link_open: true, children, containment, ending: None })
+    }
+
+    /// The name and the id of each process that runs.
+    pub(super) fn processes(&self) -> Vec<String> {
+        let describe = |pid: Pid| {
+            Some(format!("{} ({})", one_line(&process_tree::name_of(pid)?), pid.as_raw_pid()))
+        };
+        let all = process_tree::descendants(Pid::from_child(&self.supervisor));
+        all.into_iter().filter_map(describe).collect()
     }
 
     pub(super) fn order(&self, order: Order) {
@@ -65,7 +82,8 @@ impl Job {
 
     /// Kills all processes, also if the supervisor is stopped.
     pub(super) fn kill(&self) {
-        let signal = if self.has_namespace { Signal::KILL } else { Signal::CONT };
+        let has_namespace = matches!(self.containment, Containment::Namespace);
+        let signal = if has_namespace { Signal::KILL } else { Signal::CONT };
         let _supervisor_has_ended = self.link.shutdown(Shutdown::Write);
         let _supervisor_has_ended = kill_process(Pid::from_child(&self.supervisor), signal);
     }
@@ -73,6 +91,9 @@ impl Job {
     /// Reads the reports of the supervisor. It closes the link when it begins to end, and has ended
     /// only when the kernel has removed all processes of its namespace.
     pub(super) fn progress(&mut self) -> Progress {
+        if let Containment::Group(group) = &mut self.containment {
+            group.keep_guarded();
+        }
         let mut report = [0; 2];
         while self.is_link_open {
             match self.link.read_exact(&mut report) {
@@ -82,9 +103,11 @@ impl Job {
             }
         }
         let _examined_below = self.children.take();
-        match self.supervisor.try_wait() {
-            Ok(None) => Progress::Running,
-            Ok(Some(status)) if self.has_namespace || status.code().is_some() => Progress::Ended,
+        match (self.supervisor.try_wait(), &self.containment) {
+            (Ok(None), _) => Progress::Running,
+            (_, Containment::Group(group)) if !group.kill() => Progress::Running,
+            (Ok(_), Containment::Group(_) | Containment::Namespace) => Progress::Ended,
+            (Ok(Some(status)), _) if status.code().is_some() => Progress::Ended,
             _ => Progress::Unknown,
         }
     }

@@ -1,6 +1,10 @@
 //! Obtains a lock, and lets the kernel kill this process if it would hold for too long (LK-03).
 
-use super::{FORWARDED, STOPPING, cannot, wait_for};
+use super::{
+    FORWARDED, STOPPING,
+    admission::{self, Admission},
+    cannot, wait_for,
+};
 use crate::{cluster::output, config::level};
 use cman_cli::{Failure, spelling};
 use cman_client::{
@@ -12,6 +16,7 @@ use cman_client::{
 use cman_io::{
     clock,
     kill_timer::KillTimer,
+    sched,
     signal_queue::{self, SignalQueue},
 };
 use cman_submit::Cluster;
@@ -29,6 +34,12 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a release is awaited. Without quorum it does not complete.
 const RELEASE_TIMEOUT: Duration = Duration::from_millis(500);
 
+/// How often a waiting job checks whether its node was drained.
+const ADMISSION_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long such a check may take. The timer runs meanwhile.
+const ADMISSION_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// Why a lock was not obtained.
 #[derive(Debug)]
 pub(super) enum Miss {
@@ -36,6 +47,8 @@ pub(super) enum Miss {
     TimedOut,
     /// The daemon ended during the wait.
     Closed,
+    /// This node, which has this name, takes no jobs.
+    Drained(String),
 }
 
 /// The end of one request.
@@ -43,7 +56,7 @@ enum Answer {
     Granted(Grant, Instant),
     Missed(Miss),
     Signal(Signal),
-    /// The grant was lost before this process saw it.
+    /// The grant was lost before this process saw it, or its admission is unknown.
     Outdated,
 }
 
@@ -72,10 +85,13 @@ impl Keeper {
         run_dir: &Path,
         cluster: impl Fn() -> Cluster,
         terms: &LockTerms,
+        mut admission: Option<Admission<'_>>,
         deadline: Instant,
     ) -> Result<Result<Self, Miss>, Failure> {
+        // A process that waits for swap misses its timer, which kills the work.
+        let _needs_privilege = sched::lock_memory();
         let is_level = |error: &Error| error.code() == Some(ErrorCode::Unsupported);
-        match Self::obtain_at_level(run_dir, terms, deadline)? {
+        match Self::obtain_at_level(run_dir, terms, &mut admission, deadline)? {
             Err(error) if is_level(&error) => {}
             result => return Ok(result?),
         }
@@ -84,7 +100,7 @@ impl Keeper {
             output::remark(message);
         }
         // Another node may have raised it, although this one has failed.
-        match (Self::obtain_at_level(run_dir, terms, deadline)?, raised) {
+        match (Self::obtain_at_level(run_dir, terms, &mut admission, deadline)?, raised) {
             (Err(error), Err(failure)) if is_level(&error) => {
                 let sentence = format!("Locks need feature level 2: {}", failure.sentence);
                 Err(Failure { sentence, ..failure })
@@ -96,12 +112,19 @@ impl Keeper {
     fn obtain_at_level(
         run_dir: &Path,
         terms: &LockTerms,
+        admission: &mut Option<Admission<'_>>,
         deadline: Instant,
     ) -> Result<Result<Result<Self, Miss>, Error>, Failure> {
         loop {
             let patience = deadline.since(clock::now()).clamp(STOP_TIME, REPLY_TIMEOUT);
+            // Even a short request would make the tries of the other nodes give up.
+            if let Some(admission) = admission
+                && let Some(node) = admission.drained_node(patience)?
+            {
+                return Ok(Ok(Err(Miss::Drained(node))));
+            }
             let mut request = Request::send(run_dir, terms, patience)?;
-            let answer = request.answer(deadline);
+            let answer = request.admitted_answer(admission.as_mut(), deadline);
             if let Ok(Answer::Granted(grant, held_at)) = answer {
                 return Ok(Ok(Ok(Self { request, grant, held_at, end: None })));
             }
@@ -120,6 +143,11 @@ impl Keeper {
 
     pub(super) const fn token(&self) -> u64 {
         self.grant.token
+    }
+
+    /// Replaces the note of the request.
+    pub(super) fn describe(&mut self, note: &str) {
+        let _next_check_fails = self.request.session.describe(self.request.id, note);
     }
 
     /// The signals that would otherwise end or stop this process.
@@ -173,6 +201,35 @@ impl Request {
         Ok(Self { id: session.request(terms.clone())?, session, timer, signals })
     }
 
+    /// Also ends the wait when the node is drained. A grant names its configuration, so a job is
+    /// either refused here, or held its lock before the drain, which then waits for it.
+    fn admitted_answer(
+        &mut self,
+        admission: Option<&mut Admission<'_>>,
+        deadline: Instant,
+    ) -> Result<Answer, Error> {
+        let Some(admission) = admission else { return self.answer(deadline) };
+        loop {
+            let grant = match self.answer(deadline.min(clock::now() + ADMISSION_INTERVAL))? {
+                Answer::Granted(grant, _) if !admission.covers(grant.config_version) => Some(grant),
+                Answer::Missed(Miss::TimedOut) if clock::now() < deadline => None,
+                answer => return Ok(answer),
+            };
+            match (admission.drained_node(ADMISSION_TIMEOUT / admission::REPLIES_MAX), grant) {
+                (Ok(Some(node)), _) => return Ok(Answer::Missed(Miss::Drained(node))),
+                (Ok(None), Some(grant)) => return Ok(self.confirm(grant)),
+                (Err(_), Some(_)) => return Ok(Answer::Outdated),
+                (_, None) => {}
+            }
+        }
+    }
+
+    fn confirm(&mut self, grant: Grant) -> Answer {
+        let Some(held_at) = self.session.held_at(&grant) else { return Answer::Outdated };
+        self.timer.set(held_at + STOP_TIME);
+        Answer::Granted(grant, held_at)
+    }
+
     fn answer(&mut self, deadline: Instant) -> Result<Answer, Error> {
         loop {
             // A waiter that is frozen would otherwise get the lock, and keep it for ever.
@@ -182,10 +239,7 @@ impl Request {
                 return Ok(Answer::Signal(arrival.signal));
             }
             match self.session.next_event(Some(Duration::ZERO))?.map(|event| event.change) {
-                Some(LockChange::Granted(grant)) => {
-                    let held_at = self.session.held_at(&grant);
-                    return Ok(held_at.map_or(Answer::Outdated, |at| Answer::Granted(grant, at)));
-                }
+                Some(LockChange::Granted(grant)) => return Ok(self.confirm(grant)),
                 Some(LockChange::Busy(why)) => return Ok(Answer::Missed(Miss::Busy(why))),
                 Some(LockChange::Refused(error)) => return Err(Error::Refused(error)),
                 Some(_) => return Err(Error::Unexpected),

@@ -1,5 +1,6 @@
 //! `cman lock list`.
 
+use super::job_mark::LockNote;
 use crate::cluster::{cli::Common, output};
 use cman_cli::Failure;
 use cman_client::{
@@ -55,7 +56,7 @@ fn object(request: &ListedLock, nodes: &[NodeStatus]) -> Value {
         "state": state(request),
         "token": request.token,
         "kind": kind,
-        "note": request.terms.note,
+        "note": LockNote::of(request).text,
         "waits_because": waits_because(request, nodes),
     })
 }
@@ -67,7 +68,7 @@ fn table(requests: &[ListedLock], nodes: &[NodeStatus]) -> String {
             name_or_id(request.node, nodes),
             state(request).to_owned(),
             request.token.map(|token| token.to_string()).unwrap_or_default(),
-            one_line(&request.terms.note),
+            one_line(LockNote::of(request).text),
             waits_because(request, nodes).unwrap_or_default(),
         ]
     };

@@ -6,12 +6,18 @@
 //! | [`keeper`] | obtains a lock, and lets the kernel kill this process if it holds for too long |
 //! | [`holding`] | runs the command while the lock is held |
 //! | [`job`], [`supervisor`] | the processes of the command, and the parent of them all |
+//! | [`containment`], [`job_group`] | what ends these processes if their parent cannot |
+//! | [`admission`], [`job_mark`] | a drained node takes no jobs, and a drain finds those that run |
 //! | [`list`] | `cman lock list` |
 //! | [`ctdb`] | `cman lock ctdb` |
 
+mod admission;
+mod containment;
 pub(crate) mod ctdb;
 mod holding;
 mod job;
+mod job_group;
+pub(crate) mod job_mark;
 mod keeper;
 pub(crate) mod list;
 pub(crate) mod run;

@@ -1,9 +1,12 @@
 //! `cman run`.
 
 use super::{
+    admission::Admission,
     cannot,
+    containment::ContainmentOptions,
     holding::{self, Outcome},
     job::Job,
+    job_mark::LockNote,
     keeper::{Keeper, Miss},
     parse_name,
     supervisor::{self, Ending},
@@ -15,7 +18,7 @@ use cman_client::{
     connection::REPLY_TIMEOUT,
     locks::{Hindrance, LockEnd, LockName, LockTerms},
 };
-use cman_io::{clock, process_tree};
+use cman_io::clock;
 use cman_overview::events::with_names;
 use cman_submit::Cluster;
 use cman_types::{Instant, Span};
@@ -38,6 +41,9 @@ const LOST: u8 = 76;
 /// The longest time of an option.
 const TIME_MAX: Duration = Duration::from_secs(366 * 24 * 3600);
 
+/// The most processes that a message names.
+const NAMED_MAX: usize = 10;
+
 #[derive(Args, Debug)]
 pub(crate) struct Run {
     /// The name of the lock
@@ -52,10 +58,12 @@ pub(crate) struct Run {
     /// Keep the lock for at least this time, such as 30s or 5m
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     hold_for: Option<Duration>,
-    /// Let the command see the other processes of the machine; the kernel then does not end it
-    #[arg(long)]
-    no_namespace: bool,
-    /// Report another holder, also without a terminal
+    /// Wait this long for processes that outlive the command, and then end them
+    #[arg(long, value_name = "TIME", value_parser = parse_time, default_value = "10s")]
+    linger: Duration,
+    #[command(flatten)]
+    containment: ContainmentOptions,
+    /// Report another holder and a missing control group, also without a terminal
     #[arg(short, long)]
     verbose: bool,
     /// The program and its arguments
@@ -90,12 +98,14 @@ impl Run {
         let limit = self.timeout.filter(|it| !it.is_zero());
         let limit = limit.or(self.is_try.then_some(REPLY_TIMEOUT));
         let deadline = limit.map_or(Instant::FAR, |limit| clock::now() + limit);
-        let is_verbose = self.verbose || io::stderr().is_terminal();
+        let is_verbose = self.is_verbose();
         // A try shows what a person will be waiting for.
-        let mut terms = LockTerms { is_try: self.is_try || is_verbose, ..self.terms() };
+        let (is_try, note) = (self.is_try || is_verbose, self.note(true));
+        let mut terms = LockTerms { is_try, note, ..LockTerms::new(self.name.clone()) };
         let name = &self.name;
         let sentence = loop {
-            match Keeper::obtain(&common.run_dir, &cluster, &terms, deadline)? {
+            let admission = Some(Admission::new(&common.run_dir));
+            match Keeper::obtain(&common.run_dir, &cluster, &terms, admission, deadline)? {
                 Ok(keeper) => return Ok(keeper),
                 Err(Miss::Busy(why)) if !self.is_try => {
                     output::remark(&format!("Waiting for {name}: {}.", named(common, &why)));
@@ -107,6 +117,9 @@ impl Run {
                 }
                 Err(Miss::Busy(why)) => break format!(": {}", named(common, &why)),
                 Err(Miss::TimedOut) => break format!(" in {}", Span(limit.unwrap_or_default())),
+                Err(Miss::Drained(node)) => {
+                    break format!(": {node} is drained until `cman node resume {node}`");
+                }
                 Err(Miss::Closed) => break ": the cluster daemon has ended".to_owned(),
             }
         };
@@ -114,44 +127,45 @@ impl Run {
         Err(Failure { status: NOT_OBTAINED, ..Failure::new(sentence, "") })
     }
 
+    fn is_verbose(&self) -> bool {
+        self.verbose || io::stderr().is_terminal()
+    }
+
     /// The note has no arguments, because they may be secret.
-    fn terms(&self) -> LockTerms {
+    fn note(&self, is_job: bool) -> String {
         let program = self.command.first().and_then(|path| Path::new(path).file_name());
-        let note = format!("{}, process {}", program.unwrap_or_default().display(), process::id());
-        LockTerms { note, ..LockTerms::new(self.name.clone()) }
+        let text = format!("{}, process {}", program.unwrap_or_default().display(), process::id());
+        LockNote { is_job, text: &text }.encode()
     }
 
     fn run_locked(&self, mut keeper: Keeper) -> Result<u8, Failure> {
         let until = keeper.held_at + self.hold_for.unwrap_or_default();
-        let job = match Job::start(&self.command, keeper.token(), self.enclose()) {
+        let job = match self.start(keeper.token()) {
             Ok(job) => job,
-            Err(error) => {
+            Err(failure) => {
                 keeper.release();
-                return Err(cannot("start a process")(error));
+                return Err(failure);
             }
         };
-        let outcome = holding::run(&mut keeper, job);
+        let outcome = holding::run(&mut keeper, job, self.linger);
         if !outcome.is_clean {
             drop(keeper);
             let advice = "The command was killed with it, but its children may still run.";
             return Err(Failure::new("The supervisor of the command was killed.", advice));
         }
-        if outcome.interrupt.is_none() {
+        if outcome.interrupt.is_none() && clock::now() < until {
+            // A drain has nothing to wait for any more.
+            keeper.describe(&self.note(false));
             holding::keep(&mut keeper, until);
         }
         keeper.release();
+        report_leftovers(&outcome.leftovers);
         self.status(&outcome)
     }
 
-    /// Returns whether the command gets a PID namespace.
-    fn enclose(&self) -> bool {
-        let warn = |error: &io::Error| {
-            output::remark(&format!(
-                "Warning: no PID namespace: {error}. Children of the command can outlive the \
-                 lock. Run this as root, or accept that with --no-namespace."
-            ));
-        };
-        !self.no_namespace && process_tree::enclose_next_child().inspect_err(warn).is_ok()
+    fn start(&self, token: u64) -> Result<Job, Failure> {
+        let containment = self.containment.prepare(self.is_verbose())?;
+        Job::start(&self.command, token, containment).map_err(cannot("start a process"))
     }
 
     fn status(&self, outcome: &Outcome) -> Result<u8, Failure> {
@@ -171,6 +185,19 @@ impl Run {
         }
         Ok(outcome.ending.unwrap_or(killed_by(Signal::KILL)).status())
     }
+}
+
+/// Call this after the release, because writing may block for longer than the timer permits.
+fn report_leftovers(processes: &[String]) {
+    let named = match processes.len() {
+        0 => return,
+        1..=NAMED_MAX => processes.join(", "),
+        count => format!("{} and {} more", processes[..NAMED_MAX].join(", "), count - NAMED_MAX),
+    };
+    output::remark(&format!(
+        "Processes that outlived the command were killed: {named}. Let the command wait for them, \
+         or give them more time with --linger."
+    ));
 }
 
 /// A hindrance with the names of its nodes, if the daemon provides them.

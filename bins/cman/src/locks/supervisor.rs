@@ -1,13 +1,16 @@
 //! The parent of a command of `cman run`, and of all its orphans. It ends after the last of them.
 //!
-//! It is the first process of a PID namespace, so that its end kills all others. The command cannot
-//! take that place: process 1 gets no signal without a handler, and has to reap orphans. Without
-//! the privilege for a namespace it is a subreaper, and kills the others by itself.
+//! It is a subreaper outside of the control group of the job, so it also finds and kills processes
+//! that have left the group, as those of `su -` do. In a PID namespace it is the first process,
+//! whose end kills all others. The command cannot take that place: process 1 gets no signal without
+//! a handler, and has to reap orphans.
 
 use super::{FORWARDED, cannot, wait_for};
 use crate::cluster::output;
 use cman_cli::{FAILED, Failure, spelling};
-use cman_io::{inherited_fds, process_tree, signal_queue::SignalQueue};
+use cman_io::{
+    control_group::ControlGroup, inherited_fds, process_tree, sched, signal_queue::SignalQueue,
+};
 use rustix::{
     io::Errno,
     process::{
@@ -95,17 +98,19 @@ impl Ending {
     }
 }
 
-/// The arguments are the number of the socket to `cman run`, and the command.
+/// The arguments are the number of the socket to `cman run`, the directory of the control group or
+/// an empty word, and the command.
 pub(crate) fn main() -> ExitCode {
     spelling::set_program(spelling::CMAN);
     let mut args = env::args_os().skip(1);
     let link = args.next().and_then(|number| inherited_fds::take(number.to_str()?.parse().ok()?));
+    let group = args.next().filter(|it| !it.is_empty()).map(|it| ControlGroup::at(it.into()));
     let (Some(link), Some(program)) = (link.map(UnixStream::from), args.next()) else {
         output::remark("This is a part of `cman run`.");
         return ExitCode::FAILURE;
     };
-    match start(&link, &program, args) {
-        Ok(Some((command, children))) => supervise(&link, command, &children),
+    match start(&link, group.as_ref(), &program, args) {
+        Ok(Some((command, children))) => supervise(&link, group.as_ref(), command, &children),
         Ok(None) => {}
         Err(failure) => {
             output::failure(&failure, false);
@@ -118,6 +123,7 @@ pub(crate) fn main() -> ExitCode {
 /// Starts the command, unless `cman run` has ended already.
 fn start(
     link: &UnixStream,
+    group: Option<&ControlGroup>,
     program: &OsString,
     arguments: impl Iterator<Item = OsString>,
 ) -> Result<Option<(Pid, SignalQueue)>, Failure> {
@@ -132,7 +138,11 @@ fn start(
     if rustix::event::poll(&mut hung_up, Some(&rustix::event::Timespec::default())) != Ok(0) {
         return Ok(None);
     }
-    match process_tree::supervise(Command::new(program).args(arguments)).spawn() {
+    let mut command = Command::new(program);
+    if let Some(group) = group {
+        group.enclose(&mut command).map_err(cannot(&format!("use {}", group.path().display())))?;
+    }
+    match process_tree::supervise(command.args(arguments)).spawn() {
         Ok(command) => Ok(Some((Pid::from_child(&command), children))),
         Err(error) => {
             let is_missing = error.kind() == ErrorKind::NotFound;
@@ -150,6 +160,7 @@ fn adopt_all(link: &UnixStream) -> io::Result<SignalQueue> {
     process_tree::require_descendants_visible()?;
     set_child_subreaper(Some(getpid()))?;
     rustix::thread::set_name(c"cman-supervisor")?;
+    let _needs_privilege = sched::lock_memory();
     link.set_nonblocking(true)?;
     SignalQueue::new(&[Signal::CHILD])
 }
@@ -158,7 +169,12 @@ fn report(mut link: &UnixStream, ending: Ending) {
     let _parent_has_ended = link.write(&ending.encode());
 }
 
-fn supervise(mut link: &UnixStream, command: Pid, children: &SignalQueue) {
+fn supervise(
+    mut link: &UnixStream,
+    group: Option<&ControlGroup>,
+    command: Pid,
+    children: &SignalQueue,
+) {
     let mut command = Some(command);
     let mut order = [0; 2];
     loop {
@@ -179,6 +195,7 @@ fn supervise(mut link: &UnixStream, command: Pid, children: &SignalQueue) {
                 wait_for(&[link.as_fd(), children.as_fd()], None);
             }
             Err(_) => {
+                let _repeated = group.map(ControlGroup::kill);
                 process_tree::signal_descendants(Signal::KILL);
                 wait_for(&[children.as_fd()], Some(KILL_INTERVAL));
             }

@@ -1,22 +1,96 @@
 //! `cman node drain` and `cman node resume`.
 
 use super::{Goal, Services, listing::Snapshot};
-use crate::config::{answer::Answer, explain};
+use crate::{
+    cluster::deadline::timed_out,
+    config::{answer::Answer, explain},
+    locks::job_mark::{LockNote, enclosing_token},
+};
 use cman_cli::Failure;
+use cman_client::{Connection, locks::ListedLock};
+use cman_types::{NodeId, text::one_line};
+use serde_json::Value;
+use std::time::Duration;
+
+/// How often the locks are listed while jobs run.
+const JOB_POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+const JOB_ADVICE: &str = "The node stays drained, and its jobs go on. Repeat this with \
+                          `--timeout 0` to wait without a limit, or end those processes there.";
+
+/// The locks that a node holds, without those of services.
+struct HeldLocks {
+    jobs: Vec<ListedLock>,
+    /// CTDB and programs with the library may hold theirs for ever.
+    others: Vec<ListedLock>,
+}
+
+impl HeldLocks {
+    fn read(daemon: &mut Connection, node: NodeId) -> Result<Self, Failure> {
+        let mut held = daemon.locks()?;
+        held.retain(|it| it.node == node && it.token.is_some() && !it.terms.name.is_service());
+        // A job that drains its own node would wait for itself.
+        let own = enclosing_token();
+        let is_awaited = |it: &ListedLock| LockNote::of(it).is_job && it.token != own;
+        let (jobs, others) = held.into_iter().partition(is_awaited);
+        Ok(Self { jobs, others })
+    }
+}
+
+fn described(locks: &[ListedLock]) -> String {
+    let one = |it: &ListedLock| format!("{} ({})", it.terms.name, one_line(LockNote::of(it).text));
+    locks.iter().map(one).collect::<Vec<_>>().join(", ")
+}
+
+fn names(locks: &[ListedLock]) -> Value {
+    locks.iter().map(|it| it.terms.name.as_str()).collect()
+}
 
 impl Services<'_> {
     /// `cman node drain`.
     pub(crate) fn drain(&self, node: &str) -> Result<Answer, Failure> {
         let config = self.configuration()?;
         let id = explain::node(&config, node)?;
-        let before = Snapshot::read(&mut self.common.connect_admin()?)?;
+        let mut daemon = self.common.connect_admin()?;
+        let before = Snapshot::read(&mut daemon)?;
         let answer = self.change(|file| cman_edit::drain_node(file, node, true))?;
+        let jobs = HeldLocks::read(&mut daemon, id)?.jobs;
+        if !jobs.is_empty() && !self.common.json {
+            cman_cli::message(&format!("Waiting for the jobs on {node}: {}.", described(&jobs)));
+        }
         let enabled = config.services.iter().filter(|it| it.enabled).map(|it| it.name.as_str());
         let moving: Vec<_> = enabled.filter(|name| before.status(name).node == Some(id)).collect();
         let mut answer = self.conclude(answer, &moving, Goal::RunsAnew(&before))?;
+        let others = self.wait_for_jobs(&mut daemon, id, node)?.others;
+        if !others.is_empty() {
+            let locks = described(&others);
+            answer.messages.push(format!("A drain does not wait for these locks: {locks}."));
+        }
         let drained = format!("{node} runs no service until `cman node resume {node}`.\n");
         answer.text.extend(drained.bytes());
-        Ok(answer)
+        Ok(answer.with_key("jobs", names(&jobs)).with_key("locks", names(&others)))
+    }
+
+    fn wait_for_jobs(
+        &self,
+        daemon: &mut Connection,
+        id: NodeId,
+        node: &str,
+    ) -> Result<HeldLocks, Failure> {
+        loop {
+            let held = HeldLocks::read(daemon, id)?;
+            let obstacle = if !held.jobs.is_empty() {
+                format!("Jobs still run on {node}: {}", described(&held.jobs))
+            } else if !daemon.status()?.quorum.quorate {
+                format!("Without quorum this node cannot list the jobs on {node}")
+            } else {
+                return Ok(held);
+            };
+            if self.deadline.has_passed() {
+                return Err(timed_out(format!("The time is over. {obstacle}."), JOB_ADVICE));
+            }
+            self.deadline.sleep(JOB_POLL_INTERVAL);
+        }
     }
 
     /// `cman node resume`.

@@ -52,7 +52,7 @@ pub(super) enum NodeVerb {
         #[arg(long)]
         force: bool,
     },
-    /// Move the services of a node away, and keep them away
+    /// Move the services of a node away, wait for its jobs, and keep both away
     #[command(after_help = "Example:\n  cman node drain n2")]
     Drain {
         /// Name or id of the node
@@ -60,7 +60,7 @@ pub(super) enum NodeVerb {
         #[command(flatten)]
         patience: Patience,
     },
-    /// Let a drained node run services again
+    /// Let a drained node run services and jobs again
     Resume {
         /// Name or id of the node
         node: String,

@@ -6,6 +6,7 @@ mod formats;
 mod from_source;
 mod guard;
 mod handbook;
+mod jobs;
 mod other_packages;
 mod pacemaker;
 mod pcs;

@@ -1,6 +1,8 @@
 //! `cman run` and `cman lock` with real daemons.
 
 mod command;
+mod control_group;
+mod drain;
 mod exclusion;
 mod level;
 mod mutex_helper;
@@ -119,11 +121,12 @@ impl Background {
         Ok(kill_process(Pid::from_child(&self.child), signal)?)
     }
 
-    /// Its only child.
+    /// Its youngest child.
     fn supervisor(&self) -> Result<Pid> {
         let pid = self.child.id();
         let children = fs::read_to_string(format!("/proc/{pid}/task/{pid}/children"))?;
-        Pid::from_raw(children.trim().parse()?).context("no child")
+        Pid::from_raw(children.split_whitespace().last().context("no child")?.parse()?)
+            .context("no child")
     }
 
     fn end(&mut self, cluster: &Cluster) -> Result<ExitStatus> {

@@ -43,11 +43,12 @@ fn input_arguments_descriptors_and_ignored_signals_reach_the_command() -> Result
 }
 
 #[test]
-fn the_command_has_its_own_proc_and_shares_other_mounts() -> Result<()> {
+fn in_a_namespace_the_command_has_its_own_proc_and_shares_other_mounts() -> Result<()> {
     let cluster = with_locks(1)?;
     // The script has a mount namespace of its own, whose mounts are shared as under systemd.
     let text = r#"mount --make-rprivate / && mount --make-rshared / && mkdir mounted &&
-        cman run job -- sh -c 'cat /proc/1/comm /proc/$$/comm; mount -t tmpfs none mounted' &&
+        cman run job --namespace -- \
+            sh -c 'cat /proc/1/comm /proc/$$/comm; mount -t tmpfs none mounted' &&
         cat /proc/$$/comm && stat --file-system --format %T mounted && findmnt -no SOURCE mounted"#;
     let mut outer = script(&cluster, r#"exec unshare --mount sh -c "$0""#)?;
     let output = succeeds(outer.arg(text))?;
@@ -58,10 +59,51 @@ fn the_command_has_its_own_proc_and_shares_other_mounts() -> Result<()> {
 #[test]
 fn without_the_privilege_it_warns_and_ends_what_is_left() -> Result<()> {
     let cluster = with_locks(1)?;
-    let text = "setpriv --bounding-set -sys_admin cman run job -- \
+    let text = "setpriv --bounding-set -sys_admin cman run job --linger 0 -- \
         flock witness setsid --fork sleep 120 && flock --nonblock witness echo free";
     let output = printed(&ends_with(&mut script(&cluster, text)?, 0)?);
     expect_words(&output, &["Warning: no PID namespace", "--no-namespace", "free"])
+}
+
+#[test]
+fn a_namespace_is_explained_as_a_fallback_and_required_as_an_option() -> Result<()> {
+    let cluster = with_locks(1)?;
+    let fallback = printed(&ends_with(&mut run(&cluster, 1, "job -v", "cat /proc/1/comm")?, 0)?);
+    expect_words(&fallback, &["No control group", "cman-supervisor"])?;
+    let text = "setpriv --bounding-set -sys_admin cman run job --namespace -- true";
+    let refused = printed(&ends_with(&mut script(&cluster, text)?, 1)?);
+    expect_words(&refused, &["Cannot create a PID namespace"])
+}
+
+#[test]
+fn work_in_the_background_finishes_under_the_lock_or_is_reported() -> Result<()> {
+    let cluster = with_locks(1)?;
+    let text = "cman run job -- sh -c '(sleep 1; cman lock list) & exit 3'";
+    let finished = ends_with(&mut script(&cluster, text)?, 3)?;
+    ensure!(finished.stderr.is_empty(), "{}", printed(&finished));
+    expect_words(&printed(&finished), &["holds"])?;
+    let killed = ends_with(&mut run(&cluster, 1, "job --linger 1", "sleep 120 &")?, 0)?;
+    expect_words(&printed(&killed), &["were killed: sleep (", "--linger"])
+}
+
+#[test]
+fn a_signal_ends_the_wait_for_work_in_the_background() -> Result<()> {
+    let cluster = with_locks(1)?;
+    let text = "(while kill -0 $$; do sleep 0.05; done; echo alone; sleep 120) &";
+    let mut holder = Background::start(&cluster, run(&cluster, 1, "job --linger 1h", text)?)?;
+    holder.wait_for(&cluster, "alone")?;
+    holder.signal(Signal::TERM)?;
+    holder.ends_with(&cluster, 0)?;
+    expect_words(&holder.output(), &["were killed"])
+}
+
+#[test]
+fn it_runs_with_another_boot_id_than_the_daemon_and_without_one() -> Result<()> {
+    let cluster = with_locks(1)?;
+    let text = "random=/proc/sys/kernel/random; cat $random/uuid > other &&
+        mount --bind other $random/boot_id && cman run job --no-namespace -- true &&
+        mount -t tmpfs none $random && cman run job --no-namespace -- true";
+    succeeds(script(&cluster, r#"exec unshare --mount sh -c "$0""#)?.arg(text)).map(drop)
 }
 
 #[test]

@@ -1,4 +1,6 @@
 //! All processes of a holder have ended before its successor starts (LK-03, LK-04, LK-07).
+//!
+//! The nodes of a lab have no control groups, so these jobs get a PID namespace.
 
 use super::{Background, LOST, SOON, cman, run, succeeds, wait_for_requests, with_locks};
 use anyhow::{Context, Result, ensure};
@@ -7,7 +9,7 @@ use rustix::process::{Signal, kill_process};
 use std::os::unix::process::ExitStatusExt;
 
 /// Each of its processes ignores SIGTERM, and keeps a lock of this machine's kernel until it ends.
-const STUBBORN: &str = r#"
+pub(super) const STUBBORN: &str = r#"
     exec 9>> witness
     flock --nonblock 9 || echo OVERLAP
     trap '' TERM

@@ -1,0 +1,47 @@
+//! `cman run` under systemd.
+
+use crate::{SOON, cluster};
+use anyhow::{Context, Result, ensure};
+use cman_e2e::machines::Machines;
+
+/// Its child ignores SIGTERM, has a session of its own, and keeps a lock of the kernel.
+const JOB: &str = r#"cman run job -- sh -c 'trap "" TERM
+    setsid flock /run/witness sh -c "touch /run/started; sleep 600" & wait'"#;
+
+const GROUPS: &str = "find /sys/fs/cgroup -name 'cman-job-*' 2>/dev/null || true";
+
+#[test]
+fn a_job_sees_the_machine_and_ends_with_its_unit_or_with_cman() -> Result<()> {
+    let machines = cluster(1)?;
+    machines.run(1, "cman run job -- grep -x systemd /proc/1/comm")?;
+    // Each of these has a new /proc, which lacks the boot id of the container.
+    machines.run(1, "cman run outer --namespace -- cman run inner -- true")?;
+    for setting in ["ProtectKernelTunables=yes", "ProcSubset=pid", "ProtectControlGroups=yes"] {
+        machines.run(1, &format!("systemd-run --wait --pipe -p {setting} cman run job -- true"))?;
+    }
+    // With `KillMode=process`, as in the unit of cron, systemd does not help.
+    for (unit, kill_mode, fault) in [
+        ("stopped", "control-group", "systemctl stop stopped"),
+        ("killed", "process", "kill -KILL $(pidof cman-supervisor cman cmand)"),
+        ("frozen", "process", "kill -STOP $(pidof cman-supervisor cman cmand)"),
+    ] {
+        start_job(&machines, unit, kill_mode).context(unit)?;
+        machines.run(1, &format!("{fault}; flock --timeout 10 /run/witness rm /run/started"))?;
+        machines.wait("the group is removed", SOON, || Ok(machines.run(1, GROUPS)?.is_empty()))?;
+    }
+    Ok(())
+}
+
+/// Starts the job in a unit, and checks its control group and the memory of `cman run`.
+fn start_job(machines: &Machines, unit: &str, kill_mode: &str) -> Result<()> {
+    let succeeds = |script| machines.wait(script, SOON, || Ok(machines.run(1, script).is_ok()));
+    succeeds("cman run job --try -- true")?;
+    let options = format!("--unit {unit} -p KillMode={kill_mode} -p TimeoutStopSec=1");
+    machines.run(1, &format!("systemd-run {options} {JOB}"))?;
+    succeeds("test -e /run/started")?;
+    let groups = machines.run(1, GROUPS)?;
+    ensure!(groups.contains(&format!("/{unit}.service/cman-job-")), "the groups are: {groups}");
+    let main = format!("systemctl show --property=MainPID --value {unit}");
+    let is_locked = |pid| format!("grep 'VmLck:.*[1-9]' /proc/$({pid})/status");
+    machines.run(1, &[&main, "pidof -s cman-supervisor"].map(is_locked).join(" && ")).map(drop)
+}

@@ -1,0 +1,55 @@
+//! Jobs and `cman node drain`.
+
+use super::{
+    Background, NOT_OBTAINED, cman, command::script, ends_with, run, succeeds, wait_for_requests,
+    with_locks,
+};
+use anyhow::{Result, ensure};
+use cman_e2e::attempt::{expect_words, printed};
+
+#[test]
+fn a_drain_waits_for_a_job_and_lets_it_take_further_locks() -> Result<()> {
+    let cluster = with_locks(2)?;
+    let text = "exec cman run backup -- sh -c 'echo holds; read x; cman run step -- true'";
+    let mut job = Background::start(&cluster, script(&cluster, text)?)?;
+    job.wait_for(&cluster, "holds")?;
+    let late = ends_with(&mut cman(&cluster, 2, "node drain n1 --timeout 1")?, 2)?;
+    expect_words(&printed(&late), &["Jobs still run on n1: backup (sh, process"])?;
+    let mut drain = Background::start(&cluster, cman(&cluster, 2, "node drain n1")?)?;
+    drain.wait_for(&cluster, "Waiting for the jobs on n1: backup")?;
+    job.type_in("\n")?;
+    job.ends_with(&cluster, 0)?;
+    drain.ends_with(&cluster, 0)
+}
+
+#[test]
+fn a_drained_node_starts_neither_new_nor_waiting_jobs() -> Result<()> {
+    let cluster = with_locks(2)?;
+    let start =
+        |node, name| Background::start(&cluster, run(&cluster, node, name, "echo ran; cat")?);
+    let (mut short, long) = (start(2, "short")?, start(2, "long")?);
+    short.wait_for(&cluster, "ran").and(long.wait_for(&cluster, "ran"))?;
+    let waiters = [start(1, "short")?, start(1, "long")?];
+    wait_for_requests(&cluster, 4)?;
+    succeeds(&mut cman(&cluster, 1, "node drain n1")?)?;
+    // One waiter gets its lock right after the drain, and the other one never.
+    drop(short.child.stdin.take());
+    for mut job in waiters.into_iter().chain([start(1, "new --try")?]) {
+        job.ends_with(&cluster, NOT_OBTAINED)?;
+        expect_words(&job.output(), &["n1 is drained", "cman node resume n1"])?;
+        ensure!(!job.output().contains("ran"), "{}", job.output());
+    }
+    succeeds(&mut run(&cluster, 2, "new --try", "true")?)?;
+    succeeds(&mut cman(&cluster, 1, "node resume n1")?)?;
+    succeeds(&mut run(&cluster, 1, "new", "true")?).map(drop)
+}
+
+#[test]
+fn a_drain_does_not_wait_for_ctdb_an_ended_job_or_its_own_job() -> Result<()> {
+    let cluster = with_locks(1)?;
+    let ctdb = Background::start(&cluster, cman(&cluster, 1, "lock ctdb")?)?;
+    let ended = Background::start(&cluster, run(&cluster, 1, "daily --hold-for 1h", "echo ran")?)?;
+    ctdb.wait_for(&cluster, "0").and(ended.wait_for(&cluster, "ran"))?;
+    let drain = ends_with(&mut script(&cluster, "cman run upgrade -- cman node drain n1")?, 0)?;
+    expect_words(&printed(&drain), &["does not wait for", "(CTDB, ", "daily (", "upgrade ("])
+}
