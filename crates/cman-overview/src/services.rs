@@ -82,14 +82,28 @@ pub fn table(rows: &[ServiceRow]) -> Vec<String> {
 
 /// The problems of a service, one sentence each.
 pub(crate) fn troubles(service: &ServiceStatus, nodes: &[NodeStatus]) -> Vec<String> {
-    let own = &service.name;
-    match service.state {
-        ServiceState::Down => vec![format!("service {own} runs nowhere: {}", service.reason)],
-        ServiceState::Unknown => Vec::new(),
-        _ => {
-            let unwanted = service.obstacles.iter().filter(|it| !it.is_intended);
-            let sentence = |node, text| format!("service {own} cannot run on {node}: {text}");
-            unwanted.map(|it| sentence(name(it.node, nodes), &it.text)).collect()
+    let ServiceStatus { name: own, reason, .. } = service;
+    let of_holder = match (service.state, service.node.map(|node| name(node, nodes))) {
+        (ServiceState::Unknown, _) => return Vec::new(),
+        (ServiceState::Down, None) => return vec![format!("service {own} runs nowhere: {reason}")],
+        (ServiceState::Down, Some(node)) => {
+            Some(format!("service {own} is down on {node}: {reason}"))
         }
-    }
+        (_, Some(node)) if is_unhealthy(service) => {
+            Some(format!("service {own} is unhealthy on {node}: {reason}"))
+        }
+        _ => None,
+    };
+    let unwanted = service.obstacles.iter().filter(|it| !it.is_intended);
+    let sentence = |node, text| format!("service {own} cannot run on {node}: {text}");
+    of_holder
+        .into_iter()
+        .chain(unwanted.map(|it| sentence(name(it.node, nodes), &it.text)))
+        .collect()
+}
+
+/// Whether a service runs although its check fails, or its interface has a problem.
+#[must_use]
+pub fn is_unhealthy(service: &ServiceStatus) -> bool {
+    service.state == ServiceState::Running && !service.reason.is_empty()
 }

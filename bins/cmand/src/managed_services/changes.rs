@@ -113,9 +113,18 @@ impl Last {
         is_member: impl Fn(NodeId) -> bool,
     ) -> ServiceEvent {
         let ServiceStatus { name: own, state, node, reason, .. } = service.clone();
+        // An alarm about a holder, or its end, is no move.
+        let stays = self.shown.as_ref().is_some_and(|shown| shown.1 == node) || !reason.is_empty();
         let previous = std::mem::replace(&mut self.ran_on, node);
+        let previous = previous.filter(|_| !(stays && previous == node));
         let stopped_because = std::mem::take(&mut self.stopped_because);
         let mut text = match (state, node) {
+            (ServiceState::Down, Some(node)) => {
+                format!("service {own} is down on {}: {reason}", name(node, config))
+            }
+            (_, Some(node)) if !reason.is_empty() => {
+                format!("service {own} is unhealthy on {}: {reason}", name(node, config))
+            }
             (_, Some(node)) => format!("service {own} runs on {}", name(node, config)),
             (ServiceState::Stopped, _) => format!("service {own} is stopped"),
             _ => format!("service {own} runs nowhere: {reason}"),
@@ -168,5 +177,8 @@ mod tests {
         assert_eq!(update(3000, ServiceState::Down, None, "fencing"), down);
         assert_eq!(update(4000, ServiceState::Down, None, "fencing"), "");
         assert_eq!(update(5000, ServiceState::Running, Some(2), ""), "service web runs on n2");
+        let alarm = "service web is unhealthy on n2: no carrier";
+        assert_eq!(update(6000, ServiceState::Running, Some(2), "no carrier"), alarm);
+        assert_eq!(update(7000, ServiceState::Running, Some(2), ""), "service web runs on n2");
     }
 }

@@ -6,12 +6,9 @@ use cman_ipc::{
     locks::{Hindrance, ListedLock},
     services::{ServiceObstacle, ServiceState, ServiceStatus},
 };
-use cman_types::{NodeSet, text};
+use cman_types::{NodeSet, holder_state::HolderState, text};
 
 const NO_KEEPER: &str = "cman-services.service does not run there";
-/// How the notes of a holder begin that has not started its work yet, or ends it.
-const STARTING: &str = "starting";
-const STOPPING: &str = "stopping";
 
 /// What the state of a service follows from.
 #[derive(Clone, Copy, Debug)]
@@ -54,7 +51,12 @@ impl Facts<'_> {
             }
             (None, Some(Hindrance::Held(node))) => {
                 let reason = format!("its unit still stops on {}", name(node, self.config));
-                (ServiceState::Waiting, reason)
+                match occupier.map(|it| of_holder(&it.terms.note)) {
+                    Some((ServiceState::Down, why)) => {
+                        (ServiceState::Down, format!("{reason}: {why}"))
+                    }
+                    _ => (ServiceState::Waiting, reason),
+                }
             }
             (None, Some(hindrance)) => (ServiceState::Down, self.named(&hindrance.to_string())),
             (None, None) => (ServiceState::Down, self.no_candidate(&obstacles)),
@@ -81,6 +83,7 @@ impl Facts<'_> {
         service.rank(node).filter(|_| self.members.contains(node.id))?;
         let text = match requests.iter().find(|it| it.node == node.id) {
             Some(it) if it.token.is_some() || it.terms.is_candidate => return None,
+            Some(it) if it.terms.is_occupied => HolderState::from_note(&it.terms.note).reason(),
             Some(it) => text::one_line(&it.terms.note),
             None => NO_KEEPER.to_owned(),
         };
@@ -101,14 +104,18 @@ impl Facts<'_> {
     }
 }
 
+/// KP-01: a start or a stop that does not end by itself at a known time counts as down.
 fn of_holder(note: &str) -> (ServiceState, String) {
-    let after =
-        |word| Some(text::one_line(note.strip_prefix(word)?.trim_start_matches([':', ' '])));
-    match (after(STARTING), after(STOPPING)) {
-        _ if note.is_empty() => (ServiceState::Running, String::new()),
-        (Some(reason), _) => (ServiceState::Starting, reason),
-        (None, reason) => (ServiceState::Stopping, reason.unwrap_or_else(|| text::one_line(note))),
-    }
+    let holder = HolderState::from_note(note);
+    let state = match holder {
+        HolderState::Starting => ServiceState::Starting,
+        HolderState::Running | HolderState::Unhealthy(_) => ServiceState::Running,
+        HolderState::Stopping(_) => ServiceState::Stopping,
+        HolderState::NotUp(_) | HolderState::StopDelayed(_) | HolderState::Stuck(_) => {
+            ServiceState::Down
+        }
+    };
+    (state, holder.reason())
 }
 
 #[cfg(test)]
@@ -160,6 +167,18 @@ pub(super) mod tests {
         stray.terms.is_occupied = true;
         assert_eq!(shown(&[stray], true), ("waiting", None, "its unit still stops on n1".into()));
         assert_eq!(shown(&[], false).0, "unknown");
+    }
+
+    /// KP-01
+    #[test]
+    fn a_holder_that_neither_starts_nor_stops_is_down() {
+        let of = |state: HolderState| shown(&[request(1, Some(4), None, &state.to_string())], true);
+        assert_eq!(
+            of(HolderState::Stuck("busy".into())),
+            ("down", Some(1), "cannot stop: busy".into())
+        );
+        assert_eq!(of(HolderState::NotUp("slow".into())), ("down", Some(1), "slow".into()));
+        assert_eq!(of(HolderState::Unhealthy("ill".into())), ("running", Some(1), "ill".into()));
     }
 
     #[test]

@@ -192,6 +192,12 @@ impl Page {
         self.gauge("service_running", "Whether a service runs", runs);
         let is_down = each(|it| f64::from(it.state == ServiceState::Down));
         self.gauge("service_down", "Whether a service should run, and cannot", is_down);
+        let is_unhealthy = each(|it| f64::from(cman_overview::services::is_unhealthy(it)));
+        self.gauge(
+            "service_unhealthy",
+            "Whether a service runs, and fails its check",
+            is_unhealthy,
+        );
         let standby = each(|it| float(it.standby.len() as u64));
         self.gauge("service_standby_nodes", "Nodes that could take a service over", standby);
         let place = |it: &ServiceStatus| {
