@@ -14,6 +14,10 @@ use std::{
     time::Duration,
 };
 
+/// The kernel spares the keeper when memory is short, which a check must not inherit.
+const AS_ORDINARY_PROCESS: &str =
+    r#"echo 0 2>/dev/null >/proc/self/oom_score_adj; exec /bin/sh -c "$0""#;
+
 /// Waits until the check ends, its time is over, or `cancel` is woken. Nothing of its process
 /// group remains, because that could keep a file system busy.
 pub(crate) fn run(
@@ -23,7 +27,10 @@ pub(crate) fn run(
 ) -> Result<(), String> {
     let failed = |error: io::Error| format!("it cannot be run: {error}");
     let mut shell = Command::new("/bin/sh");
-    shell.arg("-c").arg(&check.command).envs(variables.iter().cloned()).current_dir("/");
+    shell
+        .args(["-c", AS_ORDINARY_PROCESS, &check.command])
+        .envs(variables.iter().cloned())
+        .current_dir("/");
     shell.stdin(Stdio::null()).stdout(Stdio::null()).process_group(0);
     let mut shell = shell.spawn().map_err(failed)?;
     let pid = Pid::from_child(&shell);
@@ -64,7 +71,7 @@ mod tests {
 
     fn result(command: &str, cancel: &Waker) -> Result<(), String> {
         let (command, time) = (command.to_owned(), Duration::from_secs(1));
-        let check = ServiceCheck { command, interval: time, timeout: time };
+        let check = ServiceCheck { command, interval: time, timeout: time, grace: time };
         run(&check, &[("CMAN_SERVICE", "web".to_owned())], cancel)
     }
 

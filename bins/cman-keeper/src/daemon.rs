@@ -7,10 +7,11 @@ use crate::{
 };
 use cman_client::{
     Connection, Error, LockSession, Socket,
-    ipc::Event,
+    ipc::{Event, paths::REMOVED_FILE},
     locks::{LockName, MoveTarget},
 };
 use cman_config::Parsed;
+use cman_keeper_core::{Plan, Work};
 use cman_types::NodeId;
 use std::{path::Path, thread, time::Duration};
 
@@ -26,7 +27,15 @@ pub(crate) struct Situation {
     pub(crate) own: NodeId,
 }
 
-fn connect(run_dir: &Path) -> Result<Connection, Error> {
+impl Situation {
+    /// The services that are meant for this node.
+    pub(crate) fn services(&self) -> Vec<(Work, Plan)> {
+        let planned = |it| Some((Work::of(it), Plan::of(it, &self.parsed, self.own)?));
+        self.parsed.config.services.iter().filter_map(planned).collect()
+    }
+}
+
+pub(crate) fn connect(run_dir: &Path) -> Result<Connection, Error> {
     Connection::open(run_dir, Socket::Admin, PROGRAM)
 }
 
@@ -74,8 +83,13 @@ pub(crate) fn open_session(run_dir: &Path, outbox: &Outbox) {
         outbox.send(Message::Connected(Box::new(session)));
         Ok(())
     };
+    let mut is_removed = false;
     // `follow` reports why it fails.
     while open().is_err() {
+        if !is_removed && run_dir.join(REMOVED_FILE).exists() {
+            is_removed = true;
+            outbox.send(Message::Removed);
+        }
         thread::sleep(CONNECT_PAUSE);
     }
 }

@@ -1,9 +1,10 @@
 //! How other threads report to the main thread.
 
-use crate::{daemon::Situation, service::UnitState};
+use crate::daemon::Situation;
 use cman_client::LockSession;
 use cman_io::waker::Waker;
-use cman_types::Instant;
+use cman_keeper_core::{Input, Peers, inquiry::Line};
+use cman_types::lock::LockName;
 use std::{
     collections::BTreeMap,
     io,
@@ -17,14 +18,23 @@ pub(crate) enum Message {
     Configured(Box<Situation>),
     /// Nodes have joined its view.
     Merged,
-    /// The states of units at `at` or later.
+    /// The daemon has ended because the cluster no longer has this node.
+    Removed,
+    /// What the units of a slot report after this number of its orders.
     Units {
-        states: BTreeMap<String, UnitState>,
-        at: Instant,
+        slot: u64,
+        orders: u64,
+        input: Input,
     },
-    /// The start, stop or check with this number has ended.
-    Done {
-        job: u64,
+    Peers(BTreeMap<LockName, Peers>),
+    /// An operator ends the back-off of a service.
+    Retry {
+        service: String,
+        reply: Sender<Vec<Line>>,
+    },
+    /// The check with this number has ended.
+    Checked {
+        number: u64,
         result: Result<(), String>,
     },
     /// The keeper is to end.

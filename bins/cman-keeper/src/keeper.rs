@@ -6,13 +6,16 @@ use crate::{
     inbox::{Message, Outbox},
     log,
     network::Network,
-    records::Records,
-    service::{Action, Input, Plan, Service, Work},
+    records::{Extent, Records},
     slot::{Slot, Tools},
-    units::watcher::Watcher,
+    table::{Interest, Table},
+    units::{Command, Units},
 };
 use cman_client::locks::{LockChange, LockEvent};
-use cman_io::{clock, kill_timer::KillTimer, lock_file::LockFile, sched};
+use cman_io::{
+    clock, control_group::ControlGroup, kill_timer::KillTimer, lock_file::LockFile, sched,
+};
+use cman_keeper_core::{Action, Input, Service, Work};
 use cman_types::{
     FeatureLevel, Instant,
     lock::{LockKind, LockName, STOP_TIME},
@@ -34,14 +37,16 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
 struct Keeper {
     tools: Tools,
     inbox: Receiver<Message>,
-    watcher: Watcher,
+    table: Table,
     timer: KillTimer,
     situation: Option<Box<Situation>>,
+    /// Whether the cluster no longer has this node.
+    is_removed: bool,
     slots: Vec<Slot>,
     /// Events that no service has got yet.
     lock_events: Vec<LockEvent>,
     is_ending: bool,
-    is_realtime: bool,
+    has_had_service: bool,
     survey_at: Instant,
     /// The locks that the last sweep has left, and the time of the next one.
     swept: (Vec<LockName>, Instant),
@@ -54,9 +59,11 @@ pub(crate) fn run(cli: &Cli) -> Result<()> {
     // A second keeper would take the services of the first one for leftovers.
     let _alone = LockFile::acquire(&cli.run_dir.join("services.lock"))?;
     let mut keeper = Keeper::start(cli)?;
-    for work in keeper.tools.records.left_over().map_err(failed)? {
-        keeper.add(Service::left_over(work, clock::now()))?;
+    for (work, extent) in keeper.tools.records.left_over().map_err(failed)? {
+        let service = Service::left_over(work, extent.control_groups.clone(), clock::now());
+        keeper.add(service, Some(extent))?;
     }
+    keeper.watch(false);
     while !keeper.is_ending || !keeper.slots.iter().all(|slot| slot.service.is_stuck()) {
         keeper.step()?;
     }
@@ -74,23 +81,27 @@ impl Keeper {
         thread::Builder::new().spawn(report)?;
         let (run_dir, its_outbox) = (cli.run_dir.clone(), outbox.clone());
         thread::Builder::new().spawn(move || daemon::follow(&run_dir, &its_outbox))?;
+        let units = Units::start(cli.block_list.clone(), outbox.clone())?;
         let keeper = Self {
             inbox,
-            watcher: Watcher::start(outbox.clone())?,
+            table: Table::start(cli.run_dir.clone(), units.clone(), outbox.clone())?,
             tools: Tools {
                 run_dir: cli.run_dir.clone(),
                 session: None,
                 network: Network::open()?,
                 records: Records::new(&cli.run_dir, &cli.guard_dir),
                 outbox,
-                last_job: 0,
+                units,
+                control_groups: ControlGroup::root(),
+                last_number: 0,
             },
             timer: KillTimer::new()?,
             situation: None,
+            is_removed: false,
             slots: Vec::new(),
             lock_events: Vec::new(),
             is_ending: false,
-            is_realtime: false,
+            has_had_service: false,
             survey_at: Instant::ZERO,
             swept: (Vec::new(), Instant::ZERO),
         };
@@ -119,6 +130,11 @@ impl Keeper {
         }
         self.survey()?;
         self.sweep();
+        if self.slots.iter().any(|slot| slot.service.needs_peers()) {
+            self.table.set_interest(Interest::QuestionsAndPeers);
+        } else if self.has_had_service {
+            self.table.set_interest(Interest::Questions);
+        }
         Ok(())
     }
 
@@ -164,6 +180,7 @@ impl Keeper {
                     self.act()?;
                     // The next daemon may have a lower version.
                     self.situation = None;
+                    self.report_end();
                     self.open_session()?;
                 }
             }
@@ -204,24 +221,44 @@ impl Keeper {
             Message::Connected(session) => {
                 (self.tools.session, self.swept.1) = (Some(*session), Instant::ZERO);
                 self.tell_all(|_| Some(Input::Connected));
+                self.report_end();
             }
             Message::Configured(new) => {
                 let version = |it: &Situation| it.parsed.config.config_version;
                 if self.situation.as_deref().map(version) <= Some(version(&new)) {
-                    self.situation = Some(new);
+                    (self.situation, self.is_removed) = (Some(new), false);
                     self.follow_configuration()?;
                 }
             }
             Message::Merged => self.tell_all(|_| Some(Input::Merged)),
-            Message::Units { states, at } => self.tell_all(|work| {
-                Some(Input::Unit { state: states.get(work.unit.as_ref()?)?.clone(), at })
-            }),
-            Message::Done { job, result } => {
-                self.slots.iter_mut().for_each(|slot| slot.on_done(job, &result));
+            Message::Removed => {
+                (self.situation, self.is_removed) = (None, true);
+                self.follow_configuration()?;
+            }
+            Message::Units { slot, orders, input } => {
+                if let Some(slot) = self.slots.iter_mut().find(|it| it.number == slot) {
+                    slot.on_units(orders, input, &self.tools);
+                }
+            }
+            Message::Peers(mut peers) => {
+                for Slot { service, lock, .. } in &mut self.slots {
+                    service
+                        .handle(clock::now(), Input::Peers(peers.remove(lock).unwrap_or_default()));
+                }
+            }
+            Message::Retry { service, reply } => {
+                self.tell_all(|work| (work.name == service).then_some(Input::Retry));
+                // The command reads the new request after the answer.
+                self.act()?;
+                let _too_late = reply.send(Vec::new());
+            }
+            Message::Checked { number, result } => {
+                self.slots.iter_mut().for_each(|slot| slot.on_checked(number, &result));
             }
             Message::Signalled => {
                 self.is_ending = true;
                 self.tell_all(|_| Some(Input::KeeperEnds));
+                self.report_end();
             }
         }
         Ok(())
@@ -229,34 +266,44 @@ impl Keeper {
 
     /// KP-11: a service keeps its definition until it has ended, and its successor waits for that.
     fn follow_configuration(&mut self) -> Result<()> {
-        let Some(situation) = self.situation.as_ref().filter(|_| !self.is_ending) else {
+        if self.is_ending || self.situation.is_none() && !self.is_removed {
             return Ok(());
-        };
-        let Situation { parsed, own } = &**situation;
-        let planned = |service| Some((Work::of(service), Plan::of(service, parsed, *own)?));
-        let wanted: Vec<_> = parsed.config.services.iter().filter_map(planned).collect();
+        }
+        let wanted = self.situation.as_ref().map(|it| it.services()).unwrap_or_default();
         let now = clock::now();
         for Slot { service, .. } in &mut self.slots {
             let plan = wanted.iter().find(|(work, _)| work == service.work());
             service.handle(now, Input::Planned(plan.map(|(_, plan)| plan.clone())));
         }
-        for (work, plan) in wanted {
+        for (work, plan) in wanted.iter().cloned() {
             if !self.slots.iter().any(|slot| slot.service.work().overlaps(&work)) {
                 let mut service = Service::new(work);
                 if self.tools.session.is_some() {
                     service.handle(now, Input::Connected);
                 }
                 service.handle(now, Input::Planned(Some(plan)));
-                self.add(service)?;
+                self.add(service, None)?;
             }
         }
-        let units = self.slots.iter().filter_map(|slot| slot.service.work().unit.clone());
-        self.watcher.watch(units.collect());
+        self.slots
+            .sort_by_cached_key(|slot| wanted.iter().position(|it| it.0 == *slot.service.work()));
+        self.watch(true);
         Ok(())
     }
 
-    fn add(&mut self, mut service: Service) -> Result<()> {
-        if !std::mem::replace(&mut self.is_realtime, true) {
+    fn watch(&self, is_complete: bool) {
+        let services = self.slots.iter().filter_map(Slot::watch).collect();
+        self.tools.units.send(Command::Watch { services, is_complete });
+    }
+
+    fn report_end(&self) {
+        if self.is_ending {
+            self.tools.units.send(Command::End { has_daemon: self.tools.session.is_some() });
+        }
+    }
+
+    fn add(&mut self, mut service: Service, left_over: Option<Extent>) -> Result<()> {
+        if !std::mem::replace(&mut self.has_had_service, true) {
             let refusals = [sched::lock_memory(), sched::make_thread_realtime()];
             refusals.iter().filter_map(|it| it.as_ref().err()).for_each(|it| log(&it.to_string()));
         }
@@ -266,7 +313,7 @@ impl Keeper {
             let problem = self.tools.network.problem(address, interface.as_deref());
             service.handle(clock::now(), Input::Network(problem));
         }
-        self.slots.push(Slot::new(service)?);
+        self.slots.push(Slot::new(self.tools.next_number(), service, left_over)?);
         self.tools.outbox.waker.wake();
         Ok(())
     }
@@ -282,20 +329,24 @@ impl Keeper {
         network.survey().map_err(|error| format!("cannot list the addresses: {error}"))?;
         for Slot { service, .. } in &mut self.slots {
             if let Work { address: Some(address), interface, .. } = service.work() {
+                let has_changed = network.take_change(*address);
                 let problem = network.problem(*address, interface.as_deref());
                 service.handle(now, Input::Network(problem));
+                if has_changed {
+                    service.handle(now, Input::InterfaceChanged);
+                }
             }
         }
         Ok(())
     }
 
     fn act(&mut self) -> Result<()> {
-        let mut actions = Vec::new();
+        let (mut actions, mut lease) = (Vec::new(), None);
         for (index, slot) in self.slots.iter_mut().enumerate() {
-            slot.read_lease(&self.tools);
+            slot.read_lease(&self.tools, &mut lease);
             actions.extend(slot.service.advance(clock::now()).into_iter().map(|it| (index, it)));
         }
-        // KP-04: no address waits for the threads of other services.
+        // KP-04: no address waits for the units of other services.
         actions.sort_by_key(|(_, action)| *action != Action::RemoveAddress);
         for (index, action) in actions {
             self.slots[index].perform(action, &mut self.tools)?;

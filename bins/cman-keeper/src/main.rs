@@ -1,13 +1,15 @@
 //! `cman-services`, the keeper: it requests the lock of each service, and runs the address and the
-//! unit while this node holds it. `docs/spec/keeper.md` has the rules.
+//! unit while this node holds it. `docs/spec/keeper.md` has the rules, and
+//! [`cman_keeper_core`] makes the decisions.
 //!
 //! | module | content |
 //! |---|---|
-//! | [`service`] | the decisions about one service, without I/O |
 //! | [`keeper`] | the main thread: events in, actions out. It waits for no other process |
-//! | [`slot`] | one service with its request and its threads |
+//! | [`slot`] | one service with its request, its record and its check |
 //! | [`network`] | addresses |
-//! | [`units`] | systemd |
+//! | [`units`] | the thread that starts, stops, blocks and observes units |
+//! | [`systemd`] | its connection to systemd |
+//! | [`table`] | the thread that reads the requests of other nodes, and answers commands |
 //! | [`check`] | health checks |
 //! | [`records`] | the files that outlive a keeper |
 //! | [`daemon`] | what needs a reply of the daemon: the configuration, moves, leaving |
@@ -20,8 +22,9 @@ mod inbox;
 mod keeper;
 mod network;
 mod records;
-mod service;
 mod slot;
+mod systemd;
+mod table;
 mod units;
 
 use clap::Parser;
@@ -43,6 +46,9 @@ struct Cli {
     /// The directory in which a file tells cman-guard that a protected program runs
     #[arg(long, value_name = "DIR", default_value = "/run/cman-guard/programs")]
     guard_dir: PathBuf,
+    /// The file from which the generator of the package learns which units to block
+    #[arg(long, value_name = "FILE", env = "CMAN_BLOCK_LIST", hide_env_values = true)]
+    block_list: Option<PathBuf>,
 }
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;

@@ -1,8 +1,9 @@
 //! The files that say which units may run on this machine (KP-09). They outlive the keeper and the
 //! daemon, but not the machine.
 
-use crate::service::Work;
 use cman_client::ipc::paths::{GUARDED_SERVICE_PREFIX, SERVICES_DIR};
+use cman_keeper_core::{Work, units::Observation};
+use cman_types::lock::STOP_TIME;
 use std::{
     fs, io,
     path::{Path, PathBuf},
@@ -10,6 +11,39 @@ use std::{
 
 const UNIT: &str = "CMAN_UNIT";
 const FENCING: &str = "CMAN_FENCING";
+/// These lines of a record are comments, so they reach the environment of no unit.
+const MEMBER: &str = "# member ";
+const GROUP: &str = "# control group ";
+/// KP-15: `packaging/block-generator` names this directory too. systemd empties it when the keeper
+/// ends.
+const PERMITS: &str = "/run/cman-permits";
+
+/// What a later keeper has to stop. The records of release 0.3.0 have neither list.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Extent {
+    pub(crate) members: Vec<String>,
+    pub(crate) control_groups: Vec<String>,
+}
+
+impl Extent {
+    pub(crate) fn of(observation: &Observation) -> Self {
+        let members = || observation.units.iter().map(|(member, _)| member);
+        Self {
+            members: members().map(|member| member.name.clone()).collect(),
+            control_groups: members().flat_map(|member| member.control_groups.clone()).collect(),
+        }
+    }
+
+    /// Lets systemd start these members, and no longer the further ones of `before`.
+    pub(crate) fn permit(&self, before: &Self) -> io::Result<()> {
+        let mut gone = before.members.iter().filter(|unit| !self.members.contains(unit));
+        gone.try_for_each(|unit| remove_file(&Path::new(PERMITS).join(unit)))?;
+        self.members.iter().try_for_each(|unit| {
+            fs::create_dir_all(PERMITS)?;
+            fs::write(Path::new(PERMITS).join(unit), "")
+        })
+    }
+}
 
 #[derive(Debug)]
 pub(crate) struct Records {
@@ -41,12 +75,17 @@ impl Records {
     }
 
     /// The record comes first, so that the next keeper finds each mark.
-    pub(crate) fn create(&self, work: &Work, token: u64) -> io::Result<()> {
+    pub(crate) fn write(&self, work: &Work, token: u64, extent: &Extent) -> io::Result<()> {
         let lines = variables(work, token).into_iter();
-        let text: String =
+        let mut text: String =
             lines.map(|(name, value)| [name, "='", &value, "'\n"].concat()).collect();
+        text.extend(extent.members.iter().map(|unit| [MEMBER, unit, "\n"].concat()));
+        text.extend(extent.control_groups.iter().map(|path| [GROUP, path, "\n"].concat()));
         fs::create_dir_all(&self.directory)?;
-        fs::write(self.directory.join(&work.name), text)?;
+        // The daemon takes each file in the directory for a record.
+        let draft = self.directory.with_extension("new");
+        fs::write(&draft, text)?;
+        fs::rename(draft, self.directory.join(&work.name))?;
         if work.fencing {
             fs::create_dir_all(&self.guard_dir)?;
             fs::write(self.mark(&work.name), "")?;
@@ -55,14 +94,12 @@ impl Records {
     }
 
     pub(crate) fn remove(&self, name: &str) -> io::Result<()> {
-        [self.mark(name), self.directory.join(name)]
-            .iter()
-            .try_for_each(|path| fs::remove_file(path).or_else(|error| unless_missing(error, ())))
+        [self.mark(name), self.directory.join(name)].iter().try_for_each(|path| remove_file(path))
     }
 
     /// What former keepers have left. A record without a unit was not written completely, so
     /// nothing was started.
-    pub(crate) fn left_over(&self) -> io::Result<Vec<Work>> {
+    pub(crate) fn left_over(&self) -> io::Result<Vec<(Work, Extent)>> {
         let entries = match fs::read_dir(&self.directory) {
             Ok(entries) => entries,
             Err(error) => return unless_missing(error, Vec::new()),
@@ -74,16 +111,29 @@ impl Records {
                 let mut rests = text.lines().filter_map(|line| line.strip_prefix(name));
                 rests.find_map(|rest| rest.strip_prefix("='")?.strip_suffix('\''))
             };
-            Ok(Work {
+            let list = |prefix| {
+                text.lines()
+                    .filter_map(|line| line.strip_prefix(prefix))
+                    .map(str::to_owned)
+                    .collect()
+            };
+            let work = Work {
                 name: entry.file_name().to_string_lossy().into_owned(),
                 address: value("CMAN_ADDRESS").and_then(|text| text.parse().ok()),
                 interface: None,
                 unit: value(UNIT).map(str::to_owned),
                 fencing: value(FENCING) != Some("off"),
-            })
+                stop_time: STOP_TIME,
+            };
+            Ok((work, Extent { members: list(MEMBER), control_groups: list(GROUP) }))
         };
         entries.map(read).collect()
     }
+}
+
+/// Removes a file if it exists.
+pub(crate) fn remove_file(path: &Path) -> io::Result<()> {
+    fs::remove_file(path).or_else(|error| unless_missing(error, ()))
 }
 
 fn unless_missing<T>(error: io::Error, nothing: T) -> io::Result<T> {
@@ -94,6 +144,19 @@ fn unless_missing<T>(error: io::Error, nothing: T) -> io::Result<T> {
 mod tests {
     use super::*;
 
+    #[test]
+    fn a_record_of_release_0_3_0_is_read() {
+        let directory = tempfile::tempdir().unwrap();
+        let records = Records::new(directory.path(), directory.path());
+        let text =
+            "CMAN_SERVICE='db'\nCMAN_LOCK_TOKEN='7'\nCMAN_FENCING='on'\nCMAN_UNIT='a.target'\n";
+        fs::create_dir(&records.directory).unwrap();
+        fs::write(records.directory.join("db"), text).unwrap();
+        let (work, extent) = records.left_over().unwrap().remove(0);
+        assert_eq!((work.unit.as_deref(), work.fencing), (Some("a.target"), true));
+        assert_eq!(extent, Extent::default());
+    }
+
     /// KP-09
     #[test]
     fn the_next_keeper_reads_what_this_one_has_started() {
@@ -102,10 +165,19 @@ mod tests {
         assert_eq!(records.left_over().unwrap(), []);
         for fencing in [true, false] {
             let (address, unit) = (Some([10, 0, 0, 9].into()), Some("a\\x2db.mount".to_owned()));
-            let work = Work { name: "db".to_owned(), address, interface: None, unit, fencing };
-            records.create(&work, 7).unwrap();
+            let work = Work {
+                name: "db".to_owned(),
+                address,
+                interface: None,
+                unit,
+                fencing,
+                stop_time: STOP_TIME,
+            };
+            let extent =
+                Extent { members: vec!["a".into(), "b".into()], control_groups: vec!["/a".into()] };
+            records.write(&work, 7, &extent).unwrap();
             assert_eq!(directory.path().join("guard/service-db").exists(), fencing);
-            assert_eq!(records.left_over().unwrap(), [work]);
+            assert_eq!(records.left_over().unwrap(), [(work, extent)]);
             records.remove("db").unwrap();
             assert_eq!(records.left_over().unwrap(), []);
         }

@@ -1,27 +1,23 @@
-//! One service with its request and its threads: carries out what [`Service`] decides.
+//! One service with its request, its record and its check: carries out what [`Service`] decides.
 
 use crate::{
     Result, check, daemon,
     inbox::{Message, Outbox},
     log,
     network::Network,
-    records::{self, Records},
-    service::{Action, Input, Service},
-    units,
+    records::{self, Extent, Records},
+    units::{Command, Order, Units, Watch},
 };
 use cman_client::{
     LockSession,
     locks::{Grant, LockChange, LockName, LockTerms, RequestId},
 };
 use cman_config::ServiceCheck;
-use cman_io::{clock, waker::Waker};
-use cman_types::Instant;
-use std::{
-    io,
-    path::PathBuf,
-    sync::mpsc::{Sender, channel},
-    thread::{self, JoinHandle},
-};
+use cman_io::{clock, control_group::ControlGroup, waker::Waker};
+use cman_keeper_core::{Action, Input, Service};
+use cman_types::{Instant, holder_state::HolderState};
+use rustix::process::Signal;
+use std::{io, path::PathBuf, thread};
 
 /// What all services use.
 #[derive(Debug)]
@@ -30,46 +26,64 @@ pub(crate) struct Tools {
     pub(crate) session: Option<LockSession>,
     pub(crate) network: Network,
     pub(crate) records: Records,
+    pub(crate) units: Units,
+    pub(crate) control_groups: Option<ControlGroup>,
     pub(crate) outbox: Outbox,
-    pub(crate) last_job: u64,
+    pub(crate) last_number: u64,
 }
 
 impl Tools {
-    /// Runs `job` in a thread. [`Message::Done`] with the returned number follows.
-    fn spawn(
-        &mut self,
-        job: impl FnOnce() -> std::result::Result<(), String> + Send + 'static,
-    ) -> io::Result<(u64, JoinHandle<()>)> {
-        self.last_job += 1;
-        let (number, outbox) = (self.last_job, self.outbox.clone());
-        let report = move || outbox.send(Message::Done { job: number, result: job() });
-        Ok((number, thread::Builder::new().spawn(report)?))
+    /// A number that no other slot or check has.
+    pub(crate) const fn next_number(&mut self) -> u64 {
+        self.last_number += 1;
+        self.last_number
     }
-}
-
-/// The thread that works on a service. The result of one that was replaced does not count.
-#[derive(Debug)]
-enum Job {
-    /// Dropping the sender cancels it.
-    Start(Sender<()>, JoinHandle<()>),
-    Stop,
-    Check(Waker),
 }
 
 #[derive(Debug)]
 pub(crate) struct Slot {
+    pub(crate) number: u64,
     pub(crate) service: Service,
     pub(crate) lock: LockName,
     pub(crate) request: Option<RequestId>,
     grant: Option<Grant>,
-    job: Option<(u64, Job)>,
-    killer: Option<JoinHandle<()>>,
+    /// The token of the last grant.
+    token: u64,
+    /// What the record of a former keeper has named.
+    left_over: Option<Vec<String>>,
+    /// The units that systemd may start.
+    permitted: Option<Extent>,
+    /// How many orders it has given for its units.
+    orders: u64,
+    /// The number of the check that runs, and what cancels it.
+    check: Option<(u64, Waker)>,
 }
 
 impl Slot {
-    pub(crate) fn new(service: Service) -> Result<Self> {
-        let lock = LockName::of_service(&service.work().name)?;
-        Ok(Self { service, lock, request: None, grant: None, job: None, killer: None })
+    pub(crate) fn new(number: u64, service: Service, left_over: Option<Extent>) -> Result<Self> {
+        Ok(Self {
+            number,
+            lock: LockName::of_service(&service.work().name)?,
+            service,
+            request: None,
+            grant: None,
+            token: 0,
+            left_over: left_over.as_ref().map(|extent| extent.members.clone()),
+            permitted: left_over,
+            orders: 0,
+            check: None,
+        })
+    }
+
+    /// `None` if the service has no unit.
+    pub(crate) fn watch(&self) -> Option<Watch> {
+        let (work, left_over) = (self.service.work(), self.left_over.clone());
+        Some(Watch {
+            slot: self.number,
+            service: work.name.clone(),
+            unit: work.unit.clone()?,
+            left_over,
+        })
     }
 
     fn log(&self, text: &str) {
@@ -84,7 +98,7 @@ impl Slot {
     pub(crate) fn on_lock_change(&mut self, now: Instant, change: LockChange) {
         let input = match change {
             LockChange::Granted(grant) => {
-                self.grant = Some(grant);
+                (self.grant, self.token) = (Some(grant), grant.token);
                 Input::Granted
             }
             LockChange::Revoked => Input::Revoked,
@@ -98,15 +112,24 @@ impl Slot {
         self.service.handle(now, input);
     }
 
-    /// Passes on the result of a job, if that is the present one of this service.
-    pub(crate) fn on_done(&mut self, number: u64, result: &std::result::Result<(), String>) {
-        let Some((_, job)) = self.job.take_if(|(own, _)| *own == number) else { return };
-        let input = match job {
-            Job::Start(..) => Input::Started,
-            Job::Stop => Input::Stopped,
-            Job::Check(_) => Input::Checked,
-        };
-        self.service.handle(clock::now(), input(result.clone()));
+    /// Passes on the result of a check, if that is the present one of this service.
+    pub(crate) fn on_checked(&mut self, number: u64, result: &std::result::Result<(), String>) {
+        if self.check.take_if(|(own, _)| *own == number).is_some() {
+            self.service.handle(clock::now(), Input::Checked(result.clone()));
+        }
+    }
+
+    /// Passes on what the units report, unless a later order has outdated it.
+    pub(crate) fn on_units(&mut self, orders: u64, input: Input, tools: &Tools) {
+        if orders != self.orders {
+            return;
+        }
+        self.service.handle(clock::now(), input);
+        if self.permitted.is_some()
+            && let Err(error) = self.permit(tools)
+        {
+            self.log(&format!("cannot record its units: {error}"));
+        }
     }
 
     /// When the lock was seen to be held.
@@ -114,61 +137,64 @@ impl Slot {
         tools.session.as_ref()?.held_at(self.grant.as_ref()?)
     }
 
-    pub(crate) fn read_lease(&mut self, tools: &Tools) {
-        if self.grant.is_some() {
-            match self.held_at(tools) {
-                Some(at) => self.service.handle(at, Input::Holds),
-                None => {
-                    self.grant = None;
-                    self.service.handle(clock::now(), Input::Lost);
-                }
-            }
+    /// `last`: the tenure and the result of the reading before, which many services can share.
+    pub(crate) fn read_lease(&mut self, tools: &Tools, last: &mut Option<(u64, Option<Instant>)>) {
+        let Some(Grant { tenure, .. }) = self.grant else { return };
+        last.take_if(|(read, _)| *read != tenure);
+        if let (_, Some(at)) = *last.get_or_insert_with(|| (tenure, self.held_at(tools))) {
+            self.service.handle(at, Input::Holds);
+        } else {
+            self.grant = None;
+            self.service.handle(clock::now(), Input::Lost);
         }
-    }
-
-    fn token(&self) -> u64 {
-        self.grant.map_or(0, |grant| grant.token)
     }
 
     /// An error ends the keeper, without a release. The next one cleans up.
     pub(crate) fn perform(&mut self, action: Action, tools: &mut Tools) -> Result<()> {
         let work = self.service.work();
-        match (action, work.address, work.unit.clone()) {
-            (Action::PutAddress, Some(address), _) if self.held_at(tools).is_some() => {
+        match (action, work.address) {
+            (Action::PutAddress, Some(address)) if self.held_at(tools).is_some() => {
                 if let Err(problem) = tools.network.put(address, work.interface.as_deref()) {
-                    self.service.handle(clock::now(), Input::AddressFailed(problem));
+                    self.service.handle(clock::now(), Input::Failed(problem));
                 }
             }
-            (Action::Announce, Some(address), _) if self.held_at(tools).is_some() => {
+            (Action::Announce, Some(address)) if self.held_at(tools).is_some() => {
                 if let Err(error) = tools.network.announce(address) {
                     self.log(&format!("cannot announce {address}: {error}"));
                 }
             }
-            (Action::RemoveAddress, Some(address), _) => {
+            (Action::RemoveAddress, Some(address)) => {
                 let failed = |error| format!("cannot remove {address}: {error}");
                 tools.network.remove(address).map_err(failed)?;
             }
-            (Action::StartUnit, _, Some(unit)) => self.start(unit, tools)?,
-            (Action::StopUnit, _, Some(unit)) => self.stop(unit, tools)?,
-            (Action::KillUnit, _, Some(unit)) => {
-                self.killer.take_if(|killer| killer.is_finished());
-                if self.killer.is_none() {
-                    self.log(&format!("{unit} has not stopped in time, and is killed"));
-                    self.killer = Some(thread::Builder::new().spawn(move || units::kill(&unit))?);
+            (Action::StartUnits, _) => match self.permit(tools) {
+                Ok(true) => self.order(Order::Start, tools),
+                Ok(false) => {}
+                Err(error) => {
+                    let problem = format!("cannot record the unit: {error}");
+                    self.service.handle(clock::now(), Input::Failed(problem));
                 }
+            },
+            (Action::WithdrawPermits, _) => {
+                Extent::default().permit(&self.permitted.take().unwrap_or_default())?;
             }
-            (Action::ForgetUnit, ..) => {
+            (Action::StopUnits(units), _) => self.order(Order::Stop(units), tools),
+            (Action::Terminate(groups), _) => {
+                self.signal(&groups, tools, |it| it.signal(Signal::TERM))
+            }
+            (Action::Kill(groups), _) => self.signal(&groups, tools, ControlGroup::kill),
+            (Action::KillUsers, _) => self.order(Order::KillUsers, tools),
+            (Action::ForgetUnits, _) => {
                 let failed = |error| format!("cannot remove the record of {}: {error}", work.name);
                 tools.records.remove(&work.name).map_err(failed)?;
+                self.order(Order::Forget, tools);
             }
-            (Action::RunCheck(check), ..) => self.check(check, tools)?,
-            (Action::CancelCheck, ..) => {
-                if let Some((_, Job::Check(cancel))) = self.job.take() {
-                    cancel.wake();
-                }
+            (Action::RunCheck(check), _) => self.run_check(check, tools)?,
+            (Action::CancelCheck, _) => {
+                self.check.take().iter().for_each(|(_, cancel)| cancel.wake())
             }
-            (Action::Log(text), ..) => self.log(&text),
-            (action, ..) => self.tell_daemon(action, tools)?,
+            (Action::Log(text), _) => self.log(&text),
+            (action, _) => self.tell_daemon(action, tools)?,
         }
         Ok(())
     }
@@ -178,82 +204,80 @@ impl Slot {
         let (run_dir, lock) = (tools.run_dir.clone(), self.lock.clone());
         let Some(session) = &mut tools.session else { return Ok(()) };
         match (action, self.request) {
-            (Action::Request { rank, is_candidate, note }, _) => {
-                let kind = self.service.work().kind();
+            (Action::Request { rank, obstacle }, _) => {
+                let (kind, is_candidate) = (self.service.work().kind(), obstacle.is_none());
+                // A new holder must not seem to run before it does.
+                let note = obstacle.unwrap_or_else(|| HolderState::Starting.to_string());
                 let terms = LockTerms { kind, rank, is_candidate, note, ..LockTerms::new(lock) };
                 self.request = session.request(terms).ok();
             }
-            (Action::Occupy(note), _) => {
+            (Action::Occupy(note), former) => {
                 let terms = LockTerms { is_candidate: false, note, ..LockTerms::new(lock) };
                 self.request = session.request(LockTerms { is_occupied: true, ..terms }).ok();
+                drop(former.map(|id| session.release(id)));
+                self.grant = None;
             }
-            (Action::Describe(note), Some(id)) => drop(session.describe(id, &note)),
+            (Action::Describe(state), Some(id)) => drop(session.describe(id, &state.to_string())),
             (Action::Release, Some(id)) => {
                 (self.request, self.grant) = (None, None);
                 drop(session.release(id));
             }
             (Action::Failback, _) => {
-                tools.spawn(move || {
+                thread::Builder::new().spawn(move || {
                     let failed = |error| log(&format!("{lock} cannot return here: {error}"));
                     daemon::fail_back(&run_dir, &lock).unwrap_or_else(failed);
-                    Ok(())
                 })?;
             }
             (Action::EndMembership, _) => {
                 self.log("this node ends its membership, so that it is fenced");
                 // The next failed attempt to stop repeats it.
-                tools
-                    .spawn(move || daemon::end_membership(&run_dir).map_err(|it| it.to_string()))?;
+                thread::Builder::new().spawn(move || daemon::end_membership(&run_dir))?;
             }
             _ => {}
         }
         Ok(())
     }
 
-    fn start(&mut self, unit: String, tools: &mut Tools) -> io::Result<()> {
-        let recorded = tools.records.create(self.service.work(), self.token());
+    /// Records the present members, and permits them if the lock is still held. Returns whether
+    /// they are permitted.
+    fn permit(&mut self, tools: &Tools) -> io::Result<bool> {
+        let extent = self.service.units().map(Extent::of).unwrap_or_default();
+        if self.grant.is_none() || self.permitted.as_ref() == Some(&extent) {
+            return Ok(self.grant.is_some());
+        }
+        tools.records.write(self.service.work(), self.token, &extent)?;
         // KP-09: a daemon that starts after this reading finds the record.
-        let problem = match recorded {
-            Err(error) => format!("cannot record the unit: {error}"),
-            Ok(()) if self.held_at(tools).is_none() => return Ok(()),
-            Ok(()) => {
-                let (cancel, cancelled) = channel();
-                let killer = self.killer.take();
-                let (number, thread) = tools.spawn(move || {
-                    // KP-05: a kill that has outlasted its stop would hit the new processes.
-                    let _has_ended = killer.map(JoinHandle::join);
-                    units::start(&unit, &cancelled)
-                })?;
-                self.job = Some((number, Job::Start(cancel, thread)));
-                return Ok(());
-            }
-        };
-        self.service.handle(clock::now(), Input::Started(Err(problem)));
-        Ok(())
+        if self.held_at(tools).is_none() {
+            return Ok(false);
+        }
+        let before = self.permitted.take().unwrap_or_default();
+        self.permitted.insert(extent).permit(&before).map(|()| true)
     }
 
-    fn stop(&mut self, unit: String, tools: &mut Tools) -> io::Result<()> {
-        let start = match self.job.take() {
-            Some((_, Job::Start(cancel, thread))) => {
-                drop(cancel);
-                Some(thread)
+    fn order(&mut self, order: Order, tools: &Tools) {
+        if self.service.work().unit.is_some() {
+            self.orders += 1;
+            tools.units.send(Command::Order { slot: self.number, order });
+        }
+    }
+
+    fn signal(&self, groups: &[String], tools: &Tools, how: fn(&ControlGroup) -> io::Result<()>) {
+        for group in groups {
+            if let Some(Err(error)) = tools.control_groups.as_ref().map(|it| how(&it.below(group)))
+            {
+                self.log(&format!("cannot end the processes of {group}: {error}"));
             }
-            _ => None,
-        };
-        let (number, _) = tools.spawn(move || {
-            let _has_ended = start.map(JoinHandle::join);
-            units::stop(&unit)
+        }
+    }
+
+    fn run_check(&mut self, check: ServiceCheck, tools: &mut Tools) -> io::Result<()> {
+        let variables = records::variables(self.service.work(), self.token);
+        let (number, cancel, outbox) = (tools.next_number(), Waker::new()?, tools.outbox.clone());
+        self.check = Some((number, cancel.clone()));
+        thread::Builder::new().spawn(move || {
+            outbox
+                .send(Message::Checked { number, result: check::run(&check, &variables, &cancel) });
         })?;
-        self.job = Some((number, Job::Stop));
-        Ok(())
-    }
-
-    fn check(&mut self, check: ServiceCheck, tools: &mut Tools) -> io::Result<()> {
-        let variables = records::variables(self.service.work(), self.token());
-        let cancel = Waker::new()?;
-        let cancelled = cancel.clone();
-        let (number, _) = tools.spawn(move || check::run(&check, &variables, &cancelled))?;
-        self.job = Some((number, Job::Check(cancel)));
         Ok(())
     }
 }

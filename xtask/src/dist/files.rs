@@ -54,6 +54,7 @@ const TEXTS: &[(&[Format], &str, &str)] = &[
         "packaging/pacemaker-guard.conf",
         "usr/lib/systemd/system/pacemaker.service.d/cman-guard.conf",
     ),
+    (ALL, "packaging/block-generator", "usr/lib/systemd/system-generators/cman-block"),
     (ALL, "packaging/corosync-generator", "usr/lib/systemd/system-generators/cman-corosync"),
     (ALL, "packaging/corosync.service", "usr/lib/cman/"),
     (ALL, "packaging/package-steps", "usr/lib/cman/"),

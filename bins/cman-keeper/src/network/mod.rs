@@ -4,31 +4,58 @@ mod announcement;
 mod netlink;
 
 use cman_io::ethernet::EthernetSender;
-use netlink::{Assigned, Link, LinkKey, Netlink};
-use std::{collections::BTreeMap, io, net::IpAddr};
+use netlink::{Assigned, Link, LinkChanges, LinkKey, Netlink};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    net::IpAddr,
+};
 
 #[derive(Debug)]
 pub(crate) struct Network {
     netlink: Netlink,
+    changes: LinkChanges,
     sender: Option<EthernetSender>,
     /// What the last survey has found.
     addresses: Vec<Assigned>,
     links: BTreeMap<LinkKey, Option<Link>>,
     /// The addresses that this keeper has added.
     placed: BTreeMap<IpAddr, Link>,
+    /// Those of them that have to be announced again.
+    changed: BTreeSet<IpAddr>,
 }
 
 impl Network {
     pub(crate) fn open() -> io::Result<Self> {
         let (links, placed) = (BTreeMap::new(), BTreeMap::new());
-        Ok(Self { netlink: Netlink::open()?, sender: None, addresses: Vec::new(), links, placed })
+        Ok(Self {
+            netlink: Netlink::open()?,
+            changes: LinkChanges::open()?,
+            changed: BTreeSet::new(),
+            sender: None,
+            addresses: Vec::new(),
+            links,
+            placed,
+        })
     }
 
     /// Reads the addresses of this machine anew.
     pub(crate) fn survey(&mut self) -> io::Result<()> {
         self.addresses = self.netlink.addresses()?;
         self.links.clear();
+        let links = self.changes.take();
+        for (&address, link) in &self.placed {
+            let is_there = self.addresses.iter().any(|it| it.address == address);
+            if !is_there || links.as_ref().is_none_or(|links| links.contains(&link.index)) {
+                self.changed.insert(address);
+            }
+        }
         Ok(())
+    }
+
+    /// KP-03: whether the interface of this address has changed since the last call.
+    pub(crate) fn take_change(&mut self, address: IpAddr) -> bool {
+        self.changed.remove(&address)
     }
 
     /// Why this address cannot be used here, by the last survey.
@@ -69,6 +96,7 @@ impl Network {
         let failed = |error| format!("cannot add {address} to {}: {error}", link.name);
         if self.placed.get(&address).is_some_and(|old| old.index != link.index) {
             self.remove(address).map_err(failed)?;
+            self.changed.insert(address);
         }
         self.netlink.put(link.index, address).map_err(failed)?;
         self.placed.insert(address, link);

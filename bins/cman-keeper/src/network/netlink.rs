@@ -11,15 +11,17 @@ use netlink_packet_route::{
 };
 use rustix::{
     io::Errno,
-    net::{self, RecvFlags, SendFlags, SocketFlags, SocketType},
+    net::{self, RecvFlags, SendFlags, SocketFlags, SocketType, netlink::SocketAddrNetlink},
 };
-use std::{io, net::IpAddr, os::fd::OwnedFd};
+use std::{collections::BTreeSet, io, net::IpAddr, os::fd::OwnedFd};
 
 /// KP-02: the seconds after which the kernel removes an address that is not renewed.
 const LIFETIME: u32 = 2;
 /// The kernel sends no larger datagram unless the reader offers more.
 const DATAGRAM_BYTES_MAX: usize = 32 * 1024;
 const LINK_HEADER_BYTES: usize = 16;
+const RTMGRP_LINK: u32 = 1;
+const MESSAGE_HEADER_BYTES: usize = 16;
 const IFLA_ADDRESS: u16 = 1;
 const IFLA_IFNAME: u16 = 3;
 
@@ -50,6 +52,36 @@ pub(crate) enum LinkKey {
     Name(String),
 }
 
+fn socket() -> io::Result<OwnedFd> {
+    Ok(net::socket_with(net::AddressFamily::NETLINK, SocketType::RAW, SocketFlags::CLOEXEC, None)?)
+}
+
+/// Receives a notice of each change of an interface, also of one that is undone at once.
+#[derive(Debug)]
+pub(crate) struct LinkChanges(OwnedFd);
+
+impl LinkChanges {
+    pub(crate) fn open() -> io::Result<Self> {
+        let socket = socket()?;
+        net::bind(&socket, &SocketAddrNetlink::new(0, RTMGRP_LINK))?;
+        Ok(Self(socket))
+    }
+
+    /// The indices of the interfaces that have changed; `None` if notices were lost.
+    pub(crate) fn take(&self) -> Option<BTreeSet<u32>> {
+        let (mut indices, mut start) =
+            (BTreeSet::new(), [0; MESSAGE_HEADER_BYTES + LINK_HEADER_BYTES]);
+        loop {
+            match net::recv(&self.0, &mut start, RecvFlags::DONTWAIT) {
+                Ok(_) => {
+                    indices.insert(LinkHeader::parse(&start[MESSAGE_HEADER_BYTES..]).ok()?.index)
+                }
+                Err(error) => return (error == Errno::AGAIN).then_some(indices),
+            };
+        }
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct Netlink {
     socket: OwnedFd,
@@ -59,9 +91,7 @@ pub(crate) struct Netlink {
 
 impl Netlink {
     pub(crate) fn open() -> io::Result<Self> {
-        let family = net::AddressFamily::NETLINK;
-        let socket = net::socket_with(family, SocketType::RAW, SocketFlags::CLOEXEC, None)?;
-        Ok(Self { socket, sequence: 0, buffer: vec![0; DATAGRAM_BYTES_MAX] })
+        Ok(Self { socket: socket()?, sequence: 0, buffer: vec![0; DATAGRAM_BYTES_MAX] })
     }
 
     pub(crate) fn addresses(&mut self) -> io::Result<Vec<Assigned>> {

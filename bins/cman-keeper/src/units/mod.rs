@@ -1,85 +1,88 @@
-//! Starts and stops the units of services. The functions wait for systemd, so they run in threads.
+//! The thread that starts, stops, blocks and observes the units of all services.
+//!
+//! | module | content |
+//! |---|---|
+//! | `follower` | the loop of the thread |
+//! | `tracked` | the units of one service |
+//! | `blocks` | the list of the units that need a permit |
+//! | `mounts` | the mounts of the kernel, and their users |
 
-mod systemctl;
-pub(crate) mod watcher;
+mod blocks;
+mod follower;
+mod mounts;
+mod tracked;
 
+use crate::inbox::Outbox;
+use cman_io::waker::Waker;
+use cman_keeper_core::inquiry::Line;
 use std::{
-    sync::mpsc::{Receiver, RecvTimeoutError},
-    time::Duration,
+    io,
+    path::PathBuf,
+    sync::mpsc::{Sender, channel},
+    thread,
 };
-use systemctl::{Family, Unit, run};
 
-/// The pauses between two questions about a start double from the first to the second.
-const POLL_MIN: Duration = Duration::from_millis(5);
-const POLL_MAX: Duration = Duration::from_millis(500);
-const STOP_ATTEMPTS: usize = 3;
-
-/// Starts a unit, and waits until it runs or the sender of `cancel` is dropped. When this returns,
-/// systemd has the job, so a later stop cannot be overtaken by it.
-pub(crate) fn start(name: &str, cancel: &Receiver<()>) -> Result<(), String> {
-    let family = Family::read(name)?;
-    let failed = family.units().iter().filter(|unit| unit.active_state() == "failed");
-    let failed: Vec<_> = failed.map(Unit::id).collect();
-    if !failed.is_empty() {
-        // Otherwise the limit of starts may refuse this one. The start reports what remains.
-        let _failed = run(&["reset-failed"], &failed);
-    }
-    let mut pause = Duration::ZERO;
-    while cancel.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
-        if pause.is_zero() {
-            run(&["start", "--no-block"], &[name])?;
-        } else if let Ok(family) = Family::read(name)
-            && !family.units().iter().any(Unit::has_job)
-        {
-            return family.state().problem().cloned().map_or(Ok(()), Err);
-        }
-        pause = (pause * 2).clamp(POLL_MIN, POLL_MAX);
-    }
-    Err("the start was cancelled".to_owned())
+/// A service with a unit.
+#[derive(Clone, Debug)]
+pub(crate) struct Watch {
+    /// The number of its slot, which no later service gets.
+    pub(crate) slot: u64,
+    pub(crate) service: String,
+    pub(crate) unit: String,
+    /// The members in its record, if a former keeper has left one.
+    pub(crate) left_over: Option<Vec<String>>,
 }
 
-/// Stops a unit with its parts. Success means that nothing of them remains.
-pub(crate) fn stop(name: &str) -> Result<(), String> {
-    let mut remainder = None;
-    // A failed stop may cost the machine, so one lost reply of systemd must not count as one.
-    for _ in 0..STOP_ATTEMPTS {
-        remainder = try_stop(name).unwrap_or_else(Some);
-        if remainder.is_none() {
-            break;
-        }
-        std::thread::sleep(POLL_MAX);
-    }
-    remainder.map_or(Ok(()), Err)
+/// What happens to the units of one service. An observation follows each order.
+#[derive(Clone, Debug)]
+pub(crate) enum Order {
+    Start,
+    Stop(Vec<String>),
+    KillUsers,
+    /// They have stopped.
+    Forget,
 }
 
-/// Returns what remains. Only the states afterwards count, not what `systemctl stop` says.
-fn try_stop(name: &str) -> Result<Option<String>, String> {
-    let family = Family::read(name)?;
-    let order = family.stop_order();
-    if order.is_empty() {
-        return Ok(family.remainder());
-    }
-    if is_shutting_down() {
-        // KP-12: the job of a mount would wait for the end of this very process.
-        for unit in order {
-            let _judged_below = run(&["stop", "--job-mode=ignore-dependencies"], &[unit]);
-        }
-    } else {
-        let _judged_below = run(&["stop"], &order);
-    }
-    Ok(Family::read(name)?.remainder())
+#[derive(Clone, Debug)]
+pub(crate) enum Command {
+    /// Replaces the list of services. Only a complete list changes the blocks.
+    Watch {
+        services: Vec<Watch>,
+        is_complete: bool,
+    },
+    Order {
+        slot: u64,
+        order: Order,
+    },
+    Describe {
+        unit: String,
+        reply: Sender<Vec<Line>>,
+    },
+    /// KP-12: the keeper ends, so other jobs may wait for it.
+    End {
+        has_daemon: bool,
+    },
 }
 
-fn is_shutting_down() -> bool {
-    let state = run(&["show", "--property=SystemState"], &[""; 0]);
-    state.is_ok_and(|state| state.trim() == "SystemState=stopping")
+/// The handle of the thread. A service gives few orders between two observations, so the queue
+/// needs no limit of its own.
+#[derive(Clone, Debug)]
+pub(crate) struct Units {
+    commands: Sender<Command>,
+    waker: Waker,
 }
 
-/// Kills all processes of a unit and of its parts.
-pub(crate) fn kill(name: &str) {
-    let kill = |units: &[&str]| drop(run(&["kill", "--signal=KILL"], units));
-    kill(&[name]);
-    if let Some(family) = Family::read(name).ok().filter(|family| family.units().len() > 1) {
-        kill(&family.units().iter().skip(1).map(Unit::id).collect::<Vec<_>>());
+impl Units {
+    pub(crate) fn start(block_list: Option<PathBuf>, outbox: Outbox) -> io::Result<Self> {
+        let ((commands, received), waker) = (channel(), Waker::new()?);
+        let blocks = blocks::Blocks::read(block_list);
+        let follower = follower::Follower::new(received, waker.clone(), blocks, outbox)?;
+        thread::Builder::new().spawn(move || follower.run())?;
+        Ok(Self { commands, waker })
+    }
+
+    pub(crate) fn send(&self, command: Command) {
+        let _has_ended = self.commands.send(command);
+        self.waker.wake();
     }
 }

@@ -1,0 +1,214 @@
+//! From the properties of a unit to its [`Definition`].
+
+use super::{
+    Error,
+    manager::{Manager, UNIT},
+};
+use cman_keeper_core::units::{Catalog, CommandLine, Definition, Dependencies, Mount};
+use std::collections::BTreeMap;
+use zvariant::{OwnedValue, Value};
+
+/// systemd puts `_` before the name of a control group that could be a file of one of these.
+const CONTROLLERS: [&str; 9] =
+    ["blkio", "cgroup", "cpu", "cpuacct", "cpuset", "devices", "io", "memory", "pids"];
+
+/// The definitions that were read already. Many services depend on the same units.
+pub(crate) type Definitions = BTreeMap<String, Definition>;
+
+/// systemd as a catalog.
+#[derive(Debug)]
+pub(crate) struct Reading<'a>(pub(crate) &'a mut Manager, pub(crate) &'a mut Definitions);
+
+impl Catalog for Reading<'_> {
+    type Error = Error;
+
+    fn definition(&mut self, name: &str) -> Result<Definition, Error> {
+        let Self(manager, known) = self;
+        if let Some(definition) = known.get(name) {
+            return Ok(definition.clone());
+        }
+        let definition = manager.get_all(name, "")?.definition(name, &manager.root_group);
+        known.insert(name.to_owned(), definition.clone());
+        Ok(definition)
+    }
+
+    fn dependencies(&mut self, name: &str) -> Result<Dependencies, Error> {
+        let Self(manager, known) = self;
+        match known.get(name) {
+            Some(definition) => Ok(definition.dependencies.clone()),
+            None if manager.exists(name)? => Ok(manager.get_all(name, UNIT)?.dependencies()),
+            None => Ok(Dependencies::default()),
+        }
+    }
+}
+
+/// A property that a type of unit or a version of systemd lacks counts as empty.
+#[derive(Debug, Default)]
+pub(super) struct Properties(pub(super) BTreeMap<String, OwnedValue>);
+
+/// An entry of a property such as `ExecStart`.
+struct Command {
+    line: CommandLine,
+    has_failed: bool,
+}
+
+fn text(value: &Value<'_>) -> Option<String> {
+    if let Value::Str(text) = value { Some(text.to_string()) } else { None }
+}
+
+/// The elements of an array, or the fields of a structure.
+fn parts<'a>(value: &'a Value<'a>) -> &'a [Value<'a>] {
+    match value {
+        Value::Array(array) => array.inner(),
+        Value::Structure(structure) => structure.fields(),
+        _ => &[],
+    }
+}
+
+impl Properties {
+    fn value(&self, name: &str) -> Option<&Value<'static>> {
+        self.0.get(name).map(|value| &**value)
+    }
+
+    fn elements(&self, names: &[&str]) -> Vec<&Value<'_>> {
+        names.iter().filter_map(|name| self.value(name)).flat_map(|it| parts(it)).collect()
+    }
+
+    pub(super) fn text(&self, name: &str) -> String {
+        self.value(name).and_then(text).unwrap_or_default()
+    }
+
+    pub(super) fn is_set(&self, name: &str) -> bool {
+        matches!(self.value(name), Some(Value::Bool(true)))
+    }
+
+    pub(super) fn number(&self, name: &str) -> u64 {
+        match self.value(name) {
+            Some(&Value::U32(number)) => number.into(),
+            Some(&Value::U64(number)) => number,
+            _ => 0,
+        }
+    }
+
+    pub(super) fn names(&self, names: &[&str]) -> Vec<String> {
+        self.elements(names).into_iter().filter_map(text).collect()
+    }
+
+    fn commands(&self, names: &[&str]) -> Vec<Command> {
+        let command = |entry| {
+            let [program, arguments, Value::Bool(may_fail), .., Value::I32(status)] = parts(entry)
+            else {
+                return None;
+            };
+            let words = [program].into_iter().chain(parts(arguments).iter().skip(1));
+            let line = CommandLine(words.filter_map(text).collect());
+            Some(Command { line, has_failed: !may_fail && *status != 0 })
+        };
+        self.elements(names).into_iter().filter_map(command).collect()
+    }
+
+    fn lines(&self, names: &[&str]) -> Vec<CommandLine> {
+        self.commands(names).into_iter().map(|command| command.line).collect()
+    }
+
+    /// The kernel shows the result of a last command that only unmounts.
+    pub(super) fn has_failed_stop(&self) -> bool {
+        ["ExecStop", "ExecStopPost"].into_iter().any(|name| {
+            let mut commands = self.commands(&[name]);
+            commands.pop_if(|last| last.line.only_unmounts());
+            commands.iter().any(|command| command.has_failed)
+        })
+    }
+
+    fn dependencies(&self) -> Dependencies {
+        Dependencies {
+            requires: self.names(&["Requires", "BindsTo"]),
+            wants: self.names(&["Wants", "Upholds"]),
+            part_of: self.names(&["PartOf", "BindsTo", "StopPropagatedFrom"]),
+            triggers: self.names(&["Triggers"]),
+        }
+    }
+
+    fn definition(&self, asked: &str, root_group: &str) -> Definition {
+        let name = self.value("Id").and_then(text).unwrap_or_else(|| asked.to_owned());
+        let mount = Mount {
+            device: self.text("What"),
+            directory: self.text("Where"),
+            file_system: self.text("Type"),
+        };
+        Definition {
+            load_problem: match self.text("LoadState").as_str() {
+                "loaded" => None,
+                "" | "not-found" => Some(format!("{name} does not exist")),
+                state => Some(format!("{name} is not loaded: {state}")),
+            },
+            has_file: !self.text("FragmentPath").is_empty() && !self.is_set("Transient"),
+            is_enabled: self.text("UnitFileState").starts_with("enabled"),
+            dependencies: self.dependencies(),
+            parts: self.names(&["ConsistsOf", "BoundBy", "PropagatesStopTo"]),
+            triggered_by: self.names(&["TriggeredBy"]),
+            pulled_in_by: self.names(&["WantedBy", "RequiredBy", "BoundBy"]),
+            after: self.names(&["After"]),
+            control_groups: self.control_groups(&name, root_group),
+            is_oneshot: self.text("Type") == "oneshot",
+            remains: self.is_set("RemainAfterExit"),
+            has_session: !self.text("PAMName").is_empty(),
+            preparation: self.lines(&["ExecStartPre"]),
+            start: self.lines(&["ExecStart"]),
+            stop: self.lines(&["ExecStop", "ExecStopPost"]),
+            needed_files: self.needed_files(),
+            mount: (name.ends_with(".mount") && !mount.directory.is_empty()).then_some(mount),
+            name,
+        }
+    }
+
+    /// systemd names a group only while it exists, and the kill must not depend on a later answer.
+    fn control_groups(&self, name: &str, root_group: &str) -> Vec<String> {
+        let expected = group_path(&self.text("Slice"), name);
+        let expected = expected.map(|path| format!("{}{path}", root_group.trim_end_matches('/')));
+        let present = Some(self.text("ControlGroup")).filter(|path| path.ends_with(name));
+        let mut groups: Vec<_> = expected.into_iter().chain(present).collect();
+        groups.dedup();
+        groups
+    }
+
+    fn needed_files(&self) -> Vec<String> {
+        let has_own_files = !(self.text("RootDirectory") + &self.text("RootImage")).is_empty()
+            || !self.elements(&["BindPaths", "BindReadOnlyPaths", "ExtensionImages"]).is_empty();
+        let first = self.lines(&["ExecStart"]).into_iter().next().filter(|_| !has_own_files);
+        let program = first.and_then(|line| line.0.into_iter().next());
+        let asserted = |entry| match parts(entry) {
+            [kind, Value::Bool(false), Value::Bool(false), path, _] => {
+                text(path).filter(|_| text(kind).is_some_and(|it| it == "AssertPathExists"))
+            }
+            _ => None,
+        };
+        self.elements(&["Asserts"]).into_iter().filter_map(asserted).chain(program).collect()
+    }
+}
+
+/// The group of a unit below that of systemd. Each dash in the name of a slice is a level.
+fn group_path(slice: &str, unit: &str) -> Option<String> {
+    let stem = slice.strip_suffix(".slice")?;
+    let ends = stem.match_indices('-').map(|(end, _)| end).chain([stem.len()]);
+    let slices = ends.filter(|_| stem != "-").map(|end| format!("{}.slice", &stem[..end]));
+    let level = |name: String| {
+        let is_reserved = name.rsplit_once('.').is_some_and(|it| CONTROLLERS.contains(&it.0));
+        [if is_reserved || name.starts_with('_') { "/_" } else { "/" }, &name].concat()
+    };
+    Some(slices.chain([unit.to_owned()]).map(level).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// KP-05
+    #[test]
+    fn the_control_group_follows_from_the_slice() {
+        let nested = "/system.slice/system-pg.slice/pg@15-main.service";
+        assert_eq!(group_path("system-pg.slice", "pg@15-main.service").unwrap(), nested);
+        assert_eq!(group_path("-.slice", "memory.service").unwrap(), "/_memory.service");
+        assert_eq!(group_path("", "db.target"), None);
+    }
+}

@@ -1,0 +1,257 @@
+//! The jobs, the states and the signals of systemd.
+
+use super::{
+    bus::{Bus, Error, Message},
+    definitions::Properties,
+};
+use cman_keeper_core::units::{Activity, Boot, Job, UnitState};
+use rustix::event::PollFd;
+use serde::Serialize;
+use std::collections::BTreeMap;
+use zvariant::{OwnedObjectPath, Type};
+
+const ROOT: &str = "/org/freedesktop/systemd1";
+const UNITS: &str = "/org/freedesktop/systemd1/unit/";
+const MANAGER: &str = "org.freedesktop.systemd1.Manager";
+const PROPERTIES: &str = "org.freedesktop.DBus.Properties";
+pub(super) const UNIT: &str = "org.freedesktop.systemd1.Unit";
+
+/// Name, description, load state, active state, sub-state, followed unit, path; and the id, the
+/// type and the path of the job.
+type ListedUnit =
+    (String, String, String, String, String, String, OwnedObjectPath, u32, String, OwnedObjectPath);
+/// Id, unit, type, state, path, and the path of the unit.
+type ListedJob = (u32, String, String, String, OwnedObjectPath, OwnedObjectPath);
+
+/// What a signal reports.
+#[derive(Debug)]
+pub(crate) enum Change {
+    /// systemd has read its files again.
+    Reloaded,
+    /// A job of this unit has begun or ended.
+    Job(String),
+    /// The state of this unit may have changed.
+    State(String),
+}
+
+#[derive(Debug)]
+pub(crate) struct Manager {
+    bus: Bus,
+    /// The control group of systemd itself, which is not the root in some containers.
+    pub(super) root_group: String,
+}
+
+impl Manager {
+    pub(crate) fn connect() -> Result<Self, Error> {
+        let mut manager = Self { bus: Bus::open()?, root_group: String::new() };
+        manager.call("Subscribe", &())?;
+        manager.root_group = manager.get(ROOT, MANAGER, &["ControlGroup"])?.text("ControlGroup");
+        Ok(manager)
+    }
+
+    pub(crate) fn poll_fd(&self) -> PollFd<'_> {
+        self.bus.poll_fd()
+    }
+
+    fn call(
+        &mut self,
+        method: &str,
+        arguments: &(impl Serialize + Type),
+    ) -> Result<Message, Error> {
+        self.bus.call(ROOT, MANAGER, method, arguments)
+    }
+
+    /// Some properties of an object. Those that it does not have are left out.
+    fn get(&mut self, path: &str, interface: &str, names: &[&str]) -> Result<Properties, Error> {
+        let mut properties = Properties::default();
+        for &name in names {
+            let reply = self.bus.call(path, PROPERTIES, "Get", &(interface, name));
+            if let Some(reply) = unless_refused(reply)? {
+                properties.0.insert(name.to_owned(), reply.body()?);
+            }
+        }
+        Ok(properties)
+    }
+
+    /// All properties of an interface of a unit, or with an empty name those of all interfaces.
+    pub(super) fn get_all(&mut self, unit: &str, interface: &str) -> Result<Properties, Error> {
+        let reply =
+            unless_refused(self.bus.call(&path_of(unit), PROPERTIES, "GetAll", &interface))?;
+        Ok(Properties(reply.map(|it| it.body()).transpose()?.unwrap_or_default()))
+    }
+
+    pub(super) fn exists(&mut self, unit: &str) -> Result<bool, Error> {
+        Ok(self.get(&path_of(unit), UNIT, &["LoadState"])?.text("LoadState") == "loaded")
+    }
+
+    /// The units to whose service this one may belong.
+    pub(crate) fn relatives(&mut self, unit: &str) -> Result<Vec<String>, Error> {
+        let names = ["PartOf", "BindsTo", "StopPropagatedFrom", "Triggers", "TriggeredBy"];
+        Ok(self.get_all(unit, UNIT)?.names(&names))
+    }
+
+    pub(crate) fn start(&mut self, unit: &str) -> Result<(), Error> {
+        self.call("StartUnit", &(unit, "replace")).map(drop)
+    }
+
+    /// Only the state afterwards counts, so a refusal is no error.
+    pub(crate) fn stop(&mut self, unit: &str) -> Result<(), Error> {
+        unless_refused(self.call("StopUnit", &(unit, "replace"))).map(drop)
+    }
+
+    pub(crate) fn reset_failed(&mut self, unit: &str) -> Result<(), Error> {
+        unless_refused(self.call("ResetFailedUnit", &unit)).map(drop)
+    }
+
+    pub(crate) fn reload(&mut self) -> Result<(), Error> {
+        self.call("Reload", &()).map(drop)
+    }
+
+    /// What systemd knows about these units. Their activities and jobs are of one moment.
+    pub(crate) fn states(&mut self, units: &[&str]) -> Result<Vec<UnitState>, Error> {
+        let listed: Vec<ListedUnit> = self.call("ListUnitsByNames", &units)?.body()?;
+        // The list leaves out only names that no unit can have. One that has become an alias
+        // appears under its real name.
+        let is_complete = listed.len() == units.len();
+        let state = |(index, unit): (usize, &&str)| {
+            let by_place = listed.get(index).filter(|_| is_complete);
+            let found = by_place.or_else(|| listed.iter().find(|it| it.0 == *unit));
+            found.map_or_else(|| Ok(UnitState::default()), |found| self.state(found))
+        };
+        units.iter().enumerate().map(state).collect()
+    }
+
+    fn state(&mut self, listed: &ListedUnit) -> Result<UnitState, Error> {
+        let (unit, _, _, activity, _, _, path, _, job, _) = listed;
+        let (activity, common, own): (_, &[&str], &[&str]) = match activity.as_str() {
+            "inactive" => {
+                (Activity::Inactive, &["ConditionResult", "ConditionTimestamp"], &["Result"])
+            }
+            "failed" => (Activity::Failed, &[], &["Result", "ExecStop", "ExecStopPost"]),
+            "activating" => (Activity::Activating, &[], &["NRestarts"]),
+            "deactivating" => (Activity::Deactivating, &[], &["NRestarts"]),
+            _ => (Activity::Active, &["ActiveEnterTimestampMonotonic"], &["NRestarts"]),
+        };
+        let job = match job.as_str() {
+            "" => None,
+            "stop" => Some(Job::Stop),
+            _ => Some(Job::Other),
+        };
+        // Between two automatic starts a unit is inactive for a moment, with a job.
+        let own = if job.is_some() { &["NRestarts"] } else { own };
+        let (common, own) =
+            (self.get(path, UNIT, common)?, self.get(path, &interface_of(unit), own)?);
+        let has_failed_condition =
+            common.number("ConditionTimestamp") > 0 && !common.is_set("ConditionResult");
+        Ok(UnitState {
+            activity,
+            job,
+            start: common.number("ActiveEnterTimestampMonotonic"),
+            restarts: own.number("NRestarts"),
+            was_skipped: has_failed_condition || own.text("Result") == "exec-condition",
+            has_failed_stop: own.has_failed_stop(),
+            result: own.text("Result"),
+            ..UnitState::default()
+        })
+    }
+
+    pub(crate) fn jobs(&mut self) -> Result<Jobs, Error> {
+        let listed: Vec<ListedJob> = self.call("ListJobs", &())?.body()?;
+        Ok(Jobs(
+            listed.into_iter().map(|(_, unit, kind, state, ..)| (unit, (kind, state))).collect(),
+        ))
+    }
+
+    /// KP-12: lets the job of a unit run if it waits only for units that outlast the keeper.
+    pub(crate) fn expedite(&mut self, unit: &str, jobs: &Jobs, boot: &Boot) -> Result<(), Error> {
+        let method = match jobs.0.get(unit).map(|(kind, state)| (kind.as_str(), state.as_str())) {
+            Some(("stop", "waiting")) => "StopUnit",
+            Some(("restart" | "start", "waiting")) => "StartUnit",
+            _ => return Ok(()),
+        };
+        let later = self.get(&path_of(unit), UNIT, &["Before"])?.names(&["Before"]);
+        if !later.iter().any(|other| jobs.stops(other) && !boot.needs(other)) {
+            unless_refused(self.call(method, &(unit, "ignore-dependencies")))?;
+        }
+        Ok(())
+    }
+
+    /// The next change of which a signal has arrived.
+    pub(crate) fn next_change(&mut self) -> Result<Option<Change>, Error> {
+        while let Some(signal) = self.bus.next_signal()? {
+            let change = match signal.member.as_str() {
+                "Reloading" => (!signal.body::<bool>()?).then_some(Change::Reloaded),
+                "UnitFilesChanged" => Some(Change::Reloaded),
+                "JobNew" | "JobRemoved" => {
+                    Some(Change::Job(signal.body::<(u32, OwnedObjectPath, String)>()?.2))
+                }
+                "PropertiesChanged" => unit_at(&signal.path).map(Change::State),
+                _ => None,
+            };
+            if change.is_some() {
+                return Ok(change);
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// The type and the state of each job, by its unit.
+#[derive(Debug)]
+pub(crate) struct Jobs(BTreeMap<String, (String, String)>);
+
+impl Jobs {
+    pub(crate) fn is_shutdown(&self) -> bool {
+        self.0.contains_key("shutdown.target")
+    }
+
+    fn stops(&self, unit: &str) -> bool {
+        self.0.get(unit).is_some_and(|(kind, _)| kind == "stop" || kind == "restart")
+    }
+}
+
+fn unless_refused(reply: Result<Message, Error>) -> Result<Option<Message>, Error> {
+    if matches!(reply, Err(Error::Refused(_))) { Ok(None) } else { reply.map(Some) }
+}
+
+/// The interface for the type of a unit.
+fn interface_of(unit: &str) -> String {
+    let suffix = unit.rsplit('.').next().unwrap_or_default();
+    let (first, rest) = suffix.split_at_checked(1).unwrap_or_default();
+    format!("org.freedesktop.systemd1.{}{rest}", first.to_ascii_uppercase())
+}
+
+fn path_of(unit: &str) -> String {
+    let escaped = |byte: u8| {
+        if byte.is_ascii_alphabetic() {
+            char::from(byte).to_string()
+        } else {
+            format!("_{byte:02x}")
+        }
+    };
+    UNITS.to_owned() + &unit.bytes().map(escaped).collect::<String>()
+}
+
+fn unit_at(path: &str) -> Option<String> {
+    let mut pieces = path.strip_prefix(UNITS)?.split('_');
+    let mut unit = pieces.next()?.to_owned();
+    for piece in pieces {
+        let (code, rest) = piece.split_at_checked(2)?;
+        unit.push(u8::from_str_radix(code, 16).ok()?.into());
+        unit.push_str(rest);
+    }
+    Some(unit)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_path_of_a_unit_leads_back_to_it() {
+        let unit = "1_a@b\\x2d5.service";
+        assert_eq!(unit_at(&path_of(unit)).as_deref(), Some(unit));
+        assert_eq!(unit_at(&format!("{UNITS}pg_4015_2eservice")).as_deref(), Some("pg@15.service"));
+        assert_eq!(unit_at("/org/freedesktop/systemd1/job/7"), None);
+    }
+}

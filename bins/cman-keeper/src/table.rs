@@ -1,0 +1,162 @@
+//! The thread that reads the table of locks: the requests of other nodes, and the questions of
+//! commands (KP-16). The daemon has no event for either.
+
+use crate::{
+    PROGRAM, Result, daemon,
+    inbox::{Message, Outbox},
+    units::{Command, Units},
+};
+use cman_client::{
+    LockSession, Socket,
+    locks::{ListedLock, LockName},
+};
+use cman_io::{clock, lock::Lock};
+use cman_keeper_core::{
+    Peers,
+    inquiry::{self, Line, Question},
+};
+use cman_types::{Instant, NodeId, holder_state::HolderState};
+use std::{
+    collections::BTreeMap,
+    io,
+    path::PathBuf,
+    sync::{
+        Arc,
+        mpsc::{Receiver, channel},
+    },
+    thread,
+    time::Duration,
+};
+
+const INTERVAL: Duration = Duration::from_millis(250);
+/// The interval while systemd works on an answer.
+const SHORT_INTERVAL: Duration = Duration::from_millis(20);
+/// Further questions wait, so that the answers leave room for the requests of services.
+const QUESTIONS_MAX: usize = 8;
+
+/// What the main thread needs of the table.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Interest {
+    /// This keeper has never had a service.
+    Nothing,
+    Questions,
+    QuestionsAndPeers,
+}
+
+/// The handle of the thread.
+#[derive(Debug)]
+pub(crate) struct Table {
+    interest: Arc<Lock<Interest>>,
+    thread: thread::Thread,
+}
+
+struct Reader {
+    run_dir: PathBuf,
+    interest: Arc<Lock<Interest>>,
+    units: Units,
+    outbox: Outbox,
+}
+
+/// An answer stands in the table until this is dropped.
+struct Answer {
+    session: LockSession,
+    awaited: Option<(Receiver<Vec<Line>>, Instant)>,
+}
+
+impl Table {
+    pub(crate) fn start(run_dir: PathBuf, units: Units, outbox: Outbox) -> io::Result<Self> {
+        let interest = Arc::new(Lock::from(Interest::Nothing));
+        let reader = Reader { run_dir, interest: Arc::clone(&interest), units, outbox };
+        let thread = thread::Builder::new().spawn(move || reader.run())?.thread().clone();
+        Ok(Self { interest, thread })
+    }
+
+    pub(crate) fn set_interest(&self, interest: Interest) {
+        if std::mem::replace(&mut *self.interest.lock(), interest) != interest {
+            self.thread.unpark();
+        }
+    }
+}
+
+impl Reader {
+    fn interest(&self) -> Interest {
+        *self.interest.lock()
+    }
+
+    fn run(&self) -> ! {
+        while self.interest() == Interest::Nothing {
+            thread::park();
+        }
+        loop {
+            // `daemon::follow` reports a daemon that cannot be reached.
+            drop(self.follow());
+            thread::sleep(INTERVAL);
+        }
+    }
+
+    fn follow(&self) -> Result<()> {
+        let mut daemon = daemon::connect(&self.run_dir)?;
+        let (own, mut answers) = (daemon.status()?.node, BTreeMap::new());
+        loop {
+            if self.interest() == Interest::QuestionsAndPeers {
+                self.outbox.send(Message::Peers(peers(&daemon.service_locks()?, own)));
+            }
+            let question =
+                |it: ListedLock| Some((it.terms.name.clone(), Question::from_terms(&it.terms)?));
+            let open: BTreeMap<_, _> =
+                daemon.locks_below(inquiry::PREFIX)?.into_iter().filter_map(question).collect();
+            answers.retain(|name, _| open.contains_key(name));
+            for (name, question) in open {
+                if !answers.contains_key(&name) && answers.len() < QUESTIONS_MAX {
+                    answers.insert(name.clone(), self.begin(&name, question)?);
+                }
+            }
+            answers.iter_mut().try_for_each(|(name, answer)| answer.complete(name))?;
+            let is_busy = answers.values().any(|answer| answer.awaited.is_some());
+            thread::park_timeout(if is_busy { SHORT_INTERVAL } else { INTERVAL });
+        }
+    }
+
+    fn begin(&self, name: &LockName, question: Question) -> Result<Answer> {
+        let mut session = LockSession::open(&self.run_dir, Socket::Admin, PROGRAM)?;
+        session.request(Line::Begun.to_terms(name))?;
+        let (reply, lines) = channel();
+        match question {
+            Question::Describe(unit) => self.units.send(Command::Describe { unit, reply }),
+            Question::Retry(service) => self.outbox.send(Message::Retry { service, reply }),
+        }
+        Ok(Answer { session, awaited: Some((lines, clock::now() + inquiry::ANSWER_TIME_MAX)) })
+    }
+}
+
+impl Answer {
+    fn complete(&mut self, name: &LockName) -> Result<()> {
+        // This also sends the lines for which the socket had no room.
+        while self.session.next_event(Some(Duration::ZERO))?.is_some() {}
+        let Some((lines, end)) = &self.awaited else { return Ok(()) };
+        let lines = match lines.try_recv() {
+            Ok(lines) => lines,
+            Err(_) if clock::now() < *end => return Ok(()),
+            Err(_) => vec![Line::Obstacle("systemd does not answer".to_owned())],
+        };
+        self.awaited = None;
+        for line in lines.into_iter().chain([Line::Done]) {
+            self.session.request(line.to_terms(name))?;
+        }
+        Ok(())
+    }
+}
+
+/// The requests for each lock follow each other.
+fn peers(requests: &[ListedLock], own: NodeId) -> BTreeMap<LockName, Peers> {
+    let of_lock = |requests: &[ListedLock]| {
+        let holder = requests.iter().find(|it| it.token.is_some());
+        let peers = Peers {
+            holder: holder.map(|it| HolderState::from_note(&it.terms.note)),
+            has_candidate: requests.iter().any(|it| it.node != own && it.hindrance.is_some())
+                && !requests.iter().any(|it| it.terms.is_occupied),
+        };
+        Some((requests.first()?.terms.name.clone(), peers))
+    };
+    requests.chunk_by(|a, b| a.terms.name == b.terms.name).filter_map(of_lock).collect()
+}

@@ -1,0 +1,92 @@
+//! KP-15: the list of the units that systemd starts only with a permit.
+//!
+//! `packaging/block-generator` turns the list into drop-ins. Each line has a member, and the unit
+//! that the configuration names. The first member of a service is the real name of that unit.
+
+use crate::systemd::{Error, Manager};
+use cman_io::replace_file;
+use cman_keeper_core::units::{Composition, Former};
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
+
+const HEADING: &str =
+    "# Written by cman-services(8): a blocked unit, and the unit of its service.\n";
+const DROP_INS: &str = "/run/systemd/generator";
+
+#[derive(Debug)]
+pub(super) struct Blocks {
+    /// `None` if this keeper blocks nothing.
+    file: Option<PathBuf>,
+    lines: Vec<(String, String)>,
+    /// Whether systemd has read these lines.
+    is_loaded: bool,
+}
+
+impl Blocks {
+    /// A list that cannot be read is written anew.
+    pub(super) fn read(file: Option<PathBuf>) -> Self {
+        let text = file.as_ref().and_then(|file| fs::read_to_string(file).ok()).unwrap_or_default();
+        let lines = text.lines().filter(|line| !line.starts_with('#'));
+        let lines = lines.filter_map(|line| line.split_once(' '));
+        let lines = lines.map(|(member, unit)| (member.to_owned(), unit.to_owned())).collect();
+        let mut blocks = Self { file, lines, is_loaded: true };
+        blocks.is_loaded = blocks.lines.iter().all(|(member, _)| has_drop_in(member));
+        blocks
+    }
+
+    pub(super) const fn is_empty(&self) -> bool {
+        self.lines.is_empty() && self.is_loaded
+    }
+
+    pub(super) fn former(&self, unit: &str) -> Former {
+        let members = self.lines.iter().filter(|it| it.1 == unit).map(|it| it.0.clone());
+        Former { main: members.clone().next(), members: members.collect(), ..Former::default() }
+    }
+
+    /// Blocks the members of these services, and no others. Returns what has kept it from that.
+    pub(super) fn update<'a>(
+        &mut self,
+        manager: &mut Manager,
+        services: impl Iterator<Item = (&'a str, &'a Composition)>,
+    ) -> Result<Option<String>, Error> {
+        let Some(file) = &self.file else { return Ok(None) };
+        let mut lines = Vec::new();
+        for (unit, Composition { main, members, .. }) in services {
+            let mut names: Vec<_> =
+                members.iter().filter(|it| it.is_blocked).map(|it| &it.name).collect();
+            names.sort_by_key(|name| (*name != main, *name));
+            lines.extend(names.into_iter().map(|name| (name.clone(), unit.to_owned())));
+        }
+        lines.sort_by(|a, b| a.1.cmp(&b.1));
+        if lines != self.lines || !lines.is_empty() && !file.exists() {
+            if let Err(error) = write(file, &lines) {
+                return Ok(Some(format!("cannot write {}: {error}", file.display())));
+            }
+            (self.lines, self.is_loaded) = (lines, false);
+        }
+        if !self.is_loaded {
+            match manager.reload() {
+                Err(Error::Refused(why)) => return Ok(Some(why)),
+                other => other?,
+            }
+            self.is_loaded = true;
+        }
+        let missed = self.lines.iter().find(|(member, _)| !has_drop_in(member));
+        Ok(missed.map(|(member, _)| format!("the generator cman-block has left out {member}")))
+    }
+}
+
+fn has_drop_in(member: &str) -> bool {
+    Path::new(DROP_INS).join(format!("{member}.d/zz-cman.conf")).exists()
+}
+
+fn write(file: &Path, lines: &[(String, String)]) -> io::Result<()> {
+    if lines.is_empty() {
+        return crate::records::remove_file(file);
+    }
+    let text: String =
+        lines.iter().map(|(member, unit)| [member, " ", unit, "\n"].concat()).collect();
+    replace_file::write(file, (HEADING.to_owned() + &text).as_bytes(), 0o644)
+}

@@ -1,0 +1,121 @@
+//! Questions of commands to the keepers of all nodes, and the answers (KP-16).
+//!
+//! Both are requests for locks that are no candidates. So they reach each member of each release,
+//! and vanish with their connections.
+
+use cman_types::lock::{BadLockName, LockName, LockTerms};
+use core::time::Duration;
+
+/// The names of all these requests have this beginning, which the lock of no service has.
+pub const PREFIX: &str = "service/?/";
+
+/// A keeper that has begun an answer completes it within this time.
+pub const ANSWER_TIME_MAX: Duration = Duration::from_secs(20);
+
+/// What a command asks.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Question {
+    /// What belongs to the unit with this name, and could it start? The keeper answers when the
+    /// blocks of its node are up to date.
+    Describe(String),
+    /// The keeper is to end the back-off of the service with this name.
+    Retry(String),
+}
+
+/// One line of an answer.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Line {
+    /// The keeper works on its answer. One of release 0.3.0 sends nothing.
+    Begun,
+    /// This unit belongs to the service.
+    Member(String),
+    /// This member is enabled, so a boot would start it.
+    Enabled(String),
+    /// Something will not work as an operator expects.
+    Remark(String),
+    /// Why the node cannot start the service.
+    Obstacle(String),
+    /// The answer is complete.
+    Done,
+}
+
+/// The name that a question and its answers share. `id` is unique among the open questions.
+///
+/// # Errors
+/// The id is too long, or is not printable.
+pub fn name(id: &str) -> Result<LockName, BadLockName> {
+    LockName::new(format!("{PREFIX}{id}"))
+}
+
+fn terms(name: &LockName, rank: u32, note: &str) -> LockTerms {
+    LockTerms { rank, is_candidate: false, note: note.to_owned(), ..LockTerms::new(name.clone()) }
+}
+
+impl Question {
+    /// The request that carries it.
+    pub fn to_terms(&self, name: &LockName) -> LockTerms {
+        match self {
+            Self::Describe(unit) => terms(name, 1, unit),
+            Self::Retry(service) => terms(name, 2, service),
+        }
+    }
+
+    /// `None` for an answer, and for a question of a later release.
+    pub fn from_terms(terms: &LockTerms) -> Option<Self> {
+        match terms.rank {
+            1 => Some(Self::Describe(terms.note.clone())),
+            2 => Some(Self::Retry(terms.note.clone())),
+            _ => None,
+        }
+    }
+}
+
+impl Line {
+    /// The request that carries it.
+    pub fn to_terms(&self, name: &LockName) -> LockTerms {
+        match self {
+            Self::Begun => terms(name, 100, ""),
+            Self::Member(unit) => terms(name, 101, unit),
+            Self::Enabled(unit) => terms(name, 102, unit),
+            Self::Remark(text) => terms(name, 103, text),
+            Self::Obstacle(text) => terms(name, 104, text),
+            Self::Done => terms(name, 199, ""),
+        }
+    }
+
+    /// `None` for a question, and for a line of a later release.
+    pub fn from_terms(terms: &LockTerms) -> Option<Self> {
+        let text = cman_types::text::one_line(&terms.note);
+        match terms.rank {
+            100 => Some(Self::Begun),
+            101 => Some(Self::Member(text)),
+            102 => Some(Self::Enabled(text)),
+            103 => Some(Self::Remark(text)),
+            104 => Some(Self::Obstacle(text)),
+            199 => Some(Self::Done),
+            _ => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// KP-16
+    #[test]
+    fn questions_and_answers_are_told_apart_and_win_no_lock() {
+        let name = name("1.7").unwrap();
+        let read = |terms: LockTerms| {
+            assert!(!terms.is_candidate);
+            (Question::from_terms(&terms), Line::from_terms(&terms))
+        };
+        for question in [Question::Describe, Question::Retry].map(|it| it("a".into())) {
+            assert_eq!(read(question.to_terms(&name)), (Some(question), None));
+        }
+        let lines = [Line::Member, Line::Enabled, Line::Remark, Line::Obstacle];
+        for line in lines.map(|it| it("a".into())).into_iter().chain([Line::Begun, Line::Done]) {
+            assert_eq!(read(line.to_terms(&name)), (None, Some(line)));
+        }
+    }
+}

@@ -1,0 +1,21 @@
+//! The decisions of the keeper of services, without I/O. `docs/spec/keeper.md` has the rules, and
+//! the program `cman-services` carries them out.
+//!
+//! | module | content |
+//! |---|---|
+//! | `service` | the state machine of one service on one node: [`Service`] |
+//! | `interface` | its [`Input`] and its [`Action`] |
+//! | `plan` | what the configuration says about it |
+//! | [`units`] | which units belong to it, and what their states mean |
+//! | [`inquiry`] | questions of commands to the keepers of all nodes |
+#![forbid(unsafe_code)]
+
+pub mod inquiry;
+mod interface;
+mod plan;
+mod service;
+pub mod units;
+
+pub use interface::{Action, Input, Peers};
+pub use plan::{Plan, Work};
+pub use service::Service;

@@ -1,0 +1,71 @@
+//! What the configuration says about one service on one node.
+
+use cman_config::{Parsed, ServiceCheck, ServiceConfig};
+use cman_types::{NodeId, lock::LockKind};
+use core::{net::IpAddr, time::Duration};
+
+/// What a service does on its node. A service whose work changes ends, and a new one begins.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[expect(missing_docs, reason = "the fields are those of `ServiceConfig`")]
+pub struct Work {
+    pub name: String,
+    pub address: Option<IpAddr>,
+    pub interface: Option<String>,
+    pub unit: Option<String>,
+    pub fencing: bool,
+    pub stop_time: Duration,
+}
+
+impl Work {
+    /// The work of a configured service.
+    pub fn of(config: &ServiceConfig) -> Self {
+        let ServiceConfig { name, address, interface, unit, fencing, stop_time, .. } =
+            config.clone();
+        Self { name, address, interface, unit, fencing, stop_time }
+    }
+
+    /// The kind of its lock.
+    pub const fn kind(&self) -> LockKind {
+        match self.unit {
+            None => LockKind::Address,
+            Some(_) if self.fencing => LockKind::FencedUnit,
+            Some(_) => LockKind::Unit,
+        }
+    }
+
+    /// Whether the two cannot exist on a node at the same time.
+    pub fn overlaps(&self, other: &Self) -> bool {
+        self.name == other.name
+            || self.address.is_some() && self.address == other.address
+            || self.unit.is_some() && self.unit == other.unit
+    }
+}
+
+/// The settings that can change while a service runs.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Plan {
+    /// Whether the service is to run.
+    pub is_enabled: bool,
+    /// The place of this node in the order of preference.
+    pub rank: u32,
+    /// Why the configuration keeps the service from this node.
+    pub obstacle: Option<&'static str>,
+    /// The health check.
+    pub check: Option<ServiceCheck>,
+    /// Whether the service returns to this node from a worse one.
+    pub failback: bool,
+}
+
+impl Plan {
+    /// `None` if the service is not meant for this node.
+    pub fn of(service: &ServiceConfig, parsed: &Parsed, own: NodeId) -> Option<Self> {
+        let node = parsed.config.node(own)?;
+        Some(Self {
+            is_enabled: service.enabled,
+            rank: u32::try_from(service.rank(node)?).unwrap_or(u32::MAX),
+            obstacle: service.obstacle(node, &parsed.fencing),
+            check: service.check.clone(),
+            failback: service.failback && service.nodes.contains(&own),
+        })
+    }
+}

@@ -1,0 +1,40 @@
+//! When the address of a holder is renewed and announced.
+
+use crate::Action;
+use cman_types::Instant;
+use core::time::Duration;
+
+/// KP-02
+const RENEWAL_INTERVAL: Duration = Duration::from_millis(500);
+/// KP-03
+const ANNOUNCEMENTS_MS: [u64; 5] = [0, 100, 200, 1000, 2500];
+
+#[derive(Debug)]
+pub(super) struct Address {
+    renew_at: Instant,
+    announced_from: Instant,
+    announcements: usize,
+}
+
+impl Address {
+    /// An address that is to be added and announced now.
+    pub(super) const fn new(now: Instant) -> Self {
+        Self { renew_at: now, announced_from: now, announcements: 0 }
+    }
+
+    pub(super) fn next_announcement(&self) -> Option<Instant> {
+        let after = ANNOUNCEMENTS_MS.get(self.announcements)?;
+        Some(self.announced_from + Duration::from_millis(*after))
+    }
+
+    pub(super) fn advance(&mut self, now: Instant, actions: &mut Vec<Action>) {
+        if now >= self.renew_at {
+            self.renew_at = now + RENEWAL_INTERVAL;
+            actions.push(Action::PutAddress);
+        }
+        if self.next_announcement().is_some_and(|at| now >= at) {
+            self.announcements += 1;
+            actions.push(Action::Announce);
+        }
+    }
+}

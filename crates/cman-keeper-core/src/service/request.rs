@@ -1,0 +1,104 @@
+//! KP-01: the request of this node for the lock of a service.
+
+use super::{Phase, Service, health::START_TIME_MAX};
+use crate::Action;
+use cman_types::{Instant, holder_state::HolderState};
+use core::time::Duration;
+
+/// KP-08
+pub(super) const FAILBACK_AFTER: Duration = Duration::from_secs(60);
+
+/// The request on the present connection.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Claim {
+    None,
+    /// With an obstacle it is no candidate.
+    Waiting {
+        rank: u32,
+        obstacle: Option<String>,
+        failback_at: Instant,
+    },
+    Held {
+        since: Instant,
+        is_revoked: bool,
+    },
+    Lost,
+}
+
+impl Service {
+    /// Why this node is no candidate.
+    pub(super) fn obstacle(&self, now: Instant) -> Option<String> {
+        if let Phase::Stopping(stop) = &self.phase {
+            return Some(stop.state(now).to_string());
+        }
+        let of_plan = self.plan.as_ref().and_then(|plan| plan.obstacle);
+        let of_units = self.units.last().and_then(|it| it.obstacle.as_deref());
+        let of_network = self.network_problem.as_ref().map(|(problem, _)| problem.as_str());
+        of_plan.or(of_units).or(of_network).or(self.back_off.note()).map(str::to_owned)
+    }
+
+    pub(super) fn advance_request(&mut self, now: Instant) {
+        let plan = self.plan.as_ref().filter(|plan| plan.is_enabled);
+        let wants_failback = plan.is_some_and(|plan| plan.failback);
+        let wanted = plan.map(|plan| (plan.rank, self.obstacle(now)));
+        // KP-10
+        let has_stray = !self.is_responsible && matches!(self.phase, Phase::Stopping(_));
+        let is_over = match &self.request {
+            Claim::None => false,
+            Claim::Waiting { rank, obstacle, .. } => {
+                wanted.as_ref().is_none_or(|wanted| (&wanted.0, &wanted.1) != (rank, obstacle))
+            }
+            Claim::Held { .. } if self.awaits_systemd() && self.reason_to_stop().is_none() => false,
+            // KP-04: a holder that is idle here has stopped, or could not start.
+            Claim::Held { .. } | Claim::Lost => matches!(self.phase, Phase::Idle),
+        };
+        let is_ready = self.is_connected && !self.is_responsible;
+        let is_replaced = is_over || self.request == Claim::None;
+        if let (Some((rank, Some(note))), true) = (&wanted, is_replaced && is_ready && has_stray) {
+            self.actions.push(Action::Occupy(note.clone()));
+            let (rank, obstacle) = (*rank, Some(note.clone()));
+            self.request = Claim::Waiting { rank, obstacle, failback_at: Instant::FAR };
+        } else if is_over {
+            self.request = Claim::None;
+            self.actions.push(Action::Release);
+        }
+        match (&mut self.request, wanted) {
+            (Claim::None, Some((rank, obstacle))) if is_ready && now >= self.request_from => {
+                self.reported = HolderState::Starting;
+                self.actions.push(Action::Request { rank, obstacle: obstacle.clone() });
+                self.request = Claim::Waiting { rank, obstacle, failback_at: now + FAILBACK_AFTER };
+            }
+            (Claim::Waiting { obstacle: None, failback_at, .. }, _) if now >= *failback_at => {
+                *failback_at = now + FAILBACK_AFTER;
+                self.actions.extend(wants_failback.then_some(Action::Failback));
+            }
+            _ => self.report(now),
+        }
+    }
+
+    fn report(&mut self, now: Instant) {
+        let has_check = self.plan.as_ref().is_some_and(|plan| plan.check.is_some());
+        let state = match (&self.phase, &self.request) {
+            (Phase::Stopping(stop), _) => stop.state(now),
+            (Phase::Active(health), _) => {
+                self.impairment(now).unwrap_or_else(|| health.state(now, has_check))
+            }
+            (Phase::Idle, Claim::Held { since, .. }) if now >= *since + START_TIME_MAX => {
+                HolderState::NotUp("systemd does not answer".to_owned())
+            }
+            (Phase::Idle, _) => return,
+        };
+        if state == self.reported {
+            return;
+        }
+        match &state {
+            HolderState::Running => self.log("runs"),
+            HolderState::Starting | HolderState::Stopping(_) => {}
+            alarm => self.log(alarm.reason()),
+        }
+        if matches!(self.request, Claim::Held { .. } | Claim::Lost) {
+            self.actions.push(Action::Describe(state.clone()));
+        }
+        self.reported = state;
+    }
+}

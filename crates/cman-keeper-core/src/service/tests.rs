@@ -1,0 +1,238 @@
+mod health;
+mod stop;
+
+use super::{Action::*, *};
+use crate::units::{Activity, Job, Member, UnitState};
+use cman_config::ServiceCheck;
+
+const CHECK_INTERVAL_MS: u64 = 2000;
+
+struct Bench {
+    service: Service,
+    now: Instant,
+}
+
+fn work(has_address: bool, has_unit: bool, fencing: bool) -> Work {
+    let address = has_address.then(|| [10, 0, 0, 9].into());
+    let unit = has_unit.then(|| "db.service".to_owned());
+    Work { name: "db".to_owned(), address, interface: None, unit, fencing, stop_time: STOP_TIME }
+}
+
+fn plan() -> Plan {
+    Plan { is_enabled: true, rank: 0, obstacle: None, check: None, failback: false }
+}
+
+fn check() -> ServiceCheck {
+    let interval = Duration::from_millis(CHECK_INTERVAL_MS);
+    ServiceCheck { command: "true".to_owned(), interval, timeout: interval, grace: 5 * interval }
+}
+
+fn candidate() -> Action {
+    Request { rank: 0, obstacle: None }
+}
+
+fn no_candidate(note: &str) -> Action {
+    Request { rank: 0, obstacle: Some(note.to_owned()) }
+}
+
+fn down() -> UnitState {
+    UnitState::default()
+}
+
+fn up() -> UnitState {
+    UnitState { activity: Activity::Active, has_processes: true, ..down() }
+}
+
+fn groups() -> Vec<String> {
+    vec!["/db.service".to_owned()]
+}
+
+fn member() -> Member {
+    let (name, control_groups) = ("db.service".to_owned(), groups());
+    Member { name, control_groups, is_wanted: true, must_stay: true, ..Member::default() }
+}
+
+fn observation(state: UnitState) -> Observation {
+    Observation { units: vec![(member(), state)], ..Observation::default() }
+}
+
+fn stop() -> Action {
+    StopUnits(vec![member().name])
+}
+
+impl Bench {
+    fn new(work: Work) -> Self {
+        Self { service: Service::new(work), now: Instant::ZERO + Duration::from_secs(1000) }
+    }
+
+    fn waiting(work: Work, plan: Plan) -> Self {
+        let mut bench = Self::new(work);
+        bench.service.handle(bench.now, Input::Planned(Some(plan)));
+        bench.service.handle(bench.now, Input::Observed(observation(down())));
+        assert_eq!(bench.on(Input::Connected), [candidate()]);
+        bench
+    }
+
+    fn running(work: Work, plan: Plan) -> Self {
+        let mut bench = Self::waiting(work, plan);
+        bench.on(Input::Granted);
+        if bench.service.work.unit.is_some() {
+            bench.sees(up());
+        }
+        bench
+    }
+
+    /// The actions after an input, without those that only inform or accompany each stop.
+    fn on(&mut self, input: Input) -> Vec<Action> {
+        self.service.handle(self.now, input);
+        let mut actions = self.service.advance(self.now);
+        actions.retain(|action| !matches!(action, Log(_) | Describe(_) | WithdrawPermits));
+        actions
+    }
+
+    fn state(&self) -> HolderState {
+        self.service.reported.clone()
+    }
+
+    fn after(&mut self, ms: u64) -> Vec<Action> {
+        self.now += Duration::from_millis(ms);
+        self.on(Input::Holds)
+    }
+
+    fn sees(&mut self, state: UnitState) -> Vec<Action> {
+        self.on(Input::Observed(observation(state)))
+    }
+
+    /// The milliseconds within the next `ms` at which this action is taken.
+    fn times_of(&mut self, action: &Action, ms: u64) -> Vec<u64> {
+        (1..=ms / 100).filter(|_| self.after(100).contains(action)).map(|n| n * 100).collect()
+    }
+}
+
+/// KP-04
+#[test]
+fn the_address_comes_first_and_goes_last_and_the_release_follows() {
+    let mut bench = Bench::waiting(work(true, true, true), plan());
+    assert_eq!(bench.on(Input::Granted), [PutAddress, Announce, StartUnits]);
+    assert_eq!((bench.sees(up()), bench.state()), (vec![], HolderState::Starting));
+    assert_eq!(bench.on(Input::Revoked), [stop()]);
+    assert_eq!(bench.times_of(&PutAddress, 1000), [500, 1000]);
+    assert_eq!(bench.sees(down()), [RemoveAddress, ForgetUnits, Release, candidate()]);
+}
+
+/// KP-04
+#[test]
+fn a_loss_removes_the_address_at_once_and_is_final() {
+    for loss in [Input::Lost, Input::Disconnected] {
+        let mut bench = Bench::running(work(true, true, true), plan());
+        assert_eq!(bench.on(loss), [RemoveAddress, stop()]);
+        assert_eq!(bench.on(Input::Connected), []);
+        assert!((0..100).all(|_| bench.after(100).is_empty()));
+        assert_eq!(bench.sees(down()).last(), Some(&candidate()));
+    }
+    let mut bench = Bench::running(work(true, false, false), plan());
+    assert_eq!(bench.on(Input::Lost), [RemoveAddress, Release, candidate()]);
+}
+
+/// KP-04
+#[test]
+fn a_grant_that_is_lost_on_arrival_starts_nothing() {
+    let mut bench = Bench::waiting(work(true, true, true), plan());
+    bench.service.handle(bench.now, Input::Granted);
+    assert_eq!(bench.on(Input::Lost), [Release, candidate()]);
+}
+
+/// KP-02, KP-03
+#[test]
+fn an_address_is_renewed_and_announced_again_after_a_merge() {
+    let mut bench = Bench::running(work(true, false, false), plan());
+    assert_eq!(bench.times_of(&Announce, 5000), [100, 200, 1000, 2500]);
+    assert_eq!(bench.times_of(&PutAddress, 1500), [500, 1000, 1500]);
+    assert_eq!(bench.on(Input::Merged), [Announce]);
+    assert_eq!(bench.times_of(&Announce, 5000), [100, 200, 1000, 2500]);
+}
+
+/// KP-17
+#[test]
+fn a_node_stands_back_for_twice_as_long_after_each_failure() {
+    let mut bench = Bench::waiting(work(false, true, true), plan());
+    let mut fail_after = |run_ms, pause: u64| {
+        bench.on(Input::Granted);
+        bench.sees(up());
+        bench.after(run_ms);
+        assert_eq!(bench.sees(down()), [stop()]);
+        let note = format!("db.service is not active (the node stands back for {pause} s)");
+        assert_eq!(bench.sees(down()), [ForgetUnits, Release, no_candidate(&note)]);
+        assert_eq!(bench.after(pause * 1000 - 1), []);
+        assert_eq!(bench.after(1), [Release, candidate()]);
+    };
+    for pause in [10, 20, 40, 80, 160, 300, 300] {
+        fail_after(1000, pause);
+    }
+    fail_after(300_000, 10);
+}
+
+#[test]
+fn a_stop_cancels_the_check_and_the_start() {
+    let mut bench =
+        Bench::running(work(false, true, true), Plan { check: Some(check()), ..plan() });
+    assert_eq!(bench.on(Input::Revoked), [CancelCheck, stop()]);
+    bench.sees(down());
+    bench.on(Input::Granted);
+    assert_eq!(bench.on(Input::Lost), [stop()]);
+    assert_eq!(bench.on(Input::Failed("refused".to_owned())), []);
+    assert_eq!(bench.sees(down()), [ForgetUnits, Release, candidate()]);
+}
+
+/// KP-01
+#[test]
+fn a_node_starts_when_it_knows_its_unit_and_gives_better_nodes_a_head_start() {
+    let mut bench = Bench::new(work(false, true, true));
+    bench.on(Input::Planned(Some(plan())));
+    assert_eq!(bench.on(Input::Connected), [candidate()]);
+    assert_eq!((bench.on(Input::Granted), bench.after(60_000)), (vec![], vec![]));
+    let missing = Observation { obstacle: Some("missing".to_owned()), ..observation(down()) };
+    assert_eq!(bench.on(Input::Observed(missing)), [Release, no_candidate("missing")]);
+    assert_eq!(bench.sees(down()), [Release, candidate()]);
+    assert_eq!(bench.on(Input::Planned(Some(Plan { is_enabled: false, ..plan() }))), [Release]);
+    assert_eq!(bench.on(Input::Planned(Some(Plan { rank: 2, ..plan() }))), []);
+    let request = Request { rank: 2, obstacle: None };
+    assert_eq!(bench.times_of(&request, 3000), [2000]);
+}
+
+/// KP-08
+#[test]
+fn failback_needs_a_minute_as_a_candidate_in_the_cluster() {
+    let mut bench = Bench::waiting(work(true, false, false), Plan { failback: true, ..plan() });
+    bench.after(50_000);
+    bench.on(Input::Merged);
+    assert_eq!(bench.times_of(&Failback, 130_000), [60_000, 120_000]);
+    let mut bench = Bench::waiting(work(true, false, false), plan());
+    assert_eq!(bench.times_of(&Failback, 130_000), [0; 0]);
+}
+
+/// KP-10
+#[test]
+fn a_holder_that_finds_its_unit_running_stops_it_before_the_start() {
+    let mut bench = Bench::new(work(false, true, true));
+    bench.on(Input::Planned(Some(plan())));
+    bench.on(Input::Connected);
+    bench.on(Input::Granted);
+    assert_eq!(bench.sees(up()), [stop()]);
+    assert_eq!(bench.sees(down()), [StartUnits]);
+}
+
+/// KP-11
+#[test]
+fn the_configuration_stops_a_holder_only_if_it_must() {
+    let mut bench = Bench::running(work(false, true, true), plan());
+    assert_eq!(bench.on(Input::Planned(Some(Plan { rank: 3, failback: true, ..plan() }))), []);
+    let drained = Plan { obstacle: Some("drained"), ..plan() };
+    assert_eq!(bench.on(Input::Planned(Some(drained))), [stop()]);
+    assert_eq!(bench.sees(down()), [ForgetUnits, Release, no_candidate("drained")]);
+
+    let mut bench = Bench::running(work(false, true, true), plan());
+    assert_eq!((bench.on(Input::Planned(None)), bench.service.has_ended()), (vec![stop()], false));
+    assert_eq!(bench.sees(down()), [ForgetUnits, Release]);
+    assert!(bench.service.has_ended());
+}

@@ -1,0 +1,124 @@
+use super::*;
+use HolderState::{NotUp, Running, Starting, Unhealthy};
+
+fn checked() -> Bench {
+    Bench::running(work(false, true, true), Plan { check: Some(check()), ..plan() })
+}
+
+fn fail_checks(bench: &mut Bench, count: usize) {
+    for _ in 0..count {
+        assert_eq!(bench.on(Input::Checked(Err("status 1".to_owned()))), []);
+        assert_eq!(bench.after(CHECK_INTERVAL_MS), [RunCheck(check())]);
+    }
+}
+
+fn pass_check(bench: &mut Bench) {
+    bench.on(Input::Checked(Ok(())));
+    bench.after(CHECK_INTERVAL_MS);
+}
+
+/// The actions when the table has shown this for a second.
+fn peers(bench: &mut Bench, holder: Option<HolderState>, has_candidate: bool) -> Vec<Action> {
+    let peers = Input::Peers(Peers { holder, has_candidate });
+    let mut actions = [bench.on(peers.clone()), bench.after(1000), bench.on(peers)].concat();
+    actions.retain(|action| !matches!(action, PutAddress | Announce));
+    actions
+}
+
+/// KP-07
+#[test]
+fn failed_checks_count_after_the_grace_time_or_the_first_pass() {
+    let (mut bench, unhealthy) =
+        (checked(), Unhealthy("the check failed 3 times: status 1".into()));
+    fail_checks(&mut bench, 7);
+    assert_eq!(bench.state(), Starting);
+    fail_checks(&mut bench, 1);
+    assert_eq!(bench.state(), unhealthy);
+    let mut bench = checked();
+    for (failures, state) in [(3, unhealthy), (2, Running), (2, Running)] {
+        pass_check(&mut bench);
+        fail_checks(&mut bench, failures);
+        assert_eq!(bench.state(), state);
+    }
+}
+
+/// KP-07
+#[test]
+fn checks_rest_during_a_restart_and_have_a_new_grace_time() {
+    let mut bench = checked();
+    pass_check(&mut bench);
+    assert_eq!(bench.sees(UnitState { job: Some(Job::Other), ..up() }), [CancelCheck]);
+    assert_eq!(bench.after(30_000), []);
+    assert_eq!(bench.sees(UnitState { start: 2, ..up() }), [RunCheck(check())]);
+    fail_checks(&mut bench, 5);
+    assert_eq!((peers(&mut bench, Some(Starting), true), bench.state()), (vec![], Starting));
+}
+
+/// KP-07
+#[test]
+fn crashes_in_a_row_are_a_failure_and_rare_ones_are_not() {
+    let mut bench = Bench::running(work(false, true, true), plan());
+    for (restarts, uptime) in (1..).zip([61_000, 61_000, 61_000, 61_000, 5000, 5000]) {
+        bench.after(uptime);
+        assert_eq!(bench.state(), Running);
+        bench.sees(UnitState { restarts, start: restarts, ..up() });
+    }
+    assert_eq!(bench.state(), NotUp("db.service keeps crashing".into()));
+    assert_eq!(peers(&mut bench, Some(Starting), true), [stop()]);
+}
+
+/// KP-07
+#[test]
+fn a_long_start_is_an_alarm() {
+    let mut bench = Bench::waiting(work(false, true, true), plan());
+    bench.on(Input::Granted);
+    bench.sees(UnitState { activity: Activity::Activating, job: Some(Job::Other), ..up() });
+    assert_eq!((bench.after(59_000), bench.state()), (vec![], Starting));
+    let alarm = NotUp("db.service has not started within 60 s".into());
+    assert_eq!((bench.after(1000), bench.state()), (vec![], alarm));
+}
+
+/// KP-07
+#[test]
+fn a_part_counts_once_it_has_started() {
+    let mut bench = Bench::running(work(false, true, true), plan());
+    let mut with_part = |state| {
+        let mut both = observation(up());
+        both.units.push((Member { name: "new.service".into(), ..member() }, state));
+        bench.on(Input::Observed(both)).len()
+    };
+    assert_eq!([down(), up(), down()].map(&mut with_part), [0, 0, 1]);
+    assert_eq!(bench.state().reason(), "new.service is not active");
+}
+
+/// KP-17
+#[test]
+fn without_a_carrier_only_a_successor_ends_the_service() {
+    let no_carrier = || Input::Network(Some("no carrier".to_owned()));
+    let mut bench = Bench::waiting(work(true, false, false), plan());
+    assert_eq!(bench.on(no_carrier()), [Release, no_candidate("no carrier")]);
+    assert_eq!(bench.on(Input::Network(None)), [Release, candidate()]);
+    bench.on(Input::Granted);
+    for input in [no_carrier(), no_carrier(), Input::Network(None), no_carrier(), no_carrier()] {
+        assert_eq!((bench.on(input), bench.state()), (vec![], Running));
+    }
+    assert_eq!((bench.on(no_carrier()), bench.state()), (vec![], Unhealthy("no carrier".into())));
+    assert_eq!(peers(&mut bench, Some(Running), false), []);
+    let moved = [RemoveAddress, Release, no_candidate("no carrier")];
+    assert_eq!(peers(&mut bench, Some(Running), true), moved);
+}
+
+/// KP-17
+#[test]
+fn a_node_backs_off_while_the_next_one_does_no_better_but_not_as_the_last_one() {
+    let ends = [Peers { holder: Some(Running), has_candidate: false }, Peers::default()];
+    for end in ends.map(Input::Peers).into_iter().chain([Input::Retry]) {
+        let mut bench = checked();
+        fail_checks(&mut bench, 8);
+        assert_eq!(peers(&mut bench, Some(Starting), true), [CancelCheck, stop()]);
+        bench.sees(down());
+        assert_eq!(peers(&mut bench, Some(Starting), false), []);
+        assert_eq!(bench.after(170_000), []);
+        assert_eq!(bench.on(end), [Release, candidate()]);
+    }
+}

@@ -1,0 +1,135 @@
+use super::*;
+
+fn seen(member: &Member, state: UnitState) -> Input {
+    Input::Observed(Observation { units: vec![(member.clone(), state)], ..Observation::default() })
+}
+
+fn busy_mount() -> Input {
+    let state = UnitState { is_mounted: true, users: vec!["sh (pid 7)".into()], ..up() };
+    seen(&Member { directory: Some("/srv".into()), ..member() }, state)
+}
+
+fn failed_stop() -> UnitState {
+    UnitState { activity: Activity::Failed, has_failed_stop: true, ..down() }
+}
+
+/// The actions of these seconds, in which each attempt to stop has this result.
+fn attempts(bench: &mut Bench, seconds: u64, result: &Input) -> Vec<Action> {
+    let mut actions = bench.on(result.clone());
+    for _ in 0..seconds * 10 {
+        actions.extend(bench.after(100));
+        if actions.pop_if(|last| matches!(last, StopUnits(_))).is_some() {
+            actions.extend(bench.on(result.clone()));
+        }
+    }
+    actions.dedup();
+    actions
+}
+
+/// KP-05
+#[test]
+fn a_unit_without_fencing_and_without_its_lock_is_killed_within_its_stop_time() {
+    for (seconds, first) in [(2, 1000), (30, 29_000)] {
+        let work = Work { stop_time: Duration::from_secs(seconds), ..work(false, true, false) };
+        let mut bench = Bench::running(work, plan());
+        assert_eq!(bench.on(Input::Revoked), [stop()]);
+        assert_eq!(bench.times_of(&Kill(groups()), 60_000), [0; 0]);
+        assert_eq!(bench.on(Input::Lost), []);
+        assert_eq!(bench.times_of(&Kill(groups()), first + 300), [first, first + 300]);
+        assert_eq!(bench.sees(failed_stop()), [ForgetUnits, Release, candidate()]);
+    }
+}
+
+/// KP-15
+#[test]
+fn the_permits_go_before_the_stop() {
+    let mut bench = Bench::running(work(false, true, true), plan());
+    bench.service.handle(bench.now, Input::Lost);
+    assert_eq!(bench.service.advance(bench.now)[1..3], [WithdrawPermits, stop()]);
+}
+
+/// KP-05, KP-06
+#[test]
+fn only_its_stop_command_ends_work_outside_of_the_control_group() {
+    let wrapper = Member { has_lasting_work: true, ..member() };
+    let mut bench = Bench::running(work(false, true, false), plan());
+    bench.on(seen(&wrapper, UnitState { has_processes: false, ..up() }));
+    assert_eq!(bench.on(Input::Lost), [stop()]);
+    bench.on(seen(&wrapper, UnitState { activity: Activity::Deactivating, ..up() }));
+    assert_eq!(bench.times_of(&Kill(groups()), 5000), [0; 0]);
+    assert_eq!(attempts(&mut bench, 90, &seen(&wrapper, failed_stop())), []);
+    assert!(bench.service.is_stuck());
+    assert_eq!(bench.on(seen(&wrapper, down())), [ForgetUnits, Release, candidate()]);
+}
+
+/// KP-06
+#[test]
+fn processes_that_outlive_their_unit_end_before_the_release() {
+    let mut bench = Bench::running(work(false, true, true), plan());
+    bench.on(Input::Revoked);
+    assert_eq!(bench.sees(UnitState { has_processes: true, ..down() }), [Terminate(groups())]);
+    assert_eq!(bench.times_of(&Kill(groups()), 11_000), [10_000]);
+    assert_eq!(bench.sees(down()), [ForgetUnits, Release, candidate()]);
+}
+
+/// KP-06
+#[test]
+fn fencing_is_the_last_resort_against_a_busy_mount() {
+    let obstacle = "/srv is still mounted, and used by sh (pid 7)".to_owned();
+    for fencing in [true, false] {
+        let mut bench = Bench::running(work(false, true, fencing), plan());
+        bench.on(Input::Revoked);
+        assert_eq!(attempts(&mut bench, 59, &busy_mount()), []);
+        assert_eq!(bench.state(), HolderState::StopDelayed(obstacle.clone()));
+        let last = if fencing { vec![KillUsers, EndMembership] } else { vec![] };
+        assert_eq!(attempts(&mut bench, 25, &busy_mount()), last);
+        assert_eq!(bench.state(), HolderState::Stuck(obstacle.clone()));
+        assert_eq!(bench.sees(down()), [ForgetUnits, Release, candidate()]);
+    }
+}
+
+/// KP-06
+#[test]
+fn a_silent_or_slow_systemd_is_an_alarm_and_no_failed_stop() {
+    let mut bench = Bench::running(work(false, true, true), plan());
+    bench.on(Input::Revoked);
+    assert_eq!(bench.after(600_000), []);
+    assert_eq!(bench.state(), HolderState::StopDelayed("systemd does not answer".into()));
+    for _ in 0..5 {
+        assert_eq!(bench.sees(UnitState { job: Some(Job::Stop), ..up() }), []);
+        assert_eq!(bench.after(600_000), []);
+    }
+}
+
+/// KP-06
+#[test]
+fn a_failed_stop_command_counts_while_a_mount_of_the_start_remains() {
+    let mut bench = Bench::running(work(false, true, true), plan());
+    bench.on(Input::Revoked);
+    let mounted = Observation { further_mounts: vec!["/srv".into()], ..observation(failed_stop()) };
+    assert_eq!(bench.on(Input::Observed(mounted)), []);
+    assert_eq!(bench.sees(failed_stop()), [ForgetUnits, Release, candidate()]);
+}
+
+/// KP-09
+#[test]
+fn what_a_former_keeper_left_is_killed_without_systemd_and_stopped_before_the_sweep() {
+    let mut bench = Bench::new(work(false, true, false));
+    bench.service = Service::left_over(work(false, true, false), groups(), bench.now);
+    bench.on(Input::Connected);
+    assert_eq!(bench.times_of(&Kill(groups()), 1000), [1000]);
+    assert_eq!((bench.sees(up()), bench.service.is_left_over()), (vec![stop()], true));
+    assert_eq!(bench.sees(down()), [ForgetUnits]);
+    assert!(bench.service.has_ended() && !bench.service.is_left_over());
+}
+
+/// KP-10
+#[test]
+fn a_unit_that_runs_without_the_lock_is_stopped_and_fences_no_node() {
+    let mut bench = Bench::waiting(work(false, true, true), plan());
+    assert_eq!(bench.sees(UnitState { job: Some(Job::Other), ..down() }), []);
+    assert_eq!(bench.sees(up()), [stop(), Occupy(format!("stopping: {STRAY}"))]);
+    let actions = attempts(&mut bench, 100, &busy_mount());
+    assert!(actions.iter().all(|it| matches!(it, Occupy(_))) && bench.service.is_stuck());
+    assert_eq!(bench.sees(down()), [Release, candidate()]);
+}

@@ -1,0 +1,116 @@
+//! What the members of a service need to start, and what will surprise an operator.
+
+use super::{
+    definition::{Definition, file_name, has_type, is_within},
+    members::Family,
+};
+
+/// Programs that let work run in another control group.
+const LAUNCHERS: [&str; 12] = [
+    "docker",
+    "docker-compose",
+    "podman",
+    "podman-compose",
+    "nerdctl",
+    "virsh",
+    "lxc",
+    "incus",
+    "machinectl",
+    "systemd-run",
+    "systemctl",
+    "su",
+];
+
+/// Packages install files here. Elsewhere, the start of the service may bring a file.
+const PACKAGE_DIRECTORIES: [&str; 5] = ["/bin", "/etc", "/lib", "/sbin", "/usr"];
+
+/// The members without which the service's own unit does not start.
+fn required(family: &Family) -> impl Iterator<Item = &Definition> {
+    let names = family.reached(|unit| unit.dependencies.requires.iter().collect());
+    names.into_iter().filter_map(|name| family.units.get(name))
+}
+
+/// Why systemd would refuse the start.
+pub(super) fn missing_unit(family: &Family) -> Option<String> {
+    let names = required(family).flat_map(|unit| &unit.dependencies.requires);
+    let mut units = names.filter_map(|name| family.units.get(name).or(family.others.get(name)));
+    units.find_map(|unit| unit.load_problem.clone())
+}
+
+/// The files that must exist before the start, because no step of it can bring them.
+pub(super) fn needed_files(family: &Family) -> Vec<(String, String)> {
+    let known = || family.units.values().chain(family.others.values());
+    let mounts = || known().filter_map(|unit| unit.mount.as_ref());
+    let mut needed = Vec::new();
+    for unit in required(family) {
+        let is_prepared = !unit.preparation.is_empty()
+            || unit.dependencies.pulled_in().any(|name| has_type(name, "service"))
+            || known().any(|it| it.has_type("service") && unit.after.contains(&it.name));
+        let is_installed = |path: &&String| {
+            let is_packaged = PACKAGE_DIRECTORIES.iter().any(|it| is_within(path, it));
+            let is_mounted = mounts().any(|mount| is_within(path, &mount.directory));
+            !is_mounted && (is_packaged || is_within(path, "/opt") && !is_prepared)
+        };
+        // systemd opens an encrypted device on demand.
+        let is_present = |device: &&String| {
+            is_within(device, "/dev") && !is_within(device, "/dev/mapper") && !is_prepared
+        };
+        let device = unit.mount.as_ref().map(|mount| &mount.device).filter(is_present);
+        let files = unit.needed_files.iter().filter(is_installed).chain(device);
+        needed.extend(files.map(|file| (file.clone(), unit.name.clone())));
+    }
+    needed
+}
+
+pub(super) fn remarks(family: &Family) -> Vec<String> {
+    let of_members = family.units.values().filter_map(|unit| about_member(family, unit));
+    of_members.chain(family.others.values().filter_map(|it| about_other(family, it))).collect()
+}
+
+fn about_member(family: &Family, unit: &Definition) -> Option<String> {
+    let name = &unit.name;
+    let commands = unit.start.iter().flat_map(|command| command.commands());
+    let mut programs = commands.filter_map(|words| words.first().copied().map(file_name));
+    let launcher = programs.find(|program| LAUNCHERS.contains(program));
+    if let Some(launcher) = launcher.or(unit.has_session.then_some("PAMName=")) {
+        return Some(format!(
+            "{name} runs work outside of its control group ({launcher}), which cman cannot kill; \
+             it needs fencing, or a --stop-time longer than its stop"
+        ));
+    }
+    if *name != family.main {
+        None
+    } else if unit.remains && unit.start.iter().all(|command| command.program() == "true") {
+        Some(format!("{name} is only a wrapper: each of its parts moves, and has to run"))
+    } else if unit.remains {
+        Some(format!(
+            "{name} stays active when its work ends, which only a --check notices; work outside \
+             of its control group needs fencing, or a --stop-time"
+        ))
+    } else if unit.is_oneshot {
+        Some(format!(
+            "{name} ends by itself, which is a failure; name its timer, or use `cman run`"
+        ))
+    } else {
+        None
+    }
+}
+
+fn about_other(family: &Family, unit: &Definition) -> Option<String> {
+    let (name, main) = (&unit.name, &family.main);
+    if let Some(mount) =
+        unit.mount.as_ref().filter(|it| it.can_move() && unit.load_problem.is_none())
+    {
+        return Some(format!(
+            "{} is mounted regardless of the service, and does not move; a shared disk needs \
+             `noauto` in /etc/fstab, and RequiresMountsFor= in the unit",
+            mount.directory
+        ));
+    }
+    let mut targets = family.units.values().filter(|it| it.has_type("target"));
+    let is_in_target = targets.any(|it| it.dependencies.pulled_in().any(|it| it == name));
+    let stays = unit.has_type("service") && (unit.remains || !unit.is_oneshot);
+    (stays && (is_in_target || family.is_private(unit))).then(|| {
+        format!("{name} starts with the service, but runs on after a move; PartOf={main} ends it")
+    })
+}

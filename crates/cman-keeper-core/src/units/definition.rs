@@ -1,0 +1,216 @@
+//! What the files of one unit say, as systemd has loaded them.
+
+/// Programs that only ask a daemon to run a container.
+const ENGINE_CLIENTS: [&str; 2] = ["docker", "docker-compose"];
+
+/// File systems that are made to be mounted on several machines at once.
+const SHARED_FILE_SYSTEMS: [&str; 11] = [
+    "gfs2",
+    "ocfs2",
+    "nfs",
+    "nfs4",
+    "cifs",
+    "smb3",
+    "ceph",
+    "glusterfs",
+    "fuse.glusterfs",
+    "lustre",
+    "virtiofs",
+];
+
+/// The source of definitions.
+pub trait Catalog {
+    /// Why the source cannot be read.
+    type Error;
+
+    /// The unit with this name or alias.
+    ///
+    /// # Errors
+    /// The source cannot be read. A unit that does not exist is no error.
+    fn definition(&mut self, name: &str) -> Result<Definition, Self::Error>;
+
+    /// A part of the same, which may be cheaper.
+    ///
+    /// # Errors
+    /// As [`definition`](Self::definition).
+    fn dependencies(&mut self, name: &str) -> Result<Dependencies, Self::Error> {
+        Ok(self.definition(name)?.dependencies)
+    }
+}
+
+/// The units that one unit names.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Dependencies {
+    /// `Requires=` and `BindsTo=`.
+    pub requires: Vec<String>,
+    /// `Wants=`.
+    pub wants: Vec<String>,
+    /// `PartOf=` and `BindsTo=`.
+    pub part_of: Vec<String>,
+    /// What a timer, socket, path or automount starts.
+    pub triggers: Vec<String>,
+}
+
+impl Dependencies {
+    /// The units that start with this one.
+    pub(super) fn pulled_in(&self) -> impl Iterator<Item = &String> {
+        self.requires.iter().chain(&self.wants)
+    }
+
+    /// The units to whose service this one belongs.
+    pub(super) fn owners(&self) -> impl Iterator<Item = &String> {
+        self.part_of.iter().chain(&self.triggers)
+    }
+}
+
+/// One unit. The lists of units that name this one have only those that systemd has loaded.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Definition {
+    /// Its real name.
+    pub name: String,
+    /// Why it cannot be started, as a clause.
+    pub load_problem: Option<String>,
+    /// Whether a file defines it that outlasts its run.
+    pub has_file: bool,
+    /// Whether an operator or a package has enabled it.
+    pub is_enabled: bool,
+    /// The units that it names.
+    pub dependencies: Dependencies,
+    /// The units that systemd stops with it.
+    pub parts: Vec<String>,
+    /// The units that trigger it.
+    pub triggered_by: Vec<String>,
+    /// The units that want or require it.
+    pub pulled_in_by: Vec<String>,
+    /// The units after which it starts.
+    pub after: Vec<String>,
+    /// Where its processes are, or will be.
+    pub control_groups: Vec<String>,
+    /// `Type=oneshot`.
+    pub is_oneshot: bool,
+    /// `RemainAfterExit=yes`.
+    pub remains: bool,
+    /// Whether it opens a login session, which has a control group of its own.
+    pub has_session: bool,
+    /// `ExecStartPre=`.
+    pub preparation: Vec<CommandLine>,
+    /// `ExecStart=`.
+    pub start: Vec<CommandLine>,
+    /// `ExecStop=` and `ExecStopPost=`.
+    pub stop: Vec<CommandLine>,
+    /// The files of the machine without which its start fails.
+    pub needed_files: Vec<String>,
+    /// What a mount unit mounts.
+    pub mount: Option<Mount>,
+}
+
+impl Definition {
+    pub(super) fn has_type(&self, suffix: &str) -> bool {
+        has_type(&self.name, suffix)
+    }
+
+    pub(super) fn is_engine_client(&self) -> bool {
+        self.start.iter().any(|command| ENGINE_CLIENTS.contains(&command.program()))
+    }
+}
+
+pub(super) fn has_type(unit: &str, suffix: &str) -> bool {
+    unit.rsplit_once('.').is_some_and(|(_, found)| found == suffix)
+}
+
+pub(super) fn is_mount_point(unit: &str) -> bool {
+    has_type(unit, "mount") || has_type(unit, "automount")
+}
+
+/// A file system, and its place.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Mount {
+    /// `What=`.
+    pub device: String,
+    /// `Where=`.
+    pub directory: String,
+    /// `Type=`.
+    pub file_system: String,
+}
+
+impl Mount {
+    /// Whether it could belong to one service on one node.
+    pub(super) fn can_move(&self) -> bool {
+        !is_system_directory(&self.directory)
+            && !SHARED_FILE_SYSTEMS.contains(&self.file_system.as_str())
+    }
+}
+
+/// Whether a mount in this directory is a part of the operating system.
+pub fn is_system_directory(directory: &str) -> bool {
+    const DIRECTORIES: [&str; 9] = [
+        "/",
+        "/etc",
+        "/tmp",
+        "/usr",
+        "/var",
+        "/var/lib",
+        "/var/log",
+        "/var/tmp",
+        "/var/lib/nfs/rpc_pipefs",
+    ];
+    const TREES: [&str; 6] = ["/boot", "/dev", "/efi", "/proc", "/run", "/sys"];
+    DIRECTORIES.contains(&directory) || TREES.iter().any(|tree| is_within(directory, tree))
+}
+
+pub(super) fn is_within(path: &str, directory: &str) -> bool {
+    path.strip_prefix(directory).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+/// A program and its arguments.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct CommandLine(pub Vec<String>);
+
+impl CommandLine {
+    pub(super) fn program(&self) -> &str {
+        self.0.first().map_or("", |path| file_name(path))
+    }
+
+    /// The words of the command itself, or of each command of the script of `sh -c`.
+    pub(super) fn commands(&self) -> Vec<Vec<&str>> {
+        let is_shell = ["sh", "bash", "dash"].contains(&self.program());
+        let script = self.0.iter().skip_while(|it| !(it.starts_with('-') && it.ends_with('c')));
+        let Some(script) = script.filter(|_| is_shell).nth(1) else {
+            return vec![self.0.iter().map(String::as_str).collect()];
+        };
+        let is_keyword = |word: &&str| ["exec", "then", "else", "do"].contains(word);
+        let commands = script.split([';', '&', '|', '\n']);
+        commands.map(|it| it.split_whitespace().skip_while(is_keyword).collect()).collect()
+    }
+
+    /// Whether the mounts of the kernel show all of its effect.
+    pub fn only_unmounts(&self) -> bool {
+        self.commands().len() == 1 && !self.unmounts().is_empty()
+    }
+
+    /// The directories that it names literally as arguments of `umount`.
+    pub(super) fn unmounts(&self) -> Vec<&str> {
+        let is_umount =
+            |words: &Vec<&str>| words.first().is_some_and(|it| file_name(it) == "umount");
+        let commands = self.commands().into_iter().filter(is_umount);
+        let arguments = commands.flat_map(|words| words.into_iter().skip(1));
+        let paths = arguments.map(|word| word.trim_end_matches('/'));
+        let is_literal = |path: &&str| path.starts_with('/') && !path.contains(['$', '*', '\\']);
+        paths.filter(is_literal).filter(|path| !is_system_directory(path)).collect()
+    }
+}
+
+pub(super) fn file_name(path: &str) -> &str {
+    path.rsplit('/').next().unwrap_or(path)
+}
+
+/// The name of the mount unit of a directory other than the root.
+pub(super) fn mount_unit(directory: &str) -> String {
+    let escaped = |(index, byte): (usize, u8)| match byte {
+        b'/' => "-".to_owned(),
+        b'.' if index > 0 => ".".to_owned(),
+        _ if byte.is_ascii_alphanumeric() || b":_".contains(&byte) => char::from(byte).to_string(),
+        _ => format!("\\x{byte:02x}"),
+    };
+    directory.trim_matches('/').bytes().enumerate().map(escaped).collect::<String>() + ".mount"
+}

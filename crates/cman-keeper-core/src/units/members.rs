@@ -1,0 +1,290 @@
+//! KP-14: the units that belong to a service.
+
+use super::{
+    Boot, advice,
+    definition::{Catalog, Definition, is_mount_point, is_system_directory, mount_unit},
+};
+use crate::inquiry::Line;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A unit with more members is probably the whole machine.
+const MEMBERS_MAX: usize = 256;
+
+/// A unit that belongs to a service.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Member {
+    /// Its real name.
+    pub name: String,
+    /// Whether the keeper starts it: the service's own unit, or an enabled trigger.
+    pub is_started: bool,
+    /// Whether it starts with the service.
+    pub is_wanted: bool,
+    /// Whether the service has failed when it has ended without an error.
+    pub must_stay: bool,
+    /// Whether it runs only on demand, so that its failure is none of the service.
+    pub is_on_demand: bool,
+    /// Whether it gets a block (KP-15). Units that come and go at run time do not.
+    pub is_blocked: bool,
+    /// Whether a boot would start it.
+    pub is_enabled: bool,
+    /// Whether it stays active without a process, until a stop command ends its work.
+    pub has_lasting_work: bool,
+    /// Whether its process only asks a daemon to run a container.
+    pub is_engine_client: bool,
+    /// Where its processes are.
+    pub control_groups: Vec<String>,
+    /// The directory of a mount.
+    pub directory: Option<String>,
+}
+
+/// What belonged to a service when it was last read. systemd forgets aliases, and the units that
+/// nothing refers to.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Former {
+    /// The real name of its unit.
+    pub main: Option<String>,
+    /// Units that may be members.
+    pub members: BTreeSet<String>,
+    /// Units that stay members whatever their files say now, because they may run.
+    pub running: BTreeSet<String>,
+}
+
+/// What a service consists of on this node.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Composition {
+    /// The real name of its unit.
+    pub main: String,
+    /// Its units, in the order in which they stop.
+    pub members: Vec<Member>,
+    /// Why it cannot start, as a clause.
+    pub obstacle: Option<String>,
+    /// The files without which it cannot start, each with the unit that needs it.
+    pub needed_files: Vec<(String, String)>,
+    /// What will not work as an operator expects, as clauses.
+    pub remarks: Vec<String>,
+}
+
+impl Composition {
+    /// Reads what belongs to the unit with this name or alias.
+    ///
+    /// # Errors
+    /// The catalog cannot be read.
+    pub fn read<C: Catalog>(
+        catalog: &mut C,
+        boot: &Boot,
+        unit: &str,
+        former: &Former,
+    ) -> Result<Self, C::Error> {
+        let mut main = catalog.definition(unit)?;
+        let is_kept = main.load_problem.is_some() || !former.running.is_empty();
+        if let Some(name) = former.main.as_ref().filter(|_| is_kept) {
+            main = catalog.definition(name)?;
+        }
+        let mut family = Family { main: main.name, ..Family::default() };
+        let refusal = family.grow(catalog, boot, former)?;
+        if refusal.is_some() {
+            family.units.clear();
+        }
+        for name in &former.running {
+            family.units.insert(name.clone(), catalog.definition(name)?);
+        }
+        let wanted = family.wanted();
+        let members = family.stop_order().into_iter().map(|unit| family.member(unit, &wanted));
+        Ok(Self {
+            members: members.collect(),
+            obstacle: refusal.or(main.load_problem).or_else(|| advice::missing_unit(&family)),
+            needed_files: advice::needed_files(&family),
+            remarks: advice::remarks(&family),
+            main: family.main,
+        })
+    }
+
+    /// Gives up the units that belong to the service `owner` too, and so can no longer start.
+    /// Returns whether there were any.
+    pub fn cede_to(&mut self, other: &Self, owner: &str) -> bool {
+        let is_shared = |own: &mut Member| other.members.iter().any(|it| it.name == own.name);
+        let Some(Member { name, .. }) = self.members.extract_if(.., is_shared).last() else {
+            return false;
+        };
+        let advice = "make one service of both with a target unit";
+        self.obstacle = Some(format!("{name} belongs to the service {owner}; {advice}"));
+        true
+    }
+
+    /// Its members in the order in which they start, and its remarks.
+    pub fn describe(&self) -> Vec<Line> {
+        let members = || self.members.iter().rev();
+        let enabled = members().filter(|it| it.is_enabled).map(|it| Line::Enabled(it.name.clone()));
+        let remarks = self.remarks.iter().cloned().map(Line::Remark);
+        members().map(|it| Line::Member(it.name.clone())).chain(enabled).chain(remarks).collect()
+    }
+}
+
+/// The definitions of the members, and of the other units that they depend on.
+#[derive(Debug, Default)]
+pub(super) struct Family {
+    pub(super) main: String,
+    pub(super) units: BTreeMap<String, Definition>,
+    pub(super) others: BTreeMap<String, Definition>,
+}
+
+impl Family {
+    /// Finds all members. Returns why the unit can be no service, if it cannot.
+    fn grow<C: Catalog>(
+        &mut self,
+        catalog: &mut C,
+        boot: &Boot,
+        former: &Former,
+    ) -> Result<Option<String>, C::Error> {
+        let mut open = vec![self.main.clone()];
+        let mut possible = BTreeMap::new();
+        for name in &former.members {
+            possible.insert(name.clone(), catalog.dependencies(name)?);
+        }
+        while let Some(name) = open.pop() {
+            let unit = catalog.definition(&name)?;
+            if self.units.contains_key(&unit.name) {
+                continue;
+            }
+            if let Some(refusal) = self.refusal(&unit, boot) {
+                return Ok(Some(refusal));
+            }
+            for name in usual_triggers(&unit) {
+                possible.insert(name.clone(), catalog.dependencies(&name)?);
+            }
+            let joining = possible.iter().filter(|(_, it)| it.owners().any(|it| *it == unit.name));
+            open.extend(joining.map(|(name, _)| name.clone()));
+            let related = [&unit.parts, &unit.triggered_by, &unit.dependencies.triggers];
+            open.extend(related.into_iter().flatten().cloned());
+            let unmounted = unit.stop.iter().flat_map(|command| command.unmounts());
+            open.extend(unmounted.map(mount_unit).filter(|mount| !boot.needs(mount)));
+            self.units.insert(unit.name.clone(), unit.clone());
+            open.extend(self.own_mounts(catalog, boot, unit)?);
+        }
+        self.others.retain(|name, _| !self.units.contains_key(name));
+        Ok(None)
+    }
+
+    fn refusal(&self, unit: &Definition, boot: &Boot) -> Option<String> {
+        let name = &unit.name;
+        if unit.mount.as_ref().is_some_and(|it| is_system_directory(&it.directory))
+            && boot.needs(name)
+            || boot.needs(name) && !is_mount_point(name)
+        {
+            Some(format!("the machine needs {name} to boot, so it cannot belong to a service"))
+        } else if self.units.len() == MEMBERS_MAX {
+            Some(format!("more than {MEMBERS_MAX} units belong to {}", self.main))
+        } else {
+            None
+        }
+    }
+
+    /// The mounts that exist only for a member, or for the units that only it pulls in.
+    fn own_mounts<C: Catalog>(
+        &mut self,
+        catalog: &mut C,
+        boot: &Boot,
+        member: Definition,
+    ) -> Result<Vec<String>, C::Error> {
+        let (mut users, mut mounts) = (vec![member], Vec::new());
+        while let Some(user) = users.pop() {
+            let earlier_mounts = user.after.iter().filter(|name| is_mount_point(name));
+            let named = user.dependencies.pulled_in().map(|name| (name, true));
+            for (name, is_pulled_in) in named.chain(earlier_mounts.map(|name| (name, false))) {
+                if boot.needs(name) && !is_mount_point(name) {
+                    continue;
+                }
+                let other = catalog.definition(name)?;
+                let is_new = self.others.insert(name.clone(), other.clone()).is_none();
+                let can_move = other.mount.as_ref().is_some_and(|it| it.can_move());
+                if is_pulled_in && can_move && other.has_file && !boot.needs(name) {
+                    mounts.push(other.name);
+                } else if is_new && self.is_private(&other) {
+                    users.push(other);
+                }
+            }
+        }
+        Ok(mounts)
+    }
+
+    /// Whether nothing but members starts this service.
+    pub(super) fn is_private(&self, unit: &Definition) -> bool {
+        unit.has_type("service")
+            && unit.load_problem.is_none()
+            && !unit.is_enabled
+            && unit.triggered_by.is_empty()
+            && unit.pulled_in_by.iter().all(|name| self.units.contains_key(name))
+    }
+
+    /// The block has kept an enabled trigger from starting at boot, so the keeper starts it.
+    fn is_started(&self, unit: &Definition) -> bool {
+        unit.name == self.main || unit.is_enabled && !unit.dependencies.triggers.is_empty()
+    }
+
+    fn wanted(&self) -> BTreeSet<&str> {
+        self.reached(|unit| unit.dependencies.pulled_in().collect())
+    }
+
+    /// The members to which these dependencies lead from the service's own unit.
+    pub(super) fn reached(&self, next: impl Fn(&Definition) -> Vec<&String>) -> BTreeSet<&str> {
+        let (mut open, mut reached) = (vec![&self.main], BTreeSet::new());
+        while let Some(name) = open.pop() {
+            if let Some(unit) = self.units.get(name)
+                && reached.insert(name.as_str())
+            {
+                open.extend(next(unit));
+            }
+        }
+        reached
+    }
+
+    /// Each unit comes before those that it starts after.
+    fn stop_order(&self) -> Vec<&Definition> {
+        let (mut rest, mut order) = (Vec::from_iter(self.units.values()), Vec::new());
+        while !rest.is_empty() {
+            let used: BTreeSet<_> = rest.iter().flat_map(|unit| &unit.after).collect();
+            let unused = rest.iter().position(|unit| !used.contains(&unit.name));
+            order.push(rest.remove(unused.unwrap_or(0)));
+        }
+        order
+    }
+
+    fn member(&self, unit: &Definition, wanted: &BTreeSet<&str>) -> Member {
+        let is_wanted = wanted.contains(unit.name.as_str());
+        let triggers =
+            || self.units.values().filter(|it| it.dependencies.triggers.contains(&unit.name));
+        let is_triggered = triggers().next().is_some();
+        let may_end = unit.is_oneshot && !unit.remains || is_triggered;
+        // A socket with `Accept=yes` has an instance of a template for each connection.
+        let is_connection = unit.name.contains('@')
+            && triggers().any(|it| it.has_type("socket") && !it.name.contains('@'));
+        let mut unmounted =
+            self.units.values().flat_map(|it| &it.stop).flat_map(|it| it.unmounts());
+        let unmounted = unmounted.find(|directory| mount_unit(directory) == unit.name);
+        let directory = unit.mount.as_ref().map(|mount| mount.directory.as_str());
+        Member {
+            name: unit.name.clone(),
+            is_started: self.is_started(unit),
+            is_wanted,
+            must_stay: unit.name == self.main || is_wanted && !may_end,
+            is_on_demand: !is_wanted && (is_triggered || !unit.has_file),
+            // The block of a unit that is not installed yet keeps its package from starting it.
+            is_blocked: unit.name == self.main || unit.has_file && !is_connection,
+            is_enabled: unit.is_enabled,
+            has_lasting_work: unit.remains && !unit.stop.is_empty() || unit.has_type("mount"),
+            is_engine_client: unit.is_engine_client(),
+            control_groups: unit.control_groups.clone(),
+            directory: unmounted.or(directory).map(str::to_owned),
+        }
+    }
+}
+
+/// The units that would trigger this one by their names alone.
+fn usual_triggers(unit: &Definition) -> Vec<String> {
+    let (stem, suffixes): (_, &[&str]) = match unit.name.rsplit_once('.') {
+        Some((stem, "service")) => (stem, &["socket", "timer", "path"]),
+        Some((stem, "mount")) => (stem, &["automount"]),
+        _ => return Vec::new(),
+    };
+    suffixes.iter().map(|suffix| format!("{stem}.{suffix}")).collect()
+}

@@ -1,0 +1,85 @@
+//! The states of the members of a service, as systemd and the kernel report them.
+
+use super::Member;
+
+/// The active state of a unit.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Activity {
+    /// It has not started, or has ended without an error.
+    #[default]
+    Inactive,
+    /// It has ended with an error.
+    Failed,
+    /// It starts, or waits for its automatic restart.
+    Activating,
+    /// It has started.
+    Active,
+    /// It stops.
+    Deactivating,
+}
+
+/// What systemd is about to do with a unit.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Job {
+    /// A stop.
+    Stop,
+    /// A start, a restart or a reload.
+    Other,
+}
+
+/// The state of one unit.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct UnitState {
+    /// Its active state.
+    pub activity: Activity,
+    /// Its job.
+    pub job: Option<Job>,
+    /// The word of systemd for its failure, such as `signal`.
+    pub result: String,
+    /// A number that changes with each start.
+    pub start: u64,
+    /// How often systemd has restarted it by itself.
+    pub restarts: u64,
+    /// Whether a condition has skipped its last start.
+    pub was_skipped: bool,
+    /// Whether a stop command has failed whose effect the kernel does not show.
+    pub has_failed_stop: bool,
+    /// Whether its control groups have a process.
+    pub has_processes: bool,
+    /// Whether the kernel has a mount in its directory.
+    pub is_mounted: bool,
+    /// The processes that keep it mounted after a stop, for operators.
+    pub users: Vec<String>,
+}
+
+impl UnitState {
+    /// Whether systemd has nothing more to do with it.
+    pub const fn is_down(&self) -> bool {
+        matches!(self.activity, Activity::Inactive | Activity::Failed) && self.job.is_none()
+    }
+
+    /// Whether something of it runs. A job alone does not count: the block refuses it.
+    pub const fn runs_anything(&self) -> bool {
+        !matches!(self.activity, Activity::Inactive | Activity::Failed)
+            || self.has_processes
+            || self.is_mounted
+    }
+}
+
+/// The units of a service at one moment.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Observation {
+    /// The members, in the order in which they stop.
+    pub units: Vec<(Member, UnitState)>,
+    /// Why this node cannot start them, as a clause.
+    pub obstacle: Option<String>,
+    /// Other directories that were mounted during the start, and still are.
+    pub further_mounts: Vec<String>,
+}
+
+impl Observation {
+    /// A member of which something runs.
+    pub fn running(&self) -> Option<&Member> {
+        self.units.iter().find(|(_, state)| state.runs_anything()).map(|(member, _)| member)
+    }
+}

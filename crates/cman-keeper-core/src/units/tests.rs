@@ -1,0 +1,158 @@
+use super::*;
+use std::convert::Infallible;
+
+/// Units, with the reverse dependencies that systemd adds. It has loaded no timer.
+struct Files(Vec<Definition>);
+
+impl Catalog for Files {
+    type Error = Infallible;
+
+    fn definition(&mut self, name: &str) -> Result<Definition, Infallible> {
+        let naming = |list: fn(&Dependencies) -> Vec<&String>| {
+            let found =
+                self.0.iter().filter(|it| list(&it.dependencies).iter().any(|it| *it == name));
+            found.map(|it| it.name.clone()).collect()
+        };
+        let load_problem = Some(format!("{name} does not exist"));
+        let missing = Definition { name: name.into(), load_problem, ..Definition::default() };
+        Ok(Definition {
+            parts: naming(|it| it.part_of.iter().collect()),
+            pulled_in_by: naming(|it| it.pulled_in().collect()),
+            ..self.0.iter().find(|it| it.name == name).cloned().unwrap_or(missing)
+        })
+    }
+}
+
+/// The name of a unit and its settings, separated by commas.
+fn unit(text: &str) -> Definition {
+    let mut settings = text.split(", ");
+    let name = settings.next().unwrap().to_owned();
+    let mount = name.strip_suffix(".mount").map(|stem| Mount {
+        device: "/dev/sdb".into(),
+        directory: format!("/{}", stem.replace('-', "/")),
+        file_system: "ext4".into(),
+    });
+    let mut unit = Definition { name, has_file: true, mount, ..Definition::default() };
+    for (key, value) in settings.map(|it| it.split_once('=').unwrap_or((it, ""))) {
+        let names = || value.split(' ').map(str::to_owned).collect();
+        match key {
+            "Requires" => (unit.dependencies.requires, unit.after) = (names(), names()),
+            "Wants" => unit.dependencies.wants = names(),
+            "PartOf" => unit.dependencies.part_of = names(),
+            "Triggers" => unit.dependencies.triggers = names(),
+            "Type" => unit.mount.as_mut().unwrap().file_system = value.into(),
+            "Start" => unit.start.push(CommandLine(names())),
+            "Stop" => {
+                unit.stop.push(CommandLine(vec!["/bin/sh".into(), "-ec".into(), value.into()]))
+            }
+            "remains" => unit.remains = true,
+            "enabled" => unit.is_enabled = true,
+            _ => panic!("{key}"),
+        }
+    }
+    unit
+}
+
+fn read_as(name: &str, units: &[&str], former: &Former) -> Composition {
+    let mut files = Files(units.iter().copied().map(unit).collect());
+    let Ok(boot) = Boot::read(&mut files);
+    let Ok(composition) = Composition::read(&mut files, &boot, name, former);
+    composition
+}
+
+/// The service of the first unit.
+fn read(units: &[&str]) -> Composition {
+    read_as(&unit(units[0]).name, units, &Former::default())
+}
+
+fn names(composition: &Composition, has: fn(&Member) -> bool) -> Vec<&str> {
+    composition.members.iter().filter(|it| has(it)).map(|it| it.name.as_str()).collect()
+}
+
+/// KP-14
+#[test]
+fn only_the_mounts_that_exist_for_a_service_belong_to_it() {
+    let found = read(&[
+        "db.service, Requires=a-own.mount home.mount tmp.mount net.mount keys.service",
+        "backup.service, Requires=a-own.mount",
+        "keys.service, Requires=keys.mount",
+        "local-fs.target, Wants=home.mount",
+        "a-own.mount",
+        "keys.mount",
+        "home.mount",
+        "tmp.mount",
+        "net.mount, Type=gfs2",
+    ]);
+    assert_eq!(names(&found, |_| true), ["db.service", "a-own.mount", "keys.mount"]);
+    let [mount, helper] = &found.remarks[..] else { panic!("{found:?}") };
+    assert!(
+        mount.starts_with("/home is mounted regardless") && helper.contains("PartOf=db.service")
+    );
+    assert_eq!(found.needed_files, [("/dev/sdb".to_owned(), "a-own.mount".to_owned())]);
+}
+
+/// KP-14
+#[test]
+fn a_trigger_and_its_unit_belong_together() {
+    let [timer, job] = ["job.timer, Triggers=job.service, enabled", "job.service"];
+    let found = read(&[timer, job]);
+    assert_eq!(names(&found, |it| it.is_on_demand), ["job.service"]);
+    assert_eq!(names(&found, |it| it.must_stay), ["job.timer"]);
+    assert_eq!(names(&read(&[job, timer]), |it| it.is_started), ["job.service", "job.timer"]);
+    let found = read(&["a.socket, Triggers=a@7.service", "a@7.service"]);
+    assert_eq!(names(&found, |it| !it.is_blocked), ["a@7.service"]);
+}
+
+/// KP-14
+#[test]
+fn the_wanted_parts_of_a_wrapper_have_to_run() {
+    let wrapper = "pg.service, Start=/bin/true, remains, Wants=pg@a.service";
+    let found =
+        read(&[wrapper, "pg@a.service, PartOf=pg.service", "pg@b.service, PartOf=pg.service"]);
+    assert_eq!(names(&found, |it| !it.must_stay), ["pg@b.service"]);
+    assert!(found.remarks[0].contains("only a wrapper"));
+    let found = read(&["c.service, Start=/usr/bin/docker run c"]);
+    assert!(found.members[0].is_engine_client && found.remarks[0].contains("(docker)"));
+}
+
+/// KP-14
+#[test]
+fn a_directory_that_a_stop_command_unmounts_is_a_member() {
+    let found = read(&["a.service, Stop=sync /a && /bin/umount -f /srv/my-data/ /dev/sdb /srv/$X"]);
+    assert_eq!(names(&found, |_| true), ["a.service", "srv-my\\x2ddata.mount"]);
+    assert_eq!(found.members[1].directory.as_deref(), Some("/srv/my-data"));
+}
+
+/// KP-15
+#[test]
+fn what_the_boot_needs_is_no_service() {
+    for need in ["network-online.target, Wants=a.service", "multi-user.target, Requires=a.service"]
+    {
+        let found = read(&["a.service", need]);
+        assert!(found.members.is_empty() && found.obstacle.unwrap().contains("to boot"));
+    }
+    assert_eq!(read(&["a.service", "multi-user.target, Wants=a.service"]).obstacle, None);
+}
+
+/// KP-14
+#[test]
+fn a_service_outlasts_its_alias_and_keeps_what_runs() {
+    let (main, running) = (Some("real.service".into()), ["old.mount".into()].into());
+    let former = Former { main, running, members: ["gone.service".into()].into() };
+    let found = read_as("alias.service", &["real.service", "old.mount", "gone.service"], &former);
+    assert_eq!(
+        (names(&found, |_| true), &found.obstacle),
+        (vec!["old.mount", "real.service"], &None)
+    );
+}
+
+/// KP-14
+#[test]
+fn a_missing_or_foreign_mount_is_an_obstacle() {
+    let [a, b] = ["a.service, Requires=d.mount", "b.service, Requires=d.mount"];
+    assert_eq!(read(&[a]).obstacle.unwrap(), "d.mount does not exist");
+    let mut second = read(&[b, "d.mount"]);
+    assert!(second.cede_to(&read(&[a, "d.mount"]), "a"));
+    assert_eq!(names(&second, |_| true), ["b.service"]);
+    assert!(second.obstacle.unwrap().starts_with("d.mount belongs to the service a"));
+}
