@@ -15,7 +15,7 @@ use cman_overview::{
     history::name,
     services::{ServiceRow, table},
 };
-use cman_types::NodeId;
+use cman_types::{NodeId, holder_state::HolderState};
 use serde_json::{Value, json};
 
 /// What the daemon knows about the services.
@@ -43,17 +43,20 @@ impl Snapshot {
         self.requests(service).filter(|it| it.token.is_some()).max_by_key(|it| it.token)
     }
 
+    pub(super) fn holder_state(&self, service: &str) -> Option<HolderState> {
+        self.holder(service).map(|it| HolderState::from_note(&it.terms.note))
+    }
+
     /// Of a service that was removed, only its holder may remain.
     pub(super) fn status(&self, service: &str) -> ServiceStatus {
         let removed = || {
             let holder = self.holder(service);
-            let note = holder.map_or("", |it| it.terms.note.trim_start_matches("stopping: "));
             ServiceStatus {
                 name: service.to_owned(),
                 resources: Vec::new(),
                 state: holder.map_or(ServiceState::Stopped, |_| ServiceState::Stopping),
                 node: holder.map(|it| it.node),
-                reason: note.to_owned(),
+                reason: self.holder_state(service).map(|it| it.reason()).unwrap_or_default(),
                 standby: Vec::new(),
                 obstacles: Vec::new(),
             }

@@ -1,0 +1,128 @@
+//! What the units of a service are on each node, for the operator who adds or removes it.
+
+use super::inquiry::Answers;
+use crate::config::answer::Answer;
+use cman_keeper_core::inquiry::Line;
+use cman_types::NodeId;
+use serde_json::json;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    process::{Command, Stdio},
+};
+
+/// The real name of a unit, if this machine knows the given one as an alias. `systemctl disable`
+/// deletes an alias, so the configuration should not have one.
+pub(super) fn real_name(unit: &str) -> Option<String> {
+    let mut show = Command::new("systemctl");
+    show.args(["show", "--value", "--property=Names", "--", unit]).stderr(Stdio::null());
+    let names = String::from_utf8(show.output().ok()?.stdout).ok()?;
+    let mut names = names.split_whitespace();
+    // A name with a backslash is printed in quotes.
+    let real = names.next().filter(|name| !name.starts_with('"'))?;
+    let is_given = |name: &str| name == unit || name.strip_suffix(".service") == Some(unit);
+    names.any(is_given).then(|| real.to_owned())
+}
+
+/// The answers of the keepers, by the names of their nodes.
+#[derive(Debug, Default)]
+pub(super) struct Description(Vec<(String, Vec<Line>)>);
+
+impl Description {
+    pub(super) fn new(nodes: Vec<(NodeId, String)>, mut answers: Answers) -> Self {
+        let silent =
+            || vec![Line::Remark("no keeper has answered, so its units were not examined".into())];
+        let lines = |(id, name)| (name, answers.remove(&id).unwrap_or_else(silent));
+        Self(nodes.into_iter().map(lines).collect())
+    }
+
+    /// The members on any node, in the order in which they start.
+    fn members(&self) -> Vec<&str> {
+        let mut seen = BTreeSet::new();
+        let lines = self.0.iter().flat_map(|(_, lines)| lines);
+        let members =
+            lines.filter_map(|it| if let Line::Member(it) = it { Some(&**it) } else { None });
+        members.filter(|member| seen.insert(*member)).collect()
+    }
+
+    /// Each clause once, with the nodes that have it.
+    fn sentences(&self, clauses: impl Fn(&[Line]) -> Vec<String>) -> Vec<String> {
+        let mut nodes = BTreeMap::<String, Vec<&str>>::new();
+        for (node, lines) in &self.0 {
+            clauses(lines).into_iter().for_each(|it| nodes.entry(it).or_default().push(node));
+        }
+        nodes.iter().map(|(clause, nodes)| format!("On {}: {clause}.", nodes.join(", "))).collect()
+    }
+
+    fn remarks(&self) -> Vec<String> {
+        let clause = |line: &Line| match line {
+            Line::Enabled(unit) => {
+                Some(format!("{unit} is enabled, but only cman starts it from now on"))
+            }
+            Line::Remark(text) | Line::Obstacle(text) => Some(text.clone()),
+            _ => None,
+        };
+        self.sentences(|lines| {
+            let is_ready = lines.contains(&Line::Done)
+                && !lines.iter().any(|it| matches!(it, Line::Obstacle(_)));
+            let lacks =
+                |unit: &&str| is_ready && !lines.contains(&Line::Member((*unit).to_owned()));
+            let lacking = self.members().into_iter().filter(lacks);
+            let lacking = lacking.map(|unit| {
+                format!("the service would run without {unit}; compare the units and /etc/fstab")
+            });
+            lines.iter().filter_map(clause).chain(lacking).collect()
+        })
+    }
+
+    /// The messages about a new service.
+    pub(super) fn after_adding(&self, service: &str) -> Vec<String> {
+        let members = Some(self.members().join(", ")).filter(|list| !list.is_empty());
+        let members = members.map(|list| format!("Service {service} consists of {list}."));
+        members.into_iter().chain(self.remarks()).collect()
+    }
+
+    /// The same for `--json`.
+    pub(super) fn add_to(&self, answer: Answer) -> Answer {
+        answer.with_key("units", json!(self.members())).with_key("remarks", json!(self.remarks()))
+    }
+
+    /// The messages about units that nothing blocks any more.
+    pub(super) fn after_removing(&self) -> Vec<String> {
+        let clause = |line: &Line| match line {
+            Line::Enabled(unit) => {
+                Some(format!("the next boot starts {unit}; `systemctl disable` prevents that"))
+            }
+            _ => None,
+        };
+        self.sentences(|lines| lines.iter().filter_map(clause).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// KP-14
+    #[test]
+    fn a_node_that_differs_or_is_silent_is_named() {
+        let node = |id| NodeId::new(id).unwrap();
+        let common =
+            vec![Line::Member("db.service".into()), Line::Enabled("db.service".into()), Line::Done];
+        let with_mount = [vec![Line::Member("srv.mount".into())], common.clone()].concat();
+        let nodes = (1..=3).map(|id| (node(id), format!("n{id}"))).collect();
+        let description =
+            Description::new(nodes, [(node(1), with_mount), (node(2), common)].into());
+        assert_eq!(
+            description.after_adding("db"),
+            [
+                "Service db consists of srv.mount, db.service.",
+                "On n1, n2: db.service is enabled, but only cman starts it from now on.",
+                "On n3: no keeper has answered, so its units were not examined.",
+                "On n2: the service would run without srv.mount; compare the units and /etc/fstab.",
+            ]
+        );
+        let warning =
+            "On n1, n2: the next boot starts db.service; `systemctl disable` prevents that.";
+        assert_eq!(description.after_removing(), [warning]);
+    }
+}

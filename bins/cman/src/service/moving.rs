@@ -1,0 +1,91 @@
+//! `cman service move`.
+
+use super::{Goal, Services, inquiry, listing::Snapshot};
+use crate::config::{answer::Answer, explain};
+use cman_cli::Failure;
+use cman_client::locks::{LockName, MoveTarget};
+use cman_config::{Config, ServiceConfig, shown};
+use cman_keeper_core::inquiry::Question;
+use cman_types::NodeId;
+use serde_json::json;
+
+impl Services<'_> {
+    pub(crate) fn move_to(&self, name: &str, node: Option<&str>) -> Result<Answer, Failure> {
+        let (mut daemon, config) = (self.common.connect_admin()?, self.configuration()?);
+        let Some(service) = config.services.iter().find(|service| service.name == name) else {
+            let sentence = format!("There is no service {}.", shown(name));
+            return Err(Failure::new(sentence, "`cman service list` shows all services."));
+        };
+        let target = node.map(|node| explain::node(&config, node)).transpose()?;
+        let (before, answer) = (Snapshot::read(&mut daemon)?, Answer::new("", json!({})));
+        let Some(holder) = before.status(name).node else {
+            let sentence = before.row(name).sentence() + ".";
+            return Err(Failure::new(sentence, "Only a service that runs can move."));
+        };
+        if target == Some(holder) {
+            return self.conclude(answer, &[name], Goal::Runs);
+        }
+        if let Some(why) = refusal(&before, &config, service, target) {
+            return Err(cannot_move(name, &why));
+        }
+        let lock = LockName::of_service(name).map_err(Failure::of)?;
+        let nodes = target.map_or_else(|| before.status(name).standby, |target| vec![target]);
+        daemon.move_lock(&lock, MoveTarget::Node(self.first_ready(service, &nodes, &before)?))?;
+        let after = self.wait(&mut daemon, &[name], Goal::RunsAnew(&before))?;
+        let node = after.status(name).node;
+        if target.map_or(node == Some(holder), |target| node != Some(target)) {
+            let row = after.row(name);
+            let sentence = format!("The move has failed. {}.", row.sentence());
+            return Err(Failure::new(sentence, row.obstacles.join("\n")));
+        }
+        let mut answer = after.report(answer, &[name]);
+        if service.failback {
+            answer.messages.push("With `failback` it returns to a better node in a minute.".into());
+        }
+        Ok(answer)
+    }
+
+    /// The first of these nodes that could start the service at this moment.
+    fn first_ready(
+        &self,
+        service: &ServiceConfig,
+        nodes: &[NodeId],
+        now: &Snapshot,
+    ) -> Result<NodeId, Failure> {
+        let ask = |unit| inquiry::ask(self.common, nodes, &Question::Describe(unit));
+        let answers = service.unit.clone().map(ask).transpose()?.unwrap_or_default();
+        let mut obstacles = Vec::new();
+        for &node in nodes {
+            let Some(obstacle) = inquiry::obstacle(&answers, node) else { return Ok(node) };
+            obstacles.push(format!("{}: {obstacle}", now.name(node)));
+        }
+        Err(cannot_move(&service.name, &obstacles.join("; ")))
+    }
+}
+
+fn cannot_move(name: &str, why: &str) -> Failure {
+    Failure::new(format!("Service {name} cannot move: {why}."), "")
+}
+
+/// Why a service cannot move to this node, or to any other one.
+fn refusal(
+    now: &Snapshot,
+    config: &Config,
+    service: &ServiceConfig,
+    target: Option<NodeId>,
+) -> Option<String> {
+    let status = now.status(&service.name);
+    let Some(target) = target else {
+        let why = ["no other node is ready for it".to_owned()].into_iter();
+        let why = why.chain(now.row(&service.name).obstacles).collect::<Vec<_>>().join("; ");
+        return status.standby.is_empty().then_some(why);
+    };
+    let node = now.name(target);
+    if let Some(obstacle) = status.obstacles.iter().find(|it| it.node == target) {
+        Some(format!("{node}: {}", obstacle.text))
+    } else if config.node(target).and_then(|node| service.rank(node)).is_none() {
+        Some(format!("{node} is not one of its nodes"))
+    } else {
+        (!now.is_member(target)).then(|| format!("{node} is no member"))
+    }
+}

@@ -1,0 +1,117 @@
+//! Waits until the keepers have followed a command.
+
+use super::{Services, listing::Snapshot};
+use crate::cluster::deadline::timed_out;
+use cman_cli::Failure;
+use cman_client::{Connection, ipc::services::ServiceState};
+use cman_types::holder_state::HolderState;
+use std::{
+    collections::BTreeSet,
+    time::{Duration, Instant},
+};
+
+/// The pause between two questions to the daemon doubles from the first to the second.
+const POLL_MIN: Duration = Duration::from_millis(5);
+const POLL_MAX: Duration = Duration::from_millis(100);
+/// A keeper that runs has made its request within this time.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// KP-01: the last keeper requests a new service within this time, unless it is very slow.
+const HEAD_START_MAX: Duration = Duration::from_secs(4);
+
+const ADVICE: &str = "The change stays in force, and the nodes keep trying. See `cman service \
+                      list`, and `journalctl -u cman-services` on the nodes.";
+
+/// What a command waits for.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Goal<'a> {
+    Runs,
+    /// It runs under a later grant than it does here.
+    RunsAnew(&'a Snapshot),
+    /// No node has a request for it.
+    Gone,
+}
+
+impl Services<'_> {
+    /// Waits until each service has reached the goal, or is not expected to.
+    pub(super) fn wait(
+        &self,
+        daemon: &mut Connection,
+        names: &[&str],
+        goal: Goal<'_>,
+    ) -> Result<Snapshot, Failure> {
+        let began = Instant::now();
+        let (mut pause, mut active_at, mut told) = (POLL_MIN, began, BTreeSet::new());
+        loop {
+            let now = Snapshot::read(daemon)?;
+            let missed: Vec<_> = names.iter().filter(|name| !goal.is_reached(&now, name)).collect();
+            // The next command may move the service, so the other nodes get a moment to be ready.
+            let is_over = began.elapsed() > HEAD_START_MAX || self.deadline.has_passed();
+            let is_complete = names.iter().all(|name| have_all_answered(&now, name));
+            if missed.is_empty() && (is_complete || is_over) {
+                return Ok(now);
+            }
+            if missed.is_empty() {
+                self.deadline.sleep(pause);
+                continue;
+            }
+            if !missed.iter().all(|name| has_no_candidate(&now, name)) {
+                active_at = Instant::now();
+            }
+            let is_late = active_at.elapsed() > REQUEST_TIMEOUT;
+            let sentences = missed.iter().map(|name| now.row(name).sentence() + ".");
+            let sentences = sentences.collect::<Vec<_>>().join(" ");
+            if is_late || missed.iter().all(|name| has_failed(&now, name, goal)) {
+                return Err(Failure::new(sentences, ADVICE));
+            }
+            if self.deadline.has_passed() {
+                return Err(timed_out(format!("The time is over. {sentences}"), ADVICE));
+            }
+            let delayed = missed.iter().filter(|name| is_delayed(&now, name));
+            let news = delayed.map(|name| format!("{}. Waiting.", now.row(name).sentence()));
+            self.tell(news.filter(|sentence| told.insert(sentence.clone())));
+            self.deadline.sleep(pause);
+            pause = (pause * 2).min(POLL_MAX);
+        }
+    }
+}
+
+impl Goal<'_> {
+    fn is_reached(self, now: &Snapshot, name: &str) -> bool {
+        let token = |snapshot: &Snapshot| snapshot.holder(name).and_then(|it| it.token);
+        match self {
+            Self::Runs => {
+                now.holder_state(name) == Some(HolderState::Running)
+                    && now.status(name).state == ServiceState::Running
+            }
+            Self::RunsAnew(before) => {
+                token(now) > token(before) && Self::Runs.is_reached(now, name)
+            }
+            Self::Gone => now.is_quorate && now.requests(name).next().is_none(),
+        }
+    }
+}
+
+fn has_no_candidate(now: &Snapshot, name: &str) -> bool {
+    let status = now.status(name);
+    status.state == ServiceState::Down && status.node.is_none() && status.standby.is_empty()
+}
+
+fn is_delayed(now: &Snapshot, name: &str) -> bool {
+    matches!(now.holder_state(name), Some(HolderState::NotUp(_) | HolderState::StopDelayed(_)))
+}
+
+/// Whether its holder cannot stop it, or no node is left that could run it well.
+fn has_failed(now: &Snapshot, name: &str, goal: Goal<'_>) -> bool {
+    let is_last = now.status(name).standby.is_empty() && have_all_answered(now, name);
+    match now.holder_state(name) {
+        Some(HolderState::Stuck(_)) => true,
+        Some(HolderState::Unhealthy(_)) => is_last && !matches!(goal, Goal::Gone),
+        _ => is_last && has_no_candidate(now, name),
+    }
+}
+
+/// Whether each member for which a service is meant has a request for it.
+fn have_all_answered(now: &Snapshot, name: &str) -> bool {
+    let declines = |node| now.requests(name).any(|it| it.node == node && !it.terms.is_candidate);
+    now.status(name).obstacles.iter().all(|obstacle| declines(obstacle.node))
+}
