@@ -255,6 +255,38 @@ fn a_failing_check_or_no_carrier_moves_the_address() -> Result<()> {
     site.wait_for_list(3, "eth1 has no carrier")
 }
 
+/// KP-17
+#[test]
+fn the_address_stays_while_no_node_has_a_carrier() -> Result<()> {
+    let (mut site, address) = (Site::new()?, "10.78.0.200");
+    site.cluster.lab_mut().add_networks(2)?;
+    site.done(1, &format!("service add web --address {address} --nodes n1,n2,n3"))?;
+    for node in [3, 2, 1] {
+        site.ip(node, "link set eth1 down")?;
+    }
+    site.wait_for_list(3, r#""reason":"eth1 has no carrier""#)?;
+    expect_words(&site.cman(3, "check", 1)?, &["service web is unhealthy on n1"])?;
+    site.expect_on(1, address)?;
+    site.ip(3, "link set eth1 up")?;
+    site.expect_on(3, address)
+}
+
+/// KP-03
+#[test]
+fn the_neighbours_learn_a_new_hardware_address() -> Result<()> {
+    let (mut site, address) = (Site::new()?, "10.78.0.200");
+    site.cluster.lab_mut().add_networks(2)?;
+    site.done(1, &format!("service add web --address {address} --nodes n1"))?;
+    site.ip(3, &format!("neigh replace {address} lladdr 02:99:00:00:00:00 nud stale dev eth1"))?;
+    // There are more changes than announcements after the start.
+    for mac in (1..=6).map(|number| format!("02:99:00:00:00:0{number}")) {
+        site.ip(1, &format!("link set eth1 address {mac}"))?;
+        let knows = |_: &_| Ok(site.ip(3, &format!("neigh show to {address}"))?.contains(&mac));
+        site.cluster.wait_until("the neighbour has the new address", SOON, knows)?;
+    }
+    Ok(())
+}
+
 /// KP-08
 #[test]
 fn a_service_with_failback_returns_after_a_minute() -> Result<()> {
