@@ -1,6 +1,6 @@
 //! On a node without the lock, systemd starts nothing of a service.
 
-use super::site::{OPERATOR, Site};
+use super::site::{OPERATOR, PAIR, Site};
 use anyhow::{Result, ensure};
 use cman_e2e::{attempt::expect_words, machines::shared_disk::SharedDisk};
 
@@ -27,6 +27,7 @@ const ATTEMPTS: [&str; 6] = [
     "systemctl stop cman && systemctl daemon-reload && systemctl start wanting",
 ];
 
+/// KP-15
 #[test]
 fn nothing_starts_on_a_standby() -> Result<()> {
     let site = Site::new()?;
@@ -85,6 +86,7 @@ const IS_BLOCKED: &str = "grep redis-server.service /etc/cluster/blocked-units &
 const IS_FREE: &str =
     "systemctl start redis-server && redis-cli ping && systemctl stop redis-server";
 
+/// KP-15
 #[test]
 fn a_block_ends_with_the_service_the_node_the_package_or_by_hand() -> Result<()> {
     Site::new()?.test(|site| {
@@ -96,18 +98,17 @@ fn a_block_ends_with_the_service_the_node_the_package_or_by_hand() -> Result<()>
 
         site.run(2, "systemctl stop cman; rm /etc/cluster/blocked-units; systemctl daemon-reload")?;
         site.run(2, &format!("{IS_FREE} && systemctl start cman"))?;
-        site.wait_ready("db")?;
+        site.wait(2, "systemctl show --property=DropInPaths redis-server | grep cman")?;
         site.run(2, IS_BLOCKED)?;
 
         site.cman("service stop db")?;
         site.run(1, IS_BLOCKED)?;
         site.cman("service remove db")?;
-        site.wait(1, IS_FREE)?;
-        site.wait(2, IS_FREE)?;
+        site.machines.run_on(&PAIR, IS_FREE)?;
 
         site.cman("service add db --unit redis-server --fencing off --nodes 'n3,*'")?;
         site.move_to("db", OPERATOR)?;
-        site.wait(2, IS_BLOCKED)?;
+        site.run(2, IS_BLOCKED)?;
         site.cman("--yes node remove n2")?;
         site.wait(2, IS_FREE)?;
 

@@ -7,6 +7,7 @@ use super::{
 use anyhow::{Result, ensure};
 use std::time::{Duration, Instant};
 
+/// KP-07, KP-17
 #[test]
 fn a_service_moves_when_it_has_failed_and_a_move_can_help() -> Result<()> {
     case::run_all(&[CRASH_LOOP, ENDED_PART, HANGING, RESTART, WARM_UP, NO_GRACE, BACKEND, BACK_OFF])

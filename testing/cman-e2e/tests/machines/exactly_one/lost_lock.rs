@@ -24,7 +24,7 @@ const CASES: [Case; 4] = [
                 plain attached 'ExecStartPre=engine up container' \
                 'ExecStop=engine down container' \
                 [Unit] Requires=engine.service After=engine.service",
-        options: "--unit attached --stop-time 10",
+        options: "--unit attached --stop-time 15",
         test: |site| site.only_on(2, &["container"]),
     },
     // Its stop command outlasts the stop time. A kill of that would leave the work for ever.
@@ -80,9 +80,9 @@ fn the_kill_needs_no_systemd() -> Result<()> {
 
 /// KP-05
 #[test]
-fn a_hundred_units_that_ignore_sigterm_end_in_time() -> Result<()> {
+fn the_most_units_end_in_time_although_they_ignore_sigterm() -> Result<()> {
     Site::new()?.test(|site| {
-        let gap = ManyUnits::add(&site.machines, 100)?.cut(&mut site.machines)?;
+        let gap = ManyUnits::add(&site.machines, 256)?.cut(&mut site.machines)?;
         println!("the first new unit has started {gap:.2} s after the end of the last old one");
         ensure!(gap > 0.0, "the units were on both nodes for {:.2} s", -gap);
         let restarts = "systemctl show --property=NRestarts --value cman-services | grep -x 0";

@@ -66,7 +66,7 @@ const PROGRAMS: [Program; 6] = [
     Program {
         service: "stack",
         unit: "stack",
-        options: "--fencing off --stop-time 10 --check 'pgrep -x -r D,R,S stack'",
+        options: "--fencing off --stop-time 15 --check 'pgrep -x -r D,R,S stack'",
         remarks: &["consists of stack.service.", "outside of its control group"],
         traces: &["stack"],
         write: "writes stack",

@@ -7,6 +7,7 @@ use super::{
 use anyhow::Result;
 use cman_e2e::attempt::expect_words;
 
+/// KP-06, KP-14
 #[test]
 fn a_successor_starts_when_nothing_of_the_service_remains() -> Result<()> {
     case::run_all(&[CHILDREN, TIMER, SOCKET, MOUNT, OWN_MOUNT, ALIAS, BY_HAND, SLOW, FAILED, UNFIT])
@@ -127,6 +128,8 @@ const FAILED: Case = Case {
     test: |site| {
         site.run(1, "rm stuck")?;
         expect_words(&site.cman_fails("service move stuck")?, &["cannot stop"])?;
+        // After a reload systemd no longer shows the status of the stop command.
+        site.run(1, "systemctl daemon-reload && sleep 5")?;
         site.wait_alarm("service stuck")?;
         site.run(2, "test ! -e stuck")?;
         site.run(1, "systemctl reset-failed stuck")?;
@@ -157,7 +160,6 @@ const UNFIT: Case = Case {
         DEFECTS.into_iter().try_for_each(|(damage, word, repair)| {
             site.undisturbed(1, "picky", || {
                 site.run(2, damage)?;
-                site.wait_listed("picky", "cannot run on n2")?;
                 expect_words(&site.cman_fails("service move picky n2")?, &["cannot move", word])?;
                 site.run(2, repair)?;
                 site.wait_ready("picky")

@@ -43,14 +43,14 @@ timer() {
 }
 
 # engine: like Docker, it runs containers in its own control group. They ignore SIGTERM.
-# `engine up NAME` starts the program NAME, and `engine down NAME` kills it after 3 s.
+# `engine up NAME` starts the program NAME, and `engine down NAME` kills it after 5 s.
 engine() {
     cat >/usr/local/bin/engine <<'END'
 #!/bin/sh
 case $1 in
 serve) while read -r name; do env --ignore-signal=TERM "$name" & done <>/run/engine ;;
 up) echo "$2" >/run/engine; until pgrep -x "$2"; do sleep 0.1; done ;;
-down) sleep 3; while pids=$(pgrep -x -r D,R,S "$2"); do kill -KILL $pids; sleep 0.1; done ;;
+down) sleep 5; while pids=$(pgrep -x -r D,R,S "$2"); do kill -KILL $pids; sleep 0.1; done ;;
 esac
 END
     chmod +x /usr/local/bin/engine
