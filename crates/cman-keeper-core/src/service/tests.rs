@@ -148,7 +148,7 @@ fn an_address_is_renewed_and_announced_again_after_a_merge() {
     let mut bench = Bench::running(work(true, false, false), plan());
     assert_eq!(bench.times_of(&Announce, 5000), [100, 200, 1000, 2500]);
     assert_eq!(bench.times_of(&PutAddress, 1500), [500, 1000, 1500]);
-    assert_eq!(bench.on(Input::Merged), [Announce]);
+    assert_eq!(bench.on(Input::Merged), [PutAddress, Announce]);
     assert_eq!(bench.times_of(&Announce, 5000), [100, 200, 1000, 2500]);
 }
 
