@@ -49,7 +49,9 @@ pub(super) struct Properties(pub(super) BTreeMap<String, OwnedValue>);
 /// An entry of a property such as `ExecStart`.
 struct Command {
     line: CommandLine,
-    has_failed: bool,
+    may_fail: bool,
+    /// `None` if it has not run since systemd last read the unit.
+    status: Option<i32>,
 }
 
 fn text(value: &Value<'_>) -> Option<String> {
@@ -96,13 +98,20 @@ impl Properties {
 
     fn commands(&self, names: &[&str]) -> Vec<Command> {
         let command = |entry| {
-            let [program, arguments, Value::Bool(may_fail), .., Value::I32(status)] = parts(entry)
+            let [
+                program,
+                arguments,
+                Value::Bool(may_fail),
+                ..,
+                Value::I32(code),
+                Value::I32(status),
+            ] = parts(entry)
             else {
                 return None;
             };
             let words = [program].into_iter().chain(parts(arguments).iter().skip(1));
             let line = CommandLine(words.filter_map(text).collect());
-            Some(Command { line, has_failed: !may_fail && *status != 0 })
+            Some(Command { line, may_fail: *may_fail, status: (*code != 0).then_some(*status) })
         };
         self.elements(names).into_iter().filter_map(command).collect()
     }
@@ -111,12 +120,17 @@ impl Properties {
         self.commands(names).into_iter().map(|command| command.line).collect()
     }
 
-    /// The kernel shows the result of a last command that only unmounts.
+    /// Whether a stop command may be why the unit has failed. A reload of systemd erases all
+    /// statuses. The kernel shows the result of a last command that only unmounts.
     pub(super) fn has_failed_stop(&self) -> bool {
+        let starts = self.commands(&["ExecStartPre", "ExecStart"]);
+        let is_erased = starts.iter().all(|command| command.status.is_none());
         ["ExecStop", "ExecStopPost"].into_iter().any(|name| {
             let mut commands = self.commands(&[name]);
             commands.pop_if(|last| last.line.only_unmounts());
-            commands.iter().any(|command| command.has_failed)
+            commands
+                .iter()
+                .any(|it| !it.may_fail && it.status.map_or(is_erased, |status| status != 0))
         })
     }
 

@@ -127,7 +127,11 @@ impl Manager {
             "inactive" => {
                 (Activity::Inactive, &["ConditionResult", "ConditionTimestamp"], &["Result"])
             }
-            "failed" => (Activity::Failed, &[], &["Result", "ExecStop", "ExecStopPost"]),
+            "failed" => (
+                Activity::Failed,
+                &[],
+                &["Result", "ExecStartPre", "ExecStart", "ExecStop", "ExecStopPost"],
+            ),
             "activating" => (Activity::Activating, &[], &["NRestarts"]),
             "deactivating" => (Activity::Deactivating, &[], &["NRestarts"]),
             _ => (Activity::Active, &["ActiveEnterTimestampMonotonic"], &["NRestarts"]),

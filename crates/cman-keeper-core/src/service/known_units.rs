@@ -30,6 +30,7 @@ impl KnownUnits {
             let is_empty = member.has_lasting_work && !state.has_processes;
             let is_external = match state.activity {
                 Activity::Active if is_empty || member.is_engine_client => true,
+                Activity::Failed if state.is_down() && !state.has_failed_stop => false,
                 Activity::Failed if is_left_over => is_empty,
                 Activity::Active if state.job.is_none() && !is_stopping => false,
                 Activity::Activating | Activity::Inactive => false,
