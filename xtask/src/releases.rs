@@ -182,7 +182,6 @@ mod tests {
         ("key", "crates/cman-crypto/src/key.rs", "b\"cman-key-"),
         ("lease", "crates/cman-io/src/lease_page.rs", "const VERSION: u32 = "),
         ("dirty", "bins/cmand/src/dirty_flag.rs", "const HEAD: &str = \"cman-dirty-"),
-        ("feature_level", "crates/cman-types/src/feature_level.rs", "const HIGHEST: Self = Self("),
     ];
 
     fn code_of(file: &str) -> String {
@@ -198,6 +197,8 @@ mod tests {
             let digits: String = rest.chars().take_while(char::is_ascii_digit).collect();
             (format.to_owned(), digits.parse().unwrap())
         });
+        let level = cman_types::FeatureLevel::HIGHEST.0.into();
+        let written = written.chain([("feature_level".to_owned(), level)]);
         // A program that writes a new format has to read the earlier ones, too.
         assert_eq!(written.collect::<Formats>(), read().unwrap().checkout.formats);
     }
