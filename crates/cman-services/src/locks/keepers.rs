@@ -13,6 +13,7 @@ use crate::{
 };
 use cman_types::{
     Epoch, FeatureLevel, Instant, NodeId, NodeSet,
+    holder_state::HolderState,
     lock::{NOTE_BYTES_MAX, REQUESTS_MAX},
 };
 use core::time::Duration;
@@ -23,7 +24,6 @@ use std::collections::{BTreeMap, BTreeSet};
 const OVERTAKE_AFTER: Duration = Duration::from_secs(4);
 
 const NOTE_LEAVING: &str = "the node leaves the cluster";
-const NOTE_ABANDONED: &str = "stopping: its keeper or its daemon has ended";
 
 /// A request of this node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -127,7 +127,7 @@ impl Locks {
     /// Takes over a unit that a former daemon has held. Call it before the first view (LK-07).
     pub(crate) fn inherit(&mut self, name: LockName) {
         if self.own.len() < REQUESTS_MAX {
-            let (kind, note) = (LockKind::FencedUnit, NOTE_ABANDONED.to_owned());
+            let (kind, note) = (LockKind::FencedUnit, abandoned_note());
             let terms = LockTerms { kind, note, ..LockTerms::new(name) };
             let number = self.add(None, terms.clone(), Phase::Ending { ends_at: Instant::FAR });
             self.table
@@ -322,7 +322,7 @@ impl Locks {
             match self.own.get(&number).map(|own| own.phase) {
                 Some(Phase::Holding { .. }) => {
                     self.begin_end(number, now);
-                    self.update(number, out, |terms| terms.note = NOTE_ABANDONED.to_owned());
+                    self.update(number, out, |terms| terms.note = abandoned_note());
                 }
                 Some(Phase::Ending { .. }) => {}
                 _ => self.release(number, out),
@@ -509,6 +509,10 @@ impl Locks {
 /// A try waits only for what ends by itself within seconds.
 const fn ends_try(hindrance: &Hindrance) -> bool {
     !matches!(hindrance, Hindrance::Waiting)
+}
+
+fn abandoned_note() -> String {
+    HolderState::Stopping("its keeper or its daemon has ended".to_owned()).to_string()
 }
 
 fn shortened(mut note: String) -> String {

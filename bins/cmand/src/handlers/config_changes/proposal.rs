@@ -10,6 +10,7 @@ use crate::{
 use cman_config::{Config, Parsed, ServiceConfig};
 use cman_ipc::{ErrorCode, Reply};
 use cman_node::Command;
+use cman_types::holder_state::HolderState;
 use std::{sync::Arc, time::Duration};
 use tokio::time::{sleep, timeout};
 
@@ -134,7 +135,7 @@ async fn check_stopped(context: &Context, new: &Config) -> Result<(), Reply> {
     let holders = locks.iter().filter(|it| it.token.is_some());
     let is_ending = |name: &str, note: &str| {
         let has_ended = old.services.iter().all(|it| it.name != name);
-        name != service.name && (has_ended || !(note.is_empty() || note.starts_with("starting")))
+        name != service.name && (has_ended || HolderState::from_note(note).is_ending())
     };
     let mut holders = holders.filter_map(|it| Some((it.terms.name.service()?, it)));
     let Some((name, holder)) = holders.find(|(name, it)| is_ending(name, &it.terms.note)) else {
