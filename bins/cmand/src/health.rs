@@ -1,7 +1,7 @@
 //! Problems of the network and the state directory, and the alarms that `status` shows.
 
 use crate::local_guard::LocalGuard;
-use crate::{engine::Snapshot, state_dir::StateDirStatus};
+use crate::{engine::Snapshot, lock_conflicts::LockConflicts, state_dir::StateDirStatus};
 use cman_io::{
     interface::{Interface, interface_of},
     lock::Lock,
@@ -21,6 +21,7 @@ pub(crate) struct Health {
     interface: Lock<Option<(Instant, Lookup)>>,
     pub(crate) other_family: RecentProblem,
     pub(crate) wrong_key: RecentProblem,
+    pub(crate) lock_conflicts: LockConflicts,
     /// What the last check of the key file found.
     pub(crate) key_file: Lock<Option<String>>,
     state_dir: Arc<StateDirStatus>,

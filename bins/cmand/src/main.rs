@@ -60,6 +60,7 @@ mod handlers;
 mod health;
 mod key_map;
 mod local_guard;
+mod lock_conflicts;
 mod locked_directory;
 mod log;
 mod managed_services;

@@ -227,6 +227,7 @@ impl Node {
                 Output::Announced { node, value } => {
                     self.events.push_back(Event::Announced { node, value });
                 }
+                Output::LockConflict(it) => self.events.push_back(Event::LockConflict(it)),
                 Output::Evict { nodes } => self.engine.evict_unsynced(now, &nodes),
                 Output::Spare { node } => self.engine.spare_synced(node),
                 Output::Synced { view } => {

@@ -6,6 +6,7 @@ use cman_quorum::VoteChangeError;
 use cman_services::{
     ClientEvent, FenceRecord, FenceWork, GroupEvent, Session,
     fencing::{FencingStatus, Presence},
+    locks::LockConflict,
 };
 use cman_types::{
     ConfigId, Epoch, Incarnation, Instant, MemberId, NodeId, View, ViewId, VoteChange, VoteState,
@@ -207,6 +208,8 @@ pub enum Event {
         /// Its value; empty if it has none any more.
         value: Bytes,
     },
+    /// Two members have held one lock at the same time (LK-11).
+    LockConflict(LockConflict),
     /// Write this to disk, outside the engine's thread, and reply with `handle_stored`.
     Store(Store),
     /// Send this when the daemon has ended. It replaces the one before.

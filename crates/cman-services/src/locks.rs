@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `table` | the requests of all members, in the order in which they win; replicated |
 //! | `gate` | whether former holders outside of the table have certainly stopped; local |
+//! | `rivals` | which of several holders keeps a lock after a merge |
 //! | `keepers` | the requests of this node's clients, from the request to the release |
 //! | `queries` | the list of all requests |
 
@@ -13,6 +14,7 @@ mod keepers;
 mod queries;
 #[cfg(test)]
 mod release_tests;
+mod rivals;
 mod table;
 
 use cman_types::NodeId;
@@ -22,6 +24,7 @@ pub use cman_ipc::locks::{Grant, Hindrance, ListedLock};
 pub use cman_types::lock::{LockKind, LockName, LockTerms, MoveTarget};
 pub use gate::{LockRules, wait_after_loss};
 pub(crate) use keepers::Locks;
+pub use rivals::LockConflict;
 pub(crate) use table::{Entry, LockOperation};
 
 /// The request of a client. All but [`Move`](Self::Move) succeed, and have [`LockEvent`]s.

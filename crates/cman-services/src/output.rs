@@ -1,6 +1,6 @@
 //! The inputs and outputs of the services.
 
-use crate::{client::ClientEvent, groups::GroupEvent, message::Message};
+use crate::{client::ClientEvent, groups::GroupEvent, locks::LockConflict, message::Message};
 use bytes::Bytes;
 use cman_types::{FeatureLevel, NodeId, NodeSet, View, ViewId};
 use cman_wire::{field::Item, record};
@@ -83,6 +83,8 @@ pub enum Output {
         /// The member.
         node: NodeId,
     },
+    /// Tell the operator that a lock had two holders (LK-11).
+    LockConflict(LockConflict),
     /// All changes that come with this view were reported.
     Synced {
         /// The view.

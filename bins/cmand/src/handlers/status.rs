@@ -54,7 +54,12 @@ pub(crate) fn status(context: &Context, snapshot: &Snapshot) -> StatusReply {
             .chain(failed_paths)
             .chain(context.announcements.separated(status, &config))
             .collect(),
-        alarms: voting::alarms(*at, status, &config)
+        // The line of `cman check` has only the first one.
+        alarms: health
+            .lock_conflicts
+            .alarm(*at)
+            .into_iter()
+            .chain(voting::alarms(*at, status, &config))
             .chain(health.alarms(&first_link))
             .chain((!config.encryption).then(|| ENCRYPTION_IS_OFF.to_owned()))
             .chain(context.configuration.alarm())

@@ -298,6 +298,9 @@ impl Service {
                 key_map.on_quorum_gained();
                 configuration.add_task(ConfigTask::Agreed);
             }
+            Event::LockConflict(ref conflict) => {
+                health.lock_conflicts.report(clock::now(), conflict, &configuration.config());
+            }
             Event::ConfigReceived { ref file, adopts, is_voter } => {
                 configuration.add_task(ConfigTask::Store { file: file.clone(), adopts, is_voter });
             }

@@ -4,12 +4,13 @@ use super::{
     Entry, Grant, Hindrance, LockError, LockEvent, LockKind, LockName, LockOperation, LockOutcome,
     LockRequest, LockRules, LockTerms, MoveTarget,
     gate::{Gate, wait_without_keeper},
+    rivals::Rivals,
     table::Table,
 };
 use crate::{
     ClientEvent,
     message::{AllSnapshots, Message},
-    output::{Outbox, Session},
+    output::{Outbox, Output, Session},
 };
 use cman_types::{
     Epoch, FeatureLevel, Instant, NodeId, NodeSet,
@@ -61,6 +62,7 @@ pub(crate) struct Locks {
     me: NodeId,
     pub(super) table: Table,
     pub(super) gate: Gate,
+    rivals: Rivals,
     own: BTreeMap<u64, Own>,
     /// The numbers of the requests that have a client.
     numbers: BTreeMap<(Session, u64), u64>,
@@ -80,6 +82,7 @@ impl Locks {
             me,
             table: Table::default(),
             gate: Gate::default(),
+            rivals: Rivals::default(),
             own: BTreeMap::new(),
             numbers: BTreeMap::new(),
             last_number: 0,
@@ -114,14 +117,25 @@ impl Locks {
         if any_lost {
             self.gate.lost_at = now;
         }
+        self.rivals.retain_nodes(|node| kept.contains(node));
     }
 
+    /// The requests of this node. Only this node knows which of its holders still hold (LK-11).
     pub(crate) fn snapshot(&self) -> Vec<Entry> {
-        self.table.entries().filter(|entry| entry.node == self.me).cloned().collect()
+        let marked = |mut entry: Entry| {
+            match entry.token.and(self.own.get(&entry.number)).map(|own| own.phase) {
+                None | Some(Phase::Holding { .. }) => {}
+                Some(Phase::Ending { .. } | Phase::Releasing) => entry.terms.is_candidate = false,
+                Some(Phase::Waiting | Phase::Taking | Phase::Yielding) => entry.is_revoked = true,
+            }
+            entry
+        };
+        self.table.entries().filter(|entry| entry.node == self.me).cloned().map(marked).collect()
     }
 
     pub(crate) fn on_synced(&mut self, all: &AllSnapshots) {
         self.table.on_synced(all);
+        self.rivals = Rivals::of(&self.table);
     }
 
     /// Takes over a unit that a former daemon has held. Call it before the first view (LK-07).
@@ -368,6 +382,9 @@ impl Locks {
             }
             _ => {}
         }
+        if let Some(conflict) = self.rivals.on_operation(sender, &it) {
+            out.push(Output::LockConflict(conflict));
+        }
         self.service_changes += u64::from(it.name().is_service());
         self.changed.insert(it.name().clone());
         self.table.apply(sender, it);
@@ -377,13 +394,17 @@ impl Locks {
         self.due
     }
 
-    /// Notes the quorum of this node. A break ends all its holdings for good (LK-03).
+    /// Notes the quorum of this node.
     fn set_lease(&mut self, now: Instant, lease_end: Instant, out: &mut Outbox) {
         self.gate.leased_until = self.gate.leased_until.max(lease_end);
         let is_quorate = now < lease_end;
-        if is_quorate == self.gate.quorate_since.is_some() {
-            return;
+        if is_quorate != self.gate.quorate_since.is_some() {
+            self.change_tenure(now, is_quorate, out);
         }
+    }
+
+    /// Ends all holdings of this node for good, and begins a new tenure if it has quorum (LK-03).
+    fn change_tenure(&mut self, now: Instant, is_quorate: bool, out: &mut Outbox) {
         self.gate.quorate_since = is_quorate.then_some(now);
         self.examine_all();
         for number in self.select(|own| matches!(own.phase, Phase::Holding { .. })) {
@@ -408,9 +429,25 @@ impl Locks {
             let own = entries.iter().filter(|entry| entry.node == self.me);
             for entry in own.cloned().collect::<Vec<_>>() {
                 let ahead = first.filter(|first| *first != (entry.node, entry.number));
+                self.examine_rivals(now, &entry, out);
                 self.examine(now, &entry, ahead.map(|(node, _)| node), out);
             }
         }
+    }
+
+    /// Gives a lock up if another holder keeps it (LK-11).
+    fn examine_rivals(&mut self, now: Instant, entry: &Entry, out: &mut Outbox) {
+        let Some(deadline) = self.rivals.deadline(now, &self.table, entry) else { return };
+        match self.own.get(&entry.number).map(|own| own.phase) {
+            Some(Phase::Holding { .. }) if now < deadline => {
+                self.due = self.due.min(deadline);
+                return;
+            }
+            Some(Phase::Holding { .. }) => self.change_tenure(now, true, out),
+            Some(Phase::Ending { .. }) => {}
+            _ => return,
+        }
+        self.update(entry.number, out, |terms| terms.is_candidate = false);
     }
 
     /// `ahead`: the node of the first request for the lock, unless that is `entry`.

@@ -136,7 +136,7 @@ impl Entry {
 }
 
 /// The same at all synchronized members. After a merge a lock can have several holders, of which
-/// all but one have lost it and are about to release.
+/// all but one have lost it or are about to (LK-11).
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Table {
     /// Each list is sorted by [`Entry::order`], and is not empty.

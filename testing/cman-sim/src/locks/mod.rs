@@ -43,6 +43,8 @@ pub(crate) struct Keepers {
     prng: Prng,
     /// Whether holders never finish by themselves, and always stop as late as they may.
     pub(crate) is_worst_case: bool,
+    /// Whether a scenario lets two sides act on purpose, so that INV-LOCK cannot hold.
+    pub(crate) expects_rivals: bool,
     /// How often work has begun under each lock.
     pub(crate) starts: Vec<u64>,
 }
@@ -62,6 +64,7 @@ impl Keepers {
             machines_due: 0,
             prng,
             is_worst_case: true,
+            expects_rivals: false,
             starts: vec![0; kinds.len()],
         }
     }
@@ -71,6 +74,11 @@ impl Keepers {
         let working = self.keepers.iter().filter(|it| it.lock == lock);
         let working = working.filter_map(|it| Some((it.work.as_ref()?.began, it.host)));
         working.max().map(|(_, host)| host)
+    }
+
+    /// On how many hosts the work of a lock runs.
+    pub(crate) fn copies(&self, lock: usize) -> usize {
+        self.keepers.iter().filter(|it| it.lock == lock && it.work.is_some()).count()
     }
 
     /// The keeper of a lock on a host runs another kind of work from its next request on.
@@ -146,6 +154,8 @@ impl Keepers {
         for index in 0..self.keepers.len() {
             self.run_keeper(world, index);
         }
+        let is_explained = self.expects_rivals || world.lock_conflicts == 0;
+        expect(world, is_explained, "no node reports two holders")?;
         world.failure()
     }
 
@@ -170,13 +180,16 @@ impl Keepers {
         let (host, lock) = (self.keepers[index].host, self.keepers[index].lock);
         let node = world.hosts[host].node;
         world.log_world(&format!("host {host} begins under lock {lock}, token {:#x}", work.token));
+        self.starts[lock] += 1;
+        if self.expects_rivals {
+            return;
+        }
         let mut rivals = self.keepers.iter().filter(|it| it.lock == lock);
         if let Some(rival) = rivals.find(|it| it.is_working()) {
             let what = format!("under lock {lock} of kind {:?}", rival.kind);
             let nodes = [node, world.hosts[rival.host].node];
             world.fail(Violation::new("never two holders at one instant", &nodes, what));
         }
-        self.starts[lock] += 1;
         let before = self.last[lock].replace(work.clone()).map_or(0, |before| before.token);
         // A device can pass quorum to a part that shares no node with the one before.
         let is_chained = world.quorum_device.is_none();

@@ -2,6 +2,7 @@
 
 use cman_node::{Command, FenceRequest, FenceStep, Session};
 use cman_services::{LockRequest, fencing::Standing};
+use cman_types::VoteChange;
 use cman_types::lock::{
     LockKind::{self, Address, FencedUnit, Process, Unit},
     MoveTarget, STOP_TIME,
@@ -60,7 +61,9 @@ const CASES: [(&str, &str, LockKind, f64, Fault); 10] = [
 ];
 
 /// Sequences of several faults.
-const STORIES: [(&str, &str, PlainPlay); 3] = [
+const STORIES: [(&str, &str, PlainPlay); 5] = [
+    ("lock-rivals", "LK-11: nodes that were declared off start behind a cut", rivals),
+    ("lock-ending-rival", "LK-11: the holder with the higher token has lost", ending_rival),
     ("lock-outdated-departure", "only a restarted node saw the holder return", outdated_departure),
     ("lock-heir-of-another-kind", "an address is released, and a unit waits", heir_of_another_kind),
     ("lock-two-heirs", "a release reaches both sides of a split, with other requests", two_heirs),
@@ -89,6 +92,50 @@ pub(super) fn all() -> Vec<Scenario> {
     };
     let stories = STORIES.into_iter().map(story);
     CASES.into_iter().map(case).chain(stories).chain([two_nodes, random]).collect()
+}
+
+/// Host 0 holds by a declaration, and then one of the others as well, behind a cut.
+fn two_holders(world: &mut World, kind: LockKind) -> Result<Keepers, Violation> {
+    settle(world)?;
+    world.hosts.iter_mut().for_each(|host| host.observed = false);
+    let mut keepers = Keepers::new(world, &[kind], 1);
+    keepers.expects_rivals = true;
+    keepers.machines.settings.fenceable = Default::default();
+    [1, 2].into_iter().for_each(|host| keepers.machines.power_off(world, host));
+    keepers.run(world, token(world) * 4)?;
+    let change = VoteChange::Expected { votes: 1 };
+    let is_declared = world.command(0, Command::ChangeVotes { ticket: 1, change }).is_ok();
+    expect(world, is_declared, "the others are declared off")?;
+    keepers.until(world, PATIENCE, "a first holder", |it| it.holder(0) == Some(0))?;
+    split(world, &[0]);
+    [1, 2].into_iter().for_each(|host| keepers.machines.power_on(world, host));
+    keepers.until(world, PATIENCE, "a second holder", |it| it.copies(0) == 2)?;
+    Ok(keepers)
+}
+
+/// LK-11. The keepers read only the lease page.
+fn rivals(world: &mut World) -> Check {
+    let mut keepers = two_holders(world, Process)?;
+    let later = keepers.holder(0);
+    world.heal();
+    keepers.run(world, token(world) * 10)?;
+    let found = (keepers.copies(0), keepers.holder(0), keepers.starts[0], world.lock_conflicts);
+    let what = format!("only the later holder continues, and all nodes report it: {found:?}");
+    expect(world, found == (1, later, 2, 3), what)
+}
+
+/// LK-11. The lock of a unit stays in the table while its keeper is dead.
+fn ending_rival(world: &mut World) -> Check {
+    let mut keepers = two_holders(world, Unit)?;
+    let later = keepers.holder(0).unwrap_or(0);
+    // The lease ends first, so the note does not show the loss.
+    split(world, &[later]);
+    keepers.run(world, token(world))?;
+    keepers.kill(world, later, 0, PATIENCE);
+    world.heal();
+    keepers.run(world, token(world) * 10)?;
+    let found = (keepers.holder(0), keepers.starts[0]);
+    expect(world, found == (Some(0), 2), format!("the first holder continues: {found:?}"))
 }
 
 /// FR-13

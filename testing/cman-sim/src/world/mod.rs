@@ -228,6 +228,8 @@ pub struct World {
     /// Hosts have changing configurations: of unobserved ones only the exclusion of quorums is
     /// checked.
     pub configurations_change: bool,
+    /// How often a node has reported two holders of a lock (LK-11).
+    pub lock_conflicts: usize,
     /// Replies to requests for fencing, with the host, in their order.
     pub fence_replies: Vec<(usize, Session, FenceEvent)>,
     /// Events for the keepers of locks, with the host, in their order.
@@ -295,6 +297,7 @@ impl World {
             coordinator_died_at: 0,
             late_hellos: None,
             configurations_change: false,
+            lock_conflicts: 0,
             fence_replies: Vec::new(),
             lock_events: Vec::new(),
             installed: Vec::new(),

@@ -44,6 +44,7 @@ impl World {
                 }
                 Event::Transitional(_) => transitional = true,
                 // No client waits.
+                Event::LockConflict(_) => self.lock_conflicts += 1,
                 Event::QueueReady | Event::Announced { .. } => {}
                 Event::ConfigReceived { .. }
                 | Event::ConfigSwitched { .. }

@@ -427,6 +427,7 @@ impl Cluster {
                 // Tests that need this event read it from the services.
                 Output::Announced { .. } => {}
                 Output::Evict { nodes } => node.evicted.extend(nodes.iter()),
+                Output::LockConflict(conflict) => panic!("{conflict:?}"),
                 Output::Spare { node: spared } => node.evicted.retain(|it| *it != spared),
                 Output::Synced { view } => {
                     node.synced.push(view);

@@ -1,0 +1,69 @@
+//! Tells the operator that two nodes have held one lock (LK-11).
+
+use crate::configuration::node_name;
+use cman_config::Config;
+use cman_io::lock::Lock;
+use cman_services::locks::LockConflict;
+use cman_types::Instant;
+use std::time::Duration;
+
+/// The conflict ends within seconds, but monitoring must notice it, because data may be damaged.
+const ALARM_TIME: Duration = Duration::from_secs(3600);
+
+const ADVICE: &str = "check the data that both have written";
+
+/// The last conflict.
+#[derive(Debug, Default)]
+pub(crate) struct LockConflicts(Lock<Option<Recent>>);
+
+#[derive(Debug)]
+struct Recent {
+    text: String,
+    /// The number of earlier conflicts in this alarm.
+    earlier: usize,
+    until: Instant,
+}
+
+impl LockConflicts {
+    pub(crate) fn report(&self, now: Instant, conflict: &LockConflict, config: &Config) {
+        let LockConflict { name, loser, rival } = conflict;
+        let (loser, rival) = (node_name(*loser, config), node_name(*rival, config));
+        let text = format!(
+            "{loser} and {rival} both held the lock {name} while the cluster was split, and \
+             {loser} has given it up"
+        );
+        tracing::warn!("{text}; {ADVICE}");
+        self.raise(now, text);
+    }
+
+    fn raise(&self, now: Instant, text: String) {
+        let mut last = self.0.lock();
+        let earlier = last.as_ref().filter(|it| now < it.until).map_or(0, |it| it.earlier + 1);
+        *last = Some(Recent { text, earlier, until: now + ALARM_TIME });
+    }
+
+    pub(crate) fn alarm(&self, now: Instant) -> Option<String> {
+        let last = self.0.lock();
+        let Recent { text, earlier, .. } = last.as_ref().filter(|it| now < it.until)?;
+        let more =
+            if *earlier == 0 { String::new() } else { format!(" (the log has {earlier} more)") };
+        Some(format!("{text}{more}; {ADVICE}; this alarm lasts for an hour"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_alarm_counts_conflicts_and_ends_after_the_last_one() {
+        let conflicts = LockConflicts::default();
+        let at = |halves| Instant::ZERO + ALARM_TIME / 2 * halves;
+        conflicts.raise(at(0), "a".into());
+        conflicts.raise(at(1), "b".into());
+        assert!(conflicts.alarm(at(2)).unwrap().starts_with("b (the log has 1 more);"));
+        assert_eq!(conflicts.alarm(at(3)), None);
+        conflicts.raise(at(3), "c".into());
+        assert!(conflicts.alarm(at(3)).unwrap().starts_with("c;"));
+    }
+}
