@@ -2,14 +2,14 @@
 
 use bytes::Bytes;
 use cman_quorum::{ClusterConfig, DeviceError};
-use cman_services::{LockRules, fencing::Sighting};
+use cman_services::{LockRules, fencing::Sighting, locks::StopTime};
 use cman_types::{
     ConfigId, Epoch, Incarnation, Instant, NodeId, NodeSet, Salt, ViewId, VoteChange, VoteState,
     lock::LockName, witness::ViewName,
 };
 use cman_wire::{WIRE_VERSIONS, frame::ConfigFile};
 use core::{fmt, net::SocketAddr};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::link_set::Links;
 
@@ -59,6 +59,8 @@ pub struct NodeConfig {
     pub votes_only: NodeSet,
     /// The nodes that can be fenced.
     pub fenceable: NodeSet,
+    /// The locks of the services whose stop time is longer than the usual one.
+    pub stop_times: BTreeMap<LockName, StopTime>,
 }
 
 impl NodeConfig {
@@ -77,6 +79,7 @@ impl NodeConfig {
             addresses,
             votes_only: NodeSet::default(),
             fenceable: NodeSet::default(),
+            stop_times: BTreeMap::new(),
         }
     }
 
@@ -91,6 +94,7 @@ impl NodeConfig {
             version: self.cluster.id.version,
             working: self.nodes().filter(|node| !self.votes_only.contains(*node)).collect(),
             fenceable: self.fenceable.clone(),
+            stop_times: self.stop_times.clone(),
             pair: self.cluster.rules.two_node.then(|| self.nodes().collect()),
         }
     }

@@ -2,7 +2,8 @@
 
 use crate::{input::CommandError, node::Node};
 use cman_services::locks::{ListedLock, LockTerms};
-use cman_types::Instant;
+use cman_types::{Instant, NodeId};
+use core::time::Duration;
 
 impl Node {
     pub(crate) fn start_locks(&mut self) {
@@ -33,6 +34,13 @@ impl Node {
     /// The locks under which work may run on this node.
     pub fn held_locks(&self) -> impl Iterator<Item = &LockTerms> {
         self.services.held_locks()
+    }
+
+    /// The nodes whose units [`Node::locks`] may lack, each with the time for which it has
+    /// certainly had no lease (LK-12).
+    #[must_use]
+    pub fn unlisted_holders(&self, now: Instant) -> Vec<(NodeId, Duration)> {
+        self.services.unlisted_holders(now)
     }
 
     /// The tenure of this node's grants, for the published page; `None` without quorum. The caller

@@ -7,11 +7,11 @@ use crate::{
 };
 use bytes::Bytes;
 use cman_quorum::ClusterConfig;
-use cman_services::fencing::Sighting;
+use cman_services::{fencing::Sighting, locks::StopTime};
 use cman_types::{Epoch, Incarnation, Instant, NodeId, NodeSet, Salt, VoteState, lock::LockName};
 use cman_wire::{choice, record};
 use core::net::SocketAddr;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 record!(Setup {
     me: NodeId,
@@ -42,6 +42,7 @@ record!(NodeConfig {
     addresses: BTreeSet<(NodeId, SocketAddr)>,
     votes_only: NodeSet,
     fenceable: NodeSet,
+    stop_times: BTreeMap<LockName, StopTime>,
 });
 record!(Links { numbers: Vec<u8>, passive: bool });
 choice!(Lane { 0 = Control, 1 = Data });

@@ -304,6 +304,7 @@ pub(crate) mod tests {
             addresses,
             votes_only: Default::default(),
             fenceable: Default::default(),
+            stop_times: Default::default(),
         }
     }
 

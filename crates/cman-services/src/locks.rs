@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `table` | the requests of all members, in the order in which they win; replicated |
 //! | `gate` | whether former holders outside of the table have certainly stopped; local |
+//! | `stop_times` | the longer wait of the gate for the units of some services |
 //! | `rivals` | which of several holders keeps a lock after a merge |
 //! | `keepers` | the requests of this node's clients, from the request to the release |
 //! | `queries` | the list of all requests |
@@ -15,6 +16,7 @@ mod queries;
 #[cfg(test)]
 mod release_tests;
 mod rivals;
+mod stop_times;
 mod table;
 
 use cman_types::NodeId;
@@ -25,6 +27,7 @@ pub use cman_types::lock::{LockKind, LockName, LockTerms, MoveTarget};
 pub use gate::{LockRules, wait_after_loss};
 pub(crate) use keepers::Locks;
 pub use rivals::LockConflict;
+pub use stop_times::StopTime;
 pub(crate) use table::{Entry, LockOperation};
 
 /// The request of a client. All but [`Move`](Self::Move) succeed, and have [`LockEvent`]s.

@@ -94,7 +94,7 @@ impl Services {
         self.locks.advance(now, lease_end, &mut self.out);
     }
 
-    /// Tells the locks which absent nodes may still write (LK-05).
+    /// Tells the locks which absent nodes may still write (LK-05), or run a unit (LK-12).
     fn update_absent_holders(&mut self) {
         let is_open = |node: &_| match self.fencing_of(*node).standing {
             Standing::Lost => true,
@@ -102,7 +102,15 @@ impl Services {
             Standing::Member | Standing::Fenced | Standing::Left => false,
         };
         let unfenced = self.locks.fenced_nodes().filter(is_open).collect();
-        self.locks.set_absent(unfenced, !self.is_syncing() && self.level >= FeatureLevel::SECOND);
+        let may_hold = |node: &_| {
+            !matches!(self.fencing_of(*node).standing, Standing::Member | Standing::Left)
+        };
+        let holders = self.locks.working_nodes().filter(may_hold).collect();
+        self.locks.set_absent(
+            unfenced,
+            &holders,
+            !self.is_syncing() && self.level >= FeatureLevel::SECOND,
+        );
     }
 
     /// Handles a new view, after all messages of the previous one were delivered.

@@ -1,11 +1,13 @@
 //! The configuration that hosts of one simulated cluster share.
 
 use cman_node::{ClusterConfig, NodeConfig, Setup, Timing, VoteRules, WIRE_VERSIONS};
+use cman_services::locks::{LockName, StopTime};
 use cman_types::{
     ConfigId, Epoch, FeatureLevel, Incarnation, Instant, NodeId, Salt, VoteOptions, VoteState,
     hash::fnv_1a,
 };
 use core::{net::SocketAddr, time::Duration};
+use std::collections::BTreeMap;
 
 /// The port for control datagrams.
 pub const PORT: u16 = 5405;
@@ -53,6 +55,8 @@ pub struct Cluster {
     pub unresolved: Vec<NodeId>,
     /// Which features the nodes may use.
     pub feature_level: FeatureLevel,
+    /// The locks whose units have a longer stop time.
+    pub stop_times: BTreeMap<LockName, StopTime>,
 }
 
 impl Cluster {
@@ -78,6 +82,7 @@ impl Cluster {
             passive: false,
             unresolved: Vec::new(),
             feature_level: FeatureLevel::FIRST,
+            stop_times: BTreeMap::new(),
         }
     }
 
@@ -192,6 +197,7 @@ impl Cluster {
             port: PORT,
             multicast: self.multicast,
             addresses,
+            stop_times: self.stop_times.clone(),
             votes_only: Default::default(),
             fenceable: self.votes.iter().map(|(node, _)| *node).collect(),
         }

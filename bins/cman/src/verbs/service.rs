@@ -5,6 +5,7 @@ use crate::service::{Services, listing};
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use cman_cli::Failure;
 use cman_edit::NewService;
+use cman_types::lock::STOP_TIME;
 
 #[derive(Subcommand, Debug)]
 pub(super) enum ServiceVerb {
@@ -108,10 +109,25 @@ impl ServiceVerb {
             }
             Self::Stop(Named { name, patience }) => patience.services(global).stop(&name),
             Self::Start(Named { name, patience }) => patience.services(global).start(&name),
-            Self::Remove(Named { name, patience }) => patience.services(global).remove(&name),
+            Self::Remove(Named { name, patience }) => {
+                let services = patience.services(global);
+                if must_stop_first(global, &name) {
+                    services.stop(&name)?;
+                }
+                services.remove(&name)
+            }
         };
         global.print(answer?)
     }
+}
+
+/// LK-13: a longer stop time stays in the configuration until the unit has stopped. The removal
+/// reports a configuration that cannot be read.
+fn must_stop_first(global: &Global, name: &str) -> bool {
+    let file = global.cluster().configuration().ok().map(|present| present.config);
+    let parsed = file.and_then(|file| cman_config::parse(file.name(), file.bytes()).ok());
+    let mut services = parsed.into_iter().flat_map(|parsed| parsed.config.services);
+    services.any(|service| service.name == name && service.stop_time > STOP_TIME)
 }
 
 impl Add {

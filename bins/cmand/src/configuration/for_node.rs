@@ -6,7 +6,11 @@ use cman_io::{
     udp::{NETWORK_CONTROL, UdpConfig},
 };
 use cman_node::{ClusterConfig, NodeConfig, Timing, VoteRules};
-use cman_types::{ConfigId, NodeId};
+use cman_services::locks::StopTime;
+use cman_types::{
+    ConfigId, NodeId,
+    lock::{LockName, STOP_TIME},
+};
 use std::net::{IpAddr, SocketAddr};
 
 /// A configuration, as this node uses it. Names are resolved later in the background. IP addresses
@@ -23,11 +27,15 @@ pub(crate) fn node_config(
         Some((node.id, SocketAddr::new(ip?, config.port)))
     };
     let nodes = || config.nodes.iter();
+    let slow = config.services.iter().filter(|service| service.stop_time > STOP_TIME);
     NodeConfig {
         votes_only: nodes().filter(|node| node.votes_only).map(|node| node.id).collect(),
         fenceable: nodes()
             .map(|node| node.id)
             .filter(|id| !fencing.methods(*id).is_empty())
+            .collect(),
+        stop_times: slow
+            .filter_map(|it| Some((LockName::of_service(&it.name).ok()?, StopTime(it.stop_time))))
             .collect(),
         cluster: cluster_config(config, id, key),
         port: config.port,

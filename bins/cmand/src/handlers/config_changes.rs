@@ -4,12 +4,14 @@
 //! |---|---|
 //! | [`proposal`] | this node proposes the operator's file |
 //! | [`acceptance`] | this node checks and stores what a member proposes |
+//! | [`stop_times`] | no change shortens the wait for a running unit |
 //! | [`key_rotation`] | the steps by which a new key replaces the present one |
 //! | [`written_files`] | writes the configuration in force to disk |
 
 mod acceptance;
 mod key_rotation;
 mod proposal;
+mod stop_times;
 mod written_files;
 
 pub(crate) use proposal::set_version;

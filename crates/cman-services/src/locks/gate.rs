@@ -3,9 +3,10 @@
 //! A node does not try to know what an absent node held: that knowledge can be lost with a restart.
 //! It assumes that each absent node held each lock.
 
-use super::{Hindrance, LockKind};
+use super::{Hindrance, LockKind, LockName, LockTerms, StopTime};
 use cman_types::{FeatureLevel, Instant, NodeId, NodeSet, lock::STOP_TIME};
 use core::time::Duration;
+use std::collections::BTreeMap;
 
 /// Covers clocks that are 1 % wrong, and the time in which the kernel ends killed processes.
 const STOP_MARGIN: Duration = Duration::from_millis(400);
@@ -40,6 +41,8 @@ pub struct LockRules {
     pub working: NodeSet,
     /// The nodes that can be fenced.
     pub fenceable: NodeSet,
+    /// The locks of the services whose stop time is longer than the usual one.
+    pub stop_times: BTreeMap<LockName, StopTime>,
     /// Both nodes, if each has quorum without the other (`two_node`).
     pub pair: Option<NodeSet>,
 }
@@ -51,6 +54,7 @@ impl Default for LockRules {
             version: 0,
             working: NodeSet::default(),
             fenceable: NodeSet::default(),
+            stop_times: BTreeMap::new(),
             pair: None,
         }
     }
@@ -81,6 +85,8 @@ pub(super) struct Gate {
     pub(super) lost_at: Instant,
     /// The absent nodes that are not known to be off.
     pub(super) unfenced: NodeSet,
+    /// The absent nodes on which a unit may run, and since when each is absent (LK-12).
+    pub(super) possible_holders: BTreeMap<NodeId, Instant>,
     /// Whether the view is synced, and its level has locks.
     pub(super) is_open: bool,
 }
@@ -98,7 +104,7 @@ impl Gate {
         &self,
         now: Instant,
         node: NodeId,
-        kind: LockKind,
+        &LockTerms { ref name, kind, .. }: &LockTerms,
         is_heir: bool,
     ) -> Option<Hindrance> {
         let Some(opens_at) = self.opens_at(kind, is_heir) else { return Some(Hindrance::NoQuorum) };
@@ -111,6 +117,7 @@ impl Gate {
         if !open.is_empty() {
             return Some(Hindrance::Fencing(open));
         }
-        (now < opens_at || !self.is_open).then_some(Hindrance::Waiting)
+        let may_run = !is_heir && self.stopped_at(name).is_some_and(|at| now < at);
+        (now < opens_at || may_run || !self.is_open).then_some(Hindrance::Waiting)
     }
 }

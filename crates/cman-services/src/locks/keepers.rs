@@ -107,7 +107,13 @@ impl Locks {
     }
 
     /// `is_open`: whether the view is synced, and its level has locks.
-    pub(crate) fn set_absent(&mut self, unfenced: NodeSet, is_open: bool) {
+    pub(crate) fn set_absent(
+        &mut self,
+        unfenced: NodeSet,
+        possible_holders: &NodeSet,
+        is_open: bool,
+    ) {
+        self.gate.set_possible_holders(possible_holders.iter());
         (self.gate.unfenced, self.gate.is_open) = (unfenced, is_open);
         self.examine_all();
     }
@@ -217,7 +223,7 @@ impl Locks {
         if let Some((_, error)) = refusals.into_iter().find(|(applies, _)| *applies) {
             return Err(LockOutcome::Refused(error));
         }
-        let hindrance = self.hindrance(now, terms.kind, false);
+        let hindrance = self.hindrance(now, &terms, false);
         if let Some(hindrance) = hindrance.clone().filter(|it| terms.is_try && ends_try(it)) {
             return Err(LockOutcome::Busy(hindrance));
         }
@@ -363,6 +369,11 @@ impl Locks {
         held.map(|entry| &entry.terms)
     }
 
+    /// The nodes that may run programs.
+    pub(crate) fn working_nodes(&self) -> impl Iterator<Item = NodeId> {
+        self.gate.rules.working.iter()
+    }
+
     /// The nodes whose fencing some kind of lock waits for.
     pub(crate) fn fenced_nodes(&self) -> impl Iterator<Item = NodeId> {
         self.gate.rules.fenced_for(LockKind::FencedUnit).into_iter().flat_map(NodeSet::iter)
@@ -481,7 +492,7 @@ impl Locks {
         let first = self.table.of(&entry.terms.name).first();
         let could_take = first.is_some_and(|first| first != entry && first.is_waiting())
             && entry.is_waiting()
-            && self.hindrance(now, entry.terms.kind, false).is_none();
+            && self.hindrance(now, &entry.terms, false).is_none();
         let Some(own) = self.own.get_mut(&entry.number) else { return false };
         own.overtakes_at = could_take.then(|| own.overtakes_at.unwrap_or(now + OVERTAKE_AFTER));
         let is_due = own.overtakes_at.take_if(|at| *at <= now).is_some();
@@ -496,8 +507,8 @@ impl Locks {
         ahead: Option<NodeId>,
         out: &mut Outbox,
     ) {
-        let (number, kind) = (entry.number, entry.terms.kind);
-        let hindrance = ahead.map(Hindrance::Held).or(self.hindrance(now, kind, entry.is_heir));
+        let (number, terms) = (entry.number, &entry.terms);
+        let hindrance = ahead.map(Hindrance::Held).or(self.hindrance(now, terms, entry.is_heir));
         match (hindrance, entry.token, self.tenure()) {
             (None, Some(token), Some(tenure)) if !entry.is_revoked => {
                 self.set_phase(number, Phase::Holding { is_revoked: false });
@@ -526,15 +537,17 @@ impl Locks {
                 self.release(number, out);
             }
             _ => {
-                let opens_at = self.gate.opens_at(kind, false).filter(|at| now < *at);
+                let opens_at = self.gate.opens_at(terms.kind, false);
+                let opens_at =
+                    opens_at.max(self.gate.stopped_at(&terms.name)).filter(|at| now < *at);
                 self.due = self.due.min(opens_at.unwrap_or(Instant::FAR));
             }
         }
     }
 
-    fn hindrance(&self, now: Instant, kind: LockKind, is_heir: bool) -> Option<Hindrance> {
+    fn hindrance(&self, now: Instant, terms: &LockTerms, is_heir: bool) -> Option<Hindrance> {
         let leaving = self.is_leaving.then_some(Hindrance::Leaving);
-        leaving.or_else(|| self.gate.hindrance(now, self.me, kind, is_heir))
+        leaving.or_else(|| self.gate.hindrance(now, self.me, terms, is_heir))
     }
 
     /// Names the present stretch of quorum, also among the daemons of one boot (LK-03).

@@ -2,7 +2,8 @@
 
 use super::{Entry, Hindrance, ListedLock, LockTerms};
 use crate::Services;
-use cman_types::Instant;
+use cman_types::{Instant, NodeId};
+use core::time::Duration;
 
 impl Services {
     /// The requests of all members for the locks whose names begin with `prefix`.
@@ -15,7 +16,7 @@ impl Services {
             let hindrance = entry.is_waiting().then(|| match holder {
                 Some(holder) => Hindrance::Held(holder.node),
                 // The node of the request may wait for longer than this one.
-                None => gate.hindrance(now, node, terms.kind, false).unwrap_or(Hindrance::Waiting),
+                None => gate.hindrance(now, node, &terms, false).unwrap_or(Hindrance::Waiting),
             });
             ListedLock { node, terms, token, hindrance }
         };
@@ -25,6 +26,17 @@ impl Services {
     /// The locks under which work may run on this node.
     pub fn held_locks(&self) -> impl Iterator<Item = &LockTerms> {
         self.locks.held()
+    }
+
+    /// The nodes whose units [`Self::locks`] may lack, each with the time for which it has
+    /// certainly had no lease (LK-12).
+    #[must_use]
+    pub fn unlisted_holders(&self, now: Instant) -> Vec<(NodeId, Duration)> {
+        if self.is_syncing() {
+            return self.locks.working_nodes().map(|node| (node, Duration::ZERO)).collect();
+        }
+        let ends = self.locks.gate.lease_ends();
+        ends.map(|(node, ended)| (node, now.since(ended.unwrap_or(now)))).collect()
     }
 
     /// The tenure of the grants of this node; `None` without quorum (LK-03).

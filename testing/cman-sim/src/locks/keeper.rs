@@ -213,9 +213,11 @@ impl Keeper {
     /// Reads the lease, and decides when the work ends.
     fn watch(&mut self, world: &World, draw: &mut impl FnMut(Duration) -> Duration) {
         let (now, kind) = (self.ran_at, self.kind);
+        let configured = world.hosts[self.host].cluster.stop_times.get(&self.name);
         let stop_time = match kind {
             LockKind::Address => ADDRESS_REMOVAL,
-            LockKind::Process | LockKind::Unit => STOP_TIME,
+            LockKind::Process => STOP_TIME,
+            LockKind::Unit => configured.map_or(STOP_TIME, |it| it.0),
             LockKind::FencedUnit => SLOW_STOP,
         };
         if matches!(self.phase, Phase::Dead(_)) {

@@ -9,6 +9,7 @@
 mod keeper;
 pub(crate) mod runs;
 
+use cman_services::locks::StopTime;
 use cman_types::{
     FeatureLevel, Prng,
     lock::{LockKind, LockName},
@@ -31,6 +32,12 @@ const STEP: Duration = Duration::from_millis(10);
 /// A cluster whose feature level has locks.
 pub(crate) fn cluster(nodes: usize) -> Cluster {
     Cluster { feature_level: FeatureLevel::SECOND, ..Cluster::plain(nodes) }
+}
+
+/// The same cluster, in which the unit of a lock has a longer stop time.
+pub(crate) fn with_stop_time(cluster: Cluster, lock: usize, time: Duration) -> Cluster {
+    let stop_times = name(lock).map(|name| (name, StopTime(time))).into_iter().collect();
+    Cluster { feature_level: FeatureLevel::THIRD, stop_times, ..cluster }
 }
 
 /// Each host has one keeper for each lock.

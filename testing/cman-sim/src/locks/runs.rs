@@ -9,7 +9,7 @@ use cman_types::{
 use core::time::Duration;
 use std::rc::Rc;
 
-use super::{Keepers, cluster, name};
+use super::{Keepers, cluster, name, with_stop_time};
 use crate::{
     clock::nanos,
     cluster::Cluster,
@@ -24,6 +24,9 @@ use crate::{
 
 pub(crate) const KINDS: [LockKind; 4] =
     [LockKind::Address, LockKind::Process, LockKind::Unit, LockKind::FencedUnit];
+
+/// The stop time of the unit in every second run.
+const LONG_STOP: Duration = Duration::from_secs(12);
 
 const FAULTS: u64 = 14;
 
@@ -58,6 +61,10 @@ pub(crate) fn run(order: &RunOptions) -> Outcome {
     let mut cluster = Cluster { token: draw_token(&mut prng), ..cluster(nodes) };
     if nodes.is_multiple_of(2) && prng.below(2) == 0 {
         (cluster.device_votes, cluster.device_poll) = (1, quorum_device::PERIOD);
+    }
+    let unit = KINDS.iter().position(|kind| *kind == LockKind::Unit);
+    if let Some(lock) = unit.filter(|_| order.seed.is_multiple_of(2)) {
+        cluster = with_stop_time(cluster, lock, LONG_STOP);
     }
     let RunOptions { log, live, frames, .. } = *order;
     let drift = prng.below(2) == 0;

@@ -20,6 +20,7 @@ use crate::{
     locks::{
         Keepers, cluster, name,
         runs::{KINDS, leave, random_faults, restart},
+        with_stop_time,
     },
     violation::{Check, Violation},
     world::World,
@@ -38,10 +39,7 @@ const CASES: [(&str, &str, LockKind, f64, Fault); 10] = [
     ("lock-address-daemon", "LK-04: the daemon is killed", Address, 0.2, |_, world, host| {
         world.kill_daemon(host);
     }),
-    ("lock-others-restart", "LK-04: nobody knows the holder", Process, 6.0, |it, world, host| {
-        split(world, &[host]);
-        others(world, &[host]).into_iter().for_each(|other| restart(it, world, other));
-    }),
+    ("lock-others-restart", "LK-04: nobody knows the holder", Process, 6.0, cut_and_restart_others),
     ("lock-keeper-killed", "LK-07: processes outlive their keeper", Process, 2.5, kill_keeper),
     ("lock-address-keeper", "LK-07: the kernel removes an address", Address, 3.3, kill_keeper),
     ("lock-unit-keeper", "LK-07: only a new keeper ends a unit", Unit, 15.0, kill_keeper),
@@ -69,6 +67,17 @@ const STORIES: [(&str, &str, PlainPlay); 5] = [
     ("lock-two-heirs", "a release reaches both sides of a split, with other requests", two_heirs),
 ];
 
+const LONG_STOP: Duration = Duration::from_secs(40);
+
+/// LK-12: the unit has the stop time [`LONG_STOP`].
+const SLOW_STORIES: [(&str, &str, PlainPlay); 3] = [
+    ("lock-stop-time", "LK-12: the holder is cut off", |world| slow_take_over(world, cut)),
+    ("lock-stop-time-restart", "LK-12: the others restart as well", |world| {
+        slow_take_over(world, cut_and_restart_others)
+    }),
+    ("lock-stop-time-needless", "LK-12: no absent node can hold", needless_wait),
+];
+
 pub(super) fn all() -> Vec<Scenario> {
     let case = |(name, text, kind, seconds, fault): (&str, &'static str, _, _, Fault)| {
         Scenario::new(name, text, cluster(3), move |world, prng| {
@@ -90,7 +99,10 @@ pub(super) fn all() -> Vec<Scenario> {
     let story = |(name, text, play): (&str, &'static str, PlainPlay)| {
         Scenario::new(name, text, cluster(3), move |world, _| play(world))
     };
-    let stories = STORIES.into_iter().map(story);
+    let slow = |(name, text, play): (&str, &'static str, PlainPlay)| {
+        Scenario::new(name, text, with_stop_time(cluster(3), 0, LONG_STOP), move |it, _| play(it))
+    };
+    let stories = STORIES.into_iter().map(story).chain(SLOW_STORIES.into_iter().map(slow));
     CASES.into_iter().map(case).chain(stories).chain([two_nodes, random]).collect()
 }
 
@@ -136,6 +148,40 @@ fn ending_rival(world: &mut World) -> Check {
     keepers.run(world, token(world) * 10)?;
     let found = (keepers.holder(0), keepers.starts[0]);
     expect(world, found == (Some(0), 2), format!("the first holder continues: {found:?}"))
+}
+
+/// LK-12. Nothing fences the holder, so its unit runs for as long as it may.
+fn slow_take_over(world: &mut World, fault: Fault) -> Check {
+    let mut keepers = first_holder(world, Unit, 1)?;
+    keepers.machines.settings.fenceable = Default::default();
+    let holder = keepers.holder(0).unwrap_or(0);
+    fault(&mut keepers, world, holder);
+    keepers.until(world, LONG_STOP + token(world) * 3, "a second holder", |it| it.starts[0] == 2)
+}
+
+/// LK-12
+fn needless_wait(world: &mut World) -> Check {
+    let soon = LONG_STOP / 3;
+    settle(world)?;
+    leave(world, 2);
+    world.run_for(token(world))?;
+    let mut keepers = Keepers::new(world, &[Unit], 1);
+    keepers.machines.settings.fenceable = Default::default();
+    keepers.until(world, soon, "a start after a node has left", |it| it.starts[0] == 1)?;
+
+    world.start(2);
+    keepers.run(world, soon)?;
+    let holder = keepers.holder(0).unwrap_or(0);
+    keepers.machines.power_off(world, holder);
+    keepers.machines.power_on(world, holder);
+    keepers.until(world, soon, "a start when the holder is back", |it| it.starts[0] == 2)?;
+
+    let holder = keepers.holder(0).unwrap_or(0);
+    let is_revoked = world.command(holder, Command::HandOverLocks).is_ok();
+    expect(world, is_revoked, "the holder is asked to release")?;
+    keepers.run(world, LONG_STOP - soon / 2)?;
+    world.kill_daemon(others(world, &[holder])[0]);
+    keepers.until(world, soon, "an heir starts after a loss", |it| it.starts[0] == 3)
 }
 
 /// FR-13
@@ -209,6 +255,11 @@ fn two_heirs(world: &mut World) -> Check {
 
 fn cut(_: &mut Keepers, world: &mut World, host: usize) {
     split(world, &[host]);
+}
+
+fn cut_and_restart_others(keepers: &mut Keepers, world: &mut World, host: usize) {
+    split(world, &[host]);
+    others(world, &[host]).into_iter().for_each(|other| restart(keepers, world, other));
 }
 
 fn kill_keeper(keepers: &mut Keepers, world: &mut World, host: usize) {

@@ -1,6 +1,10 @@
 //! Checks and stores a configuration that this node may switch to.
 
-use super::{key_rotation::accept_key, overridden};
+use super::{
+    key_rotation::accept_key,
+    overridden,
+    stop_times::{self, Holders},
+};
 use crate::{
     blocking::in_thread,
     configuration::{
@@ -76,6 +80,10 @@ async fn try_store(
     if is_removed && !(adopts && is_voter) {
         check_removal(context, adopts).await?;
     }
+    // A configuration that is in force elsewhere must not keep this node out.
+    if !adopts {
+        check_services(context, &parsed.config).await?;
+    }
     prepare_network(context, id, &parsed.config).await?;
     let key = accept_key(context, &parsed.config, id, key).await?;
     let own = context.startup.interface.address;
@@ -94,6 +102,17 @@ async fn try_store(
     }
     context.configuration.state().store(StoredConfig { id, parsed, content });
     Ok(config)
+}
+
+/// Each member checks this, so it does not matter which node or release has proposed the change.
+async fn check_services(context: &Context, new: &Config) -> Result<(), String> {
+    let old = context.configuration.config();
+    if old.services.is_empty() && new.services.is_empty() {
+        return Ok(());
+    }
+    let now = context.engine.status().await.map_err(|error| error.to_string())?;
+    let holders = Holders { listed: &now.service_locks, unlisted: &now.unlisted_holders };
+    stop_times::check(&old, new, holders)
 }
 
 /// A configuration does not name this node.
