@@ -3,6 +3,7 @@
 
 mod composition;
 mod drain;
+mod free_address;
 mod inquiry;
 pub(crate) mod listing;
 mod moving;
@@ -20,7 +21,6 @@ use cman_keeper_core::inquiry::Question;
 use cman_submit::Cluster;
 use composition::Description;
 use listing::Snapshot;
-use std::net::IpAddr;
 use waiting::Goal;
 
 /// The services of the cluster, for one command.
@@ -38,7 +38,7 @@ impl<'a> Services<'a> {
 
     /// `cman service add`.
     pub(crate) fn add(&self, service: &NewService<'_>) -> Result<Answer, Failure> {
-        self.refuse_address_of_node(service.address)?;
+        free_address::check(self.daemon()?, service)?;
         let real_name = service.unit.and_then(composition::real_name);
         let service = NewService { unit: real_name.as_deref().or(service.unit), ..*service };
         let answer = self.change(|file| cman_edit::add_service(file, &service))?;
@@ -135,19 +135,6 @@ impl<'a> Services<'a> {
     fn configuration(&self) -> Result<Config, Failure> {
         let present = self.cluster.configuration()?.config;
         Ok(cman_config::parse(present.name(), present.bytes())?.config)
-    }
-
-    /// The configuration has host names, so only the daemon knows the addresses of the nodes.
-    fn refuse_address_of_node(&self, address: Option<&str>) -> Result<(), Failure> {
-        let address = address.and_then(|text| text.trim().parse::<IpAddr>().ok());
-        let Some((address, mut daemon)) = address.zip(self.daemon()?) else { return Ok(()) };
-        match daemon.nodes()?.nodes.iter().find(|node| node.addresses.contains(&address)) {
-            Some(node) => Err(Failure::new(
-                format!("{address} is the address of {}.", node.name),
-                "Choose a free address of the network in which clients reach the nodes.",
-            )),
-            None => Ok(()),
-        }
     }
 
     fn conclude(&self, answer: Answer, names: &[&str], goal: Goal<'_>) -> Result<Answer, Failure> {

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`proposal`] | this node proposes the operator's file |
 //! | [`acceptance`] | this node checks and stores what a member proposes |
+//! | [`service_addresses`] | no service gets the address of a node |
 //! | [`stop_times`] | no change shortens the wait for a running unit |
 //! | [`key_rotation`] | the steps by which a new key replaces the present one |
 //! | [`written_files`] | writes the configuration in force to disk |
@@ -11,6 +12,7 @@
 mod acceptance;
 mod key_rotation;
 mod proposal;
+mod service_addresses;
 mod stop_times;
 mod written_files;
 

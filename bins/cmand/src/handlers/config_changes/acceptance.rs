@@ -2,7 +2,7 @@
 
 use super::{
     key_rotation::accept_key,
-    overridden,
+    overridden, service_addresses,
     stop_times::{self, Holders},
 };
 use crate::{
@@ -111,6 +111,7 @@ async fn check_services(context: &Context, new: &Config) -> Result<(), String> {
         return Ok(());
     }
     let now = context.engine.status().await.map_err(|error| error.to_string())?;
+    service_addresses::check(context, &now, &old, new).await?;
     let holders = Holders { listed: &now.service_locks, unlisted: &now.unlisted_holders };
     stop_times::check(&old, new, holders)
 }

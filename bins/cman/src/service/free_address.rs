@@ -1,0 +1,46 @@
+//! Checks that the address of a new service is free.
+
+mod probe;
+mod subnets;
+
+use cman_cli::Failure;
+use cman_client::Connection;
+use cman_edit::NewService;
+use std::net::IpAddr;
+
+const ADVICE: &str = "Choose a free address of the network in which clients reach the nodes.";
+
+/// Refuses the address of a node, of a local subnet itself, or of a machine that answers for it.
+/// The check of the configuration explains all other problems.
+pub(super) fn check(daemon: Option<Connection>, service: &NewService<'_>) -> Result<(), Failure> {
+    let address = service.address.and_then(|text| text.trim().parse::<IpAddr>().ok());
+    // Without a daemon, the file may be meant for another network.
+    let Some((address, mut daemon)) = address.map(|it| it.to_canonical()).zip(daemon) else {
+        return Ok(());
+    };
+    if let Some(node) = daemon.nodes()?.nodes.iter().find(|it| it.addresses.contains(&address)) {
+        return Err(Failure::new(format!("{address} is the address of {}.", node.name), ADVICE));
+    }
+    let config = cman_config::parse("the configuration in force", &daemon.configuration()?)?.config;
+    // A service may answer itself, also a removed one that still stops. The daemon names it.
+    let is_removed = |name: &str| config.services.iter().all(|other| other.name != name);
+    let mut holders = daemon.service_locks()?.into_iter().filter(|it| it.token.is_some());
+    if holders.any(|holder| holder.terms.name.service().is_some_and(is_removed))
+        || config.services.iter().any(|other| other.address == Some(address))
+    {
+        return Ok(());
+    }
+    let subnet = subnets::smallest_with(address);
+    if let Some(role) = subnet.as_ref().and_then(|subnet| subnet.role_of(address)) {
+        return Err(Failure::new(format!("{address} is {role}."), ADVICE));
+    }
+    let of_subnet = subnet.as_ref().map(|subnet| subnet.interface.as_str());
+    let Some(interface) = service.interface.or(of_subnet) else { return Ok(()) };
+    // The probe needs an Ethernet interface on this node, and CAP_NET_RAW. The service does not.
+    let Ok(Some(owner)) = probe::owner(interface, address) else { return Ok(()) };
+    let owner = owner.map(|byte| format!("{byte:02x}")).join(":");
+    Err(Failure::new(
+        format!("{address} is in use: the machine {owner} answers for it on {interface}."),
+        format!("{ADVICE} If a proxy answers for free addresses, use `cman config edit`."),
+    ))
+}

@@ -1,0 +1,63 @@
+//! The subnets to which this machine is attached.
+
+use std::{
+    fs,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr},
+};
+
+#[derive(Debug)]
+pub(super) struct Subnet {
+    pub(super) interface: String,
+    /// Any address in it.
+    address: IpAddr,
+    /// The bits in which its addresses differ.
+    host_mask: u128,
+}
+
+pub(super) fn smallest_with(address: IpAddr) -> Option<Subnet> {
+    let (file, parse): (_, fn(&[&str]) -> _) = match address {
+        IpAddr::V4(_) => ("/proc/net/route", of_route),
+        IpAddr::V6(_) => ("/proc/net/if_inet6", of_ipv6_address),
+    };
+    let text = fs::read_to_string(file).ok()?;
+    let subnets = text.lines().filter_map(|it| parse(&it.split_whitespace().collect::<Vec<_>>()));
+    subnets
+        .filter(|it| (bits(it.address) ^ bits(address)) <= it.host_mask)
+        .min_by_key(|it| it.host_mask)
+}
+
+/// A route without a gateway. The kernel prints the bytes of an address as a native number.
+fn of_route(fields: &[&str]) -> Option<Subnet> {
+    let &[interface, network, "00000000", _, _, _, _, mask, ..] = fields else { return None };
+    let parse = |hex| u32::from_str_radix(hex, 16).ok().map(u32::from_be);
+    let address = Ipv4Addr::from_bits(parse(network)?).into();
+    Some(Subnet { interface: interface.to_owned(), address, host_mask: (!parse(mask)?).into() })
+}
+
+fn of_ipv6_address(fields: &[&str]) -> Option<Subnet> {
+    let &[address, _, prefix, _, _, interface] = fields else { return None };
+    let address = Ipv6Addr::from_bits(u128::from_str_radix(address, 16).ok()?).into();
+    let host_mask = u128::MAX.checked_shr(u32::from_str_radix(prefix, 16).ok()?).unwrap_or(0);
+    Some(Subnet { interface: interface.to_owned(), address, host_mask })
+}
+
+fn bits(address: IpAddr) -> u128 {
+    match address {
+        IpAddr::V4(address) => address.to_bits().into(),
+        IpAddr::V6(address) => address.to_bits(),
+    }
+}
+
+impl Subnet {
+    /// What an address of this subnet is, if no machine can have it.
+    pub(super) fn role_of(&self, address: IpAddr) -> Option<String> {
+        let role = match bits(address) & self.host_mask {
+            // A subnet of two addresses reserves none.
+            _ if self.host_mask <= 1 => return None,
+            0 => "network",
+            host if host == self.host_mask && address.is_ipv4() => "broadcast",
+            _ => return None,
+        };
+        Some(format!("the {role} address of the subnet on {}", self.interface))
+    }
+}
