@@ -16,6 +16,7 @@ use crate::{
     health::Health,
     key_map::SharedKeyMap,
     log::Log,
+    removal_mark::RemovalMark,
     service::{ClientListeners, Service, Signals, systemd::Systemd},
     start::{
         args::Args,
@@ -62,6 +63,7 @@ pub(crate) fn run(args: &Args, log: &Log, pipe: &mut StartupPipe) -> Result<Outc
     let memory_locked = log_and_keep(&mut prepared.startup.warnings, sched::lock_memory());
     let systemd = Systemd::new(args.foreground);
     let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
+    let removal_mark = RemovalMark::cleared(&args.run_dir);
     let listeners = {
         let _inside = runtime.enter();
         // Signals are handled before there are sockets, so that a signal during the start removes
@@ -88,7 +90,7 @@ pub(crate) fn run(args: &Args, log: &Log, pipe: &mut StartupPipe) -> Result<Outc
         }
         run_dir.commit();
         pipe.succeeded(std::process::id());
-        let service = Service::new(context.clone(), systemd, listeners);
+        let service = Service::new(context.clone(), systemd, listeners, removal_mark);
         Ok(service.run(outbox, running.outcome).await)
     });
     if outcome.is_err() {

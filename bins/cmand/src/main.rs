@@ -26,6 +26,8 @@
 //! | [`events`] | events for clients, and the vote of clients on a shutdown |
 //! | [`key_map`] | the key map of this node |
 //! | [`health`] | problems of the network and the state directory, and alarms |
+//! | [`lock_conflicts`] | the alarm after two nodes have held one lock |
+//! | [`removal_mark`] | tells the keeper of services that this node was removed |
 //! | [`corosync_file`] | the `corosync.conf` that other tools show and change |
 //! | [`dirty_flag`] | whether clients of this node carry state that must not be merged |
 //! | [`start_error`] | why a daemon does not start |
@@ -64,6 +66,7 @@ mod lock_conflicts;
 mod locked_directory;
 mod log;
 mod managed_services;
+mod removal_mark;
 mod service;
 mod start;
 mod start_error;

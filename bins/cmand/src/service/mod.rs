@@ -25,6 +25,7 @@ use crate::{
     events::notifications,
     handlers::{config_changes, device_state, fencing, member_events, shutdown, voting},
     log::{debug, rate_limit::RateLimitedLog},
+    removal_mark::{RemovalMark, proves_removal},
 };
 use cman_io::clock;
 use cman_ipc::{
@@ -70,6 +71,7 @@ pub(crate) struct Service {
     context: Arc<Context>,
     systemd: Rc<Systemd>,
     listeners: ClientListeners,
+    removal_mark: RemovalMark,
     /// Each returns its place.
     clients: JoinSet<Place>,
     places: Places,
@@ -150,11 +152,17 @@ async fn next_client(
 
 impl Service {
     /// Must be called within the runtime of `listeners`.
-    pub(crate) fn new(context: Arc<Context>, systemd: Systemd, listeners: ClientListeners) -> Self {
+    pub(crate) fn new(
+        context: Arc<Context>,
+        systemd: Systemd,
+        listeners: ClientListeners,
+        removal_mark: RemovalMark,
+    ) -> Self {
         Self {
             context,
             systemd: Rc::new(systemd),
             listeners,
+            removal_mark,
             clients: JoinSet::new(),
             places: Places::new(ClientLimits::for_this_process()),
             rejected: JoinSet::new(),
@@ -210,6 +218,7 @@ impl Service {
         self.context.events.shutdown.decide_to_leave();
         self.deliver(outbox.take());
         self.finish_config_tasks(configuration).await;
+        self.mark_removal(&outcome);
         self.notify_shutdown(&outcome).await;
         history.abort();
         outcome
@@ -220,6 +229,15 @@ impl Service {
         self.context.configuration.add_task(ConfigTask::End);
         if timeout(CONFIG_TASKS_MAX, &mut tasks).await.is_err() {
             tasks.abort();
+        }
+    }
+
+    /// Marks a node that has left by a configuration without it, before its clients are told.
+    fn mark_removal(&self, outcome: &Outcome) {
+        let Context { configuration, startup, .. } = &*self.context;
+        let has_left = matches!(outcome, Outcome::Left | Outcome::LeftWithVotes(_));
+        if has_left && configuration.config().node(startup.own_node.id).is_none() {
+            self.removal_mark.set();
         }
     }
 
@@ -297,6 +315,11 @@ impl Service {
             Event::Quorum { quorate: true, .. } => {
                 key_map.on_quorum_gained();
                 configuration.add_task(ConfigTask::Agreed);
+            }
+            Event::Fatal { rejection: Some(ref it), .. }
+                if proves_removal(it, configuration.version()) =>
+            {
+                self.removal_mark.set()
             }
             Event::LockConflict(ref conflict) => {
                 health.lock_conflicts.report(clock::now(), conflict, &configuration.config());
