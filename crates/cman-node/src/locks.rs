@@ -43,6 +43,12 @@ impl Node {
         self.services.unlisted_holders(now)
     }
 
+    /// Whether a unit may run on this node, and a connected keeper is responsible for it (LK-09).
+    #[must_use]
+    pub fn has_attended_unit(&self) -> bool {
+        self.services.has_attended_unit()
+    }
+
     /// The tenure of this node's grants, for the published page; `None` without quorum. The caller
     /// publishes it before [`Node::lease_deadline`] (LK-03).
     #[must_use]

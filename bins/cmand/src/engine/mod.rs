@@ -96,6 +96,8 @@ pub(crate) struct Snapshot {
     pub(crate) held_locks: Vec<LockName>,
     /// The requests of all members for the locks of services.
     pub(crate) service_locks: Vec<ListedLock>,
+    /// Whether a connected keeper is responsible for a unit that may run on this node.
+    pub(crate) has_attended_unit: bool,
     /// The nodes whose units that list may lack, and for how long each has had no lease.
     pub(crate) unlisted_holders: Vec<(NodeId, Duration)>,
 }

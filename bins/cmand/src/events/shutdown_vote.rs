@@ -40,6 +40,8 @@ struct State {
     open: Option<OpenVote>,
     /// Whether the node is leaving: a vote was successful, or none was needed.
     is_leaving: bool,
+    /// Whether a client has forced that.
+    is_forced: bool,
 }
 
 #[derive(Debug)]
@@ -144,9 +146,19 @@ impl ShutdownVote {
     /// Decides that the node leaves, and cancels an open vote. Returns false if it was leaving
     /// already.
     pub(crate) fn decide_to_leave(&self) -> bool {
-        let before =
-            std::mem::replace(&mut *self.state.lock(), State { open: None, is_leaving: true });
-        !before.is_leaving
+        let mut state = self.state.lock();
+        state.open = None;
+        !std::mem::replace(&mut state.is_leaving, true)
+    }
+
+    /// Records a request for a departure that is decided. It may force one that was not forced.
+    pub(crate) fn note_request(&self, request: LeaveRequest) {
+        let mut state = self.state.lock();
+        state.is_forced |= state.is_leaving && request.anyway;
+    }
+
+    pub(crate) fn is_forced(&self) -> bool {
+        self.state.lock().is_forced
     }
 
     /// The latest time at which the vote ends; `None` if none is open.

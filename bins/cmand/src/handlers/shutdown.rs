@@ -26,7 +26,8 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 const SIGNAL_LEAVE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause before a vote is tried again that conflicts with another one.
 const VOTE_RETRY_INTERVAL: Duration = Duration::from_millis(100);
-/// How long the units of services have to stop: a little more than the default of systemd.
+/// How long the units of services have to stop without a keeper, or in a forced departure: a little
+/// more than the default of systemd.
 const SERVICE_STOP_TIMEOUT: Duration = Duration::from_secs(100);
 /// How long other holders of locks have.
 const HOLDER_STOP_TIMEOUT: Duration = Duration::from_secs(3);
@@ -46,6 +47,7 @@ pub(crate) async fn request(
         tracing::info!("{} requested that this node leaves, but {in_use}", client.program());
         return stays_reply(&in_use, remedy);
     }
+    context.events.shutdown.note_request(request);
     let stays = async {
         match hold_vote(context, request).await {
             Err(conflict) => conflict_reply(conflict),
@@ -144,6 +146,7 @@ fn decide(
         return false;
     }
     context.events.shutdown.decide_to_leave();
+    context.events.shutdown.note_request(request);
     let limit = Timing::new(context.configuration.config().token).leave_timeout() + LEAVE_TIMEOUT;
     let context = context.clone();
     tokio::spawn(async move {
@@ -216,12 +219,17 @@ async fn hand_over_locks(context: &Context) {
     let began = Instant::now();
     // It is possible in every state, and leaving repeats it.
     let _repeated = context.engine.run_command(Command::HandOverLocks).await;
-    let mut is_first = true;
+    let (mut is_first, mut attended_at) = (true, began);
     while let Ok(now) = context.engine.status().await {
         // A program that uses the library may ignore the request. Its successor waits for it.
         let has_service = now.held_locks.iter().any(LockName::is_service);
         let limit = if has_service { SERVICE_STOP_TIMEOUT } else { HOLDER_STOP_TIMEOUT };
-        if now.held_locks.is_empty() || began.elapsed() > limit {
+        if now.has_attended_unit {
+            attended_at = Instant::now();
+        }
+        let since =
+            if has_service && !context.events.shutdown.is_forced() { attended_at } else { began };
+        if now.held_locks.is_empty() || since.elapsed() > limit {
             return;
         }
         if std::mem::take(&mut is_first) {

@@ -68,6 +68,8 @@ pub(crate) struct Locks {
     numbers: BTreeMap<(Session, u64), u64>,
     last_number: u64,
     is_leaving: bool,
+    /// The keeper that stops the units which former ones have left, while it is connected.
+    sweeper: Option<Session>,
     /// The locks that have changed since the last [`Self::advance`].
     changed: BTreeSet<LockName>,
     /// When all requests are examined again.
@@ -87,6 +89,7 @@ impl Locks {
             numbers: BTreeMap::new(),
             last_number: 0,
             is_leaving: false,
+            sweeper: None,
             changed: BTreeSet::new(),
             due: Instant::FAR,
             service_changes: 0,
@@ -188,6 +191,7 @@ impl Locks {
                 }
             }
             LockRequest::Sweep { remaining } => {
+                self.sweeper = Some(session);
                 let is_swept = |own: &Own| {
                     let is_abandoned =
                         own.client.is_none() && matches!(own.phase, Phase::Ending { .. });
@@ -336,6 +340,7 @@ impl Locks {
 
     /// G-18, LK-07: the children of a keeper may outlive its connection.
     pub(crate) fn close_session(&mut self, now: Instant, session: Session, out: &mut Outbox) {
+        self.sweeper.take_if(|sweeper| *sweeper == session);
         let numbers = self.numbers.range((session, 0)..=(session, u64::MAX));
         for number in numbers.map(|(_, number)| *number).collect::<Vec<_>>() {
             self.detach(number);
@@ -367,6 +372,15 @@ impl Locks {
     pub(crate) fn held(&self) -> impl Iterator<Item = &LockTerms> {
         let held = self.table.entries().filter(|it| it.node == self.me && it.token.is_some());
         held.map(|entry| &entry.terms)
+    }
+
+    /// Whether a unit may run on this node, and a connected keeper is responsible for it (LK-09).
+    pub(super) fn has_attended_unit(&self) -> bool {
+        self.own.values().any(|own| {
+            own.terms.kind.is_unit()
+                && matches!(own.phase, Phase::Holding { .. } | Phase::Ending { .. })
+                && (own.client.is_some() || self.sweeper.is_some() && own.terms.name.is_service())
+        })
     }
 
     /// The nodes that may run programs.

@@ -39,6 +39,12 @@ impl Services {
         ends.map(|(node, ended)| (node, now.since(ended.unwrap_or(now)))).collect()
     }
 
+    /// Whether a unit may run on this node, and a connected keeper is responsible for it (LK-09).
+    #[must_use]
+    pub fn has_attended_unit(&self) -> bool {
+        self.locks.has_attended_unit()
+    }
+
     /// The tenure of the grants of this node; `None` without quorum (LK-03).
     #[must_use]
     pub fn tenure(&self) -> Option<u64> {

@@ -149,6 +149,7 @@ fn answer_all(questions: &Receiver<EngineCommand>, status: Option<&cman_node::St
                         ports: vec![0, 11],
                         lockspaces: Vec::new(),
                         held_locks: Vec::new(),
+                        has_attended_unit: false,
                         unlisted_holders: Vec::new(),
                         service_locks: Vec::new(),
                     });

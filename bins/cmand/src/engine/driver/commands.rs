@@ -58,6 +58,7 @@ impl NodeDriver {
                     lockspaces,
                     held_locks,
                     service_locks,
+                    has_attended_unit: self.node.has_attended_unit(),
                     unlisted_holders: self.node.unlisted_holders(now),
                 };
                 let _gave_up = answer.send(snapshot);
