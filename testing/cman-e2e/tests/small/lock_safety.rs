@@ -1,0 +1,111 @@
+//! Rival holders and slow units, with real daemons. The tests take the part of the keepers.
+
+use crate::run::{SOON, cman, succeeds, with_locks};
+use anyhow::{Context, Result, bail, ensure};
+use cman_client::{
+    Lock, LockSession, Socket,
+    locks::{LockChange, LockKind, LockName, LockTerms, RequestId},
+};
+use cman_e2e::{
+    attempt::{bounded, expect_words, printed},
+    cluster::Cluster,
+};
+use rustix::process::Signal;
+use std::time::{Duration, Instant};
+
+/// All that `cman` prints, whatever its status is.
+pub(crate) fn answer(cluster: &Cluster, node: usize, words: &str) -> Result<String> {
+    Ok(printed(&bounded(&mut cman(cluster, node, words)?, SOON)?))
+}
+
+/// Replaces a text in the configuration on node 1. Returns all that the command prints.
+pub(crate) fn edit(cluster: &Cluster, old: &str, new: &str) -> Result<String> {
+    let text = std::fs::read_to_string(cluster.node(1)?.config())?;
+    ensure!(text.contains(old), "{text}");
+    std::fs::write(cluster.lab().directory().join("next.conf"), text.replace(old, new))?;
+    answer(cluster, 1, "config apply next.conf")
+}
+
+/// Adds the first service, without waiting for keepers.
+pub(crate) fn configure_service(cluster: &Cluster, attributes: &str) -> Result<String> {
+    let services = format!("<services><service name='app' {attributes}/></services></cluster>");
+    edit(cluster, "</cluster>", &services)
+}
+
+fn hold_unit(cluster: &Cluster, node: usize) -> Result<(LockSession, RequestId)> {
+    let mut keeper = LockSession::open(&cluster.node(node)?.run_dir(), Socket::Admin, "test")?;
+    let terms = LockTerms { kind: LockKind::Unit, ..LockTerms::new(LockName::of_service("app")?) };
+    let id = keeper.request(terms)?;
+    match keeper.next_event(Some(SOON))?.map(|event| event.change) {
+        Some(LockChange::Granted(_)) => Ok((keeper, id)),
+        other => bail!("no grant: {other:?}"),
+    }
+}
+
+/// LK-11
+#[test]
+fn one_of_two_holders_loses_at_the_merge_and_all_nodes_warn() -> Result<()> {
+    let (mut cluster, name) = (with_locks(3)?, LockName::new("job")?);
+    let acquire = |cluster: &Cluster, node| {
+        Lock::acquire_within(&cluster.node(node)?.run_dir(), &name, SOON)?.context("no grant")
+    };
+    cluster.kill_together(&[2, 3])?;
+    let is_declared = |it: &_| Ok(succeeds(&mut cman(it, 1, "quorum expect 1 --yes")?).is_ok());
+    cluster.wait_until("the others are declared off", SOON, is_declared)?;
+    let first = acquire(&cluster, 1)?;
+    cluster.lab_mut().partition(&[&[1], &[2, 3]])?;
+    [2, 3].into_iter().try_for_each(|node| cluster.node_mut(node)?.start())?;
+    cluster.wait_formed(&[2, 3], SOON)?;
+    let second = acquire(&cluster, 2)?;
+    ensure!(first.is_held() && second.is_held());
+
+    cluster.lab_mut().heal()?;
+    let text = "both held the lock job";
+    for node in 1..=3 {
+        cluster.wait_until(text, SOON, |it| Ok(answer(it, node, "check")?.contains(text)))?;
+        expect_words(&answer(&cluster, node, "status")?, &["DEGRADED", text])?;
+        expect_words(&cluster.node(node)?.log(), &[text])?;
+    }
+    let is_first_better = first.token() >= second.token();
+    ensure!((first.is_held(), second.is_held()) == (is_first_better, !is_first_better));
+    Ok(())
+}
+
+/// LK-12, LK-13
+#[test]
+fn no_successor_and_no_change_cuts_a_stop_time_short() -> Result<()> {
+    let mut cluster = with_locks(3)?;
+    succeeds(&mut cman(&cluster, 1, "config level 3")?)?;
+    let added = configure_service(&cluster, "unit='app' fencing='off' stop_time='12'")?;
+    expect_words(&added, &["is in force"])?;
+    let _lost = hold_unit(&cluster, 3)?;
+    expect_words(&edit(&cluster, "'12'", "'5'")?, &["run `cman service stop app` first"])?;
+
+    let began = Instant::now();
+    cluster.node_mut(3)?.kill_daemon()?;
+    cluster.wait_formed(&[1, 2], SOON)?;
+    for words in ["service remove app", "node remove n3 --yes"] {
+        expect_words(&answer(&cluster, 1, words)?, &["may still run on n3; try again in"])?;
+    }
+    let (mut successor, id) = hold_unit(&cluster, 2)?;
+    ensure!(began.elapsed() > Duration::from_secs(12), "after {:?}", began.elapsed());
+    successor.release(id)?;
+    let is_removed = |it: &_| Ok(succeeds(&mut cman(it, 1, "service remove app")?).is_ok());
+    cluster.wait_until("the service is removed", SOON, is_removed).map(drop)
+}
+
+/// LK-09
+#[test]
+#[ignore = "it outlasts a limit of 100 s"]
+fn a_node_leaves_in_order_after_a_slow_stop() -> Result<()> {
+    let mut cluster = with_locks(3)?;
+    let (mut keeper, id) = hold_unit(&cluster, 3)?;
+    cluster.node(3)?.signal(Signal::TERM)?;
+    ensure!(keeper.next_event(Some(SOON))?.is_some_and(|it| it.change == LockChange::Revoked));
+    let event = keeper.next_event(Some(Duration::from_secs(110)))?;
+    ensure!(event.is_none(), "{event:?}");
+    keeper.release(id)?;
+    ensure!(cluster.node_mut(3)?.wait_exit(SOON)?.success());
+    ensure!(!cluster.node(3)?.log().contains("counts as lost"), "{}", cluster.log_tails());
+    Ok(())
+}
