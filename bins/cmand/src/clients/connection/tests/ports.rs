@@ -49,6 +49,7 @@ impl Alone {
                 Output::Group { .. }
                 | Output::Evict { .. }
                 | Output::Spare { .. }
+                | Output::LockConflict(_)
                 | Output::Announced { .. }
                 | Output::Synced { .. } => {}
             }
