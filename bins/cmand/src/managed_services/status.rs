@@ -6,7 +6,7 @@ use cman_ipc::{
     locks::{Hindrance, ListedLock},
     services::{ServiceObstacle, ServiceState, ServiceStatus},
 };
-use cman_types::{NodeSet, holder_state::HolderState, text};
+use cman_types::{NodeSet, holder_state::HolderState, lock::STOP_TIME, text};
 
 const NO_KEEPER: &str = "cman-services.service does not run there";
 
@@ -33,7 +33,9 @@ impl Facts<'_> {
         let requests: Vec<&ListedLock> = self.locks.iter().filter(is_own).collect();
         let holders = || requests.iter().filter(|it| it.token.is_some());
         // After a merge, former holders may still be stopping.
-        let holder = holders().max_by_key(|it| it.token);
+        let holder = holders().max_by_key(|it| {
+            (it.terms.is_candidate, !HolderState::from_note(&it.terms.note).is_ending(), it.token)
+        });
         let waiting = requests.iter().filter(|it| it.hindrance.is_some());
         let nodes = self.config.nodes.iter().filter(|_| service.enabled);
         let obstacles: Vec<_> =
@@ -46,6 +48,10 @@ impl Facts<'_> {
             (Some(holder), _) => of_holder(&holder.terms.note),
             _ if !service.enabled => (ServiceState::Stopped, String::new()),
             _ if !self.is_quorate => (ServiceState::Unknown, "this node has no quorum".to_owned()),
+            (None, Some(Hindrance::Waiting)) if service.stop_time > STOP_TIME => {
+                let seconds = service.stop_time.as_secs();
+                (ServiceState::Waiting, format!("a former holder has up to {seconds} s to stop"))
+            }
             (None, Some(Hindrance::Waiting)) => {
                 (ServiceState::Waiting, Hindrance::Waiting.to_string())
             }
