@@ -2,7 +2,7 @@
 //! daemon, but not the machine.
 
 use cman_client::ipc::paths::{GUARDED_SERVICE_PREFIX, SERVICES_DIR};
-use cman_keeper_core::{Work, units::Observation};
+use cman_keeper_core::{Service, Work};
 use cman_types::lock::STOP_TIME;
 use std::{
     fs, io,
@@ -26,12 +26,10 @@ pub(crate) struct Extent {
 }
 
 impl Extent {
-    pub(crate) fn of(observation: &Observation) -> Self {
-        let members = || observation.units.iter().map(|(member, _)| member);
-        Self {
-            members: members().map(|member| member.name.clone()).collect(),
-            control_groups: members().flat_map(|member| member.control_groups.clone()).collect(),
-        }
+    pub(crate) fn of(service: &Service) -> Self {
+        let units = service.units().into_iter().flat_map(|observation| &observation.units);
+        let members = units.map(|(member, _)| member.name.clone()).collect();
+        Self { members, control_groups: service.groups_to_kill() }
     }
 
     /// Lets systemd start these members, and no longer the further ones of `before`.

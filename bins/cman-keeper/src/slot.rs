@@ -241,7 +241,7 @@ impl Slot {
     /// Records the present members, and permits them if the lock is still held. Returns whether
     /// they are permitted.
     fn permit(&mut self, tools: &Tools) -> io::Result<bool> {
-        let extent = self.service.units().map(Extent::of).unwrap_or_default();
+        let extent = Extent::of(&self.service);
         if self.grant.is_none() || self.permitted.as_ref() == Some(&extent) {
             return Ok(self.grant.is_some());
         }

@@ -4,7 +4,7 @@ use super::{
     Error,
     manager::{Manager, UNIT},
 };
-use cman_keeper_core::units::{Catalog, CommandLine, Definition, Dependencies, Mount};
+use cman_keeper_core::units::{Catalog, CommandLine, Definition, Dependencies, Mount, UnitState};
 use std::collections::BTreeMap;
 use zvariant::{OwnedValue, Value};
 
@@ -120,18 +120,50 @@ impl Properties {
         self.commands(names).into_iter().map(|command| command.line).collect()
     }
 
-    /// Whether a stop command may be why the unit has failed. A reload of systemd erases all
-    /// statuses. The kernel shows the result of a last command that only unmounts.
-    pub(super) fn has_failed_stop(&self) -> bool {
+    /// What the stop commands of a failed unit have done. A reload of systemd erases all statuses,
+    /// and then each command may have failed.
+    pub(super) fn stop_results(&self) -> UnitState {
         let starts = self.commands(&["ExecStartPre", "ExecStart"]);
         let is_erased = starts.iter().all(|command| command.status.is_none());
-        ["ExecStop", "ExecStopPost"].into_iter().any(|name| {
-            let mut commands = self.commands(&[name]);
-            commands.pop_if(|last| last.line.only_unmounts());
-            commands
-                .iter()
-                .any(|it| !it.may_fail && it.status.map_or(is_erased, |status| status != 0))
-        })
+        let has_failed = |it: &Command| !it.may_fail && it.status.map_or(is_erased, |it| it != 0);
+        let is_skipped = self.commands(&["ExecStop"]).first().is_some_and(|it| it.status.is_none());
+        let mut state =
+            UnitState { has_skipped_stop: is_skipped && !is_erased, ..UnitState::default() };
+        for mut commands in ["ExecStop", "ExecStopPost"].map(|name| self.commands(&[name])) {
+            let unmount = commands.pop_if(|last| last.line.only_unmounts());
+            state.has_failed_unmount |= unmount.iter().any(has_failed);
+            state.has_failed_stop |= commands.iter().any(has_failed);
+        }
+        state
+    }
+
+    /// The settings of a part of this unit that does nothing but run its stop commands. They may
+    /// fail, because the start may have done nothing.
+    pub(super) fn for_cleanup(&self) -> Vec<(&'static str, Value<'_>)> {
+        let command = |CommandLine(words)| Some((words.first()?.clone(), words, true));
+        let commands: Vec<_> = self.lines(&["ExecStop"]).into_iter().filter_map(command).collect();
+        let mut settings = vec![
+            ("Type", "oneshot".into()),
+            ("RemainAfterExit", true.into()),
+            ("CollectMode", "inactive-or-failed".into()),
+            ("PartOf", vec![self.text("Id")].into()),
+            ("ExecStop", commands.into()),
+            // An optional directory is shown with another prefix than it is set with.
+            ("WorkingDirectory", self.text("WorkingDirectory").replacen("!/", "-/", 1).into()),
+        ];
+        let copied = [
+            "After",
+            "Environment",
+            "EnvironmentFiles",
+            "Group",
+            "RootDirectory",
+            "TimeoutStopUSec",
+            "User",
+        ];
+        settings.extend(
+            copied.into_iter().filter_map(|name| Some((name, self.value(name)?.try_clone().ok()?))),
+        );
+        settings
     }
 
     fn dependencies(&self) -> Dependencies {
@@ -166,6 +198,7 @@ impl Properties {
             control_groups: self.control_groups(&name, root_group),
             is_oneshot: self.text("Type") == "oneshot",
             remains: self.is_set("RemainAfterExit"),
+            refuses_stop: self.is_set("RefuseManualStop"),
             has_session: !self.text("PAMName").is_empty(),
             preparation: self.lines(&["ExecStartPre"]),
             start: self.lines(&["ExecStart"]),

@@ -8,7 +8,7 @@ use cman_keeper_core::units::{Activity, Boot, Job, UnitState};
 use rustix::event::PollFd;
 use serde::Serialize;
 use std::collections::BTreeMap;
-use zvariant::{OwnedObjectPath, Type};
+use zvariant::{OwnedObjectPath, Type, Value};
 
 const ROOT: &str = "/org/freedesktop/systemd1";
 const UNITS: &str = "/org/freedesktop/systemd1/unit/";
@@ -99,6 +99,15 @@ impl Manager {
         unless_refused(self.call("StopUnit", &(unit, "replace"))).map(drop)
     }
 
+    /// Adds a part to a unit whose stop runs the stop commands of that unit.
+    pub(crate) fn add_cleanup(&mut self, unit: &str) -> Result<(), Error> {
+        let (name, properties) =
+            (format!("cman-cleanup-{unit}").replace('@', "-"), self.get_all(unit, "")?);
+        let further_units = Vec::<(&str, Vec<(&str, Value<'_>)>)>::new();
+        let arguments = (name, "ignore-dependencies", properties.for_cleanup(), further_units);
+        self.call("StartTransientUnit", &arguments).map(drop)
+    }
+
     pub(crate) fn reset_failed(&mut self, unit: &str) -> Result<(), Error> {
         unless_refused(self.call("ResetFailedUnit", &unit)).map(drop)
     }
@@ -153,9 +162,8 @@ impl Manager {
             start: common.number("ActiveEnterTimestampMonotonic"),
             restarts: own.number("NRestarts"),
             was_skipped: has_failed_condition || own.text("Result") == "exec-condition",
-            has_failed_stop: own.has_failed_stop(),
             result: own.text("Result"),
-            ..UnitState::default()
+            ..own.stop_results()
         })
     }
 

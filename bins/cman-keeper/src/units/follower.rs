@@ -253,6 +253,11 @@ impl Follower {
             self.resolve_conflicts(index);
         }
         self.services[index].observe(manager, &mut self.mounts)?;
+        if self.services[index].is_outdated {
+            // It has a new member, without which it could seem to have stopped.
+            self.outdate(|service| service.is_outdated);
+            return Ok(());
+        }
         let mut observation = self.services[index].last.clone();
         let members = || self.services.iter().flat_map(|it| &it.composition.members);
         observation

@@ -1,19 +1,20 @@
 //! The mounts of the kernel, and the processes that use them.
 
-use cman_keeper_core::units::is_system_directory;
+use cman_keeper_core::units::Mount;
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
+    fs::{Mode, OFlags, open},
+    io::Errno,
     process::{Pid, getpid},
 };
 use std::{
-    collections::BTreeMap,
     fs::{self, File},
     io,
-    os::unix::fs::MetadataExt,
+    os::unix::fs::{FileTypeExt, MetadataExt},
     path::{Path, PathBuf},
 };
 
-const TABLE: &str = "/proc/self/mounts";
+const TABLE: &str = "/proc/self/mountinfo";
 /// Containers have such mounts, and their daemons remove them.
 const OF_CONTAINERS: [&str; 3] = ["overlay", "nsfs", "squashfs"];
 
@@ -22,8 +23,32 @@ pub(super) struct Mounts {
     /// The kernel reports each change once to each open file.
     for_waking: File,
     for_reading: File,
-    /// The file system of each directory.
-    table: BTreeMap<String, String>,
+    table: Vec<Entry>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Entry {
+    pub(super) mount: Mount,
+    /// The number of its file system, as `MAJOR:MINOR`.
+    number: String,
+    /// Whether it shows the whole file system, unlike most bind mounts and subvolumes.
+    is_whole: bool,
+}
+
+impl Entry {
+    /// The kernel soon gives a free number to another file system.
+    pub(super) fn has_file_system_of(&self, other: &Self) -> bool {
+        (&self.number, &self.mount.device) == (&other.number, &other.mount.device)
+    }
+
+    /// Whether a mount holds its disk, also a lazily unmounted one, or one in another namespace.
+    fn is_device_busy(&self) -> bool {
+        let (device, flags) =
+            (&self.mount.device, OFlags::EXCL | OFlags::NONBLOCK | OFlags::CLOEXEC);
+        device.starts_with("/dev/")
+            && fs::metadata(device).is_ok_and(|it| it.file_type().is_block_device())
+            && open(device, flags, Mode::empty()).err() == Some(Errno::BUSY)
+    }
 }
 
 impl Mounts {
@@ -46,33 +71,79 @@ impl Mounts {
     }
 
     pub(super) fn has(&self, directory: &str) -> bool {
-        self.table.contains_key(directory)
+        self.table.iter().any(|entry| entry.mount.directory == directory)
     }
 
-    /// The directories that a service could have mounted.
-    pub(super) fn ordinary(&self) -> impl Iterator<Item = &String> {
-        let own = self.table.iter().filter(|(_, kind)| !OF_CONTAINERS.contains(&kind.as_str()));
-        own.map(|(directory, _)| directory).filter(|directory| !is_system_directory(directory))
+    pub(super) fn entries(&self) -> &[Entry] {
+        &self.table
+    }
+
+    /// The mounts that a service could have made for itself since the table was `before`.
+    pub(super) fn added(&self, before: &[Entry]) -> impl Iterator<Item = &Entry> {
+        let own = self.table.iter().filter(|it| it.mount.can_move() && !before.contains(it));
+        own.filter(|it| !OF_CONTAINERS.contains(&it.mount.file_system.as_str()))
+    }
+
+    /// Those of them that have brought a file system to this machine.
+    pub(super) fn new_file_systems(&self, before: &[Entry]) -> impl Iterator<Item = &Entry> {
+        self.added(before)
+            .filter(|it| it.is_whole && !before.iter().any(|old| old.has_file_system_of(it)))
+    }
+
+    /// The directories that show the file system of a former mount.
+    pub(super) fn places(&self, former: &Entry) -> impl Iterator<Item = &str> {
+        let same = self.table.iter().filter(|it| it.has_file_system_of(former));
+        same.map(|entry| entry.mount.directory.as_str())
+    }
+
+    /// Whether the kernel still has the file system of a former mount.
+    pub(super) fn still_has(&self, former: &Entry) -> bool {
+        self.places(former).next().is_some() || former.is_device_busy()
     }
 }
 
 /// An automount point alone is no mount.
-fn parse(table: &[u8]) -> BTreeMap<String, String> {
-    let entry = |line: &str| {
-        let mut columns = line.split(' ').skip(1);
+fn parse(table: &[u8]) -> Vec<Entry> {
+    let unescaped = |text: &str| {
         let escapes = [("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")];
-        let unescape = |text: String, (from, to)| text.replace::<&str>(from, to);
-        let directory = escapes.into_iter().fold(columns.next()?.to_owned(), unescape);
-        Some((directory, columns.next().filter(|kind| *kind != "autofs")?.to_owned()))
+        escapes.into_iter().fold(text.to_owned(), |text, (from, to)| text.replace(from, to))
+    };
+    let entry = |line: &str| {
+        let (of_mount, of_source) = line.split_once(" - ")?;
+        let mut columns = of_mount.split(' ').skip(2).take(3).chain(of_source.split(' '));
+        let mut next = || columns.next().map(unescaped);
+        let (number, is_whole) = (next()?, next()? == "/");
+        let mount = Mount { directory: next()?, file_system: next()?, device: next()? };
+        (mount.file_system != "autofs").then_some(Entry { mount, number, is_whole })
     };
     String::from_utf8_lossy(table).lines().filter_map(entry).collect()
 }
 
 /// The processes that have a file or their directory in a mount, each with a text for operators.
 pub(super) fn users(directory: &str) -> Vec<(Pid, String)> {
+    processes(|process| uses(process, Path::new(directory)))
+}
+
+/// The processes of the mount namespaces that have a file system which this one no longer has.
+pub(super) fn users_elsewhere(former: &Entry) -> Vec<(Pid, String)> {
+    let has_it = |process: &Path| {
+        let table = parse(&fs::read(process.join("mountinfo")).unwrap_or_default());
+        table.iter().any(|entry| entry.has_file_system_of(former))
+    };
+    let own = Path::new("/proc/self");
+    let found = processes(|process| namespace(process) != namespace(own) && has_it(process));
+    // Each sandboxed service has the mounts of this namespace.
+    if has_it(own) { Vec::new() } else { found }
+}
+
+fn namespace(process: &Path) -> Option<PathBuf> {
+    fs::read_link(process.join("ns/mnt")).ok()
+}
+
+fn processes(is_wanted: impl Fn(&Path) -> bool) -> Vec<(Pid, String)> {
     let user = |entry: fs::DirEntry| {
         let pid = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?;
-        if pid.is_init() || pid == getpid() || !uses(&entry.path(), Path::new(directory)) {
+        if pid.is_init() || pid == getpid() || !is_wanted(&entry.path()) {
             return None;
         }
         let name = fs::read(entry.path().join("comm")).ok()?;
@@ -85,7 +156,6 @@ pub(super) fn users(directory: &str) -> Vec<(Pid, String)> {
 /// The paths decide first, because a question to a file system may hang. In another mount
 /// namespace, the same path may be that of another file system.
 fn uses(process: &Path, directory: &Path) -> bool {
-    let namespace = |process: &Path| fs::read_link(process.join("ns/mnt")).ok();
     let device = |path: &Path| fs::metadata(path).ok().map(|it| it.dev());
     let is_inside = |link: PathBuf| {
         fs::read_link(&link).is_ok_and(|path| path.starts_with(directory))
@@ -104,8 +174,15 @@ mod tests {
 
     #[test]
     fn directories_are_read_as_systemd_names_them() {
-        let table = parse(b"/dev/a /srv/my\\040data ext4 rw 0 0\nsystemd-1 /srv/b autofs rw 0 0\n");
-        assert_eq!(Vec::from_iter(table.keys()), ["/srv/my data"]);
+        let table = parse(
+            b"7 1 8:1 / /srv/my\\040data rw shared:4 - ext4 /dev/a rw\n\
+              8 1 0:9 / /srv/b rw - autofs systemd-1 rw\n\
+              9 1 8:1 /sub /mnt rw - ext4 /dev/a rw\n",
+        );
+        let mounts = Mounts { table, ..Mounts::open().unwrap() };
+        assert_eq!(Vec::from_iter(mounts.places(&mounts.table[0])), ["/srv/my data", "/mnt"]);
+        assert_eq!(Vec::from_iter(mounts.new_file_systems(&[])), [&mounts.table[0]]);
+        assert_eq!(mounts.new_file_systems(&mounts.table[1..]).count(), 0);
     }
 
     /// KP-06

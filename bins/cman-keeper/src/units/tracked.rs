@@ -2,15 +2,17 @@
 
 use super::{
     Order, Watch,
-    mounts::{self, Mounts},
+    mounts::{self, Entry, Mounts},
 };
 use crate::{
     log,
     systemd::{Error, Manager},
 };
 use cman_io::control_group::ControlGroup;
-use cman_keeper_core::units::{Activity, Composition, Former, Member, Observation, UnitState};
-use rustix::process::{Signal, kill_process};
+use cman_keeper_core::units::{
+    Activity, Composition, Former, Member, Observation, UnitState, mount_unit,
+};
+use rustix::process::{Pid, Signal, kill_process};
 use std::{collections::BTreeSet, path::Path};
 
 #[derive(Debug)]
@@ -26,8 +28,19 @@ pub(super) struct Tracked {
     pub(super) orders: u64,
     pub(super) last: Observation,
     is_stopping: bool,
-    /// The mounts from before the start, while that lasts.
-    mounts_before: Option<BTreeSet<String>>,
+    run: Run,
+}
+
+/// What is known about the present start under a lock.
+#[derive(Debug, Default)]
+struct Run {
+    is_starting: bool,
+    /// `None` if this keeper has not seen the start.
+    mounts_before: Option<Vec<Entry>>,
+    /// The mounts by which members have brought file systems that the kernel still has.
+    file_systems: Vec<Entry>,
+    /// The units that have got a part for their stop commands.
+    cleaned: BTreeSet<String>,
 }
 
 impl Tracked {
@@ -42,7 +55,7 @@ impl Tracked {
             orders: 0,
             last: Observation::default(),
             is_stopping: false,
-            mounts_before: None,
+            run: Run::default(),
         }
     }
 
@@ -61,6 +74,15 @@ impl Tracked {
     }
 
     pub(super) fn set_composition(&mut self, composition: Composition) {
+        let is_gone = |old: &&Member| {
+            old.is_blocked && composition.members.iter().all(|it| it.name != old.name)
+        };
+        for Member { name, .. } in self.composition.members.iter().filter(is_gone) {
+            log(&format!(
+                "{}: {name} no longer belongs to it, and can start here",
+                self.watch.service
+            ));
+        }
         (self.composition, self.is_outdated) = (composition, false);
         self.former.main = Some(self.composition.main.clone());
         self.former.members = self.names().map(str::to_owned).collect();
@@ -81,8 +103,8 @@ impl Tracked {
             }
             Order::KillUsers => {
                 let directories = self.composition.members.iter().flat_map(|it| &it.directory);
-                for directory in directories.filter(|it| mounts.has(it)) {
-                    for (pid, name) in mounts::users(directory) {
+                for directory in directories {
+                    for (pid, name) in self.users(directory, mounts) {
                         log(&format!(
                             "{}: kills {name}, which uses {directory}",
                             self.watch.service
@@ -92,7 +114,7 @@ impl Tracked {
                 }
             }
             Order::Forget => {
-                (self.is_held, self.is_outdated, self.mounts_before) = (false, true, None);
+                (self.is_held, self.is_outdated, self.run) = (false, true, Run::default());
                 self.former.running.clear();
                 self.last.further_mounts.clear();
             }
@@ -104,7 +126,7 @@ impl Tracked {
         // systemd reads the files of a unit anew if nothing has kept it loaded.
         (self.is_held, self.is_outdated, self.is_stopping) = (true, true, false);
         self.former.running = self.names().map(str::to_owned).collect();
-        self.mounts_before = Some(mounts.ordinary().cloned().collect());
+        (self.run.is_starting, self.run.mounts_before) = (true, Some(mounts.entries().to_vec()));
         if let Some(obstacle) = self.obstacle() {
             return Err(Error::Refused(obstacle));
         }
@@ -120,7 +142,10 @@ impl Tracked {
 
     /// Whether the kernel has other mounts than the last observation.
     pub(super) fn has_other_mounts(&self, mounts: &Mounts) -> bool {
-        self.last.units.iter().any(|(member, state)| is_mounted(member, mounts) != state.is_mounted)
+        self.last
+            .units
+            .iter()
+            .any(|(member, state)| self.is_mounted(member, mounts) != state.is_mounted)
     }
 
     /// The kernel is read after systemd: a unit that is down there starts no further process.
@@ -131,29 +156,83 @@ impl Tracked {
     ) -> Result<(), Error> {
         let states = manager.states(&self.names().collect::<Vec<_>>())?;
         mounts.refresh()?;
+        self.follow_mounts(mounts);
+        self.run.is_starting &= states.iter().any(|state| state.job.is_some());
         let complete = |(member, mut state): (&Member, UnitState)| {
-            (state.has_processes, state.is_mounted) =
-                (has_processes(member), is_mounted(member, mounts));
+            state.has_processes = has_processes(member);
+            state.is_mounted = self.is_mounted(member, mounts);
             if self.is_stopping && state.is_mounted && state.job.is_none() {
-                let users = member.directory.iter().flat_map(|it| mounts::users(it));
+                let users = member.directory.iter().flat_map(|it| self.users(it, mounts));
                 state.users = users.map(|(_, name)| name).collect();
             }
             (member.clone(), state)
         };
         self.last.units = self.composition.members.iter().zip(states).map(complete).collect();
         self.last.obstacle = self.obstacle();
-        let Observation { units, further_mounts, .. } = &mut self.last;
-        if let Some(before) = &self.mounts_before {
-            *further_mounts =
-                mounts.ordinary().filter(|it| !before.contains(*it)).cloned().collect();
-        }
-        further_mounts.retain(|directory| mounts.has(directory));
-        self.mounts_before.take_if(|_| units.iter().all(|(_, state)| state.job.is_none()));
         if self.is_held {
-            let left = units
-                .iter()
-                .filter(|(_, it)| it.runs_anything() || !it.is_down() || it.has_failed_stop);
-            self.former.running = left.map(|(member, _)| member.name.clone()).collect();
+            self.keep_what_runs(mounts);
+            self.clean_up_failed_starts(manager)?;
+        }
+        Ok(())
+    }
+
+    fn follow_mounts(&mut self, mounts: &Mounts) {
+        let Run { is_starting, mounts_before: Some(before), file_systems, .. } = &mut self.run
+        else {
+            return;
+        };
+        if *is_starting {
+            self.last.further_mounts =
+                mounts.added(before).map(|it| it.mount.directory.clone()).collect();
+        }
+        self.last.further_mounts.retain(|directory| mounts.has(directory));
+        file_systems.retain(|former| mounts.still_has(former));
+        for entry in mounts.new_file_systems(before) {
+            let mut directories = self.composition.members.iter().flat_map(|it| &it.directory);
+            if directories.any(|it| *it == entry.mount.directory) && !file_systems.contains(entry) {
+                file_systems.push(entry.clone());
+            }
+        }
+    }
+
+    fn file_system(&self, directory: &str) -> Option<&Entry> {
+        self.run.file_systems.iter().find(|it| it.mount.directory == directory)
+    }
+
+    fn is_mounted(&self, member: &Member, mounts: &Mounts) -> bool {
+        member.directory.as_ref().is_some_and(|it| mounts.has(it) || self.file_system(it).is_some())
+    }
+
+    fn users(&self, directory: &str, mounts: &Mounts) -> Vec<(Pid, String)> {
+        if mounts.has(directory) {
+            return mounts::users(directory);
+        }
+        self.file_system(directory).map(mounts::users_elsewhere).unwrap_or_default()
+    }
+
+    /// KP-14: for the stop, each further mount of its file systems is a member, too.
+    fn keep_what_runs(&mut self, mounts: &Mounts) {
+        let is_left = |it: &UnitState| it.runs_anything() || !it.is_down() || it.has_failed_stop;
+        let left = self.last.units.iter().filter(|(_, state)| is_left(state));
+        let file_systems = self.run.file_systems.iter().filter(|_| self.is_stopping);
+        let binds = file_systems.flat_map(|former| mounts.places(former)).map(mount_unit);
+        self.former.running = left.map(|(member, _)| member.name.clone()).chain(binds).collect();
+        self.is_outdated = self.former.running.iter().any(|unit| !self.has(unit));
+    }
+
+    /// KP-06: systemd runs no stop command after a start that has failed halfway.
+    fn clean_up_failed_starts(&mut self, manager: &mut Manager) -> Result<(), Error> {
+        for (Member { name, has_lasting_work, .. }, state) in &self.last.units {
+            if *has_lasting_work && state.has_skipped_stop && !self.run.cleaned.contains(name) {
+                match manager.add_cleanup(name) {
+                    Err(Error::Refused(why)) => {
+                        log(&format!("cannot clean up after {name}: {why}"))
+                    }
+                    other => other?,
+                }
+                self.run.cleaned.insert(name.clone());
+                self.is_outdated = true;
+            }
         }
         Ok(())
     }
@@ -166,10 +245,6 @@ pub(super) fn obstacle(composition: &Composition) -> Option<String> {
         Some(format!("{file} does not exist, and {unit} needs it"))
     };
     composition.obstacle.clone().or_else(missing)
-}
-
-fn is_mounted(member: &Member, mounts: &Mounts) -> bool {
-    member.directory.as_ref().is_some_and(|directory| mounts.has(directory))
 }
 
 /// A group that cannot be read is not known to be empty.

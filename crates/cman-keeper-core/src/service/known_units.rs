@@ -1,7 +1,7 @@
 //! What the keeper knows about the units of a service from all observations so far.
 
 use crate::units::{Activity, Member, Observation, UnitState};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// An operator gets the names of this many processes.
 const USERS_SHOWN_MAX: usize = 4;
@@ -13,6 +13,8 @@ pub(super) struct KnownUnits {
     recorded_groups: Option<Vec<String>>,
     /// The units whose work is outside of their control groups. Only their stop commands end it.
     external: BTreeSet<String>,
+    /// The last start of each unit that has left processes. Its work has ended with them.
+    daemons: BTreeMap<String, u64>,
 }
 
 impl KnownUnits {
@@ -25,13 +27,24 @@ impl KnownUnits {
     }
 
     pub(super) fn observe(&mut self, observation: Observation, is_stopping: bool) {
-        let is_left_over = self.recorded_groups.take().is_some();
+        let recorded = self.recorded_groups.take();
         for (member, state) in &observation.units {
             let is_empty = member.has_lasting_work && !state.has_processes;
+            let was_spared = (member.has_lasting_work || member.is_engine_client)
+                && recorded.as_ref().is_some_and(|groups| {
+                    !groups.iter().any(|it| member.control_groups.contains(it))
+                });
+            if state.activity == Activity::Active && state.job.is_none() {
+                if state.has_processes && !member.is_engine_client && !is_stopping {
+                    self.daemons.insert(member.name.clone(), state.start);
+                } else if self.daemons.get(&member.name) != Some(&state.start) {
+                    self.daemons.remove(&member.name);
+                }
+            }
             let is_external = match state.activity {
                 Activity::Active if is_empty || member.is_engine_client => true,
                 Activity::Failed if state.is_down() && !state.has_failed_stop => false,
-                Activity::Failed if is_left_over => is_empty,
+                Activity::Deactivating | Activity::Failed if was_spared => true,
                 Activity::Active if state.job.is_none() && !is_stopping => false,
                 Activity::Activating | Activity::Inactive => false,
                 // A client that ends by itself has outlived its container.
@@ -71,20 +84,24 @@ impl KnownUnits {
         state: &UnitState,
         further_mount: Option<&String>,
     ) -> Option<String> {
-        let failed = || format!("the stop command of {name} has failed");
+        let may_leave_mounts =
+            state.has_failed_stop || state.has_skipped_stop || state.has_failed_unmount;
         if let Some(directory) = directory.as_ref().filter(|_| state.is_mounted) {
             Some(format!("{directory} is still mounted{}", used_by(&state.users)))
         } else if !state.is_down() {
             Some(format!("{name} is still active"))
         } else if state.has_processes {
             Some(format!("processes of {name} remain"))
-        } else if !state.has_failed_stop {
-            None
-        } else if let Some(directory) = further_mount {
-            Some(format!("{}, and {directory} is still mounted", failed()))
-        } else {
+        } else if let Some(directory) = further_mount.filter(|_| may_leave_mounts) {
+            Some(format!("{name} has failed, and {directory} is still mounted"))
+        } else if state.has_failed_stop
+            && self.external.contains(name)
+            && !self.daemons.contains_key(name)
+        {
             let advice = "end its work, and run `systemctl reset-failed`";
-            self.external.contains(name).then(|| format!("{}; {advice}", failed()))
+            Some(format!("the stop command of {name} has failed; {advice}"))
+        } else {
+            None
         }
     }
 }

@@ -120,6 +120,11 @@ impl Service {
         self.units.last()
     }
 
+    /// The control groups for its record, which the next keeper kills.
+    pub fn groups_to_kill(&self) -> Vec<String> {
+        self.units.groups_to_kill()
+    }
+
     /// Whether it has no plan, and nothing of it remains.
     pub const fn has_ended(&self) -> bool {
         self.plan.is_none() && matches!((&self.phase, &self.request), (Phase::Idle, Claim::None))

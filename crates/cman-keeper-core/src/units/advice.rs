@@ -110,7 +110,10 @@ fn about_other(family: &Family, unit: &Definition) -> Option<String> {
     let mut targets = family.units.values().filter(|it| it.has_type("target"));
     let is_in_target = targets.any(|it| it.dependencies.pulled_in().any(|it| it == name));
     let stays = unit.has_type("service") && (unit.remains || !unit.is_oneshot);
-    (stays && (is_in_target || family.is_private(unit))).then(|| {
-        format!("{name} starts with the service, but runs on after a move; PartOf={main} ends it")
+    (stays && (is_in_target || family.helpers.contains(name))).then(|| {
+        format!(
+            "{name} starts with the service, but is neither stopped nor blocked with it; if it \
+             must run on one node only, give it PartOf={main}"
+        )
     })
 }

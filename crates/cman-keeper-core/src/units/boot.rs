@@ -39,14 +39,20 @@ impl Boot {
     /// The catalog cannot be read.
     pub fn read<C: Catalog>(catalog: &mut C) -> Result<Self, C::Error> {
         let mut open: Vec<String> = EARLY.iter().chain(&LATE).map(|&it| it.to_owned()).collect();
-        let mut needed = BTreeSet::new();
+        let (mut needed, mut optional) = (BTreeSet::new(), Vec::new());
         while let Some(name) = open.pop() {
             if needed.insert(name.clone()) {
                 let found = catalog.dependencies(&name)?;
-                let is_early = EARLY.contains(&name.as_str());
-                open.extend(found.wants.into_iter().filter(|it| is_early || is_mount_point(it)));
+                let (mounts, others): (Vec<_>, _) =
+                    found.wants.into_iter().partition(|it| is_mount_point(it));
+                optional.extend(mounts);
+                open.extend(others.into_iter().filter(|_| EARLY.contains(&name.as_str())));
                 open.extend(found.requires.into_iter().chain(found.triggers));
             }
+        }
+        // The boot goes on when such a mount fails, so what it requires can belong to a service.
+        for mount in optional {
+            needed.extend(catalog.dependencies(&mount)?.triggers.into_iter().chain([mount]));
         }
         Ok(Self(needed))
     }

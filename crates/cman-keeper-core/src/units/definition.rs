@@ -90,6 +90,8 @@ pub struct Definition {
     pub is_oneshot: bool,
     /// `RemainAfterExit=yes`.
     pub remains: bool,
+    /// `RefuseManualStop=yes`.
+    pub refuses_stop: bool,
     /// Whether it opens a login session, which has a control group of its own.
     pub has_session: bool,
     /// `ExecStartPre=`.
@@ -135,14 +137,14 @@ pub struct Mount {
 
 impl Mount {
     /// Whether it could belong to one service on one node.
-    pub(super) fn can_move(&self) -> bool {
+    pub fn can_move(&self) -> bool {
         !is_system_directory(&self.directory)
             && !SHARED_FILE_SYSTEMS.contains(&self.file_system.as_str())
     }
 }
 
 /// Whether a mount in this directory is a part of the operating system.
-pub fn is_system_directory(directory: &str) -> bool {
+pub(super) fn is_system_directory(directory: &str) -> bool {
     const DIRECTORIES: [&str; 9] = [
         "/",
         "/etc",
@@ -205,7 +207,7 @@ pub(super) fn file_name(path: &str) -> &str {
 }
 
 /// The name of the mount unit of a directory other than the root.
-pub(super) fn mount_unit(directory: &str) -> String {
+pub fn mount_unit(directory: &str) -> String {
     let escaped = |(index, byte): (usize, u8)| match byte {
         b'/' => "-".to_owned(),
         b'.' if index > 0 => ".".to_owned(),

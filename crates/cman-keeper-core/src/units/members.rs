@@ -126,6 +126,8 @@ pub(super) struct Family {
     pub(super) main: String,
     pub(super) units: BTreeMap<String, Definition>,
     pub(super) others: BTreeMap<String, Definition>,
+    /// The others that nothing starts but members, or further helpers.
+    pub(super) helpers: BTreeSet<String>,
 }
 
 impl Family {
@@ -141,7 +143,7 @@ impl Family {
         for name in &former.members {
             possible.insert(name.clone(), catalog.dependencies(name)?);
         }
-        while let Some(name) = open.pop() {
+        while let Some(name) = self.next_member(&mut open, catalog, boot)? {
             let unit = catalog.definition(&name)?;
             if self.units.contains_key(&unit.name) {
                 continue;
@@ -158,8 +160,7 @@ impl Family {
             open.extend(related.into_iter().flatten().cloned());
             let unmounted = unit.stop.iter().flat_map(|command| command.unmounts());
             open.extend(unmounted.map(mount_unit).filter(|mount| !boot.needs(mount)));
-            self.units.insert(unit.name.clone(), unit.clone());
-            open.extend(self.own_mounts(catalog, boot, unit)?);
+            self.units.insert(unit.name.clone(), unit);
         }
         self.others.retain(|name, _| !self.units.contains_key(name));
         Ok(None)
@@ -172,6 +173,8 @@ impl Family {
             || boot.needs(name) && !is_mount_point(name)
         {
             Some(format!("the machine needs {name} to boot, so it cannot belong to a service"))
+        } else if unit.refuses_stop && *name == self.main {
+            Some(format!("{name} could not be stopped, because it has RefuseManualStop="))
         } else if self.units.len() == MEMBERS_MAX {
             Some(format!("more than {MEMBERS_MAX} units belong to {}", self.main))
         } else {
@@ -179,41 +182,58 @@ impl Family {
         }
     }
 
-    /// The mounts that exist only for a member, or for the units that only it pulls in.
-    fn own_mounts<C: Catalog>(
+    /// The mounts come last, because only the whole list shows which units are helpers.
+    fn next_member<C: Catalog>(
+        &mut self,
+        open: &mut Vec<String>,
+        catalog: &mut C,
+        boot: &Boot,
+    ) -> Result<Option<String>, C::Error> {
+        while open.is_empty() {
+            open.extend(self.new_mounts(catalog, boot)?);
+            let found = self.others.iter().filter(|(_, unit)| self.is_helper(unit));
+            let helpers: BTreeSet<_> = found.map(|(name, _)| name.clone()).collect();
+            if helpers.is_subset(&self.helpers) {
+                break;
+            }
+            self.helpers.extend(helpers);
+        }
+        Ok(open.pop())
+    }
+
+    /// Reads what the members and helpers depend on. Returns the mounts that exist only for them,
+    /// and are no members yet.
+    fn new_mounts<C: Catalog>(
         &mut self,
         catalog: &mut C,
         boot: &Boot,
-        member: Definition,
     ) -> Result<Vec<String>, C::Error> {
-        let (mut users, mut mounts) = (vec![member], Vec::new());
-        while let Some(user) = users.pop() {
-            let earlier_mounts = user.after.iter().filter(|name| is_mount_point(name));
-            let named = user.dependencies.pulled_in().map(|name| (name, true));
-            for (name, is_pulled_in) in named.chain(earlier_mounts.map(|name| (name, false))) {
-                if boot.needs(name) && !is_mount_point(name) {
-                    continue;
-                }
-                let other = catalog.definition(name)?;
-                let is_new = self.others.insert(name.clone(), other.clone()).is_none();
-                let can_move = other.mount.as_ref().is_some_and(|it| it.can_move());
-                if is_pulled_in && can_move && other.has_file && !boot.needs(name) {
-                    mounts.push(other.name);
-                } else if is_new && self.is_private(&other) {
-                    users.push(other);
-                }
+        let helpers = self.helpers.iter().filter_map(|name| self.others.get(name));
+        let users = self.units.values().chain(helpers);
+        let pulled_in: BTreeSet<_> =
+            users.clone().flat_map(|it| it.dependencies.pulled_in()).cloned().collect();
+        let earlier = users.flat_map(|it| &it.after).filter(|name| is_mount_point(name));
+        let mut named: BTreeSet<_> = earlier.chain(&pulled_in).cloned().collect();
+        named.retain(|it| !self.units.contains_key(it) && (is_mount_point(it) || !boot.needs(it)));
+        let mut mounts = Vec::new();
+        for name in named {
+            let other = catalog.definition(&name)?;
+            let can_move = other.has_file && other.mount.as_ref().is_some_and(|it| it.can_move());
+            if can_move && other.name == name && pulled_in.contains(&name) && !boot.needs(&name) {
+                mounts.push(name.clone());
             }
+            self.others.insert(name, other);
         }
         Ok(mounts)
     }
 
-    /// Whether nothing but members starts this service.
-    pub(super) fn is_private(&self, unit: &Definition) -> bool {
-        unit.has_type("service")
+    fn is_helper(&self, unit: &Definition) -> bool {
+        let is_own = |name| self.units.contains_key(name) || self.helpers.contains(name);
+        (unit.has_type("service") || unit.has_type("target"))
             && unit.load_problem.is_none()
             && !unit.is_enabled
             && unit.triggered_by.is_empty()
-            && unit.pulled_in_by.iter().all(|name| self.units.contains_key(name))
+            && unit.pulled_in_by.iter().all(is_own)
     }
 
     /// The block has kept an enabled trigger from starting at boot, so the keeper starts it.

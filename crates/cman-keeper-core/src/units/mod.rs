@@ -17,6 +17,6 @@ mod observation;
 mod tests;
 
 pub use boot::{Boot, DAEMON_UNIT};
-pub use definition::{Catalog, CommandLine, Definition, Dependencies, Mount, is_system_directory};
+pub use definition::{Catalog, CommandLine, Definition, Dependencies, Mount, mount_unit};
 pub use members::{Composition, Former, Member};
 pub use observation::{Activity, Job, Observation, UnitState};

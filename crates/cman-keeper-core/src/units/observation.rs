@@ -44,9 +44,13 @@ pub struct UnitState {
     pub was_skipped: bool,
     /// Whether a stop command has failed whose effect the kernel does not show.
     pub has_failed_stop: bool,
+    /// Whether systemd has left out its stop commands, as it does after a failed start.
+    pub has_skipped_stop: bool,
+    /// Whether a stop command has failed that only unmounts.
+    pub has_failed_unmount: bool,
     /// Whether its control groups have a process.
     pub has_processes: bool,
-    /// Whether the kernel has a mount in its directory.
+    /// Whether the kernel has a mount in its directory, or still has that file system elsewhere.
     pub is_mounted: bool,
     /// The processes that keep it mounted after a stop, for operators.
     pub users: Vec<String>,

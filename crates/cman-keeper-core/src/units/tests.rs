@@ -123,6 +123,22 @@ fn a_directory_that_a_stop_command_unmounts_is_a_member() {
     assert_eq!(found.members[1].directory.as_deref(), Some("/srv/my-data"));
 }
 
+/// KP-14
+#[test]
+fn a_mount_behind_helpers_or_below_an_optional_mount_of_the_boot_is_a_member() {
+    let found = read(&[
+        "all.target, Wants=a.service b.service",
+        "a.service, PartOf=all.target, Requires=prepare.service",
+        "b.service, PartOf=all.target, Requires=prepare.service",
+        "prepare.service, Requires=storage.target",
+        "storage.target, Requires=data.mount",
+        "local-fs.target, Wants=export.mount",
+        "export.mount, Requires=data.mount",
+        "data.mount",
+    ]);
+    assert_eq!(names(&found, |it| it.directory.is_some()), ["data.mount"]);
+}
+
 /// KP-15
 #[test]
 fn what_the_boot_needs_is_no_service() {

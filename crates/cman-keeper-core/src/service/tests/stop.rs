@@ -53,7 +53,7 @@ fn the_permits_go_before_the_stop() {
 fn only_its_stop_command_ends_work_outside_of_the_control_group() {
     let wrapper = Member { has_lasting_work: true, ..member() };
     let mut bench = Bench::running(work(false, true, false), plan());
-    bench.on(seen(&wrapper, UnitState { has_processes: false, ..up() }));
+    bench.on(seen(&wrapper, UnitState { has_processes: false, start: 1, ..up() }));
     assert_eq!(bench.on(Input::Lost), [stop()]);
     bench.on(seen(&wrapper, UnitState { activity: Activity::Deactivating, ..up() }));
     assert_eq!(bench.times_of(&Kill(groups()), 5000), [0; 0]);
@@ -121,6 +121,27 @@ fn what_a_former_keeper_left_is_killed_without_systemd_and_stopped_before_the_sw
     assert_eq!((bench.sees(up()), bench.service.is_left_over()), (vec![stop()], true));
     assert_eq!(bench.sees(down()), [ForgetUnits]);
     assert!(bench.service.has_ended() && !bench.service.is_left_over());
+}
+
+/// KP-09
+#[test]
+fn the_next_keeper_spares_a_stop_command_that_the_record_leaves_out() {
+    let wrapper = Member { has_lasting_work: true, ..member() };
+    let mut bench = Bench::new(work(false, true, false));
+    bench.service = Service::left_over(work(false, true, false), Vec::new(), bench.now);
+    bench.on(seen(&wrapper, UnitState { activity: Activity::Deactivating, ..up() }));
+    assert_eq!(bench.times_of(&Kill(groups()), 5000), [0; 0]);
+    assert_eq!(bench.on(seen(&wrapper, failed_stop())), []);
+}
+
+/// KP-06
+#[test]
+fn an_init_script_may_fail_to_stop_a_daemon_that_has_crashed() {
+    let script = Member { has_lasting_work: true, ..member() };
+    let mut bench = Bench::running(work(false, true, true), plan());
+    bench.on(seen(&script, UnitState { has_processes: false, ..up() }));
+    bench.on(Input::Revoked);
+    assert_eq!(bench.on(seen(&script, failed_stop())), [ForgetUnits, Release, candidate()]);
 }
 
 /// KP-10

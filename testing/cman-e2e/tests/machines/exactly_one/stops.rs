@@ -13,6 +13,53 @@ fn a_successor_starts_when_nothing_of_the_service_remains() -> Result<()> {
     case::run_all(&[CHILDREN, TIMER, SOCKET, MOUNT, OWN_MOUNT, ALIAS, BY_HAND, SLOW, FAILED, UNFIT])
 }
 
+/// KP-06
+#[test]
+fn work_that_systemd_does_not_see_ends_too() -> Result<()> {
+    case::run_all(&[HALF_STARTED, BIND_MOUNT, SYMLINK])
+}
+
+/// systemd runs no stop command after a failed start.
+const HALF_STARTED: Case = Case {
+    service: "half",
+    units: "idler half; unit half.service [Service] Type=oneshot RemainAfterExit=yes \
+            'ExecStart=systemd-run --unit outside half infinity' Environment=WORK=outside \
+            'ExecStartPost=test ! -e /root/half' 'ExecStop=systemctl stop $WORK'",
+    options: "--unit half",
+    test: |site| {
+        site.run(2, "touch half")?;
+        expect_words(&site.cman_fails("service move half n2")?, &["running on n1"])?;
+        site.only_on(1, &["half"])
+    },
+};
+
+const BIND_MOUNT: Case = Case {
+    service: "bound",
+    units: "volume bound; plain bound [Unit] RequiresMountsFor=/srv/bound",
+    options: "--unit bound",
+    test: |site| {
+        site.run(1, "mkdir /srv/bound/a /mnt/bound && mount --bind /srv/bound/a /mnt/bound")?;
+        site.move_to("bound", 2)?;
+        site.run(1, "! grep bound /proc/mounts")
+    },
+};
+
+/// The kernel has another directory than the stop command names.
+const SYMLINK: Case = Case {
+    service: "linked",
+    units: "mkdir /srv/linked; ln -s /srv/linked /linked
+            plain linked 'ExecStartPre=mount -t tmpfs tmpfs /linked' 'ExecStopPost=umount /linked'",
+    options: "--unit linked",
+    test: |site| {
+        let pid = site.occupy(1, "/linked")?;
+        site.cman_fails("service move linked --timeout 1")?;
+        site.wait_listed("linked", "down .*/srv/linked is still mounted")?;
+        site.run(1, &format!("kill {pid}"))?;
+        site.wait(1, "umount /linked")?;
+        site.only_on(2, &["linked", "/srv/linked"])
+    },
+};
+
 /// Moves a service there and back, because the nodes differ in their control groups.
 fn moves_whole(site: &Site, service: &str, traces: &[&str]) -> Result<()> {
     [1, 2, 1].into_iter().try_for_each(|node| {
