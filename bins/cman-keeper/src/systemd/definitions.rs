@@ -197,6 +197,7 @@ impl Properties {
             after: self.names(&["After"]),
             control_groups: self.control_groups(&name, root_group),
             is_oneshot: self.text("Type") == "oneshot",
+            is_forking: self.text("Type") == "forking",
             remains: self.is_set("RemainAfterExit"),
             refuses_stop: self.is_set("RefuseManualStop"),
             has_session: !self.text("PAMName").is_empty(),

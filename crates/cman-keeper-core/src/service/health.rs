@@ -73,6 +73,13 @@ impl Health {
         for (member, state) in wanted().filter(|(_, state)| is_first || !state.is_down()) {
             let Some(last) = self.seen.insert(member.name.clone(), state.clone()) else { continue };
             has_restarted |= member.must_stay && state.start != last.start;
+            // A script may also leave a process for a moment only.
+            if member.is_daemon
+                && has_lost_its_processes(&last, state)
+                && self.uptime(now) >= RECOVERY_TIME
+            {
+                return Some(format!("the processes of {} have ended", member.name));
+            }
             if state.restarts > last.restarts {
                 self.crashes += state.restarts - last.restarts;
                 self.crashed_unit.clone_from(&member.name);
@@ -193,4 +200,13 @@ impl Health {
             _ => HolderState::Starting,
         }
     }
+}
+
+fn has_lost_its_processes(last: &UnitState, state: &UnitState) -> bool {
+    let is_steady = |it: &UnitState| it.activity == Activity::Active && it.job.is_none();
+    is_steady(last)
+        && is_steady(state)
+        && last.start == state.start
+        && last.has_processes
+        && !state.has_processes
 }

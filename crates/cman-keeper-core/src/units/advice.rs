@@ -73,16 +73,17 @@ fn about_member(family: &Family, unit: &Definition) -> Option<String> {
     let mut programs = commands.filter_map(|words| words.first().copied().map(file_name));
     let launcher = programs.find(|program| LAUNCHERS.contains(program));
     if let Some(launcher) = launcher.or(unit.has_session.then_some("PAMName=")) {
+        let check = if unit.remains { ", and only a --check notices its end" } else { "" };
         return Some(format!(
             "{name} runs work outside of its control group ({launcher}), which cman cannot kill; \
-             it needs fencing, or a --stop-time longer than its stop"
+             it needs fencing, or a --stop-time longer than its stop{check}"
         ));
     }
     if *name != family.main {
         None
     } else if unit.remains && unit.start.iter().all(|command| command.program() == "true") {
         Some(format!("{name} is only a wrapper: each of its parts moves, and has to run"))
-    } else if unit.remains {
+    } else if unit.remains && !unit.is_forking {
         Some(format!(
             "{name} stays active when its work ends, which only a --check notices; work outside \
              of its control group needs fencing, or a --stop-time"

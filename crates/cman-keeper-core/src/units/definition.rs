@@ -88,6 +88,8 @@ pub struct Definition {
     pub control_groups: Vec<String>,
     /// `Type=oneshot`.
     pub is_oneshot: bool,
+    /// `Type=forking`.
+    pub is_forking: bool,
     /// `RemainAfterExit=yes`.
     pub remains: bool,
     /// `RefuseManualStop=yes`.

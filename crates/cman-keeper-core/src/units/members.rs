@@ -15,7 +15,7 @@ const MEMBERS_MAX: usize = 256;
 pub struct Member {
     /// Its real name.
     pub name: String,
-    /// Whether the keeper starts it: the service's own unit, or an enabled trigger.
+    /// Whether the keeper starts it: the service's own unit, or an enabled one that is not wanted.
     pub is_started: bool,
     /// Whether it starts with the service.
     pub is_wanted: bool,
@@ -29,6 +29,8 @@ pub struct Member {
     pub is_enabled: bool,
     /// Whether it stays active without a process, until a stop command ends its work.
     pub has_lasting_work: bool,
+    /// Whether it starts a daemon and stays active when that ends, like an init script.
+    pub is_daemon: bool,
     /// Whether its process only asks a daemon to run a container.
     pub is_engine_client: bool,
     /// Where its processes are.
@@ -99,16 +101,17 @@ impl Composition {
         })
     }
 
-    /// Gives up the units that belong to the service `owner` too, and so can no longer start.
-    /// Returns whether there were any.
+    /// Gives up the units that belong to the service `owner` too. It can still start if those
+    /// are mere companions. Returns whether there were any.
     pub fn cede_to(&mut self, other: &Self, owner: &str) -> bool {
         let is_shared = |own: &mut Member| other.members.iter().any(|it| it.name == own.name);
-        let Some(Member { name, .. }) = self.members.extract_if(.., is_shared).last() else {
-            return false;
-        };
-        let advice = "make one service of both with a target unit";
-        self.obstacle = Some(format!("{name} belongs to the service {owner}; {advice}"));
-        true
+        let shared: Vec<_> = self.members.extract_if(.., is_shared).collect();
+        let is_needed = |it: &&Member| it.is_wanted || it.is_on_demand || it.directory.is_some();
+        if let Some(Member { name, .. }) = shared.iter().rfind(is_needed) {
+            let advice = "make one service of both with a target unit";
+            self.obstacle = Some(format!("{name} belongs to the service {owner}; {advice}"));
+        }
+        !shared.is_empty()
     }
 
     /// Its members in the order in which they start, and its remarks.
@@ -172,7 +175,7 @@ impl Family {
             && boot.needs(name)
             || boot.needs(name) && !is_mount_point(name)
         {
-            Some(format!("the machine needs {name} to boot, so it cannot belong to a service"))
+            Some(format!("the machine needs {name} to boot; if it does not, disable the unit"))
         } else if unit.refuses_stop && *name == self.main {
             Some(format!("{name} could not be stopped, because it has RefuseManualStop="))
         } else if self.units.len() == MEMBERS_MAX {
@@ -236,11 +239,6 @@ impl Family {
             && unit.pulled_in_by.iter().all(is_own)
     }
 
-    /// The block has kept an enabled trigger from starting at boot, so the keeper starts it.
-    fn is_started(&self, unit: &Definition) -> bool {
-        unit.name == self.main || unit.is_enabled && !unit.dependencies.triggers.is_empty()
-    }
-
     fn wanted(&self) -> BTreeSet<&str> {
         self.reached(|unit| unit.dependencies.pulled_in().collect())
     }
@@ -284,7 +282,8 @@ impl Family {
         let directory = unit.mount.as_ref().map(|mount| mount.directory.as_str());
         Member {
             name: unit.name.clone(),
-            is_started: self.is_started(unit),
+            // The block has kept an enabled unit from starting at boot.
+            is_started: unit.name == self.main || unit.is_enabled && !is_wanted,
             is_wanted,
             must_stay: unit.name == self.main || is_wanted && !may_end,
             is_on_demand: !is_wanted && (is_triggered || !unit.has_file),
@@ -292,6 +291,7 @@ impl Family {
             is_blocked: unit.name == self.main || unit.has_file && !is_connection,
             is_enabled: unit.is_enabled,
             has_lasting_work: unit.remains && !unit.stop.is_empty() || unit.has_type("mount"),
+            is_daemon: unit.is_forking && unit.remains,
             is_engine_client: unit.is_engine_client(),
             control_groups: unit.control_groups.clone(),
             directory: unmounted.or(directory).map(str::to_owned),

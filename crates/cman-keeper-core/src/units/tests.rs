@@ -172,3 +172,12 @@ fn a_missing_or_foreign_mount_is_an_obstacle() {
     assert_eq!(names(&second, |_| true), ["b.service"]);
     assert!(second.obstacle.unwrap().starts_with("d.mount belongs to the service a"));
 }
+
+/// KP-14
+#[test]
+fn an_enabled_companion_of_two_services_runs_with_the_first() {
+    let companion = "logs.service, PartOf=a.service b.service, enabled";
+    let (first, mut second) = (read(&["a.service", companion]), read(&["b.service", companion]));
+    assert_eq!(names(&first, |it| it.is_started), ["a.service", "logs.service"]);
+    assert!(second.cede_to(&first, "a") && second.obstacle.is_none());
+}

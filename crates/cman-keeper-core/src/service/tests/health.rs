@@ -91,6 +91,18 @@ fn a_part_counts_once_it_has_started() {
     assert_eq!(bench.state().reason(), "new.service is not active");
 }
 
+/// KP-07
+#[test]
+fn the_daemon_of_an_init_script_has_ended_when_its_control_group_is_empty() {
+    for (uptime, actions) in [(1000, vec![]), (10_000, vec![stop()])] {
+        let mut bench = Bench::running(work(false, true, true), plan());
+        bench.after(uptime);
+        let mut empty = observation(UnitState { has_processes: false, ..up() });
+        empty.units[0].0.is_daemon = true;
+        assert_eq!(bench.on(Input::Observed(empty)), actions);
+    }
+}
+
 /// KP-17
 #[test]
 fn without_a_carrier_only_a_successor_ends_the_service() {
