@@ -127,8 +127,7 @@ impl Properties {
         let is_erased = starts.iter().all(|command| command.status.is_none());
         let has_failed = |it: &Command| !it.may_fail && it.status.map_or(is_erased, |it| it != 0);
         let is_skipped = self.commands(&["ExecStop"]).first().is_some_and(|it| it.status.is_none());
-        let mut state =
-            UnitState { has_skipped_stop: is_skipped && !is_erased, ..UnitState::default() };
+        let mut state = UnitState { has_skipped_stop: is_skipped, ..UnitState::default() };
         for mut commands in ["ExecStop", "ExecStopPost"].map(|name| self.commands(&[name])) {
             let unmount = commands.pop_if(|last| last.line.only_unmounts());
             state.has_failed_unmount |= unmount.iter().any(has_failed);

@@ -220,10 +220,11 @@ impl Tracked {
         self.is_outdated = self.former.running.iter().any(|unit| !self.has(unit));
     }
 
-    /// KP-06: systemd runs no stop command after a start that has failed halfway.
+    /// KP-06: systemd runs no stop command after a failed start, or a failed main process.
     fn clean_up_failed_starts(&mut self, manager: &mut Manager) -> Result<(), Error> {
-        for (Member { name, has_lasting_work, .. }, state) in &self.last.units {
-            if *has_lasting_work && state.has_skipped_stop && !self.run.cleaned.contains(name) {
+        for (Member { name, has_lasting_work, uses_engine, .. }, state) in &self.last.units {
+            let may_leave_work = *has_lasting_work || *uses_engine;
+            if may_leave_work && state.has_skipped_stop && !self.run.cleaned.contains(name) {
                 match manager.add_cleanup(name) {
                     Err(Error::Refused(why)) => {
                         log(&format!("cannot clean up after {name}: {why}"))

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// An operator gets the names of this many processes.
 const USERS_SHOWN_MAX: usize = 4;
+const ADVICE: &str = "end its work, and run `systemctl reset-failed`";
 
 #[derive(Debug, Default)]
 pub(super) struct KnownUnits {
@@ -80,7 +81,7 @@ impl KnownUnits {
 
     fn remainder_of(
         &self,
-        Member { name, directory, .. }: &Member,
+        member @ Member { name, directory, .. }: &Member,
         state: &UnitState,
         further_mount: Option<&String>,
     ) -> Option<String> {
@@ -98,8 +99,9 @@ impl KnownUnits {
             && self.external.contains(name)
             && !self.daemons.contains_key(name)
         {
-            let advice = "end its work, and run `systemctl reset-failed`";
-            Some(format!("the stop command of {name} has failed; {advice}"))
+            Some(format!("the stop command of {name} has failed; {ADVICE}"))
+        } else if member.is_engine_client && !member.has_stop_command && state.was_killed() {
+            Some(format!("{name} was killed, which does not end its container; {ADVICE}"))
         } else {
             None
         }

@@ -72,6 +72,12 @@ fn about_member(family: &Family, unit: &Definition) -> Option<String> {
     let commands = unit.start.iter().flat_map(|command| command.commands());
     let mut programs = commands.filter_map(|words| words.first().copied().map(file_name));
     let launcher = programs.find(|program| LAUNCHERS.contains(program));
+    let launcher = launcher.or(unit.uses_engine().then_some("docker"));
+    if unit.is_engine_client() && unit.stop.is_empty() {
+        return Some(format!(
+            "{name} cannot end its container; give it `docker stop` as ExecStop="
+        ));
+    }
     if let Some(launcher) = launcher.or(unit.has_session.then_some("PAMName=")) {
         let check = if unit.remains { ", and only a --check notices its end" } else { "" };
         return Some(format!(

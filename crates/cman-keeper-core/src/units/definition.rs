@@ -113,6 +113,11 @@ impl Definition {
         has_type(&self.name, suffix)
     }
 
+    pub(super) fn uses_engine(&self) -> bool {
+        let mut named = self.dependencies.pulled_in().chain(&self.after);
+        self.is_engine_client() || !self.start.is_empty() && named.any(|it| it == "docker.service")
+    }
+
     pub(super) fn is_engine_client(&self) -> bool {
         self.start.iter().any(|command| ENGINE_CLIENTS.contains(&command.program()))
     }

@@ -33,6 +33,10 @@ pub struct Member {
     pub is_daemon: bool,
     /// Whether its process only asks a daemon to run a container.
     pub is_engine_client: bool,
+    /// Whether it may run containers, also through a script.
+    pub uses_engine: bool,
+    /// Whether it has `ExecStop=` or `ExecStopPost=`.
+    pub has_stop_command: bool,
     /// Where its processes are.
     pub control_groups: Vec<String>,
     /// The directory of a mount.
@@ -293,6 +297,8 @@ impl Family {
             has_lasting_work: unit.remains && !unit.stop.is_empty() || unit.has_type("mount"),
             is_daemon: unit.is_forking && unit.remains,
             is_engine_client: unit.is_engine_client(),
+            uses_engine: unit.uses_engine(),
+            has_stop_command: !unit.stop.is_empty(),
             control_groups: unit.control_groups.clone(),
             directory: unmounted.or(directory).map(str::to_owned),
         }

@@ -62,6 +62,11 @@ impl UnitState {
         matches!(self.activity, Activity::Inactive | Activity::Failed) && self.job.is_none()
     }
 
+    pub(crate) fn was_killed(&self) -> bool {
+        self.activity == Activity::Failed
+            && matches!(&*self.result, "signal" | "timeout" | "oom-kill")
+    }
+
     /// Whether something of it runs. A job alone does not count: the block refuses it.
     pub const fn runs_anything(&self) -> bool {
         !matches!(self.activity, Activity::Inactive | Activity::Failed)

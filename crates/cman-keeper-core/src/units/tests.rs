@@ -111,7 +111,7 @@ fn the_wanted_parts_of_a_wrapper_have_to_run() {
         read(&[wrapper, "pg@a.service, PartOf=pg.service", "pg@b.service, PartOf=pg.service"]);
     assert_eq!(names(&found, |it| !it.must_stay), ["pg@b.service"]);
     assert!(found.remarks[0].contains("only a wrapper"));
-    let found = read(&["c.service, Start=/usr/bin/docker run c"]);
+    let found = read(&["c.service, Start=/usr/bin/docker run c, Stop=docker stop c"]);
     assert!(found.members[0].is_engine_client && found.remarks[0].contains("(docker)"));
 }
 

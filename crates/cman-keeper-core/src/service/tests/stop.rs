@@ -144,6 +144,18 @@ fn an_init_script_may_fail_to_stop_a_daemon_that_has_crashed() {
     assert_eq!(bench.on(seen(&script, failed_stop())), [ForgetUnits, Release, candidate()]);
 }
 
+/// KP-06
+#[test]
+fn a_container_outlives_a_client_that_is_killed() {
+    let client = Member { is_engine_client: true, ..member() };
+    let ended =
+        |result: &str| UnitState { activity: Activity::Failed, result: result.into(), ..down() };
+    let mut bench = Bench::running(work(false, true, true), plan());
+    bench.on(Input::Revoked);
+    assert_eq!(bench.on(seen(&client, ended("timeout"))), []);
+    assert_eq!(bench.on(seen(&client, ended("exit-code"))), [ForgetUnits, Release, candidate()]);
+}
+
 /// KP-10
 #[test]
 fn a_unit_that_runs_without_the_lock_is_stopped_and_fences_no_node() {

@@ -16,7 +16,7 @@ fn a_successor_starts_when_nothing_of_the_service_remains() -> Result<()> {
 /// KP-06
 #[test]
 fn work_that_systemd_does_not_see_ends_too() -> Result<()> {
-    case::run_all(&[HALF_STARTED, BIND_MOUNT, SYMLINK])
+    case::run_all(&[HALF_STARTED, CLIENT, BIND_MOUNT, SYMLINK])
 }
 
 /// systemd runs no stop command after a failed start.
@@ -30,6 +30,18 @@ const HALF_STARTED: Case = Case {
         site.run(2, "touch half")?;
         expect_words(&site.cman_fails("service move half n2")?, &["running on n1"])?;
         site.only_on(1, &["half"])
+    },
+};
+
+/// Nor does it run one when the main process was killed, which was only a client of the engine.
+const CLIENT: Case = Case {
+    service: "client",
+    units: "idler payload; plain client 'ExecStartPre=systemd-run --unit payload payload infinity' \
+            'ExecStop=systemctl stop payload' [Unit] After=docker.service",
+    options: "--unit client",
+    test: |site| {
+        site.run(1, "systemctl daemon-reload && systemctl kill --signal=KILL client")?;
+        site.only_on(2, &["client", "payload"])
     },
 };
 
