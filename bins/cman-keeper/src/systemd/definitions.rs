@@ -188,7 +188,7 @@ impl Properties {
                 state => Some(format!("{name} is not loaded: {state}")),
             },
             has_file: !self.text("FragmentPath").is_empty() && !self.is_set("Transient"),
-            is_enabled: self.text("UnitFileState").starts_with("enabled"),
+            is_enabled: self.is_enabled(),
             dependencies: self.dependencies(),
             parts: self.names(&["ConsistsOf", "BoundBy", "PropagatesStopTo"]),
             triggered_by: self.names(&["TriggeredBy"]),
@@ -217,6 +217,12 @@ impl Properties {
         let mut groups: Vec<_> = expected.into_iter().chain(present).collect();
         groups.dedup();
         groups
+    }
+
+    /// The unit of an init script has the state `generated`.
+    fn is_enabled(&self) -> bool {
+        self.text("UnitFileState").starts_with("enabled")
+            || self.names(&["WantedBy"]).iter().any(|unit| unit == "multi-user.target")
     }
 
     fn needed_files(&self) -> Vec<String> {
