@@ -10,12 +10,12 @@ use cman_client::{
     LockSession, Socket,
     locks::{ListedLock, LockName},
 };
-use cman_io::{clock, lock::Lock};
+use cman_io::{clock, lease_page::LeaseReader, lock::Lock};
 use cman_keeper_core::{
     Peers,
     inquiry::{self, Line, Question},
 };
-use cman_types::{Instant, NodeId, holder_state::HolderState};
+use cman_types::{Instant, NodeId, holder_state::HolderState, lock::STOP_TIME};
 use std::{
     collections::BTreeMap,
     io,
@@ -31,6 +31,8 @@ use std::{
 const INTERVAL: Duration = Duration::from_millis(250);
 /// The interval while systemd works on an answer.
 const SHORT_INTERVAL: Duration = Duration::from_millis(20);
+/// LK-04: a node with a shorter tenure would yield a lock that a move hands to it.
+const TENURE_MIN: Duration = STOP_TIME.saturating_add(Duration::from_millis(500));
 /// Further questions wait, so that the answers leave room for the requests of services.
 const QUESTIONS_MAX: usize = 8;
 
@@ -97,6 +99,7 @@ impl Reader {
     fn follow(&self) -> Result<()> {
         let mut daemon = daemon::connect(&self.run_dir)?;
         let (own, mut answers) = (daemon.status()?.node, BTreeMap::new());
+        let lease = LeaseReader::open(&self.run_dir)?;
         loop {
             if self.interest() == Interest::QuestionsAndPeers {
                 self.outbox.send(Message::Peers(peers(&daemon.service_locks()?, own)));
@@ -111,7 +114,12 @@ impl Reader {
                     answers.insert(name.clone(), self.begin(&name, question)?);
                 }
             }
-            answers.iter_mut().try_for_each(|(name, answer)| answer.complete(name))?;
+            let tenure = lease.quorate_since().map(|since| clock::now().since(since));
+            if tenure.is_none_or(|tenure| tenure >= TENURE_MIN) {
+                answers
+                    .iter_mut()
+                    .try_for_each(|(name, it)| it.complete(name, tenure.is_some()))?;
+            }
             let is_busy = answers.values().any(|answer| answer.awaited.is_some());
             thread::park_timeout(if is_busy { SHORT_INTERVAL } else { INTERVAL });
         }
@@ -130,7 +138,7 @@ impl Reader {
 }
 
 impl Answer {
-    fn complete(&mut self, name: &LockName) -> Result<()> {
+    fn complete(&mut self, name: &LockName, is_quorate: bool) -> Result<()> {
         // This also sends the lines for which the socket had no room.
         while self.session.next_event(Some(Duration::ZERO))?.is_some() {}
         let Some((lines, end)) = &self.awaited else { return Ok(()) };
@@ -140,7 +148,8 @@ impl Answer {
             Err(_) => vec![Line::Obstacle("systemd does not answer".to_owned())],
         };
         self.awaited = None;
-        for line in lines.into_iter().chain([Line::Done]) {
+        let no_quorum = (!is_quorate).then(|| Line::Obstacle("the node has no quorum".to_owned()));
+        for line in lines.into_iter().chain(no_quorum).chain([Line::Done]) {
             self.session.request(line.to_terms(name))?;
         }
         Ok(())

@@ -243,6 +243,13 @@ impl LeaseReader {
         self.deadline().filter(|_| self.0.word(TENURE_AT).load(Ordering::Relaxed) == tenure)
     }
 
+    /// Since when the node has had quorum without a break, which is its tenure; `None` without.
+    #[must_use]
+    pub fn quorate_since(&self) -> Option<Instant> {
+        let since = || Instant::from_nanos(self.0.word(TENURE_AT).load(Ordering::Relaxed));
+        self.is_quorate().then(since)
+    }
+
     /// A moment within the last lease, however short that was; [`Instant::ZERO`] without one.
     #[must_use]
     pub fn leased_at(&self) -> Instant {
