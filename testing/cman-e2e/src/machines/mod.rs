@@ -405,8 +405,13 @@ impl Machines {
 }
 
 fn first_process_in(namespace: &str) -> Result<Option<Pid>> {
-    let is_first = |pid: &Pid| field(*pid, "NSpid:").is_some_and(|ids| ids.ends_with("\t1"));
-    Ok(processes_in(namespace)?.into_iter().find(is_first))
+    // A container on the machine has such a process too, in a deeper namespace.
+    let with_depth = |pid: Pid| {
+        let ids = field(pid, "NSpid:").filter(|ids| ids.ends_with("\t1"))?;
+        Some((pid, ids.matches('\t').count()))
+    };
+    let first = processes_in(namespace)?.into_iter().filter_map(with_depth);
+    Ok(first.min_by_key(|(_, depth)| *depth).map(|(pid, _)| pid))
 }
 
 /// The file or directory that this variable names.
