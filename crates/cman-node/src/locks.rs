@@ -1,9 +1,8 @@
 //! What the daemon asks a node about locks, and how they hold back its departure.
 
 use crate::{input::CommandError, node::Node};
-use cman_services::locks::{ListedLock, LockTerms};
-use cman_types::{Instant, NodeId};
-use core::time::Duration;
+use cman_services::locks::{ListedLock, LockTerms, ServiceHolders};
+use cman_types::Instant;
 
 impl Node {
     pub(crate) fn start_locks(&mut self) {
@@ -36,11 +35,10 @@ impl Node {
         self.services.held_locks()
     }
 
-    /// The nodes whose units [`Node::locks`] may lack, each with the time for which it has
-    /// certainly had no lease (LK-12).
+    /// Where the work of services may run.
     #[must_use]
-    pub fn unlisted_holders(&self, now: Instant) -> Vec<(NodeId, Duration)> {
-        self.services.unlisted_holders(now)
+    pub fn service_holders(&self, now: Instant) -> ServiceHolders {
+        self.services.service_holders(now)
     }
 
     /// Whether a unit may run on this node, and a connected keeper is responsible for it (LK-09).

@@ -26,6 +26,7 @@ pub use cman_ipc::locks::{Grant, Hindrance, ListedLock};
 pub use cman_types::lock::{LockKind, LockName, LockTerms, MoveTarget};
 pub use gate::{LockRules, wait_after_loss};
 pub(crate) use keepers::Locks;
+pub use queries::ServiceHolders;
 pub use rivals::LockConflict;
 pub use stop_times::StopTime;
 pub(crate) use table::{Entry, LockOperation};

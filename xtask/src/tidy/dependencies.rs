@@ -43,6 +43,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("cman-services", &["cman-types", "cman-ipc", "cman-wire", "bytes", "thiserror"]),
     ("cman-config", &["cman-types", "encoding_rs", "roxmltree", "thiserror"]),
     ("cman-edit", &["cman-types", "cman-config", "roxmltree", "thiserror"]),
+    ("cman-settings", &["cman-types", "cman-config", "cman-node", "cman-services", "thiserror"]),
     ("cman-ipc", &["cman-types", "bytes", "postcard", "serde", "thiserror"]),
     (
         "cman-invitation",

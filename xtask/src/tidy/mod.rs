@@ -30,6 +30,7 @@ const LOGIC: &[&str] = &[
     "cman-node",
     "cman-config",
     "cman-edit",
+    "cman-settings",
     "cman-keeper-core",
     "cman-keymap",
     "cman-witness-log",

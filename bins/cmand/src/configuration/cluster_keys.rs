@@ -5,13 +5,13 @@
 
 use super::{
     envelope,
-    identity::identity,
     key_file::{self, KeyFileError, find_key, path_of},
 };
 use cman_config::{Config, Parsed};
 use cman_crypto::{ClusterCipher, ClusterKey, KeyFile};
 use cman_io::lock::Lock;
 use cman_node::ConfigFile;
+use cman_settings::identity;
 use cman_types::ConfigId;
 use std::{
     fs, io,

@@ -3,8 +3,7 @@
 //! | module | contents |
 //! |---|---|
 //! | [`config_file`] | reading the operator's file |
-//! | [`for_node`] | what the node and its sockets need of a configuration |
-//! | [`identity`] | the id of a configuration |
+//! | [`for_sockets`] | what the sockets need of a configuration |
 //! | [`restart_reasons`] | changes that need a restart |
 //! | [`difference_text`] | what is different in two configurations, for the log |
 //! | [`cluster_keys`], [`key_file`] | the cluster's keys on this node, and their file |
@@ -19,8 +18,7 @@ pub(crate) mod cluster_keys;
 pub(crate) mod config_file;
 pub(crate) mod difference_text;
 mod envelope;
-pub(crate) mod for_node;
-mod identity;
+pub(crate) mod for_sockets;
 mod in_force;
 pub(crate) mod key_file;
 pub(crate) mod longest_token;

@@ -14,11 +14,12 @@ use cman_io::{
     udp::{UdpConfig, UdpError},
     waker::Waker,
 };
-use cman_ipc::{ErrorCode, ErrorReply, Reply, locks::ListedLock};
+use cman_ipc::{ErrorCode, ErrorReply, Reply};
 use cman_node::{
     Command, CommandError, Event, FenceRecord, FenceWork, Status, StreamStats, VoteChangeError,
 };
 use cman_record::Chunk;
+use cman_services::locks::ServiceHolders;
 use cman_types::{ConfigId, Instant, NodeId, ViewId, VoteChange, VoteVersion, lock::LockName};
 use further_links::LinkSetup;
 use std::{
@@ -95,11 +96,9 @@ pub(crate) struct Snapshot {
     /// The locks under which work may run on this node.
     pub(crate) held_locks: Vec<LockName>,
     /// The requests of all members for the locks of services.
-    pub(crate) service_locks: Vec<ListedLock>,
+    pub(crate) service_holders: ServiceHolders,
     /// Whether a connected keeper is responsible for a unit that may run on this node.
     pub(crate) has_attended_unit: bool,
-    /// The nodes whose units that list may lack, and for how long each has had no lease.
-    pub(crate) unlisted_holders: Vec<(NodeId, Duration)>,
 }
 
 /// Events of the node that concern the whole daemon.

@@ -4,16 +4,14 @@
 //! |---|---|
 //! | [`proposal`] | this node proposes the operator's file |
 //! | [`acceptance`] | this node checks and stores what a member proposes |
-//! | [`service_addresses`] | no service gets the address of a node |
-//! | [`stop_times`] | no change shortens the wait for a running unit |
+//! | [`node_addresses`] | the addresses that no service may get |
 //! | [`key_rotation`] | the steps by which a new key replaces the present one |
 //! | [`written_files`] | writes the configuration in force to disk |
 
 mod acceptance;
 mod key_rotation;
+mod node_addresses;
 mod proposal;
-mod service_addresses;
-mod stop_times;
 mod written_files;
 
 pub(crate) use proposal::set_version;

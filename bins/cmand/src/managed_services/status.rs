@@ -22,7 +22,7 @@ pub(super) struct Facts<'a> {
 /// All services, in the order of the configuration.
 pub(crate) fn all(config: &Config, snapshot: &Snapshot) -> Vec<ServiceStatus> {
     let members = snapshot.status.view.iter().flat_map(|view| view.nodes()).collect();
-    let (locks, is_quorate) = (&snapshot.service_locks, snapshot.status.quorate);
+    let (locks, is_quorate) = (&snapshot.service_holders.listed, snapshot.status.quorate);
     let facts = Facts { config, locks, members: &members, is_quorate };
     config.services.iter().map(|service| facts.status(service)).collect()
 }

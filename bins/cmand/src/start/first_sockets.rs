@@ -2,7 +2,7 @@
 //! with another one may look for it (CF-07, CF-09).
 
 use crate::{
-    configuration::{for_node::udp_config, selection::use_network_of},
+    configuration::{for_sockets::udp_config, selection::use_network_of},
     engine::network::Network,
 };
 use cman_config::Config;

@@ -1,7 +1,6 @@
 //! Builds the setup of the node.
 
 use crate::{
-    configuration::for_node::node_config,
     context::StartupInfo,
     events::history::History,
     start::{earlier_promises::FormerIncarnations, prepare::Prepared},
@@ -11,6 +10,7 @@ use cman_config::Parsed;
 use cman_io::clock;
 use cman_ipc::paths::SERVICES_DIR;
 use cman_node::{Setup, Timing, WIRE_VERSIONS};
+use cman_settings::node_config;
 use cman_types::{Epoch, Salt, lock::LockName};
 use std::{fs, net::SocketAddr, path::Path};
 

@@ -2,8 +2,18 @@
 
 use super::{Entry, Hindrance, ListedLock, LockTerms};
 use crate::Services;
-use cman_types::{Instant, NodeId};
+use cman_types::{Instant, NodeId, lock::SERVICE_PREFIX};
 use core::time::Duration;
+
+/// Where the work of services may run, as far as one node knows.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct ServiceHolders {
+    /// The requests of all members.
+    pub listed: Vec<ListedLock>,
+    /// The nodes whose units that list may lack, each with the time for which it has certainly had
+    /// no lease (LK-12).
+    pub unlisted: Vec<(NodeId, Duration)>,
+}
 
 impl Services {
     /// The requests of all members for the locks whose names begin with `prefix`.
@@ -28,10 +38,16 @@ impl Services {
         self.locks.held()
     }
 
-    /// The nodes whose units [`Self::locks`] may lack, each with the time for which it has
-    /// certainly had no lease (LK-12).
+    /// Where the work of services may run.
     #[must_use]
-    pub fn unlisted_holders(&self, now: Instant) -> Vec<(NodeId, Duration)> {
+    pub fn service_holders(&self, now: Instant) -> ServiceHolders {
+        ServiceHolders {
+            listed: self.locks(now, SERVICE_PREFIX),
+            unlisted: self.unlisted_holders(now),
+        }
+    }
+
+    fn unlisted_holders(&self, now: Instant) -> Vec<(NodeId, Duration)> {
         if self.is_syncing() {
             return self.locks.working_nodes().map(|node| (node, Duration::ZERO)).collect();
         }

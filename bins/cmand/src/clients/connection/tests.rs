@@ -150,8 +150,7 @@ fn answer_all(questions: &Receiver<EngineCommand>, status: Option<&cman_node::St
                         lockspaces: Vec::new(),
                         held_locks: Vec::new(),
                         has_attended_unit: false,
-                        unlisted_holders: Vec::new(),
-                        service_locks: Vec::new(),
+                        service_holders: Default::default(),
                     });
                 }
             }

@@ -5,7 +5,7 @@ use crate::engine::{EngineCommand, Snapshot, requests::group_list};
 use cman_io::{clock, interface::Interface};
 use cman_node::{Command, CommandError, Links, VoteChangeError};
 use cman_record::Record;
-use cman_types::{Instant, VoteChange, lock::SERVICE_PREFIX};
+use cman_types::{Instant, VoteChange};
 use std::net::IpAddr;
 use tokio::sync::oneshot;
 
@@ -49,7 +49,6 @@ impl NodeDriver {
                 let stream = self.node.stream_stats();
                 let lockspaces = group_list::lockspaces(self.node.groups(), status.me.node);
                 let held_locks = self.node.held_locks().map(|terms| terms.name.clone()).collect();
-                let service_locks = self.node.locks(now, SERVICE_PREFIX);
                 let snapshot = Snapshot {
                     at: now,
                     status,
@@ -57,9 +56,8 @@ impl NodeDriver {
                     ports,
                     lockspaces,
                     held_locks,
-                    service_locks,
+                    service_holders: self.node.service_holders(now),
                     has_attended_unit: self.node.has_attended_unit(),
-                    unlisted_holders: self.node.unlisted_holders(now),
                 };
                 let _gave_up = answer.send(snapshot);
             }

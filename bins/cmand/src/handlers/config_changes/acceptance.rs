@@ -1,17 +1,10 @@
 //! Checks and stores a configuration that this node may switch to.
 
-use super::{
-    key_rotation::accept_key,
-    overridden, service_addresses,
-    stop_times::{self, Holders},
-};
+use super::{key_rotation::accept_key, node_addresses, overridden};
 use crate::{
     blocking::in_thread,
     configuration::{
-        StoredConfig,
-        for_node::{node_config, udp_config},
-        longest_token::LongestToken,
-        parse_content,
+        StoredConfig, for_sockets::udp_config, longest_token::LongestToken, parse_content,
     },
     context::Context,
     engine::{EngineCommand, EngineError},
@@ -19,6 +12,7 @@ use crate::{
 };
 use cman_config::Config;
 use cman_node::{Command, ConfigFile, NodeConfig};
+use cman_settings::{Arrival, check_change, node_config};
 use cman_types::ConfigId;
 
 /// CF-03: checks and stores a configuration.
@@ -57,14 +51,7 @@ async fn try_store(
     let parsed = in_thread(move || parse_content(&path, content)).await;
     let (mut parsed, content) = parsed.map_err(|error| error.refusal())?;
     parsed.config = overridden(context, parsed.config)?;
-    let cluster = &context.startup.config.cluster_name;
-    let found = &parsed.config.cluster_name;
-    if found != cluster {
-        return Err(format!(
-            "it names the cluster {found}, expected {cluster}: the name of a running cluster \
-             cannot change"
-        ));
-    }
+    check(context, &parsed.config, adopts).await?;
     if key.identify(&parsed) != id {
         return Err(format!(
             "its sender derives other votes or times from the same text: give `cmand` the same \
@@ -72,17 +59,10 @@ async fn try_store(
             env!("CARGO_PKG_VERSION")
         ));
     }
-    if !adopts {
-        context.configuration.config().check_next_witness(&parsed.config)?;
-    }
     let own_id = context.startup.own_node.id;
     let is_removed = parsed.config.node(own_id).is_none();
     if is_removed && !(adopts && is_voter) {
         check_removal(context, adopts).await?;
-    }
-    // A configuration that is in force elsewhere must not keep this node out.
-    if !adopts {
-        check_services(context, &parsed.config).await?;
     }
     prepare_network(context, id, &parsed.config).await?;
     let key = accept_key(context, &parsed.config, id, key).await?;
@@ -104,16 +84,32 @@ async fn try_store(
     Ok(config)
 }
 
-/// Each member checks this, so it does not matter which node or release has proposed the change.
-async fn check_services(context: &Context, new: &Config) -> Result<(), String> {
+/// CF-12
+async fn check(context: &Context, new: &Config, adopts: bool) -> Result<(), String> {
     let old = context.configuration.config();
-    if old.services.is_empty() && new.services.is_empty() {
-        return Ok(());
+    let checked = if adopts {
+        check_change(&old, new, Arrival::Adopted)
+    } else {
+        let now = patiently(|| context.engine.status()).await?;
+        let node_addresses = &node_addresses::find(context, &now, &old, new).await;
+        check_change(&old, new, Arrival::Proposed { holders: &now.service_holders, node_addresses })
+    };
+    checked.map_err(|refusal| refusal.to_string())
+}
+
+/// Repeats a request to the engine. A refusal may be final, so an overload must not cause one.
+async fn patiently<T, F>(request: impl Fn() -> F) -> Result<T, String>
+where
+    F: Future<Output = Result<T, EngineError>>,
+{
+    loop {
+        match request().await {
+            Err(EngineError::Busy | EngineError::Stalled) => {
+                tracing::warn!("the daemon is overloaded, so the check of a configuration waits");
+            }
+            answer => return answer.map_err(|error| error.to_string()),
+        }
     }
-    let now = context.engine.status().await.map_err(|error| error.to_string())?;
-    service_addresses::check(context, &now, &old, new).await?;
-    let holders = Holders { listed: &now.service_locks, unlisted: &now.unlisted_holders };
-    stop_times::check(&old, new, holders)
 }
 
 /// A configuration does not name this node.
@@ -135,17 +131,11 @@ async fn check_removal(context: &Context, adopts: bool) -> Result<(), String> {
 
 /// CF-09: opens new sockets if a configuration changes the port or the way of multicasts.
 async fn prepare_network(context: &Context, id: ConfigId, config: &Config) -> Result<(), String> {
-    // A refusal may be final, so an overload must not cause one.
-    let prepared = loop {
+    let prepare = || {
         let config = udp_config(config, &context.startup.interface);
-        let command = |answer| EngineCommand::PrepareNetwork { id, config, answer };
-        match context.engine.request(command).await {
-            Err(EngineError::Busy | EngineError::Stalled) => {
-                tracing::warn!("the daemon is overloaded, so the check of a configuration waits");
-            }
-            answer => break answer.map_err(|error| error.to_string())?,
-        }
+        context.engine.request(move |answer| EngineCommand::PrepareNetwork { id, config, answer })
     };
+    let prepared = patiently(prepare).await?;
     for warning in prepared.map_err(|error| error.to_string())? {
         tracing::warn!("{warning}");
     }

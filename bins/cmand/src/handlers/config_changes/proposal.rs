@@ -1,16 +1,14 @@
 //! Proposes the operator's file to the cluster (CF-02).
 
 use super::{overridden, run_command};
-use crate::configuration::node_name;
 use crate::{
     client_queue::error_replies::error_reply,
     configuration::{difference_text::difference_text, selection::ReadFile},
     context::Context,
 };
-use cman_config::{Config, Parsed, ServiceConfig};
+use cman_config::Parsed;
 use cman_ipc::{ErrorCode, Reply};
 use cman_node::Command;
-use cman_types::holder_state::HolderState;
 use std::{sync::Arc, time::Duration};
 use tokio::time::{sleep, timeout};
 
@@ -94,8 +92,6 @@ async fn propose(context: &Context, mut parsed: Parsed, content: Vec<u8>) -> Res
     }
     let failed = |why| error_reply(ErrorCode::Failed, why, "");
     parsed.config = overridden(context, parsed.config).map_err(failed)?;
-    check_services(&context.configuration.config(), &parsed.config)?;
-    check_stopped(context, &parsed.config).await?;
     let _others_wait = context.configuration.own_proposal.wait_for_turn().await;
     let file = context.keys.seal_proposal(&parsed, &content).map_err(failed)?;
     let decision = context.configuration.own_proposal.next_decision(file.id);
@@ -108,42 +104,6 @@ async fn propose(context: &Context, mut parsed: Parsed, content: Vec<u8>) -> Res
         let text = format!("version {in_force} stays in force on all nodes: {why}");
         error_reply(ErrorCode::Refused, text, "")
     })
-}
-
-/// KP-11: two services have two locks, so one would start while the other one still stops.
-fn check_services(old: &Config, new: &Config) -> Result<(), Reply> {
-    let mut pairs =
-        old.services.iter().flat_map(|old| new.services.iter().map(move |it| (old, it)));
-    let passes = pairs.find(|(old, new)| old.name != new.name && old.shares_work_with(new));
-    let Some((old, new)) = passes else { return Ok(()) };
-    let (old, new) = (&old.name, &new.name);
-    let text = format!("an address or a unit cannot pass from the service {old} to {new} at once");
-    let advice = format!("first run `cman service remove {old}`, which waits until it has stopped");
-    Err(error_reply(ErrorCode::Invalid, text, &advice))
-}
-
-/// KP-11: a service that an earlier version has removed or changed may not have stopped yet, and
-/// its definition is unknown here.
-async fn check_stopped(context: &Context, new: &Config) -> Result<(), Reply> {
-    let old = context.configuration.config();
-    let is_new = |service: &&ServiceConfig| {
-        let work = (&service.name, service.address, &service.unit);
-        old.services.iter().all(|it| (&it.name, it.address, &it.unit) != work)
-    };
-    let Some(service) = new.services.iter().find(is_new) else { return Ok(()) };
-    let locks = context.engine.status().await?.service_locks;
-    let holders = locks.iter().filter(|it| it.token.is_some());
-    let is_ending = |name: &str, note: &str| {
-        let has_ended = old.services.iter().all(|it| it.name != name);
-        name != service.name && (has_ended || HolderState::from_note(note).is_ending())
-    };
-    let mut holders = holders.filter_map(|it| Some((it.terms.name.service()?, it)));
-    let Some((name, holder)) = holders.find(|(name, it)| is_ending(name, &it.terms.note)) else {
-        return Ok(());
-    };
-    let (node, new) = (node_name(holder.node, &old), &service.name);
-    let text = format!("the service {name} still stops on {node}, and may have what {new} needs");
-    Err(error_reply(ErrorCode::Busy, text, "try again when `cman lock list` shows it no more"))
 }
 
 /// Refuses a file that was changed but has the version in force: no node would use the change.

@@ -1,44 +1,33 @@
-//! Refuses a configuration in which a service has an address of a node. The other nodes would send
-//! to the holder of the service, so that node would drop out.
+//! Finds the addresses of nodes, which no service may get.
 
 use crate::{blocking::in_thread, context::Context, engine::Snapshot, handlers::status};
 use cman_config::{Config, NodeConfig};
 use cman_io::{interface::interfaces, resolve::addresses_of_all};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    net::IpAddr,
-};
+use cman_settings::NodeAddresses;
+use std::collections::{BTreeMap, BTreeSet};
 
-/// Addresses, each with the name of its node.
-type Owners = BTreeMap<IpAddr, String>;
-
-/// Checks only what is new, so that a conflict in force blocks no other change.
-///
-/// # Errors
-/// A clause with the service, the node and the remedy.
-pub(super) async fn check(
+/// Leaves out a conflict that is in force already, so that it blocks no other change.
+pub(super) async fn find(
     context: &Context,
     now: &Snapshot,
     old: &Config,
     new: &Config,
-) -> Result<(), String> {
+) -> NodeAddresses {
     if new.services.iter().all(|service| service.address.is_none()) {
-        return Ok(());
+        return NodeAddresses::new();
     }
     let mut owners = in_use(context, now);
     owners.retain(|address, _| old.services.iter().all(|it| it.address != Some(*address)));
     owners.extend(of_new_hosts(old, new).await);
-    let taken =
-        new.services.iter().find_map(|it| Some((&it.name, owners.get_key_value(&it.address?)?)));
-    let Some((service, (address, node))) = taken else { return Ok(()) };
-    Err(format!("{address} is the address of {node}; give the service {service} a free one"))
+    owners
 }
 
 /// The addresses of all nodes on the links of the cluster, and all others of this machine.
-fn in_use(context: &Context, now: &Snapshot) -> Owners {
+fn in_use(context: &Context, now: &Snapshot) -> NodeAddresses {
     let own = &context.startup.own_node.name;
     let local = interfaces().into_iter().flatten();
-    let mut owners: Owners = local.map(|interface| (interface.address, own.clone())).collect();
+    let mut owners: NodeAddresses =
+        local.map(|interface| (interface.address, own.clone())).collect();
     for node in status::nodes(context, now).nodes {
         owners.extend(node.addresses.iter().map(|address| (*address, node.name.clone())));
     }
@@ -46,7 +35,7 @@ fn in_use(context: &Context, now: &Snapshot) -> Owners {
 }
 
 /// The addresses of the host names that the change adds, as far as they resolve.
-async fn of_new_hosts(old: &Config, new: &Config) -> Owners {
+async fn of_new_hosts(old: &Config, new: &Config) -> NodeAddresses {
     let known: BTreeSet<&str> = old.nodes.iter().flat_map(hosts).collect();
     let mut nodes = BTreeMap::new();
     for node in &new.nodes {
@@ -55,7 +44,7 @@ async fn of_new_hosts(old: &Config, new: &Config) -> Owners {
     }
     in_thread(move || {
         let resolved = addresses_of_all(&nodes.keys().map(String::as_str).collect::<Vec<_>>());
-        let mut owners = Owners::new();
+        let mut owners = NodeAddresses::new();
         for (host, node) in &nodes {
             owners.extend(resolved.get(host).into_iter().flatten().map(|it| (*it, node.clone())));
         }

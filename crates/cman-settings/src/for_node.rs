@@ -1,21 +1,18 @@
-//! What the node and its sockets need of a configuration.
+//! What the node needs of a configuration.
 
 use cman_config::{Config, Parsed};
-use cman_io::{
-    interface::Interface,
-    udp::{NETWORK_CONTROL, UdpConfig},
-};
 use cman_node::{ClusterConfig, NodeConfig, Timing, VoteRules};
 use cman_services::locks::StopTime;
 use cman_types::{
     ConfigId, NodeId,
     lock::{LockName, STOP_TIME},
 };
-use std::net::{IpAddr, SocketAddr};
+use core::net::{IpAddr, SocketAddr};
 
 /// A configuration, as this node uses it. Names are resolved later in the background. IP addresses
 /// are used at once.
-pub(crate) fn node_config(
+#[must_use]
+pub fn node_config(
     Parsed { config, fencing, .. }: &Parsed,
     id: ConfigId,
     key: Option<u8>,
@@ -45,7 +42,8 @@ pub(crate) fn node_config(
 }
 
 /// What all members have in common.
-pub(super) fn cluster_config(config: &Config, id: ConfigId, key: Option<u8>) -> ClusterConfig {
+#[must_use]
+pub fn cluster_config(config: &Config, id: ConfigId, key: Option<u8>) -> ClusterConfig {
     let (expected_votes, two_node) = config.quorum_rule();
     let rules = VoteRules {
         votes: config.nodes.iter().map(|node| (node.id, node.votes)).collect(),
@@ -56,15 +54,4 @@ pub(super) fn cluster_config(config: &Config, id: ConfigId, key: Option<u8>) -> 
     };
     let Config { token, device_poll, feature_level, .. } = *config;
     ClusterConfig { id, rules, timing: Timing::new(token), device_poll, key, feature_level }
-}
-
-/// The sockets that a configuration needs.
-pub(crate) fn udp_config(config: &Config, interface: &Interface) -> UdpConfig {
-    UdpConfig {
-        interface: interface.clone(),
-        port: config.port,
-        group: config.multicast_group(interface.address),
-        ttl: config.multicast_ttl,
-        dscp: config.dscp.unwrap_or(NETWORK_CONTROL),
-    }
 }

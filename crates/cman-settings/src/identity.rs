@@ -1,13 +1,13 @@
 //! The id of a configuration (CF-08). Nodes form a cluster only if they compute the same one.
 
-use super::for_node::cluster_config;
+use crate::for_node::cluster_config;
 use cman_config::Parsed;
 use cman_types::{ConfigId, hash::fnv_1a};
 
 /// The id covers the text, the rules that this node derives from it with its defaults and its
-/// command line, and the key. `key_check`: [`check_text`](cman_crypto::ClusterKey::check_text) of
-/// that key.
-pub(super) fn identity(parsed: &Parsed, key_check: Option<&str>) -> ConfigId {
+/// command line, and the key. `key_check`: the check text of that key.
+#[must_use]
+pub fn identity(parsed: &Parsed, key_check: Option<&str>) -> ConfigId {
     let version = parsed.config.config_version;
     let rules = cluster_config(&parsed.config, ConfigId { version, hash: 0 }, None).rules_digest();
     let (content, key) = (parsed.content_hash, key_check.unwrap_or(""));

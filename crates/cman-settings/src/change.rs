@@ -1,0 +1,67 @@
+//! Whether a configuration may follow the one in force (CF-12).
+
+mod new_work;
+mod refusal;
+mod stop_times;
+#[cfg(test)]
+mod tests;
+
+use cman_config::Config;
+use cman_services::locks::{ListedLock, ServiceHolders};
+use cman_types::NodeId;
+use core::net::IpAddr;
+use std::collections::BTreeMap;
+
+pub use refusal::{Obstacle, Refusal};
+
+/// Addresses, each with the name of its node.
+pub type NodeAddresses = BTreeMap<IpAddr, String>;
+
+/// How a configuration has reached a node.
+#[derive(Clone, Copy, Debug)]
+pub enum Arrival<'a> {
+    /// The coordinator proposes it to the members (CF-03).
+    Proposed {
+        /// Where the work of services may run.
+        holders: &'a ServiceHolders,
+        /// The addresses that no service may get.
+        node_addresses: &'a NodeAddresses,
+    },
+    /// The node has no quorum, and takes it over from others (CF-06).
+    Adopted,
+}
+
+/// Decides whether a node on which `old` is in force may store `new`. Each member calls this, so it
+/// does not matter which node or release has proposed the change.
+///
+/// # Errors
+/// The first reason against it.
+pub fn check_change(old: &Config, new: &Config, arrival: Arrival<'_>) -> Result<(), Refusal> {
+    if new.cluster_name != old.cluster_name {
+        let (found, expected) = (new.cluster_name.to_string(), old.cluster_name.to_string());
+        return Err(Refusal::OtherCluster { found, expected });
+    }
+    // A configuration that is in force elsewhere must not keep this node out.
+    let Arrival::Proposed { holders, node_addresses } = arrival else { return Ok(()) };
+    old.check_next_witness(new).map_err(Refusal::OtherDecidingVote)?;
+    check_addresses(new, node_addresses)?;
+    new_work::check(old, new, holders)?;
+    stop_times::check(old, new, holders)
+}
+
+/// The other nodes would send to the holder of the service, so the owner would drop out.
+fn check_addresses(new: &Config, owners: &NodeAddresses) -> Result<(), Refusal> {
+    let taken = new.services.iter().find_map(|it| Some((it, owners.get_key_value(&it.address?)?)));
+    let Some((service, (&address, node))) = taken else { return Ok(()) };
+    Err(Refusal::AddressOfNode { service: service.name.clone(), address, node: node.clone() })
+}
+
+/// The holders among the members, each with the name of its service.
+fn held(holders: &ServiceHolders) -> impl Iterator<Item = (&str, &ListedLock)> {
+    let held = holders.listed.iter().filter(|it| it.token.is_some());
+    held.filter_map(|it| Some((it.terms.name.service()?, it)))
+}
+
+fn node_name(node: NodeId, config: &Config) -> String {
+    config.node(node).map_or_else(|| format!("node {node}"), |node| node.name.clone())
+}

@@ -1,0 +1,42 @@
+//! Why a configuration does not come into force.
+
+use core::net::IpAddr;
+
+/// A reason against a configuration. Its text is a clause that ends with the remedy.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the texts explain the variants and their fields")]
+pub enum Refusal {
+    #[error(
+        "it names the cluster {found}, expected {expected}: the name of a running cluster cannot \
+         change"
+    )]
+    OtherCluster { found: String, expected: String },
+    #[error("{0}")]
+    OtherDecidingVote(&'static str),
+    #[error("{address} is the address of {node}; give the service {service} a free one")]
+    AddressOfNode { service: String, address: IpAddr, node: String },
+    #[error(
+        "an address or a unit cannot pass from the service {from} to {to} at once; first run \
+         `cman service remove {from}`, which waits until it has stopped"
+    )]
+    WorkPasses { from: String, to: String },
+    #[error(
+        "the service {from} still stops on {node}, and may have what {to} needs; try again when \
+         `cman lock list` shows it no more"
+    )]
+    WorkStops { from: String, to: String, node: String },
+    #[error("it would shorten the wait of {seconds} s for the service {service}, which {obstacle}")]
+    ShorterWait { service: String, seconds: u64, obstacle: Obstacle },
+}
+
+/// Why the unit of a service may run. Its text is a clause without its subject.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the texts explain the variants and their fields")]
+pub enum Obstacle {
+    #[error("is not stopped; run `cman service stop {service}` first")]
+    Enabled { service: String },
+    #[error("has not stopped on {node}; move it, or wait until it has")]
+    Held { node: String },
+    #[error("may still run on {node}; try again in {seconds} s")]
+    Absent { node: String, seconds: u64 },
+}

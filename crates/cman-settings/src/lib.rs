@@ -1,0 +1,10 @@
+//! What a configuration means for a node, and whether it may come into force. The daemon and the
+//! simulator both decide with these functions, which do no I/O.
+
+mod change;
+mod for_node;
+mod identity;
+
+pub use change::{Arrival, NodeAddresses, Obstacle, Refusal, check_change};
+pub use for_node::{cluster_config, node_config};
+pub use identity::identity;
