@@ -5,7 +5,7 @@ use crate::{
     configuration::Configuration,
     context::{Clients, Context, StartupInfo},
     engine::{
-        EngineCommand, EngineHandle, Outcome,
+        EngineCommand, EngineHandle, Outcome, disk,
         driver::NodeDriver,
         peers, record_file,
         requests::{dispatcher::RequestDispatcher, inbox::Inbox, outbox::Outbox},
@@ -28,10 +28,7 @@ use crate::{
     start_error::StartError,
     state_dir::StateDir,
 };
-use cman_io::{
-    clock, disk_thread::DiskThread, interface::interfaces, sched, state_file::StoredState,
-    timer::Timer, waker::Waker,
-};
+use cman_io::{clock, interface::interfaces, sched, timer::Timer, waker::Waker};
 use cman_ipc::event::{ConfigEvent, Event};
 use cman_node::Node;
 use cman_record::{Recorder, RecordingCipher, RecordingHeader};
@@ -133,7 +130,7 @@ fn start(
     let (commands, queue) = sync_channel(COMMANDS_MAX);
     let engine = EngineHandle { commands, waker: Waker::new()?, control: Arc::default() };
     let (inbox, outbox) = (Inbox::new(engine.waker.clone()), Outbox::default());
-    let disk = start_disk(state_dir, engine.clone())?;
+    let disk = disk::start(state_dir, prepared.state.cluster, engine.clone())?;
     resolve_peers(&prepared, &engine)?;
     let local_addresses = interfaces()?.into_iter().map(|interface| interface.address).collect();
     let history = History::new(state_dir.locked_path());
@@ -149,6 +146,7 @@ fn start(
         lease: lease.clone(),
         companion,
         disk,
+        stored: Default::default(),
         recorder,
         record_outputs: args.record.is_some(),
         incarnation: prepared.incarnation,
@@ -210,7 +208,7 @@ fn create_node(
     prepared: &Prepared,
     history: &History,
 ) -> Result<NodeParts, StartError> {
-    let setup = node_setup::setup(prepared, &args.run_dir, history)?;
+    let setup = node_setup::setup(prepared, &args.run_dir, &args.state_dir, history)?;
     let (to_file, thread) = match &args.record {
         None => (None, None),
         Some(path) => {
@@ -230,25 +228,6 @@ fn create_node(
     record_file::write_on_panic(Arc::clone(&recorder), args.state_dir.clone());
     let cipher = RecordingCipher::new(Box::new(prepared.keys.cipher()), Arc::clone(&recorder));
     Ok((recorder, thread, Node::new(now, setup, Box::new(cipher))))
-}
-
-/// Starts the thread that writes the state file. It reports each write to the node.
-fn start_disk(state_dir: &StateDir, engine: EngineHandle) -> io::Result<DiskThread> {
-    let (mut writer, status) = (state_dir.writer(), state_dir.status());
-    let store = move |state: &StoredState| writer.store(state);
-    DiskThread::spawn(store, move |result| match result {
-        Ok(state) => {
-            if status.set(None) {
-                tracing::info!("the state directory can be written again");
-            }
-            engine.send_blocking(EngineCommand::StateStored(state.vote_state.version));
-        }
-        Err(error) => {
-            if status.set(Some(error.to_string())) {
-                tracing::warn!("{error}; continuing without stored state, and trying again");
-            }
-        }
-    })
 }
 
 /// Logs the identity of this node, and publishes the first event: the configuration in force.

@@ -9,10 +9,12 @@ use cman_io::{
     clock,
     lock::Lock,
     lock_file::LockError,
+    memory_file::{self, MEMORY_FILE},
     state_file::{self, STATE_FILE, StateError, StoredState},
 };
 use cman_types::Incarnation;
 use std::{
+    io,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -142,13 +144,31 @@ impl StateWriter {
     /// # Errors
     /// The directory cannot be locked, or the file cannot be written.
     pub(crate) fn store(&mut self, state: &StoredState) -> Result<(), StateDirError> {
+        Ok(state_file::store(self.locked()?, state)?)
+    }
+
+    /// Writes the memory of fencing, in the same way.
+    pub(crate) fn remember(&mut self, cluster: u64, memory: &[u8]) -> Result<(), StateDirError> {
+        memory_file::store(self.locked()?, cluster, memory).map_err(|it| self.memory_error(it))
+    }
+
+    /// Deletes the memory of fencing.
+    pub(crate) fn forget(&mut self) -> Result<(), StateDirError> {
+        memory_file::forget(self.locked()?).map_err(|it| self.memory_error(it))
+    }
+
+    fn memory_error(&self, source: io::Error) -> StateDirError {
+        StateError::Io { action: "write", path: self.path.join(MEMORY_FILE), source }.into()
+    }
+
+    fn locked(&mut self) -> Result<&Path, StateDirError> {
         if !self.locked_at_start && self.late_lock.is_none() {
             let mut late_lock = lock(&self.path)
                 .map_err(|source| StateDirError::Directory { path: self.path.clone(), source })?;
             late_lock.commit();
             self.late_lock = Some(late_lock);
         }
-        Ok(state_file::store(&self.path, state)?)
+        Ok(&self.path)
     }
 }
 

@@ -1,6 +1,6 @@
 //! A thread that writes the state file, so that view changes never wait for the disk.
 
-use crate::{lock::Lock, state_file::StoredState};
+use crate::lock::Lock;
 use std::{
     io,
     sync::{
@@ -19,21 +19,21 @@ const STACK_BYTES: usize = 128 << 10;
 /// Writes states in the background. Only the newest state matters: a state that is replaced before
 /// its turn is never written.
 #[derive(Debug)]
-pub struct DiskThread {
-    slot: Arc<Lock<Slot>>,
+pub struct DiskThread<T> {
+    slot: Arc<Lock<Slot<T>>>,
     thread: Thread,
     /// The thread sends here when nothing is left to write.
     ended: Receiver<()>,
 }
 
 #[derive(Debug, Default)]
-struct Slot {
+struct Slot<T> {
     /// The next state to write.
-    next: Option<StoredState>,
+    next: Option<T>,
     stop: bool,
 }
 
-impl DiskThread {
+impl<T: Clone + Default + Send + 'static> DiskThread<T> {
     /// Starts the thread. It calls `store` to write a state (see [`crate::state_file::store`]), and
     /// then `report` with the written state or with the error. It repeats a failed attempt every
     /// five seconds, unless there is a newer state or the thread must end.
@@ -41,10 +41,10 @@ impl DiskThread {
     /// # Errors
     /// Fails when no thread can be started.
     pub fn spawn<E>(
-        mut store: impl FnMut(&StoredState) -> Result<(), E> + Send + 'static,
-        mut report: impl FnMut(Result<StoredState, E>) + Send + 'static,
+        mut store: impl FnMut(&T) -> Result<(), E> + Send + 'static,
+        mut report: impl FnMut(Result<T, E>) + Send + 'static,
     ) -> io::Result<Self> {
-        let slot = Arc::<Lock<Slot>>::default();
+        let slot = Arc::<Lock<Slot<T>>>::default();
         let (shared, (end, ended)) = (Arc::clone(&slot), sync_channel(1));
         let run = move || {
             let mut failed = None;
@@ -60,7 +60,7 @@ impl DiskThread {
     }
 
     /// Queues `state` for writing. Never waits for the disk.
-    pub fn submit(&self, state: StoredState) {
+    pub fn submit(&self, state: T) {
         self.slot.lock().next = Some(state);
         self.thread.unpark();
     }
@@ -77,7 +77,7 @@ impl DiskThread {
 
 /// Waits for a state to write. `failed` is returned after a pause if no other one arrives. Returns
 /// `None` when nothing is left and the thread must end.
-fn next_state(slot: &Lock<Slot>, failed: Option<StoredState>) -> Option<StoredState> {
+fn next_state<T>(slot: &Lock<Slot<T>>, failed: Option<T>) -> Option<T> {
     let failed_at = Instant::now();
     loop {
         let mut slot = slot.lock();
@@ -96,7 +96,7 @@ fn next_state(slot: &Lock<Slot>, failed: Option<StoredState>) -> Option<StoredSt
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state_file::{StateError, load, store};
+    use crate::state_file::{StateError, StoredState, load, store};
     use cman_types::{Epoch, Incarnation};
     use std::sync::mpsc::channel;
 

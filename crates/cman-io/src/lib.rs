@@ -48,6 +48,7 @@ pub mod lease_page;
 pub mod lock;
 pub mod lock_file;
 mod mapping;
+pub mod memory_file;
 pub mod passed_fds;
 pub mod peer_process;
 pub mod privileges;

@@ -7,6 +7,13 @@ use serde::{Deserialize, Serialize};
 /// The fence service reports a problem that begins with this until its node is unfenced.
 pub const NOT_UNFENCED: &str = "it is not unfenced yet";
 
+/// As the period of a report: the machine that had this node id before it was replaced, or removed
+/// from the configuration (FR-16).
+pub const FORMER_MACHINE: u64 = u64::MAX;
+
+/// The agent that waits for a guard.
+pub const GUARD_AGENT: &str = "fence_cman";
+
 /// The state of fencing at one instant, as one node knows it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct FencingStatus {
@@ -67,7 +74,8 @@ pub struct NodeFencing {
     pub incarnation: u64,
     /// Whether a client has the claim to fence it.
     pub is_claimed: bool,
-    /// Whether it is a member, although this incarnation was fenced.
+    /// Whether it is a member, although this incarnation was fenced. For this node also: whether
+    /// it must stay without its storage, because a unit is left over (FR-15).
     pub is_fenced_member: bool,
     /// Whether only its daemon has ended, as its machine reported.
     pub is_restarting: bool,

@@ -73,9 +73,8 @@ impl Node {
         if !self.engine.accepts_message() {
             return Err(Refused::Full);
         }
-        // Only configured nodes have a record of their fencing (FR-02).
         if let ClientRequest::Fence(request) = &request
-            && !self.is_configured(request.node)
+            && !self.knows_machine(request)
         {
             return Err(Refused::NoNode(request.node));
         }
@@ -196,6 +195,8 @@ impl Node {
     pub(crate) fn install_view_in_services(&mut self, now: Instant, change: &ViewChange) {
         let in_order = |change: &&Change| {
             matches!(change.reason, MembershipReason::Left | MembershipReason::Removed)
+// A node that is deleted leaves without waiting for its units (FR-16).
+&& (self.is_configured(change.node) || !self.services.may_write(change.node))
         };
         let departed: Vec<NodeId> =
             change.changes.iter().filter(in_order).map(|change| change.node).collect();
@@ -204,6 +205,8 @@ impl Node {
         let next = self.next_config.as_ref();
         let next = next.filter(|next| Some(next.cluster.id) == change.configuration);
         let level = next.unwrap_or(&self.setup.config).cluster.feature_level;
+        self.services
+            .set_needs_device(!self.engine.votes().is_majority(&view.nodes().collect(), 0));
         self.services.on_view(now, &ViewInfo { view, transitional, departed: &departed, level });
         // Groups report their lost members before the view event.
         self.poll_services(now);
@@ -228,6 +231,9 @@ impl Node {
                     self.events.push_back(Event::Announced { node, value });
                 }
                 Output::LockConflict(it) => self.events.push_back(Event::LockConflict(it)),
+                Output::Remember { number, memory } => {
+                    self.events.push_back(Event::Remember { number, memory });
+                }
                 Output::Evict { nodes } => self.engine.evict_unsynced(now, &nodes),
                 Output::Spare { node } => self.engine.spare_synced(node),
                 Output::Synced { view } => {

@@ -59,6 +59,8 @@ pub struct NodeConfig {
     pub votes_only: NodeSet,
     /// The nodes that can be fenced.
     pub fenceable: NodeSet,
+    /// The nodes that get their storage by unfencing themselves.
+    pub unfencing: NodeSet,
     /// The locks of the services whose stop time is longer than the usual one.
     pub stop_times: BTreeMap<LockName, StopTime>,
 }
@@ -79,6 +81,7 @@ impl NodeConfig {
             addresses,
             votes_only: NodeSet::default(),
             fenceable: NodeSet::default(),
+            unfencing: NodeSet::default(),
             stop_times: BTreeMap::new(),
         }
     }
@@ -94,6 +97,7 @@ impl NodeConfig {
             version: self.cluster.id.version,
             working: self.nodes().filter(|node| !self.votes_only.contains(*node)).collect(),
             fenceable: self.fenceable.clone(),
+            unfencing: self.unfencing.clone(),
             stop_times: self.stop_times.clone(),
             pair: self.cluster.rules.two_node.then(|| self.nodes().collect()),
         }
@@ -147,6 +151,10 @@ pub struct Setup {
     pub inherited_locks: Vec<LockName>,
     /// In which views former incarnations saw the other nodes last (FR-13).
     pub sightings: Vec<Sighting>,
+    /// Tells this machine from others that have had its node id. It outlasts a boot (FR-16).
+    pub machine: u64,
+    /// The last [`Event::Remember`](crate::Event::Remember) that reached the disk; empty if none.
+    pub memory: Bytes,
     /// Whether to report every delivery and transition as an event: for checkers.
     pub observe: bool,
 }
@@ -177,6 +185,8 @@ impl Setup {
             abstains: false,
             inherited_locks: Vec::new(),
             sightings: Vec::new(),
+            machine: 0,
+            memory: Bytes::new(),
             observe: false,
         }
     }
@@ -278,6 +288,11 @@ pub enum Command {
     },
     /// The links on which this node can send and receive.
     SetLinks(Links),
+    /// The disk has an [`Event::Remember`](crate::Event::Remember), or else none at all (FR-18).
+    Remembered {
+        /// The number of the event.
+        number: u64,
+    },
     /// Measure the paths of the only link for a while.
     MeasurePaths,
     /// Make a value of this node known to all members, which get

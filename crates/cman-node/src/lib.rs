@@ -9,6 +9,7 @@ mod found_state;
 pub mod input;
 mod link_set;
 pub mod locks;
+mod memory;
 mod node;
 mod notices;
 mod operator_text;

@@ -118,6 +118,7 @@ impl Node {
             next_config: None,
             setup,
         };
+        node.services.restore(node.setup.machine, &node.setup.memory, !node.setup.abstains);
         node.start_locks();
         node.update_session_peers(now);
         node.collect(now);
@@ -238,6 +239,10 @@ impl Node {
                 self.paths.set_links(now, links);
                 Ok(())
             }
+            Command::Remembered { number } => {
+                self.services.on_remembered(number);
+                Ok(())
+            }
             Command::MeasurePaths => {
                 self.paths.measure(now);
                 Ok(())
@@ -312,6 +317,7 @@ impl Node {
                 self.handle_engine_event(now, event, &mut batches);
             }
             self.services.on_lease(now, self.engine.lease_end());
+            self.keep_memory(now);
             if !self.poll_services(now) {
                 break;
             }

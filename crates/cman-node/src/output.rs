@@ -212,6 +212,14 @@ pub enum Event {
     LockConflict(LockConflict),
     /// Write this to disk, outside the engine's thread, and reply with `handle_stored`.
     Store(Store),
+    /// Write this to disk before any later [`Store`], and reply with
+    /// [`Command::Remembered`](crate::Command::Remembered) (FR-18).
+    Remember {
+        /// Grows with each write.
+        number: u64,
+        /// Replaces what was written before.
+        memory: Bytes,
+    },
     /// Send this when the daemon has ended. It replaces the one before.
     LastWill(LastWill),
 }
@@ -331,6 +339,10 @@ pub struct DeviceStatus {
 pub struct Status {
     /// What programs that fence decide by.
     pub fencing: FencingStatus,
+    /// The node ids of replaced or removed machines that may be writing (FR-16).
+    pub former_machines: Vec<NodeId>,
+    /// The members for whose disks fenced work has waited for a long time (FR-18).
+    pub awaited_disks: Vec<NodeId>,
     /// The state of the node.
     pub state: State,
     /// This node and its incarnation.

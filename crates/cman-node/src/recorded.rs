@@ -33,6 +33,8 @@ record!(Setup {
     abstains: bool,
     inherited_locks: Vec<LockName>,
     sightings: Vec<Sighting>,
+    machine: u64,
+    memory: Bytes,
     observe: bool,
 });
 record!(NodeConfig {
@@ -42,6 +44,7 @@ record!(NodeConfig {
     addresses: BTreeSet<(NodeId, SocketAddr)>,
     votes_only: NodeSet,
     fenceable: NodeSet,
+    unfencing: NodeSet,
     stop_times: BTreeMap<LockName, StopTime>,
 });
 record!(Links { numbers: Vec<u8>, passive: bool });
@@ -66,6 +69,7 @@ choice!(Command {
     17 = Resolved { node, address },
     18 = DevicePollDated { ring, confirmed_at },
     30 = HandOverLocks,
+    31 = Remembered { number },
     40 = WitnessRegister,
     41 = WitnessVote { ring, confirmed_at },
 });

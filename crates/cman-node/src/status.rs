@@ -35,6 +35,8 @@ impl Node {
         let quorate = engine.is_quorate(now);
         Status {
             fencing: self.fencing_status(now),
+            former_machines: self.former_machines().iter().collect(),
+            awaited_disks: self.services.awaited_disks(now).iter().collect(),
             state: self.state(),
             me: self.me,
             view: engine.view().cloned(),

@@ -5,6 +5,7 @@ use crate::{
     services::{self, ServiceRow},
     time,
 };
+use cman_client::ipc::status::LEVEL_NOTE;
 use cman_client::ipc::{NodeStatus, nodes::NodeState, services::ServiceState};
 use rustix::termios::tcgetwinsize;
 use serde::Serialize;
@@ -78,6 +79,10 @@ pub fn text(overview: &Overview, terminal: Option<Terminal>) -> String {
     if has_table {
         lines.push(String::new());
         lines.extend(service_table(overview, terminal, paint));
+    }
+    if overview.status.daemon.notes.iter().any(|note| note == LEVEL_NOTE) {
+        let columns = terminal.map_or(usize::MAX, |it| it.columns);
+        lines.extend([String::new(), shorten(&format!("Note: {LEVEL_NOTE}"), columns)]);
     }
     // The cursor is below the text.
     let used = lines.len() + terminal.map_or(0, |it| it.height(&summary) + it.height(&reason) - 1);

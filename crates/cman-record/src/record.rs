@@ -304,6 +304,7 @@ pub(crate) mod tests {
             addresses,
             votes_only: Default::default(),
             fenceable: Default::default(),
+            unfencing: Default::default(),
             stop_times: Default::default(),
         }
     }
@@ -329,6 +330,8 @@ pub(crate) mod tests {
             config_agreed: true,
             inherited_locks: Vec::new(),
             sightings: Vec::new(),
+            machine: 7,
+            memory: "memory".into(),
             observe: false,
             keys: vec![Some(1), None],
         };
@@ -383,6 +386,7 @@ pub(crate) mod tests {
             Command::SetLinks(Links { numbers: vec![0, 2], passive: true }),
             Command::Announce { value: "abc".into() },
             Command::MeasurePaths,
+            Command::Remembered { number: 3 },
         ];
         commands.map(Record::Command).into()
     }

@@ -129,6 +129,7 @@ mod tests {
             announcement: member_with.own.clone(),
             locks: Vec::new(),
             recollection: None,
+            memory: None,
         };
         first.on_synced(&[(node(1), of(&first)), (node(2), of(&second))].into(), &mut out);
         assert_eq!(out.0, [announced(2, b"a")]);

@@ -7,6 +7,9 @@
 //! | `absence`, `presence` | what the members know about an absent node, and about a member |
 //! | `state_machine` | these for all nodes; handles operations, views and syncs |
 //! | `recollection` | which absent nodes were members later than the others know |
+//! | `work`, `traces` | what the members store: who may be writing, and the last state of each node |
+//! | `storing` | writes that, and waits for the disks of the others |
+//! | `guard_waits` | the wait for guards after a break of quorum |
 //! | `clients` | requests of this node's clients, and their claims |
 //! | `queries` | what a node knows |
 //! | [`automatic`] | which lost nodes a member fences without a request |
@@ -16,11 +19,15 @@ mod absence;
 pub mod automatic;
 mod clients;
 mod decision;
+mod guard_waits;
 mod presence;
 mod queries;
 mod recollection;
 mod record;
 mod state_machine;
+mod storing;
+mod traces;
+mod work;
 
 use bytes::Bytes;
 use cman_types::{NodeId, NodeSet};
@@ -30,13 +37,17 @@ use core::time::Duration;
 pub use absence::FenceWork;
 pub(crate) use absence::{Absence, Fate};
 pub(crate) use clients::Fencing;
-pub use cman_ipc::fencing::{FencingStatus, NodeFencing, Standing};
+pub use cman_ipc::fencing::{FORMER_MACHINE, FencingStatus, NodeFencing, Standing};
 pub use decision::{Decision, Revoked};
 pub use presence::{GuardPromise, Mark, Presence};
 pub(crate) use recollection::Recollection;
 pub use recollection::Sighting;
 pub use record::FenceRecord;
 pub(crate) use state_machine::Snapshot;
+pub use storing::Votes;
+pub(crate) use storing::{MemoryOperation, Storing};
+pub(crate) use traces::Memory;
+pub(crate) use work::{Holdings, Token};
 
 /// A claim, and the report of a fence service, end if the client does not repeat them in this time.
 pub const CLAIM_TIMEOUT: Duration = Duration::from_secs(15);

@@ -24,6 +24,7 @@ use cman_wire::choice;
 
 pub use cman_ipc::locks::{Grant, Hindrance, ListedLock};
 pub use cman_types::lock::{LockKind, LockName, LockTerms, MoveTarget};
+pub(crate) use gate::FencingFacts;
 pub use gate::{LockRules, wait_after_loss};
 pub(crate) use keepers::Locks;
 pub use queries::ServiceHolders;

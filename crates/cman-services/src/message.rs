@@ -39,6 +39,7 @@ pub(crate) enum Message<'a> {
     Fence(FenceOperation),
     Announcement(Rest<'a>),
     Lock(LockOperation),
+    Memory(fencing::MemoryOperation),
 }
 
 choice!(Message<'a> {
@@ -49,6 +50,7 @@ choice!(Message<'a> {
     4 = Fence(operation),
     6 = Announcement(value),
     7 = Lock(operation),
+    9 = Memory(operation),
 });
 
 /// An operation of a process. Its node is that of the sender, so a member cannot send for processes
@@ -123,6 +125,8 @@ pub(crate) struct Snapshots {
     pub(crate) locks: Vec<locks::Entry>,
     /// From feature level 2 on.
     pub(crate) recollection: Option<fencing::Recollection>,
+    /// From feature level 3 on.
+    pub(crate) memory: Option<fencing::Memory>,
 }
 
 /// The view, then the snapshot of each service, tagged with the first byte of its operations. A
@@ -131,8 +135,17 @@ impl<'a> Field<'a> for Snapshots {
     const SIZE_MIN: usize = ViewId::SIZE_MIN;
 
     fn write(&self, out: &mut Vec<u8>) {
-        let Self { view, barriers, fencing, groups, ports, announcement, locks, recollection } =
-            self;
+        let Self {
+            view,
+            barriers,
+            fencing,
+            groups,
+            ports,
+            announcement,
+            locks,
+            recollection,
+            memory,
+        } = self;
         view.write(out);
         write_tagged(1, groups, out);
         write_tagged(2, ports, out);
@@ -145,6 +158,9 @@ impl<'a> Field<'a> for Snapshots {
         }
         if let Some(recollection) = recollection {
             write_tagged(8, recollection, out);
+        }
+        if let Some(memory) = memory {
+            write_tagged(9, memory, out);
         }
     }
 
@@ -163,6 +179,7 @@ impl<'a> Field<'a> for Snapshots {
             announcement: Bytes::copy_from_slice(announcement),
             locks: services.get(7)?.unwrap_or_default(),
             recollection: services.get(8)?,
+            memory: services.get(9)?,
         })
     }
 }

@@ -85,6 +85,13 @@ pub enum Output {
     },
     /// Tell the operator that a lock had two holders (LK-11).
     LockConflict(LockConflict),
+    /// Write this to disk, and call [`crate::Services::on_remembered`] (FR-18).
+    Remember {
+        /// Grows with each write.
+        number: u64,
+        /// Replaces what was written before.
+        memory: Bytes,
+    },
     /// All changes that come with this view were reported.
     Synced {
         /// The view.

@@ -4,9 +4,9 @@ use crate::{
     announcements::Announcements,
     barriers::Barriers,
     client::{ClientError, ClientRequest},
-    fencing::{Fencing, Recollection, Sighting, Standing},
+    fencing::{FenceStep, Fencing, Recollection, Sighting, Standing, Storing},
     groups::Groups,
-    locks::{LockName, LockRules, Locks},
+    locks::{FencingFacts, LockName, LockRules, Locks},
     message::{Message, Snapshots},
     output::{Outbox, Output, Session, ViewInfo},
     ports::Ports,
@@ -31,11 +31,12 @@ pub struct Services {
     pub(crate) locks: Locks,
     pub(crate) ports: Ports,
     pub(crate) sync: Sync,
+    pub(crate) storing: Storing,
     recollection: Recollection,
     /// Those of the view.
     epoch: Epoch,
     level: FeatureLevel,
-    out: Outbox,
+    pub(crate) out: Outbox,
 }
 
 impl Services {
@@ -51,6 +52,7 @@ impl Services {
             locks: Locks::new(me.node),
             ports: Ports::new(me.node),
             sync: Sync::new(me, sync_time_max),
+            storing: Storing::default(),
             recollection: Recollection::default(),
             epoch: Epoch(0),
             level: FeatureLevel::FIRST,
@@ -66,7 +68,7 @@ impl Services {
     /// Sets what the configuration in force says about locks.
     pub fn set_lock_rules(&mut self, rules: LockRules) {
         self.locks.set_rules(rules);
-        self.update_absent_holders();
+        self.follow_fencing();
     }
 
     /// Holds the lock of a unit that a former daemon has left running, until a keeper sweeps it.
@@ -85,21 +87,36 @@ impl Services {
         self.locks.hand_over(&mut self.out);
     }
 
+    /// Sets whether the members of the next view are no majority without the quorum device.
+    pub const fn set_needs_device(&mut self, needs_device: bool) {
+        self.fencing.guard_waits.needs_device = needs_device;
+    }
+
     /// Handles the time and the lease of this node. Call it before and after each input of the
     /// node, when the services have the view to which the lease belongs.
     pub fn on_lease(&mut self, now: Instant, lease_end: Instant) {
         if now < lease_end && !self.is_syncing() {
             self.recollection.quorate_in = self.epoch;
         }
+        if self.fencing.guard_waits.on_lease(now, now < lease_end) {
+            self.follow_fencing();
+        }
         self.locks.advance(now, lease_end, &mut self.out);
     }
 
-    /// Tells the locks which absent nodes may still write (LK-05), or run a unit (LK-12).
-    fn update_absent_holders(&mut self) {
+    /// Follows a change of the fencing record. The locks learn which absent nodes may still write
+    /// (LK-05), or run a unit (LK-12).
+    pub(crate) fn follow_fencing(&mut self) {
+        self.storing.has_changed = true;
+        self.fencing.update_guard_waits();
+        if !self.has_memory() {
+            self.fencing.answer_withdrawals(&mut self.out);
+        }
         let is_open = |node: &_| match self.fencing_of(*node).standing {
             Standing::Lost => true,
             Standing::Unknown => !self.is_fencing_settled(),
-            Standing::Member | Standing::Fenced | Standing::Left => false,
+            Standing::Left => self.fencing.guard_waits.waits_for(*node),
+            Standing::Member | Standing::Fenced => false,
         };
         let unfenced = self.locks.fenced_nodes().filter(is_open).collect();
         let may_hold = |node: &_| {
@@ -107,7 +124,7 @@ impl Services {
         };
         let holders = self.locks.working_nodes().filter(may_hold).collect();
         self.locks.set_absent(
-            unfenced,
+            FencingFacts { unfenced, writers: self.writers(), lacks_storage: self.lacks_storage() },
             &holders,
             !self.is_syncing() && self.level >= FeatureLevel::SECOND,
         );
@@ -126,11 +143,15 @@ impl Services {
         self.groups.on_nodes_lost(&kept, &mut self.out);
         self.ports.on_nodes_lost(&kept);
         self.barriers.on_view(&kept, any_lost, &mut self.out);
-        self.fencing.on_view(info, kept.len() < info.view.members.len());
+        self.storing.on_view(info.view.id.epoch);
+        self.fencing.on_view(now, info, kept.len() < info.view.members.len());
         self.announcements.on_nodes_lost(&kept, &mut self.out);
         (self.epoch, self.level) = (info.view.id.epoch, info.level);
         let view = info.view.id;
         if self.sync.start(now, view) {
+            if self.has_memory() {
+                self.recollection.sightings = self.stored_sightings();
+            }
             let snapshots = Snapshots {
                 view,
                 barriers: self.barriers.snapshot(),
@@ -141,13 +162,14 @@ impl Services {
                 locks: self.locks.snapshot(),
                 recollection: (info.level >= FeatureLevel::SECOND)
                     .then(|| self.recollection.clone()),
+                memory: self.has_memory().then(|| self.memory()),
             };
             self.out.multicast(&Message::Snapshots(Box::new(snapshots)));
         } else {
             self.barriers.on_all_synced(kept.len(), &mut self.out);
             self.out.push(Output::Synced { view });
         }
-        self.update_absent_holders();
+        self.follow_fencing();
         debug_assert!(self.stale_entries().next().is_none(), "groups list members of the view");
     }
 
@@ -163,9 +185,13 @@ impl Services {
             Message::Announcement(it) => self.announcements.set(node, payload.slice_ref(it.0), out),
             Message::Barrier(op) => self.barriers.on_operation(node, op, out),
             Message::Fence(op) => {
+                if matches!(op.request.step, FenceStep::Guarded { .. }) {
+                    self.storing.on_report();
+                }
                 self.fencing.on_operation(sender, op, out);
-                self.update_absent_holders();
+                self.follow_fencing();
             }
+            Message::Memory(op) => self.on_memory_operation(node, op),
             Message::Lock(op) => self.locks.on_operation(node, op, out),
             Message::Group(op) => self.groups.on_operation(sender, op, &payload, out),
             Message::Port(op) => self.ports.on_operation(node, op, &payload, out),
@@ -183,7 +209,7 @@ impl Services {
         self.announcements.on_synced(&all, &mut self.out);
         self.locks.on_synced(&all);
         self.fencing.on_synced(all);
-        self.update_absent_holders();
+        self.follow_fencing();
         self.out.push(Output::Synced { view });
         for (sender, payload) in held {
             self.on_deliver(sender, payload);

@@ -34,6 +34,10 @@ pub fn node_config(
         stop_times: slow
             .filter_map(|it| Some((LockName::of_service(&it.name).ok()?, StopTime(it.stop_time))))
             .collect(),
+        unfencing: nodes()
+            .map(|node| node.id)
+            .filter(|id| fencing.is_unfenced_at_start(*id))
+            .collect(),
         cluster: cluster_config(config, id, key),
         port: config.port,
         multicast: config.multicast_group(own).is_some(),

@@ -45,6 +45,8 @@ pub struct Cluster {
     pub vote_options: VoteOptions,
     /// A node that is silent for this time is declared dead.
     pub token: Duration,
+    /// Whether the nodes get their storage by unfencing themselves.
+    pub unfences: bool,
     /// Whether hubs multicast.
     pub multicast: bool,
     /// How many links connect the hosts.
@@ -77,6 +79,7 @@ impl Cluster {
             device_poll: DEVICE_POLL,
             vote_options: VoteOptions::default(),
             token: Duration::from_millis(2000),
+            unfences: false,
             multicast: true,
             links: 1,
             passive: false,
@@ -199,6 +202,7 @@ impl Cluster {
             addresses,
             stop_times: self.stop_times.clone(),
             votes_only: Default::default(),
+            unfencing: self.votes.iter().filter(|_| self.unfences).map(|(node, _)| *node).collect(),
             fenceable: self.votes.iter().map(|(node, _)| *node).collect(),
         }
     }
@@ -231,6 +235,8 @@ impl Cluster {
             config_agreed: true,
             inherited_locks: Vec::new(),
             sightings: Vec::new(),
+            machine: 0,
+            memory: Default::default(),
             observe: true,
             keys,
         }

@@ -15,6 +15,8 @@ pub struct StoredState {
     pub vote_state: VoteState,
     /// Whether the node has no vote.
     pub abstains: bool,
+    /// What the node remembers about fencing.
+    pub memory: Vec<u8>,
 }
 
 /// How the disk behaves now.
@@ -53,6 +55,8 @@ pub struct Disk {
     write_failed: bool,
     /// The newest state that the running node could not write. It tries again.
     unwritten: Option<Store>,
+    /// The newest memory that the running node has not written yet, with its number.
+    pub(crate) unwritten_memory: Option<(u64, Vec<u8>)>,
     /// The number of the last write that began, and of the newest one that ended.
     begun: u64,
     ended: u64,
@@ -74,6 +78,7 @@ impl Default for Disk {
             integrity: StateIntegrity::Intact,
             write_failed: false,
             unwritten: None,
+            unwritten_memory: None,
             begun: 0,
             ended: 0,
         }
@@ -146,6 +151,7 @@ impl Disk {
         self.integrity = StateIntegrity::Intact;
         self.write_failed = false;
         self.unwritten = None;
+        self.unwritten_memory = None;
     }
 
     /// A write of the running node takes effect.
@@ -153,7 +159,24 @@ impl Disk {
         let incarnation = self.content.as_ref().map(|state| state.incarnation).unwrap_or_default();
         let Store { epoch_ceiling, vote_state, abstains } = store;
         let epoch_ceiling = Some(epoch_ceiling);
-        self.replace(StoredState { epoch_ceiling, incarnation, vote_state, abstains });
+        // The daemon writes the memory first.
+        let memory = self.unwritten_memory.clone().map(|(_, memory)| memory);
+        let memory =
+            memory.or_else(|| Some(self.content.as_ref()?.memory.clone())).unwrap_or_default();
+        self.replace(StoredState { epoch_ceiling, incarnation, vote_state, abstains, memory });
+    }
+
+    /// Writes the waiting memory, and returns its number. A full disk deletes the old one (FR-18).
+    pub(crate) fn write_memory(&mut self) -> Option<u64> {
+        let (number, memory) = match self.mode {
+            DiskMode::Works(_) => self.unwritten_memory.take()?,
+            DiskMode::Fails => (self.unwritten_memory.as_ref()?.0, Vec::new()),
+            DiskMode::Hangs => return None,
+        };
+        if let Some(content) = self.content.clone() {
+            self.replace(StoredState { memory, ..content });
+        }
+        Some(number)
     }
 
     fn replace(&mut self, content: StoredState) {

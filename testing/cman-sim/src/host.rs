@@ -176,6 +176,8 @@ pub struct RunningNode {
     pub reported_quorate: bool,
     /// The disk's answers that wait until the node is no longer stalled.
     pub stored: Vec<(Store, bool)>,
+    /// The number of a memory that was written, until the node is told.
+    pub remembered: Option<u64>,
     /// It was requested to leave or killed by an administrator, so a stop is expected.
     pub stop_expected: bool,
     /// Whether this incarnation has sent a `Reject`.
@@ -280,6 +282,8 @@ pub struct Host {
     pub read: Traffic,
     /// Whether the checkers look at it. Not at hosts of foreign clusters.
     pub observed: bool,
+    /// Grows when another machine takes its place (FR-16).
+    pub machine: u64,
     /// The last view in which a node of this host saw each node, as its history shows (FR-13).
     pub sightings: BTreeMap<NodeId, cman_types::Epoch>,
     /// The locks of the units that may run here, which a new daemon inherits (LK-07).
@@ -324,6 +328,7 @@ impl Host {
             read: Traffic::default(),
             observed: true,
             unit_files: BTreeSet::new(),
+            machine: 0,
             sightings: BTreeMap::new(),
         }
     }

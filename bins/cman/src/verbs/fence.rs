@@ -14,9 +14,11 @@ use crate::{
 };
 use clap::{Args, Subcommand, value_parser};
 use cman_cli::{FAILED, Failure};
+use cman_client::ipc::{ErrorCode, fencing::FORMER_MACHINE};
 use cman_config::Parsed;
 use cman_edit::{EditableFile, NewMethod, find};
 use cman_submit::Cluster;
+use cman_types::NodeId;
 use serde_json::json;
 use std::{path::Path, process::ExitCode};
 
@@ -69,6 +71,9 @@ pub(super) enum FenceVerb {
     Confirm {
         /// Name or id of the node
         node: String,
+        /// Confirm it for the machine that had this id before it was removed or replaced
+        #[arg(long, conflicts_with = "force")]
+        former: bool,
         /// Confirm although this node has no quorum
         #[arg(long)]
         force: bool,
@@ -106,7 +111,8 @@ impl FenceVerb {
                     "This switches NODE off, restarts it, or cuts it off at once.",
                 )
             }
-            Self::Confirm { node, force } => carry_out(
+            Self::Confirm { node, former: true, .. } => confirm_former(global, &node),
+            Self::Confirm { node, force, .. } => carry_out(
                 global,
                 Request { node: Some(node), ack: true, force, ..base },
                 "You declare that NODE is off. If it runs, both sides write to shared storage, and \
@@ -140,6 +146,28 @@ fn carry_out(global: &Global, request: Request, danger: &str) -> Result<(), Fail
     }
     let is_done = perform::request(request) == ExitCode::SUCCESS;
     if is_done { Ok(()) } else { Err(Failure::silent(FAILED)) }
+}
+
+/// The configuration has no name for such a machine (FR-16).
+fn confirm_former(global: &Global, id: &str) -> Result<(), Failure> {
+    let unknown = || {
+        Failure::new(
+            format!("No service waits for a former machine with the id {}.", id.escape_debug()),
+            "`cman status` shows the command with the number, if it is needed.",
+        )
+    };
+    let node = id.parse().ok().and_then(NodeId::new).ok_or_else(unknown)?;
+    global.confirm(&format!(
+        "You declare that the machine that was node {node} before is off. If it runs, both sides \
+         write to shared storage, and data is damaged."
+    ))?;
+    match global.common.connect_admin()?.record_fencing_of(node, FORMER_MACHINE, 0, "administrator")
+    {
+        Err(error) if error.code() == Some(ErrorCode::NotFound) => return Err(unknown()),
+        result => result?,
+    }
+    let text = format!("Recorded: you confirmed that the former node {node} is off.\n");
+    global.print(Answer::new(text, json!({ "schema": 1, "nodeid": node.get(), "recorded": true })))
 }
 
 fn remove(global: &Global, node: &str, method: Option<&str>) -> Result<(), Failure> {

@@ -1,5 +1,6 @@
 //! The engine thread, which runs the node, and [`EngineHandle`], by which other threads reach it.
 
+pub(crate) mod disk;
 pub(crate) mod driver;
 pub(crate) mod further_links;
 pub(crate) mod network;
@@ -80,6 +81,8 @@ pub(crate) enum EngineCommand {
     Status(oneshot::Sender<Snapshot>),
     /// The disk thread wrote the state file, or failed to.
     StateStored(VoteVersion),
+    /// The disk thread wrote the memory with this number.
+    Remembered(u64),
 }
 
 /// The state of the node at one moment.

@@ -57,9 +57,10 @@ pub(super) fn state(context: &Context, status: Status) -> FencingStatus {
             Standing::Unknown => fences_unknown && in_force.can_fence(id),
             Standing::Member if id == state.node && fencing.is_unfenced_at_start(id) => {
                 let service = details.presence.service.as_ref();
-                service.is_none_or(|problem| problem.starts_with(NOT_UNFENCED.as_bytes()))
+                node.is_awaited
+                    || service.is_none_or(|problem| problem.starts_with(NOT_UNFENCED.as_bytes()))
             }
-            _ => false,
+            _ => node.is_awaited,
         };
     }
     state

@@ -3,9 +3,10 @@
 use super::fencing::{guard_ms, name, open_fencing, sentence};
 use crate::context::Context;
 use cman_config::{Config, Fencing, GUARD_AGENT};
-use cman_ipc::status::{GUARD_NOTE, RESET_ALARM};
+use cman_ipc::status::{GUARD_NOTE, LEVEL_NOTE, RESET_ALARM};
 use cman_node::{FenceWork, NodeStatus, Status};
 use cman_services::fencing::Mark;
+use cman_types::FeatureLevel;
 
 /// A fault of a large cluster may concern all members. Only the first ones are named.
 const MEMBER_ALARMS_MAX: usize = 8;
@@ -21,6 +22,7 @@ pub(super) fn all(context: &Context, status: &Status, config: &Config) -> Vec<St
     let mut alarms = Vec::from_iter(resets.then(|| RESET_ALARM.to_owned()));
     alarms.extend(open(context, status, config));
     alarms.extend(waits_for_other(status, config));
+    alarms.extend(held_back(status, config));
     let in_force = context.configuration.state();
     let fencing = in_force.fencing();
     let needs_service = config.nodes.iter().any(|node| in_force.fences_automatically(node.id));
@@ -52,6 +54,24 @@ fn open(context: &Context, status: &Status, config: &Config) -> Vec<String> {
     }
     let own = name(status.me.node, config);
     open.take(1).map(|_| format!("{own} is cut off; the others probably go on")).collect()
+}
+
+/// What keeps fenced services from starting until an operator acts (FR-16, FR-18).
+fn held_back(status: &Status, config: &Config) -> impl Iterator<Item = String> {
+    let former = status.former_machines.iter().map(|node| {
+        format!(
+            "the machine that was node {node} before may still run a fenced service, so none \
+             starts. If it is certainly off, run `cman fence confirm --former {node}`"
+        )
+    });
+    let disks = status.awaited_disks.iter().map(|node| {
+        format!(
+            "{} cannot write its state directory, so no fenced service starts here: repair its \
+             disk, or run `systemctl stop cman` there",
+            name(*node, config)
+        )
+    });
+    former.chain(disks).take(MEMBER_ALARMS_MAX)
 }
 
 /// A guard that has stopped the programs leaves the machine running, which is no fault.
@@ -124,6 +144,12 @@ fn waits_for_other(status: &Status, config: &Config) -> Option<String> {
         "this node waits for {other}, which may act alone. If {other} is certainly off, run \
          `{command}`"
     ))
+}
+
+/// The advice to raise the feature level, where fenced services gain by it.
+pub(super) fn level_note(config: &Config) -> Option<String> {
+    let is_needed = config.services.iter().any(|service| service.fencing);
+    (is_needed && config.feature_level < FeatureLevel::THIRD).then(|| LEVEL_NOTE.to_owned())
 }
 
 /// What the guard of this node does, and what it cannot do.

@@ -280,6 +280,7 @@ fn daemon(context: &Context, status: &node::Status) -> DaemonStatus {
     let fences_on_request = context.configuration.state().fences_on_request();
     let fencing = fences_on_request.then(|| FENCES_ON_REQUEST.to_owned());
     let guard = fencing_alarms::guard_note(context, status, &context.configuration.config());
+    let level = fencing_alarms::level_note(&context.configuration.config());
     DaemonStatus {
         pid: std::process::id(),
         release: env!("CARGO_PKG_VERSION").to_owned(),
@@ -287,7 +288,15 @@ fn daemon(context: &Context, status: &node::Status) -> DaemonStatus {
         stalls: status.stalls,
         memory_locked: context.health.memory_locked,
         realtime: context.health.realtime,
-        notes: context.startup.warnings.iter().cloned().chain(fencing).chain(guard).collect(),
+        notes: context
+            .startup
+            .warnings
+            .iter()
+            .cloned()
+            .chain(fencing)
+            .chain(guard)
+            .chain(level)
+            .collect(),
         config_file: context.startup.config_file.clone(),
         state_dir: context.startup.state_dir.clone(),
     }

@@ -7,11 +7,14 @@ use crate::{
     start_error::StartError,
 };
 use cman_config::Parsed;
-use cman_io::clock;
+use cman_io::{
+    clock,
+    memory_file::{self, MEMORY_FILE},
+};
 use cman_ipc::paths::SERVICES_DIR;
 use cman_node::{Setup, Timing, WIRE_VERSIONS};
 use cman_settings::node_config;
-use cman_types::{Epoch, Salt, lock::LockName};
+use cman_types::{Epoch, Salt, hash::fnv_1a, lock::LockName};
 use std::{fs, net::SocketAddr, path::Path};
 
 /// Adds fresh random numbers to the configuration.
@@ -21,6 +24,7 @@ use std::{fs, net::SocketAddr, path::Path};
 pub(crate) fn setup(
     prepared: &Prepared,
     run_dir: &Path,
+    state_dir: &Path,
     history: &History,
 ) -> Result<Setup, StartError> {
     let Prepared { startup, state, incarnation, selection, .. } = prepared;
@@ -58,6 +62,8 @@ pub(crate) fn setup(
         config_agreed: selection.agreed,
         inherited_locks: inherited_locks(run_dir),
         sightings: sightings.into_iter().filter(|it| config.node(it.node).is_some()).collect(),
+        machine: machine(),
+        memory: memory(state_dir, state.cluster).into(),
         observe: false,
     })
 }
@@ -67,4 +73,20 @@ pub(crate) fn setup(
 fn inherited_locks(run_dir: &Path) -> Vec<LockName> {
     let files = fs::read_dir(run_dir.join(SERVICES_DIR)).into_iter().flatten().flatten();
     files.filter_map(|file| LockName::of_service(file.file_name().to_str()?).ok()).collect()
+}
+
+/// Machines without an id count as one (FR-16).
+fn machine() -> u64 {
+    fnv_1a(fs::read("/etc/machine-id").unwrap_or_default().trim_ascii())
+}
+
+/// What the last daemon has stored about fencing; empty if that is lost (FR-19).
+fn memory(state_dir: &Path, cluster: u64) -> Vec<u8> {
+    memory_file::load(state_dir, cluster).unwrap_or_else(|error| {
+        tracing::warn!(
+            "cannot use {}: {error}; this node learns from the others which nodes were fenced",
+            state_dir.join(MEMORY_FILE).display()
+        );
+        Vec::new()
+    })
 }

@@ -53,11 +53,6 @@ impl Absence {
         }
     }
 
-    /// Whether this incarnation was fenced.
-    pub(crate) fn is_fenced_as(&self, member: MemberId) -> bool {
-        self.fate == Fate::Fenced && self.last == Some(member)
-    }
-
     /// Forgets that a member fences the node, unless this is the report of that member: another one
     /// may not know the end of it (FR-05).
     pub(crate) fn reported_by(mut self, member: NodeId) -> Self {

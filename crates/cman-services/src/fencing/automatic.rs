@@ -71,6 +71,8 @@ pub enum Action {
 #[derive(Debug)]
 struct Loss {
     period: u64,
+    /// Whether a running member has seen the node.
+    was_seen: bool,
     noticed: Instant,
     /// When a node joined last since the loss, and how many joins have counted.
     joined: Option<(Instant, usize)>,
@@ -177,6 +179,7 @@ impl Automatic {
             let restart = if victim.is_restarting { self.settings.token } else { Duration::ZERO };
             let mut loss = known.unwrap_or(Loss {
                 period: victim.period,
+                was_seen: victim.incarnation != 0,
                 noticed: now + restart,
                 joined: None,
                 not_before: now,
@@ -220,7 +223,7 @@ impl Automatic {
         }
         // One of two nodes needs no quorum, but it must have lost the other one: a node that starts
         // alone may be the one that was fenced.
-        if pair.is_some() && loss.period != 0 {
+        if pair.is_some() && loss.was_seen {
             return true;
         }
         let Some(quorate) = self.quorate_since else { return false };

@@ -2,7 +2,7 @@
 
 use super::{
     AGENT_MAX, CLAIM_TIMEOUT, FenceError, FenceEvent, FenceRequest, FenceStep, Mark, Snapshot,
-    state_machine::Replicated,
+    guard_waits::GuardWaits, state_machine::Replicated,
 };
 use crate::{
     ClientEvent,
@@ -10,6 +10,7 @@ use crate::{
     output::{Outbox, Session, ViewInfo},
 };
 use bytes::Bytes;
+use cman_ipc::fencing::NOT_UNFENCED;
 use cman_types::{Instant, MemberId, NodeId};
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -27,8 +28,13 @@ struct Holder {
 /// The fencing service of one node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Fencing {
-    me: NodeId,
+    pub(super) me: NodeId,
     pub(super) state: Replicated,
+    pub(crate) guard_waits: GuardWaits,
+    /// Whether this node was unfenced since its daemon started (FR-15).
+    pub(super) is_unfenced: bool,
+    /// The guards whose withdrawal was delivered, and is not stored yet (FR-18).
+    withdrawals: Vec<(Session, FenceEvent)>,
     /// The clients that wait for the delivery of this node's operations.
     pending: BTreeMap<u64, Holder>,
     /// The nodes that clients of this node fence, and the periods in which they began.
@@ -47,6 +53,9 @@ impl Fencing {
         Self {
             me,
             state: Replicated::default(),
+            guard_waits: GuardWaits::default(),
+            is_unfenced: false,
+            withdrawals: Vec::new(),
             pending: BTreeMap::new(),
             claims: BTreeMap::new(),
             service: None,
@@ -55,7 +64,8 @@ impl Fencing {
         }
     }
 
-    pub(crate) fn on_view(&mut self, info: &ViewInfo<'_>, is_merge: bool) {
+    pub(crate) fn on_view(&mut self, now: Instant, info: &ViewInfo<'_>, is_merge: bool) {
+        self.guard_waits.on_view(now, &self.state);
         self.state.on_view(info, is_merge);
     }
 
@@ -65,6 +75,17 @@ impl Fencing {
 
     pub(crate) fn on_synced(&mut self, all: AllSnapshots) {
         self.state.on_synced(all);
+        self.guard_waits.on_synced();
+    }
+
+    pub(crate) fn update_guard_waits(&mut self) {
+        self.guard_waits.update(&self.state);
+    }
+
+    pub(crate) fn answer_withdrawals(&mut self, out: &mut Outbox) {
+        for (session, event) in self.withdrawals.drain(..) {
+            out.notify(Some(session), ClientEvent::Fence(event));
+        }
     }
 
     /// Sends a request; the client is answered when it was delivered (FR-02). A request that
@@ -137,6 +158,7 @@ impl Fencing {
     /// A report remains valid when its client is gone, but its claims end (FR-07).
     pub(crate) fn close_session(&mut self, session: Session, out: &mut Outbox) {
         self.pending.retain(|_, holder| holder.session != session);
+        self.withdrawals.retain(|(its, _)| *its != session);
         self.release(|holder| holder.session == session, out);
         self.claims.retain(|_, (holder, _)| holder.session != session);
     }
@@ -158,7 +180,7 @@ impl Fencing {
     pub(crate) fn due(&self) -> Instant {
         let claims = self.claims.values().map(|(holder, _)| holder.expires);
         let service = self.service.iter().map(|(holder, _)| holder.expires);
-        claims.chain(service).fold(self.survives_at, Instant::min)
+        claims.chain(service).fold(self.survives_at.min(self.guard_waits.due()), Instant::min)
     }
 
     /// Ends claims that were not renewed (FR-07, FR-12), and the mark of this node (FR-03).
@@ -182,7 +204,14 @@ impl Fencing {
         let FenceOperation { number, request: FenceRequest { node, step } } = operation;
         let starts = matches!(step, FenceStep::Start { .. });
         let ends = matches!(step, FenceStep::Done { .. } | FenceStep::Failed { .. });
-        let result = self.state.apply(sender, node, step);
+        let withdraws = step == FenceStep::Guarded { guard: None };
+        self.is_unfenced |= node == self.me && reports_access(&step);
+        let result = self.state.apply(sender, node, step).map_err(|error| match error {
+            FenceError::AlreadyFenced if self.guard_waits.waits_for(node) => {
+                FenceError::Running { by: self.me }
+            }
+            error => error,
+        });
         let mark = self.state.known.present.get(&node).and_then(|presence| presence.mark);
         if ends && node == self.me && mark == Some(Mark::Fenced) {
             self.survives_at = Instant::ZERO;
@@ -199,6 +228,18 @@ impl Fencing {
             _ => {}
         }
         let session = client.map(|holder| holder.session);
-        out.notify(session, ClientEvent::Fence(FenceEvent { node, result }));
+        let event = FenceEvent { node, result };
+        match session {
+            Some(session) if withdraws => self.withdrawals.push((session, event)),
+            _ => out.notify(session, ClientEvent::Fence(event)),
+        }
+    }
+}
+
+/// Whether the node of this step has its storage.
+fn reports_access(step: &FenceStep) -> bool {
+    match step {
+        FenceStep::Checked { service: Some(it) } => !it.starts_with(NOT_UNFENCED.as_bytes()),
+        step => *step == FenceStep::Unfenced,
     }
 }

@@ -84,7 +84,7 @@ impl Decision {
             now.standing == Standing::Member && now.incarnation != self.victim.incarnation
         });
         // A daemon that had ended, or was never seen, starts without the help of the agent.
-        let was_silent = !self.victim.is_restarting && self.victim.period != 0;
+        let was_silent = !self.victim.is_restarting && self.victim.incarnation != 0;
         if has_restarted && was_silent && !self.is_automatic {
             Ok(())
         } else {

@@ -1,10 +1,12 @@
 //! The replicated state of fencing. It depends only on views and delivered operations.
 
 use super::{
-    Absence, Fate, FenceError, FenceRecord, FenceStep, FenceWork, Mark, Presence, recollection,
+    Absence, FORMER_MACHINE, Fate, FenceError, FenceRecord, FenceStep, FenceWork, Mark, Presence,
+    recollection, traces::Recalled, work::Works,
 };
 use crate::{message::AllSnapshots, output::ViewInfo};
 use bytes::Bytes;
+use cman_ipc::fencing::GUARD_AGENT;
 use cman_types::{Epoch, MemberId, NodeId, NodeSet, limits::NODES_MAX};
 use cman_wire::record;
 use std::collections::BTreeMap;
@@ -31,10 +33,12 @@ record!(Snapshot {
 /// The same at all synchronized members (G-02).
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Replicated {
-    members: BTreeMap<NodeId, MemberId>,
+    pub(super) members: BTreeMap<NodeId, MemberId>,
     /// The membership period of all members: the epoch of the last view that nodes joined (FR-01).
     period: u64,
     pub(super) known: Snapshot,
+    pub(super) recalled: Recalled,
+    pub(super) works: Works,
 }
 
 impl Replicated {
@@ -47,7 +51,13 @@ impl Replicated {
         if self.members.contains_key(&node) {
             return self.period;
         }
-        self.known.absent.get(&node).map_or(0, |absence| absence.period)
+        let recalled = || self.recalled.traces.get(&node).map_or(0, |trace| trace.period);
+        self.known.absent.get(&node).map_or_else(recalled, |absence| absence.period)
+    }
+
+    /// Whether the last fencing of a node has only ended its programs.
+    pub(super) fn is_fenced_by_guard(&self, node: NodeId) -> bool {
+        self.known.records.get(&node).is_some_and(|record| record.agent == GUARD_AGENT)
     }
 
     /// Handles a view. `is_merge`: whether its members come from different views.
@@ -61,9 +71,8 @@ impl Replicated {
             self.period = info.view.id.epoch.0;
         }
         // Each member has answered the proposer of this view, so it runs.
-        for (node, member) in &self.members {
-            let absence = self.known.absent.get(node);
-            let is_back = absence.is_some_and(|it| it.is_fenced_as(*member));
+        for member in info.view.ids() {
+            let (node, is_back) = (&member.node, self.end_trace(member));
             let is_marked = self.known.present.get(node).is_some_and(|it| it.mark.is_some());
             if is_back || (is_marked && is_merge) {
                 self.known.present.entry(*node).or_default().mark = Some(Mark::Survived);
@@ -92,9 +101,9 @@ impl Replicated {
     }
 
     /// Only members have claims. A member need not be fenced, unless a client wants that. The
-    /// record of an absent node shows its fate.
-    fn normalize(&mut self) {
-        let Self { members, period, known: Snapshot { records, absent, .. } } = self;
+    /// record of an absent node shows its fate, and its work ends with it (FR-16).
+    pub(super) fn normalize(&mut self) {
+        let Self { members, period, known: Snapshot { records, absent, .. }, works, .. } = self;
         absent.retain(|node, absence| {
             if absence.claimant().is_some_and(|by| members.get(&by.node) != Some(&by)) {
                 absence.fate = Fate::default();
@@ -108,6 +117,8 @@ impl Replicated {
         for (node, record) in records.iter_mut().filter(|(node, _)| !members.contains_key(node)) {
             record.fenced = absent.get(node).is_some_and(|absence| absence.fate == Fate::Fenced);
         }
+        let is_off = |node| absent.get(&node).is_some_and(|absence| absence.work().is_none());
+        works.end(|node, work| !work.is_former && is_off(node));
     }
 
     /// Applies the request of a client of any member.
@@ -118,6 +129,10 @@ impl Replicated {
         step: FenceStep,
     ) -> Result<(), FenceError> {
         match step {
+            FenceStep::Done { period: Some(FORMER_MACHINE), .. } => {
+                let is_absent = self.member(node).is_none();
+                self.works.end(|its, work| its == node && (work.is_former || is_absent));
+            }
             FenceStep::Done { at, agent, period } => self.note(node, at, agent, period),
             FenceStep::Start { if_lost } => self.start(sender, node, if_lost)?,
             FenceStep::Failed { problem } => self.fail(sender, node, problem),
@@ -140,9 +155,10 @@ impl Replicated {
         }
     }
 
-    fn absence(&mut self, node: NodeId) -> &mut Absence {
-        let period = self.period_of(node);
-        self.known.absent.entry(node).or_insert_with(|| Absence { period, ..Absence::default() })
+    pub(super) fn absence(&mut self, node: NodeId) -> &mut Absence {
+        let (period, guard) = (self.period_of(node), self.recalled.guard(node));
+        let unknown = || Absence { period, guard, ..Absence::default() };
+        self.known.absent.entry(node).or_insert_with(unknown)
     }
 
     /// Records that a node was fenced (FR-03).
@@ -212,7 +228,9 @@ impl Replicated {
     pub(super) fn on_synced(&mut self, all: AllSnapshots) {
         self.known = Snapshot::default();
         let unaccounted = recollection::unaccounted(&all);
+        let mut memories = Vec::new();
         for (member, snapshots) in all {
+            memories.extend(snapshots.memory.map(|memory| (member, memory)));
             let Snapshot { records, absent, present, is_settled } = snapshots.fencing;
             self.known.is_settled |= is_settled;
             for (node, reported) in present {
@@ -236,12 +254,13 @@ impl Replicated {
                 self.known.absent.insert(node, Absence { period, ..Absence::default() });
             }
         }
+        self.recall(memories);
         self.normalize();
     }
 }
 
 /// Adds the reports of a member about nodes. `combine` decides between a report and an earlier one.
-fn merge<T>(
+pub(super) fn merge<T>(
     known: &mut BTreeMap<NodeId, T>,
     reports: impl IntoIterator<Item = (NodeId, T)>,
     combine: fn(T, T) -> T,

@@ -1,7 +1,7 @@
 //! Decides whether the work of holders that the table does not list has certainly ended.
 //!
-//! A node does not try to know what an absent node held: that knowledge can be lost with a restart.
-//! It assumes that each absent node held each lock.
+//! A node assumes that each absent node held each lock. What the members have stored about fenced
+//! work only adds to that.
 
 use super::{Hindrance, LockKind, LockName, LockTerms, StopTime};
 use cman_types::{FeatureLevel, Instant, NodeId, NodeSet, lock::STOP_TIME};
@@ -41,6 +41,8 @@ pub struct LockRules {
     pub working: NodeSet,
     /// The nodes that can be fenced.
     pub fenceable: NodeSet,
+    /// The nodes that get their storage by unfencing themselves.
+    pub unfencing: NodeSet,
     /// The locks of the services whose stop time is longer than the usual one.
     pub stop_times: BTreeMap<LockName, StopTime>,
     /// Both nodes, if each has quorum without the other (`two_node`).
@@ -54,6 +56,7 @@ impl Default for LockRules {
             version: 0,
             working: NodeSet::default(),
             fenceable: NodeSet::default(),
+            unfencing: NodeSet::default(),
             stop_times: BTreeMap::new(),
             pair: None,
         }
@@ -73,6 +76,17 @@ impl LockRules {
     }
 }
 
+/// What the fencing record says to the locks.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(crate) struct FencingFacts {
+    /// The absent nodes that are not known to be off.
+    pub(crate) unfenced: NodeSet,
+    /// The fenced work that may run on absent machines (FR-16).
+    pub(crate) writers: Vec<(NodeId, LockName)>,
+    /// Whether this node is without its storage (FR-15).
+    pub(crate) lacks_storage: bool,
+}
+
 /// What one node knows about the past.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Gate {
@@ -83,8 +97,7 @@ pub(super) struct Gate {
     pub(super) leased_until: Instant,
     /// When a view last left out a node.
     pub(super) lost_at: Instant,
-    /// The absent nodes that are not known to be off.
-    pub(super) unfenced: NodeSet,
+    pub(super) fencing: FencingFacts,
     /// The absent nodes on which a unit may run, and since when each is absent (LK-12).
     pub(super) possible_holders: BTreeMap<NodeId, Instant>,
     /// Whether the view is synced, and its level has locks.
@@ -99,6 +112,15 @@ impl Gate {
         Some(if is_heir { since } else { since.max(self.lost_at) } + wait_after_loss(kind))
     }
 
+    /// The nodes for whose fencing a request waits (LK-05, FR-16).
+    fn awaited(&self, name: &LockName, kind: LockKind) -> NodeSet {
+        let FencingFacts { unfenced, writers, .. } = &self.fencing;
+        let configured = self.rules.fenced_for(kind).into_iter().flat_map(NodeSet::iter);
+        let lost = configured.filter(|node| unfenced.contains(*node));
+        let writers = writers.iter().filter(|(_, its)| kind == LockKind::FencedUnit || its == name);
+        lost.chain(writers.map(|(node, _)| *node)).collect()
+    }
+
     /// Why a request of `node` may not start its work now.
     pub(super) fn hindrance(
         &self,
@@ -111,11 +133,9 @@ impl Gate {
         if self.rules.lacks_fencing(kind, node) {
             return Some(Hindrance::NoFencing);
         }
-        let fenced = self.rules.fenced_for(kind).filter(|_| self.is_open && !is_heir);
-        let open = fenced.into_iter().flat_map(NodeSet::iter);
-        let open: Vec<NodeId> = open.filter(|node| self.unfenced.contains(*node)).collect();
-        if !open.is_empty() {
-            return Some(Hindrance::Fencing(open));
+        let open = self.awaited(name, kind);
+        if self.is_open && !is_heir && !open.is_empty() {
+            return Some(Hindrance::Fencing(open.iter().collect()));
         }
         let may_run = !is_heir && self.stopped_at(name).is_some_and(|at| now < at);
         (now < opens_at || may_run || !self.is_open).then_some(Hindrance::Waiting)

@@ -1,9 +1,11 @@
 //! The requests of this node's clients, from the request to the release.
 
+mod fenced_units;
+
 use super::{
     Entry, Grant, Hindrance, LockError, LockEvent, LockKind, LockName, LockOperation, LockOutcome,
     LockRequest, LockRules, LockTerms, MoveTarget,
-    gate::{Gate, wait_without_keeper},
+    gate::{FencingFacts, Gate, wait_without_keeper},
     rivals::Rivals,
     table::Table,
 };
@@ -18,6 +20,7 @@ use cman_types::{
     lock::{NOTE_BYTES_MAX, REQUESTS_MAX},
 };
 use core::time::Duration;
+use fenced_units::FencedUnits;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A request that could take a free lock leaves it to the first one for this time, which is longer
@@ -35,6 +38,8 @@ struct Own {
     phase: Phase,
     /// Set while it could take the lock, if another request did not come first.
     overtakes_at: Option<Instant>,
+    /// Set while it is no candidate only because this node lacks its storage.
+    note_as_candidate: Option<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -63,6 +68,7 @@ pub(crate) struct Locks {
     pub(super) table: Table,
     pub(super) gate: Gate,
     rivals: Rivals,
+    units: FencedUnits,
     own: BTreeMap<u64, Own>,
     /// The numbers of the requests that have a client.
     numbers: BTreeMap<(Session, u64), u64>,
@@ -85,6 +91,7 @@ impl Locks {
             table: Table::default(),
             gate: Gate::default(),
             rivals: Rivals::default(),
+            units: FencedUnits::default(),
             own: BTreeMap::new(),
             numbers: BTreeMap::new(),
             last_number: 0,
@@ -112,12 +119,12 @@ impl Locks {
     /// `is_open`: whether the view is synced, and its level has locks.
     pub(crate) fn set_absent(
         &mut self,
-        unfenced: NodeSet,
+        fencing: FencingFacts,
         possible_holders: &NodeSet,
         is_open: bool,
     ) {
         self.gate.set_possible_holders(possible_holders.iter());
-        (self.gate.unfenced, self.gate.is_open) = (unfenced, is_open);
+        (self.gate.fencing, self.gate.is_open) = (fencing, is_open);
         self.examine_all();
     }
 
@@ -161,7 +168,10 @@ impl Locks {
     fn add(&mut self, client: Option<(Session, u64)>, terms: LockTerms, phase: Phase) -> u64 {
         self.last_number += 1;
         self.numbers.extend(client.map(|client| (client, self.last_number)));
-        self.own.insert(self.last_number, Own { client, terms, phase, overtakes_at: None });
+        self.own.insert(
+            self.last_number,
+            Own { client, terms, phase, overtakes_at: None, note_as_candidate: None },
+        );
         self.last_number
     }
 
@@ -383,6 +393,10 @@ impl Locks {
         })
     }
 
+    pub(crate) const fn rules(&self) -> &LockRules {
+        &self.gate.rules
+    }
+
     /// The nodes that may run programs.
     pub(crate) fn working_nodes(&self) -> impl Iterator<Item = NodeId> {
         self.gate.rules.working.iter()
@@ -449,11 +463,13 @@ impl Locks {
             self.changed.extend(self.own.values().map(|own| own.terms.name.clone()));
         }
         while let Some(name) = self.changed.pop_first() {
+            self.note_holding(&name);
             let entries = self.table.of(&name);
             let first = entries.first().map(|first| (first.node, first.number));
             let own = entries.iter().filter(|entry| entry.node == self.me);
             for entry in own.cloned().collect::<Vec<_>>() {
                 let ahead = first.filter(|first| *first != (entry.node, entry.number));
+                self.follow_storage(&entry, out);
                 self.examine_rivals(now, &entry, out);
                 self.examine(now, &entry, ahead.map(|(node, _)| node), out);
             }
@@ -490,7 +506,9 @@ impl Locks {
             Some(Phase::Taking) if entry.token.is_some() => {
                 self.examine_waiting(now, entry, ahead, out);
             }
-            Some(Phase::Holding { is_revoked: false }) if entry.is_revoked || self.is_leaving => {
+            Some(Phase::Holding { is_revoked: false })
+                if entry.is_revoked || self.is_leaving || self.lacks_storage(entry.terms.kind) =>
+            {
                 self.set_phase(number, Phase::Holding { is_revoked: true });
                 self.notify(number, LockOutcome::Revoked, out);
             }
@@ -524,6 +542,7 @@ impl Locks {
         let (number, terms) = (entry.number, &entry.terms);
         let hindrance = ahead.map(Hindrance::Held).or(self.hindrance(now, terms, entry.is_heir));
         match (hindrance, entry.token, self.tenure()) {
+            (None, Some(_), Some(_)) if !entry.is_revoked && self.is_unstored(entry) => {}
             (None, Some(token), Some(tenure)) if !entry.is_revoked => {
                 self.set_phase(number, Phase::Holding { is_revoked: false });
                 self.notify(
@@ -561,7 +580,8 @@ impl Locks {
 
     fn hindrance(&self, now: Instant, terms: &LockTerms, is_heir: bool) -> Option<Hindrance> {
         let leaving = self.is_leaving.then_some(Hindrance::Leaving);
-        leaving.or_else(|| self.gate.hindrance(now, self.me, terms, is_heir))
+        let no_storage = self.lacks_storage(terms.kind).then_some(Hindrance::Waiting);
+        leaving.or_else(|| self.gate.hindrance(now, self.me, terms, is_heir)).or(no_storage)
     }
 
     /// Names the present stretch of quorum, also among the daemons of one boot (LK-03).

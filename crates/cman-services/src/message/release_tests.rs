@@ -68,6 +68,7 @@ pub(crate) fn empty_snapshots() -> Snapshots {
         announcement: Bytes::new(),
         locks: Vec::new(),
         recollection: None,
+        memory: None,
     }
 }
 

@@ -46,6 +46,7 @@ fn snapshots() -> Snapshots {
         announcement: "value".into(),
         locks: Vec::new(),
         recollection: None,
+        memory: None,
     }
 }
 

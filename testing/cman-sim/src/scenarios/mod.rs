@@ -41,6 +41,7 @@ mod undecided_votes;
 mod view_ends;
 mod votes;
 mod witness;
+mod writers;
 
 use cman_types::Prng;
 
@@ -114,6 +115,7 @@ pub fn all() -> Vec<Scenario> {
         fencing::all(),
         guards::all(),
         locks::all(),
+        writers::all(),
         paths::all(),
         links::all(),
         multicast::all(),

@@ -89,6 +89,8 @@ enum ScheduledEvent {
     Awake { host: usize },
     /// A disk has written, or failed to.
     Written(Box<DiskReply>),
+    /// The disk of this host has written the memory of its node.
+    MemoryWritten(usize),
     /// A disk has written a configuration, or failed to.
     ConfigWritten(Box<ConfigWrite>),
     /// Something is done to the world.
@@ -109,6 +111,7 @@ impl ScheduledEvent {
             | Self::Awake { host }
             | Self::Poll { host }
             | Self::SendMessages { host } => Some(*host),
+            Self::MemoryWritten(host) => Some(*host),
             Self::Written(written) => Some(written.host),
             Self::ConfigWritten(write) => Some(write.host),
             Self::Action { .. } | Self::Witness(_) => None,
@@ -421,6 +424,7 @@ impl World {
         match happening {
             ScheduledEvent::Arrive { host, datagram } => self.arrive(host, &datagram),
             ScheduledEvent::Awake { host } => self.awake(host),
+            ScheduledEvent::MemoryWritten(host) => self.handle_memory_written(host),
             ScheduledEvent::Written(written) => self.handle_disk_reply(&written),
             ScheduledEvent::ConfigWritten(write) => self.handle_config_written(*write),
             ScheduledEvent::Action { generation, action } => {
@@ -668,6 +672,10 @@ impl World {
         running.node.handle_drained(local);
         if running.node.poll_timeout().is_some_and(|at| at <= local) {
             running.node.handle_timeout(local);
+        }
+        if let Some(number) = running.remembered.take() {
+            // It is possible in every state.
+            let _never = running.node.handle_command(local, Command::Remembered { number });
         }
         for (store, ok) in core::mem::take(&mut running.stored) {
             if ok {

@@ -78,6 +78,10 @@ impl World {
                 Event::Device { text, .. } => self.handle_device(index, &text),
                 Event::DeviceAsked { ballot, .. } => self.report_ring(index, ballot),
                 Event::Store(store) => self.write(index, store),
+                Event::Remember { number, memory } => {
+                    self.hosts[index].disk.unwritten_memory = Some((number, memory.into()));
+                    self.write_memory(index);
+                }
                 Event::LastWill(will) => self.hosts[index].last_will = Some(will),
                 Event::Notice { warning, text, .. } => self
                     .log(index, || format!("{}: {text}", if warning { "warns" } else { "notes" })),

@@ -59,6 +59,8 @@ impl World {
                 .iter()
                 .map(|(&node, &epoch)| Sighting { node, epoch })
                 .collect(),
+            machine: host.machine,
+            memory: content.map(|content| content.memory.clone().into()).unwrap_or_default(),
             inherited_locks: host.unit_files.iter().cloned().collect(),
             ..host.cluster.setup(host.node, index, keys, &birth)
         };
@@ -138,6 +140,7 @@ fn running_node(node: Node, host: &Host, me: MemberId, now: Real) -> RunningNode
         views: 0,
         reported_quorate: false,
         stored: Vec::new(),
+        remembered: None,
         stop_expected: false,
         has_rejected: false,
         leaving: false,

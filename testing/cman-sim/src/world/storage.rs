@@ -25,6 +25,25 @@ impl World {
         if let Some(store) = self.hosts[index].disk.set_mode(mode) {
             self.write(index, store);
         }
+        self.write_memory(index);
+    }
+
+    /// The disk of a host begins to write the memory of its node, if one waits.
+    pub(super) fn write_memory(&mut self, index: usize) {
+        let disk = &self.hosts[index].disk;
+        let latency = if let DiskMode::Works(it) = disk.mode() { it } else { USUAL_LATENCY };
+        if disk.unwritten_memory.is_some() {
+            self.queue.push(self.now + nanos(latency), ScheduledEvent::MemoryWritten(index));
+        }
+    }
+
+    pub(super) fn handle_memory_written(&mut self, index: usize) {
+        let host = &mut self.hosts[index];
+        let Some(running) = &mut host.running else { return };
+        running.remembered = host.disk.write_memory().or(running.remembered);
+        if !self.is_stalled(index) {
+            self.wake(index);
+        }
     }
 
     /// The node of a host writes its state to disk.

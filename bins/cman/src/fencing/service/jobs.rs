@@ -68,7 +68,7 @@ impl Jobs<'_> {
         if claim.take().is_err() || claim.check(Moment::Before).is_err() {
             return false;
         }
-        let is_unknown = decision.victim().period == 0;
+        let is_unknown = decision.victim().incarnation == 0;
         let why = if is_unknown { "has not joined since the cluster started" } else { "was lost" };
         self.messages.write(&format!("{} {why}, and is fenced now.", target.node.name));
         let mut work = self.work(&target, self.messages);

@@ -73,6 +73,10 @@ impl NodeDriver {
                 let _never = self.run_command(now, Command::SetLinks(links));
             }
             EngineCommand::InterfaceRecreated(interface) => self.rejoin_multicast(&interface),
+            EngineCommand::Remembered(number) => {
+                // It is possible in every state.
+                let _never = self.run_command(now, Command::Remembered { number });
+            }
             EngineCommand::StateStored(stored) => {
                 self.record(now, &Record::Stored(stored));
                 self.node.handle_stored(now, stored);

@@ -8,6 +8,7 @@ use crate::{
     companion::Companion,
     engine::{
         EngineCommand, EngineControl, Outcome,
+        disk::Stored,
         network::Network,
         requests::dispatcher::{ReadBudget, RequestDispatcher},
         transmit::{Deferred, Transmitter, io_lane},
@@ -49,7 +50,9 @@ pub(crate) struct NodeDriver {
     pub(crate) lease: Arc<LeaseWriter>,
     /// `None` if the system refused it.
     pub(crate) companion: Option<Companion>,
-    pub(crate) disk: DiskThread,
+    pub(crate) disk: DiskThread<Stored>,
+    /// What the disk thread was given last.
+    pub(crate) stored: Stored,
     pub(crate) recorder: Arc<Mutex<Recorder>>,
     /// Whether outputs of the node are recorded, too.
     pub(crate) record_outputs: bool,
@@ -301,7 +304,7 @@ fn lock(recorder: &Mutex<Recorder>) -> MutexGuard<'_, Recorder> {
 /// Waits until the last state is on disk. Returns false on timeout. The command queue is closed
 /// first: waiting clients receive an error at once, and the disk thread, which reports each write
 /// through this queue, cannot block on it.
-fn finish_disk_writes(commands: Receiver<EngineCommand>, disk: DiskThread) -> bool {
+fn finish_disk_writes(commands: Receiver<EngineCommand>, disk: DiskThread<Stored>) -> bool {
     drop(commands);
     disk.finish(DISK_TIMEOUT)
 }
@@ -323,8 +326,8 @@ mod tests {
         let question = || EngineCommand::Status(oneshot::channel().0);
         questions.send(question()).unwrap();
         let (wrote, written) = channel();
-        let store = move |state: &StoredState| {
-            wrote.send(state.epoch_ceiling).unwrap();
+        let store = move |stored: &Stored| {
+            wrote.send(stored.state.as_ref().unwrap().1.epoch_ceiling).unwrap();
             Ok::<_, Infallible>(())
         };
         // The daemon does the same.
@@ -334,9 +337,9 @@ mod tests {
             incarnation: Incarnation(1),
             ..StoredState::default()
         };
-        disk.submit(state(1));
+        disk.submit(Stored { state: Some((1, state(1))), memory: None });
         assert_eq!(written.recv().unwrap(), Epoch(1));
-        disk.submit(state(2));
+        disk.submit(Stored { state: Some((2, state(2))), memory: None });
         let (end, ended) = channel();
         thread::spawn(move || end.send(finish_disk_writes(commands, disk)));
         assert_eq!(ended.recv_timeout(DISK_TIMEOUT * 2), Ok(true));

@@ -4,7 +4,7 @@ use super::NodeDriver;
 use crate::engine::{EngineEvent, FencingStep, Outcome};
 use cman_io::state_file::{FirstReleaseVotes, StoredState};
 use cman_ipc::Message;
-use cman_node::{Event, FenceWork, LastWill};
+use cman_node::{Event, FenceWork, LastWill, Store};
 use cman_record::Record;
 use cman_types::NodeId;
 
@@ -26,15 +26,11 @@ impl NodeDriver {
                     let votes_kept = self.node.votes_kept().map(str::to_owned);
                     return Some(votes_kept.map_or(Outcome::Left, Outcome::LeftWithVotes));
                 }
-                Event::Store(store) => self.disk.submit(StoredState {
-                    cluster: self.cluster,
-                    epoch_ceiling: store.epoch_ceiling,
-                    incarnation: self.incarnation,
-                    vote_state: store.vote_state,
-                    first_release: FirstReleaseVotes::default(),
-                    abstains: store.abstains,
-                    boot_id: self.boot_id.clone(),
-                }),
+                Event::Store(store) => self.store(store),
+                Event::Remember { number, memory } => {
+                    self.stored.memory = Some((number, memory));
+                    self.disk.submit(self.stored.clone());
+                }
                 Event::LastWill(LastWill { bytes, to }) => {
                     if let Some(companion) = &self.companion {
                         let to = to.into_iter().map(|address| self.network.scope(address));
@@ -58,6 +54,19 @@ impl NodeDriver {
                 event => self.forward_event(event),
             }
         }
+    }
+
+    fn store(&mut self, store: Store) {
+        self.stored.set_state(StoredState {
+            cluster: self.cluster,
+            epoch_ceiling: store.epoch_ceiling,
+            incarnation: self.incarnation,
+            vote_state: store.vote_state,
+            first_release: FirstReleaseVotes::default(),
+            abstains: store.abstains,
+            boot_id: self.boot_id.clone(),
+        });
+        self.disk.submit(self.stored.clone());
     }
 
     fn forward_event(&mut self, event: Event) {

@@ -260,7 +260,7 @@ fn a_requested_agent_ends_when_a_daemon_that_had_ended_is_back() {
 #[test]
 fn one_of_two_nodes_that_starts_alone_waits_for_an_administrator() {
     let mut run = Run::pair(0);
-    run.set(2, Standing::Lost).period = 0;
+    run.set(2, Standing::Lost).incarnation = 0;
     run.quiet(99);
     run.set(2, Standing::Fenced);
     assert_eq!(run.after(0), Action::ActAlone);

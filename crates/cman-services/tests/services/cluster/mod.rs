@@ -426,6 +426,7 @@ impl Cluster {
                 Output::Multicast { payload, .. } => node.queue.push_back(payload),
                 // Tests that need this event read it from the services.
                 Output::Announced { .. } => {}
+                Output::Remember { .. } => panic!("these tests keep no memory"),
                 Output::Evict { nodes } => node.evicted.extend(nodes.iter()),
                 Output::LockConflict(conflict) => panic!("{conflict:?}"),
                 Output::Spare { node: spared } => node.evicted.retain(|it| *it != spared),

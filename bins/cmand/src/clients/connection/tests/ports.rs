@@ -48,6 +48,7 @@ impl Alone {
                 }
                 Output::Group { .. }
                 | Output::Evict { .. }
+                | Output::Remember { .. }
                 | Output::Spare { .. }
                 | Output::LockConflict(_)
                 | Output::Announced { .. }

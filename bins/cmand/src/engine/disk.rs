@@ -1,0 +1,74 @@
+//! Writes what the node stores, on the disk thread, and tells the node.
+
+use super::{EngineCommand, EngineHandle};
+use crate::state_dir::{StateDir, StateDirError, StateWriter};
+use bytes::Bytes;
+use cman_io::{disk_thread::DiskThread, state_file::StoredState};
+use std::io;
+
+/// The newest of each thing that the node has wanted on the disk, with the number of the request.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Stored {
+    pub(crate) memory: Option<(u64, Bytes)>,
+    pub(crate) state: Option<(u64, StoredState)>,
+}
+
+impl Stored {
+    pub(crate) fn set_state(&mut self, state: StoredState) {
+        self.state = Some((self.state.as_ref().map_or(0, |(number, _)| number + 1), state));
+    }
+}
+
+struct Disk {
+    writer: StateWriter,
+    engine: EngineHandle,
+    cluster: u64,
+    written: Stored,
+}
+
+impl Disk {
+    /// The memory comes first: a majority by new votes must know what the old one knew (FR-19).
+    fn write(&mut self, wanted: &Stored) -> Result<(), StateDirError> {
+        let memory = self.write_memory(wanted);
+        if let Some((_, state)) = &wanted.state
+            && wanted.state != self.written.state
+        {
+            self.writer.store(state)?;
+            self.written.state.clone_from(&wanted.state);
+            self.engine.send_blocking(EngineCommand::StateStored(state.vote_state.version));
+        }
+        memory
+    }
+
+    /// An outdated memory is worse than none (FR-18).
+    fn write_memory(&mut self, wanted: &Stored) -> Result<(), StateDirError> {
+        let new = wanted.memory.as_ref().filter(|_| wanted.memory != self.written.memory);
+        let Some((number, memory)) = new else { return Ok(()) };
+        let result = self.writer.remember(self.cluster, memory);
+        if result.is_ok() || self.writer.forget().is_ok() {
+            self.engine.send_blocking(EngineCommand::Remembered(*number));
+        }
+        result.map(|()| self.written.memory.clone_from(&wanted.memory))
+    }
+}
+
+/// Starts the thread. `cluster` is the hash of the cluster's name.
+pub(crate) fn start(
+    state_dir: &StateDir,
+    cluster: u64,
+    engine: EngineHandle,
+) -> io::Result<DiskThread<Stored>> {
+    let mut disk = Disk { writer: state_dir.writer(), engine, cluster, written: Stored::default() };
+    let status = state_dir.status();
+    let report = move |result: Result<Stored, StateDirError>| {
+        let problem = result.err().map(|error| error.to_string());
+        match (status.set(problem.clone()), problem) {
+            (false, _) => {}
+            (true, None) => tracing::info!("the state directory can be written again"),
+            (true, Some(it)) => {
+                tracing::warn!("{it}; continuing without stored state, and trying again");
+            }
+        }
+    };
+    DiskThread::spawn(move |wanted| disk.write(wanted), report)
+}

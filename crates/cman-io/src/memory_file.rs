@@ -1,0 +1,75 @@
+//! What a member remembers about fencing (FR-16): one file, replaced atomically.
+//!
+//! It has the line `cman-memory-1`, the hash of the cluster's name (8), the content, and the CRC-32
+//! of all that (4). It is apart from the state file, so that earlier releases can read that one.
+
+use crate::{regular_file, replace_file};
+use std::{
+    fs::{self, File},
+    io,
+    path::Path,
+};
+
+/// The name of the file in the state directory.
+pub const MEMORY_FILE: &str = "fencing";
+
+const HEAD: &[u8] = b"cman-memory-1\n";
+/// The content has to fit into a message.
+const FILE_BYTES_MAX: u64 = 1 << 23;
+
+/// Reads the content. It is empty without a file, or with that of another cluster.
+///
+/// # Errors
+/// The file cannot be read, is damaged, or has another format.
+pub fn load(dir: &Path, cluster: u64) -> io::Result<Vec<u8>> {
+    let read = regular_file::read(&dir.join(MEMORY_FILE), FILE_BYTES_MAX);
+    let Some(bytes) = regular_file::if_exists(read)? else { return Ok(Vec::new()) };
+    let body = bytes
+        .split_last_chunk()
+        .filter(|(body, checksum)| crc32fast::hash(body).to_be_bytes() == **checksum)
+        .and_then(|(body, _)| body.strip_prefix(HEAD))
+        .ok_or_else(|| io::Error::other("it is damaged, or has the format of a later release"))?;
+    Ok(body.strip_prefix(&cluster.to_be_bytes()).unwrap_or_default().to_vec())
+}
+
+/// Writes the content, and waits for the disk.
+///
+/// # Errors
+/// The file system refuses.
+pub fn store(dir: &Path, cluster: u64, content: &[u8]) -> io::Result<()> {
+    let mut bytes = [HEAD, &cluster.to_be_bytes(), content].concat();
+    bytes.extend(crc32fast::hash(&bytes).to_be_bytes());
+    replace_file::write(&dir.join(MEMORY_FILE), &bytes, 0o600)
+}
+
+/// Makes sure that no start finds a file, and waits for the disk. That works on a full disk.
+///
+/// # Errors
+/// The file system refuses.
+pub fn forget(dir: &Path) -> io::Result<()> {
+    regular_file::if_exists(fs::remove_file(dir.join(MEMORY_FILE)))?;
+    File::open(dir)?.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_intact_file_of_the_cluster_is_read() {
+        let dir = tempfile::tempdir().unwrap();
+        let (dir, path) = (dir.path(), dir.path().join(MEMORY_FILE));
+        store(dir, 5, b"content").unwrap();
+        assert_eq!(load(dir, 5).unwrap(), b"content");
+        assert_eq!(load(dir, 6).unwrap(), b"");
+        let good = fs::read(&path).unwrap();
+        for at in 0..good.len() {
+            let mut bytes = good.clone();
+            bytes[at] ^= 1;
+            fs::write(&path, bytes).unwrap();
+            load(dir, 5).unwrap_err();
+        }
+        forget(dir).unwrap();
+        assert_eq!(load(dir, 5).unwrap(), b"");
+    }
+}
