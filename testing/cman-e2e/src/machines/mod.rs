@@ -79,6 +79,7 @@ const START: &str = r#"
     for group in ${groups:-}; do echo $$ >"$group/cgroup.procs"; done
     mount -t overlay overlay -o "lowerdir=$1,upperdir=$2/changes,workdir=$2/work" "$2/root"
     exec systemd-nspawn --quiet --register=no --keep-unit --capability=all --boot \
+        ${SHARED:+"--bind=$SHARED:/mnt/shared"} \
         --directory="$2/root" --machine="$3" --network-namespace-path="/run/netns/$4""#;
 
 /// The environment of commands.
@@ -148,6 +149,18 @@ impl Machines {
         self.lab.directory().join(Lab::name(machine))
     }
 
+    /// Machines that boot from now on have the same directory as `/mnt/shared`.
+    ///
+    /// # Errors
+    /// It cannot be created.
+    pub fn share_directory(&self) -> Result<()> {
+        Ok(fs::create_dir(self.shared())?)
+    }
+
+    fn shared(&self) -> PathBuf {
+        self.lab.directory().join("shared")
+    }
+
     /// Starts those of these machines that are off, and waits until all have booted.
     ///
     /// # Errors
@@ -180,6 +193,7 @@ impl Machines {
             .args([&self.base, &directory])
             .args([format!("{}-{name}", self.lab.prefix()), namespace])
             .envs(layout)
+            .envs(self.shared().exists().then(|| ("SHARED", self.shared())))
             .stdin(Stdio::null())
             .stdout(console.try_clone()?)
             .stderr(console)

@@ -15,6 +15,7 @@ mod quorum_device;
 mod removal;
 mod service;
 mod setup;
+mod survivor;
 mod units;
 mod upgrade;
 

@@ -1,0 +1,59 @@
+//! A pair with a witness and guards needs no person after a boot (FR-19).
+
+use crate::{SOON, handbook::FAKE_WATCHDOG, wait_for_members};
+use anyhow::{Context, Result};
+use cman_e2e::{
+    conf::Conf,
+    lab::Lab,
+    machines::{BASE, Machines, PACKAGE, from_environment},
+};
+
+const PAIR: [usize; 2] = [1, 2];
+
+const PREPARE: &str = r"echo f /dev/watchdog >/etc/tmpfiles.d/fake.conf
+printf '[Service]\nExecStart=sleep infinity\n' >/etc/systemd/system/database.service
+systemctl daemon-reload; systemctl enable --now cman";
+
+const SET_UP: &str = "set -ex
+cman witness add file:///mnt/shared/pair
+cman --yes fence watchdog pacemakerd
+cman service add db --unit database --nodes n1,n2
+cman status | grep 'cman config level 3'
+cman config level 3
+! cman status | grep 'cman config level 3'";
+
+fn runs_on(machines: &Machines, node: usize) -> Result<()> {
+    let report = || machines.run(node, "cman status; journalctl -b -n 60").unwrap_or_default();
+    machines.repeat(node, "systemctl is-active database", SOON).with_context(report)
+}
+
+#[test]
+fn the_service_returns_after_a_power_failure_and_after_a_boot_of_the_survivor() -> Result<()> {
+    let machines = Machines::new(Lab::new(2)?, &from_environment(BASE)?);
+    machines.share_directory()?;
+    machines.boot(&PAIR)?;
+    machines.run_on(&PAIR, "systemctl mask --no-reload --now corosync")?;
+    machines.install(&PAIR, &from_environment(PACKAGE)?)?;
+    machines.configure(&Conf::new(2))?;
+    machines.run_on(&PAIR, &format!("{FAKE_WATCHDOG}\n{PREPARE}"))?;
+    wait_for_members(&machines, 2)?;
+    machines.run(1, SET_UP)?;
+    // Each grant waits for the disk of the other node.
+    for node in [2, 1] {
+        machines.repeat(1, &format!("cman service move db n{node}"), SOON)?;
+        runs_on(&machines, node)?;
+    }
+
+    // n1 must not take the witness in the moment that it outlives n2.
+    machines.run(1, "systemctl kill --signal=STOP cman-witness")?;
+    machines.cut_power(2)?;
+    machines.cut_power(1)?;
+    machines.boot(&[2])?;
+    runs_on(&machines, 2)?;
+    machines.run(2, "cman log | grep 'n1 was fenced by fence_cman'")?;
+
+    machines.shut_down(2)?;
+    machines.boot(&[2])?;
+    runs_on(&machines, 2)?;
+    machines.run(2, "cman --yes fence confirm --former 1 2>&1 | grep 'No service waits'").map(drop)
+}
