@@ -5,7 +5,7 @@ use crate::{
     configuration::Configuration,
     context::{Clients, Context, StartupInfo},
     engine::{
-        EngineCommand, EngineHandle, Outcome, disk,
+        EngineHandle, Outcome, disk,
         driver::NodeDriver,
         peers, record_file,
         requests::{dispatcher::RequestDispatcher, inbox::Inbox, outbox::Outbox},
