@@ -53,6 +53,11 @@ pub(crate) trait Supervisor {
     fn is_victim_absent(&self) -> bool {
         false
     }
+
+    /// Whether the agent runs on after a signal, and after the end of the calling program.
+    fn must_finish(&self) -> bool {
+        false
+    }
 }
 
 impl<F: FnMut(Moment) -> Result<(), String>> Supervisor for F {
@@ -123,13 +128,14 @@ pub(crate) struct Run<'a> {
 impl Run<'_> {
     /// Runs the agent to its end, and returns what it printed.
     pub(crate) fn execute(&self, signals: &Signals) -> (Outcome, Printed) {
-        self.execute_within(signals, &mut always, || self.limit)
+        self.execute_within(Some(signals), &mut always, || self.limit)
     }
 
     /// The same for an agent that may need longer than the limit: `longer` returns another one.
+    /// Without `signals`, no signal ends it.
     pub(crate) fn execute_within(
         &self,
-        signals: &Signals,
+        signals: Option<&Signals>,
         supervisor: &mut dyn Supervisor,
         longer: impl FnOnce() -> Duration,
     ) -> (Outcome, Printed) {
@@ -173,7 +179,7 @@ impl Run<'_> {
     fn watch(
         &self,
         (group, mut child, mut output): (ProcessGroup, Child, PipeReader),
-        signals: &Signals,
+        signals: Option<&Signals>,
         supervisor: &mut dyn Supervisor,
         longer: impl FnOnce() -> Duration,
         printed: &mut Printed,
@@ -182,13 +188,14 @@ impl Run<'_> {
         let ended = pidfd_open(pid, PidfdFlags::empty())?;
         let (start, mut limit, mut longer) = (Instant::now(), self.limit, Some(longer));
         let (mut is_open, mut next_check) = (true, start + CHECK_INTERVAL);
+        let signals = signals.map_or(ended.as_fd(), AsFd::as_fd);
         let outcome = loop {
             // A closed pipe is always readable.
             let source = if is_open { output.as_fd() } else { ended.as_fd() };
             let [has_ended, _, interrupted] =
-                wait_for([ended.as_fd(), source, signals.as_fd()], next_check)?;
+                wait_for([ended.as_fd(), source, signals], next_check)?;
             is_open = is_open && read_available(&mut output, printed)?;
-            if has_ended {
+            if has_ended || interrupted && child.try_wait()?.is_some() {
                 return Ok(Outcome::Ended(child.wait()?));
             }
             if interrupted {

@@ -77,13 +77,15 @@ impl Work<'_> {
             Some(_) => run.limit,
             None => limit_of(device, describe(device, self.signals).as_ref()),
         };
-        let mut supervisor = |moment| match self.caller {
+        let (signals, caller) =
+            if supervisor.must_finish() { (None, None) } else { (Some(self.signals), self.caller) };
+        let mut supervisor = |moment| match caller {
             Some(caller) if caller != parent_id() => {
                 Err("the calling program has ended".to_owned())
             }
             _ => supervisor.check(moment),
         };
-        let (outcome, printed) = run.execute_within(self.signals, &mut supervisor, longer);
+        let (outcome, printed) = run.execute_within(signals, &mut supervisor, longer);
         step.end(&outcome, without_secrets(&printed, device), start.elapsed());
         let is_answer = step.action.as_deref() == Some("status")
             && matches!(&outcome, Outcome::Ended(status) if status.code() == Some(2));

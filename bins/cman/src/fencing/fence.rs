@@ -12,8 +12,23 @@ use cman_cli::Failure;
 use cman_config::{FenceDevice, FenceMethod};
 use std::{collections::BTreeMap, fs, path::Path, time::Instant};
 
+const NOT_FENCED: &str = "is not fenced, but has a device that";
+
 /// The default actions of the agents that have described themselves, by their names.
 type UsualActions = BTreeMap<String, Option<String>>;
+
+/// Supervises the steps that give a node its power back: it only renews the claim (FR-10).
+struct PowerReturn<'a>(&'a mut Claim);
+
+impl Supervisor for PowerReturn<'_> {
+    fn check(&mut self, moment: Moment) -> Result<(), String> {
+        self.0.check(moment).or(Ok(()))
+    }
+
+    fn must_finish(&self) -> bool {
+        true
+    }
+}
 
 impl<'a> Work<'a> {
     /// Fences the node by the first method that succeeds, and reports it to all members.
@@ -103,10 +118,16 @@ impl<'a> Work<'a> {
         let name = &self.target.node.name;
         let (off, on) = steps.split_at(steps.partition_point(|step| step.must_succeed));
         for (index, step) in off.iter().enumerate() {
-            self.wait_for_delay(step, claim)?;
+            self.wait_for_delay(step, claim).inspect_err(|_| {
+                if index > 0 {
+                    self.switch_on(method, on, claim, NOT_FENCED);
+                }
+            })?;
             match self.run(planned(method, step), step.device, claim) {
                 outcome if outcome.is_success() => {}
                 Outcome::Interrupted => {
+                    // The agent may have switched off before it was ended.
+                    self.switch_on(method, on, claim, NOT_FENCED);
                     let sentence =
                         format!("Interrupted: it is not known whether {name} is fenced.");
                     return Err(Failure::new(sentence, "Fence it again."));
@@ -115,7 +136,7 @@ impl<'a> Work<'a> {
                     self.report.was_revoked = true;
                     // A healthy machine must not be left with one of its power supplies.
                     if index > 0 {
-                        self.switch_on(method, on, claim, "is not fenced, but has a device that");
+                        self.switch_on(method, on, claim, NOT_FENCED);
                     }
                     let sentence = format!("The fencing of {name} was ended, because {why}.");
                     return Err(Failure::new(sentence, ""));
@@ -153,7 +174,7 @@ impl<'a> Work<'a> {
         claim: &mut Claim,
         state: &str,
     ) {
-        let mut renewing = |moment| claim.check(moment).or(Ok(()));
+        let mut renewing = PowerReturn(claim);
         for step in steps {
             if !self.run(planned(method, step), step.device, &mut renewing).is_success() {
                 let (name, device) = (&self.target.node.name, step.device.name());

@@ -221,6 +221,26 @@ fn a_signal_ends_the_agent_as_well() {
     assert!(error.contains("Interrupted: it is not known whether n2 is fenced."), "{error}");
 }
 
+/// FR-10
+#[test]
+fn a_signal_leaves_no_power_supply_off() {
+    let node = "<fence><method name='1'><device name='a'/><device name='b'/></method></fence>";
+    for calls_before in [2, 3] {
+        let machine = Machine::new(node, "a power hang=\"1\"\nb power hang=\"1\"");
+        let child = machine.command("n2").spawn().unwrap();
+        let end = Instant::now() + Duration::from_secs(60);
+        while machine.agent_calls().len() < calls_before {
+            assert!(Instant::now() < end, "the agent does not start");
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        let pid = rustix::process::Pid::from_child(&child);
+        rustix::process::kill_process(pid, rustix::process::Signal::TERM).unwrap();
+        let ran = machine.ran(child.wait_with_output().unwrap());
+        assert_eq!(machine.actions(), ["power off", "power off", "power on", "power on"]);
+        assert!(!ran.err.contains("stays off"), "{}", ran.err);
+    }
+}
+
 #[test]
 fn unfencing_uses_all_devices() {
     let node = format!("{ONE}<unfence><device name=\"a\"/><device name=\"b\"/></unfence>");
