@@ -23,7 +23,7 @@ impl Engine {
     /// When the hub must act again.
     pub(crate) fn hub_due(&self, hub: &Hub) -> Instant {
         let test = hub.reception_test.as_ref().map_or(Instant::FAR, |test| test.due);
-        let check = hub.check_at.min(test).max(self.detection.stall.suspicion_paused_until());
+        let check = hub.check_at.min(test).max(self.detection.stall.removals_paused_until());
         let admits = self.is_working() && !hub.acting;
         hub.next_heartbeat.min(if admits { hub.next_hello.min(check) } else { Instant::FAR })
     }
@@ -32,10 +32,11 @@ impl Engine {
         let Some(hub) = self.hub() else { return };
         let acting = hub.acting;
         let (heartbeat, hello) = (now >= hub.next_heartbeat, now >= hub.next_hello);
-        if !acting && now >= hub.check_at && !self.detection.stall.suspicion_paused(now) {
+        let may_evict = !acting && now >= self.detection.stall.removals_paused_until();
+        if may_evict && now >= hub.check_at {
             self.evict_silent(now);
         }
-        if !acting && !self.detection.stall.suspicion_paused(now) {
+        if may_evict {
             self.evict_lagging(now);
         }
         if heartbeat && self.hub().is_some() {

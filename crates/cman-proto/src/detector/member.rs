@@ -105,7 +105,7 @@ impl Engine {
         }
         let stall = &self.detection.stall;
         let lost = monitor.contact + stall.silence_limit(now, timing);
-        due.min(lost.max(stall.suspicion_paused_until()).max(soon))
+        due.min(lost.max(stall.removals_paused_until()).max(soon))
     }
 
     /// When this node acts for a coordinator that stays silent. The first few deputies are far
@@ -133,7 +133,9 @@ impl Engine {
         let Some(heartbeats) = self.heartbeats() else { return };
         let silent = now.since(heartbeats.monitor.contact);
         let stall = &self.detection.stall;
-        if silent >= stall.silence_limit(now, &self.cfg.timing) && !stall.suspicion_paused(now) {
+        if silent >= stall.silence_limit(now, &self.cfg.timing)
+            && now >= stall.removals_paused_until()
+        {
             self.on_coordinator_silent(now, coordinator, silent);
         }
     }

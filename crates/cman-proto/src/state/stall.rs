@@ -13,6 +13,8 @@ pub(crate) struct StallDetector {
     backlog_of: Option<Instant>,
     /// This node suspects no other node before.
     paused_until: Instant,
+    /// Leases of an earlier, longer token may run until then.
+    long_leases_until: Instant,
     /// The smoothed delay of this node, at most a quarter of the token. It halves with every token.
     /// Frames from the backlog count as old and all suspicions are shifted by the stall, so the
     /// score only covers the moments after it. If it were larger, the next real death would take
@@ -74,6 +76,16 @@ impl StallDetector {
     /// Until when this node must not suspect others.
     pub(crate) const fn suspicion_paused_until(&self) -> Instant {
         self.paused_until
+    }
+
+    /// This node removes no other for silence or lag before this time.
+    pub(crate) fn await_long_leases(&mut self, until: Instant) {
+        self.long_leases_until = self.long_leases_until.max(until);
+    }
+
+    /// Until when this node removes no other for silence or lag.
+    pub(crate) fn removals_paused_until(&self) -> Instant {
+        self.paused_until.max(self.long_leases_until)
     }
 
     /// The smoothed delay of this node.

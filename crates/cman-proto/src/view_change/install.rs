@@ -34,7 +34,11 @@ impl Engine {
         if let Some(id) = propose.configuration {
             // The next version must not revive a refusal that this one has settled.
             self.admission.config_refusal.take_if(|refusal| refusal.is_settled_by(self.cfg.id));
+            let lease = self.cfg.timing.lease;
             self.install_config(id);
+            if lease > self.cfg.timing.lease {
+                self.detection.stall.await_long_leases(now + lease);
+            }
         }
         let event = describe(propose, &view, old.as_ref(), &lineage, flush, recover);
         self.agree_on_votes(now, plan, &view, &propose.departing);

@@ -5,6 +5,7 @@ mod any_instant;
 mod bad_member;
 mod barriers;
 mod carried_lease;
+mod changed_times;
 mod copied_files;
 mod deaths;
 mod dirty;
@@ -111,6 +112,7 @@ pub fn all() -> Vec<Scenario> {
         deaths::all(),
         missed_ends::all(),
         missed_switches::all(),
+        changed_times::all(),
         undecided_votes::all(),
         fencing::all(),
         guards::all(),
