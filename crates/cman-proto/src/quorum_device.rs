@@ -1,5 +1,6 @@
 //! The vote of this node's quorum device, which is asked about each ballot that needs it.
 
+use cman_quorum::ClusterConfig;
 use cman_types::{Instant, NodeSet, ViewId};
 use cman_wire::frame::MembershipReason;
 use core::time::Duration;
@@ -39,6 +40,21 @@ impl Engine {
     fn device_wait(&self, scope: Option<DeviceScope>) -> Duration {
         let half_periods = if scope == Some(DeviceScope::Node) { 0 } else { 5 };
         self.cfg.device_poll * half_periods / 2 + self.cfg.timing.lease
+    }
+
+    /// Whether this node has a quorum device other than the witness.
+    pub const fn set_foreign_device(&mut self, is_registered: bool) {
+        self.votes.device.is_foreign = is_registered;
+    }
+
+    /// Whether a part that misses the switch to `next` could compete for a device by other times
+    /// . The witness is not expected, and has the times in its log (W-07).
+    pub(crate) fn changes_device_times(&self, next: &ClusterConfig) -> bool {
+        let times = |config: &ClusterConfig| (config.timing.lease, config.device_poll);
+        let has_room = self.votes.count.majorities.iter().any(|count| count.device_votes(1) > 0);
+        let of_nodes = self.cfg.rules.sum(self.cfg.rules.votes.keys().copied());
+        let is_expected = self.cfg.rules.expected_votes.max(self.votes.count.expected) > of_nodes;
+        times(next) != times(&self.cfg) && has_room && (is_expected || self.votes.device.is_foreign)
     }
 
     /// For how long a new vote for a ring does not count.

@@ -175,6 +175,7 @@ impl Engine {
             vote_change,
             from_eligible_view: self.cfg.rules.is_eligible_without_device(&self.votes.agreement),
             next_rules: next.map(|update| update.rules.clone()),
+            changes_device_times: next.is_some_and(|next| self.changes_device_times(next)),
         }
     }
 

@@ -26,6 +26,8 @@ pub struct BallotVoteChanges {
     pub from_eligible_view: bool,
     /// The rules of the configuration that the members switch to.
     pub next_rules: Option<VoteRules>,
+    /// Whether that changes the times by which parts compete for a quorum device.
+    pub changes_device_times: bool,
 }
 
 impl BallotVoteChanges {
@@ -61,6 +63,9 @@ impl VoteRules {
             None => return (known.newest, known.abstaining),
         };
         self.review_declaration(&mut next, &known, changes);
+        if changes.changes_device_times {
+            next.majorities = next.majorities.iter().map(Majority::without_device).collect();
+        }
         let majorities =
             if newest.majorities.is_empty() { &next.majorities } else { &newest.majorities };
         let is_same = changes.next_rules.is_none()

@@ -55,6 +55,16 @@ impl Majority {
         self.sum(nodes).saturating_add(self.device_votes(device)) >= self.needed
     }
 
+    /// The same majorities of nodes, in so large units that the votes of a device are less than
+    /// one of them.
+    #[must_use]
+    pub fn without_device(&self) -> Self {
+        let all = self.nodes.values().fold(0_u32, |all, nodes| all.saturating_add(self.sum(nodes)));
+        let unit = (u32::MAX / 2 / all.max(self.needed).max(1)).max(1);
+        let nodes = self.nodes.iter().map(|(votes, nodes)| (votes * unit, nodes.clone()));
+        Self { needed: self.needed * unit, nodes: nodes.collect() }
+    }
+
     /// This count when these nodes have agreed and act no longer.
     #[must_use]
     pub fn without(&self, agreed: &NodeSet) -> Self {

@@ -29,6 +29,8 @@ pub(crate) struct DeviceVote {
     next: Option<(ViewId, Instant)>,
     /// The ballot that its program knows.
     announced: Option<ViewId>,
+    /// Whether a device is registered that is not the witness.
+    pub is_foreign: bool,
 }
 
 impl Default for DeviceVote {
@@ -41,6 +43,7 @@ impl Default for DeviceVote {
             for_rings: false,
             next: None,
             announced: None,
+            is_foreign: false,
         }
     }
 }

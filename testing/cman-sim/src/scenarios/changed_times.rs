@@ -3,17 +3,22 @@
 use super::{
     Scenario,
     helpers::{
-        all_claim, coordinator, expect, few_views, nothing_changed, others, propose, settle, until,
-        wait_together,
+        all_claim, coordinator, expect, few_views, nothing_changed, others, propose, settle, split,
+        until, wait_together,
     },
     missed_switches::version,
+    quorum_device::lose_server,
 };
-use crate::{cluster::Cluster, violation::Check, world::World};
+use crate::{
+    clock::nanos, cluster::Cluster, quorum_device::PERIOD, violation::Check,
+    witness::runs::withhold_installs, world::World,
+};
 use core::time::Duration;
 use std::rc::Rc;
 
 const SHORT: Duration = Duration::from_secs(2);
 const LONG: Duration = Duration::from_secs(60);
+const LONG_POLL: Duration = Duration::from_secs(10);
 
 pub(super) fn all() -> Vec<Scenario> {
     let slow = || Cluster { token: LONG, ..Cluster::plain(3) };
@@ -29,6 +34,18 @@ pub(super) fn all() -> Vec<Scenario> {
             "R-245: a dead coordinator goes when its long lease has ended",
             slow(),
             |world, _| death(world),
+        ),
+        Scenario::new(
+            "device-missed-shorter-poll",
+            "R-246: the node with the earlier, longer period loses the server",
+            with_device(LONG_POLL),
+            |world, _| missed_poll(world, PERIOD),
+        ),
+        Scenario::new(
+            "device-missed-longer-poll",
+            "R-246: the node with the new, longer period loses the server",
+            with_device(PERIOD),
+            |world, _| missed_poll(world, LONG_POLL),
         ),
     ]
 }
@@ -61,4 +78,33 @@ fn death(world: &mut World) -> Check {
     world.crash(dead);
     wait_together(world, LONG, &rest)?;
     expect(world, all_claim(world, &rest), "the others have quorum")
+}
+
+fn with_device(device_poll: Duration) -> Cluster {
+    Cluster { device_votes: 1, device_poll, ..Cluster::plain(2) }
+}
+
+/// The coordinator switches, and is cut off before the other node does.
+fn missed_poll(world: &mut World, device_poll: Duration) -> Check {
+    settle(world)?;
+    world.run_for(LONG)?;
+    world.configurations_change = true;
+    world.hosts.iter_mut().for_each(|host| host.observed = false);
+    let new = coordinator(world);
+    let next = Cluster { config_version: 2, device_poll, ..(*world.cluster()).clone() };
+    withhold_installs(world);
+    propose(world, new, &Rc::new(next))?;
+    world.run_while(world.now + nanos(LONG), |world| version(world, new) == Some(1))?;
+    split(world, &[new]);
+    lose_server(world, if device_poll == LONG_POLL { new } else { 1 - new }, LONG_POLL);
+    // The checkers notice if both act.
+    world.run_for(LONG)?;
+    expect(world, version(world, 1 - new) == Some(1), "one has missed the switch")?;
+    world.release();
+    world.heal();
+    wait_together(world, LONG, &[0, 1])?;
+    world.run_for(LONG)?;
+    world.crash(1);
+    world.run_for(LONG)?;
+    expect(world, all_claim(world, &[0]), "the device counts again")
 }

@@ -143,7 +143,7 @@ fn settle_against(world: &mut World, losers: &[usize], noticed_after: Duration) 
 }
 
 /// The program on a host loses the server until everything is healed.
-fn lose_server(world: &mut World, host: usize, noticed_after: Duration) {
+pub(super) fn lose_server(world: &mut World, host: usize, noticed_after: Duration) {
     let (node, noticed_at) = (world.hosts[host].node, world.now + nanos(noticed_after));
     world.quorum_device.iter_mut().for_each(|it| it.disconnect(node, noticed_at, Real::MAX));
 }
