@@ -71,6 +71,7 @@ mod service;
 mod start;
 mod start_error;
 mod state_dir;
+mod wall_clock;
 
 use engine::Outcome;
 use log::{Log, panics, print_error, subscriber};

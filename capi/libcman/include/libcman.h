@@ -405,7 +405,8 @@ typedef struct cman_lock *cman_lock_t;
    2. ENOLCK: the daemon refuses. Also the errors of cman_init(). */
 int cman_lock_acquire(const char *name, int timeout_ms, cman_lock_t *lock);
 
-/* A number that is greater than that of each earlier holder, and below 2^53. */
+/* A number that is greater than that of each earlier holder, and below 2^53.
+ * After quorum has passed to nodes that were absent, that needs wall clocks that agree. */
 int cman_lock_get_token(cman_lock_t lock, uint64_t *token);
 
 /* Returns 1 if the lock is held now, and 0 if it is lost. Never waits. */

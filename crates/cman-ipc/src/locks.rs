@@ -97,6 +97,7 @@ pub enum LockChange {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Grant {
     /// Greater than the token of each earlier holder of this lock, and less than 2^53 (LK-02).
+    /// After quorum has passed to nodes that were absent, that needs wall clocks that agree.
     pub token: u64,
     /// The lock is held while the lease page shows this tenure and a running lease (LK-03).
     pub tenure: u64,

@@ -295,6 +295,11 @@ pub enum Command {
     },
     /// Measure the paths of the only link for a while.
     MeasurePaths,
+    /// The wall clock was set (LK-14).
+    SetWallClock {
+        /// Its seconds since 1970.
+        seconds: u64,
+    },
     /// Make a value of this node known to all members, which get
     /// [`Event::Announced`](crate::Event::Announced) (AN-01).
     Announce {

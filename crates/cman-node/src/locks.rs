@@ -13,6 +13,11 @@ impl Node {
         }
     }
 
+    /// Starts the view that the tokens need, and returns whether it did (LK-02, LK-14).
+    pub(crate) fn renew_tokens(&mut self, now: Instant) -> bool {
+        self.services.needed_epoch().is_some_and(|lowest| self.engine.renew_view(now, lowest))
+    }
+
     /// Nobody fences a node that has left in order, so no unit may run on it (LK-09).
     pub(crate) fn leave(&mut self, now: Instant, remove: bool) -> Result<(), CommandError> {
         if let Some(unit) = self.held_locks().find(|terms| terms.kind.is_unit()) {

@@ -119,6 +119,7 @@ impl Node {
             setup,
         };
         node.services.restore(node.setup.machine, &node.setup.memory, !node.setup.abstains);
+        node.services.set_wall_clock(now, node.setup.wall_seconds);
         node.start_locks();
         node.update_session_peers(now);
         node.collect(now);
@@ -173,9 +174,6 @@ impl Node {
         self.probe_paths(now);
         if self.services.due() <= now {
             self.services.on_timeout(now);
-        }
-        if self.services.needs_new_view() {
-            self.engine.renew_view(now);
         }
         self.collect(now);
     }
@@ -241,6 +239,10 @@ impl Node {
             }
             Command::Remembered { number } => {
                 self.services.on_remembered(number);
+                Ok(())
+            }
+            Command::SetWallClock { seconds } => {
+                self.services.set_wall_clock(now, seconds);
                 Ok(())
             }
             Command::MeasurePaths => {
@@ -318,7 +320,7 @@ impl Node {
             }
             self.services.on_lease(now, self.engine.lease_end());
             self.keep_memory(now);
-            if !self.poll_services(now) {
+            if !self.poll_services(now) && !self.renew_tokens(now) {
                 break;
             }
         }

@@ -68,6 +68,7 @@ choice!(Command {
     15 = Announce { value },
     17 = Resolved { node, address },
     18 = DevicePollDated { ring, confirmed_at },
+    19 = SetWallClock { seconds },
     30 = HandOverLocks,
     31 = Remembered { number },
     40 = WitnessRegister,

@@ -1,7 +1,7 @@
 //! Votes and expected votes that administrators change while the cluster runs.
 
 use cman_quorum::{BallotVoteChanges, VoteAgreement, VoteChangeError};
-use cman_types::{ConfigId, Instant, MemberId, NodeSet, ViewId, VoteChange};
+use cman_types::{ConfigId, Epoch, Instant, MemberId, NodeSet, ViewId, VoteChange};
 use cman_wire::{Frame, frame::ChangeVotes};
 use core::time::Duration;
 use tracing::debug;
@@ -152,12 +152,21 @@ impl Engine {
         starts
     }
 
-    /// The coordinator starts a ballot that changes nothing but the epoch, if it could change votes
-    /// now. The caller repeats this until a view is installed (LK-02).
-    pub fn renew_view(&mut self, now: Instant) {
-        if self.coordinates() && self.is_quorate(now) {
-            self.change_votes(now, ProposalDraft::default());
+    /// The coordinator starts a ballot that only raises the epoch, at least to `lowest`, unless it
+    /// might have to exclude a member. Returns whether it started (LK-02, LK-14).
+    pub fn renew_view(&mut self, now: Instant, lowest: Epoch) -> bool {
+        if !self.coordinates() || !self.is_quorate(now) || !self.receives_all_members(now) {
+            return false;
         }
+        let members = self.view.iter().flat_map(|view| view.members.clone()).collect();
+        let draft = ProposalDraft { members, ..ProposalDraft::default() };
+        let starts = self.keeps_quorum(now, &draft);
+        if starts {
+            self.observe_epoch(Epoch(lowest.0.saturating_sub(1)));
+            self.start_ballot(now, draft);
+            self.end_input(now);
+        }
+        starts
     }
 
     /// What a ballot changes about votes.
@@ -180,11 +189,15 @@ impl Engine {
     }
 
     fn may_change_votes(&self, now: Instant) -> bool {
-        let (timing, votes) = (&self.cfg.timing, &self.votes);
+        let votes = &self.votes;
         let is_certain =
             !votes.count.eligible || (self.is_quorate(now) && votes.count.is_change_complete());
-        let limit = now.before(timing.overdue());
+        is_certain && self.receives_all_members(now)
+    }
+
+    fn receives_all_members(&self, now: Instant) -> bool {
+        let limit = now.before(self.cfg.timing.overdue());
         let late = self.hub().is_some_and(|hub| hub.silent_since(limit).next().is_some());
-        is_certain && !late && !self.detection.stall.suspicion_paused(now)
+        !late && !self.detection.stall.suspicion_paused(now)
     }
 }

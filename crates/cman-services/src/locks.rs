@@ -7,6 +7,7 @@
 //! | `gate` | whether former holders outside of the table have certainly stopped; local |
 //! | `stop_times` | the longer wait of the gate for the units of some services |
 //! | `rivals` | which of several holders keeps a lock after a merge |
+//! | `tokens` | the epoch from which tokens are above those of absent nodes |
 //! | `keepers` | the requests of this node's clients, from the request to the release |
 //! | `queries` | the list of all requests |
 
@@ -18,6 +19,7 @@ mod release_tests;
 mod rivals;
 mod stop_times;
 mod table;
+mod tokens;
 
 use cman_types::NodeId;
 use cman_wire::choice;

@@ -82,6 +82,11 @@ impl Services {
         self.recollection.sightings = sightings;
     }
 
+    /// Sets the wall clock, which the tokens of locks follow (LK-14).
+    pub const fn set_wall_clock(&mut self, now: Instant, seconds: u64) {
+        self.locks.token_floor.set_clock(now, seconds);
+    }
+
     /// Asks the holders of this node to release, and grants no more locks here (LK-09).
     pub fn hand_over_locks(&mut self) {
         self.locks.hand_over(&mut self.out);
@@ -146,6 +151,7 @@ impl Services {
         self.storing.on_view(info.view.id.epoch);
         self.fencing.on_view(now, info, kept.len() < info.view.members.len());
         self.announcements.on_nodes_lost(&kept, &mut self.out);
+        self.locks.token_floor.on_view(info.view, self.locks.me);
         (self.epoch, self.level) = (info.view.id.epoch, info.level);
         let view = info.view.id;
         if self.sync.start(now, view) {

@@ -183,6 +183,7 @@ impl Service {
         let mut tasks = JoinSet::new();
         tasks.spawn(monitor::run(context.clone()));
         tasks.spawn(other_family::run(context.clone()));
+        tasks.spawn(crate::wall_clock::follow(context.clone()));
         let configuration = tokio::spawn(config_changes::run(context.clone()));
         tasks.spawn(key_file_check::run(context.clone()));
         tasks.spawn(link_upkeep::run(context.clone()));

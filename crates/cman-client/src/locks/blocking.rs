@@ -55,6 +55,7 @@ impl Lock {
     }
 
     /// A number that is greater than that of each earlier holder, and less than 2^53.
+    /// After quorum has passed to nodes that were absent, that needs wall clocks that agree.
     #[must_use]
     pub fn token(&self) -> u64 {
         self.0.grant.map_or(0, |grant| grant.token)

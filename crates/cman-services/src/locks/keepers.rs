@@ -8,6 +8,7 @@ use super::{
     gate::{FencingFacts, Gate, wait_without_keeper},
     rivals::Rivals,
     table::Table,
+    tokens::TokenFloor,
 };
 use crate::{
     ClientEvent,
@@ -64,11 +65,12 @@ enum Phase {
 /// The lock service of one node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Locks {
-    me: NodeId,
+    pub(crate) me: NodeId,
     pub(super) table: Table,
     pub(super) gate: Gate,
     rivals: Rivals,
     units: FencedUnits,
+    pub(crate) token_floor: TokenFloor,
     own: BTreeMap<u64, Own>,
     /// The numbers of the requests that have a client.
     numbers: BTreeMap<(Session, u64), u64>,
@@ -92,6 +94,7 @@ impl Locks {
             gate: Gate::default(),
             rivals: Rivals::default(),
             units: FencedUnits::default(),
+            token_floor: TokenFloor::default(),
             own: BTreeMap::new(),
             numbers: BTreeMap::new(),
             last_number: 0,
@@ -440,6 +443,10 @@ impl Locks {
         if is_quorate != self.gate.quorate_since.is_some() {
             self.change_tenure(now, is_quorate, out);
         }
+        let Gate { rules, fencing, .. } = &self.gate;
+        let has_locks = is_quorate && rules.level >= FeatureLevel::SECOND;
+        let is_exclusive = has_locks && (rules.pair.is_none() || fencing.unfenced.is_empty());
+        self.token_floor.set_exclusive(now, is_exclusive, &rules.working);
     }
 
     /// Ends all holdings of this node for good, and begins a new tenure if it has quorum (LK-03).
@@ -580,8 +587,10 @@ impl Locks {
 
     fn hindrance(&self, now: Instant, terms: &LockTerms, is_heir: bool) -> Option<Hindrance> {
         let leaving = self.is_leaving.then_some(Hindrance::Leaving);
-        let no_storage = self.lacks_storage(terms.kind).then_some(Hindrance::Waiting);
-        leaving.or_else(|| self.gate.hindrance(now, self.me, terms, is_heir)).or(no_storage)
+        let has_low_tokens = self.token_floor.above(self.table.epoch).is_some();
+        let waiting =
+            (self.lacks_storage(terms.kind) || has_low_tokens).then_some(Hindrance::Waiting);
+        leaving.or_else(|| self.gate.hindrance(now, self.me, terms, is_heir)).or(waiting)
     }
 
     /// Names the present stretch of quorum, also among the daemons of one boot (LK-03).

@@ -2,7 +2,7 @@
 
 use super::{Entry, Hindrance, ListedLock, LockTerms};
 use crate::Services;
-use cman_types::{Instant, NodeId, lock::SERVICE_PREFIX};
+use cman_types::{Epoch, Instant, NodeId, lock::SERVICE_PREFIX};
 use core::time::Duration;
 
 /// Where the work of services may run, as far as one node knows.
@@ -73,9 +73,11 @@ impl Services {
         self.locks.service_changes
     }
 
-    /// Whether the coordinator should start a new view, which has new tokens (LK-02).
+    /// If the coordinator should start a view with new tokens, its lowest epoch (LK-02, LK-14).
     #[must_use]
-    pub const fn needs_new_view(&self) -> bool {
-        self.locks.table.is_low_on_tokens()
+    pub fn needed_epoch(&self) -> Option<Epoch> {
+        let table = &self.locks.table;
+        let next = table.is_low_on_tokens().then(|| table.epoch.next());
+        self.locks.token_floor.above(table.epoch).or(next)
     }
 }

@@ -38,6 +38,7 @@ mod restarts;
 mod stale_members;
 mod stalls;
 mod starts;
+mod tokens;
 mod undecided_votes;
 mod view_ends;
 mod votes;
@@ -118,6 +119,7 @@ pub fn all() -> Vec<Scenario> {
         guards::all(),
         locks::all(),
         writers::all(),
+        tokens::all(),
         paths::all(),
         links::all(),
         multicast::all(),

@@ -33,7 +33,7 @@ const fn ms(count: u64) -> Duration {
     Duration::from_millis(count)
 }
 
-fn away() -> Way {
+pub(super) fn away() -> Way {
     Way { is_away: true, ..Way::default() }
 }
 
