@@ -2,7 +2,11 @@
 
 use bytes::Bytes;
 use cman_quorum::{ClusterConfig, DeviceError};
-use cman_services::{LockRules, fencing::Sighting, locks::StopTime};
+use cman_services::{
+    LockRules,
+    fencing::Sighting,
+    locks::{StopTime, WorkId},
+};
 use cman_types::{
     ConfigId, Epoch, Incarnation, Instant, NodeId, NodeSet, Salt, ViewId, VoteChange, VoteState,
     lock::LockName, witness::ViewName,
@@ -63,6 +67,8 @@ pub struct NodeConfig {
     pub unfencing: NodeSet,
     /// The locks of the services whose stop time is longer than the usual one.
     pub stop_times: BTreeMap<LockName, StopTime>,
+    /// The locks of all services, each with its work (LK-15).
+    pub works: BTreeMap<LockName, WorkId>,
 }
 
 impl NodeConfig {
@@ -83,6 +89,7 @@ impl NodeConfig {
             fenceable: NodeSet::default(),
             unfencing: NodeSet::default(),
             stop_times: BTreeMap::new(),
+            works: BTreeMap::new(),
         }
     }
 
@@ -99,6 +106,7 @@ impl NodeConfig {
             fenceable: self.fenceable.clone(),
             unfencing: self.unfencing.clone(),
             stop_times: self.stop_times.clone(),
+            works: self.works.clone(),
             pair: self.cluster.rules.two_node.then(|| self.nodes().collect()),
         }
     }

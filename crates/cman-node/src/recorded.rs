@@ -7,7 +7,10 @@ use crate::{
 };
 use bytes::Bytes;
 use cman_quorum::ClusterConfig;
-use cman_services::{fencing::Sighting, locks::StopTime};
+use cman_services::{
+    fencing::Sighting,
+    locks::{StopTime, WorkId},
+};
 use cman_types::{Epoch, Incarnation, Instant, NodeId, NodeSet, Salt, VoteState, lock::LockName};
 use cman_wire::{choice, record};
 use core::net::SocketAddr;
@@ -46,6 +49,7 @@ record!(NodeConfig {
     fenceable: NodeSet,
     unfencing: NodeSet,
     stop_times: BTreeMap<LockName, StopTime>,
+    works: BTreeMap<LockName, WorkId>,
 });
 record!(Links { numbers: Vec<u8>, passive: bool });
 choice!(Lane { 0 = Control, 1 = Data });

@@ -275,7 +275,8 @@ impl Engine {
     /// This coordinator proposes a configuration to all members, one at a time (CF-02).
     fn propose_config(&mut self, now: Instant, by: MemberId, configuration: Configuration) {
         let (id, attempt) = (configuration.file.id, configuration.attempt);
-        if let Some((to, reply)) = &self.config_updates.refusal
+        if let Some((to, reply, until)) = &self.config_updates.refusal
+            && now < *until
             && (*to, reply.id, reply.attempt) == (by, id, attempt)
         {
             let reply = reply.clone();
@@ -337,7 +338,8 @@ impl Engine {
         let Configuration { file, attempt, .. } = proposal.configuration;
         let refusal = Some(reason);
         let reply = ConfigurationReply { id: file.id, attempt, by, refusal };
-        self.config_updates.refusal = Some((proposal.by, reply.clone()));
+        let until = now + self.config_change_timeout() * 2;
+        self.config_updates.refusal = Some((proposal.by, reply.clone(), until));
         self.send_config_reply(now, proposal.by, reply);
     }
 

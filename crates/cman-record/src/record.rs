@@ -306,6 +306,7 @@ pub(crate) mod tests {
             fenceable: Default::default(),
             unfencing: Default::default(),
             stop_times: Default::default(),
+            works: Default::default(),
         }
     }
 

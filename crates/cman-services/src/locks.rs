@@ -6,11 +6,13 @@
 //! | `table` | the requests of all members, in the order in which they win; replicated |
 //! | `gate` | whether former holders outside of the table have certainly stopped; local |
 //! | `stop_times` | the longer wait of the gate for the units of some services |
+//! | `former_work` | holders of services that were changed or removed |
 //! | `rivals` | which of several holders keeps a lock after a merge |
 //! | `tokens` | the epoch from which tokens are above those of absent nodes |
 //! | `keepers` | the requests of this node's clients, from the request to the release |
 //! | `queries` | the list of all requests |
 
+mod former_work;
 mod gate;
 mod keepers;
 mod queries;
@@ -26,6 +28,7 @@ use cman_wire::choice;
 
 pub use cman_ipc::locks::{Grant, Hindrance, ListedLock};
 pub use cman_types::lock::{LockKind, LockName, LockTerms, MoveTarget};
+pub use former_work::WorkId;
 pub(crate) use gate::FencingFacts;
 pub use gate::{LockRules, wait_after_loss};
 pub(crate) use keepers::Locks;

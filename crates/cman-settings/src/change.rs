@@ -1,5 +1,6 @@
 //! Whether a configuration may follow the one in force (CF-12).
 
+mod dropped_nodes;
 mod new_work;
 mod refusal;
 mod stop_times;
@@ -8,7 +9,7 @@ mod tests;
 
 use cman_config::Config;
 use cman_services::locks::{ListedLock, ServiceHolders};
-use cman_types::NodeId;
+use cman_types::{FeatureLevel, NodeId};
 use core::net::IpAddr;
 use std::collections::BTreeMap;
 
@@ -45,7 +46,11 @@ pub fn check_change(old: &Config, new: &Config, arrival: Arrival<'_>) -> Result<
     let Arrival::Proposed { holders, node_addresses } = arrival else { return Ok(()) };
     old.check_next_witness(new).map_err(Refusal::OtherDecidingVote)?;
     check_addresses(new, node_addresses)?;
+    if old.feature_level < FeatureLevel::SECOND {
+        return Ok(()); // No service has ever run.
+    }
     new_work::check(old, new, holders)?;
+    dropped_nodes::check(old, new, holders)?;
     stop_times::check(old, new, holders)
 }
 

@@ -1,10 +1,11 @@
 //! What the node needs of a configuration.
 
-use cman_config::{Config, Parsed};
+use cman_config::{Config, Parsed, ServiceConfig};
 use cman_node::{ClusterConfig, NodeConfig, Timing, VoteRules};
-use cman_services::locks::StopTime;
+use cman_services::locks::{StopTime, WorkId};
 use cman_types::{
     ConfigId, NodeId,
+    hash::fnv_1a,
     lock::{LockName, STOP_TIME},
 };
 use core::net::{IpAddr, SocketAddr};
@@ -38,11 +39,17 @@ pub fn node_config(
             .map(|node| node.id)
             .filter(|id| fencing.is_unfenced_at_start(*id))
             .collect(),
+        works: config.services.iter().filter_map(work).collect(),
         cluster: cluster_config(config, id, key),
         port: config.port,
         multicast: config.multicast_group(own).is_some(),
         addresses: config.nodes.iter().filter_map(address).collect(),
     }
+}
+
+fn work(service: &ServiceConfig) -> Option<(LockName, WorkId)> {
+    let text = format!("{:?} {:?}", service.address, service.unit);
+    Some((LockName::of_service(&service.name).ok()?, WorkId(fnv_1a(text.as_bytes()))))
 }
 
 /// What all members have in common.

@@ -201,6 +201,7 @@ impl Cluster {
             multicast: self.multicast,
             addresses,
             stop_times: self.stop_times.clone(),
+            works: BTreeMap::new(),
             votes_only: Default::default(),
             unfencing: self.votes.iter().filter(|_| self.unfences).map(|(node, _)| *node).collect(),
             fenceable: self.votes.iter().map(|(node, _)| *node).collect(),

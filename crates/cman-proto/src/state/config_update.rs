@@ -26,8 +26,9 @@ pub(crate) struct ConfigUpdates {
     pub requests: u64,
     /// What this coordinator proposes to all members.
     pub proposal: Option<ConfigProposal>,
-    /// The last refusal, and its receiver, which may repeat the request.
-    pub refusal: Option<(MemberId, ConfigurationReply)>,
+    /// The last refusal, and its receiver, which may repeat the request. It holds until the time,
+    /// because its reason may pass (CF-12).
+    pub refusal: Option<(MemberId, ConfigurationReply, Instant)>,
     /// Which configuration was sent to which node lately.
     pub sent: Throttle<(NodeId, ConfigId)>,
 }

@@ -3,7 +3,7 @@
 //! A node assumes that each absent node held each lock. What the members have stored about fenced
 //! work only adds to that.
 
-use super::{Hindrance, LockKind, LockName, LockTerms, StopTime};
+use super::{Hindrance, LockKind, LockName, LockTerms, StopTime, WorkId};
 use cman_types::{FeatureLevel, Instant, NodeId, NodeSet, lock::STOP_TIME};
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -45,6 +45,8 @@ pub struct LockRules {
     pub unfencing: NodeSet,
     /// The locks of the services whose stop time is longer than the usual one.
     pub stop_times: BTreeMap<LockName, StopTime>,
+    /// The locks of all services, each with its work.
+    pub works: BTreeMap<LockName, WorkId>,
     /// Both nodes, if each has quorum without the other (`two_node`).
     pub pair: Option<NodeSet>,
 }
@@ -57,6 +59,7 @@ impl Default for LockRules {
             working: NodeSet::default(),
             fenceable: NodeSet::default(),
             unfencing: NodeSet::default(),
+            works: BTreeMap::new(),
             stop_times: BTreeMap::new(),
             pair: None,
         }

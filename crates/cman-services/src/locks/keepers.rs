@@ -4,7 +4,7 @@ mod fenced_units;
 
 use super::{
     Entry, Grant, Hindrance, LockError, LockEvent, LockKind, LockName, LockOperation, LockOutcome,
-    LockRequest, LockRules, LockTerms, MoveTarget,
+    LockRequest, LockRules, LockTerms, MoveTarget, WorkId,
     gate::{FencingFacts, Gate, wait_without_keeper},
     rivals::Rivals,
     table::Table,
@@ -71,6 +71,8 @@ pub(crate) struct Locks {
     rivals: Rivals,
     units: FencedUnits,
     pub(crate) token_floor: TokenFloor,
+    /// The work of the holders that began before the last switch, by their tokens.
+    pub(super) begun_works: BTreeMap<u64, WorkId>,
     own: BTreeMap<u64, Own>,
     /// The numbers of the requests that have a client.
     numbers: BTreeMap<(Session, u64), u64>,
@@ -95,6 +97,7 @@ impl Locks {
             rivals: Rivals::default(),
             units: FencedUnits::default(),
             token_floor: TokenFloor::default(),
+            begun_works: BTreeMap::new(),
             own: BTreeMap::new(),
             numbers: BTreeMap::new(),
             last_number: 0,
@@ -115,6 +118,7 @@ impl Locks {
     }
 
     pub(crate) fn set_rules(&mut self, rules: LockRules) {
+        self.remember_works();
         self.gate.rules = rules;
         self.examine_all();
     }
@@ -427,6 +431,9 @@ impl Locks {
         if let Some(conflict) = self.rivals.on_operation(sender, &it) {
             out.push(Output::LockConflict(conflict));
         }
+        if self.is_removed(it.name()) {
+            self.examine_all();
+        }
         self.service_changes += u64::from(it.name().is_service());
         self.changed.insert(it.name().clone());
         self.table.apply(sender, it);
@@ -547,7 +554,8 @@ impl Locks {
         out: &mut Outbox,
     ) {
         let (number, terms) = (entry.number, &entry.terms);
-        let hindrance = ahead.map(Hindrance::Held).or(self.hindrance(now, terms, entry.is_heir));
+        let hindrance =
+            ahead.map(Hindrance::Held).or_else(|| self.hindrance(now, terms, entry.is_heir));
         match (hindrance, entry.token, self.tenure()) {
             (None, Some(_), Some(_)) if !entry.is_revoked && self.is_unstored(entry) => {}
             (None, Some(token), Some(tenure)) if !entry.is_revoked => {
@@ -590,7 +598,10 @@ impl Locks {
         let has_low_tokens = self.token_floor.above(self.table.epoch).is_some();
         let waiting =
             (self.lacks_storage(terms.kind) || has_low_tokens).then_some(Hindrance::Waiting);
-        leaving.or_else(|| self.gate.hindrance(now, self.me, terms, is_heir)).or(waiting)
+        leaving
+            .or_else(|| self.gate.hindrance(now, self.me, terms, is_heir))
+            .or(waiting)
+            .or_else(|| self.removed_holder_before(terms).filter(|_| !is_heir).map(Hindrance::Held))
     }
 
     /// Names the present stretch of quorum, also among the daemons of one boot (LK-03).

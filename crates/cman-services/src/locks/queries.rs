@@ -1,8 +1,11 @@
 //! What a node knows about locks.
 
-use super::{Entry, Hindrance, ListedLock, LockTerms};
+use super::{
+    Entry, Hindrance, ListedLock, LockTerms,
+    gate::{FencingFacts, Gate},
+};
 use crate::Services;
-use cman_types::{Epoch, Instant, NodeId, lock::SERVICE_PREFIX};
+use cman_types::{Epoch, Instant, NodeId, NodeSet, lock::SERVICE_PREFIX};
 use core::time::Duration;
 
 /// Where the work of services may run, as far as one node knows.
@@ -13,6 +16,16 @@ pub struct ServiceHolders {
     /// The nodes whose units that list may lack, each with the time for which it has certainly had
     /// no lease (LK-12).
     pub unlisted: Vec<(NodeId, Duration)>,
+    /// Whether the list may lack the requests of members that have just joined.
+    pub is_syncing: bool,
+    /// The tokens of the holders whose service has got other work since they began (LK-15).
+    pub redefined: Vec<u64>,
+    /// The absent nodes for whose fencing a fenced unit waits (LK-05).
+    pub unfenced: NodeSet,
+    /// Those of them that have a fence method, and the machines that may be writing (FR-16).
+    pub possible_writers: NodeSet,
+    /// The ids of such machines that another machine has taken.
+    pub replaced: NodeSet,
 }
 
 impl Services {
@@ -26,7 +39,10 @@ impl Services {
             let hindrance = entry.is_waiting().then(|| match holder {
                 Some(holder) => Hindrance::Held(holder.node),
                 // The node of the request may wait for longer than this one.
-                None => gate.hindrance(now, node, &terms, false).unwrap_or(Hindrance::Waiting),
+                None => gate
+                    .hindrance(now, node, &terms, false)
+                    .or_else(|| self.locks.removed_holder_before(&terms).map(Hindrance::Held))
+                    .unwrap_or(Hindrance::Waiting),
             });
             ListedLock { node, terms, token, hindrance }
         };
@@ -41,9 +57,16 @@ impl Services {
     /// Where the work of services may run.
     #[must_use]
     pub fn service_holders(&self, now: Instant) -> ServiceHolders {
+        let Gate { fencing: FencingFacts { unfenced, writers, .. }, rules, .. } = &self.locks.gate;
+        let fenceable = unfenced.iter().filter(|node| rules.fenceable.contains(*node));
         ServiceHolders {
             listed: self.locks(now, SERVICE_PREFIX),
             unlisted: self.unlisted_holders(now),
+            is_syncing: self.is_syncing(),
+            redefined: self.locks.redefined(),
+            unfenced: unfenced.clone(),
+            possible_writers: fenceable.chain(writers.iter().map(|(node, _)| *node)).collect(),
+            replaced: self.replaced_writers().collect(),
         }
     }
 

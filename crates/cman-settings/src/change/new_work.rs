@@ -1,28 +1,64 @@
-//! Two services have two locks, so one could start while the other one still stops (KP-11).
+//! An address or a unit comes under a lock only when it runs under no other one (LK-15).
 
 use super::{Refusal, held, node_name};
 use cman_config::{Config, ServiceConfig};
-use cman_services::locks::ServiceHolders;
+use cman_services::locks::{ListedLock, ServiceHolders};
 use cman_types::holder_state::HolderState;
 
 pub(super) fn check(old: &Config, new: &Config, holders: &ServiceHolders) -> Result<(), Refusal> {
-    let is_new = |service: &&ServiceConfig| {
+    let is_known = |service: &ServiceConfig| {
         let work = (&service.name, service.address, &service.unit);
-        old.services.iter().all(|it| (&it.name, it.address, &it.unit) != work)
+        let known = old.services.iter().find(|it| (&it.name, it.address, &it.unit) == work);
+        known.is_some_and(|known| service.fencing || !known.fencing)
     };
-    for service in new.services.iter().filter(is_new) {
-        let to = service.name.clone();
-        let mut others = old.services.iter().filter(|it| it.name != to);
-        if let Some(other) = others.find(|it| it.shares_work_with(service)) {
-            return Err(Refusal::WorkPasses { from: other.name.clone(), to });
-        }
-        for (name, holder) in held(holders).filter(|(name, _)| *name != service.name) {
-            let is_removed = old.services.iter().all(|it| it.name != name);
-            if is_removed || HolderState::from_note(&holder.terms.note).is_ending() {
-                let node = node_name(holder.node, old);
-                return Err(Refusal::WorkStops { from: name.to_owned(), to, node });
-            }
-        }
+    for service in new.services.iter().filter(|service| !is_known(service)) {
+        check_members(service, old, holders)?;
+        check_absent(service, old, holders)?;
     }
     Ok(())
+}
+
+fn check_members(
+    service: &ServiceConfig,
+    old: &Config,
+    holders: &ServiceHolders,
+) -> Result<(), Refusal> {
+    let to = service.name.clone();
+    let mut others = old.services.iter().filter(|it| it.name != to && it.enabled);
+    if let Some(other) = others.find(|it| it.shares_work_with(service)) {
+        return Err(Refusal::WorkPasses { from: other.name.clone(), to });
+    }
+    if holders.is_syncing {
+        return Err(Refusal::Syncing);
+    }
+    let may_have_it = |(name, holder): &(&str, &ListedLock)| {
+        let defined = old.services.iter().find(|it| it.name == *name);
+        defined.is_none_or(|it| it.shares_work_with(service))
+            || holder.token.is_some_and(|token| holders.redefined.contains(&token))
+            // After a restart only the note shows that the definition may be an earlier one.
+            || HolderState::from_note(&holder.terms.note).is_ending()
+    };
+    let mut others = held(holders).filter(|(name, _)| *name != service.name);
+    let Some((from, holder)) = others.find(may_have_it) else { return Ok(()) };
+    Err(Refusal::WorkStops { from: from.to_owned(), to, node: node_name(holder.node, old) })
+}
+
+/// Work that ends by itself needs no check, because each lock waits for that (LK-04, LK-13).
+fn check_absent(
+    service: &ServiceConfig,
+    old: &Config,
+    holders: &ServiceHolders,
+) -> Result<(), Refusal> {
+    let (_, is_pair) = old.quorum_rule();
+    let nodes = match service.unit {
+        Some(_) if service.fencing => &holders.unfenced,
+        None if !is_pair => return Ok(()),
+        _ => &holders.possible_writers,
+    };
+    let Some(node) = nodes.iter().next() else { return Ok(()) };
+    let service = service.name.clone();
+    if old.node(node).is_none() || holders.replaced.contains(node) {
+        return Err(Refusal::FormerMachine { service, id: node.get() });
+    }
+    Err(Refusal::Unfenced { service, node: node_name(node, old) })
 }

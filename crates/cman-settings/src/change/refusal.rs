@@ -25,6 +25,21 @@ pub enum Refusal {
          `cman lock list` shows it no more"
     )]
     WorkStops { from: String, to: String, node: String },
+    #[error(
+        "{node} is absent and not fenced, so it may still run what the service {service} needs; \
+         try again when it is fenced or has returned, or run `cman fence confirm {node}` if it is \
+         certainly off"
+    )]
+    Unfenced { service: String, node: String },
+    #[error(
+        "the machine that was node {id} may still run what the service {service} needs; run \
+         `cman fence confirm --former {id}` if it is certainly off"
+    )]
+    FormerMachine { service: String, id: u32 },
+    #[error("the service {service} has not stopped on {node}; first run `cman node drain {node}`")]
+    HolderDropped { service: String, node: String },
+    #[error("a node has just joined, and has not reported its services yet; try again")]
+    Syncing,
     #[error("it would shorten the wait of {seconds} s for the service {service}, which {obstacle}")]
     ShorterWait { service: String, seconds: u64, obstacle: Obstacle },
 }

@@ -1,7 +1,7 @@
 //! Which changes are refused, and with which advice.
 
 use super::*;
-use cman_types::lock::{LockName, LockTerms};
+use cman_types::lock::{LockKind, LockName, LockTerms};
 use core::time::Duration;
 
 fn n2() -> NodeId {
@@ -64,5 +64,66 @@ fn a_wait_is_shortened_only_when_no_unit_needs_it() {
     }
     for (old, new) in [(&lower, &running), (&running, &stopped), (&lower, &removed)] {
         assert_eq!([&held, &absent_for(60)].map(|it| refusal(old, new, it)), ["", ""]);
+    }
+}
+
+const APP: &str = "name='app' unit='app'";
+const RENAMED: &str = "name='new' unit='app'";
+
+fn lost() -> ServiceHolders {
+    let nodes = || [n2()].into_iter().collect();
+    ServiceHolders { unfenced: nodes(), possible_writers: nodes(), ..absent_for(100) }
+}
+
+/// LK-15
+#[test]
+fn a_unit_gets_another_lock_only_when_no_member_can_run_it() {
+    let (none, renamed) = (ServiceHolders::default(), config("", &[RENAMED]));
+    assert!(refusal(&config("", &[APP]), &renamed, &none).contains("cannot pass"));
+    for old in [config("", &[]), config("", &["name='app' unit='app' enabled='0'"])] {
+        assert!(refusal(&old, &renamed, &held_with("")).contains("app still stops on n2"));
+        let syncing = ServiceHolders { is_syncing: true, ..none.clone() };
+        assert!(refusal(&old, &renamed, &syncing).contains("has just joined"));
+        assert_eq!(refusal(&old, &renamed, &none), "");
+    }
+    let changed = "name='app' unit='other'";
+    let (old, new) = (config("", &[changed]), config("", &[changed, RENAMED]));
+    let unnoticed = ServiceHolders { redefined: vec![1], ..held_with("") };
+    for holders in [unnoticed, held_with("stopping: its daemon has ended")] {
+        assert!(refusal(&old, &new, &holders).contains("app still stops on n2"));
+    }
+    assert_eq!(refusal(&old, &new, &held_with("")), "");
+}
+
+/// LK-15
+#[test]
+fn a_unit_gets_another_lock_only_when_no_absent_node_can_run_it() {
+    let (empty, fenced) = (config("", &[]), config("", &[APP]));
+    let unfenced = config("", &["name='app' unit='app' fencing='off'"]);
+    for (old, new) in [(&empty, &fenced), (&empty, &unfenced), (&fenced, &unfenced)] {
+        assert!(refusal(old, new, &lost()).contains("cman fence confirm n2"));
+        assert_eq!(refusal(old, new, &absent_for(0)), "");
+    }
+    let address = config("", &["name='web' address='10.0.0.9'"]);
+    for (old, new) in [(&fenced, &empty), (&unfenced, &fenced), (&empty, &address)] {
+        assert_eq!(refusal(old, new, &lost()), "");
+    }
+    let replaced = ServiceHolders { replaced: lost().unfenced, ..lost() };
+    assert!(refusal(&empty, &unfenced, &replaced).contains("confirm --former 2"));
+    let without_methods = ServiceHolders { possible_writers: Default::default(), ..lost() };
+    assert_eq!(refusal(&empty, &unfenced, &without_methods), "");
+}
+
+/// LK-15
+#[test]
+fn a_node_that_may_run_a_fenced_unit_stays_one_that_is_waited_for() {
+    let (old, voter) = (config("", &[APP]), config("votes_only='1'", &[APP]));
+    let (mut removed, mut held) = (old.clone(), held_with(""));
+    removed.nodes.remove(1);
+    held.listed[0].terms.kind = LockKind::FencedUnit;
+    for new in [&voter, &removed] {
+        assert!(refusal(&old, new, &held).contains("cman node drain n2"));
+        assert!(refusal(&old, new, &lost()).contains("cman fence confirm n2"));
+        assert_eq!(refusal(&old, new, &absent_for(0)), "");
     }
 }
