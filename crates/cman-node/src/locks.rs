@@ -1,9 +1,8 @@
 //! What the daemon asks a node about locks, and how they hold back its departure.
 
 use crate::{input::CommandError, node::Node};
-use cman_services::locks::{ListedLock, LockTerms};
-use cman_types::{Instant, NodeId};
-use core::time::Duration;
+use cman_services::locks::{ListedLock, LockTerms, ServiceHolders};
+use cman_types::Instant;
 
 impl Node {
     pub(crate) fn start_locks(&mut self) {
@@ -12,6 +11,11 @@ impl Node {
         for name in &self.setup.inherited_locks {
             self.services.inherit_lock(name.clone());
         }
+    }
+
+    /// Starts the view that the tokens need, and returns whether it did (LK-02, LK-14).
+    pub(crate) fn renew_tokens(&mut self, now: Instant) -> bool {
+        self.services.needed_epoch().is_some_and(|lowest| self.engine.renew_view(now, lowest))
     }
 
     /// Nobody fences a node that has left in order, so no unit may run on it (LK-09).
@@ -36,11 +40,10 @@ impl Node {
         self.services.held_locks()
     }
 
-    /// The nodes whose units [`Node::locks`] may lack, each with the time for which it has
-    /// certainly had no lease (LK-12).
+    /// Where the work of services may run.
     #[must_use]
-    pub fn unlisted_holders(&self, now: Instant) -> Vec<(NodeId, Duration)> {
-        self.services.unlisted_holders(now)
+    pub fn service_holders(&self, now: Instant) -> ServiceHolders {
+        self.services.service_holders(now)
     }
 
     /// Whether a unit may run on this node, and a connected keeper is responsible for it (LK-09).

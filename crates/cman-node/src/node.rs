@@ -118,6 +118,8 @@ impl Node {
             next_config: None,
             setup,
         };
+        node.services.restore(node.setup.machine, &node.setup.memory, !node.setup.abstains);
+        node.services.set_wall_clock(now, node.setup.wall_seconds);
         node.start_locks();
         node.update_session_peers(now);
         node.collect(now);
@@ -172,9 +174,6 @@ impl Node {
         self.probe_paths(now);
         if self.services.due() <= now {
             self.services.on_timeout(now);
-        }
-        if self.services.needs_new_view() {
-            self.engine.renew_view(now);
         }
         self.collect(now);
     }
@@ -236,6 +235,14 @@ impl Node {
             Command::SetLinks(links) => {
                 self.session_layer.expect_copies(links.numbers.len() > 1);
                 self.paths.set_links(now, links);
+                Ok(())
+            }
+            Command::Remembered { number } => {
+                self.services.on_remembered(number);
+                Ok(())
+            }
+            Command::SetWallClock { seconds } => {
+                self.services.set_wall_clock(now, seconds);
                 Ok(())
             }
             Command::MeasurePaths => {
@@ -312,7 +319,8 @@ impl Node {
                 self.handle_engine_event(now, event, &mut batches);
             }
             self.services.on_lease(now, self.engine.lease_end());
-            if !self.poll_services(now) {
+            self.keep_memory(now);
+            if !self.poll_services(now) && !self.renew_tokens(now) {
                 break;
             }
         }

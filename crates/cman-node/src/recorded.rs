@@ -7,7 +7,10 @@ use crate::{
 };
 use bytes::Bytes;
 use cman_quorum::ClusterConfig;
-use cman_services::{fencing::Sighting, locks::StopTime};
+use cman_services::{
+    fencing::Sighting,
+    locks::{StopTime, WorkId},
+};
 use cman_types::{Epoch, Incarnation, Instant, NodeId, NodeSet, Salt, VoteState, lock::LockName};
 use cman_wire::{choice, record};
 use core::net::SocketAddr;
@@ -33,6 +36,8 @@ record!(Setup {
     abstains: bool,
     inherited_locks: Vec<LockName>,
     sightings: Vec<Sighting>,
+    machine: u64,
+    memory: Bytes,
     observe: bool,
 });
 record!(NodeConfig {
@@ -42,7 +47,9 @@ record!(NodeConfig {
     addresses: BTreeSet<(NodeId, SocketAddr)>,
     votes_only: NodeSet,
     fenceable: NodeSet,
+    unfencing: NodeSet,
     stop_times: BTreeMap<LockName, StopTime>,
+    works: BTreeMap<LockName, WorkId>,
 });
 record!(Links { numbers: Vec<u8>, passive: bool });
 choice!(Lane { 0 = Control, 1 = Data });
@@ -65,7 +72,9 @@ choice!(Command {
     15 = Announce { value },
     17 = Resolved { node, address },
     18 = DevicePollDated { ring, confirmed_at },
+    19 = SetWallClock { seconds },
     30 = HandOverLocks,
+    31 = Remembered { number },
     40 = WitnessRegister,
     41 = WitnessVote { ring, confirmed_at },
 });

@@ -1,5 +1,6 @@
 //! The engine thread, which runs the node, and [`EngineHandle`], by which other threads reach it.
 
+pub(crate) mod disk;
 pub(crate) mod driver;
 pub(crate) mod further_links;
 pub(crate) mod network;
@@ -14,11 +15,12 @@ use cman_io::{
     udp::{UdpConfig, UdpError},
     waker::Waker,
 };
-use cman_ipc::{ErrorCode, ErrorReply, Reply, locks::ListedLock};
+use cman_ipc::{ErrorCode, ErrorReply, Reply};
 use cman_node::{
     Command, CommandError, Event, FenceRecord, FenceWork, Status, StreamStats, VoteChangeError,
 };
 use cman_record::Chunk;
+use cman_services::locks::ServiceHolders;
 use cman_types::{ConfigId, Instant, NodeId, ViewId, VoteChange, VoteVersion, lock::LockName};
 use further_links::LinkSetup;
 use std::{
@@ -79,6 +81,8 @@ pub(crate) enum EngineCommand {
     Status(oneshot::Sender<Snapshot>),
     /// The disk thread wrote the state file, or failed to.
     StateStored(VoteVersion),
+    /// The disk thread wrote the memory with this number.
+    Remembered(u64),
 }
 
 /// The state of the node at one moment.
@@ -95,11 +99,9 @@ pub(crate) struct Snapshot {
     /// The locks under which work may run on this node.
     pub(crate) held_locks: Vec<LockName>,
     /// The requests of all members for the locks of services.
-    pub(crate) service_locks: Vec<ListedLock>,
+    pub(crate) service_holders: ServiceHolders,
     /// Whether a connected keeper is responsible for a unit that may run on this node.
     pub(crate) has_attended_unit: bool,
-    /// The nodes whose units that list may lack, and for how long each has had no lease.
-    pub(crate) unlisted_holders: Vec<(NodeId, Duration)>,
 }
 
 /// Events of the node that concern the whole daemon.

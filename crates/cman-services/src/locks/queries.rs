@@ -1,9 +1,32 @@
 //! What a node knows about locks.
 
-use super::{Entry, Hindrance, ListedLock, LockTerms};
+use super::{
+    Entry, Hindrance, ListedLock, LockTerms,
+    gate::{FencingFacts, Gate},
+};
 use crate::Services;
-use cman_types::{Instant, NodeId};
+use cman_types::{Epoch, Instant, NodeId, NodeSet, lock::SERVICE_PREFIX};
 use core::time::Duration;
+
+/// Where the work of services may run, as far as one node knows.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct ServiceHolders {
+    /// The requests of all members.
+    pub listed: Vec<ListedLock>,
+    /// The nodes whose units that list may lack, each with the time for which it has certainly had
+    /// no lease (LK-12).
+    pub unlisted: Vec<(NodeId, Duration)>,
+    /// Whether the list may lack the requests of members that have just joined.
+    pub is_syncing: bool,
+    /// The tokens of the holders whose service has got other work since they began (LK-15).
+    pub redefined: Vec<u64>,
+    /// The absent nodes for whose fencing a fenced unit waits (LK-05).
+    pub unfenced: NodeSet,
+    /// Those of them that have a fence method, and the machines that may be writing (FR-16).
+    pub possible_writers: NodeSet,
+    /// The ids of such machines that another machine has taken.
+    pub replaced: NodeSet,
+}
 
 impl Services {
     /// The requests of all members for the locks whose names begin with `prefix`.
@@ -16,7 +39,10 @@ impl Services {
             let hindrance = entry.is_waiting().then(|| match holder {
                 Some(holder) => Hindrance::Held(holder.node),
                 // The node of the request may wait for longer than this one.
-                None => gate.hindrance(now, node, &terms, false).unwrap_or(Hindrance::Waiting),
+                None => gate
+                    .hindrance(now, node, &terms, false)
+                    .or_else(|| self.locks.removed_holder_before(&terms).map(Hindrance::Held))
+                    .unwrap_or(Hindrance::Waiting),
             });
             ListedLock { node, terms, token, hindrance }
         };
@@ -28,10 +54,23 @@ impl Services {
         self.locks.held()
     }
 
-    /// The nodes whose units [`Self::locks`] may lack, each with the time for which it has
-    /// certainly had no lease (LK-12).
+    /// Where the work of services may run.
     #[must_use]
-    pub fn unlisted_holders(&self, now: Instant) -> Vec<(NodeId, Duration)> {
+    pub fn service_holders(&self, now: Instant) -> ServiceHolders {
+        let Gate { fencing: FencingFacts { unfenced, writers, .. }, rules, .. } = &self.locks.gate;
+        let fenceable = unfenced.iter().filter(|node| rules.fenceable.contains(*node));
+        ServiceHolders {
+            listed: self.locks(now, SERVICE_PREFIX),
+            unlisted: self.unlisted_holders(now),
+            is_syncing: self.is_syncing(),
+            redefined: self.locks.redefined(),
+            unfenced: unfenced.clone(),
+            possible_writers: fenceable.chain(writers.iter().map(|(node, _)| *node)).collect(),
+            replaced: self.replaced_writers().collect(),
+        }
+    }
+
+    fn unlisted_holders(&self, now: Instant) -> Vec<(NodeId, Duration)> {
         if self.is_syncing() {
             return self.locks.working_nodes().map(|node| (node, Duration::ZERO)).collect();
         }
@@ -57,9 +96,11 @@ impl Services {
         self.locks.service_changes
     }
 
-    /// Whether the coordinator should start a new view, which has new tokens (LK-02).
+    /// If the coordinator should start a view with new tokens, its lowest epoch (LK-02, LK-14).
     #[must_use]
-    pub const fn needs_new_view(&self) -> bool {
-        self.locks.table.is_low_on_tokens()
+    pub fn needed_epoch(&self) -> Option<Epoch> {
+        let table = &self.locks.table;
+        let next = table.is_low_on_tokens().then(|| table.epoch.next());
+        self.locks.token_floor.above(table.epoch).or(next)
     }
 }

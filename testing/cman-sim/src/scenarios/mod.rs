@@ -5,6 +5,7 @@ mod any_instant;
 mod bad_member;
 mod barriers;
 mod carried_lease;
+mod changed_times;
 mod copied_files;
 mod deaths;
 mod dirty;
@@ -37,10 +38,12 @@ mod restarts;
 mod stale_members;
 mod stalls;
 mod starts;
+mod tokens;
 mod undecided_votes;
 mod view_ends;
 mod votes;
 mod witness;
+mod writers;
 
 use cman_types::Prng;
 
@@ -110,10 +113,13 @@ pub fn all() -> Vec<Scenario> {
         deaths::all(),
         missed_ends::all(),
         missed_switches::all(),
+        changed_times::all(),
         undecided_votes::all(),
         fencing::all(),
         guards::all(),
         locks::all(),
+        writers::all(),
+        tokens::all(),
         paths::all(),
         links::all(),
         multicast::all(),
