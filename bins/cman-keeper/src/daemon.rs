@@ -11,37 +11,32 @@ use cman_client::{
     locks::{LockName, MoveTarget},
 };
 use cman_config::Parsed;
-use cman_keeper_core::{Plan, Work};
-use cman_types::NodeId;
-use std::{path::Path, thread, time::Duration};
+use cman_keeper_core::Reading;
+use std::{path::Path, sync::Mutex, thread, time::Duration};
 
 /// The pause before the next attempt to reach the daemon.
 const CONNECT_PAUSE: Duration = Duration::from_millis(100);
 /// A daemon that starts or ends causes fewer failures in a row.
 const SILENT_FAILURES_MAX: u32 = 30;
 
-/// The configuration in force, and this node in it.
-#[derive(Debug)]
-pub(crate) struct Situation {
-    pub(crate) parsed: Parsed,
-    pub(crate) own: NodeId,
-}
-
-impl Situation {
-    /// The services that are meant for this node.
-    pub(crate) fn services(&self) -> Vec<(Work, Plan)> {
-        let planned = |it| Some((Work::of(it), Plan::of(it, &self.parsed, self.own)?));
-        self.parsed.config.services.iter().filter_map(planned).collect()
-    }
-}
-
 pub(crate) fn connect(run_dir: &Path) -> Result<Connection, Error> {
     Connection::open(run_dir, Socket::Admin, PROGRAM)
 }
 
-fn situation(daemon: &mut Connection) -> crate::Result<Box<Situation>> {
-    let parsed = cman_config::parse("the configuration in force", &daemon.configuration()?)?;
-    Ok(Box::new(Situation { parsed, own: daemon.status()?.node }))
+fn configuration(daemon: &mut Connection) -> crate::Result<Parsed> {
+    Ok(cman_config::parse("the configuration in force", &daemon.configuration()?)?)
+}
+
+/// Reports the configuration in force.
+fn report_reading(run_dir: &Path, outbox: &Outbox) -> crate::Result<()> {
+    // KP-11: two threads read, and the later reading must arrive last.
+    static TURN: Mutex<()> = Mutex::new(());
+    let _turn = TURN.lock();
+    let mut daemon = connect(run_dir)?;
+    let status = daemon.status()?;
+    let reading = Reading::of(&configuration(&mut daemon)?, status.node, status.quorum.quorate);
+    outbox.send(Message::Configured(reading));
+    Ok(())
 }
 
 /// Reports the changes of each daemon that runs.
@@ -61,12 +56,13 @@ pub(crate) fn follow(run_dir: &Path, outbox: &Outbox) -> ! {
 fn follow_one(run_dir: &Path, outbox: &Outbox) -> crate::Result<()> {
     // The subscription comes first, so that no change is missed.
     let events = connect(run_dir)?.subscribe()?;
-    outbox.send(Message::Configured(situation(&mut connect(run_dir)?)?));
+    report_reading(run_dir, outbox)?;
     for event in events {
         match event?.event {
             Event::Config(change) if change.other.is_none() => {
-                outbox.send(Message::Configured(situation(&mut connect(run_dir)?)?));
+                report_reading(run_dir, outbox)?;
             }
+            Event::Quorum(change) if change.quorate => report_reading(run_dir, outbox)?,
             Event::View(view) if !view.joined.is_empty() => outbox.send(Message::Merged),
             _ => {}
         }
@@ -79,7 +75,7 @@ fn follow_one(run_dir: &Path, outbox: &Outbox) -> crate::Result<()> {
 pub(crate) fn open_session(run_dir: &Path, outbox: &Outbox) {
     let open = || -> crate::Result<()> {
         let session = LockSession::open(run_dir, Socket::Admin, PROGRAM)?;
-        outbox.send(Message::Configured(situation(&mut connect(run_dir)?)?));
+        report_reading(run_dir, outbox)?;
         outbox.send(Message::Connected(Box::new(session)));
         Ok(())
     };
@@ -98,7 +94,7 @@ pub(crate) fn open_session(run_dir: &Path, outbox: &Outbox) {
 /// rank in the request of a holder may be that of an earlier version.
 pub(crate) fn fail_back(run_dir: &Path, lock: &LockName) -> crate::Result<()> {
     let mut daemon = connect(run_dir)?;
-    let Situation { parsed: Parsed { config, .. }, own } = *situation(&mut daemon)?;
+    let (config, own) = (configuration(&mut daemon)?.config, daemon.status()?.node);
     let service = config.services.iter().find(|it| Some(it.name.as_str()) == lock.service());
     let rank = |node| service?.rank(config.node(node)?);
     let requests = daemon.service_locks()?;

@@ -1,9 +1,8 @@
 //! How other threads report to the main thread.
 
-use crate::daemon::Situation;
 use cman_client::LockSession;
 use cman_io::waker::Waker;
-use cman_keeper_core::{Input, Peers, inquiry::Line};
+use cman_keeper_core::{Input, Peers, Reading, inquiry::Line};
 use cman_types::lock::LockName;
 use std::{
     collections::BTreeMap,
@@ -15,7 +14,7 @@ use std::{
 pub(crate) enum Message {
     Connected(Box<LockSession>),
     /// Two threads send this, so an older version may arrive after a newer one.
-    Configured(Box<Situation>),
+    Configured(Reading),
     /// Nodes have joined its view.
     Merged,
     /// The daemon has ended because the cluster no longer has this node.

@@ -1,8 +1,7 @@
 //! The main thread: passes events to the services, and carries out their actions.
 
 use crate::{
-    Cli, Result,
-    daemon::{self, Situation},
+    Cli, Result, daemon,
     inbox::{Message, Outbox},
     log,
     network::Network,
@@ -15,11 +14,8 @@ use cman_client::locks::{LockChange, LockEvent};
 use cman_io::{
     clock, control_group::ControlGroup, kill_timer::KillTimer, lock_file::LockFile, sched,
 };
-use cman_keeper_core::{Action, Input, Service, Work};
-use cman_types::{
-    FeatureLevel, Instant,
-    lock::{LockKind, LockName, STOP_TIME},
-};
+use cman_keeper_core::{Action, Agenda, Input, Service, Work};
+use cman_types::Instant;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use signal_hook::{
     consts::{SIGHUP, SIGINT, SIGTERM},
@@ -31,25 +27,18 @@ use std::{fs, sync::mpsc::Receiver, thread, time::Duration};
 const TICK: Duration = Duration::from_millis(100);
 /// KP-07: how often the interfaces are read.
 const SURVEY_INTERVAL: Duration = Duration::from_millis(500);
-/// The daemon may notice the end of a former keeper after the first sweep.
-const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
 
 struct Keeper {
     tools: Tools,
     inbox: Receiver<Message>,
     table: Table,
     timer: KillTimer,
-    situation: Option<Box<Situation>>,
-    /// Whether the cluster no longer has this node.
-    is_removed: bool,
+    agenda: Agenda,
     slots: Vec<Slot>,
     /// Events that no service has got yet.
     lock_events: Vec<LockEvent>,
-    is_ending: bool,
     has_had_service: bool,
     survey_at: Instant,
-    /// The locks that the last sweep has left, and the time of the next one.
-    swept: (Vec<LockName>, Instant),
 }
 
 /// Keeps the services until a signal arrives, and then hands them over.
@@ -64,7 +53,7 @@ pub(crate) fn run(cli: &Cli) -> Result<()> {
         keeper.add(service, Some(extent))?;
     }
     keeper.watch(false);
-    while !keeper.is_ending || !keeper.slots.iter().all(|slot| slot.service.is_stuck()) {
+    while !keeper.agenda.is_ending() || !keeper.slots.iter().all(|slot| slot.service.is_stuck()) {
         keeper.step()?;
     }
     match keeper.slots.first() {
@@ -96,14 +85,11 @@ impl Keeper {
                 last_number: 0,
             },
             timer: KillTimer::new()?,
-            situation: None,
-            is_removed: false,
+            agenda: Agenda::default(),
             slots: Vec::new(),
             lock_events: Vec::new(),
-            is_ending: false,
             has_had_service: false,
             survey_at: Instant::ZERO,
-            swept: (Vec::new(), Instant::ZERO),
         };
         keeper.open_session()?;
         Ok(keeper)
@@ -143,9 +129,10 @@ impl Keeper {
         let session = self.tools.session.as_ref();
         let end = if self.slots.is_empty() {
             self.timer.clear();
-            self.has_locks().then_some(self.swept.1)
+            self.agenda.next_sweep()
         } else {
-            self.timer.set(now + self.longest_pause());
+            self.timer
+                .set(now + self.agenda.longest_pause(self.slots.iter().map(|it| &it.service)));
             let lease_end = session.and_then(|it| it.lease_end()).filter(|end| *end > now);
             let times = self.slots.iter().filter_map(|slot| slot.service.wake_at());
             times.chain(lease_end).chain([now + TICK]).min()
@@ -154,18 +141,6 @@ impl Keeper {
         let mut fds = vec![PollFd::new(&self.tools.outbox.waker, PollFlags::IN)];
         fds.extend(session.map(|session| PollFd::new(session, PollFlags::IN)));
         let _interrupted = poll(&mut fds, timeout.as_ref());
-    }
-
-    /// KP-13: only the next keeper can end a unit without fencing in time.
-    fn longest_pause(&self) -> Duration {
-        let is_urgent = self.slots.iter().any(|slot| slot.service.work().kind() == LockKind::Unit);
-        let situation = self.situation.as_ref().filter(|_| !is_urgent);
-        situation.map_or(STOP_TIME, |it| it.parsed.config.token.max(STOP_TIME))
-    }
-
-    fn has_locks(&self) -> bool {
-        let level = self.situation.as_ref().map(|it| it.parsed.config.feature_level);
-        self.tools.session.is_some() && level >= Some(FeatureLevel::SECOND)
     }
 
     fn receive_lock_events(&mut self) -> Result<()> {
@@ -178,8 +153,7 @@ impl Keeper {
                     self.lock_events.clear();
                     self.slots.iter_mut().for_each(|slot| slot.disconnect(clock::now()));
                     self.act()?;
-                    // The next daemon may have a lower version.
-                    self.situation = None;
+                    self.agenda.disconnect();
                     self.report_end();
                     self.open_session()?;
                 }
@@ -188,20 +162,13 @@ impl Keeper {
         Ok(())
     }
 
-    /// KP-11: a grant waits until this keeper has the configuration under which it was given, and
-    /// the later events of its request wait behind it.
     fn pass_on_lock_events(&mut self) {
-        let version = self.situation.as_ref().map(|it| it.parsed.config.config_version);
-        for event in std::mem::take(&mut self.lock_events) {
-            let slot = self.slots.iter_mut().find(|slot| slot.request == Some(event.id));
-            let Some(slot) = slot else { continue };
-            let is_early = match event.change {
-                LockChange::Granted(grant) => Some(grant.config_version) > version,
-                _ => false,
-            };
-            if is_early || self.lock_events.iter().any(|waiting| waiting.id == event.id) {
-                self.lock_events.push(event);
-            } else {
+        let describe = |event: &LockEvent| match event.change {
+            LockChange::Granted(grant) => (event.id.0, Some(grant.config_version)),
+            _ => (event.id.0, None),
+        };
+        for event in self.agenda.due_events(&mut self.lock_events, describe) {
+            if let Some(slot) = self.slots.iter_mut().find(|slot| slot.request == Some(event.id)) {
                 slot.on_lock_change(clock::now(), event.change);
             }
         }
@@ -219,20 +186,18 @@ impl Keeper {
     fn receive(&mut self, message: Message) -> Result<()> {
         match message {
             Message::Connected(session) => {
-                (self.tools.session, self.swept.1) = (Some(*session), Instant::ZERO);
+                self.tools.session = Some(*session);
+                self.agenda.connect();
                 self.tell_all(|_| Some(Input::Connected));
                 self.report_end();
             }
-            Message::Configured(new) => {
-                let version = |it: &Situation| it.parsed.config.config_version;
-                if self.situation.as_deref().map(version) <= Some(version(&new)) {
-                    (self.situation, self.is_removed) = (Some(new), false);
-                    self.follow_configuration()?;
-                }
+            Message::Configured(reading) => {
+                self.agenda.configure(reading);
+                self.follow_configuration()?;
             }
             Message::Merged => self.tell_all(|_| Some(Input::Merged)),
             Message::Removed => {
-                (self.situation, self.is_removed) = (None, true);
+                self.agenda.remove_node();
                 self.follow_configuration()?;
             }
             Message::Units { slot, orders, input } => {
@@ -256,7 +221,7 @@ impl Keeper {
                 self.slots.iter_mut().for_each(|slot| slot.on_checked(number, &result));
             }
             Message::Signalled => {
-                self.is_ending = true;
+                self.agenda.end();
                 self.tell_all(|_| Some(Input::KeeperEnds));
                 self.report_end();
             }
@@ -264,29 +229,11 @@ impl Keeper {
         Ok(())
     }
 
-    /// KP-11: a service keeps its definition until it has ended, and its successor waits for that.
     fn follow_configuration(&mut self) -> Result<()> {
-        if self.is_ending || self.situation.is_none() && !self.is_removed {
-            return Ok(());
-        }
-        let wanted = self.situation.as_ref().map(|it| it.services()).unwrap_or_default();
-        let now = clock::now();
-        for Slot { service, .. } in &mut self.slots {
-            let plan = wanted.iter().find(|(work, _)| work == service.work());
-            service.handle(now, Input::Planned(plan.map(|(_, plan)| plan.clone())));
-        }
-        for (work, plan) in wanted.iter().cloned() {
-            if !self.slots.iter().any(|slot| slot.service.work().overlaps(&work)) {
-                let mut service = Service::new(work);
-                if self.tools.session.is_some() {
-                    service.handle(now, Input::Connected);
-                }
-                service.handle(now, Input::Planned(Some(plan)));
-                self.add(service, None)?;
-            }
-        }
-        self.slots
-            .sort_by_cached_key(|slot| wanted.iter().position(|it| it.0 == *slot.service.work()));
+        let present = self.slots.iter_mut().map(|slot| &mut slot.service);
+        let Some(new) = self.agenda.follow(clock::now(), present) else { return Ok(()) };
+        new.into_iter().try_for_each(|service| self.add(service, None))?;
+        self.slots.sort_by_cached_key(|slot| self.agenda.position(slot.service.work()));
         self.watch(true);
         Ok(())
     }
@@ -297,7 +244,7 @@ impl Keeper {
     }
 
     fn report_end(&self) {
-        if self.is_ending {
+        if self.agenda.is_ending() {
             self.tools.units.send(Command::End { has_daemon: self.tools.session.is_some() });
         }
     }
@@ -354,16 +301,11 @@ impl Keeper {
         Ok(())
     }
 
-    /// KP-09: with the configuration, the addresses of former keepers are gone.
     fn sweep(&mut self) {
-        let (now, has_locks) = (clock::now(), self.has_locks());
-        let Some(session) = self.tools.session.as_mut().filter(|_| has_locks) else { return };
-        let remaining = self.slots.iter().filter(|slot| slot.service.is_left_over());
-        let remaining: Vec<_> = remaining.map(|slot| slot.lock.clone()).collect();
-        if remaining != self.swept.0 || now >= self.swept.1 {
+        let remaining = self.agenda.sweep(clock::now(), self.slots.iter().map(|it| &it.service));
+        if let Some((session, remaining)) = self.tools.session.as_mut().zip(remaining) {
             // A session that fails here shows that again with its next event.
-            drop(session.sweep(&remaining));
-            self.swept = (remaining, now + SWEEP_INTERVAL);
+            drop(session.sweep(remaining));
         }
     }
 }
