@@ -33,6 +33,7 @@
 //! | `witness` | the deciding vote on storage: [`WitnessConfig`] |
 //! | `quorum_options` | options for quorum: [`TieBreaker`] |
 //! | `services`, `read_services` | what runs on one node at a time: [`ServiceConfig`] |
+//! | [`combinations`] | the tie-breakers and kinds of fencing with which services are simulated |
 //! | `suggest` | finds the nearest known name for a misspelt one |
 //! | `template` | writes a minimal valid file |
 //!
@@ -52,6 +53,7 @@
 #![deny(clippy::indexing_slicing)]
 
 mod code;
+pub mod combinations;
 mod config;
 mod content_hash;
 mod diagnostic;

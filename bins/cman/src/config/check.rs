@@ -2,7 +2,7 @@
 
 use crate::config::{answer::Answer, files};
 use cman_cli::Failure;
-use cman_config::{Diagnostic, Diagnostics, Parsed, Severity};
+use cman_config::{Diagnostic, Diagnostics, Parsed, Severity, combinations};
 use serde_json::{Value, json};
 use std::path::Path;
 
@@ -25,7 +25,10 @@ pub(crate) fn run(file: &Path) -> Result<Answer, Failure> {
         "diagnostics": problems.iter().map(problem_json).collect::<Value>(),
         "omitted": problems.omitted(),
     });
-    Ok(Answer::new(text(&outcome), json).with_verdict(outcome.is_ok()))
+    let mut answer = Answer::new(text(&outcome), json).with_verdict(outcome.is_ok());
+    let unsimulated = outcome.as_ref().ok().and_then(combinations::warning);
+    answer.messages.extend(unsimulated.map(|text| format!("warning: {text}")));
+    Ok(answer)
 }
 
 /// Reads and validates a file.

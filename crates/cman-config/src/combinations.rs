@@ -1,0 +1,196 @@
+//! The combinations of nodes, tie-breaker and fencing with which services are simulated.
+//!
+//! The simulator draws from [`SIMULATED`], `cman config check` warns of all other combinations,
+//! and a test compares the manual with it.
+
+use crate::{Config, FenceDevice, Fencing, GUARD_AGENT, Parsed};
+use cman_types::NodeId;
+use core::ops::RangeInclusive;
+
+/// Agents that leave the machine running, also where the file has no `unfence` for them.
+const STORAGE_AGENTS: [&str; 2] = ["fence_scsi", "fence_mpath"];
+
+/// What gives quorum to nodes that are no majority.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Arbiter {
+    /// Nothing does.
+    Majority,
+    /// `witness`.
+    Witness,
+    /// `quorumd`.
+    Device,
+    /// `auto_tie_breaker`.
+    PreferredNode,
+    /// `two_node`.
+    TwoNode,
+    /// `last_man_standing`.
+    LastManStanding,
+}
+
+impl Arbiter {
+    /// That of a configuration.
+    #[must_use]
+    pub fn of(config: &Config) -> Self {
+        let settings = [
+            (config.last_man_standing.is_some(), Self::LastManStanding),
+            (config.two_node, Self::TwoNode),
+            (config.has_quorumd, Self::Device),
+            (config.auto_tie_breaker.is_some(), Self::PreferredNode),
+            (config.witness.is_some(), Self::Witness),
+        ];
+        settings.into_iter().find(|(is_set, _)| *is_set).map_or(Self::Majority, |(_, it)| it)
+    }
+
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Majority => "none",
+            Self::Witness => "witness",
+            Self::Device => "quorum device",
+            Self::PreferredNode => "`auto_tie_breaker`",
+            Self::TwoNode => "`two_node`",
+            Self::LastManStanding => "`last_man_standing`",
+        }
+    }
+}
+
+/// How the nodes that run programs are fenced.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum FenceKind {
+    /// Not at all.
+    Unfenced,
+    /// A device switches the machine off.
+    Power,
+    /// A device takes the storage from the machine.
+    Storage,
+    /// The guard of the machine.
+    Guard,
+    /// The guard, if the device for the power fails.
+    PowerThenGuard,
+    /// In another way, or not all alike.
+    Mixed,
+}
+
+impl FenceKind {
+    /// That of one node.
+    #[must_use]
+    pub fn of(fencing: &Fencing, node: NodeId) -> Self {
+        let agents = || fencing.devices(node).map(FenceDevice::agent);
+        let is_at_storage =
+            fencing.is_unfenced_at_start(node) || agents().any(|it| STORAGE_AGENTS.contains(&it));
+        let has_device = agents().any(|it| it != GUARD_AGENT);
+        match (has_device, is_at_storage, agents().any(|it| it == GUARD_AGENT)) {
+            (false, _, false) => Self::Unfenced,
+            (false, _, true) => Self::Guard,
+            (true, false, false) => Self::Power,
+            (true, false, true) => Self::PowerThenGuard,
+            (true, true, false) => Self::Storage,
+            (true, true, true) => Self::Mixed,
+        }
+    }
+
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Unfenced => "none",
+            Self::Power => "power",
+            Self::Storage => "storage",
+            Self::Guard => "watchdog",
+            Self::PowerThenGuard => "power and then watchdog",
+            Self::Mixed => "mixed",
+        }
+    }
+}
+
+/// Each of these numbers of nodes with each of these kinds of fencing.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Combinations {
+    /// The numbers of nodes, with those that only vote.
+    pub nodes: RangeInclusive<usize>,
+    /// The tie-breaker.
+    pub arbiter: Arbiter,
+    /// The kinds of fencing.
+    pub fencing: &'static [FenceKind],
+    /// Their share of the simulated clusters.
+    pub percent: usize,
+}
+
+const GUARDED: &[FenceKind] = &[FenceKind::Guard, FenceKind::PowerThenGuard];
+const UNIFORM: &[FenceKind] = &[
+    FenceKind::Unfenced,
+    FenceKind::Power,
+    FenceKind::Storage,
+    FenceKind::Guard,
+    FenceKind::PowerThenGuard,
+];
+
+/// What the simulator draws. The first rows repeat the recommended part of later ones.
+pub static SIMULATED: [Combinations; 7] = [
+    Combinations { nodes: 2..=2, arbiter: Arbiter::Witness, fencing: GUARDED, percent: 25 },
+    Combinations { nodes: 3..=3, arbiter: Arbiter::Majority, fencing: GUARDED, percent: 20 },
+    Combinations { nodes: 2..=6, arbiter: Arbiter::Majority, fencing: UNIFORM, percent: 20 },
+    Combinations { nodes: 2..=6, arbiter: Arbiter::Witness, fencing: UNIFORM, percent: 12 },
+    Combinations { nodes: 2..=6, arbiter: Arbiter::Device, fencing: UNIFORM, percent: 12 },
+    Combinations { nodes: 2..=6, arbiter: Arbiter::PreferredNode, fencing: UNIFORM, percent: 5 },
+    Combinations {
+        nodes: 2..=2,
+        arbiter: Arbiter::TwoNode,
+        fencing: &[FenceKind::Power],
+        percent: 6,
+    },
+];
+
+/// The warning for a file whose services can move in a combination that is not simulated.
+#[must_use]
+pub fn warning(Parsed { config, fencing, .. }: &Parsed) -> Option<String> {
+    let kinds = config.working_nodes().map(|node| FenceKind::of(fencing, node.id));
+    let kind = kinds.reduce(|all, next| if all == next { all } else { FenceKind::Mixed })?;
+    let (nodes, arbiter) = (config.nodes.len(), Arbiter::of(config));
+    let is_simulated = SIMULATED
+        .iter()
+        .any(|it| it.nodes.contains(&nodes) && it.arbiter == arbiter && it.fencing.contains(&kind));
+    (!is_simulated && nodes > 1 && !config.services.is_empty()).then(|| {
+        format!(
+            "services are not simulated in this combination ({nodes} nodes; tie-breaker: {}; \
+             fencing: {}). Test their takeover yourself, or use a combination from \"Choosing \
+             fencing and a tie-breaker\" in the manual.",
+            arbiter.name(),
+            kind.name()
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_manual_prints_the_table() {
+        let line = |Combinations { nodes, arbiter, fencing, percent }: &Combinations| {
+            let (least, most) = (nodes.start(), nodes.end());
+            let nodes =
+                if least == most { least.to_string() } else { format!("{least} to {most}") };
+            let fencing: Vec<_> = fencing.iter().map(|it| it.name()).collect();
+            format!("| {nodes} | {} | {} | {percent} % |\n", arbiter.name(), fencing.join(", "))
+        };
+        let table = format!("---|\n{}\n", SIMULATED.iter().map(line).collect::<String>());
+        assert!(include_str!("../../../docs/manual/choosing.md").contains(&table), "{table}");
+        assert_eq!(SIMULATED.iter().map(|it| it.percent).sum::<usize>(), 100);
+    }
+
+    #[test]
+    fn only_services_in_another_combination_get_a_warning() {
+        let warning_for = |count: u32, rest: &str| {
+            let node = |id| format!(r#"<clusternode name="n{id}" nodeid="{id}"/>"#);
+            let nodes: String = (1..=count).map(node).collect();
+            let text = format!(
+                r#"<cluster name="a" config_version="1" feature_level="2">
+                <clusternodes>{nodes}</clusternodes>{rest}</cluster>"#
+            );
+            warning(&crate::parse("cluster.conf", text.as_bytes()).unwrap())
+        };
+        let service = r#"<services><service name="web" address="10.0.0.9"/></services>"#;
+        assert_eq!((warning_for(6, service), warning_for(7, "")), (None, None));
+        assert!(warning_for(7, service).unwrap().contains("7 nodes; tie-breaker: none"));
+        let shrinking = format!(r#"<cman last_man_standing="1"/>{service}"#);
+        assert!(warning_for(3, &shrinking).unwrap().contains("`last_man_standing`"));
+    }
+}
