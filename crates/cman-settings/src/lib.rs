@@ -2,9 +2,11 @@
 //! simulator both decide with these functions, which do no I/O.
 
 mod change;
+mod for_fencing;
 mod for_node;
 mod identity;
 
 pub use change::{Arrival, NodeAddresses, Obstacle, Refusal, check_change};
+pub use for_fencing::fence_settings;
 pub use for_node::{cluster_config, node_config};
 pub use identity::identity;

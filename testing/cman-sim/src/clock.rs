@@ -1,6 +1,6 @@
 //! A node's own clock: it runs at its own rate and from its own origin.
 
-use cman_types::Instant;
+use cman_types::{Instant, Prng};
 use core::time::Duration;
 
 /// Ticks of a perfect clock in a million nanoseconds.
@@ -16,6 +16,11 @@ pub type Real = u64;
 #[must_use]
 pub fn nanos(duration: Duration) -> Real {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
+}
+
+/// A random span of at most this length.
+pub fn up_to(prng: &mut Prng, most: Duration) -> Duration {
+    Duration::from_nanos(prng.below(nanos(most).max(1)))
 }
 
 /// A monotonic clock that gains or loses at a constant rate.

@@ -7,7 +7,9 @@ use cman_types::{
     hash::fnv_1a,
 };
 use core::{net::SocketAddr, time::Duration};
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
+
+use crate::conf::Conf;
 
 /// The port for control datagrams.
 pub const PORT: u16 = 5405;
@@ -59,6 +61,8 @@ pub struct Cluster {
     pub feature_level: FeatureLevel,
     /// The locks whose units have a longer stop time.
     pub stop_times: BTreeMap<LockName, StopTime>,
+    /// The real file from which it follows, if it does.
+    pub conf: Option<Arc<Conf>>,
 }
 
 impl Cluster {
@@ -86,6 +90,7 @@ impl Cluster {
             unresolved: Vec::new(),
             feature_level: FeatureLevel::FIRST,
             stop_times: BTreeMap::new(),
+            conf: None,
         }
     }
 
@@ -163,6 +168,9 @@ impl Cluster {
     /// The identity of the configuration with this key of the cluster.
     #[must_use]
     pub fn config_id(&self, key: Option<u8>) -> ConfigId {
+        if let Some(parsed) = self.parsed() {
+            return cman_settings::identity(parsed, None);
+        }
         let Self { votes, two_node, wait_for_all, vote_options, token, multicast, .. } = self;
         let content = (votes, two_node, wait_for_all, vote_options, token, multicast, key);
         let of_device = u64::from(self.device_votes) << (u8::from(self.device_configured) * 32);
@@ -173,6 +181,10 @@ impl Cluster {
     /// The configuration as the node `me` uses it. Names of some nodes resolve only there.
     #[must_use]
     pub fn node_config(&self, me: NodeId, key: Option<u8>) -> NodeConfig {
+        if let Some(parsed) = self.parsed() {
+            let own = address(me.get() as usize - 1).ip();
+            return cman_settings::node_config(parsed, self.config_id(key), key, me, own);
+        }
         let host_of = |id| match &self.hosts {
             Some(hosts) => hosts.iter().position(|host| *host == id),
             None => self.position(id),

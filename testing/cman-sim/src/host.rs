@@ -370,6 +370,12 @@ impl Host {
         self.config_agreed && self.cluster.position(self.node).is_some()
     }
 
+    /// The configuration by which its node runs, or would start.
+    #[must_use]
+    pub fn in_force(&self) -> &Rc<Cluster> {
+        self.unwritten_config.as_ref().map_or(&self.cluster, |next| &next.cluster)
+    }
+
     /// Whether a node runs on it.
     #[must_use]
     pub fn is_alive(&self) -> bool {

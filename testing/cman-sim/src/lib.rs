@@ -15,6 +15,7 @@
 //! | [`releases`] | hosts with different wire versions |
 //! | `fencing` | machines that fence lost nodes by themselves |
 //! | `locks` | keepers of locks on such machines |
+//! | `deployment`, [`conf`] | runs with a real `cluster.conf`, its services, and an operator |
 //! | [`random_run`], [`permanent_faults`] | runs drawn from a seed; runs with a fault that never ends |
 //! | [`scenarios`], [`scale`] | runs by name; traffic of large clusters |
 //! | [`schedules`] | sequences of faults that most seeds begin with |
@@ -31,9 +32,11 @@ pub mod cipher;
 pub mod clock;
 pub mod cluster;
 pub mod columns;
+pub mod conf;
 pub mod coverage;
 pub mod data_port;
 pub mod decisions;
+mod deployment;
 pub mod digest;
 pub mod dirty_clients;
 pub mod disk;

@@ -15,13 +15,13 @@ use std::{
 
 use crate::{
     coverage::Coverage,
+    deployment,
     digest::Digest,
     faults::FaultKind,
-    fencing, locks, permanent_faults,
+    permanent_faults,
     random_run::{self, Outcome, RunOptions},
     schedules::Schedule,
     violation::Violation,
-    witness,
 };
 
 /// The kind of run for each seed.
@@ -33,12 +33,8 @@ pub enum RunKind {
     Schedule(Schedule),
     /// A fault that never ends: [`permanent_faults`].
     PermanentFault,
-    /// Machines that fence each other, with outages of their whole network.
-    Fencing,
-    /// Such machines with keepers of locks.
-    Locks,
-    /// Clusters with a witness, whose store fails as well.
-    Witness,
+    /// Whole deployments: services, fencing, a tie-breaker and an operator.
+    Services,
 }
 
 /// The seeds to run, and how.
@@ -98,17 +94,13 @@ pub fn run_seed(run: RunKind, order: &RunOptions) -> Outcome {
     let (only, schedule) = match run {
         RunKind::RandomFaults(only) => (only, None),
         RunKind::Schedule(schedule) => (None, Some(schedule)),
-        RunKind::PermanentFault | RunKind::Fencing | RunKind::Locks | RunKind::Witness => {
-            (None, None)
-        }
+        RunKind::PermanentFault | RunKind::Services => (None, None),
     };
     let order = RunOptions { only, schedule, ..*order };
     let outcome = catch_unwind(AssertUnwindSafe(|| match run {
         RunKind::RandomFaults(_) | RunKind::Schedule(_) => random_run::run(&order),
         RunKind::PermanentFault => permanent_faults::run(&order),
-        RunKind::Fencing => fencing::runs::run(&order),
-        RunKind::Locks => locks::runs::run(&order),
-        RunKind::Witness => witness::runs::run(&order),
+        RunKind::Services => deployment::run(&order),
     }));
     outcome.unwrap_or_else(|panic| Outcome {
         nodes: order.nodes.unwrap_or_else(|| random_run::draw_nodes(order.seed)),

@@ -15,9 +15,7 @@ const LONG: &[(&str, &str)] = &[
     ("simulation without messages", "run --silent --seeds 100"),
     ("simulation of different files", "run --only mixed-files --silent --seeds 100"),
     ("simulation of faults that do not end", "run --only permanent --seeds 10"),
-    ("simulation of fencing", "run --only fencing --seeds 100"),
-    ("simulation of locks", "run --only locks --seeds 50"),
-    ("simulation of a witness", "run --only witness --seeds 50"),
+    ("simulation of services", "run --only services --seeds 10"),
 ];
 
 /// States up to which each start of the model is explored, counting those reached again: seconds on

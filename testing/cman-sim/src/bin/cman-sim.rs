@@ -98,8 +98,8 @@ struct RunArgs {
     /// Number of nodes; drawn from each seed if not given (2 to 9).
     #[arg(long)]
     nodes: Option<usize>,
-    /// Only faults of this kind, only this schedule (`mixed-files`), `fencing`, `locks`,
-    /// `witness`, or `permanent` for faults that never end; see `list`.
+    /// Only faults of this kind, only this schedule (`mixed-files`), `services`, or
+    /// `permanent` for faults that never end; see `list`.
     #[arg(long)]
     only: Option<String>,
     /// Nodes send no messages: views and quorum alone, more than twice as fast.
@@ -153,9 +153,7 @@ fn main() -> ExitCode {
 fn kind_of(only: Option<&str>) -> Result<RunKind, String> {
     match only {
         None => Ok(RunKind::RandomFaults(None)),
-        Some("fencing") => Ok(RunKind::Fencing),
-        Some("locks") => Ok(RunKind::Locks),
-        Some("witness") => Ok(RunKind::Witness),
+        Some("services") => Ok(RunKind::Services),
         Some("permanent") => Ok(RunKind::PermanentFault),
         Some(name) => {
             let schedule = schedules::ALL.into_iter().find(|schedule| schedule.name == name);
@@ -343,9 +341,7 @@ fn list() {
         print_text!("  {:<40} {}", kind.name(), kind.text());
     }
     print_text!("  {:<40} faults that never end, to count views", "permanent");
-    print_text!("  {:<40} machines with fence agents or guards", "fencing");
-    print_text!("  {:<40} keepers of locks on such machines", "locks");
-    print_text!("  {:<40} clusters with a witness on a faulty store", "witness");
+    print_text!("  {:<40} services with fencing, a tie-breaker and an operator", "services");
 }
 
 #[cfg(test)]

@@ -11,14 +11,20 @@ fn fail(world: &mut World, hosts: [usize; 2], invariant: &'static str, what: &st
 }
 
 impl Machines {
-    /// INV-FENCED. The record is in memory, so the members cannot know of a return if all that have
-    /// seen it are absent or have restarted.
+    /// Whether a service of a machine can write to the shared disk, and the cluster is to blame.
+    fn has_writing_service(&self, host: usize) -> bool {
+        self.machines[host].is_mounted && self.has_storage(host) && !self.may_be_wrong
+    }
+
+    /// INV-FENCED. Programs without a lock run in clusters below feature level 3, which have the
+    /// limit of FR-13.
     pub(super) fn check_fenced(&self, world: &mut World, on: usize, status: &FencingStatus) {
         let view = world.hosts[on].view().filter(|_| status.quorate && status.is_synced);
         let Some(view) = view else { return };
-        let writer = status.nodes.iter().zip(&self.machines).position(|(node, machine)| {
-            let mut witnesses = machine.writes_with.iter().flatten();
-            node.standing == Standing::Fenced && witnesses.any(|witness| view.contains(witness))
+        let mut fenced = status.with(Standing::Fenced).filter_map(|it| world.host_of(it.node));
+        let writer = fenced.find(|host| {
+            let mut witnesses = self.machines[*host].writes_with.iter().flatten();
+            self.has_writing_service(*host) || witnesses.any(|witness| view.contains(witness))
         });
         if let Some(writer) = writer {
             fail(world, [on, writer], "a fenced node does not run", "its programs write");
@@ -27,7 +33,7 @@ impl Machines {
 
     /// FR-09.
     pub(super) fn check_reset(&self, world: &mut World, on: usize, victim: usize) {
-        if self.machines[victim].writes_with.is_some() {
+        if self.machines[victim].writes_with.is_some() || self.has_writing_service(victim) {
             fail(world, [on, victim], "machines are reset in time", "its programs write");
         }
     }
@@ -65,7 +71,7 @@ impl Machines {
         let (host, node) = (&world.hosts[on], world.hosts[victim].node);
         let (invariant, what) = if !decision.is_automatic() {
             return;
-        } else if !self.is_pair() && !host.claims_quorum(world.now) {
+        } else if self.settings_of(world, on).pair.is_none() && !host.claims_quorum(world.now) {
             ("only members with quorum fence nodes", "the member has no quorum")
         } else if host.view().is_some_and(|view| view.member_of_node(node).is_some()) {
             ("only lost nodes are fenced", "the node is a member")

@@ -13,10 +13,12 @@ mod guard;
 pub(crate) mod runs;
 mod service;
 
+pub(crate) use cman_config::combinations::FenceKind as Method;
 use cman_services::fencing::{FencingStatus, automatic::Settings};
-use cman_types::{MemberId, Prng};
+use cman_types::{FeatureLevel, MemberId, Prng};
 use cman_wire::frame::MembershipReason;
 use core::time::Duration;
+use std::collections::BTreeSet;
 
 use crate::{
     clock::{Real, nanos},
@@ -35,25 +37,21 @@ pub(crate) const STEP: Duration = Duration::from_millis(50);
 /// The time from one failure to the end of the next attempt, at most.
 pub(crate) const ATTEMPT_MAX: Duration = Duration::from_secs(60);
 
-/// How all machines are fenced.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Method {
-    Power,
-    /// The machine runs on, and gets its storage back when its daemon has started again.
-    Storage,
-    Guard,
-}
-
 #[derive(Default)]
 struct Machine {
     /// While it has no power: when it boots.
     off_until: Option<Real>,
     /// Whether its port of the switch is down, so that it reaches no node and no device.
     is_unplugged: bool,
-    /// While it has no storage: the incarnation that lost it.
-    cut_from_storage: Option<Option<MemberId>>,
+    /// Whether a device has taken its storage. That outlasts a boot.
+    is_cut_from_storage: bool,
+    /// Until when its hypervisor has paused it.
+    paused_until: Real,
+    /// Whether its keeper has marked a unit for the guard, and whether one has the disk mounted.
+    has_marks: bool,
+    is_mounted: bool,
     /// While its programs write: the members with which it had quorum last. The programs begin with
-    /// quorum, and never stop by themselves.
+    /// quorum, and never stop by themselves. A cluster with a `cluster.conf` has only services.
     writes_with: Option<Vec<MemberId>>,
     service: Option<Service>,
     guard: Option<SimulatedGuard>,
@@ -62,10 +60,13 @@ struct Machine {
 /// The machines of a world.
 pub(crate) struct Machines {
     machines: Vec<Machine>,
+    /// How all are fenced, unless a `cluster.conf` says it.
     method: Method,
+    /// Otherwise agents know the time of each guard, because no operator confirms a fencing.
+    reports_promises: bool,
     prng: Prng,
     /// Commands that devices have received, with the time of their effect. Nothing takes them back.
-    commands: Vec<(Real, usize)>,
+    commands: Vec<(Real, usize, Method)>,
     /// The sessions that attempts have used.
     sessions: u64,
     pub(crate) settings: Settings,
@@ -82,6 +83,10 @@ pub(crate) struct Machines {
     pub(crate) fenced: Vec<usize>,
     /// The hosts that have lost their power for any reason, in this order.
     pub(crate) power_cuts: Vec<usize>,
+    /// The hosts that stay off.
+    pub(crate) dead: BTreeSet<usize>,
+    /// Whether an assumption of INV-FENCED is broken on purpose.
+    pub(crate) may_be_wrong: bool,
 }
 
 impl Machines {
@@ -97,6 +102,7 @@ impl Machines {
         Self {
             machines: world.hosts.iter().map(|_| Machine::default()).collect(),
             method,
+            reports_promises: world.cluster().feature_level > FeatureLevel::FIRST,
             prng: Prng::new(seed),
             commands: Vec::new(),
             sessions: 0,
@@ -108,6 +114,8 @@ impl Machines {
             failures_left: 0,
             fenced: Vec::new(),
             power_cuts: Vec::new(),
+            dead: BTreeSet::new(),
+            may_be_wrong: false,
         }
     }
 
@@ -118,6 +126,47 @@ impl Machines {
     /// Whether the machine has no power.
     pub(crate) fn is_off(&self, host: usize) -> bool {
         self.machines[host].off_until.is_some()
+    }
+
+    /// Whether the machine has power, and is not paused.
+    pub(crate) fn runs(&self, world: &World, host: usize) -> bool {
+        !self.is_off(host) && world.now >= self.machines[host].paused_until
+    }
+
+    pub(crate) fn has_storage(&self, host: usize) -> bool {
+        !self.machines[host].is_cut_from_storage
+    }
+
+    /// What the services of a machine do at present.
+    pub(crate) fn set_fenced_work(&mut self, host: usize, has_marks: bool, is_mounted: bool) {
+        let machine = &mut self.machines[host];
+        (machine.has_marks, machine.is_mounted) = (has_marks, is_mounted);
+    }
+
+    /// How the configuration on one host fences another one.
+    fn method_for(&self, world: &World, on: usize, victim: usize) -> Method {
+        let parsed = world.hosts[on].in_force().parsed();
+        parsed.map_or(self.method, |it| Method::of(&it.fencing, world.hosts[victim].node))
+    }
+
+    /// A hypervisor stops a machine with its watchdog. Its clock jumps afterwards.
+    pub(crate) fn pause(&mut self, world: &mut World, host: usize, span: Duration) {
+        world.log(host, || "is paused".to_owned());
+        world.stall(host, span);
+        self.machines[host].paused_until = world.now + nanos(span);
+        self.machines[host].guard.iter_mut().for_each(|guard| guard.pause(span));
+    }
+
+    /// A machine has no power for this time.
+    pub(crate) fn reboot(&mut self, world: &mut World, host: usize, span: Duration) {
+        world.log(host, || format!("has no power for {span:?}"));
+        self.power_off(world, host);
+        self.machines[host].off_until = Some(world.now + nanos(span));
+    }
+
+    /// All ports are up, after the network has been healed.
+    pub(crate) fn plug_all(&mut self) {
+        self.machines.iter_mut().for_each(|machine| machine.is_unplugged = false);
     }
 
     /// Lets time pass.
@@ -166,10 +215,10 @@ impl Machines {
 
     /// A machine loses its power, with all that runs on it.
     pub(crate) fn power_off(&mut self, world: &mut World, index: usize) {
-        let Machine { is_unplugged, cut_from_storage, .. } = self.machines[index];
+        let Machine { is_unplugged, is_cut_from_storage, .. } = self.machines[index];
         let off_until = Some(Real::MAX);
         self.machines[index] =
-            Machine { off_until, is_unplugged, cut_from_storage, ..Machine::default() };
+            Machine { off_until, is_unplugged, is_cut_from_storage, ..Machine::default() };
         world.crash(index);
         world.hosts[index].lease_page = LeasePage::default();
         world.hosts[index].forget_promises();
@@ -210,12 +259,12 @@ impl Machines {
     }
 
     fn run_devices(&mut self, world: &mut World) {
-        let due: Vec<_> = self.commands.extract_if(.., |(at, _)| *at <= world.now).collect();
-        for (_, victim) in due {
-            if self.method == Method::Power {
-                self.reset(world, victim);
-            } else {
+        let due: Vec<_> = self.commands.extract_if(.., |(at, ..)| *at <= world.now).collect();
+        for (_, victim, method) in due {
+            if method == Method::Storage {
                 self.cut_from_storage(world, victim);
+            } else {
+                self.reset(world, victim);
             }
         }
     }
@@ -223,24 +272,27 @@ impl Machines {
     /// A device takes the storage from a machine, whose daemon runs on.
     pub(crate) fn cut_from_storage(&mut self, world: &mut World, victim: usize) {
         world.log_world(&format!("host {victim} loses its storage"));
-        self.machines[victim].cut_from_storage = Some(world.hosts[victim].me());
+        self.machines[victim].is_cut_from_storage = true;
         self.machines[victim].writes_with = None;
         self.fenced.push(victim);
     }
 
     fn run_machine(&mut self, world: &mut World, index: usize, status: Option<&FencingStatus>) {
         let machine = &mut self.machines[index];
-        if machine.off_until.take_if(|until| *until <= world.now).is_some() {
+        if machine
+            .off_until
+            .take_if(|until| *until <= world.now && !self.dead.contains(&index))
+            .is_some()
+        {
             world.start(index);
         }
         let host = &world.hosts[index];
-        if status.is_some_and(FencingStatus::may_unfence) {
-            machine.cut_from_storage.take_if(|incarnation| *incarnation != host.me());
-        }
-        if status.is_some_and(|it| it.quorate) && machine.cut_from_storage.is_none() {
+        let parsed = host.in_force().parsed();
+        if status.is_some_and(|it| it.quorate) && !machine.is_cut_from_storage && parsed.is_none() {
             machine.writes_with = host.view().map(|view| view.ids().collect());
         }
-        if self.method == Method::Guard && !self.is_off(index) {
+        let has_guard = parsed.map_or(self.method == Method::Guard, |it| it.config.guard.is_some());
+        if has_guard && self.runs(world, index) {
             self.run_guard(world, index);
         }
     }

@@ -1,17 +1,16 @@
-//! Random faults of machines that fence each other, and outages of their whole network.
+//! Rounds of the scenarios of fencing, whose programs write without a lock.
 
 use cman_node::Command;
 use cman_types::Prng;
 use core::time::Duration;
 
-use super::{ATTEMPT_MAX, Machines, Method, observe, service::PAIR_WAIT};
+use super::{ATTEMPT_MAX, Machines, observe, service::PAIR_WAIT};
 use crate::{
-    clock::nanos,
-    cluster::Cluster,
-    random_run::{Outcome, RunOptions, is_whole, liveness_bound},
-    scenarios::helpers::{expect, settle, split, token},
+    clock::up_to,
+    random_run::{is_whole, liveness_bound},
+    scenarios::helpers::{expect, split, token},
     violation::{Check, Violation},
-    world::{Options, World},
+    world::World,
 };
 
 const ROUNDS: u32 = 2;
@@ -20,40 +19,6 @@ const FAULTS_MAX: u64 = 10;
 const JOIN_TOKENS: u32 = 2;
 /// Devices that answer after this time count as having been out of reach.
 const SLOW_PROBE: Duration = Duration::from_secs(3);
-
-fn up_to(prng: &mut Prng, span: Duration) -> Duration {
-    Duration::from_nanos(prng.below(nanos(span)))
-}
-
-/// Runs one seed: an outage, then random faults.
-pub(crate) fn run(order: &RunOptions) -> Outcome {
-    let mut prng = Prng::new(order.seed ^ 0x0066_656e_6365);
-    let nodes = order.nodes.unwrap_or(2 + prng.index(5));
-    let RunOptions { log, live, frames, .. } = *order;
-    let drift = prng.below(2) == 0;
-    let options = Options { log, live, frames, drift, ..Options::quiet(prng.next_u64()) };
-    let mut world =
-        World::new(Cluster { wait_for_all: nodes == 2, ..Cluster::plain(nodes) }, options);
-    let method =
-        prng.choose(&[Method::Power, Method::Storage, Method::Guard]).filter(|_| nodes > 2);
-    let mut machines = Machines::new(&world, method.unwrap_or(Method::Power), prng.next_u64());
-    machines.settings.after_loss = Duration::from_secs(prng.below(2) * prng.below(8));
-    machines.settings.after_join = Duration::from_secs(6 + prng.below(2) * prng.below(15));
-    let check = settle(&mut world).and_then(|()| outage(&mut machines, &mut world, &mut prng));
-    let check = check.and_then(|()| match nodes {
-        ..=2 => (0..ROUNDS).try_for_each(|_| outage(&mut machines, &mut world, &mut prng)),
-        _ => random_faults(&mut machines, &mut world, &mut prng),
-    });
-    let tail = world.columns.tail();
-    Outcome {
-        nodes,
-        coverage: world.coverage,
-        check,
-        tail,
-        simulated: world.now,
-        digest: world.digest,
-    }
-}
 
 /// INV-PATIENCE: all ports go down, and return one by one. Those of two nodes may take any time.
 pub(crate) fn outage(machines: &mut Machines, world: &mut World, prng: &mut Prng) -> Check {

@@ -1,12 +1,14 @@
 //! The fence service of a machine and its agents, as in `fence_node`.
 
+use cman_config::GUARD_AGENT;
+use cman_ipc::fencing::NOT_UNFENCED;
 use cman_node::{ClientRequest, Command, FenceRequest, FenceStep, Session};
 use cman_quorum::guard::{Guard, Reset, ResetWait};
 use cman_services::fencing::{
     Decision, FencingStatus, Standing,
     automatic::{Action, Automatic, Settings, Turn},
 };
-use cman_types::{Epoch, MemberId, NodeId, VoteChange};
+use cman_types::{ConfigId, Epoch, MemberId, NodeId, VoteChange};
 use core::time::Duration;
 
 use super::{Machines, Method, WATCHDOG, observe};
@@ -23,6 +25,8 @@ const RETRIES_MAX: Duration = Duration::from_secs(30);
 const LINGER_MAX: Duration = Duration::from_secs(25);
 /// How much later the second one of two nodes begins.
 pub(super) const PAIR_WAIT: Duration = Duration::from_secs(10);
+/// How often the service repeats the result of its check (FR-12).
+const REPORT_INTERVAL: Duration = Duration::from_secs(4);
 /// The connection of the service itself. Those of attempts follow.
 const SESSION: Session = Session(1_000_000);
 
@@ -31,6 +35,10 @@ pub(super) struct Service {
     daemon: MemberId,
     automatic: Automatic,
     attempts: Vec<Attempt>,
+    /// The configuration that it follows.
+    config: Option<ConfigId>,
+    needs_unfencing: bool,
+    reports_at: Real,
 }
 
 /// An attempt to fence a node, or to reach its device. A requested one stands for a program that
@@ -104,18 +112,24 @@ impl Machines {
         status: Option<&FencingStatus>,
     ) {
         let (daemon, now) = (world.hosts[on].me(), world.hosts[on].clock.local(world.now));
+        let config = world.hosts[on].running.as_ref().map(|it| it.node.config_id());
         if self.machines[on].service.as_ref().map(|service| service.daemon) != daemon {
-            let wait = if on == 0 { Duration::ZERO } else { PAIR_WAIT };
-            let pair = self.is_pair().then_some(Turn {
-                wait,
-                delay: Duration::ZERO,
-                round: PAIR_WAIT * 2,
+            self.machines[on].service = daemon.map(|daemon| Service {
+                daemon,
+                automatic: Automatic::new(self.settings_of(world, on), true),
+                attempts: Vec::new(),
+                config,
+                needs_unfencing: self.unfences(world, on),
+                reports_at: 0,
             });
-            let automatic = Automatic::new(Settings { pair, ..self.settings.clone() }, true);
-            self.machines[on].service =
-                daemon.map(|daemon| Service { daemon, automatic, attempts: Vec::new() });
         }
         let Some(mut service) = self.machines[on].service.take() else { return };
+        if core::mem::replace(&mut service.config, config) != config {
+            service.automatic.settings = self.settings_of(world, on);
+        }
+        if let Some(status) = status.filter(|it| it.is_synced && self.unfences(world, on)) {
+            self.unfence(world, on, &mut service, status);
+        }
         service.attempts.retain_mut(|attempt| {
             let Some(end) = self.advance(world, on, attempt, status) else { return true };
             report(world, on, attempt, &end);
@@ -127,6 +141,50 @@ impl Machines {
         let actions = status.map(|status| service.automatic.decide(now, status));
         self.machines[on].service = Some(service);
         actions.into_iter().flatten().for_each(|action| self.execute(world, on, action));
+    }
+
+    pub(super) fn settings_of(&self, world: &World, on: usize) -> Settings {
+        let host = &world.hosts[on];
+        let of_file =
+            host.in_force().parsed().and_then(|it| cman_settings::fence_settings(it, host.node));
+        of_file.unwrap_or_else(|| {
+            let wait = if on == 0 { Duration::ZERO } else { PAIR_WAIT };
+            let turn = Turn { wait, delay: Duration::ZERO, round: PAIR_WAIT * 2 };
+            Settings { pair: self.is_pair().then_some(turn), ..self.settings.clone() }
+        })
+    }
+
+    fn unfences(&self, world: &World, on: usize) -> bool {
+        let host = &world.hosts[on];
+        host.in_force()
+            .parsed()
+            .map_or(self.method == Method::Storage, |it| it.fencing.is_unfenced_at_start(host.node))
+    }
+
+    /// The service unfences its node once for each daemon, and tells the members.
+    fn unfence(
+        &mut self,
+        world: &mut World,
+        on: usize,
+        service: &mut Service,
+        status: &FencingStatus,
+    ) {
+        if service.needs_unfencing && status.may_unfence() {
+            world.log(on, || "unfences itself".to_owned());
+            self.machines[on].is_cut_from_storage = false;
+            (service.needs_unfencing, service.reports_at) = (false, 0);
+        }
+        if world.now >= service.reports_at {
+            service.reports_at = world.now + nanos(REPORT_INTERVAL);
+            let problem = if service.needs_unfencing { NOT_UNFENCED } else { "" };
+            send(
+                world,
+                on,
+                SESSION,
+                status.node,
+                FenceStep::Checked { service: Some(problem.into()) },
+            );
+        }
     }
 
     fn execute(&mut self, world: &mut World, on: usize, action: Action) {
@@ -179,30 +237,38 @@ impl Machines {
             return Some(End::Otherwise);
         }
         let now = world.hosts[on].clock.local(world.now);
+        let (method, state) =
+            (self.method_for(world, on, victim), status.of(decision.victim().node));
         match &mut attempt.stage {
             Stage::Claiming => {
                 has_claim?;
                 self.check_begin(world, on, victim, &decision);
-                let wait = ResetWait::new(now, Guard::resets_within(self.stop_time, WATCHDOG));
-                let is_guarded = self.method == Method::Guard;
-                attempt.stage =
-                    if is_guarded { Stage::Waiting(wait) } else { self.connecting(world, false) };
+                if matches!(method, Method::Guard | Method::Unfenced) {
+                    return self.turn_to_guard(world, on, attempt, status);
+                }
+                attempt.stage = self.connecting(world, false);
             }
             Stage::Connecting { gives_up_at, .. } if self.machines[on].is_unplugged => {
                 if world.now >= *gives_up_at {
-                    return Some(End::Failed);
+                    return self.turn_to_guard(world, on, attempt, status);
                 }
             }
             Stage::Connecting { ready_at, .. } if world.now < *ready_at => {}
             Stage::Connecting { is_probe: true, .. } => return Some(End::Otherwise),
             Stage::Connecting { .. } => {
                 self.check_command(world, on, victim, &decision);
-                let Some(ends_at) = self.command(world, victim) else { return Some(End::Failed) };
+                let Some(ends_at) = self.command(world, victim, method) else {
+                    return self.turn_to_guard(world, on, attempt, status);
+                };
                 attempt.stage = Stage::Sent { ends_at };
             }
             Stage::Sent { ends_at } if world.now >= *ends_at => return Some(End::Fenced),
             Stage::Sent { .. } => {}
-            Stage::Waiting(_) if status.nodes[victim].standing == Standing::Member => {
+            Stage::Waiting(_)
+                if state.is_none_or(|it| {
+                    it.standing == Standing::Member || it.period != decision.victim().period
+                }) =>
+            {
                 return Some(End::Failed);
             }
             Stage::Waiting(wait) => {
@@ -218,16 +284,45 @@ impl Machines {
         None
     }
 
+    /// No device has fenced the victim. Its guard is the last method, if it has given a promise.
+    fn turn_to_guard(
+        &self,
+        world: &mut World,
+        on: usize,
+        attempt: &mut Attempt,
+        status: &FencingStatus,
+    ) -> Option<End> {
+        let is_method = matches!(
+            self.method_for(world, on, attempt.victim),
+            Method::Guard | Method::PowerThenGuard
+        );
+        let promise = status.of(attempt.decision.victim().node).and_then(|it| it.guard_ms);
+        let known =
+            (!self.reports_promises).then(|| Guard::resets_within(self.stop_time, WATCHDOG));
+        let promise = promise.map(|ms| Duration::from_millis(ms.into())).or(known);
+        let Some(within) = promise.filter(|_| is_method) else { return Some(End::Failed) };
+        let now = world.hosts[on].clock.local(world.now);
+        attempt.stage = Stage::Waiting(ResetWait::new(now, within));
+        if attempt.decision.is_automatic() {
+            claim(world, on, attempt);
+        }
+        None
+    }
+
     /// An agent sends its command. Returns when the agent ends, unless the device refuses.
-    fn command(&mut self, world: &World, victim: usize) -> Option<Real> {
-        if self.failures_left > 0
+    fn command(&mut self, world: &World, victim: usize, method: Method) -> Option<Real> {
+        // The guard is there for a board that dies with its machine.
+        let has_device = matches!(method, Method::Power | Method::Storage)
+            || method == Method::PowerThenGuard && !self.dead.contains(&victim);
+        if !has_device
+            || self.failures_left > 0
             || (self.fails_once_in > 0 && self.prng.below(self.fails_once_in) == 0)
         {
             self.failures_left = self.failures_left.saturating_sub(1);
             return None;
         }
         let effect_at = world.now + self.prng.below(nanos(DEVICE_MAX));
-        self.commands.push((effect_at, victim));
+        self.commands.push((effect_at, victim, method));
         let linger = if self.prng.below(3) == 0 { LINGER_MAX } else { DEVICE_MAX };
         Some(effect_at + self.prng.below(nanos(linger)))
     }
@@ -243,11 +338,17 @@ fn claim(world: &mut World, on: usize, Attempt { decision, session, .. }: &Attem
     send(world, on, *session, decision.victim().node, step);
 }
 
-fn report(world: &mut World, on: usize, Attempt { decision, session, .. }: &Attempt, end: &End) {
+fn report(
+    world: &mut World,
+    on: usize,
+    Attempt { decision, session, stage, .. }: &Attempt,
+    end: &End,
+) {
     let (victim, at) = (decision.victim(), world.now / 1_000_000_000);
     let step = match end {
         End::Fenced => {
-            Some(FenceStep::Done { at, agent: "device".into(), period: Some(victim.period) })
+            let agent = if matches!(stage, Stage::Waiting(_)) { GUARD_AGENT } else { "device" };
+            Some(FenceStep::Done { at, agent: agent.into(), period: Some(victim.period) })
         }
         End::Failed => Some(FenceStep::Failed { problem: "no answer".into() }),
         End::Otherwise => None,

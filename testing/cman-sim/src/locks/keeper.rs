@@ -1,326 +1,315 @@
-//! One keeper and its work. The work lasts as long as the rules for keepers permit (LK-03).
+//! `cman-services` on a simulated machine. [`Agenda`] and [`Service`] make all decisions.
 
-use cman_node::Session;
-use cman_services::{LockOutcome, LockRequest, locks::Grant};
+use cman_keeper_core::{Action, Agenda, Input, Plan, Reading, Service, Work, units::UnitState};
+use cman_services::{LockEvent, LockOutcome, LockRequest, locks::Grant};
 use cman_types::{
-    Instant, MemberId, Prng,
-    lock::{LockKind, LockName, LockTerms, STOP_TIME},
+    ConfigId, Instant,
+    holder_state::HolderState,
+    lock::{LockKind, LockName, LockTerms, MoveTarget},
 };
 use core::time::Duration;
-use std::collections::VecDeque;
 
-use crate::{
-    clock::{Real, nanos},
-    host::Host,
-    world::World,
+use super::{
+    Surroundings, leave,
+    process::Process,
+    system::{ADDRESS_LIFETIME, Order, RESOURCES, index_of, observation},
 };
+use crate::world::World;
 
-/// A keeper removes an address within this time after it has noticed the loss.
-const ADDRESS_REMOVAL: Duration = Duration::from_millis(70);
-/// The kernel removes it within this time after its last renewal.
-const ADDRESS_LIFETIME: Duration = Duration::from_secs(3);
-/// A fenced unit may take this long to stop.
-const SLOW_STOP: Duration = Duration::from_secs(30);
-/// A holder finishes within this time, and a keeper requests again within it.
-const TURN_MAX: Duration = Duration::from_secs(8);
-const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
-/// The sessions of keepers begin here.
-const FIRST_SESSION: u64 = 1 << 32;
+const TICK: Duration = Duration::from_millis(100);
+/// The keeper runs within this time after a loss.
+const LATENESS_MAX: Duration = Duration::from_millis(50);
+/// A reading of the configuration takes at most this time. KP-10 assumes less than a second.
+const READING_TIME_MAX: Duration = Duration::from_millis(700);
 
-/// What runs under a lock.
-#[derive(Clone, Debug)]
-pub(super) struct Work {
-    pub(super) token: u64,
-    pub(super) began: Real,
-    daemon: MemberId,
-    tenure: u64,
-    /// When it ends without a further action of its keeper, on the clock of its host.
-    ends_at: Instant,
-    /// Its keeper and its lease have failed together, and no kernel ends it in time.
-    is_excused: bool,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Phase {
-    /// No process runs before this time.
-    Dead(Real),
-    /// It stops what a former keeper has left.
-    Cleaning,
-    Idle(Real),
-    Waiting,
-    /// It holds the lock until this time, or until it is revoked.
-    Holding(Real),
-    /// It ends its work, in order or after a loss.
-    Stopping,
-    Releasing,
+#[derive(Debug)]
+struct Slot {
+    service: Service,
+    index: usize,
+    lock: LockName,
+    request: Option<u64>,
+    grant: Option<Grant>,
+    /// What the service knows of its unit since its last order.
+    seen: Option<UnitState>,
 }
 
 #[derive(Debug)]
 pub(super) struct Keeper {
-    pub(super) host: usize,
-    pub(super) lock: usize,
-    pub(super) name: LockName,
-    pub(super) kind: LockKind,
-    pub(super) work: Option<Work>,
-    phase: Phase,
-    connection: Option<(Session, MemberId)>,
-    /// A connection whose end the daemon has not read yet.
-    closed: Option<(Session, MemberId)>,
-    sessions: u64,
-    inbox: VecDeque<LockOutcome>,
-    outbox: VecDeque<LockRequest>,
-    frozen_until: Real,
-    /// When it last ran, and when it last saw that it holds, on the clock of its host.
+    pub(super) process: Process,
+    /// Its services, if the cluster has no `cluster.conf`.
+    pub(super) fixed_services: Vec<(Work, Plan)>,
+    agenda: Agenda,
+    slots: Vec<Slot>,
+    events: Vec<LockEvent>,
+    requests: u64,
+    /// The configuration and the quorum of the last reading, and when the next one is done.
+    read: Option<(ConfigId, bool)>,
+    reads_at: Option<Instant>,
     ran_at: Instant,
-    held_at: Instant,
-    sweep_at: Real,
+    notices_loss_at: Option<Instant>,
 }
 
 impl Keeper {
-    pub(super) fn new(host: usize, lock: usize, name: LockName, kind: LockKind) -> Self {
+    pub(super) fn new(host: usize, fixed_services: Vec<(Work, Plan)>) -> Self {
         Self {
-            host,
-            lock,
-            name,
-            kind,
-            work: None,
-            phase: Phase::Dead(0),
-            connection: None,
-            closed: None,
-            sessions: FIRST_SESSION * (lock as u64 + 1),
-            inbox: VecDeque::new(),
-            outbox: VecDeque::new(),
-            frozen_until: 0,
+            process: Process::new(host, RESOURCES),
+            fixed_services,
+            agenda: Agenda::default(),
+            slots: Vec::new(),
+            events: Vec::new(),
+            requests: 0,
+            read: None,
+            reads_at: None,
             ran_at: Instant::ZERO,
-            held_at: Instant::ZERO,
-            sweep_at: 0,
+            notices_loss_at: None,
         }
     }
 
-    pub(super) fn has(&self, session: Session) -> bool {
-        self.connection.is_some_and(|(own, _)| own == session)
+    /// The lock under which it may use an address and a unit at present.
+    pub(super) fn held_lock(&self, world: &World, index: usize) -> Option<&LockName> {
+        let slot = self.slots.iter().find(|slot| slot.index == index)?;
+        self.process.holds(world, &slot.grant?).then_some(&slot.lock)
     }
 
-    pub(super) fn receive(&mut self, outcome: LockOutcome) {
-        self.inbox.push_back(outcome);
+    /// The kind of the lock of a request.
+    pub(super) fn kind_of(&self, request: u64) -> Option<LockKind> {
+        Some(self.slots.iter().find(|slot| slot.request == Some(request))?.service.work().kind())
     }
 
-    pub(super) fn freeze(&mut self, until: Real) {
-        self.frozen_until = self.frozen_until.max(until);
+    /// SIGTERM.
+    pub(super) fn end(&mut self) {
+        self.agenda.end();
+        self.tell_all(self.ran_at, &Input::KeeperEnds);
     }
 
-    pub(super) fn kill(&mut self, until: Real) {
-        self.closed = self.connection.take().or(self.closed);
-        (self.phase, self.frozen_until) = (Phase::Dead(until), 0);
-    }
-
-    pub(super) fn lose_power(&mut self) {
-        self.kill(0);
-        self.work = None;
-    }
-
-    /// Whether work of this keeper runs that must have ended before other work begins.
-    pub(super) fn is_working(&self) -> bool {
-        self.work.as_ref().is_some_and(|work| !work.is_excused)
-    }
-
-    /// What happens to the work also while the keeper does not run.
-    pub(super) fn follow_work(&mut self, world: &mut World) {
-        let host = &world.hosts[self.host];
-        let now = host.clock.local(world.now);
-        if world.now < self.frozen_until && now.since(self.ran_at) >= STOP_TIME {
-            // Its own timer.
-            self.kill(world.now);
-        }
-        self.work.take_if(|work| work.ends_at <= now);
-        let is_attended = world.now >= self.frozen_until
-            && matches!(self.phase, Phase::Holding(_) | Phase::Stopping);
-        if let Some(work) = &mut self.work {
-            let needs_keeper = matches!(self.kind, LockKind::Address | LockKind::Unit);
-            work.is_excused |= needs_keeper && !is_attended && !is_leased(host, world.now, work);
-        } else {
-            world.hosts[self.host].unit_files.remove(&self.name);
-        }
-        let host = &world.hosts[self.host];
-        if world.now >= host.stalled_until
-            && let Some((session, daemon)) = self.closed.take()
-            && host.me() == Some(daemon)
+    pub(super) fn run(&mut self, around: &mut Surroundings<'_>) {
+        let services = self.slots.iter().map(|slot| &slot.service);
+        if self.process.is_frozen(around.world.now)
+            && around.now.since(self.ran_at) >= self.agenda.longest_pause(services)
         {
-            world.close_client(self.host, session);
+            // KP-13
+            self.process.kill(around.world.now);
+        }
+        if self.process.start(around.world.now) {
+            self.start(around);
+        }
+        if self.process.runs(around.world.now) && self.is_due(around) {
+            self.step(around);
+        }
+        self.process.flush(around.world);
+    }
+
+    fn start(&mut self, around: &mut Surroundings<'_>) {
+        (self.agenda, self.slots, self.events) = (Agenda::default(), Vec::new(), Vec::new());
+        (self.ran_at, self.notices_loss_at) = (Instant::ZERO, None);
+        for work in around.system.records.clone() {
+            let groups = work.unit.iter().cloned().collect();
+            self.add(Service::left_over(work, groups, around.now), around);
         }
     }
 
-    /// One run of the keeper. Returns the work that it begins.
-    pub(super) fn act(
+    fn is_due(&mut self, around: &mut Surroundings<'_>) -> bool {
+        let mut grants = self.slots.iter().filter_map(|slot| slot.grant.as_ref());
+        if grants.any(|grant| !self.process.holds(around.world, grant)) {
+            let late = || around.now + around.chance.at_most(LATENESS_MAX);
+            let at = *self.notices_loss_at.get_or_insert_with(late);
+            return around.now >= at;
+        }
+        !self.process.inbox.is_empty() || around.now >= self.ran_at + TICK
+    }
+
+    fn step(&mut self, around: &mut Surroundings<'_>) {
+        let now = around.now;
+        (self.ran_at, self.notices_loss_at) = (now, None);
+        self.follow_daemon(around);
+        self.pass_on_events(now);
+        for slot in &mut self.slots {
+            slot.look(&self.process, around);
+            for action in slot.service.advance(now) {
+                self.requests += 1;
+                if let Some(action) = slot.perform(action, self.process.host, around) {
+                    slot.tell_daemon(action, &mut self.process, self.requests);
+                }
+            }
+        }
+        if self.slots.iter().any(|slot| slot.service.has_ended()) {
+            self.slots.retain(|slot| !slot.service.has_ended());
+            self.follow_configuration(around);
+        }
+        if let Some(remaining) = self.agenda.sweep(now, self.slots.iter().map(|it| &it.service)) {
+            self.process.send(LockRequest::Sweep { remaining: remaining.to_vec() });
+        }
+    }
+
+    fn tell_all(&mut self, now: Instant, input: &Input) {
+        self.slots.iter_mut().for_each(|slot| slot.service.handle(now, input.clone()));
+    }
+
+    fn follow_daemon(&mut self, around: &mut Surroundings<'_>) {
+        let (now, host) = (around.now, self.process.host);
+        if self.process.notice_end(around.world) {
+            self.agenda.disconnect();
+            self.events.clear();
+            self.slots.iter_mut().for_each(|slot| (slot.request, slot.grant) = (None, None));
+            self.tell_all(now, &Input::Disconnected);
+        } else if self.process.connect(around.world) {
+            self.read_configuration(around);
+            self.agenda.connect();
+            self.tell_all(now, &Input::Connected);
+        } else if self.process.is_connected() && self.read != daemon_state(around.world, host) {
+            let at = *self.reads_at.get_or_insert(now + around.chance.pause(READING_TIME_MAX));
+            if now >= at && !around.world.is_stalled(host) {
+                self.read_configuration(around);
+            }
+        }
+    }
+
+    fn read_configuration(&mut self, around: &mut Surroundings<'_>) {
+        (self.read, self.reads_at) = (daemon_state(around.world, self.process.host), None);
+        let host = &around.world.hosts[self.process.host];
+        let (cluster, had_quorum) = (host.in_force(), host.claims_quorum(around.world.now));
+        self.agenda.configure(match cluster.parsed() {
+            Some(parsed) => Reading::of(parsed, host.node, had_quorum),
+            None => Reading {
+                version: cluster.config_version,
+                level: cluster.feature_level,
+                token: cluster.token,
+                services: self.fixed_services.clone(),
+                had_quorum,
+            },
+        });
+        self.follow_configuration(around);
+    }
+
+    fn follow_configuration(&mut self, around: &mut Surroundings<'_>) {
+        let present = self.slots.iter_mut().map(|slot| &mut slot.service);
+        for service in self.agenda.follow(around.now, present).unwrap_or_default() {
+            self.add(service, around);
+        }
+    }
+
+    fn add(&mut self, service: Service, around: &mut Surroundings<'_>) {
+        let Ok(lock) = LockName::of_service(&service.work().name) else { return };
+        let index = index_of(service.work());
+        around.system.addresses[index].take_if(|_| service.work().address.is_some());
+        self.slots.push(Slot { service, index, lock, request: None, grant: None, seen: None });
+    }
+
+    fn pass_on_events(&mut self, now: Instant) {
+        self.events.append(&mut self.process.inbox);
+        let describe = |event: &LockEvent| match event.outcome {
+            LockOutcome::Granted(grant) => (event.id, Some(grant.config_version)),
+            _ => (event.id, None),
+        };
+        for LockEvent { id, outcome } in self.agenda.due_events(&mut self.events, describe) {
+            let Some(slot) = self.slots.iter_mut().find(|it| it.request == Some(id)) else {
+                continue;
+            };
+            let input = match outcome {
+                LockOutcome::Granted(grant) => {
+                    slot.grant = Some(grant);
+                    Input::Granted
+                }
+                LockOutcome::Revoked => Input::Revoked,
+                LockOutcome::Lost => Input::Lost,
+                LockOutcome::Refused(_) | LockOutcome::Busy(_) | LockOutcome::Released => {
+                    Input::Refused
+                }
+            };
+            slot.service.handle(now, input);
+        }
+    }
+}
+
+fn daemon_state(world: &World, host: usize) -> Option<(ConfigId, bool)> {
+    let host = &world.hosts[host];
+    Some((host.running.as_ref()?.node.config_id(), host.claims_quorum(world.now)))
+}
+
+impl Slot {
+    /// Reads the state of the unit, and the lease.
+    fn look(&mut self, process: &Process, around: &Surroundings<'_>) {
+        let state = around.system.state(around.now, self.index);
+        let is_news = |state: &UnitState| self.seen.as_ref() != Some(state);
+        if let Some(state) = state.filter(|it| self.service.work().unit.is_some() && is_news(it)) {
+            self.seen = Some(state.clone());
+            self.service.handle(around.now, Input::Observed(observation(self.index, state)));
+        }
+        if self.grant.take_if(|grant| !process.holds(around.world, grant)).is_some() {
+            self.service.handle(around.now, Input::Lost);
+        } else if self.grant.is_some() {
+            self.service.handle(around.now, Input::Holds);
+        }
+    }
+
+    /// Returns an action that does not concern the machine.
+    fn perform(
         &mut self,
-        world: &mut World,
-        prng: &mut Prng,
-        is_worst_case: bool,
-    ) -> Option<Work> {
-        if world.now < self.frozen_until || matches!(self.phase, Phase::Dead(at) if world.now < at)
-        {
-            return None;
-        }
-        let mut draw = |most: Duration| match prng.below(3) {
-            _ if is_worst_case => most,
-            0 => most,
-            1 => Duration::ZERO,
-            _ => Duration::from_nanos(prng.below(nanos(most) + 1)),
-        };
-        self.ran_at = world.hosts[self.host].clock.local(world.now);
-        self.connect(world);
-        self.watch(world, &mut draw);
-        let mut began = None;
-        while let Some(outcome) = self.inbox.pop_front().filter(|_| self.connection.is_some()) {
-            match (outcome, self.phase) {
-                (LockOutcome::Granted(grant), Phase::Waiting) => {
-                    let turn = if is_worst_case { Real::MAX } else { nanos(draw(TURN_MAX)) };
-                    self.phase = Phase::Holding(world.now.saturating_add(turn));
-                    began = self.on_grant(world, grant);
-                    break;
+        action: Action,
+        host: usize,
+        around: &mut Surroundings<'_>,
+    ) -> Option<Action> {
+        let Surroundings { world, system, now, chance, begun } = around;
+        let (work, unit) = (self.service.work(), &mut system.units[self.index]);
+        match (action, self.grant) {
+            (Action::PutAddress, Some(grant)) => {
+                let before = system.addresses[self.index].replace(*now + ADDRESS_LIFETIME);
+                if before.is_none() && work.unit.is_none() {
+                    begun.push((self.index, grant.token));
                 }
-                (LockOutcome::Revoked, Phase::Holding(_)) => self.phase = Phase::Holding(0),
-                (LockOutcome::Released | LockOutcome::Busy(_), _) => {
-                    let rest = if is_worst_case { 0 } else { nanos(draw(TURN_MAX)) };
-                    self.phase = Phase::Idle(world.now + rest + 1);
-                }
-                _ => {}
             }
-        }
-        if began.is_none() {
-            self.go_on(world, prng, is_worst_case);
-        }
-        self.send(world);
-        began
-    }
-
-    /// Follows the daemon of the host. Requests end with their connection.
-    fn connect(&mut self, world: &World) {
-        let daemon = world.hosts[self.host].me();
-        if self.connection.map(|(_, daemon)| daemon) != daemon && self.closed.is_none() {
-            if matches!(self.phase, Phase::Waiting | Phase::Releasing) {
-                self.phase = Phase::Idle(0);
+            (Action::RemoveAddress, _) => system.addresses[self.index] = None,
+            (Action::StartUnits, Some(grant)) => {
+                system.records.push(work.clone());
+                world.hosts[host].unit_files.insert(self.lock.clone());
+                (unit.is_permitted, self.seen) = (true, None);
+                unit.orders.push(Order::Start { mounts: work.fencing });
+                begun.push((self.index, grant.token));
             }
-            // It connects again only when its work has ended.
-            let may_connect = !matches!(self.phase, Phase::Holding(_) | Phase::Stopping);
-            self.sessions += 1;
-            self.connection = daemon.filter(|_| may_connect).map(|it| (Session(self.sessions), it));
-            self.inbox.clear();
-            self.outbox.clear();
-        }
-    }
-
-    /// Reads the lease, and decides when the work ends.
-    fn watch(&mut self, world: &World, draw: &mut impl FnMut(Duration) -> Duration) {
-        let (now, kind) = (self.ran_at, self.kind);
-        let configured = world.hosts[self.host].cluster.stop_times.get(&self.name);
-        let stop_time = match kind {
-            LockKind::Address => ADDRESS_REMOVAL,
-            LockKind::Process => STOP_TIME,
-            LockKind::Unit => configured.map_or(STOP_TIME, |it| it.0),
-            LockKind::FencedUnit => SLOW_STOP,
-        };
-        if matches!(self.phase, Phase::Dead(_)) {
-            self.phase = Phase::Cleaning;
-            // Nothing knows the processes of a former keeper.
-            let left = self.work.iter_mut().filter(|_| kind != LockKind::Process);
-            left.for_each(|work| work.ends_at = work.ends_at.min(now + draw(stop_time)));
-        }
-        let (Phase::Holding(until), Some(work)) = (self.phase, &mut self.work) else { return };
-        let is_held = is_leased(&world.hosts[self.host], world.now, work);
-        if is_held {
-            self.held_at = now;
-            work.ends_at = backstop(kind, now);
-        }
-        if !is_held || until <= world.now {
-            let since = if kind == LockKind::Address { now } else { self.held_at };
-            work.ends_at = work.ends_at.min(since + draw(stop_time));
-            self.phase = Phase::Stopping;
-        }
-    }
-
-    /// The file of a unit comes before the last look at the lease (LK-07).
-    fn on_grant(&mut self, world: &mut World, Grant { token, tenure, .. }: Grant) -> Option<Work> {
-        let host = &world.hosts[self.host];
-        let work = Work {
-            token,
-            began: world.now,
-            daemon: self.connection?.1,
-            tenure,
-            ends_at: backstop(self.kind, self.ran_at),
-            is_excused: false,
-        };
-        self.held_at = self.ran_at;
-        is_leased(host, world.now, &work).then_some(work)
-    }
-
-    pub(super) fn begin(&mut self, world: &mut World, work: Work) {
-        if self.kind.is_unit() {
-            world.hosts[self.host].unit_files.insert(self.name.clone());
-        }
-        self.work = Some(work);
-    }
-
-    /// Releases when the work has ended, and requests again.
-    fn go_on(&mut self, world: &World, prng: &mut Prng, is_worst_case: bool) {
-        let is_clean = self.work.is_none() || self.kind == LockKind::Process;
-        match self.phase {
-            Phase::Cleaning if is_clean => self.phase = Phase::Idle(0),
-            Phase::Holding(_) | Phase::Stopping if self.work.is_none() => {
-                self.outbox.push_back(LockRequest::Release { id: 1 });
-                self.phase = self.connection.map_or(Phase::Idle(0), |_| Phase::Releasing);
+            (Action::WithdrawPermits, _) => unit.is_permitted = false,
+            (Action::StopUnits(units), _) => {
+                self.seen = None;
+                unit.orders.extend(units.iter().map(|_| Order::Stop { stop_time: work.stop_time }));
             }
-            Phase::Idle(until) if until <= world.now && self.connection.is_some() => {
-                let rank = u32::try_from(prng.below(3)).unwrap_or(0);
-                let is_try = !is_worst_case && prng.below(8) == 0;
-                let terms = LockTerms::new(self.name.clone());
-                let terms = LockTerms { kind: self.kind, rank, is_try, ..terms };
-                self.outbox.push_back(LockRequest::Acquire { id: 1, terms });
-                self.phase = Phase::Waiting;
+            (Action::Kill(_), _) => unit.kill(*now, chance),
+            (Action::ForgetUnits, _) => {
+                system.records.retain(|record| record.name != work.name);
+                world.hosts[host].unit_files.remove(&self.lock);
             }
-            Phase::Waiting if !is_worst_case && prng.below(2000) == 0 => {
-                self.outbox.push_back(LockRequest::Release { id: 1 });
-                self.phase = Phase::Releasing;
+            (Action::EndMembership, _) => leave(world, host),
+            (Action::Log(text), _) => world.log(host, || format!("service {}: {text}", work.name)),
+            (action, _) => return Some(action),
+        }
+        None
+    }
+
+    fn tell_daemon(&mut self, action: Action, process: &mut Process, new_id: u64) {
+        let terms = LockTerms::new(self.lock.clone());
+        match (action, self.request) {
+            (Action::Request { rank, obstacle }, _) => {
+                let (kind, is_candidate) = (self.service.work().kind(), obstacle.is_none());
+                let note = obstacle.unwrap_or_else(|| HolderState::Starting.to_string());
+                let terms = LockTerms { kind, rank, is_candidate, note, ..terms };
+                process.send(LockRequest::Acquire { id: *self.request.insert(new_id), terms });
+            }
+            (Action::Occupy(note), former) => {
+                let terms = LockTerms { is_candidate: false, is_occupied: true, note, ..terms };
+                process.send(LockRequest::Acquire { id: *self.request.insert(new_id), terms });
+                former.into_iter().for_each(|id| process.send(LockRequest::Release { id }));
+                self.grant = None;
+            }
+            (Action::Describe(state), Some(id)) => {
+                process.send(LockRequest::Describe { id, note: state.to_string() });
+            }
+            (Action::Release, Some(id)) => {
+                (self.request, self.grant) = (None, None);
+                process.send(LockRequest::Release { id });
+            }
+            (Action::Failback, _) => {
+                process
+                    .send(LockRequest::Move { name: terms.name, target: MoveTarget::HereIfBetter });
             }
             _ => {}
         }
     }
-
-    fn send(&mut self, world: &mut World) {
-        let Some((session, _)) = self.connection else { return };
-        while world.now >= world.hosts[self.host].stalled_until
-            && let Some(request) = self.outbox.front()
-            && world.client_request(self.host, session, request.clone())
-        {
-            self.outbox.pop_front();
-        }
-    }
-
-    pub(super) fn wants_to_sweep(&self, world: &World) -> bool {
-        let is_running = world.now >= self.frozen_until.max(world.hosts[self.host].stalled_until);
-        let is_service = self.kind != LockKind::Process && self.connection.is_some();
-        is_running && is_service && self.sweep_at <= world.now
-    }
-
-    pub(super) fn sweep(&mut self, world: &mut World, remaining: Vec<LockName>) {
-        self.sweep_at = world.now + nanos(SWEEP_INTERVAL);
-        if let Some((session, _)) = self.connection {
-            world.client_request(self.host, session, LockRequest::Sweep { remaining });
-        }
-    }
-}
-
-/// When the kernel ends the work of a keeper that last held the lock at this time.
-fn backstop(kind: LockKind, held_at: Instant) -> Instant {
-    match kind {
-        LockKind::Address => held_at + ADDRESS_LIFETIME,
-        LockKind::Process => held_at + STOP_TIME,
-        LockKind::Unit | LockKind::FencedUnit => Instant::FAR,
-    }
-}
-
-/// What the lease page and the connection show.
-fn is_leased(host: &Host, now: Real, work: &Work) -> bool {
-    let running = host.running.as_ref().filter(|running| running.me == work.daemon);
-    host.claims_quorum(now) && running.is_some_and(|it| it.node.tenure() == Some(work.tenure))
 }

@@ -1,33 +1,44 @@
-//! Machines on which keepers run work under locks, and INV-LOCK.
+//! Machines on which keepers run work under locks.
 //!
 //! | module | what |
 //! |---|---|
-//! | this one | the keepers of all hosts, time, and the invariant |
-//! | `keeper` | one keeper and its work, which lasts as long as the rules permit |
-//! | `runs` | random faults |
+//! | this one | the programs of all hosts, and time |
+//! | `system` | the kernel and the systemd of a machine |
+//! | `process` | a client of the daemon that can freeze, and be killed |
+//! | `keeper` | `cman-services`, with its real decisions |
+//! | `job` | a program that runs processes under a lock |
+//! | `checks` | INV-LOCK |
 
+mod checks;
+mod job;
 mod keeper;
-pub(crate) mod runs;
+mod process;
+pub(crate) mod system;
 
-use cman_services::locks::StopTime;
+use cman_keeper_core::{Plan, Work};
+use cman_node::Command;
+use cman_services::{LockOutcome, locks::StopTime};
 use cman_types::{
-    FeatureLevel, Prng,
-    lock::{LockKind, LockName},
+    FeatureLevel, Instant, Prng,
+    lock::{LockKind, LockName, STOP_TIME},
 };
 use core::time::Duration;
 
 use crate::{
-    clock::{Real, nanos},
+    clock::{Real, nanos, up_to},
     cluster::Cluster,
     fencing::{self, Machines, Method},
     scenarios::helpers::expect,
-    violation::{Check, Violation},
+    violation::Check,
     world::World,
 };
-use keeper::{Keeper, Work};
+use job::Job;
+use keeper::Keeper;
+use process::Process;
+use system::{Part, RESOURCES, System, UNITS};
 
-/// How often keepers look at the lease. They handle events at once.
-const STEP: Duration = Duration::from_millis(10);
+/// How often the programs and the checker look. Events of locks are handled at once.
+const STEP: Duration = Duration::from_millis(20);
 
 /// A cluster whose feature level has locks.
 pub(crate) fn cluster(nodes: usize) -> Cluster {
@@ -40,75 +51,168 @@ pub(crate) fn with_stop_time(cluster: Cluster, lock: usize, time: Duration) -> C
     Cluster { feature_level: FeatureLevel::THIRD, stop_times, ..cluster }
 }
 
-/// Each host has one keeper for each lock.
+/// Decides how long things take.
+pub(crate) struct Chance {
+    prng: Prng,
+    /// Whether all work begins at once, never finishes by itself, and ends as late as it may.
+    pub(crate) is_worst_case: bool,
+}
+
+impl Chance {
+    /// The time until something ends.
+    fn at_most(&mut self, most: Duration) -> Duration {
+        match self.prng.below(5) {
+            _ if self.is_worst_case => most,
+            0 => most,
+            1 | 2 => Duration::ZERO,
+            _ => up_to(&mut self.prng, most),
+        }
+    }
+
+    /// The time until something begins.
+    fn pause(&mut self, most: Duration) -> Duration {
+        if self.is_worst_case { Duration::ZERO } else { self.at_most(most) }
+    }
+
+    fn once_in(&mut self, times: u64) -> bool {
+        !self.is_worst_case && self.prng.below(times) == 0
+    }
+}
+
+/// What a program can reach while it runs.
+struct Surroundings<'a> {
+    world: &'a mut World,
+    system: &'a mut System,
+    /// The time on its machine.
+    now: Instant,
+    chance: &'a mut Chance,
+    /// The work that it has begun: the index, and the token.
+    begun: Vec<(usize, u64)>,
+}
+
+/// What runs on one host beside the daemon.
+struct Programs {
+    system: System,
+    keeper: Keeper,
+    jobs: Vec<Job>,
+    began: [Real; RESOURCES],
+    /// Whether the lease has ended while the keeper did not run, and until when that has effects.
+    is_unattended: bool,
+    lapse_until: Real,
+}
+
+impl Programs {
+    fn processes(&mut self) -> impl Iterator<Item = &mut Process> {
+        self.jobs.iter_mut().map(|job| &mut job.process).chain([&mut self.keeper.process])
+    }
+
+    fn process_of(&mut self, lock: usize) -> &mut Process {
+        let job = self.jobs.iter_mut().find(|job| job.index == lock);
+        job.map_or(&mut self.keeper.process, |job| &mut job.process)
+    }
+}
+
+/// The machines of a world, with their keepers.
 pub(crate) struct Keepers {
     pub(crate) machines: Machines,
-    keepers: Vec<Keeper>,
-    /// The last work that began under each lock.
-    last: Vec<Option<Work>>,
+    hosts: Vec<Programs>,
+    /// The token and the host of the last start of each work.
+    tokens: [(u64, usize); RESOURCES],
     machines_due: Real,
-    prng: Prng,
-    /// Whether holders never finish by themselves, and always stop as late as they may.
-    pub(crate) is_worst_case: bool,
-    /// Whether a scenario lets two sides act on purpose, so that INV-LOCK cannot hold.
+    pub(crate) chance: Chance,
+    /// Whether an assumption of INV-LOCK is broken on purpose.
     pub(crate) expects_rivals: bool,
-    /// How often work has begun under each lock.
-    pub(crate) starts: Vec<u64>,
+    /// Whether rivals have been in one view since this was cleared.
+    pub(crate) have_rivals_met: bool,
+    /// How often each work has begun.
+    pub(crate) starts: [u64; RESOURCES],
 }
 
 impl Keepers {
+    /// Each host requests a lock of each of these kinds. A `cluster.conf` replaces the services
+    /// among them.
     pub(crate) fn new(world: &World, kinds: &[LockKind], seed: u64) -> Self {
         let mut prng = Prng::new(seed);
-        let locks = kinds.iter().enumerate();
-        let locks = locks.filter_map(|(lock, kind)| Some((lock, name(lock)?, *kind)));
-        let keepers = locks.flat_map(|(lock, name, kind)| {
-            (0..world.hosts.len()).map(move |host| Keeper::new(host, lock, name.clone(), kind))
-        });
+        let (jobs, services): (Vec<_>, Vec<_>) =
+            (0..kinds.len()).partition(|lock| kinds[*lock] == LockKind::Process);
+        let service = |lock: &usize| {
+            let stop_time = name(*lock).and_then(|it| world.cluster().stop_times.get(&it).copied());
+            fixed_service(*lock, kinds[*lock], stop_time.map_or(STOP_TIME, |it| it.0))
+        };
+        let programs = |host| Programs {
+            system: System::default(),
+            keeper: Keeper::new(host, services.iter().map(service).collect()),
+            jobs: jobs.iter().map(|lock| Job::new(host, *lock)).collect(),
+            began: [0; RESOURCES],
+            is_unattended: false,
+            lapse_until: 0,
+        };
         Self {
             machines: Machines::new(world, Method::Power, prng.next_u64()),
-            keepers: keepers.collect(),
-            last: vec![None; kinds.len()],
+            hosts: (0..world.hosts.len()).map(programs).collect(),
+            tokens: [(0, 0); RESOURCES],
             machines_due: 0,
-            prng,
-            is_worst_case: true,
+            chance: Chance { prng, is_worst_case: true },
             expects_rivals: false,
-            starts: vec![0; kinds.len()],
+            have_rivals_met: false,
+            starts: [0; RESOURCES],
         }
+    }
+
+    fn workers(&self, lock: usize) -> impl Iterator<Item = usize> {
+        let works = move |host: &usize| {
+            Part::ALL.iter().any(|it| self.hosts[*host].system.has(*it, lock, true))
+        };
+        (0..self.hosts.len()).filter(works)
     }
 
     /// The host on which the work of a lock has begun last, while it runs.
     pub(crate) fn holder(&self, lock: usize) -> Option<usize> {
-        let working = self.keepers.iter().filter(|it| it.lock == lock);
-        let working = working.filter_map(|it| Some((it.work.as_ref()?.began, it.host)));
-        working.max().map(|(_, host)| host)
+        self.workers(lock).max_by_key(|host| self.hosts[*host].began[lock])
     }
 
     /// On how many hosts the work of a lock runs.
     pub(crate) fn copies(&self, lock: usize) -> usize {
-        self.keepers.iter().filter(|it| it.lock == lock && it.work.is_some()).count()
+        self.workers(lock).count()
     }
 
-    /// The keeper of a lock on a host runs another kind of work from its next request on.
+    /// Whether the keeper of a host holds the lock of a service.
+    pub(crate) fn holds(&self, world: &World, host: usize, lock: usize) -> bool {
+        self.hosts[host].keeper.held_lock(world, lock).is_some()
+    }
+
+    /// Whether a systemd hangs, or a unit cannot be stopped.
+    pub(crate) fn has_stubborn_work(&self, world: &World) -> bool {
+        self.hosts.iter().zip(&world.hosts).any(|(Programs { system, .. }, host)| {
+            let ends = system.units.iter().map(|unit| unit.stubborn_until);
+            ends.chain([system.hangs_until]).any(|end| host.clock.local(world.now) < end)
+        })
+    }
+
+    pub(crate) fn system(&mut self, host: usize) -> &mut System {
+        &mut self.hosts[host].system
+    }
+
+    /// The next keeper on a host has only this service.
     pub(crate) fn change_kind(&mut self, host: usize, lock: usize, kind: LockKind) {
-        self.keeper(host, lock).into_iter().for_each(|keeper| keeper.kind = kind);
+        self.hosts[host].keeper.fixed_services = vec![fixed_service(lock, kind, STOP_TIME)];
     }
 
-    fn keeper(&mut self, host: usize, lock: usize) -> Option<&mut Keeper> {
-        self.keepers.iter_mut().find(|it| (it.host, it.lock) == (host, lock))
-    }
-
-    /// SIGSTOP for a keeper. Its work goes on.
+    /// SIGSTOP for the keeper of a lock. Its work goes on.
     pub(crate) fn freeze(&mut self, world: &mut World, host: usize, lock: usize, span: Duration) {
-        world.log_world(&format!("the keeper of lock {lock} on host {host} freezes for {span:?}"));
-        let until = world.now + nanos(span);
-        self.keeper(host, lock).into_iter().for_each(|keeper| keeper.freeze(until));
+        world.log(host, || format!("has its keeper of work {lock} frozen for {span:?}"));
+        self.hosts[host].process_of(lock).frozen_until = world.now + nanos(span);
     }
 
-    /// SIGKILL for a keeper, which starts again after this time.
+    /// SIGKILL for the keeper of a lock, which starts again after this time.
     pub(crate) fn kill(&mut self, world: &mut World, host: usize, lock: usize, span: Duration) {
-        world.log_world(&format!("the keeper of lock {lock} on host {host} is killed"));
-        let until = world.now + nanos(span);
-        self.keeper(host, lock).into_iter().for_each(|keeper| keeper.kill(until));
+        world.log(host, || format!("has its keeper of work {lock} killed for {span:?}"));
+        self.hosts[host].process_of(lock).kill(world.now + nanos(span));
+    }
+
+    /// SIGTERM for the keeper of services, which starts again with the machine.
+    pub(crate) fn end_keeper(&mut self, host: usize) {
+        self.hosts[host].keeper.end();
     }
 
     /// Lets time pass.
@@ -146,68 +250,95 @@ impl Keepers {
         if world.lock_events.is_empty() {
             world.run_while(world.now + nanos(STEP), |world| world.lock_events.is_empty())?;
         }
+        self.deliver_events(world);
         if self.machines_due <= world.now {
             self.machines_due = world.now + nanos(fencing::STEP);
             self.machines.step(world);
         }
         for host in core::mem::take(&mut self.machines.power_cuts) {
-            self.keepers.iter_mut().filter(|it| it.host == host).for_each(Keeper::lose_power);
+            self.hosts[host].system = System::default();
+            self.hosts[host].processes().for_each(|process| process.kill(0));
         }
-        for (host, session, event) in core::mem::take(&mut world.lock_events) {
-            let keeper = self.keepers.iter_mut().find(|it| it.host == host && it.has(session));
-            keeper.into_iter().for_each(|keeper| keeper.receive(event.outcome.clone()));
+        for host in 0..self.hosts.len() {
+            if self.machines.runs(world, host) {
+                self.run_programs(world, host);
+            }
         }
-        self.keepers.iter_mut().for_each(|keeper| keeper.follow_work(world));
-        for index in 0..self.keepers.len() {
-            self.run_keeper(world, index);
+        self.check_writers(world);
+        if self.expects_rivals {
+            self.have_rivals_met |= self.has_rivals(world);
+        } else if world.lock_conflicts > 0 {
+            return expect(world, false, "no node reports two holders");
         }
-        let is_explained = self.expects_rivals || world.lock_conflicts == 0;
-        expect(world, is_explained, "no node reports two holders")?;
         world.failure()
     }
 
-    fn run_keeper(&mut self, world: &mut World, index: usize) {
-        let host = self.keepers[index].host;
-        if self.machines.is_off(host) {
-            return;
-        }
-        if let Some(work) = self.keepers[index].act(world, &mut self.prng, self.is_worst_case) {
-            self.check_start(world, index, &work);
-            self.keepers[index].begin(world, work);
-        }
-        if self.keepers[index].wants_to_sweep(world) {
-            let working = self.keepers.iter().filter(|it| it.host == host && it.work.is_some());
-            let remaining = working.map(|it| it.name.clone()).collect();
-            self.keepers[index].sweep(world, remaining);
+    fn deliver_events(&mut self, world: &mut World) {
+        for (host, session, event) in core::mem::take(&mut world.lock_events) {
+            let keeper = &self.hosts[host].keeper;
+            if matches!(event.outcome, LockOutcome::Granted(_))
+                && let Some(kind) = keeper.kind_of(event.id).filter(|_| keeper.process.has(session))
+            {
+                self.check_grant(world, host, kind);
+            }
+            if let Some(process) = self.hosts[host].processes().find(|it| it.has(session)) {
+                process.inbox.push(event);
+            }
         }
     }
 
-    /// INV-LOCK, and LK-02.
-    fn check_start(&mut self, world: &mut World, index: usize, work: &Work) {
-        let (host, lock) = (self.keepers[index].host, self.keepers[index].lock);
-        let node = world.hosts[host].node;
-        world.log_world(&format!("host {host} begins under lock {lock}, token {:#x}", work.token));
-        self.starts[lock] += 1;
-        if self.expects_rivals {
-            return;
+    fn run_programs(&mut self, world: &mut World, host: usize) {
+        let Programs { system, keeper, jobs, .. } = &mut self.hosts[host];
+        let (now, chance) = (world.hosts[host].clock.local(world.now), &mut self.chance);
+        system.advance(now, chance);
+        let mut around = Surroundings { world, system, now, chance, begun: Vec::new() };
+        keeper.run(&mut around);
+        jobs.iter_mut().for_each(|job| job.run(&mut around));
+        let begun = around.begun;
+        if !begun.is_empty() {
+            system.advance(now, chance);
         }
-        let mut rivals = self.keepers.iter().filter(|it| it.lock == lock);
-        if let Some(rival) = rivals.find(|it| it.is_working()) {
-            let what = format!("under lock {lock} of kind {:?}", rival.kind);
-            let nodes = [node, world.hosts[rival.host].node];
-            world.fail(Violation::new("never two holders at one instant", &nodes, what));
+        let is_mounted = system.units.iter().any(|unit| unit.is_mounted);
+        self.machines.set_fenced_work(host, system.records.iter().any(|it| it.fencing), is_mounted);
+        for (index, token) in begun {
+            self.check_start(world, host, index, token);
         }
-        let before = self.last[lock].replace(work.clone()).map_or(0, |before| before.token);
-        // A device can pass quorum to a part that shares no node with the one before.
-        let is_chained = world.quorum_device.is_none();
-        if is_chained && work.token <= before || work.token >= 1 << 53 {
-            let what = format!("{:#x} follows {before:#x} under lock {lock}", work.token);
-            world.fail(Violation::new("tokens grow", &[node], what));
-        }
+        self.note_lapse(world, host);
     }
 }
 
-/// All are locks of services, so that keepers may sweep them.
+fn fixed_service(lock: usize, kind: LockKind, stop_time: Duration) -> (Work, Plan) {
+    let work = Work {
+        name: lock.to_string(),
+        address: (kind == LockKind::Address).then(|| system::address(lock)),
+        interface: None,
+        unit: kind.is_unit().then(|| UNITS[lock].to_owned()),
+        fencing: kind == LockKind::FencedUnit,
+        stop_time,
+    };
+    (work, Plan { is_enabled: true, rank: 0, obstacle: None, check: None, failback: false })
+}
+
+/// The lock of a service in a cluster without a `cluster.conf`.
 pub(crate) fn name(lock: usize) -> Option<LockName> {
     LockName::of_service(&lock.to_string()).ok()
+}
+
+fn job_name(lock: usize) -> Option<LockName> {
+    LockName::new(format!("job{lock}")).ok()
+}
+
+/// The daemon stops without leaving if the node refuses that (LK-09).
+pub(crate) fn leave(world: &mut World, host: usize) {
+    if world.command(host, Command::Leave { remove: false }).is_err() {
+        world.kill_daemon(host);
+    }
+}
+
+/// The daemon of a host is killed, and starts again at once.
+pub(crate) fn restart(keepers: &Keepers, world: &mut World, host: usize) {
+    if keepers.machines.runs(world, host) {
+        world.kill_daemon(host);
+        world.start(host);
+    }
 }

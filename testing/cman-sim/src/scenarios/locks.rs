@@ -17,17 +17,13 @@ use crate::{
     clock::nanos,
     cluster::Cluster,
     fencing::observe,
-    locks::{
-        Keepers, cluster, name,
-        runs::{KINDS, leave, random_faults, restart},
-        with_stop_time,
-    },
+    locks::{Keepers, cluster, leave, name, restart, with_stop_time},
     violation::{Check, Violation},
     world::World,
 };
 
 /// Longer than the slowest unit stops, and than the slowest fencing.
-const PATIENCE: Duration = Duration::from_secs(90);
+pub(super) const PATIENCE: Duration = Duration::from_secs(90);
 
 /// A fault on the host of the holder.
 type Fault = fn(&mut Keepers, &mut World, usize);
@@ -92,10 +88,6 @@ pub(super) fn all() -> Vec<Scenario> {
             keepers.until(world, PATIENCE, "one is fenced", |it| !it.machines.fenced.is_empty())?;
             keepers.until(world, PATIENCE, "the other one holds", |it| it.holder(0).is_some())
         });
-    let random = Scenario::new("lock-random", "random faults", cluster(4), |world, prng| {
-        settle(world)?;
-        random_faults(&mut Keepers::new(world, &KINDS, prng.next_u64()), world, prng)
-    });
     let story = |(name, text, play): (&str, &'static str, PlainPlay)| {
         Scenario::new(name, text, cluster(3), move |world, _| play(world))
     };
@@ -103,7 +95,7 @@ pub(super) fn all() -> Vec<Scenario> {
         Scenario::new(name, text, with_stop_time(cluster(3), 0, LONG_STOP), move |it, _| play(it))
     };
     let stories = STORIES.into_iter().map(story).chain(SLOW_STORIES.into_iter().map(slow));
-    CASES.into_iter().map(case).chain(stories).chain([two_nodes, random]).collect()
+    CASES.into_iter().map(case).chain(stories).chain([two_nodes]).collect()
 }
 
 /// Host 0 holds by a declaration, and then one of the others as well, behind a cut.
@@ -267,7 +259,11 @@ fn kill_keeper(keepers: &mut Keepers, world: &mut World, host: usize) {
 }
 
 /// A whole cluster whose only lock has had a holder for a while. Fencing is slow.
-fn first_holder(world: &mut World, kind: LockKind, seed: u64) -> Result<Keepers, Violation> {
+pub(super) fn first_holder(
+    world: &mut World,
+    kind: LockKind,
+    seed: u64,
+) -> Result<Keepers, Violation> {
     settle(world)?;
     let mut keepers = Keepers::new(world, &[kind], seed);
     keepers.machines.settings.after_loss = Duration::from_secs(8);

@@ -15,6 +15,7 @@ mod fencing;
 mod group_load;
 mod guards;
 pub(crate) mod helpers;
+mod keepers;
 mod large;
 mod links;
 mod load;
@@ -120,6 +121,7 @@ pub fn all() -> Vec<Scenario> {
         locks::all(),
         writers::all(),
         tokens::all(),
+        keepers::all(),
         paths::all(),
         links::all(),
         multicast::all(),

@@ -12,11 +12,7 @@ use crate::{
     clock::nanos,
     cluster::Cluster,
     violation::Check,
-    witness::{
-        self, Way,
-        runs::{all_have_votes, withhold_installs},
-        set_way, standing,
-    },
+    witness::{self, Way, all_have_votes, set_way, standing, withhold_installs},
     world::World,
 };
 use cman_witness_log::Standing;

@@ -1,9 +1,10 @@
 //! Configuration files, as the daemons of hosts store them.
 
 use cman_node::{Command, ConfigFile, Event};
+use cman_settings::{Arrival, Refusal, check_change};
 use cman_types::ConfigId;
 use core::time::Duration;
-use std::rc::Rc;
+use std::{collections::BTreeMap, rc::Rc};
 
 use super::{ScheduledEvent, World};
 use crate::{
@@ -26,7 +27,7 @@ enum ConfigTask {
     /// A proposed configuration is stored.
     Store(NextConfig),
     /// The host refuses it.
-    Refuse { id: ConfigId, reason: &'static str },
+    Refuse { id: ConfigId, reason: String },
     /// The disk gives no answer yet.
     Wait { file: ConfigFile, adopts: bool, is_voter: bool },
     /// The configuration in force replaces the files of the host.
@@ -136,17 +137,34 @@ impl World {
         let Some((cluster, key)) = self.read_config(&file.content) else { return };
         let cluster = Rc::clone(cluster);
         let (host, id) = (&self.hosts[index], file.id);
+        if let Some(refusal) = self.refusal(index, &cluster, adopts) {
+            return self
+                .write_config(index, ConfigTask::Refuse { id, reason: refusal.to_string() });
+        }
         let task = match host.disk.mode() {
             _ if adopts && !is_voter && cluster.position(host.node).is_none() => {
-                ConfigTask::Refuse { id, reason: "it does not name this node" }
+                ConfigTask::Refuse { id, reason: "it does not name this node".to_owned() }
             }
-            DiskMode::Fails if !adopts => ConfigTask::Refuse { id, reason: "its disk is full" },
+            DiskMode::Fails if !adopts => {
+                ConfigTask::Refuse { id, reason: "its disk is full".to_owned() }
+            }
             DiskMode::Works(_) | DiskMode::Fails => {
                 ConfigTask::Store(NextConfig { cluster, key, agreed: false })
             }
             DiskMode::Hangs => ConfigTask::Wait { file: file.clone(), adopts, is_voter },
         };
         self.write_config(index, task);
+    }
+
+    /// What the daemon has against a real `cluster.conf`.
+    fn refusal(&self, index: usize, new: &Cluster, adopts: bool) -> Option<Refusal> {
+        let host = &self.hosts[index];
+        let (old, new) = (host.in_force().parsed()?, new.parsed()?);
+        let holders = &host.running.as_ref()?.node.service_holders(host.clock.local(self.now));
+        let node_addresses = &BTreeMap::new();
+        let arrival =
+            if adopts { Arrival::Adopted } else { Arrival::Proposed { holders, node_addresses } };
+        check_change(&old.config, &new.config, arrival).err()
     }
 
     fn write_config(&mut self, host: usize, task: ConfigTask) {
@@ -180,9 +198,7 @@ impl World {
                 host.next_config = Some(next);
                 Command::AcceptConfig(Box::new(config))
             }
-            ConfigTask::Refuse { id, reason } => {
-                Command::RefuseConfig { id, reason: reason.to_owned() }
-            }
+            ConfigTask::Refuse { id, reason } => Command::RefuseConfig { id, reason },
             ConfigTask::Wait { file, adopts, is_voter } => {
                 return self.store_config(index, &file, adopts, is_voter);
             }

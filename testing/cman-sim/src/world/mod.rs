@@ -231,6 +231,8 @@ pub struct World {
     /// Hosts have changing configurations: of unobserved ones only the exclusion of quorums is
     /// checked.
     pub configurations_change: bool,
+    /// An operator changes votes and times: the checkers that compute with them are left out.
+    pub rules_vary: bool,
     /// How often a node has reported two holders of a lock (LK-11).
     pub lock_conflicts: usize,
     /// Replies to requests for fencing, with the host, in their order.
@@ -300,6 +302,7 @@ impl World {
             coordinator_died_at: 0,
             late_hellos: None,
             configurations_change: false,
+            rules_vary: false,
             lock_conflicts: 0,
             fence_replies: Vec::new(),
             lock_events: Vec::new(),
@@ -754,6 +757,12 @@ impl World {
             }
         }
         self.log_world("everything is healed");
+    }
+
+    /// The first host of a node.
+    #[must_use]
+    pub fn host_of(&self, node: NodeId) -> Option<usize> {
+        self.hosts.iter().position(|host| host.node == node)
     }
 
     /// The hosts with a running node.

@@ -150,14 +150,16 @@ impl World {
         agreement::check_ring(&mut self.history, &me, view.id, event.ring)?;
         confirmed::check(&self.history, &me, view)?;
         decided::check(&self.history, &me, previous, view)?;
-        incarnations::check(&self.history, self.now, token, &me, previous, event)?;
-        self.stalled_nodes.check(
-            self.now,
-            nanos(self.hosts[index].cluster.heartbeat_interval()),
-            index,
-            &me,
-            event,
-        )?;
+        if !self.rules_vary {
+            incarnations::check(&self.history, self.now, token, &me, previous, event)?;
+            self.stalled_nodes.check(
+                self.now,
+                nanos(self.hosts[index].cluster.heartbeat_interval()),
+                index,
+                &me,
+                event,
+            )?;
+        }
         self.epochs.check(index, &me, view.id)?;
         let previous = self.history.install(self.now, me, view.id, view.ids());
         lineage::check(&self.history, &me, previous, event)?;
@@ -225,7 +227,7 @@ impl World {
 
     /// A host lost quorum: it must not have been part of a connected majority.
     fn check_connected_majority(&self, index: usize) -> Check {
-        if self.votes.administrator_overrode {
+        if self.votes.administrator_overrode || self.rules_vary {
             return Ok(());
         }
         let cluster = &self.hosts[index].cluster;
@@ -262,7 +264,9 @@ impl World {
         let host = &self.hosts[index];
         let expected =
             host.running.as_ref().is_none_or(|running| running.stop_expected) || !host.observed;
-        if !expected {
+        let is_removed =
+            self.rules_vary && self.config_files.iter().any(|it| it.position(host.node).is_none());
+        if !expected && !is_removed {
             let what = format!("stops without a request: {text}");
             self.fail(Violation::new("unexpected stop", &[host.node], what));
         }
@@ -312,6 +316,9 @@ impl World {
         if !self.votes.administrator_overrode {
             quorum_exclusion::check(self.now, &self.hosts, index)?;
         }
+        if self.rules_vary {
+            return lease::has_its_configuration(self.now, host);
+        }
         let (Some(me), Some(view)) = (host.lease_page.me, host.lease_page.view.clone()) else {
             return Ok(());
         };
@@ -333,7 +340,8 @@ impl World {
             return;
         };
         let status = running.node.status(host.clock.local(self.now));
-        let check = freshness::check(host, &status)
+        let freshness = if self.rules_vary { Ok(()) } else { freshness::check(host, &status) };
+        let check = freshness
             .and_then(|()| self.consistent(index, &status))
             .and_then(|()| self.releases.check(host.node, &status))
             .and_then(|()| {

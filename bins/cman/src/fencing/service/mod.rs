@@ -17,13 +17,11 @@ use crate::fencing::{
 };
 use cman_cli::Failure;
 use cman_client::{Connection, Error, Events, Socket};
-use cman_config::Parsed;
 use cman_io::clock;
 use cman_services::fencing::{
     Decision,
-    automatic::{Action, Automatic, Settings, Turn},
+    automatic::{Action, Automatic},
 };
-use cman_types::NodeId;
 use jobs::Jobs;
 use readiness::Readiness;
 use std::{
@@ -98,7 +96,8 @@ impl<'scope, 'env> Watch<'scope, 'env> {
 
     /// Delays that have begun go on with new settings.
     fn configure(&mut self, is_start: bool) {
-        match (settings(&self.jobs.parsed, self.jobs.own), &mut self.automatic) {
+        match (cman_settings::fence_settings(&self.jobs.parsed, self.jobs.own), &mut self.automatic)
+        {
             (None, _) => self.automatic = None,
             (Some(settings), Some(automatic)) => automatic.settings = settings,
             (Some(settings), None) => {
@@ -185,22 +184,4 @@ impl<'scope, 'env> Watch<'scope, 'env> {
 /// A request that the daemon has refused is repeated at the next decision.
 fn may_be_refused(result: Result<(), Error>) -> Result<(), Error> {
     result.or_else(|error| if error.code().is_some() { Ok(()) } else { Err(error) })
-}
-
-fn settings(Parsed { config, fencing, .. }: &Parsed, own: NodeId) -> Option<Settings> {
-    let automatic = fencing.automatic?;
-    let nodes = || config.nodes.iter().map(|node| node.id);
-    let turn = |other| Turn {
-        wait: fencing.pair_wait(own, other),
-        delay: fencing.delay(other),
-        round: fencing.pair_round(own, other),
-    };
-    Some(Settings {
-        after_loss: automatic.after_loss,
-        after_join: automatic.after_join,
-        fences_unknown: automatic.fences_unknown,
-        token: config.token,
-        pair: nodes().find(|node| config.survivor_acts && *node != own).map(turn),
-        fenceable: nodes().filter(|node| !fencing.methods(*node).is_empty()).collect(),
-    })
 }

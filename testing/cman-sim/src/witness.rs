@@ -3,8 +3,6 @@
 //! A program may hang between its question to the node and its vote. The store executes each
 //! request at one instant, and that is all that it does right.
 
-pub(crate) mod runs;
-
 use cman_node::Command;
 use cman_types::{MemberId, NodeSet, Prng};
 use cman_witness_log::{Answer, Output, Record, Request, RequestId, Standing, Voter};
@@ -15,6 +13,8 @@ use crate::{
     clock::{Real, nanos},
     cluster::Cluster,
     coverage::CoveragePoint,
+    random_run::is_whole,
+    scenarios::helpers::{lose_frames, status},
     world::World,
 };
 
@@ -25,7 +25,7 @@ pub(crate) const REACTION: Duration = Duration::from_millis(1);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// The way from one host to the store.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Way {
     /// The time until a request is executed.
     pub there: Duration,
@@ -282,6 +282,23 @@ fn execute(world: &mut World, request: Request, sender: Option<Sender>) {
 
 /// Changes the way of a host.
 pub(crate) fn set_way(world: &mut World, host: usize, way: Way) {
-    world.witness.iter_mut().for_each(|witness| witness.ways[host] = way);
-    world.log(host, || format!("reaches the store by {way:?}"));
+    if let Some(witness) = world.witness.as_mut().filter(|it| it.ways[host] != way) {
+        witness.ways[host] = way;
+        world.log(host, || format!("reaches the store by {way:?}"));
+    }
+}
+
+/// A heartbeat of the new view would replace the install.
+pub(crate) fn withhold_installs(world: &mut World) {
+    ["Install", "Heartbeat"].into_iter().for_each(|kind| lose_frames(world, kind, None));
+}
+
+/// Whether the vote of the witness counts on all nodes of a whole cluster.
+pub(crate) fn all_have_votes(world: &World) -> bool {
+    let counts = |host| {
+        let device = status(world, host).and_then(|status| status.device);
+        device.is_some_and(|it| it.alive && !it.waiting)
+            && standing(world, host) == Some(Standing::Votes)
+    };
+    is_whole(world) && (0..world.hosts.len()).all(counts)
 }

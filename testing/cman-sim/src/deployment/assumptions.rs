@@ -1,0 +1,87 @@
+//! Rounds that break an assumption of INV-LOCK. When that has ended, there must be one writer again
+//! in time, and rivals that have met must have been reported (LK-11).
+
+use core::time::Duration;
+
+use super::Deployment;
+use crate::{scenarios::helpers::split, violation::Check};
+
+/// From the repair of the network to one writer: the longest delay of a rejoin, and the slowest stop.
+const OVERLAP_MAX: Duration = Duration::from_secs(100);
+const BREACH_MAX: Duration = Duration::from_secs(30);
+
+impl Deployment<'_> {
+    pub(super) fn break_assumption(&mut self, host: usize) -> Check {
+        // Work that nothing can stop would outlast any bound.
+        self.wait(OVERLAP_MAX * 2, |it| !it.keepers.has_stubborn_work(it.world))?;
+        self.keepers.expects_rivals = true;
+        self.keepers.machines.may_be_wrong = true;
+        self.known_off.clear();
+        match self.prng.below(4) {
+            0 => self.declare_falsely(host)?,
+            1 => self.return_behind_a_cut(host)?,
+            2 => self.restore_backup(host)?,
+            _ => {
+                let span = self.seconds_up_to(BREACH_MAX.as_secs());
+                self.keepers.machines.pause(self.world, host, span);
+                self.pass(span)?;
+            }
+        }
+        self.end_breach()
+    }
+
+    fn declare_falsely(&mut self, host: usize) -> Check {
+        self.world.log(host, || "will get a false declaration".to_owned());
+        self.world.votes.administrator_overrode = true;
+        self.keepers.machines.fails_once_in = self.prng.below(2);
+        split(self.world, &[host]);
+        self.wait(BREACH_MAX, |it| {
+            it.world.hosts[host].view().is_some_and(|it| it.members.len() == 1)
+        })?;
+        self.declare(host);
+        self.pass_up_to(BREACH_MAX / 2)?;
+        for node in self.awaited_nodes(host) {
+            self.confirm(host, node);
+        }
+        self.pass_up_to(BREACH_MAX)
+    }
+
+    /// A true declaration becomes false: the others boot before their link returns.
+    fn return_behind_a_cut(&mut self, host: usize) -> Check {
+        let others: Vec<_> = self.hosts().into_iter().filter(|it| *it != host).collect();
+        others.iter().for_each(|other| self.bury(*other));
+        self.recover()?;
+        self.world.votes.administrator_overrode = true;
+        self.keepers.machines.fails_once_in = self.prng.below(2);
+        split(self.world, &[host]);
+        others.iter().for_each(|other| self.revive(*other));
+        self.pass_up_to(BREACH_MAX)
+    }
+
+    fn restore_backup(&mut self, host: usize) -> Check {
+        self.world.log(host, || "gets an old state directory".to_owned());
+        self.world.votes.administrator_overrode = true;
+        self.keepers.machines.reboot(self.world, host, Duration::from_secs(1));
+        self.world.hosts[host].disk.roll_back(1 + self.prng.index(8));
+        let other = self.draw_host();
+        self.trouble_network(other);
+        self.pass_up_to(BREACH_MAX)
+    }
+
+    fn end_breach(&mut self) -> Check {
+        self.keepers.machines.fails_once_in = 0;
+        self.heal();
+        if !self.wait(OVERLAP_MAX, |it| !it.keepers.has_overlap())? {
+            return self.fail("one writer again", format!("not within {OVERLAP_MAX:?}"));
+        }
+        self.recover()?;
+        let is_reported = core::mem::take(&mut self.world.lock_conflicts) > 0;
+        if core::mem::take(&mut self.keepers.have_rivals_met) && !is_reported {
+            return self.fail("an overlap is reported", "two holders were in one view".to_owned());
+        }
+        self.keepers.expects_rivals = false;
+        self.keepers.machines.may_be_wrong = false;
+        self.world.votes.administrator_overrode = false;
+        Ok(())
+    }
+}

@@ -1,0 +1,99 @@
+//! Draws a `cluster.conf` from the table of combinations.
+
+use cman_config::combinations::{Arbiter, FenceKind, SIMULATED};
+use cman_types::Prng;
+
+use crate::cluster::address;
+
+pub(super) const TOKENS_MS: [u64; 6] = [600, 1000, 1800, 1800, 1800, 4000];
+pub(super) const POLLS_MS: [u64; 4] = [500, 1000, 1000, 3000];
+
+/// One combination of the table.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Layout {
+    pub(crate) nodes: usize,
+    pub(crate) arbiter: Arbiter,
+    pub(crate) fencing: FenceKind,
+}
+
+/// The name of the node on a host.
+pub(super) fn node_name(host: usize) -> String {
+    address(host).ip().to_string()
+}
+
+pub(super) fn one_of<T: Copy>(prng: &mut Prng, all: &[T]) -> T {
+    all[prng.index(all.len())]
+}
+
+impl Layout {
+    pub(super) fn draw(prng: &mut Prng, nodes: Option<usize>) -> Self {
+        let rows = SIMULATED.iter().flat_map(|row| core::iter::repeat_n(row, row.percent));
+        let row = one_of(prng, &rows.collect::<Vec<_>>());
+        // A tie-breaker matters for even numbers, and most clusters are small.
+        let weight = |count: usize| {
+            let suits = count.is_multiple_of(2) != (row.arbiter == Arbiter::Majority);
+            if suits { 24 / count } else { 1 }
+        };
+        let counts = row.nodes.clone().flat_map(|it| core::iter::repeat_n(it, weight(it)));
+        let nodes = nodes.unwrap_or(one_of(prng, &counts.collect::<Vec<_>>()));
+        let arbiter = if row.nodes.contains(&nodes) { row.arbiter } else { Arbiter::Majority };
+        Self { nodes, arbiter, fencing: one_of(prng, row.fencing) }
+    }
+
+    const fn has_guard(self) -> bool {
+        matches!(self.fencing, FenceKind::Guard | FenceKind::PowerThenGuard)
+    }
+
+    /// A file without services.
+    pub(crate) fn text(self, prng: &mut Prng) -> String {
+        let nodes: String = (0..self.nodes).map(|host| self.node(host, prng)).collect();
+        let (token, poll) = (one_of(prng, &TOKENS_MS), one_of(prng, &POLLS_MS));
+        let (fail_delay, join_delay) = (one_of(prng, &[0, 0, 0, 3, 10]), one_of(prng, &[6, 6, 15]));
+        let arbiter = match self.arbiter {
+            Arbiter::Majority => String::new(),
+            Arbiter::Witness => format!(r#"<witness url="file:///w" id="sim" poll="{poll}"/>"#),
+            Arbiter::Device => {
+                r#"<cman quorum_dev_poll="1250"/><quorumd model="net" host="q"/>"#.to_owned()
+            }
+            Arbiter::PreferredNode => r#"<cman auto_tie_breaker="1"/>"#.to_owned(),
+            Arbiter::TwoNode => r#"<cman two_node="1" expected_votes="1"/>"#.to_owned(),
+            Arbiter::LastManStanding => r#"<cman last_man_standing="1"/>"#.to_owned(),
+        };
+        let guard = if self.has_guard() { "<guard/>" } else { "" };
+        format!(
+            r#"<cluster name="alpha" config_version="1" feature_level="3">
+<totem token="{token}"/>{arbiter}{guard}
+<fence_daemon automatic="1" post_fail_delay="{fail_delay}" post_join_delay="{join_delay}"/>
+<clusternodes>{nodes}</clusternodes>
+<fencedevices>
+<fencedevice name="power" agent="fence_apc"/>
+<fencedevice name="storage" agent="fence_scsi"/>
+<fencedevice name="guard" agent="fence_cman"/>
+</fencedevices>
+</cluster>"#
+        )
+    }
+
+    fn node(self, host: usize, prng: &mut Prng) -> String {
+        let (name, id) = (node_name(host), host + 1);
+        let start = format!(r#"<clusternode name="{name}" nodeid="{id}""#);
+        let votes = match prng.below(6) {
+            0 if host == 2 => return format!("{start} votes_only=\"1\"/>\n"),
+            1 if host == 2 && self.arbiter != Arbiter::Device => 2,
+            _ => 1,
+        };
+        let (devices, unfence): (&[&str], _) = match self.fencing {
+            FenceKind::Unfenced | FenceKind::Mixed => (&[], ""),
+            FenceKind::Power => (&["power"], ""),
+            FenceKind::Storage => {
+                (&["storage"], r#"<unfence><device name="storage" action="on"/></unfence>"#)
+            }
+            FenceKind::Guard => (&["guard"], ""),
+            FenceKind::PowerThenGuard => (&["power", "guard"], ""),
+        };
+        let method =
+            |it| format!(r#"<method name="{it}"><device name="{it}" port="{id}"/></method>"#);
+        let methods: String = devices.iter().map(method).collect();
+        format!("{start} votes=\"{votes}\"><fence>{methods}</fence>{unfence}</clusternode>\n")
+    }
+}

@@ -1,0 +1,220 @@
+//! Whole deployments: a real `cluster.conf`, with its tie-breaker, its fencing and its services, and
+//! an operator.
+//!
+//! A run has a few rounds. In each, faults and commands hit the cluster, most of them one node.
+//! Then the network is repaired, some machines stay dead, and all services must run again.
+//!
+//! | module | what |
+//! |---|---|
+//! | `layout` | draws the file |
+//! | `troubles` | faults of machines, programs, the network and the store of the witness |
+//! | `operator` | commands, and changes of the file by `cman-edit` |
+//! | `assumptions` | rounds that break an assumption of INV-LOCK for a while |
+//! | `recovery` | the end of a round: each service runs, or a command helps |
+
+mod assumptions;
+pub(crate) mod layout;
+mod operator;
+mod recovery;
+mod troubles;
+
+use cman_config::combinations::Arbiter;
+use cman_types::{Prng, lock::LockKind};
+use core::time::Duration;
+use std::collections::BTreeSet;
+
+use crate::{
+    clock::{nanos, up_to},
+    cluster::Cluster,
+    faults::Faults,
+    locks::{Keepers, system::RESOURCES},
+    random_run::{Outcome, RunOptions},
+    scenarios::helpers::{split, token},
+    violation::{Check, Violation},
+    witness,
+    world::{Options, World},
+};
+use layout::Layout;
+
+const ROUNDS: u32 = 3;
+const EVENTS_MAX: u64 = 5;
+/// How often the operator looks.
+const GLANCE: Duration = Duration::from_millis(250);
+
+/// One run.
+pub(crate) struct Deployment<'a> {
+    world: &'a mut World,
+    keepers: Keepers,
+    layout: Layout,
+    prng: Prng,
+    faults: Faults,
+    /// The dead hosts that the living ones have seen fenced, or leave. They need no confirmation.
+    known_off: BTreeSet<usize>,
+    /// The dead hosts about which the operator has given a declaration.
+    declared_off: BTreeSet<usize>,
+    /// How many names of services were used.
+    names: u32,
+}
+
+/// Runs one seed.
+pub(crate) fn run(order: &RunOptions) -> Outcome {
+    let mut prng = Prng::new(order.seed ^ 0x6465_706c_6f79);
+    let layout = Layout::draw(&mut prng, order.nodes);
+    let cluster = Cluster::of_conf(layout.text(&mut prng));
+    let RunOptions { log, live, frames, .. } = *order;
+    let drift = prng.below(2) == 0;
+    // The status is slow to build. A quorum device is polled together with it.
+    let check_states = layout.arbiter == Arbiter::Device || prng.below(8) == 0;
+    let options =
+        Options { check_states, log, live, frames, drift, ..Options::quiet(prng.next_u64()) };
+    let mut world = World::new(cluster.clone().unwrap_or_else(|_| Cluster::plain(1)), options);
+    let check = match cluster {
+        Ok(_) => Deployment::new(&mut world, layout, prng).play(),
+        Err(problems) => Err(Violation::new("the file is usable", &[], problems.to_string())),
+    };
+    let check = check.map_err(|it| Violation { what: format!("{}; {layout:?}", it.what), ..it });
+    let (tail, World { coverage, now, digest, .. }) = (world.columns.tail(), world);
+    Outcome { nodes: layout.nodes, coverage, check, tail, simulated: now, digest }
+}
+
+impl<'a> Deployment<'a> {
+    pub(crate) fn new(world: &'a mut World, layout: Layout, mut prng: Prng) -> Self {
+        if layout.arbiter == Arbiter::Witness {
+            witness::add(world);
+        }
+        world.rules_vary = true;
+        let mut keepers = Keepers::new(world, &[LockKind::Process], prng.next_u64());
+        keepers.chance.is_worst_case = false;
+        keepers.machines.boots_within = Some(Duration::from_secs(8));
+        let faults = Faults::new(prng.next_u64(), token(world));
+        let (known_off, declared_off) = (BTreeSet::new(), BTreeSet::new());
+        Self { world, keepers, layout, prng, faults, known_off, declared_off, names: 0 }
+    }
+
+    /// Starts all machines, and adds the services.
+    pub(crate) fn install(&mut self) -> Check {
+        self.recover()?;
+        for index in 1..RESOURCES {
+            if index == 1 || self.once_in(2) {
+                self.introduce_service(index)?;
+            }
+        }
+        self.recover()
+    }
+
+    fn play(mut self) -> Check {
+        self.install()?;
+        for _ in 0..ROUNDS {
+            let victim = self.draw_victim();
+            match self.prng.below(16) {
+                0 | 1 => self.break_assumption(victim)?,
+                2 => self.reinstall(victim)?,
+                3 | 4 => self.lose_for_good(victim)?,
+                5..9 => self.cut_off(victim)?,
+                _ => self.disturb(victim)?,
+            }
+            self.recover()?;
+            self.repair_machines()?;
+        }
+        Ok(())
+    }
+
+    /// Mostly a host that runs a service.
+    fn draw_victim(&mut self) -> usize {
+        let (index, any) = (self.draw_work(), self.draw_host());
+        let holder = self.keepers.holder(index).or(self.keepers.holder(1));
+        holder.filter(|_| !self.once_in(4)).unwrap_or(any)
+    }
+
+    /// What makes a takeover hard: agents that fail, a fickle device, and work that does not stop.
+    fn weaken(&mut self, victim: usize) {
+        self.keepers.machines.fails_once_in = layout::one_of(&mut self.prng, &[0, 0, 4, 1]);
+        self.world.quorum_device.iter_mut().for_each(|device| device.is_patient = false);
+        if self.once_in(2) {
+            self.trouble_work(victim);
+        }
+    }
+
+    /// While a machine runs on outside of the cluster, the operator works on the others.
+    fn cut_off(&mut self, victim: usize) -> Check {
+        self.weaken(victim);
+        if self.once_in(3) {
+            self.world.kill_daemon(victim);
+        } else {
+            split(self.world, &[victim]);
+        }
+        self.pass(token(self.world) * 2)?;
+        for _ in 0..self.prng.below(EVENTS_MAX) {
+            if self.once_in(5) {
+                let host = self.draw_host();
+                self.trouble_machine(host)?;
+            } else {
+                self.operate(victim)?;
+            }
+        }
+        let most = if self.layout.arbiter == Arbiter::Device { 90 } else { 15 };
+        self.pass_up_to(Duration::from_secs(most))
+    }
+
+    fn disturb(&mut self, victim: usize) -> Check {
+        self.weaken(victim);
+        for number in 0..=self.prng.below(EVENTS_MAX) {
+            let host = if self.once_in(4) { self.draw_host() } else { victim };
+            match self.prng.below(if number == 0 { 6 } else { 12 }) {
+                0..3 => self.trouble_network(host),
+                3 | 4 | 6 => self.trouble_machine(host)?,
+                7 => self.trouble_work(host),
+                8 => self.trouble_arbiter(host),
+                9 => self.heal(),
+                _ => self.operate(host)?,
+            }
+            let most = layout::one_of(&mut self.prng, &[1, 6, 6, 16]);
+            self.pass_up_to(Duration::from_secs(most))?;
+        }
+        Ok(())
+    }
+
+    fn once_in(&mut self, times: u64) -> bool {
+        self.prng.below(times) == 0
+    }
+
+    fn draw_work(&mut self) -> usize {
+        if self.once_in(2) { 1 } else { self.prng.index(RESOURCES) }
+    }
+
+    /// The hosts that are not dead.
+    fn hosts(&self) -> Vec<usize> {
+        (0..self.layout.nodes).filter(|host| !self.keepers.machines.dead.contains(host)).collect()
+    }
+
+    fn draw_host(&mut self) -> usize {
+        self.prng.choose(&self.hosts()).unwrap_or(0)
+    }
+
+    fn seconds_up_to(&mut self, most: u64) -> Duration {
+        up_to(&mut self.prng, Duration::from_secs(most))
+    }
+
+    fn pass(&mut self, span: Duration) -> Check {
+        self.keepers.run(self.world, span)
+    }
+
+    fn pass_up_to(&mut self, most: Duration) -> Check {
+        let span = up_to(&mut self.prng, most);
+        self.pass(span)
+    }
+
+    /// Lets time pass until something holds. Returns whether it does.
+    fn wait(&mut self, most: Duration, holds: impl Fn(&Self) -> bool) -> Result<bool, Violation> {
+        let end = self.world.now + nanos(most);
+        while self.world.now < end && !holds(self) {
+            self.pass(GLANCE)?;
+        }
+        Ok(holds(self))
+    }
+
+    fn fail(&mut self, invariant: &'static str, what: String) -> Check {
+        self.world.fail(Violation::new(invariant, &[], what));
+        self.world.failure()
+    }
+}

@@ -1,0 +1,220 @@
+//! The commands of the operator. The cluster may refuse each of them.
+
+use cman_config::{ServiceConfig, combinations::FenceKind};
+use cman_edit::{EditError, EditableFile, Edited, NewService};
+use cman_keeper_core::Work;
+use cman_node::{Command, FenceRequest, FenceStep, Session};
+use cman_services::{LockRequest, fencing::Standing};
+use cman_types::{
+    NodeId, VoteChange,
+    lock::{LockName, MoveTarget},
+};
+use core::time::Duration;
+use std::{rc::Rc, sync::Arc};
+
+use super::{
+    Deployment,
+    layout::{POLLS_MS, TOKENS_MS, node_name, one_of},
+};
+use crate::{
+    cluster::Cluster,
+    conf::{Conf, FILE_NAME},
+    fencing::observe,
+    locks::system::{UNITS, address, index_of},
+    scenarios::helpers::split,
+    violation::{Check, Violation},
+    witness::withhold_installs,
+};
+
+const OPERATOR: Session = Session(1 << 31);
+/// For how long the operator waits for a change.
+const CHANGE_TIME: Duration = Duration::from_secs(2);
+
+impl Deployment<'_> {
+    /// The configuration in force on a host.
+    pub(super) fn conf(&self, host: usize) -> Option<Arc<Conf>> {
+        self.world.hosts[host].in_force().conf.clone()
+    }
+
+    /// Changes the file on a host, and submits it. Returns whether it has come into force there.
+    fn edit(
+        &mut self,
+        on: usize,
+        command: &str,
+        change: impl FnOnce(&EditableFile) -> Result<Edited, EditError>,
+    ) -> Result<bool, Violation> {
+        let file =
+            self.conf(on).and_then(|it| EditableFile::read(FILE_NAME, it.text.as_bytes()).ok());
+        let text = file.and_then(|file| String::from_utf8(change(&file).ok()?.bytes).ok());
+        let Some(next) = text.and_then(|text| Cluster::of_conf(text).ok()).map(Rc::new) else {
+            return Ok(false);
+        };
+        self.world.log(on, || format!("runs `cman {command}`"));
+        let file = self.world.config_file(&next, self.world.hosts[on].keys[0]);
+        Ok(self.world.command(on, Command::ProposeConfig(file)).is_ok()
+            && self.wait(CHANGE_TIME, |it| *it.world.hosts[on].in_force() == next)?)
+    }
+
+    /// `cman config edit`
+    fn replace(&mut self, on: usize, old: &str, new: &str) -> Result<bool, Violation> {
+        self.edit(on, &format!("config edit: {new}"), |file| {
+            let text = String::from_utf8_lossy(file.bytes()).replacen(old, new, 1);
+            cman_edit::raise_version(&EditableFile::read(FILE_NAME, text.as_bytes())?)
+        })
+    }
+
+    /// Adds a service to a calm cluster. Its unit may still run where it was tried by hand.
+    pub(super) fn introduce_service(&mut self, index: usize) -> Check {
+        let (on, tried_on) = (self.draw_host(), self.prng.index(self.layout.nodes.min(2)));
+        let has_unit = index != 2;
+        if has_unit && self.once_in(4) {
+            self.world.log(tried_on, || format!("starts unit {index} by hand"));
+            self.keepers.system(tried_on).units[index].start_by_hand();
+        }
+        let fencing = has_unit.then_some(index == 1 && self.layout.fencing != FenceKind::Unfenced);
+        let is_added = self.add_service(on, index, fencing)?;
+        if is_added {
+            Ok(())
+        } else {
+            self.fail("a calm cluster takes a service", UNITS[index].to_owned())
+        }
+    }
+
+    /// `fencing` is `None` for a service without a unit.
+    fn add_service(
+        &mut self,
+        on: usize,
+        index: usize,
+        fencing: Option<bool>,
+    ) -> Result<bool, Violation> {
+        self.names += 1;
+        let (name, address) = (format!("s{}", self.names), address(index).to_string());
+        let preferred = [node_name(self.prng.index(self.layout.nodes.min(2))), "*".to_owned()];
+        let nodes: &[String] = if self.once_in(3) { &preferred } else { &[] };
+        let service = NewService {
+            name: &name,
+            address: (fencing.is_none() || !self.once_in(3)).then_some(address.as_str()),
+            unit: fencing.map(|_| UNITS[index]),
+            stop_time: (fencing == Some(false) && self.once_in(3)).then_some(8),
+            failback: !nodes.is_empty() && self.once_in(2),
+            fencing,
+            nodes,
+            ..NewService::default()
+        };
+        let command = format!("service add {name}: work {index}, fencing {fencing:?}");
+        self.edit(on, &command, |file| cman_edit::add_service(file, &service))
+    }
+
+    /// A command about a host, given on another one with quorum if there is one.
+    pub(super) fn operate(&mut self, about: usize) -> Check {
+        let mut others = self.hosts();
+        others.retain(|it| *it != about && self.world.hosts[*it].claims_quorum(self.world.now));
+        let on = self.prng.choose(&others).unwrap_or(about);
+        let (Some(conf), name) = (self.conf(on), node_name(about)) else { return Ok(()) };
+        let (config, id) = (&conf.parsed.config, self.world.hosts[about].node);
+        let service = config.services.get(self.prng.index(config.services.len().max(1)));
+        let may_go = config.working_nodes().count() > 2 && self.hosts().len() > 2;
+        let result = match (self.prng.below(13), service) {
+            (0..6, Some(service)) => return self.operate_service(on, service),
+            (6, _) => return self.change_times(on, &conf),
+            (7 | 8, _) if may_go => self
+                .edit(on, &format!("node remove {name}"), |it| cman_edit::remove_node(it, &name)),
+            (9, _) if may_go => {
+                let old = format!("nodeid=\"{}\" ", id.get());
+                self.replace(on, &old, &format!("{old}votes_only=\"1\" "))
+            }
+            (10, _) if !config.two_node => self.edit(on, &format!("fence remove {name}"), |it| {
+                cman_edit::remove_fence_methods(it, &name, None)
+            }),
+            (11, _) => {
+                self.keepers.machines.request(self.world, on, about);
+                Ok(true)
+            }
+            _ => {
+                let drains = config.node(id).is_some_and(|node| !node.drained);
+                let command = format!("node {} {name}", if drains { "drain" } else { "resume" });
+                self.edit(on, &command, |it| cman_edit::drain_node(it, &name, drains))
+            }
+        };
+        result.map(drop)
+    }
+
+    fn operate_service(&mut self, on: usize, service: &ServiceConfig) -> Check {
+        let name = &service.name;
+        match self.prng.below(6) {
+            0 => {
+                for (verb, is_enabled) in [("stop", false), ("start", true)] {
+                    let command = format!("service {verb} {name}");
+                    self.edit(on, &command, |it| cman_edit::enable_service(it, name, is_enabled))?;
+                    self.pass_up_to(CHANGE_TIME)?;
+                }
+            }
+            1 | 2 => {
+                let to = self.draw_host();
+                let targets = [MoveTarget::Node(self.world.hosts[to].node), MoveTarget::Elsewhere];
+                let target = one_of(&mut self.prng, &targets);
+                if let (Ok(name), false) = (LockName::of_service(name), self.world.is_stalled(on)) {
+                    self.world.client_request(on, OPERATOR, LockRequest::Move { name, target });
+                }
+            }
+            3 => _ = self.replace(on, &format!("name=\"{name}\""), &format!("name=\"{name}x\""))?,
+            _ => {
+                let command = format!("service remove {name}");
+                if self.edit(on, &command, |it| cman_edit::remove_service(it, name))? {
+                    self.pass_up_to(CHANGE_TIME)?;
+                    let fencing = service.unit.as_ref().map(|_| service.fencing != self.once_in(5));
+                    self.add_service(on, index_of(&Work::of(service)), fencing)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Often only the coordinator installs the switch, and is then cut off.
+    fn change_times(&mut self, on: usize, conf: &Conf) -> Check {
+        let config = &conf.parsed.config;
+        let (name, old, new) = match &config.witness {
+            Some(it) if self.once_in(2) => ("poll", it.poll, one_of(&mut self.prng, &POLLS_MS)),
+            _ => ("token", config.token, one_of(&mut self.prng, &TOKENS_MS)),
+        };
+        let is_missed = self.world.hosts[on].coordinates();
+        if is_missed {
+            withhold_installs(self.world);
+        }
+        self.replace(on, &format!("{name}=\"{}\"", old.as_millis()), &format!("{name}=\"{new}\""))?;
+        if is_missed {
+            split(self.world, &[on]);
+            self.world.script = None;
+        }
+        Ok(())
+    }
+
+    /// `cman fence confirm`
+    pub(super) fn confirm(&mut self, on: usize, node: NodeId) {
+        self.world.log(on, || format!("runs `cman fence confirm {node:?}`"));
+        let at = self.world.now / 1_000_000_000;
+        let step = FenceStep::Done { at, agent: "administrator".into(), period: None };
+        self.world.client_request(on, OPERATOR, FenceRequest { node, step });
+    }
+
+    /// Declares all nodes off that are no members: by `cman witness take` for a half with a
+    /// witness, and otherwise by `cman quorum expect`.
+    pub(super) fn declare(&mut self, on: usize) {
+        let Some(status) = observe(self.world, on) else { return };
+        let cluster = self.world.hosts[on].in_force();
+        let votes: u32 = status.with(Standing::Member).map(|it| cluster.votes_of(it.node)).sum();
+        let absent = status.nodes.iter().filter(|it| it.standing != Standing::Member);
+        self.declared_off.extend(absent.filter_map(|it| self.world.host_of(it.node)));
+        self.known_off.clear();
+        match &mut self.world.witness {
+            Some(witness) if votes * 2 == status.expected_votes => {
+                witness.take(on);
+                self.world.log(on, || "runs `cman witness take`".to_owned());
+            }
+            _ => {
+                let change = VoteChange::Expected { votes };
+                _ = self.world.command(on, Command::ChangeVotes { ticket: 1, change });
+            }
+        }
+    }
+}

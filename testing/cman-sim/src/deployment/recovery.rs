@@ -1,0 +1,203 @@
+//! The end of a round. The living machines must run each service. If they wait for something, the
+//! operator gives the command for it, and never a false one.
+
+use cman_config::{Parsed, ServiceConfig, combinations::Arbiter};
+use cman_keeper_core::{Plan, Work};
+use cman_services::{
+    fencing::Standing,
+    locks::{Hindrance, ListedLock},
+};
+use cman_types::NodeId;
+use core::time::Duration;
+use std::collections::BTreeSet;
+
+use super::{Deployment, GLANCE};
+use crate::{
+    clock::nanos,
+    fencing::observe,
+    locks::system::{Part, index_of},
+    violation::Check,
+};
+
+/// For how long the living machines are together before the operator gives a command.
+const PATIENCE: Duration = Duration::from_secs(20);
+/// The same for a command that the cluster should not need.
+const LONG_PATIENCE: Duration = Duration::from_secs(90);
+/// Longer than all stops, delays of rejoins, fencings and commands in a row.
+const RECOVERY_MAX: Duration = Duration::from_secs(400);
+/// For how long all must be well.
+const CALM: Duration = Duration::from_secs(1);
+
+impl Deployment<'_> {
+    pub(super) fn recover(&mut self) -> Check {
+        self.heal();
+        self.keepers.machines.fails_once_in = 0;
+        self.world.quorum_device.iter_mut().for_each(|device| device.is_patient = true);
+        let began = self.world.now;
+        let (mut apart_at, mut helped_at, mut troubled_at) = (began, began, began);
+        while self.world.now < troubled_at + nanos(CALM) {
+            self.pass(GLANCE)?;
+            self.retire_removed();
+            self.start_daemons();
+            let (now, member) = (self.world.now, self.common_member());
+            let Some(problem) = member.map_or(Some("one view".to_owned()), |it| self.lack(it))
+            else {
+                continue;
+            };
+            troubled_at = now;
+            match member {
+                _ if now >= began + nanos(RECOVERY_MAX) => {
+                    return self.fail("no dead end", format!("the cluster lacks {problem}"));
+                }
+                None => apart_at = now,
+                Some(on) if now >= apart_at.max(helped_at) + nanos(PATIENCE) => {
+                    helped_at = now;
+                    self.help(on, now >= apart_at + nanos(LONG_PATIENCE))?;
+                }
+                Some(_) => {}
+            }
+        }
+        self.note_known_off();
+        Ok(())
+    }
+
+    /// Whether all configurations of living hosts name this one.
+    pub(super) fn is_wanted(&self, host: usize) -> bool {
+        let (hosts, node) = (&self.world.hosts, self.world.hosts[host].node);
+        self.hosts().iter().all(|it| hosts[*it].in_force().position(node).is_some())
+    }
+
+    /// The operator switches a removed machine off, once the others do without its votes.
+    fn retire_removed(&mut self) {
+        for host in self.hosts() {
+            let node = self.world.hosts[host].node;
+            let mut acting = self.world.hosts.iter().filter(|it| it.claims_quorum(self.world.now));
+            if acting.any(|it| it.in_force().position(node).is_none()) && self.once_in(20) {
+                self.bury(host);
+            }
+        }
+    }
+
+    /// One of the living hosts that were not removed, if they all are in one view.
+    fn common_member(&self) -> Option<usize> {
+        let mut hosts = self.hosts();
+        hosts.retain(|host| self.is_wanted(*host));
+        let view = self.world.hosts[*hosts.first()?].view()?;
+        let has_it =
+            |host: &usize| self.world.hosts[*host].view().is_some_and(|it| it.id == view.id);
+        (view.members.len() == hosts.len() && hosts.iter().all(has_it)).then(|| hosts[0])
+    }
+
+    /// What is missing in a cluster whose living hosts are together.
+    fn lack(&self, on: usize) -> Option<String> {
+        if !self.hosts().iter().all(|it| self.world.hosts[*it].claims_quorum(self.world.now)) {
+            return Some("quorum".to_owned());
+        }
+        if self.keepers.has_overlap() {
+            return Some("a single writer".to_owned());
+        }
+        let parsed = self.world.hosts[on].in_force().parsed()?;
+        let mut due = parsed.config.services.iter().filter(|it| self.may_run(parsed, it));
+        let name = &due.find(|service| !self.runs(service))?.name;
+        let requests = self.requests(on, &format!("service/{name}")).into_iter();
+        let requests: Vec<_> = requests.map(|it| (it.node, it.terms.note, it.hindrance)).collect();
+        Some(format!("the service {name}: {requests:?}"))
+    }
+
+    /// Whether the configuration lets a living host run a service.
+    fn may_run(&self, parsed: &Parsed, service: &ServiceConfig) -> bool {
+        let plan = |host: usize| Plan::of(service, parsed, self.world.hosts[host].node);
+        self.hosts().into_iter().filter_map(plan).any(|it| it.is_enabled && it.obstacle.is_none())
+    }
+
+    fn runs(&self, service: &ServiceConfig) -> bool {
+        let index = index_of(&Work::of(service));
+        let parts =
+            [service.address.map(|_| Part::Address), service.unit.as_ref().map(|_| Part::Unit)];
+        let mut holders =
+            self.hosts().into_iter().filter(|it| self.keepers.holds(self.world, *it, index));
+        holders.any(|host| {
+            parts.iter().flatten().all(|it| self.keepers.hosts_with(*it, index).eq([host]))
+        })
+    }
+
+    fn requests(&self, on: usize, prefix: &str) -> Vec<ListedLock> {
+        let host = &self.world.hosts[on];
+        let now = host.clock.local(self.world.now);
+        host.running.as_ref().map(|it| it.node.locks(now, prefix)).unwrap_or_default()
+    }
+
+    /// The nodes that a host names as those that must be fenced first.
+    pub(super) fn awaited_nodes(&self, on: usize) -> BTreeSet<NodeId> {
+        let awaited = |request: ListedLock| match request.hindrance {
+            Some(Hindrance::Fencing(nodes)) => nodes,
+            _ => Vec::new(),
+        };
+        self.requests(on, "").into_iter().flat_map(awaited).collect()
+    }
+
+    /// Gives the command that the state of the cluster calls for.
+    fn help(&mut self, on: usize, is_overdue: bool) -> Check {
+        if !self.world.hosts[on].claims_quorum(self.world.now) {
+            // A declaration must be true of removed machines, too.
+            let removed: Vec<_> =
+                self.hosts().into_iter().filter(|it| !self.is_wanted(*it)).collect();
+            removed.into_iter().for_each(|host| self.bury(host));
+            if !self.keepers.machines.dead.is_empty() {
+                self.declare(on);
+            }
+            return Ok(());
+        }
+        for node in
+            self.hosts().into_iter().flat_map(|it| self.awaited_nodes(it)).collect::<BTreeSet<_>>()
+        {
+            let dead =
+                self.world.host_of(node).filter(|it| self.keepers.machines.dead.contains(it));
+            match dead.map(|host| self.known_off.contains(&host)) {
+                Some(false) => self.confirm(on, node),
+                Some(true) if is_overdue => {
+                    return self
+                        .fail("a fencing is remembered", format!("{node:?} is awaited again"));
+                }
+                _ => {}
+            }
+        }
+        // The alarm about a member that was fenced asks for its restart.
+        for host in self.hosts() {
+            let own =
+                observe(self.world, on).and_then(|it| it.of(self.world.hosts[host].node).copied());
+            if own.is_some_and(|it| it.is_fenced_member) || !self.keepers.machines.has_storage(host)
+            {
+                self.keepers.machines.reboot(self.world, host, CALM);
+            }
+        }
+        Ok(())
+    }
+
+    /// Stored knowledge counts where a majority or the log of a witness shows that it is current.
+    fn note_known_off(&mut self) {
+        self.declared_off.retain(|host| self.keepers.machines.dead.contains(host));
+        let is_provable = matches!(self.layout.arbiter, Arbiter::Majority | Arbiter::Witness);
+        let on = self.common_member().filter(|_| is_provable && self.declared_off.is_empty());
+        let Some(status) = on.and_then(|on| observe(self.world, on)) else { return };
+        let off = status.with(Standing::Fenced).chain(status.with(Standing::Left));
+        self.known_off.extend(off.filter_map(|it| self.world.host_of(it.node)));
+    }
+
+    pub(super) fn revive(&mut self, host: usize) {
+        self.known_off.remove(&host);
+        self.keepers.machines.dead.remove(&host);
+        self.keepers.machines.power_on(self.world, host);
+    }
+
+    /// Some dead machines return, one by one, so that each declaration about them stays true.
+    pub(super) fn repair_machines(&mut self) -> Check {
+        for host in self.keepers.machines.dead.clone() {
+            if self.is_wanted(host) && self.once_in(3) {
+                self.revive(host);
+                self.recover()?;
+            }
+        }
+        Ok(())
+    }
+}

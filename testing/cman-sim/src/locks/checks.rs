@@ -1,0 +1,94 @@
+//! INV-LOCK and LK-02, judged by the addresses, the processes and the disk.
+
+use super::{
+    Keepers,
+    system::{ADDRESS_LIFETIME, Part, RESOURCES},
+};
+use crate::{clock::nanos, fencing::observe, violation::Violation, world::World};
+use cman_types::lock::LockKind;
+
+impl Keepers {
+    /// The hosts that have a part of a service or a job.
+    pub(crate) fn hosts_with(&self, part: Part, index: usize) -> impl Iterator<Item = usize> {
+        let has_it = move |host: &usize| {
+            self.hosts[*host].system.has(part, index, self.machines.has_storage(*host))
+        };
+        (0..self.hosts.len()).filter(has_it)
+    }
+
+    /// Whether two hosts have the same part.
+    pub(crate) fn has_overlap(&self) -> bool {
+        let is_double = |part| (0..RESOURCES).any(|it| self.hosts_with(part, it).count() > 1);
+        Part::ALL.into_iter().any(is_double)
+    }
+
+    /// Whether two members of one view hold the same lock, which the cluster can know (LK-11).
+    pub(crate) fn has_rivals(&self, world: &World) -> bool {
+        (0..RESOURCES).any(|index| {
+            let mut holders = self.hosts.iter().zip(&world.hosts).filter_map(|(programs, host)| {
+                Some((programs.keeper.held_lock(world, index)?, host.view()?.id))
+            });
+            holders.next().is_some_and(|first| holders.any(|other| other == first))
+        })
+    }
+
+    /// INV-LOCK assumes that a keeper runs when its lease ends. Otherwise its addresses stay for
+    /// their lifetime, and its units without fencing until the next keeper has had its stop time.
+    pub(super) fn note_lapse(&mut self, world: &World, host: usize) {
+        let programs = &mut self.hosts[host];
+        if !programs.keeper.process.runs(world.now) && !world.hosts[host].claims_quorum(world.now) {
+            programs.is_unattended = true;
+        }
+        if programs.is_unattended {
+            programs.lapse_until = world.now + nanos(ADDRESS_LIFETIME);
+            programs.is_unattended = !programs.keeper.process.runs(world.now);
+        }
+    }
+
+    pub(super) fn check_writers(&self, world: &mut World) {
+        if self.expects_rivals {
+            return;
+        }
+        for (part, index) in
+            Part::ALL.into_iter().flat_map(|it| (0..RESOURCES).map(move |at| (it, at)))
+        {
+            let counts = |host: &usize| {
+                let programs = &self.hosts[*host];
+                let is_mounted = part == Part::Unit && programs.system.units[index].is_mounted;
+                world.now >= programs.lapse_until || part == Part::Job || is_mounted
+            };
+            if self.hosts_with(part, index).filter(counts).count() > 1 {
+                let nodes: Vec<_> =
+                    self.hosts_with(part, index).map(|it| world.hosts[it].node).collect();
+                let what = format!("both have {part:?} {index}");
+                world.fail(Violation::new("never two holders at one instant", &nodes, what));
+            }
+        }
+    }
+
+    pub(super) fn check_start(&mut self, world: &mut World, host: usize, index: usize, token: u64) {
+        world.log(host, || format!("begins work {index} with the token {token:#x}"));
+        self.starts[index] += 1;
+        self.hosts[host].began[index] = world.now;
+        let before = core::mem::replace(&mut self.tokens[index], (token, host));
+        // A holder adds its address again if that has expired.
+        let has_grown = token > before.0 || before == (token, host);
+        if !self.expects_rivals && !has_grown || token >= 1 << 53 {
+            let what = format!("{token:#x} follows {:#x} for work {index}", before.0);
+            world.fail(Violation::new("tokens grow", &[world.hosts[host].node], what));
+        }
+    }
+
+    /// A node that is known to lack its storage must leave a fenced unit to the others.
+    pub(super) fn check_grant(&self, world: &mut World, host: usize, kind: LockKind) {
+        if kind != LockKind::FencedUnit || self.machines.has_storage(host) {
+            return;
+        }
+        let node = world.hosts[host].node;
+        if observe(world, host).is_some_and(|it| it.of(node).is_some_and(|it| it.is_fenced_member))
+        {
+            let what = "it was fenced at the storage".to_owned();
+            world.fail(Violation::new("a holder has its storage", &[node], what));
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! A program that runs processes under a lock again and again, for as long as LK-03 permits.
+
+use cman_services::{LockOutcome, LockRequest, locks::Grant};
+use cman_types::{
+    Instant,
+    lock::{LockKind, LockTerms, STOP_TIME},
+};
+use core::time::Duration;
+
+use super::{Surroundings, job_name, process::Process};
+
+/// A holder finishes within this time, and the program requests again within it.
+const TURN_MAX: Duration = Duration::from_secs(8);
+
+#[derive(Clone, Copy, Debug)]
+enum Phase {
+    Idle { until: Instant },
+    Waiting,
+    Holding { grant: Grant, held_at: Instant, until: Instant },
+    Stopping,
+    Releasing,
+}
+
+#[derive(Debug)]
+pub(super) struct Job {
+    pub(super) index: usize,
+    pub(super) process: Process,
+    phase: Phase,
+}
+
+impl Job {
+    pub(super) const fn new(host: usize, index: usize) -> Self {
+        Self { index, process: Process::new(host, index), phase: Phase::Waiting }
+    }
+
+    pub(super) fn run(&mut self, around: &mut Surroundings<'_>) {
+        if self.process.start(around.world.now) {
+            // Nothing knows the processes of its predecessor.
+            self.phase = Phase::Waiting;
+        }
+        if self.process.runs(around.world.now) {
+            self.process.notice_end(around.world);
+            let is_working = matches!(self.phase, Phase::Holding { .. } | Phase::Stopping);
+            if !is_working && self.process.connect(around.world) {
+                self.phase = Phase::Idle { until: Instant::ZERO };
+            }
+            for event in core::mem::take(&mut self.process.inbox) {
+                self.receive(&event.outcome, around);
+            }
+            self.advance(around);
+        }
+        self.process.flush(around.world);
+    }
+
+    fn receive(&mut self, outcome: &LockOutcome, around: &mut Surroundings<'_>) {
+        let Surroundings { now, .. } = *around;
+        match (outcome, &mut self.phase) {
+            (LockOutcome::Granted(grant), Phase::Waiting)
+                if self.process.holds(around.world, grant) =>
+            {
+                let end = now + around.chance.pause(TURN_MAX);
+                let until = if around.chance.is_worst_case { Instant::FAR } else { end };
+                self.phase = Phase::Holding { grant: *grant, held_at: now, until };
+                around.system.jobs[self.index] = Some(now + STOP_TIME);
+                around.begun.push((self.index, grant.token));
+            }
+            (LockOutcome::Granted(_), Phase::Waiting) => self.release(),
+            (LockOutcome::Revoked, Phase::Holding { until, .. }) => *until = now,
+            (LockOutcome::Released | LockOutcome::Busy(_) | LockOutcome::Refused(_), _) => {
+                self.phase = Phase::Idle { until: now + around.chance.pause(TURN_MAX) };
+            }
+            _ => {}
+        }
+    }
+
+    fn advance(&mut self, around: &mut Surroundings<'_>) {
+        let (now, chance) = (around.now, &mut *around.chance);
+        match (&mut self.phase, &mut around.system.jobs[self.index]) {
+            (Phase::Holding { grant, held_at, until }, Some(end)) => {
+                let is_held = self.process.holds(around.world, grant);
+                if is_held {
+                    (*held_at, *end) = (now, now + STOP_TIME);
+                }
+                if !is_held || *until <= now {
+                    *end = *held_at + chance.at_most(STOP_TIME);
+                    self.phase = Phase::Stopping;
+                }
+            }
+            (Phase::Holding { .. } | Phase::Stopping, None) => self.release(),
+            (Phase::Idle { until }, _) if *until < now => {
+                let Some(terms) = job_name(self.index).map(LockTerms::new) else { return };
+                let (rank, is_try) = (chance.once_in(2).into(), chance.once_in(8));
+                let terms = LockTerms { kind: LockKind::Process, rank, is_try, ..terms };
+                self.process.send(LockRequest::Acquire { id: 1, terms });
+                self.phase = Phase::Waiting;
+            }
+            (Phase::Waiting, _) if chance.once_in(2000) => self.release(),
+            _ => {}
+        }
+    }
+
+    fn release(&mut self) {
+        self.process.send(LockRequest::Release { id: 1 });
+        self.phase = Phase::Releasing;
+    }
+}

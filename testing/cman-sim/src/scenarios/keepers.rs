@@ -1,0 +1,72 @@
+//! The keeper ends its work before another node begins (INV-LOCK).
+
+use cman_config::combinations::{Arbiter, FenceKind};
+use cman_node::Command;
+use cman_types::{
+    Prng,
+    lock::LockKind::{FencedUnit, Unit},
+};
+use core::time::Duration;
+
+use super::{
+    PlainPlay, Scenario,
+    helpers::{expect, others, settle, split},
+    locks::{PATIENCE, first_holder},
+};
+use crate::{
+    cluster::Cluster,
+    deployment::{Deployment, layout::Layout},
+    locks::{Keepers, cluster},
+    violation::Check,
+    world::World,
+};
+
+const CASES: [(&str, &str, PlainPlay); 3] = [
+    ("keeper-busy-mount", "KP-04, KP-06: a file system that is to move stays busy", busy_mount),
+    ("keeper-kill", "KP-05: the holder is cut off, and its systemd hangs", hanging_systemd),
+    ("keeper-stray", "KP-10: a unit was started by hand", stray),
+];
+
+pub(super) fn all() -> Vec<Scenario> {
+    let case = |(name, text, play): (&str, &'static str, PlainPlay)| {
+        Scenario::new(name, text, cluster(3), move |world, _| play(world))
+    };
+    let layout = Layout { nodes: 3, arbiter: Arbiter::Majority, fencing: FenceKind::Power };
+    let hand_made = Cluster::of_conf(layout.text(&mut Prng::new(1))).map(|cluster| {
+        let text = "KP-11: a reinstalled node adopts a lower version than its own";
+        Scenario::new("keeper-hand-made-file", text, cluster, move |world, prng| {
+            let mut deployment = Deployment::new(world, layout, Prng::new(prng.next_u64()));
+            deployment.install()?;
+            deployment.reinstall(1)
+        })
+    });
+    CASES.into_iter().map(case).chain(hand_made).collect()
+}
+
+fn busy_mount(world: &mut World) -> Check {
+    let mut keepers = first_holder(world, FencedUnit, 1)?;
+    let holder = keepers.holder(0).unwrap_or(0);
+    keepers.system(holder).units[0].stubborn_until =
+        world.hosts[holder].clock.local(world.now) + PATIENCE / 2;
+    let is_revoked = world.command(holder, Command::HandOverLocks).is_ok();
+    expect(world, is_revoked, "the holder is asked to release")?;
+    keepers.until(world, PATIENCE, "a second holder", |it| it.starts[0] == 2)
+}
+
+fn hanging_systemd(world: &mut World) -> Check {
+    let mut keepers = first_holder(world, Unit, 1)?;
+    let holder = keepers.holder(0).unwrap_or(0);
+    keepers.system(holder).hangs_until = world.hosts[holder].clock.local(world.now) + PATIENCE;
+    split(world, &[holder]);
+    keepers.until(world, PATIENCE, "a second holder", |it| it.starts[0] == 2)
+}
+
+fn stray(world: &mut World) -> Check {
+    settle(world)?;
+    let mut keepers = Keepers::new(world, &[Unit], 1);
+    keepers.system(1).units[0].start_by_hand();
+    for host in others(world, &[1]) {
+        keepers.kill(world, host, 0, Duration::from_secs(1));
+    }
+    keepers.until(world, PATIENCE, "a first holder", |it| it.starts[0] == 1)
+}
