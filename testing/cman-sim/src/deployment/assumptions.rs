@@ -41,7 +41,7 @@ impl Deployment<'_> {
         self.declare(host);
         self.pass_up_to(BREACH_MAX / 2)?;
         for node in self.awaited_nodes(host) {
-            self.confirm(host, node);
+            self.confirm(host, node, false);
         }
         self.pass_up_to(BREACH_MAX)
     }

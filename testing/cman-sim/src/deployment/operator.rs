@@ -4,7 +4,10 @@ use cman_config::{ServiceConfig, combinations::FenceKind};
 use cman_edit::{EditError, EditableFile, Edited, NewService};
 use cman_keeper_core::Work;
 use cman_node::{Command, FenceRequest, FenceStep, Session};
-use cman_services::{LockRequest, fencing::Standing};
+use cman_services::{
+    LockRequest,
+    fencing::{FORMER_MACHINE, Standing},
+};
 use cman_types::{
     NodeId, VoteChange,
     lock::{LockName, MoveTarget},
@@ -189,11 +192,15 @@ impl Deployment<'_> {
         Ok(())
     }
 
-    /// `cman fence confirm`
-    pub(super) fn confirm(&mut self, on: usize, node: NodeId) {
+    /// `cman fence confirm`, perhaps with `--former`.
+    pub(super) fn confirm(&mut self, on: usize, node: NodeId, is_former: bool) {
         self.world.log(on, || format!("runs `cman fence confirm {node:?}`"));
         let at = self.world.now / 1_000_000_000;
-        let step = FenceStep::Done { at, agent: "administrator".into(), period: None };
+        let step = FenceStep::Done {
+            at,
+            agent: "administrator".into(),
+            period: is_former.then_some(FORMER_MACHINE),
+        };
         self.world.client_request(on, OPERATOR, FenceRequest { node, step });
     }
 

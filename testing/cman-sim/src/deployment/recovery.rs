@@ -16,6 +16,7 @@ use crate::{
     clock::nanos,
     fencing::observe,
     locks::system::{Part, index_of},
+    scenarios::helpers::status,
     violation::Check,
 };
 
@@ -154,12 +155,22 @@ impl Deployment<'_> {
             let dead =
                 self.world.host_of(node).filter(|it| self.keepers.machines.dead.contains(it));
             match dead.map(|host| self.known_off.contains(&host)) {
-                Some(false) => self.confirm(on, node),
+                Some(false) => self.confirm(on, node, false),
                 Some(true) if is_overdue => {
                     return self
                         .fail("a fencing is remembered", format!("{node:?} is awaited again"));
                 }
                 _ => {}
+            }
+        }
+        for node in status(self.world, on).into_iter().flat_map(|it| it.former_machines) {
+            // A machine that was replaced is off. One that was removed may still run.
+            if self
+                .world
+                .host_of(node)
+                .is_some_and(|it| self.is_wanted(it) || !self.hosts().contains(&it))
+            {
+                self.confirm(on, node, true);
             }
         }
         // The alarm about a member that was fenced asks for its restart.

@@ -1,6 +1,7 @@
 //! Faults within the assumptions of INV-LOCK.
 
 use cman_node::Command;
+use cman_services::locks::{LockKind, wait_after_loss};
 use core::time::Duration;
 use std::rc::Rc;
 
@@ -196,7 +197,11 @@ impl Deployment<'_> {
         self.recover()?;
         self.world.log(host, || "is installed anew".to_owned());
         self.world.reinstall(host, &Rc::new(file));
+        self.world.hosts[host].machine += 1;
+        self.world.hosts[host].sightings.clear();
         self.revive(host);
-        self.recover()
+        self.recover()?;
+        // Its requests wait for a while after it has joined (LK-04).
+        self.pass(wait_after_loss(LockKind::Unit) * 2)
     }
 }

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     clock::nanos, cluster::Cluster, quorum_device::PERIOD, violation::Check,
-    witness::runs::withhold_installs, world::World,
+    witness::withhold_installs, world::World,
 };
 use core::time::Duration;
 use std::rc::Rc;

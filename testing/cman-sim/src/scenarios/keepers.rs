@@ -1,7 +1,6 @@
 //! The keeper ends its work before another node begins (INV-LOCK).
 
 use cman_config::combinations::{Arbiter, FenceKind};
-use cman_node::Command;
 use cman_types::{
     Prng,
     lock::LockKind::{FencedUnit, Unit},
@@ -10,7 +9,7 @@ use core::time::Duration;
 
 use super::{
     PlainPlay, Scenario,
-    helpers::{expect, others, settle, split},
+    helpers::{others, settle, split},
     locks::{PATIENCE, first_holder},
 };
 use crate::{
@@ -48,8 +47,7 @@ fn busy_mount(world: &mut World) -> Check {
     let holder = keepers.holder(0).unwrap_or(0);
     keepers.system(holder).units[0].stubborn_until =
         world.hosts[holder].clock.local(world.now) + PATIENCE / 2;
-    let is_revoked = world.command(holder, Command::HandOverLocks).is_ok();
-    expect(world, is_revoked, "the holder is asked to release")?;
+    keepers.end_keeper(holder);
     keepers.until(world, PATIENCE, "a second holder", |it| it.starts[0] == 2)
 }
 
