@@ -28,6 +28,7 @@ mod multicast;
 mod mutant_cases;
 mod no_data;
 mod overtaken;
+mod passed_work;
 mod paths;
 mod ports;
 pub(crate) mod proposers;
@@ -121,6 +122,7 @@ pub fn all() -> Vec<Scenario> {
         locks::all(),
         writers::all(),
         tokens::all(),
+        passed_work::all(),
         keepers::all(),
         paths::all(),
         links::all(),

@@ -56,6 +56,7 @@ fn grant(world: &mut World, host: usize, then: fn(&mut World)) -> Result<u64, Vi
 /// Host 1 is cut off, and host 0 holds after `first`. All but host 1 die, which holds after `then`.
 fn pass_on(world: &mut World, first: fn(&mut World), then: fn(&mut World)) -> Check {
     split(world, &[1]);
+    world.run_for(PAUSE)?;
     let before = grant(world, 0, first)?;
     world.crash_together(&others(world, &[1]));
     let after = grant(world, 1, then)?;
