@@ -11,10 +11,17 @@ fn n2() -> NodeId {
 /// Three nodes. The arguments are attributes.
 fn config(second_node: &str, services: &[&str]) -> Config {
     let services: Vec<_> = services.iter().map(|it| format!("<service {it}/>")).collect();
+    let node = |(id, more): (u32, &str)| {
+        format!(
+            "<clusternode name='n{id}' nodeid='{id}' {more}><fence><method name='1'>\
+             <device name='power' port='{id}'/></method></fence></clusternode>"
+        )
+    };
     let text = format!(
-        "<cluster name='a' config_version='1' feature_level='3'><clusternodes>\
-         <clusternode name='n1' nodeid='1'/><clusternode name='n2' nodeid='2' {second_node}/>\
-         <clusternode name='n3' nodeid='3'/></clusternodes><services>{}</services></cluster>",
+        "<cluster name='a' config_version='1' feature_level='3'><fence_daemon automatic='1'/>\
+         <clusternodes>{}</clusternodes><services>{}</services><fencedevices>\
+         <fencedevice name='power' agent='fence_apc'/></fencedevices></cluster>",
+        [(1, ""), (2, second_node), (3, "")].map(node).concat(),
         services.concat()
     );
     cman_config::parse("cluster.conf", text.as_bytes()).unwrap().config
