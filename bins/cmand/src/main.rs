@@ -20,6 +20,7 @@
 //! | [`clients`] | client connections and their protocols |
 //! | [`handlers`] | handles client requests |
 //! | [`managed_services`] | where the services of the configuration run |
+//! | [`wall_clock`] | tells the node when the wall clock is set |
 //! | [`start`] | command line, run directory, sockets: everything that only a start needs |
 //! | [`context`] | the state that all of these share |
 //! | [`announcements`] | what the daemons of the cluster make known to each other |

@@ -1,6 +1,8 @@
 //! What a configuration means for a node, and whether it may come into force. The daemon and the
 //! simulator both decide with these functions, which do no I/O.
 
+#![forbid(unsafe_code)]
+
 mod change;
 mod for_fencing;
 mod for_node;
