@@ -14,11 +14,11 @@ const PREPARE: &str = r"echo f /dev/watchdog >/etc/tmpfiles.d/fake.conf
 printf '[Service]\nExecStart=sleep infinity\n' >/etc/systemd/system/database.service
 systemctl daemon-reload; systemctl enable --now cman";
 
-/// By default the survivor would leave the other machine more time for its boot.
+/// By default the survivor would leave the other machine three minutes for its boot.
 const SET_UP: &str = r#"set -ex
 cman witness add file:///mnt/shared/pair
 cman --yes fence watchdog pacemakerd
-EDITOR="sed -i 's/<fence_daemon/& post_join_delay=\"3\"/'" ccs_tool edit
+EDITOR="sed -i '/post_join_delay/s/180/3/'" ccs_tool edit
 cman service add db --unit database --nodes n1,n2
 cman status | grep 'cman config level 3'
 cman config level 3
