@@ -4,8 +4,9 @@ use crate::{
     companion::Companion,
     configuration::Configuration,
     context::{Clients, Context, StartupInfo},
+    disk,
     engine::{
-        EngineHandle, Outcome, disk,
+        EngineHandle, Outcome,
         driver::NodeDriver,
         peers, record_file,
         requests::{dispatcher::RequestDispatcher, inbox::Inbox, outbox::Outbox},

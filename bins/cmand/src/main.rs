@@ -33,6 +33,7 @@
 //! | [`dirty_flag`] | whether clients of this node carry state that must not be merged |
 //! | [`start_error`] | why a daemon does not start |
 //! | [`configuration`] | the configuration in force, its successors, and the cluster's keys |
+//! | [`disk`] | writes what the node stores |
 //! | [`state_dir`] | the directory whose files survive a restart |
 //! | [`file_format`] | the format version of files in that directory |
 //! | [`locked_directory`] | a directory that only this daemon uses |
@@ -56,6 +57,7 @@ mod context;
 mod corosync_file;
 mod daemon;
 mod dirty_flag;
+mod disk;
 mod engine;
 mod events;
 mod file_format;

@@ -1,12 +1,12 @@
 //! The engine thread, which runs the node, and [`EngineHandle`], by which other threads reach it.
 
-pub(crate) mod disk;
 pub(crate) mod driver;
 pub(crate) mod further_links;
 pub(crate) mod network;
 pub(crate) mod peers;
 pub(crate) mod record_file;
 pub(crate) mod requests;
+pub(crate) mod stored;
 pub(crate) mod thread;
 pub(crate) mod transmit;
 

@@ -8,9 +8,9 @@ use crate::{
     companion::Companion,
     engine::{
         EngineCommand, EngineControl, Outcome,
-        disk::Stored,
         network::Network,
         requests::dispatcher::{ReadBudget, RequestDispatcher},
+        stored::Stored,
         transmit::{Deferred, Transmitter, io_lane},
     },
 };

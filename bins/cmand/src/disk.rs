@@ -1,23 +1,11 @@
 //! Writes what the node stores, on the disk thread, and tells the node.
 
-use super::{EngineCommand, EngineHandle};
-use crate::state_dir::{StateDir, StateDirError, StateWriter};
-use bytes::Bytes;
-use cman_io::{disk_thread::DiskThread, state_file::StoredState};
+use crate::{
+    engine::{EngineCommand, EngineHandle, stored::Stored},
+    state_dir::{StateDir, StateDirError, StateWriter},
+};
+use cman_io::disk_thread::DiskThread;
 use std::io;
-
-/// The newest of each thing that the node has wanted on the disk, with the number of the request.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Stored {
-    pub(crate) memory: Option<(u64, Bytes)>,
-    pub(crate) state: Option<(u64, StoredState)>,
-}
-
-impl Stored {
-    pub(crate) fn set_state(&mut self, state: StoredState) {
-        self.state = Some((self.state.as_ref().map_or(0, |(number, _)| number + 1), state));
-    }
-}
 
 struct Disk {
     writer: StateWriter,
