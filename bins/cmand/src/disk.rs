@@ -17,7 +17,7 @@ struct Disk {
 impl Disk {
     /// The memory comes first: a majority by new votes must know what the old one knew (FR-19).
     fn write(&mut self, wanted: &Stored) -> Result<(), StateDirError> {
-        let memory = self.write_memory(wanted);
+        let memory = self.write_memory(wanted)?;
         if let Some((_, state)) = &wanted.state
             && wanted.state != self.written.state
         {
@@ -25,18 +25,20 @@ impl Disk {
             self.written.state.clone_from(&wanted.state);
             self.engine.send_blocking(EngineCommand::StateStored(state.vote_state.version));
         }
-        memory
+        memory.map_or(Ok(()), Err)
     }
 
-    /// An outdated memory is worse than none (FR-18).
-    fn write_memory(&mut self, wanted: &Stored) -> Result<(), StateDirError> {
+    /// An outdated memory is worse than none (FR-18). Returns the error that made it delete one.
+    fn write_memory(&mut self, wanted: &Stored) -> Result<Option<StateDirError>, StateDirError> {
         let new = wanted.memory.as_ref().filter(|_| wanted.memory != self.written.memory);
-        let Some((number, memory)) = new else { return Ok(()) };
-        let result = self.writer.remember(self.cluster, memory);
-        if result.is_ok() || self.writer.forget().is_ok() {
-            self.engine.send_blocking(EngineCommand::Remembered(*number));
+        let Some((number, memory)) = new else { return Ok(None) };
+        let problem = self.writer.remember(self.cluster, memory).err();
+        match problem {
+            None => self.written.memory.clone_from(&wanted.memory),
+            Some(_) => self.writer.forget()?,
         }
-        result.map(|()| self.written.memory.clone_from(&wanted.memory))
+        self.engine.send_blocking(EngineCommand::Remembered(*number));
+        Ok(problem)
     }
 }
 

@@ -131,7 +131,7 @@ impl Services {
         self.locks.set_absent(
             FencingFacts { unfenced, writers: self.writers(), lacks_storage: self.lacks_storage() },
             &holders,
-            !self.is_syncing() && self.level >= FeatureLevel::SECOND,
+            !self.is_syncing() && self.level >= FeatureLevel::SECOND && !self.awaits_judgement(),
         );
     }
 

@@ -108,6 +108,12 @@ impl Services {
         Memory { machine: *machine, remembers: *remembers, traces, works }
     }
 
+    /// Whether the judgement may still find that absent nodes have to be fenced (FR-19).
+    pub(crate) fn awaits_judgement(&self) -> bool {
+        let recalled = &self.fencing.state.recalled;
+        self.has_memory() && !recalled.is_judged && !recalled.forgetful.is_empty()
+    }
+
     /// The sightings that follow from the memory (FR-13).
     pub(crate) fn stored_sightings(&self) -> Vec<Sighting> {
         let traces = self.fencing.state.recalled.traces.iter();

@@ -135,6 +135,7 @@ impl Replicated {
                 self.recalled.forgetful.insert(member);
             }
         }
+        self.works.doubt_shared_ids();
         machines.into_iter().for_each(|machine| self.works.set_member(machine));
         for (node, trace) in &self.recalled.traces {
             let Some(absence) = self.known.absent.get_mut(node) else { continue };
@@ -148,6 +149,12 @@ impl Replicated {
     /// Adopts what is believed of the traces, and erases the rest (FR-19).
     pub(super) fn judge(&mut self, belief: Belief) {
         self.recalled.is_judged = true;
+        if belief == Belief::Nothing && !self.recalled.forgetful.is_empty() {
+            // A forgetful member may be the only one that has seen such a node return.
+            for absence in self.known.absent.values_mut().filter(|it| it.work().is_none()) {
+                (absence.fate, absence.is_optional) = (Fate::default(), false);
+            }
+        }
         for trace in self.recalled.traces.values_mut() {
             trace.guard.take_if(|_| belief < Belief::Guards);
             if belief < Belief::All {

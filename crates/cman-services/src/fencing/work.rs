@@ -1,7 +1,7 @@
 //! Which machines may be writing (FR-16).
 
 use cman_types::{
-    Epoch, NodeId,
+    Epoch, NodeId, NodeSet,
     limits::NODES_MAX,
     lock::{LockName, REQUESTS_MAX},
 };
@@ -78,8 +78,21 @@ impl Works {
         other.0.into_iter().for_each(|(machine, work)| self.add(machine, work));
     }
 
+    /// If the members know different machines under one id, none of them is certainly the one that
+    /// has left or was fenced.
+    pub(super) fn doubt_shared_ids(&mut self) {
+        let present = self.0.iter().filter(|(_, work)| !work.is_former);
+        let mut seen = NodeSet::new();
+        let shared: NodeSet =
+            present.map(|((id, _), _)| *id).filter(|id| !seen.insert(*id)).collect();
+        for ((node, _), work) in &mut self.0 {
+            work.is_former |= shared.contains(*node);
+        }
+    }
+
     /// This machine is a member, so all others with its id are former ones.
     pub(super) fn set_member(&mut self, member @ (node, _): Machine) {
+        self.add(member, Work::default());
         for (machine, work) in self.0.range_mut((node, 0)..=(node, u64::MAX)) {
             work.is_former = *machine != member;
         }

@@ -43,7 +43,7 @@ pub(super) fn all() -> Vec<Scenario> {
     let storage = Cluster { unfences: true, feature_level: FeatureLevel::SECOND, ..three.clone() };
     let pair = stored(witness::cluster(2, three.token, PERIOD));
     let device = Cluster { device_configured: true, ..pair.clone() };
-    let cases: [(&str, &str, &Cluster, PlainPlay); 13] = [
+    let cases: [(&str, &str, &Cluster, PlainPlay); 15] = [
         ("left-over", "a new daemon finds a unit, and stays fenced", &storage, left_over),
         ("no-storage", "a fenced standby returns", &storage, no_storage),
         ("device-returns", "the victim of a guard has had quorum again", &device, device_returns),
@@ -54,6 +54,13 @@ pub(super) fn all() -> Vec<Scenario> {
         ("majority", "a fencing and a departure outlast all daemons", &three, majority),
         ("returned", "only one disk knows that a node has returned", &three, returned),
         ("lost-memory", "the disk that knew of a return was full", &three, lost_memory),
+        ("stale-member", "a running member has missed that return", &three, stale_member),
+        (
+            "replaced-unseen",
+            "a new machine meets only a node that knows no work",
+            &three,
+            replaced_unseen,
+        ),
         ("witness", "the survivor of a pair boots, and knows the guard", &pair, with_witness),
         ("device-restart", "a device shows nothing about the past", &device, device_restart),
         ("withdrawal", "a guard ends when no disk has its promise", &three, withdrawal),
@@ -348,4 +355,46 @@ fn device_restart(world: &mut World) -> Check {
     wait_for_quorum(world, &[0])?;
     restart(world, &[0])?;
     knows(world, 0, 1, |it| it.standing == Standing::Unknown && it.guard_ms.is_none())
+}
+
+/// FR-19
+fn stale_member(world: &mut World) -> Check {
+    begin(world)?;
+    world.set_disk_mode(1, DiskMode::Fails);
+    leave(world, 2)?;
+    wait_for_quorum(world, &[0, 1])?;
+    split(world, &[0]);
+    world.start(2);
+    wait_for_quorum(world, &[1, 2])?;
+    report(world, 1, 0, fenced_by("fence_cman", None))?;
+    request(world, 2, 0, LockKind::FencedUnit);
+    starts(world, 2)?;
+    world.crash(1);
+    world.heal();
+    split(world, &[2]);
+    world.start(1);
+    wait_for_quorum(world, &[0, 1])?;
+    request(world, 0, 0, LockKind::FencedUnit);
+    waits(world, 0, LONG)
+}
+
+/// FR-16
+fn replaced_unseen(world: &mut World) -> Check {
+    begin(world)?;
+    leave(world, 1)?;
+    wait_for_quorum(world, &[0, 2])?;
+    request(world, 2, 0, LockKind::FencedUnit);
+    starts(world, 2)?;
+    world.crash(2);
+    split(world, &[0]);
+    world.hosts[2].disk.lose();
+    world.hosts[2].machine += 1;
+    [1, 2].into_iter().for_each(|host| world.start(host));
+    wait_together(world, LONG, &[1, 2])?;
+    world.run_for(MOMENT)?;
+    leave(world, 2)?;
+    world.run_for(LONG)?;
+    world.heal();
+    wait_for_quorum(world, &[0, 1])?;
+    waits_for_former_machine(world)
 }
