@@ -15,7 +15,7 @@ const LONG: &[(&str, &str)] = &[
     ("simulation without messages", "run --silent --seeds 100"),
     ("simulation of different files", "run --only mixed-files --silent --seeds 100"),
     ("simulation of faults that do not end", "run --only permanent --seeds 10"),
-    ("simulation of services", "run --only services --seeds 10"),
+    ("simulation of services", "run --only services --seeds 150"),
 ];
 
 /// States up to which each start of the model is explored, counting those reached again: seconds on

@@ -6,11 +6,11 @@
 //! | `service` | the fence service and its agents, which are slow, retry, fail and succeed late |
 //! | `guard` | the guard and its watchdog |
 //! | `checks` | INV-FENCED, and who may fence whom |
-//! | `runs` | random faults, and outages of the whole network (INV-PATIENCE) |
+//! | `rounds` | for scenarios: random faults, and outages of the whole network (INV-PATIENCE) |
 
 mod checks;
 mod guard;
-pub(crate) mod runs;
+pub(crate) mod rounds;
 mod service;
 
 pub(crate) use cman_config::combinations::FenceKind as Method;

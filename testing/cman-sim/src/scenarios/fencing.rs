@@ -11,7 +11,7 @@ use crate::{
     cluster::Cluster,
     fencing::{
         ATTEMPT_MAX, Machines, Method,
-        runs::{outage, random_faults, wait_fenced},
+        rounds::{outage, random_faults, wait_fenced},
     },
     random_run::is_whole,
     violation::{Check, Violation},

@@ -13,7 +13,7 @@ use crate::{
     clock::nanos,
     fencing::{
         ATTEMPT_MAX, Machines, Method, WATCHDOG,
-        runs::{outage, random_faults},
+        rounds::{outage, random_faults},
     },
     violation::Check,
     world::World,

@@ -134,12 +134,13 @@ fn ending_rival(world: &mut World) -> Check {
     let later = keepers.holder(0).unwrap_or(0);
     // The lease ends first, so the note does not show the loss.
     split(world, &[later]);
-    keepers.run(world, token(world))?;
+    keepers.freeze(world, later, 0, PATIENCE);
+    keepers.run(world, world.cluster().lease() + token(world) / 10)?;
     keepers.kill(world, later, 0, PATIENCE);
     world.heal();
     keepers.run(world, token(world) * 10)?;
-    let found = (keepers.holder(0), keepers.starts[0]);
-    expect(world, found == (Some(0), 2), format!("the first holder continues: {found:?}"))
+    let found = (keepers.holds(world, 0, 0), keepers.starts[0]);
+    expect(world, found == (true, 2), format!("the first holder continues: {found:?}"))
 }
 
 /// LK-12. Nothing fences the holder, so its unit runs for as long as it may.
