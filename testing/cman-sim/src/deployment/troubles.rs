@@ -199,7 +199,10 @@ impl Deployment<'_> {
         self.world.reinstall(host, &Rc::new(file));
         self.world.hosts[host].machine += 1;
         self.world.hosts[host].sightings.clear();
+        // Its keeper reads the hand-made file before the link is up.
+        split(self.world, &[host]);
         self.revive(host);
+        self.pass(token(self.world))?;
         self.recover()?;
         // Its requests wait for a while after it has joined (LK-04).
         self.pass(wait_after_loss(LockKind::Unit) * 2)
