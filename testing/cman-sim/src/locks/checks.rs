@@ -36,12 +36,13 @@ impl Keepers {
     /// their lifetime, and its units without fencing until the next keeper has had its stop time.
     pub(super) fn note_lapse(&mut self, world: &World, host: usize) {
         let programs = &mut self.hosts[host];
-        if !programs.keeper.process.runs(world.now) && !world.hosts[host].claims_quorum(world.now) {
-            programs.is_unattended = true;
-        }
-        if programs.is_unattended {
-            programs.lapse_until = world.now + nanos(ADDRESS_LIFETIME);
-            programs.is_unattended = !programs.keeper.process.runs(world.now);
+        let (host, runs) = (&world.hosts[host], programs.keeper.process.runs(world.now));
+        let running = host.running.as_ref().filter(|_| host.claims_quorum(world.now));
+        let tenure = running.and_then(|it| it.node.tenure());
+        if runs {
+            programs.attended_tenure = tenure;
+        } else if tenure.is_none() || tenure != programs.attended_tenure {
+            programs.lapsed_at = world.now;
         }
     }
 
@@ -55,7 +56,9 @@ impl Keepers {
             let counts = |host: &usize| {
                 let programs = &self.hosts[*host];
                 let is_mounted = part == Part::Unit && programs.system.units[index].is_mounted;
-                world.now >= programs.lapse_until || part == Part::Job || is_mounted
+                let is_left_over = programs.began[index] <= programs.lapsed_at
+                    && world.now < programs.lapsed_at + nanos(ADDRESS_LIFETIME);
+                !is_left_over || part == Part::Job || is_mounted
             };
             if self.hosts_with(part, index).filter(counts).count() > 1 {
                 let nodes: Vec<_> =

@@ -96,9 +96,10 @@ struct Programs {
     keeper: Keeper,
     jobs: Vec<Job>,
     began: [Real; RESOURCES],
-    /// Whether the lease has ended while the keeper did not run, and until when that has effects.
-    is_unattended: bool,
-    lapse_until: Real,
+    /// The tenure when the keeper last ran.
+    attended_tenure: Option<u64>,
+    /// The last moment at which that tenure was over, and the keeper did not run.
+    lapsed_at: Real,
 }
 
 impl Programs {
@@ -144,8 +145,8 @@ impl Keepers {
             keeper: Keeper::new(host, services.iter().map(service).collect()),
             jobs: jobs.iter().map(|lock| Job::new(host, *lock)).collect(),
             began: [0; RESOURCES],
-            is_unattended: false,
-            lapse_until: 0,
+            attended_tenure: None,
+            lapsed_at: 0,
         };
         Self {
             machines: Machines::new(world, Method::Power, prng.next_u64()),
