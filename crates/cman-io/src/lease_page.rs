@@ -361,7 +361,7 @@ mod tests {
         let first = LeaseWriter::create(dir.path(), node()).unwrap();
         let reader = LeaseReader::open(dir.path()).unwrap();
         first.publish(far);
-        std::mem::forget(first); // As kill -9 does: nothing is cleared.
+        mem::forget(first); // As kill -9 does: nothing is cleared.
         assert!(reader.is_quorate());
         let second = LeaseWriter::create(dir.path(), node()).unwrap();
         assert!(!reader.is_quorate());
@@ -379,7 +379,7 @@ mod tests {
         let first = LeaseWriter::create(dir.path(), node()).unwrap();
         let ender = LeaseEnder::open(dir.path()).unwrap();
         first.publish(far);
-        std::mem::forget(first);
+        mem::forget(first);
         ender.end().unwrap();
         assert_eq!(LeaseReader::open(dir.path()).unwrap().deadline(), None);
         let second = LeaseWriter::create(dir.path(), node()).unwrap();
@@ -395,7 +395,7 @@ mod tests {
         let first = LeaseWriter::create(dir.path(), node()).unwrap();
         assert_eq!(first.promised_before(), None);
         first.publish_promise(Instant::from_nanos(77));
-        std::mem::forget(first);
+        mem::forget(first);
         let second = LeaseWriter::create(dir.path(), node()).unwrap();
         assert_eq!(second.promised_before(), Some(Instant::from_nanos(77)));
         let file = OpenOptions::new().write(true).open(dir.path().join(LEASE_FILE)).unwrap();

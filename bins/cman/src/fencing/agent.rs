@@ -353,7 +353,8 @@ mod tests {
             with_errors: true,
             limit: Duration::from_millis(50),
         };
-        let (outcome, _) = run.execute_within(&Signals::catch().unwrap(), &mut always, || LONG);
+        let (outcome, _) =
+            run.execute_within(Some(&Signals::catch().unwrap()), &mut always, || LONG);
         assert!(outcome.is_success(), "{outcome}");
     }
 
