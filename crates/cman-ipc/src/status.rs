@@ -11,7 +11,8 @@ pub const FENCES_ON_REQUEST: &str =
     "lost nodes are fenced on request only; see fence_daemon in cluster.conf(5)";
 
 /// A note of the daemon if it has fenced services, and its feature level keeps no memory (FR-16).
-pub const LEVEL_NOTE: &str = "run `cman config level 3`, so that restarts forget no fencing";
+pub const LEVEL_NOTE: &str =
+    "run `cman config level 3` when all nodes are upgraded, so that restarts forget no fencing";
 
 /// A note of the daemon begins with this if a guard protects its machine.
 pub const GUARD_NOTE: &str = "this machine is reset by";

@@ -156,7 +156,11 @@ fn confirm_former(global: &Global, id: &str) -> Result<(), Failure> {
             "`cman status` shows the command with the number, if it is needed.",
         )
     };
-    let node = id.parse().ok().and_then(NodeId::new).ok_or_else(unknown)?;
+    let no_number = || {
+        let sentence = format!("`--former` expects a node id, not {}.", id.escape_debug());
+        Failure::new(sentence, "`cman status` shows the command with the number.")
+    };
+    let node = id.parse().ok().and_then(NodeId::new).ok_or_else(no_number)?;
     global.confirm(&format!(
         "You declare that the machine that was node {node} before is off. If it runs, both sides \
          write to shared storage, and data is damaged."

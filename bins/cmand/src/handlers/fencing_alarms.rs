@@ -47,7 +47,15 @@ fn open(context: &Context, status: &Status, config: &Config) -> Vec<String> {
     let open = status.nodes.iter().filter_map(|node| {
         let work = node.fencing_failure.as_ref().or(node.fencing.as_ref())?;
         let is_shown = *work != FenceWork::Requested || is_automatic(node.id);
-        is_shown.then(|| sentence(context, &open_fencing(node.id, work), config))
+        let mut text = is_shown.then(|| sentence(context, &open_fencing(node.id, work), config))?;
+        if *work == FenceWork::Requested {
+            text.push_str(&format!(
+                ", which waits for post_join_delay after a join. If it is certainly off, run \
+                 `cman fence confirm {}`",
+                name(node.id, config)
+            ));
+        }
+        Some(text)
     });
     if status.quorate || config.two_node {
         return open.collect();

@@ -6,8 +6,9 @@ use cman_ipc::{
     locks::{Hindrance, ListedLock},
     services::{ServiceObstacle, ServiceState, ServiceStatus},
 };
-use cman_types::{NodeSet, holder_state::HolderState, lock::STOP_TIME, text};
+use cman_types::{NodeId, NodeSet, holder_state::HolderState, lock::STOP_TIME, text};
 
+const FORMER_MACHINE: &str = "a replaced or removed machine may still run it; see `cman status`";
 const NO_KEEPER: &str = "cman-services.service does not run there";
 
 /// What the state of a service follows from.
@@ -64,6 +65,11 @@ impl Facts<'_> {
                     _ => (ServiceState::Waiting, reason),
                 }
             }
+            (None, Some(Hindrance::Fencing(nodes)))
+                if nodes.iter().any(|it| self.is_former(*it)) =>
+            {
+                (ServiceState::Down, FORMER_MACHINE.to_owned())
+            }
             (None, Some(hindrance)) => (ServiceState::Down, self.named(&hindrance.to_string())),
             (None, None) => (ServiceState::Down, self.no_candidate(&obstacles)),
         };
@@ -94,6 +100,11 @@ impl Facts<'_> {
             None => NO_KEEPER.to_owned(),
         };
         Some(ServiceObstacle { node: node.id, text, is_intended: node.drained })
+    }
+
+    /// FR-16: whether a machine that a lock waits for is not the one that has this id now.
+    fn is_former(&self, id: NodeId) -> bool {
+        self.members.contains(id) || self.config.node(id).is_none()
     }
 
     fn no_candidate(&self, obstacles: &[ServiceObstacle]) -> String {
@@ -127,10 +138,7 @@ fn of_holder(note: &str) -> (ServiceState, String) {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use cman_types::{
-        NodeId,
-        lock::{LockName, LockTerms},
-    };
+    use cman_types::lock::{LockName, LockTerms};
 
     pub(in crate::managed_services) fn config() -> Config {
         let text = r#"<cluster name="a" config_version="1" feature_level="2"><clusternodes>
@@ -167,6 +175,8 @@ pub(super) mod tests {
     fn a_service_that_runs_nowhere_has_a_reason() {
         let fencing = request(1, None, Some(Hindrance::Fencing(vec![node(3)])), "starting");
         assert_eq!(shown(&[fencing], true), ("down", None, "n3 must be fenced first".into()));
+        let replaced = request(1, None, Some(Hindrance::Fencing(vec![node(2)])), "starting");
+        assert_eq!(shown(&[replaced], true).2, FORMER_MACHINE);
         let reason = format!("no node can run it (n1: the check failed; n2: {NO_KEEPER})");
         assert_eq!(shown(&[request(1, None, None, "the check failed")], true).2, reason);
         let mut stray = request(1, None, None, "its unit ran here without the lock");

@@ -12,8 +12,9 @@ pub(super) fn check(old: &Config, new: &Config, holders: &ServiceHolders) -> Res
         known.is_some_and(|known| service.fencing || !known.fencing)
     };
     for service in new.services.iter().filter(|service| !is_known(service)) {
-        check_members(service, old, holders)?;
+        // The other refusal advises a removal, which this one would keep from being undone.
         check_absent(service, old, holders)?;
+        check_members(service, old, holders)?;
     }
     Ok(())
 }
