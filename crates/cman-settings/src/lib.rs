@@ -4,11 +4,9 @@
 #![forbid(unsafe_code)]
 
 mod change;
-mod for_fencing;
 mod for_node;
 mod identity;
 
 pub use change::{Arrival, NodeAddresses, Obstacle, Refusal, check_change};
-pub use for_fencing::fence_settings;
 pub use for_node::{cluster_config, node_config};
 pub use identity::identity;

@@ -6,7 +6,7 @@ use core::time::Duration;
 use super::Deployment;
 use crate::{scenarios::helpers::split, violation::Check};
 
-/// From the repair of the network to one writer: the longest delay of a rejoin, and the slowest stop.
+/// From the repair of the network to one writer: the longest rejoin delay, and the slowest stop.
 const OVERLAP_MAX: Duration = Duration::from_secs(100);
 const BREACH_MAX: Duration = Duration::from_secs(30);
 

@@ -1,4 +1,4 @@
-//! Whole deployments: a real `cluster.conf`, with its tie-breaker, its fencing and its services, and
+//! Whole deployments: a real `cluster.conf`, with its tie-breaker, fencing and services, and
 //! an operator.
 //!
 //! A run has a few rounds. In each, faults and commands hit the cluster, most of them one node.

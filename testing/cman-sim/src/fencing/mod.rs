@@ -12,6 +12,8 @@ mod checks;
 mod guard;
 pub(crate) mod rounds;
 mod service;
+#[path = "../../../../bins/cman/src/fencing/service/settings.rs"]
+mod settings;
 
 pub(crate) use cman_config::combinations::FenceKind as Method;
 use cman_services::fencing::{FencingStatus, automatic::Settings};

@@ -759,12 +759,6 @@ impl World {
         self.log_world("everything is healed");
     }
 
-    /// The first host of a node.
-    #[must_use]
-    pub fn host_of(&self, node: NodeId) -> Option<usize> {
-        self.hosts.iter().position(|host| host.node == node)
-    }
-
     /// The hosts with a running node.
     #[must_use]
     pub fn living(&self) -> Vec<usize> {

@@ -79,6 +79,12 @@ impl World {
         self.settle(index);
     }
 
+    /// The first host of a node.
+    #[must_use]
+    pub fn host_of(&self, node: NodeId) -> Option<usize> {
+        self.hosts.iter().position(|host| host.node == node)
+    }
+
     /// Whether a node runs, and has no vote for lack of state.
     #[must_use]
     pub fn abstains(&self, node: NodeId) -> bool {

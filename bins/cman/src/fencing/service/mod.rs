@@ -6,9 +6,11 @@
 //! |---|---|
 //! | [`jobs`] | fences a node, asks its devices, or unfences this node |
 //! | [`readiness`] | when devices are checked, and what the members are told |
+//! | [`settings`] | what the configuration says |
 
 mod jobs;
 mod readiness;
+mod settings;
 
 use crate::fencing::{
     cli::Cli,
@@ -96,8 +98,7 @@ impl<'scope, 'env> Watch<'scope, 'env> {
 
     /// Delays that have begun go on with new settings.
     fn configure(&mut self, is_start: bool) {
-        match (cman_settings::fence_settings(&self.jobs.parsed, self.jobs.own), &mut self.automatic)
-        {
+        match (settings::fence_settings(&self.jobs.parsed, self.jobs.own), &mut self.automatic) {
             (None, _) => self.automatic = None,
             (Some(settings), Some(automatic)) => automatic.settings = settings,
             (Some(settings), None) => {

@@ -1,12 +1,14 @@
-//! What the fence service needs of a configuration.
+//! What the fence service needs of a configuration. The simulator includes this file.
 
 use cman_config::Parsed;
 use cman_services::fencing::automatic::{Settings, Turn};
 use cman_types::NodeId;
 
 /// The settings of the service on the node `own`; `None` if it fences no node by itself.
-#[must_use]
-pub fn fence_settings(Parsed { config, fencing, .. }: &Parsed, own: NodeId) -> Option<Settings> {
+pub(super) fn fence_settings(
+    Parsed { config, fencing, .. }: &Parsed,
+    own: NodeId,
+) -> Option<Settings> {
     let automatic = fencing.automatic?;
     let nodes = || config.nodes.iter().map(|node| node.id);
     let turn = |other| Turn {
