@@ -45,13 +45,14 @@ pub fn check_change(old: &Config, new: &Config, arrival: Arrival<'_>) -> Result<
     // A configuration that is in force elsewhere must not keep this node out.
     let Arrival::Proposed { holders, node_addresses } = arrival else { return Ok(()) };
     old.check_next_witness(new).map_err(Refusal::OtherDecidingVote)?;
-    check_addresses(new, node_addresses)?;
-    if old.feature_level < FeatureLevel::SECOND {
-        return Ok(()); // No service has ever run.
+    // Below this level no service has ever run.
+    if old.feature_level >= FeatureLevel::SECOND {
+        new_work::check(old, new, holders)?;
+        dropped_nodes::check(old, new, holders)?;
+        stop_times::check(old, new, holders)?;
     }
-    new_work::check(old, new, holders)?;
-    dropped_nodes::check(old, new, holders)?;
-    stop_times::check(old, new, holders)
+    // This comes last, because the address of a service that still stops is on its node, too.
+    check_addresses(new, node_addresses)
 }
 
 /// The other nodes would send to the holder of the service, so the owner would drop out.
