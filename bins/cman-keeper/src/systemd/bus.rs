@@ -165,7 +165,7 @@ impl Bus {
 /// The value of a field of the header.
 enum Field<'a> {
     Value(Value<'a>),
-    /// As a [`Value`], the signature of several arguments would get parentheses.
+    /// As a `Value`, the signature of several arguments would get parentheses.
     Arguments(&'a Signature),
 }
 
