@@ -3,7 +3,7 @@
 use crate::configuration::node_name;
 use cman_config::Config;
 use cman_io::lock::Lock;
-use cman_services::locks::LockConflict;
+use cman_replicated::locks::LockConflict;
 use cman_types::Instant;
 use std::time::Duration;
 

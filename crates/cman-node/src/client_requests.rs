@@ -2,7 +2,7 @@
 
 use cman_order::{Message, SendError, Stats as StreamStats};
 use cman_proto::event::{Deliver, ViewChange};
-use cman_services::{
+use cman_replicated::{
     BarrierName, BarrierRegistration, ClientError, ClientRequest, FenceRecord, FenceWork,
     GroupName, Output, PortSet, Process, Session, ViewInfo,
 };

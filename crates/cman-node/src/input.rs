@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use cman_quorum::{ClusterConfig, DeviceError};
-use cman_services::{
+use cman_replicated::{
     LockRules,
     fencing::Sighting,
     locks::{StopTime, WorkId},

@@ -1,7 +1,7 @@
 //! What the daemon asks a node about locks, and how they hold back its departure.
 
 use crate::{input::CommandError, node::Node};
-use cman_services::locks::{ListedLock, LockTerms, ServiceHolders};
+use cman_replicated::locks::{ListedLock, LockTerms, ServiceHolders};
 use cman_types::Instant;
 
 impl Node {

@@ -3,7 +3,7 @@
 
 use crate::node::Node;
 use cman_quorum::ViewVotes;
-use cman_services::fencing::{FORMER_MACHINE, FenceRequest, FenceStep, Votes};
+use cman_replicated::fencing::{FORMER_MACHINE, FenceRequest, FenceStep, Votes};
 use cman_types::{Instant, NodeId, NodeSet, lock::LockName};
 
 struct Count<'a> {

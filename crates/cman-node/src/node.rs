@@ -3,7 +3,7 @@
 use cman_crypto::Cipher;
 use cman_proto::{Config, Engine, Via, event::Event as EngineEvent};
 use cman_quorum::{DeviceWatch, ViewVotes};
-use cman_services::Services;
+use cman_replicated::Services;
 use cman_types::{Epoch, Instant, Member, MemberId, NodeId, NodeSet, Prng, ViewId, VoteVersion};
 use cman_wire::Frame;
 use core::net::SocketAddr;

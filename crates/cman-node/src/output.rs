@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use cman_proto::event::{Deliver, Rejection};
 use cman_quorum::VoteChangeError;
-use cman_services::{
+use cman_replicated::{
     ClientEvent, FenceRecord, FenceWork, GroupEvent, Session,
     fencing::{FencingStatus, Presence},
     locks::LockConflict,

@@ -7,7 +7,7 @@ use crate::{
 };
 use bytes::Bytes;
 use cman_quorum::ClusterConfig;
-use cman_services::{
+use cman_replicated::{
     fencing::Sighting,
     locks::{StopTime, WorkId},
 };

@@ -1,7 +1,7 @@
 //! The status of a node, for tools and checkers.
 
 use cman_proto::PeerReport;
-use cman_services::fencing::FencingStatus;
+use cman_replicated::fencing::FencingStatus;
 use cman_types::{Epoch, Incarnation, Instant, NodeId, NodeSet, ViewId};
 
 use crate::{

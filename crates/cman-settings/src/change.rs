@@ -8,7 +8,7 @@ mod stop_times;
 mod tests;
 
 use cman_config::Config;
-use cman_services::locks::{ListedLock, ServiceHolders};
+use cman_replicated::locks::{ListedLock, ServiceHolders};
 use cman_types::{FeatureLevel, NodeId};
 use core::net::IpAddr;
 use std::collections::BTreeMap;

@@ -2,7 +2,7 @@
 
 use cman_config::{Config, Parsed, ServiceConfig};
 use cman_node::{ClusterConfig, NodeConfig, Timing, VoteRules};
-use cman_services::locks::{StopTime, WorkId};
+use cman_replicated::locks::{StopTime, WorkId};
 use cman_types::{
     ConfigId, NodeId,
     hash::fnv_1a,

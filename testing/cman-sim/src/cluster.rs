@@ -1,7 +1,7 @@
 //! The configuration that hosts of one simulated cluster share.
 
 use cman_node::{ClusterConfig, NodeConfig, Setup, Timing, VoteRules, WIRE_VERSIONS};
-use cman_services::locks::{LockName, StopTime};
+use cman_replicated::locks::{LockName, StopTime};
 use cman_types::{
     ConfigId, Epoch, FeatureLevel, Incarnation, Instant, NodeId, Salt, VoteOptions, VoteState,
     hash::fnv_1a,

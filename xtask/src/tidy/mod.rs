@@ -24,7 +24,7 @@ const LOGIC: &[&str] = &[
     "cman-wire",
     "cman-order",
     "cman-quorum",
-    "cman-services",
+    "cman-replicated",
     "cman-classic",
     "cman-proto",
     "cman-node",

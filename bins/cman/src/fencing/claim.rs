@@ -3,7 +3,7 @@
 
 use crate::fencing::agent::{Moment, Supervisor};
 use cman_client::{Connection, Error, Socket, ipc::ErrorCode};
-use cman_services::fencing::{Decision, FencingStatus, Standing};
+use cman_replicated::fencing::{Decision, FencingStatus, Standing};
 use cman_types::NodeId;
 use std::{
     path::{Path, PathBuf},

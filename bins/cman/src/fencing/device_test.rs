@@ -12,7 +12,7 @@ use super::{
 use crate::cluster::{deadline::Deadline, progress::Progress};
 use cman_cli::{Failure, background_log};
 use cman_config::{FenceDevice, GUARD_AGENT, NodeConfig, Parsed};
-use cman_services::fencing::Standing;
+use cman_replicated::fencing::Standing;
 use serde_json::{Value, json};
 use std::time::Duration;
 

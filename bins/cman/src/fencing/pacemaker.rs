@@ -9,7 +9,7 @@ use crate::fencing::{
 };
 use cman_cli::Failure;
 use cman_config::{FenceDevice, Parsed};
-use cman_services::fencing::CLAIM_TIMEOUT;
+use cman_replicated::fencing::CLAIM_TIMEOUT;
 use std::{collections::BTreeMap, time::Duration};
 
 /// Pacemaker ends an agent after 60 s by default, which is before its second method.

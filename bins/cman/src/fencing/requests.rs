@@ -7,7 +7,7 @@ use crate::fencing::{
     record::Fencing,
 };
 use cman_cli::Failure;
-use cman_services::fencing::{Decision, FencingStatus, NodeFencing, Standing};
+use cman_replicated::fencing::{Decision, FencingStatus, NodeFencing, Standing};
 use std::io::{self, IsTerminal};
 
 impl Work<'_> {

@@ -7,7 +7,7 @@ use crate::fencing::{
     report::StepReport,
 };
 use cman_cli::Failure;
-use cman_services::fencing::Standing;
+use cman_replicated::fencing::Standing;
 use std::time::Duration;
 
 impl Work<'_> {

@@ -20,7 +20,7 @@ use cman_node::{
     Command, CommandError, Event, FenceRecord, FenceWork, Status, StreamStats, VoteChangeError,
 };
 use cman_record::Chunk;
-use cman_services::locks::ServiceHolders;
+use cman_replicated::locks::ServiceHolders;
 use cman_types::{ConfigId, Instant, NodeId, ViewId, VoteChange, VoteVersion, lock::LockName};
 use further_links::LinkSetup;
 use std::{

@@ -13,7 +13,7 @@ use cman_ipc::{
     Decoder, Message, encode,
     event::{Event, EventMessage, ShutdownEvent},
 };
-use cman_services::fencing::Sighting;
+use cman_replicated::fencing::Sighting;
 use data_encoding::BASE64;
 use std::{
     collections::BTreeMap,

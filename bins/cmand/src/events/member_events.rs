@@ -10,7 +10,7 @@ use crate::{
 use bytes::Bytes;
 use cman_io::{clock, lock::Lock};
 use cman_ipc::{DecodeError, Decoder, Message, Reply, encode};
-use cman_services::PortRequest;
+use cman_replicated::PortRequest;
 use cman_types::NodeId;
 use cman_wire::{
     Reader, WireError,

@@ -4,7 +4,7 @@ use crate::client_queue::ClientQueue;
 use cman_crypto::Plain;
 use cman_ipc::{Decoder, Message};
 use cman_node as node;
-use cman_services::fencing::{FencingStatus, Presence};
+use cman_replicated::fencing::{FencingStatus, Presence};
 use cman_types::{Epoch, Incarnation, Instant, Member, MemberId, NodeId, Salt, View, ViewId};
 use std::sync::Arc;
 use std::time::Duration;

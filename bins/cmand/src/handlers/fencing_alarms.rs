@@ -5,7 +5,7 @@ use crate::context::Context;
 use cman_config::{Config, Fencing, GUARD_AGENT};
 use cman_ipc::status::{GUARD_NOTE, LEVEL_NOTE, RESET_ALARM};
 use cman_node::{FenceWork, NodeStatus, Status};
-use cman_services::fencing::Mark;
+use cman_replicated::fencing::Mark;
 use cman_types::FeatureLevel;
 
 /// A fault of a large cluster may concern all members. Only the first ones are named.

@@ -33,7 +33,7 @@ use cman_ipc::{
     event::{Event as ClientEvent, EventMessage, PortEvent, ShutdownEvent},
 };
 use cman_node::Event;
-use cman_services::Session;
+use cman_replicated::Session;
 use std::{
     convert::Infallible,
     future::{pending, poll_fn},

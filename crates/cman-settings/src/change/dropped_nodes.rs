@@ -2,7 +2,7 @@
 
 use super::{Refusal, held};
 use cman_config::Config;
-use cman_services::locks::{LockKind, ServiceHolders};
+use cman_replicated::locks::{LockKind, ServiceHolders};
 
 pub(super) fn check(old: &Config, new: &Config, holders: &ServiceHolders) -> Result<(), Refusal> {
     let working = old.nodes.iter().filter(|node| !node.votes_only);

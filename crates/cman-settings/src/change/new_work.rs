@@ -2,7 +2,7 @@
 
 use super::{Refusal, held, node_name};
 use cman_config::{Config, ServiceConfig};
-use cman_services::locks::{ListedLock, ServiceHolders};
+use cman_replicated::locks::{ListedLock, ServiceHolders};
 use cman_types::holder_state::HolderState;
 
 pub(super) fn check(old: &Config, new: &Config, holders: &ServiceHolders) -> Result<(), Refusal> {

@@ -2,7 +2,7 @@
 
 use super::{Obstacle, Refusal, held, node_name};
 use cman_config::{Config, ServiceConfig};
-use cman_services::locks::{ServiceHolders, StopTime};
+use cman_replicated::locks::{ServiceHolders, StopTime};
 use cman_types::{NodeId, lock::STOP_TIME};
 
 pub(super) fn check(old: &Config, new: &Config, holders: &ServiceHolders) -> Result<(), Refusal> {

@@ -4,7 +4,7 @@ use cman_config::{ServiceConfig, combinations::FenceKind};
 use cman_edit::{EditError, EditableFile, Edited, NewService};
 use cman_keeper_core::Work;
 use cman_node::{Command, FenceRequest, FenceStep, Session};
-use cman_services::{
+use cman_replicated::{
     LockRequest,
     fencing::{FORMER_MACHINE, Standing},
 };

@@ -3,7 +3,7 @@
 
 use cman_config::{Parsed, ServiceConfig, combinations::Arbiter};
 use cman_keeper_core::{Plan, Work};
-use cman_services::{
+use cman_replicated::{
     fencing::Standing,
     locks::{Hindrance, ListedLock},
 };

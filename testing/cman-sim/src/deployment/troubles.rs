@@ -1,7 +1,7 @@
 //! Faults within the assumptions of INV-LOCK.
 
 use cman_node::Command;
-use cman_services::locks::{LockKind, wait_after_loss};
+use cman_replicated::locks::{LockKind, wait_after_loss};
 use core::time::Duration;
 use std::rc::Rc;
 

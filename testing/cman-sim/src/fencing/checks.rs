@@ -1,6 +1,6 @@
 //! INV-FENCED, and who may fence whom.
 
-use cman_services::fencing::{Decision, FencingStatus, Standing};
+use cman_replicated::fencing::{Decision, FencingStatus, Standing};
 
 use super::{Machines, observe};
 use crate::{violation::Violation, world::World};

@@ -2,7 +2,7 @@
 
 use cman_node::{FenceRequest, FenceStep, Session};
 use cman_quorum::guard::{Decision, Guard, INTERVAL, SHORT_INTERVAL};
-use cman_services::fencing::GuardPromise;
+use cman_replicated::fencing::GuardPromise;
 use cman_types::{Instant, MemberId};
 use core::time::Duration;
 

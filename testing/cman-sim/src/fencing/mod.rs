@@ -16,7 +16,7 @@ mod service;
 mod settings;
 
 pub(crate) use cman_config::combinations::FenceKind as Method;
-use cman_services::fencing::{FencingStatus, automatic::Settings};
+use cman_replicated::fencing::{FencingStatus, automatic::Settings};
 use cman_types::{FeatureLevel, MemberId, Prng};
 use cman_wire::frame::MembershipReason;
 use core::time::Duration;

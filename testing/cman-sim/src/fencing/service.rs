@@ -4,7 +4,7 @@ use cman_config::GUARD_AGENT;
 use cman_ipc::fencing::NOT_UNFENCED;
 use cman_node::{ClientRequest, Command, FenceRequest, FenceStep, Session};
 use cman_quorum::guard::{Guard, Reset, ResetWait};
-use cman_services::fencing::{
+use cman_replicated::fencing::{
     Decision, FencingStatus, Standing,
     automatic::{Action, Automatic, Settings, Turn},
 };

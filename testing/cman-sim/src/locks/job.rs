@@ -1,6 +1,6 @@
 //! A program that runs processes under a lock again and again, for as long as LK-03 permits.
 
-use cman_services::{LockOutcome, LockRequest, locks::Grant};
+use cman_replicated::{LockOutcome, LockRequest, locks::Grant};
 use cman_types::{
     Instant,
     lock::{LockKind, LockTerms, STOP_TIME},

@@ -1,7 +1,7 @@
 //! `cman-services` on a simulated machine. [`Agenda`] and [`Service`] make all decisions.
 
 use cman_keeper_core::{Action, Agenda, Input, Plan, Reading, Service, Work, units::UnitState};
-use cman_services::{LockEvent, LockOutcome, LockRequest, locks::Grant};
+use cman_replicated::{LockEvent, LockOutcome, LockRequest, locks::Grant};
 use cman_types::{
     ConfigId, Instant,
     holder_state::HolderState,

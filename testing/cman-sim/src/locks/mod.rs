@@ -17,7 +17,7 @@ pub(crate) mod system;
 
 use cman_keeper_core::{Plan, Work};
 use cman_node::Command;
-use cman_services::{LockOutcome, locks::StopTime};
+use cman_replicated::{LockOutcome, locks::StopTime};
 use cman_types::{
     FeatureLevel, Instant, Prng,
     lock::{LockKind, LockName, STOP_TIME},

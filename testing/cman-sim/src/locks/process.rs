@@ -1,7 +1,7 @@
 //! A process that talks to the daemon of its host about locks. It can freeze, and be killed.
 
 use cman_node::Session;
-use cman_services::{LockEvent, LockRequest, locks::Grant};
+use cman_replicated::{LockEvent, LockRequest, locks::Grant};
 use cman_types::MemberId;
 use std::collections::VecDeque;
 

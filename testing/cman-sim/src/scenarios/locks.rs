@@ -1,7 +1,7 @@
 //! A holder fails, and its work lasts as long as it may (INV-LOCK). Each wait has its case.
 
 use cman_node::{Command, FenceRequest, FenceStep, Session};
-use cman_services::{LockRequest, fencing::Standing};
+use cman_replicated::{LockRequest, fencing::Standing};
 use cman_types::VoteChange;
 use cman_types::lock::{
     LockKind::{self, Address, FencedUnit, Process, Unit},

@@ -11,7 +11,7 @@ use crate::{
     world::World,
 };
 use cman_node::Session;
-use cman_services::{LockOutcome, LockRequest};
+use cman_replicated::{LockOutcome, LockRequest};
 use cman_types::lock::{LockKind, LockName, LockTerms};
 use core::time::Duration;
 use std::rc::Rc;

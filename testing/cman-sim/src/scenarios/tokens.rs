@@ -12,7 +12,7 @@ use crate::{
     world::World,
 };
 use cman_node::{Command, FenceRequest, FenceStep, Session};
-use cman_services::{LockRequest, locks::LockOutcome};
+use cman_replicated::{LockRequest, locks::LockOutcome};
 use cman_types::{
     FeatureLevel, VoteChange,
     lock::{LockName, LockTerms},

@@ -2,7 +2,7 @@
 //! so that a unit runs for as long as they like.
 
 use cman_node::{FenceRequest, FenceStep, Session};
-use cman_services::{
+use cman_replicated::{
     LockRequest,
     fencing::{FORMER_MACHINE, GuardPromise, NodeFencing, Standing},
     locks::LockOutcome,

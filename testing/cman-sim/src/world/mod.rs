@@ -30,7 +30,7 @@ mod tests;
 mod traffic;
 
 use cman_node::{Command, FenceEvent, Session};
-use cman_services::LockEvent;
+use cman_replicated::LockEvent;
 use cman_types::{NodeId, Prng};
 use core::time::Duration;
 use std::{

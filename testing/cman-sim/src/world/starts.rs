@@ -1,7 +1,7 @@
 //! Starts of nodes.
 
 use cman_node::{Command, ConfigSource, FoundState, Links, Node, Setup};
-use cman_services::fencing::Sighting;
+use cman_replicated::fencing::Sighting;
 use cman_types::{Incarnation, MemberId, NodeId, Prng, Salt};
 use std::{collections::BTreeMap, rc::Rc, sync::Arc};
 

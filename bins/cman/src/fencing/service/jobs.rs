@@ -12,7 +12,7 @@ use crate::fencing::{
     target::{self, Target},
 };
 use cman_config::{FenceMethod, GUARD_AGENT, Parsed};
-use cman_services::fencing::{Decision, FencingStatus, Standing};
+use cman_replicated::fencing::{Decision, FencingStatus, Standing};
 use cman_types::NodeId;
 use std::{
     sync::{

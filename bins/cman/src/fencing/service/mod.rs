@@ -20,7 +20,7 @@ use crate::fencing::{
 use cman_cli::Failure;
 use cman_client::{Connection, Error, Events, Socket};
 use cman_io::clock;
-use cman_services::fencing::{
+use cman_replicated::fencing::{
     Decision,
     automatic::{Action, Automatic},
 };

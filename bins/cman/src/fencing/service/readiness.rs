@@ -3,7 +3,7 @@
 
 use super::jobs::Jobs;
 use cman_client::ipc::fencing::NOT_UNFENCED;
-use cman_services::fencing::FencingStatus;
+use cman_replicated::fencing::FencingStatus;
 use std::{
     thread::{Scope, ScopedJoinHandle},
     time::{Duration, Instant},

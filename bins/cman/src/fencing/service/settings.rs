@@ -1,7 +1,7 @@
 //! What the fence service needs of a configuration. The simulator includes this file.
 
 use cman_config::Parsed;
-use cman_services::fencing::automatic::{Settings, Turn};
+use cman_replicated::fencing::automatic::{Settings, Turn};
 use cman_types::NodeId;
 
 /// The settings of the service on the node `own`; `None` if it fences no node by itself.

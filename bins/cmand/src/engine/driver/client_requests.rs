@@ -4,7 +4,7 @@ use super::NodeDriver;
 use crate::engine::requests::{group_list, locks, refusals, request::NodeRequestKind};
 use cman_ipc::Reply;
 use cman_record::Record;
-use cman_services::{ClientRequest, PortRequest};
+use cman_replicated::{ClientRequest, PortRequest};
 use cman_types::Instant;
 
 impl NodeDriver {

@@ -15,7 +15,7 @@ use crate::{
 };
 use cman_ipc::{GroupEvent, GroupRefused, Message, Notice, Reply};
 use cman_node::{Event, Refused};
-use cman_services::{ClientError, ClientEvent, ClientRequest, GroupRequest, PortEvent, Session};
+use cman_replicated::{ClientError, ClientEvent, ClientRequest, GroupRequest, PortEvent, Session};
 use cman_types::Instant;
 use std::{
     collections::{BTreeMap, VecDeque},

@@ -3,7 +3,7 @@
 use super::request::NodeRequest;
 use crate::{client_queue::ClientQueue, engine::thread::SharedDriver};
 use cman_io::{lock::Lock, waker::Waker};
-use cman_services::Session;
+use cman_replicated::Session;
 use std::sync::Arc;
 
 /// Requests of one session, in order.

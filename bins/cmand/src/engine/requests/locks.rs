@@ -6,7 +6,7 @@ use cman_ipc::{
     locks::{KeeperEvent, KeeperRequest, ListedLock, LockChange, LockListChunk},
     reply::CHUNK_MAX,
 };
-use cman_services::{LockError, LockEvent, LockOutcome, LockRequest};
+use cman_replicated::{LockError, LockEvent, LockOutcome, LockRequest};
 
 /// Approximate encoded size of a request without its texts.
 const REQUEST_BYTES: usize = 32;

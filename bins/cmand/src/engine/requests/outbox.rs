@@ -3,7 +3,7 @@
 use crate::engine::EngineEvent;
 use cman_io::{clock, lock::Lock};
 use cman_ipc::{GroupEvent, Message, Notice, group::HEAD_MAX};
-use cman_services::Session;
+use cman_replicated::Session;
 use cman_types::Instant;
 use std::sync::Arc;
 use tokio::sync::Notify;

@@ -3,7 +3,7 @@
 use crate::client_queue::error_replies::error_reply;
 use cman_ipc::{ErrorCode, Reply};
 use cman_node::{PortUnknown, Refused};
-use cman_services::{BarrierError, ClientError, FenceError, GroupError, PortError};
+use cman_replicated::{BarrierError, ClientError, FenceError, GroupError, PortError};
 
 /// Converts a refusal into an error for the client.
 pub(super) fn refusal(refused: Refused) -> Reply {

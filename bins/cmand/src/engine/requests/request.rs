@@ -5,7 +5,7 @@ use cman_ipc::{
     ClassicRequest, Reply, Request,
     classic::{BarrierChange as Change, barrier},
 };
-use cman_services::{
+use cman_replicated::{
     BarrierChange, BarrierOptions, BarrierRequest, ClientRequest, FenceRequest, FenceStep,
     GroupRequest, LockRequest, PortRequest, fencing::GuardPromise,
 };

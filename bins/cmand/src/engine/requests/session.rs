@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{client_queue::ClientQueue, engine::EngineError};
 use cman_ipc::Reply;
-use cman_services::Session;
+use cman_replicated::Session;
 use std::sync::Arc;
 use tokio::sync::oneshot;
 

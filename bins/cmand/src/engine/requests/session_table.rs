@@ -9,7 +9,7 @@ use crate::{
 };
 use cman_io::{clock, lock::Lock};
 use cman_ipc::{GroupEvent, Message, hello::Ticket};
-use cman_services::Session;
+use cman_replicated::Session;
 use std::{
     collections::BTreeMap,
     sync::{

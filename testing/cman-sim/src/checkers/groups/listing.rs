@@ -3,7 +3,7 @@
 //! numbered without a gap.
 
 use cman_node::{GroupEvent, Process};
-use cman_services::{GroupConfig, GroupMessage};
+use cman_replicated::{GroupConfig, GroupMessage};
 use cman_types::group::Reason;
 use std::collections::BTreeMap;
 

@@ -10,7 +10,7 @@ mod listing;
 mod stale_entries;
 
 use cman_node::{GroupEvent, GroupName, Node, Process, Session};
-use cman_services::{GroupConfig, GroupMessage};
+use cman_replicated::{GroupConfig, GroupMessage};
 use cman_types::{MemberId, View, ViewId};
 use std::collections::BTreeMap;
 

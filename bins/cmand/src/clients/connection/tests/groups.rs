@@ -6,7 +6,7 @@ use crate::engine::requests::dispatcher::RequestDispatcher;
 use cman_ipc::reply::GroupListChunk;
 use cman_ipc::{GroupConfig, GroupEvent, GroupMessage, GroupRefused};
 use cman_node::Refused;
-use cman_services::{ClientRequest, GroupError, GroupRequest, Session as Id};
+use cman_replicated::{ClientRequest, GroupError, GroupRequest, Session as Id};
 use cman_types::{GroupName, Incarnation, Instant, Process, group::Reason};
 use std::sync::atomic::{AtomicBool, Ordering};
 

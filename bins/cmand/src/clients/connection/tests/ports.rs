@@ -11,7 +11,7 @@ use cman_ipc::{
     classic::{BarrierChange, PORT_MESSAGE_MAX},
 };
 use cman_node::Refused;
-use cman_services::{ClientEvent, Output, Services, Session as Id, ViewInfo};
+use cman_replicated::{ClientEvent, Output, Services, Session as Id, ViewInfo};
 use cman_types::{BarrierName, Epoch, Incarnation, Instant, Member, MemberId, Salt, View, ViewId};
 use std::sync::atomic::Ordering;
 use tokio::sync::oneshot;

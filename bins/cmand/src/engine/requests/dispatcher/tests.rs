@@ -5,7 +5,7 @@ use crate::{client_queue::socket::split, engine::requests::group_list};
 use bytes::Bytes;
 use cman_io::waker::Waker;
 use cman_ipc::{ErrorCode, GroupMessage};
-use cman_services::{BarrierEvent, BarrierName, BarrierRequest, GroupError};
+use cman_replicated::{BarrierEvent, BarrierName, BarrierRequest, GroupError};
 use cman_types::{ConfigId, GroupName, Incarnation, NodeId, Process};
 use tokio::{net::UnixStream, sync::oneshot, task::yield_now};
 

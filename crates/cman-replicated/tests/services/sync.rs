@@ -4,7 +4,7 @@
 
 use crate::cluster::{Cluster, TOKEN, node_id, process};
 use bytes::Bytes;
-use cman_services::{GroupEvent, Output};
+use cman_replicated::{GroupEvent, Output};
 use cman_types::Instant;
 use core::time::Duration;
 

@@ -3,7 +3,7 @@
 
 use crate::cluster::{Cluster, node_id, process};
 use bytes::Bytes;
-use cman_services::{
+use cman_replicated::{
     BarrierName, BarrierOptions, BarrierRequest, FenceRequest, FenceStep, GroupRequest, Output,
     PortRequest, Services, Session,
 };

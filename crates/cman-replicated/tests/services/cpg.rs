@@ -235,7 +235,7 @@ fn any_client_can_request_the_members() {
 /// G-01: all bytes of a name count, also a zero at its end; there are up to 128.
 #[test]
 fn names_are_bytes() {
-    use cman_services::GroupName;
+    use cman_replicated::GroupName;
     let mut cluster = two_members();
     cluster.join(1, 10, "g\0", 100).unwrap();
     cluster.join(1, 10, "", 100).unwrap();

@@ -8,7 +8,7 @@ use crate::cluster::{
     random_nodes::{self, RandomNodes},
 };
 use bytes::Bytes;
-use cman_services::{ClientEvent, PortEvent, PortRequest};
+use cman_replicated::{ClientEvent, PortEvent, PortRequest};
 use cman_types::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -180,7 +180,7 @@ impl Run {
         }
         self.random_nodes.cluster.run();
         for (id, node) in &self.random_nodes.cluster.nodes {
-            let none = |(_, ports): (NodeId, &cman_services::PortSet)| ports.iter().eq([0]);
+            let none = |(_, ports): (NodeId, &cman_replicated::PortSet)| ports.iter().eq([0]);
             assert!(node.services.all_ports().all(none), "node {id}");
         }
     }

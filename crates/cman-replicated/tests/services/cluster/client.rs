@@ -1,6 +1,6 @@
 //! The clients of a node: their requests, and checks of the events that they receive.
 
-use cman_services::{
+use cman_replicated::{
     GroupConfig, GroupError, GroupEvent, GroupMessage, GroupName, GroupRequest, Process, Reason,
     Session,
 };

@@ -8,7 +8,7 @@ pub(crate) mod random_nodes;
 
 use bytes::Bytes;
 use client::Clients;
-use cman_services::{
+use cman_replicated::{
     ClientError, ClientEvent, ClientRequest, GroupError, GroupName, GroupRequest, Output, Process,
     Services, Session, ViewInfo,
 };

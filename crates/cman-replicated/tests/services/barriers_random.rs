@@ -10,7 +10,7 @@ use crate::cluster::{
     random_nodes::{self, RandomNodes},
 };
 use bytes::Bytes;
-use cman_services::{
+use cman_replicated::{
     BarrierChange, BarrierError, BarrierEvent, BarrierName, BarrierOptions, BarrierRequest,
     ClientEvent, FenceEvent, FenceRequest, FenceStep,
 };

@@ -30,7 +30,7 @@
 //! [`Services::stale_entries`] is empty; (3) an aborted sync has changed nothing.
 //!
 //! ```
-//! use cman_services::{GroupName, GroupRequest, Output, Services, Session, ViewInfo};
+//! use cman_replicated::{GroupName, GroupRequest, Output, Services, Session, ViewInfo};
 //! use cman_types::{
 //!     Epoch, FeatureLevel, Incarnation, Instant, Member, MemberId, NodeId, Salt, View, ViewId,
 //! };

@@ -1,7 +1,7 @@
 //! Locks of two members whose leases differ. The simulator checks them under faults.
 
 use crate::cluster::node_id;
-use cman_services::{
+use cman_replicated::{
     ClientEvent, LockOutcome, LockRequest, LockRules, Output, Services, Session, ViewInfo,
     locks::{LockName, LockTerms},
 };

@@ -2,10 +2,10 @@
 //! and one client receives it. Prints nanoseconds of processor time, which other programs do not
 //! disturb much.
 //!
-//! `cargo run --release -p cman-services --example message_cost`
+//! `cargo run --release -p cman-replicated --example message_cost`
 
 use bytes::Bytes;
-use cman_services::{GroupName, GroupRequest, Output, Services, Session, ViewInfo};
+use cman_replicated::{GroupName, GroupRequest, Output, Services, Session, ViewInfo};
 use cman_types::{Epoch, Incarnation, Instant, Member, MemberId, NodeId, Salt, View, ViewId};
 use std::{error::Error, fs, hint::black_box, time};
 

@@ -1,7 +1,7 @@
 //! Barriers, rule by rule: `docs/spec/barriers.md`.
 
 use crate::cluster::{Cluster, TOKEN, node_id};
-use cman_services::{
+use cman_replicated::{
     BarrierChange, BarrierError, BarrierName, BarrierOptions, BarrierRequest, ClientError,
     ClientEvent, Session,
 };

@@ -5,7 +5,7 @@
 
 use crate::cluster::random_nodes::{self, RandomNodes};
 use bytes::Bytes;
-use cman_services::GroupRequest;
+use cman_replicated::GroupRequest;
 
 const GROUPS: u64 = 64;
 const CLIENTS: u64 = 4;

@@ -2,7 +2,7 @@
 
 use crate::cluster::{Cluster, node_id};
 use bytes::Bytes;
-use cman_services::{
+use cman_replicated::{
     ClientError, ClientEvent, FenceError, FenceEvent, FenceRequest, FenceStep, FenceWork,
     fencing::{CLAIM_TIMEOUT, GuardPromise, Mark, Standing},
 };

@@ -2,7 +2,7 @@
 
 use crate::cluster::{Cluster, node_id};
 use bytes::Bytes;
-use cman_services::{
+use cman_replicated::{
     ClientError, ClientEvent, Output, PortError, PortEvent, PortRequest, Session, ViewInfo,
 };
 use cman_types::NodeId;
