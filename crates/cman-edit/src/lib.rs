@@ -6,7 +6,7 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | `nodes` | adds and removes nodes, and gives them ids |
+//! | `nodes` | adds, replaces and removes nodes, and gives them ids |
 //! | `fence_devices` | adds and removes fence devices |
 //! | `feature_level` | raises the feature level |
 //! | `fence_methods` | gives nodes fence methods or the guard, and removes them |
@@ -68,7 +68,9 @@ pub use fence_devices::{AUTOMATIC_FENCING, NEW_JOIN_DELAY, add_fence_device, rem
 pub use fence_methods::{
     NewMethod, add_fence_method, add_guard, remove_fence_methods, remove_guard,
 };
-pub use nodes::{FenceUse, NewNode, add_node, add_node_ids, keep_removed_ids, remove_node};
+pub use nodes::{
+    FenceUse, NewNode, add_node, add_node_ids, keep_removed_ids, remove_node, replace_node,
+};
 pub use replacement::{changed_settings, succeed};
 pub use services::{NewService, add_service, drain_node, enable_service, remove_service};
 pub use witness::{remove_witness, set_witness};

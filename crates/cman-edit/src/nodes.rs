@@ -1,4 +1,4 @@
-//! Adds and removes nodes, and gives them ids.
+//! Adds, replaces and removes nodes, and gives them ids.
 
 use crate::{
     draft::{Draft, Edited, NumberedNode},
@@ -48,17 +48,13 @@ pub fn add_node(file: &EditableFile, node: &NewNode<'_>) -> Result<Edited, EditE
     let document = file.document()?;
     let root = document.root_element();
     let nodes = nodes_of(root);
-    if named(&nodes, node.name).is_some() {
-        let (name, file) = (shown(node.name), file.name().to_owned());
-        return Err(EditError::Exists { what: "node", name, file });
-    }
-    let ids: Vec<u32> = nodes.iter().filter_map(|&node| find::number(node, "nodeid")).collect();
+    refuse_used_name(file, &nodes, node.name)?;
     let id = match node.id {
         Some(id) => match nodes.iter().find(|&&node| find::number(node, "nodeid") == Some(id)) {
             Some(&owner) => return Err(EditError::IdInUse { id, owner: name_of(owner) }),
             None => id,
         },
-        None => free_id(&ids, highest_id(root).saturating_add(1)).or_else(|_| free_id(&ids, 1))?,
+        None => unused_id(root)?,
     };
     let mut element = Element::new("clusternode")
         .with("name", node.name)
@@ -75,6 +71,48 @@ pub fn add_node(file: &EditableFile, node: &NewNode<'_>) -> Result<Edited, EditE
     draft.insert_into_list(root, "clusternodes", element);
     votes::follow_added(&mut draft, root, &nodes, node.votes.unwrap_or(1));
     draft.nodes.push(NumberedNode { id, name: node.name.to_owned() });
+    draft.finish(root)
+}
+
+fn refuse_used_name(
+    file: &EditableFile,
+    nodes: &[Node<'_, '_>],
+    name: &str,
+) -> Result<(), EditError> {
+    if named(nodes, name).is_none() {
+        return Ok(());
+    }
+    Err(EditError::Exists { what: "node", name: shown(name), file: file.name().to_owned() })
+}
+
+/// An id that no node has had, as long as there is one.
+fn unused_id(root: Node<'_, '_>) -> Result<u32, EditError> {
+    let ids = nodes_of(root).into_iter().filter_map(|node| find::number(node, "nodeid"));
+    let ids: Vec<u32> = ids.collect();
+    free_id(&ids, highest_id(root).saturating_add(1)).or_else(|_| free_id(&ids, 1))
+}
+
+/// Gives the place of a node to a new machine, which may have another name. It keeps the votes, the
+/// fence methods and the rank in each service, but gets a new id. With the same id, the members and
+/// the witness would take the old machine for the new one.
+///
+/// # Errors
+/// There is no such node, or another node has the new name.
+pub fn replace_node(file: &EditableFile, name: &str, new_name: &str) -> Result<Edited, EditError> {
+    let document = file.document()?;
+    let root = document.root_element();
+    let (node, id) = (find_node(file, root, name)?, unused_id(root)?);
+    let mut draft = Draft::new(file);
+    draft.set(node, "nodeid", id);
+    if !new_name.eq_ignore_ascii_case(name) {
+        refuse_used_name(file, &nodes_of(root), new_name)?;
+        draft.set(node, "name", new_name);
+        services::follow_nodes(&mut draft, root, &[(name, Some(new_name))])?;
+    }
+    if let Some(old_id) = find::number(node, "nodeid") {
+        votes::follow_replaced(&mut draft, root, old_id, id);
+    }
+    draft.nodes.push(NumberedNode { id, name: new_name.to_owned() });
     draft.finish(root)
 }
 

@@ -1,4 +1,4 @@
-//! Keeps the expected votes in line with the nodes.
+//! Keeps the expected votes and the tie-breakers in line with the nodes.
 
 use crate::{draft::Draft, find};
 use roxmltree::Node;
@@ -45,6 +45,17 @@ pub(crate) fn follow_removed(
     if !is_two_node(cman) {
         follow(draft, cman, before, |expected| expected.saturating_sub(votes).max(1));
     }
+}
+
+/// Adapts a list of tie-breakers to a node that gets a new id.
+pub(crate) fn follow_replaced(draft: &mut Draft<'_>, root: Node<'_, '_>, old_id: u32, id: u32) {
+    const LIST: &str = "auto_tie_breaker_node";
+    let Some(cman) = find::child(root, "cman") else { return };
+    let Some(list) = find::value(cman, LIST) else { return };
+    let id = id.to_string();
+    let words = list.split_ascii_whitespace();
+    let words = words.map(|word| if word.parse() == Ok(old_id) { &id } else { word });
+    draft.set(cman, LIST, words.collect::<Vec<_>>().join(" "));
 }
 
 pub(crate) fn is_two_node(cman: Node<'_, '_>) -> bool {

@@ -157,3 +157,26 @@ fn a_difference_does_not_grow_with_the_names_and_levels_above_it() {
     let error = differences(&file("<cluster/>"), &file(&deeper)).unwrap_err().to_string();
     assert!(error.contains("more than 100 levels"), "{error}");
 }
+
+#[test]
+fn a_new_machine_inherits_everything_but_the_id() {
+    let cluster = |version: u32, name: &str, id: u32| {
+        format!(
+            r#"<cluster name="a" config_version="{version}">
+  <cman auto_tie_breaker="1" auto_tie_breaker_node="{id} 11"/>
+  <clusternodes highest_nodeid="12">
+    <clusternode name="{name}" nodeid="{id}" votes="2">
+      <fence><method name="1"><device name="pdu" port="1"/></method></fence>
+    </clusternode>
+    <clusternode name="n2" nodeid="11"/>
+  </clusternodes>
+  <services><service name="web" unit="nginx" nodes="{name},n2"/></services>
+</cluster>"#
+        )
+    };
+    let replace = |old, new| cman_edit::replace_node(&file(&cluster(1, "n1", 1)), old, new);
+    assert_eq!(text(replace("n1", "n1")), cluster(2, "n1", 13));
+    assert_eq!(text(replace("N1", "n5")), cluster(2, "n5", 13));
+    assert!(matches!(replace("n1", "N2"), Err(EditError::Exists { .. })));
+    assert!(matches!(replace("n3", "n3"), Err(EditError::Unknown { .. })));
+}
