@@ -6,7 +6,7 @@
 use data_encoding::{BASE32_NOPAD, Encoding, Specification};
 use serde::{Deserialize, Serialize};
 use std::{fmt, net::SocketAddr, sync::LazyLock};
-use zeroize::{Zeroize, ZeroizeOnDrop};
+use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
 /// The beginning of every version.
 const WORD: &str = "cman-invite-";
@@ -89,12 +89,15 @@ impl Invitation {
         line
     }
 
-    /// Reads a line. Blanks around it do not matter.
+    /// Reads a line as an operator pastes it: perhaps behind its command, in quotes, or wrapped by a
+    /// terminal or a mail program.
     ///
     /// # Errors
     /// It is no invitation, or was not copied correctly.
     pub fn parse(line: &str) -> Result<Self, LineError> {
-        let rest = line.trim().strip_prefix(WORD).ok_or(LineError::OtherText)?;
+        let is_added = |it: char| it.is_whitespace() || ['"', '\'', '`', '\\', '>'].contains(&it);
+        let line = Zeroizing::new(line.replace(is_added, ""));
+        let (_command, rest) = line.split_once(WORD).ok_or(LineError::OtherText)?;
         let digits = rest.strip_prefix(VERSION).ok_or(LineError::OtherRelease)?;
         decode(digits).ok_or(LineError::Damaged)
     }
@@ -144,6 +147,17 @@ mod tests {
             assert!(line.len() < 130, "{line}");
             assert!(line.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-'));
             assert_eq!(Invitation::parse(&format!(" {line}\n")).unwrap(), invitation);
+        }
+    }
+
+    #[test]
+    fn a_line_may_be_pasted_with_its_command_in_quotes_and_wrapped_anywhere() {
+        let line = invitation().to_line();
+        for (start, end) in (0..line.len()).map(|at| line.split_at(at)) {
+            for wrap in ["\n", " \\\n  ", "\r\n> "] {
+                let pasted = format!("\"sudo cman join {start}{wrap}{end}\"");
+                assert_eq!(Invitation::parse(&pasted), Ok(invitation()), "{pasted}");
+            }
         }
     }
 
