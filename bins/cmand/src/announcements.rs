@@ -1,11 +1,11 @@
-//! What each daemon makes known to the others (AN-01): its release, its quorum device, and which
-//! nodes it cannot reach on which links. So every node can show which others cannot reach each
-//! other.
+//! What each daemon makes known to the others (AN-01): its release, its quorum device, which
+//! nodes it cannot reach on which links, and the problems of its machine. So every node can show
+//! them.
 
-use crate::{engine::EngineHandle, key_map::DeviceState};
+use crate::{configuration::node_name, engine::EngineHandle, key_map::DeviceState};
 use cman_config::Config;
 use cman_io::lock::Lock;
-use cman_ipc::{nodes::NodeRelease, status::PathTrouble};
+use cman_ipc::{nodes::NodeRelease, problems::Problem, status::PathTrouble};
 use cman_node::{self as node, Command};
 use cman_types::NodeId;
 use cman_wire::{
@@ -19,10 +19,15 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Most failed paths that a node announces. The others are shown on the node itself.
 const PATHS_MAX: usize = 256;
 
+/// Most problems that a node announces, and the longest text of each.
+const PROBLEMS_MAX: usize = 8;
+const PROBLEM_BYTES_MAX: usize = 400;
+
 /// The tags of the values in an announcement (AN-02).
 const RELEASE: u8 = 1;
 const DEVICE: u8 = 2;
 const FAILED_PATHS: u8 = 3;
+const PROBLEMS: u8 = 4;
 
 /// A link that carries no datagrams between a node and the one that announces it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -38,12 +43,36 @@ impl Item<'_> for FailedPath {
     const COUNT_MAX: usize = PATHS_MAX;
 }
 
+/// A problem of the node that announces it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct AnnouncedProblem {
+    code: String,
+    text: String,
+}
+
+record!(AnnouncedProblem { code: String, text: String });
+
+impl Item<'_> for AnnouncedProblem {
+    const LIST: &'static str = "problems";
+    const COUNT_MAX: usize = PROBLEMS_MAX;
+}
+
+impl From<Problem> for AnnouncedProblem {
+    fn from(Problem { code, mut text, .. }: Problem) -> Self {
+        while text.len() > PROBLEM_BYTES_MAX {
+            text.pop();
+        }
+        Self { code: code.name().to_owned(), text }
+    }
+}
+
 /// What one node announces.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Announcement {
     release: Option<String>,
     pub(crate) device: Option<DeviceState>,
     pub(crate) failed_paths: BTreeSet<FailedPath>,
+    pub(crate) problems: Vec<AnnouncedProblem>,
 }
 
 impl Announcement {
@@ -59,6 +88,10 @@ impl Announcement {
         if !paths.is_empty() {
             write_tagged(FAILED_PATHS, &paths, &mut bytes);
         }
+        let problems: Vec<_> = self.problems.iter().take(PROBLEMS_MAX).cloned().collect();
+        if !problems.is_empty() {
+            write_tagged(PROBLEMS, &problems, &mut bytes);
+        }
         bytes
     }
 
@@ -69,6 +102,7 @@ impl Announcement {
             release: values.required(RELEASE).ok(),
             device: values.required(DEVICE).ok().and_then(|Rest(it)| DeviceState::decode(it)),
             failed_paths: values.required(FAILED_PATHS).unwrap_or_default(),
+            problems: values.required(PROBLEMS).unwrap_or_default(),
         }
     }
 }
@@ -108,6 +142,18 @@ impl Announcements {
             Some(NodeRelease { node, release: announcement.release.clone()? })
         };
         self.0.lock().iter().filter_map(release).collect()
+    }
+
+    /// The problems of the other members.
+    pub(crate) fn problems(&self, own: NodeId, config: &Config) -> Vec<Problem> {
+        let all = self.0.lock();
+        let others = all.iter().filter(|(node, _)| **node != own);
+        let each = others.flat_map(|(&node, it)| it.problems.iter().map(move |it| (node, it)));
+        each.map(|(node, AnnouncedProblem { code, text })| {
+            let text = format!("on {}: {text}", node_name(node, config));
+            Problem::new(code.clone().into(), text).on(node)
+        })
+        .collect()
     }
 
     /// The members that cannot reach each other. Of the paths of this node only those are included

@@ -1,12 +1,17 @@
 //! Problems of the network and the state directory, and the alarms that `status` shows.
 
-use crate::local_guard::LocalGuard;
-use crate::{engine::Snapshot, lock_conflicts::LockConflicts, state_dir::StateDirStatus};
+use crate::{
+    engine::Snapshot, local_guard::LocalGuard, lock_conflicts::LockConflicts,
+    managed_services::missing_requests::MissingRequests, state_dir::StateDirStatus,
+};
 use cman_io::{
     interface::{Interface, interface_of},
     lock::Lock,
 };
-use cman_ipc::status::{LinkStatus, PathTrouble};
+use cman_ipc::{
+    problems::{Problem, ProblemCode},
+    status::{LinkStatus, PathTrouble},
+};
 use cman_node as node;
 use cman_types::Instant;
 use std::{collections::BTreeMap, fmt::Display, net::IpAddr, sync::Arc, time::Duration};
@@ -21,6 +26,8 @@ pub(crate) struct Health {
     interface: Lock<Option<(Instant, Lookup)>>,
     pub(crate) other_family: RecentProblem,
     pub(crate) wrong_key: RecentProblem,
+    pub(crate) client_limit: RecentProblem,
+    pub(crate) missing_requests: MissingRequests,
     pub(crate) lock_conflicts: LockConflicts,
     /// What the last check of the key file found.
     pub(crate) key_file: Lock<Option<String>>,
@@ -56,11 +63,20 @@ impl Health {
         last.get_or_insert_with(|| (now, interface_of(own).ok())).1.clone()
     }
 
-    /// Problems of the links, the disk and the privileges that need an operator, one sentence each.
-    pub(crate) fn alarms(&self, first_link: &FirstLink) -> Vec<String> {
+    /// Problems of the disk, the key file and the sockets, which other members cannot see.
+    pub(crate) fn machine_alarms(&self, now: Instant) -> Vec<Problem> {
         let disk = self.state_dir.get().map(|what| {
             format!("{what}; a restart may find an old state, and changes of votes may wait")
         });
+        present([
+            (ProblemCode::StateNotStored, disk),
+            (ProblemCode::KeyFileChanged, self.key_file.lock().clone()),
+            (ProblemCode::ClientLimit, self.client_limit.get(now)),
+        ])
+    }
+
+    /// Problems of the links, of the datagrams that arrive, and of the privileges.
+    pub(crate) fn alarms(&self, now: Instant, first_link: &FirstLink) -> Vec<Problem> {
         let priority = (!self.realtime).then(|| {
             "the protocol has no real-time priority, so this node may react late under load; see \
              the notes in `cman node show`"
@@ -79,15 +95,23 @@ impl Health {
             ),
             _ => link_down(id, address),
         });
-        let first = [first_link.problem.clone(), first_link.multicast_problem()];
-        let key_file = self.key_file.lock().clone();
-        first
-            .into_iter()
-            .chain([disk, key_file, priority, memory])
-            .flatten()
-            .chain(further)
-            .collect()
+        let mut alarms = present([
+            (ProblemCode::LinkDown, first_link.problem.clone()),
+            (ProblemCode::MulticastBlocked, first_link.multicast_problem()),
+            (ProblemCode::NoRealtime, priority),
+            (ProblemCode::MemoryNotLocked, memory),
+            (ProblemCode::AddressFamily, self.other_family.get(now)),
+            (ProblemCode::WrongKey, self.wrong_key.get(now)),
+        ]);
+        let down = |text| Problem::new(ProblemCode::LinkDown, text).advising("; see", "cman links");
+        alarms.extend(further.map(down));
+        alarms
     }
+}
+
+/// The problems that have a text.
+fn present<const N: usize>(checks: [(ProblemCode, Option<String>); N]) -> Vec<Problem> {
+    checks.into_iter().filter_map(|(code, text)| Some(Problem::new(code, text?))).collect()
 }
 
 /// What the last check of the further links found.
@@ -311,8 +335,11 @@ mod tests {
         let (net0, disk) = (interface(), Arc::<StateDirStatus>::default());
         let rights = |memory_locked, realtime| Health::new(disk.clone(), memory_locked, realtime);
         let network = |dead: bool| assess(Some(Some(&net0)), &watching(dead));
-        assert_eq!(rights(true, true).alarms(&network(false)), [""; 0]);
-        let current = |link: FirstLink, health: Health| health.alarms(&link).join("\n");
+        assert_eq!(rights(true, true).alarms(NOW, &network(false)), []);
+        let current = |link: FirstLink, health: Health| {
+            let all = [health.machine_alarms(NOW), health.alarms(NOW, &link)].concat();
+            all.into_iter().map(|it| it.text).collect::<String>()
+        };
         assert!(current(network(true), rights(true, true)).contains("239.192.12.97 does not work"));
         assert!(current(network(true), rights(true, true)).contains("a router is between"));
         assert!(current(network(false), rights(true, false)).contains("real-time"));

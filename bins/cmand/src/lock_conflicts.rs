@@ -3,6 +3,7 @@
 use crate::configuration::node_name;
 use cman_config::Config;
 use cman_io::lock::Lock;
+use cman_ipc::problems::{Problem, ProblemCode};
 use cman_replicated::locks::LockConflict;
 use cman_types::Instant;
 use std::time::Duration;
@@ -42,12 +43,13 @@ impl LockConflicts {
         *last = Some(Recent { text, earlier, until: now + ALARM_TIME });
     }
 
-    pub(crate) fn alarm(&self, now: Instant) -> Option<String> {
+    pub(crate) fn alarm(&self, now: Instant) -> Option<Problem> {
         let last = self.0.lock();
         let Recent { text, earlier, .. } = last.as_ref().filter(|it| now < it.until)?;
         let more =
             if *earlier == 0 { String::new() } else { format!(" (the log has {earlier} more)") };
-        Some(format!("{text}{more}; {ADVICE}; this alarm lasts for an hour"))
+        let text = format!("{text}{more}; {ADVICE}; this alarm lasts for an hour");
+        Some(Problem::new(ProblemCode::LockConflict, text))
     }
 }
 
@@ -61,9 +63,9 @@ mod tests {
         let at = |halves| Instant::ZERO + ALARM_TIME / 2 * halves;
         conflicts.raise(at(0), "a".into());
         conflicts.raise(at(1), "b".into());
-        assert!(conflicts.alarm(at(2)).unwrap().starts_with("b (the log has 1 more);"));
+        assert!(conflicts.alarm(at(2)).unwrap().text.starts_with("b (the log has 1 more);"));
         assert_eq!(conflicts.alarm(at(3)), None);
         conflicts.raise(at(3), "c".into());
-        assert!(conflicts.alarm(at(3)).unwrap().starts_with("c;"));
+        assert!(conflicts.alarm(at(3)).unwrap().text.starts_with("c;"));
     }
 }

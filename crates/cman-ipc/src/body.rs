@@ -4,6 +4,7 @@
 use crate::{
     classic::{BarrierChange, DeviceStatus, FenceStatus, OpenFencing},
     corosync::{KeyChange, KeyEntry, KeyValue, Ring},
+    diagnosis::Diagnosis,
     error::ErrorReply,
     event::{
         ConfigEvent, FencingEvent, LinkEvent, NodeEvent, PortEvent, QuorumEvent, ShutdownEvent,
@@ -169,7 +170,7 @@ serialized! {
     WitnessQuestion WitnessRing
     ConfigEvent FencingEvent LinkEvent NodeEvent PortEvent QuorumEvent ShutdownEvent ViewEvent
     ErrorReply FileChunk LogsChunk MemberEvents DaemonMetrics NetworkPathsReply NodesReply
-    NodeRelease StatusReply VersionReply
+    Diagnosis NodeRelease StatusReply VersionReply
 }
 
 /// Values that may be missing. Node ids have a shorter form.

@@ -49,6 +49,7 @@
 //! | [`classic`], [`notice`] | requests and events of the classic interface |
 //! | [`corosync`] | requests and events of the corosync interface |
 //! | [`status`], [`nodes`] | the two large replies |
+//! | [`diagnosis`], [`problems`] | what is wrong, and what the loss of a node would cost |
 //! | [`network_paths`] | the paths to other nodes |
 //! | [`paths`] | the paths of the sockets |
 #![forbid(unsafe_code)]
@@ -57,6 +58,7 @@
 mod body;
 pub mod classic;
 pub mod corosync;
+pub mod diagnosis;
 mod error;
 pub mod event;
 pub mod fencing;
@@ -72,6 +74,7 @@ pub mod network_paths;
 pub mod nodes;
 pub mod notice;
 pub mod paths;
+pub mod problems;
 pub mod reply;
 pub mod request;
 pub mod services;

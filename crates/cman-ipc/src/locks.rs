@@ -123,20 +123,39 @@ pub enum Hindrance {
     Leaving,
 }
 
-impl core::fmt::Display for Hindrance {
-    /// A clause, with node ids in the form that [`cman_types::text::with_names`] replaces.
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+impl Hindrance {
+    /// A clause in which `name` words each node.
+    pub fn describe(&self, name: impl Fn(NodeId) -> String) -> String {
         match self {
-            Self::Held(node) => write!(f, "node {node} holds the lock"),
-            Self::NoQuorum => f.write_str("this part of the cluster has no quorum"),
-            Self::Waiting => f.write_str("a former holder has a moment to stop"),
+            Self::Held(node) => format!("{} holds the lock", name(*node)),
+            Self::NoQuorum => "this part of the cluster has no quorum".to_owned(),
+            Self::Waiting => "a former holder has a moment to stop".to_owned(),
             Self::Fencing(nodes) => {
-                let nodes: Vec<String> = nodes.iter().map(|node| format!("node {node}")).collect();
-                write!(f, "{} must be fenced first", nodes.join(" and "))
+                let nodes: Vec<String> = nodes.iter().copied().map(name).collect();
+                format!("{} must be fenced first", nodes.join(" and "))
             }
-            Self::NoFencing => f.write_str("it needs fencing, and the configuration has none"),
-            Self::Leaving => f.write_str("this node leaves the cluster"),
+            Self::NoFencing => "it needs fencing, and the configuration has none".to_owned(),
+            Self::Leaving => "this node leaves the cluster".to_owned(),
         }
+    }
+
+    /// The same, followed by the command that ends the wait, if there is one.
+    pub fn with_advice(&self, name: impl Fn(NodeId) -> String) -> String {
+        let clause = self.describe(&name);
+        let Self::Fencing(nodes) = self else { return clause };
+        let names: Vec<String> = nodes.iter().copied().map(name).collect();
+        let subject = if names.len() == 1 { "it is" } else { "they are" };
+        format!(
+            "{clause}; if {subject} certainly off, run `{}`",
+            crate::problems::confirm_off(&names)
+        )
+    }
+}
+
+impl core::fmt::Display for Hindrance {
+    /// A clause with node ids.
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.write_str(&self.describe(|node| format!("node {node}")))
     }
 }
 

@@ -4,6 +4,7 @@ use crate::{
     body::{fields, messages},
     classic::{DeviceStatus, FenceStatus, OpenFencing},
     corosync::{KeyEntry, KeyValue, Ring},
+    diagnosis::Diagnosis,
     error::ErrorReply,
     fencing::FencingStatus,
     group::ListedGroup,
@@ -27,6 +28,8 @@ messages! {
         Configuration(chunk: FileChunk) = kind::REPLY | kind::CONFIGURATION,
         /// The quorum device.
         Device(device: DeviceStatus) = kind::REPLY | kind::DEVICE_GET,
+        /// The problems, and what the members depend on.
+        Diagnosis(diagnosis: Box<Diagnosis>) = kind::REPLY | kind::DIAGNOSIS,
         /// The request was accepted. There is no further data.
         Done = kind::DONE,
         /// The request failed.

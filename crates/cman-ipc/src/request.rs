@@ -18,6 +18,8 @@ messages! {
         /// The configuration in force, as a file -> `Configuration`, in chunks. Admin socket only,
         /// because it may hold passwords.
         Configuration = 0x0017 => CONFIGURATION,
+        /// The problems, and what the members depend on -> `Diagnosis`.
+        Diagnosis = 0x001c => DIAGNOSIS,
         /// Wait until the node has queued all earlier messages of this connection -> `Done`.
         GroupFlush = 0x0034 => GROUP_FLUSH,
         /// Join a group -> `Done` when the request is sent to the members. The membership begins
@@ -137,6 +139,7 @@ impl Request {
             ) | Self::LockList { .. }
                 | Self::MemberEvents
                 | Self::DaemonMetrics
+                | Self::Diagnosis
                 | Self::NetworkPaths
                 | Self::Nodes
                 | Self::PastEvents

@@ -64,7 +64,8 @@ pub struct StatusReply {
     /// Nodes that can be reached, but not over the configured path.
     pub path_troubles: Vec<PathTrouble>,
     /// Problems for the operator, one sentence each: a link that is down, multicast that does not
-    /// pass, a failing disk, missing real-time priority or locked memory.
+    /// pass, a failing disk, missing real-time priority or locked memory. Programs read
+    /// the codes in [`Diagnosis`](crate::diagnosis::Diagnosis) instead.
     pub alarms: Vec<String>,
     /// The names of nodes whose state must not be merged with ours.
     pub disallowed: Vec<String>,

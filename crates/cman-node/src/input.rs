@@ -15,7 +15,7 @@ use cman_wire::{WIRE_VERSIONS, frame::ConfigFile};
 use core::{fmt, net::SocketAddr};
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::link_set::Links;
+use crate::{link_set::Links, names::NodeNames};
 
 /// The two ports of a node. A flood of messages on one neither delays heartbeats on the other nor
 /// makes them look replayed.
@@ -59,6 +59,8 @@ pub struct NodeConfig {
     /// The configured control addresses, as far as names resolved. A node may have several. Others
     /// are learnt from authenticated datagrams.
     pub addresses: BTreeSet<(NodeId, SocketAddr)>,
+    /// What texts call the nodes.
+    pub names: NodeNames,
     /// The nodes that run no programs.
     pub votes_only: NodeSet,
     /// The nodes that can be fenced.
@@ -88,6 +90,7 @@ impl NodeConfig {
             votes_only: NodeSet::default(),
             fenceable: NodeSet::default(),
             unfencing: NodeSet::default(),
+            names: NodeNames::default(),
             stop_times: BTreeMap::new(),
             works: BTreeMap::new(),
         }

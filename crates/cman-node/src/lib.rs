@@ -10,6 +10,7 @@ pub mod input;
 mod link_set;
 pub mod locks;
 mod memory;
+mod names;
 mod node;
 mod notices;
 mod operator_text;
@@ -39,8 +40,9 @@ pub use cman_wire::{WIRE_VERSIONS, frame::ConfigFile};
 pub use found_state::{ConfigSource, FoundState, StateFile};
 pub use input::{Command, CommandError, Lane, NodeConfig, Setup};
 pub use link_set::{LinkSet, Links};
+pub use names::NodeNames;
 pub use node::Node;
-pub use operator_text::{MULTICAST_ADVICE, RECOUNTED};
+pub use operator_text::MULTICAST_ADVICE;
 pub use output::{
     Destination, DeviceStatus, Event, LastWill, MemberChange, NodeStatus, Rejected, State, Status,
     Store, Transmit, ViewEvent,

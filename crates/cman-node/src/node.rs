@@ -378,7 +378,9 @@ impl Node {
                 self.events.push_back(Event::Store(Store { epoch_ceiling, vote_state, abstains }));
                 self.update_session_peers(now);
             }
-            EngineEvent::Fatal(fatal) => self.events.push_back(fatal_event(fatal, self.me.node)),
+            EngineEvent::Fatal(fatal) => {
+                self.events.push_back(fatal_event(fatal, self.me.node, &self.setup.config.names))
+            }
             EngineEvent::Left => self.events.push_back(Event::Left),
             EngineEvent::Notice(notice) => self.report_notice(now, &notice),
         }

@@ -10,6 +10,7 @@ use core::time::Duration;
 
 use crate::{
     input::Lane,
+    names::NodeNames,
     node::Node,
     operator_text,
     output::{Destination, Event},
@@ -23,11 +24,12 @@ impl Node {
 
     pub(crate) fn report_notice(&mut self, now: Instant, notice: &Notice) {
         let rejoin_delay = self.engine.own_rejoin_delayed_until().unwrap_or(now).since(now);
-        let (warning, mut text) = operator_text::notice(notice, self.me.node, rejoin_delay);
+        let names = &self.setup.config.names;
+        let (warning, mut text) = operator_text::notice(notice, self.me.node, rejoin_delay, names);
         if let &Notice::DataPathFailed(node) = notice
             && let Some(limit) = self.paths.size_limit(node)
         {
-            text = operator_text::datagrams_lost(node, limit);
+            text = operator_text::datagrams_lost(&names.of(node), limit);
         }
         if let Notice::VotesKept(_) = notice {
             self.votes_kept = Some(text.clone());
@@ -90,15 +92,15 @@ impl Node {
 }
 
 /// The last event of a node that has to end.
-pub(crate) fn fatal_event(fatal: Fatal, me: NodeId) -> Event {
+pub(crate) fn fatal_event(fatal: Fatal, me: NodeId, names: &NodeNames) -> Event {
     match fatal {
         Fatal::Killed { by } => Event::Fatal {
-            text: format!("killed by an administrator on node {by}"),
+            text: format!("killed by an administrator on {}", names.of(by)),
             rejection: None,
         },
         Fatal::Rejected(rejection) => Event::Fatal {
             // A final rejection has no delay.
-            text: operator_text::rejection(&rejection, me, Duration::ZERO),
+            text: operator_text::rejection(&rejection, me, Duration::ZERO, names),
             rejection: Some(rejection),
         },
     }

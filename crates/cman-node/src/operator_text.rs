@@ -1,65 +1,62 @@
 //! Sentences for operators: one place where events become words.
 
 use crate::{
+    names::NodeNames,
     paths::SizeLimit,
     session_layer::{UnknownSender, UnknownSenderKind, UnknownSenderNotice},
 };
 use cman_proto::event::{Notice, Rejection, ViewChange, VotesKeptReason};
 use cman_quorum::ViewVotes;
-use cman_types::{NodeId, NodeSet, Span, VoteChange, text::one_line};
+use cman_types::{NodeId, NodeSet, Span, View, VoteChange, text::one_line};
 use cman_wire::frame::{Change, MembershipReason, RejectReason};
 use core::time::Duration;
-
-/// How the text of a quorum event begins if only the votes have changed.
-pub const RECOUNTED: &str = "votes recounted";
 
 /// What to do if multicast does not work.
 pub const MULTICAST_ADVICE: &str = "if a router is between the nodes, set `transport=\"udpu\"` in \
      cluster.conf; otherwise check whether the switch does IGMP snooping without a querier";
 
 /// The evidence for one change, as a fragment. A node that arrives needs none.
-pub(crate) fn evidence(change: &Change) -> String {
-    let Change { node, reason, reported_by: reporter, silent, .. } = change;
+pub(crate) fn evidence(change: &Change, names: &NodeNames) -> String {
+    let Change { node, reason, reported_by, silent, .. } = change;
+    let (node, reporter) = (names.of(*node), names.of(*reported_by));
     match reason {
         MembershipReason::Joined | MembershipReason::Merged => String::new(),
         MembershipReason::Silent => {
-            format!("no heartbeat for {} ms, detected by node {reporter}", silent.as_millis())
+            format!("no heartbeat for {} ms, detected by {reporter}", silent.as_millis())
         }
         MembershipReason::Unresponsive => {
-            format!("did not answer the proposal of node {reporter} in time")
+            format!("did not answer the proposal of {reporter} in time")
         }
         MembershipReason::Left => "at its own request".to_owned(),
         MembershipReason::Removed => "at its own request, and gave up its votes".to_owned(),
-        MembershipReason::Killed => format!("by an administrator on node {reporter}"),
+        MembershipReason::Killed => format!("by an administrator on {reporter}"),
         MembershipReason::Restarted => {
-            format!("a restarted daemon of node {node} answers at the same address")
+            format!("a restarted daemon of {node} answers at the same address")
         }
         MembershipReason::Other(number) => {
-            format!("for reason {number} of a later release; see the log of node {reporter}")
+            format!("for reason {number} of a later release; see the log of {reporter}")
         }
         MembershipReason::Ended => "its daemon ended without leaving".to_owned(),
         MembershipReason::Parted => {
-            format!("in another view or unreachable, detected by node {reporter}")
+            format!("in another view or unreachable, detected by {reporter}")
         }
         MembershipReason::Lagging => format!(
-            "did not keep up with the messages, or its own did not arrive, detected by node \
-             {reporter}"
+            "did not keep up with the messages, or its own did not arrive, detected by {reporter}"
         ),
     }
 }
 
 /// The change of one node, as a clause. A lost node may be a member: for example, this node was
 /// stopped itself and was in no view with it meanwhile.
-fn clause(change: &Change, is_member: bool, is_configured: bool) -> String {
-    let node = change.node;
+fn clause(change: &Change, is_member: bool, is_configured: bool, names: &NodeNames) -> String {
+    let node = names.of(change.node);
     if change.reason == MembershipReason::Left && !is_configured {
-        return format!("node {node} was removed from the configuration");
+        return format!("{node} was removed from the configuration");
     }
     if is_member && change.reason.is_loss() {
         return format!(
-            "node {node} is in one view with this node again (they were apart, detected by node \
-             {})",
-            change.reported_by
+            "{node} is in one view with this node again (they were apart, detected by {})",
+            names.of(change.reported_by)
         );
     }
     let verb = match change.reason {
@@ -76,29 +73,34 @@ fn clause(change: &Change, is_member: bool, is_configured: bool) -> String {
         MembershipReason::Other(_) if is_member => "joined",
         MembershipReason::Other(_) => "is no member any more",
     };
-    match evidence(change).as_str() {
-        "" => format!("node {node} {verb}"),
-        evidence => format!("node {node} {verb} ({evidence})"),
+    match evidence(change, names).as_str() {
+        "" => format!("{node} {verb}"),
+        evidence => format!("{node} {verb} ({evidence})"),
     }
 }
 
 /// One paragraph about a view change.
-pub(crate) fn view(change: &ViewChange, is_configured: impl Fn(NodeId) -> bool) -> String {
+pub(crate) fn view(
+    change: &ViewChange,
+    is_configured: impl Fn(NodeId) -> bool,
+    names: &NodeNames,
+) -> String {
     let view = &change.view;
     let nodes: NodeSet = view.nodes().collect();
-    let members = list(&nodes);
-    let coordinator = view.id.coordinator.node;
+    let members = names.list(&nodes);
+    let coordinator = names.bare(view.id.coordinator.node);
     let why = if let Some(votes) = change.vote_change {
-        vote_change(votes)
+        vote_change(votes, names)
     } else if let Some(id) = change.configuration {
         format!("the members switched to version {} of the configuration", id.version)
     } else if !change.not_expected.is_empty() {
-        let absent = list(&change.not_expected);
+        let absent = names.list(&change.not_expected);
         format!("the votes of {absent} are not expected any more, because they stayed away")
     } else if change.changes.is_empty() {
         "the members are the same".to_owned()
     } else {
-        let clause = |one: &Change| clause(one, nodes.contains(one.node), is_configured(one.node));
+        let clause =
+            |one: &Change| clause(one, nodes.contains(one.node), is_configured(one.node), names);
         let shown: Vec<String> = change.changes.iter().take(8).map(clause).collect();
         let more = change.changes.len().saturating_sub(shown.len());
         let rest = if more > 0 { format!("; and {more} more") } else { String::new() };
@@ -114,10 +116,10 @@ pub(crate) fn view(change: &ViewChange, is_configured: impl Fn(NodeId) -> bool) 
 }
 
 /// A vote change of an administrator.
-pub(crate) fn vote_change(change: VoteChange) -> String {
+fn vote_change(change: VoteChange, names: &NodeNames) -> String {
     match change {
         VoteChange::Votes { node, votes } => {
-            format!("node {node} has {votes} votes from now on, by an administrator")
+            format!("{} has {votes} votes from now on, by an administrator", names.of(node))
         }
         VoteChange::Expected { votes: 1 } => {
             "1 vote is expected from now on, by an administrator".to_owned()
@@ -126,16 +128,6 @@ pub(crate) fn vote_change(change: VoteChange) -> String {
             format!("{votes} votes are expected from now on, by an administrator")
         }
     }
-}
-
-/// Node ids, with runs shortened.
-fn list(nodes: &NodeSet) -> String {
-    let run = |&(from, to): &(u32, u32)| match to - from {
-        0 => from.to_string(),
-        1 => format!("{from},{to}"),
-        _ => format!("{from}-{to}"),
-    };
-    nodes.ranges().iter().map(run).collect::<Vec<_>>().join(",")
 }
 
 /// The facts that decide whether a node may act.
@@ -153,30 +145,45 @@ pub(crate) struct QuorumStatus<'a> {
     pub(crate) votes: &'a ViewVotes,
     /// A member that this node monitors and has not received for a while.
     pub(crate) silent: Option<NodeId>,
+    /// Its latest view.
+    pub(crate) view: Option<&'a View>,
+    /// Whether its quorum device is a witness.
+    pub(crate) has_witness: bool,
+    pub(crate) names: &'a NodeNames,
+}
+
+/// The votes that are here, and those that are needed.
+fn count(quorum_status: &QuorumStatus<'_>) -> String {
+    let QuorumStatus { votes, view, has_witness, names, .. } = *quorum_status;
+    let &ViewVotes { present, expected, needed, device, .. } = votes;
+    let are = |votes: u32| if votes == 1 { "is" } else { "are" };
+    let counted = votes.majorities.first().map_or(0, |majority| majority.device_votes(device));
+    let here = if counted > 0 {
+        // The expected votes may lack those of the device, and would hide that a node is absent.
+        let members: NodeSet = view.into_iter().flat_map(View::nodes).collect();
+        let voters = names.list(&members.without(&votes.abstaining));
+        let device = if has_witness { "the witness" } else { "the quorum device" };
+        format!("{voters} and {device} vote: {present} votes {} here", are(present))
+    } else if present > expected {
+        // With `two_node`, one vote is expected. That would only confuse beside two members.
+        format!("{present} votes {} here", are(present))
+    } else {
+        format!("{present} of {expected} expected votes {} here", are(present))
+    };
+    // One vote breaks a tie, and an odd number of votes has none.
+    let unused = (device > counted.max(1)).then(|| {
+        format!(
+            " ({counted} of the quorum device: the others of its {device} votes are not expected; \
+             see `quorumd` in cluster.conf(5))"
+        )
+    });
+    format!("{here}{}, {needed} {} needed", unused.unwrap_or_default(), are(needed))
 }
 
 /// Why a node may act or not, as a clause.
 pub(crate) fn why(quorum_status: &QuorumStatus<'_>) -> String {
-    let ViewVotes { present, expected, needed, device, majorities, .. } = quorum_status.votes;
-    let are = |votes: u32| if votes == 1 { "is" } else { "are" };
-    let counted = majorities.first().map_or(0, |majority| majority.device_votes(*device));
-    let of_device = match *device {
-        0 => String::new(),
-        // One vote breaks a tie, and an odd number of votes has none.
-        1 if counted == 0 => String::new(),
-        device if device == counted => format!(" ({counted} of the quorum device)"),
-        device => format!(
-            " ({counted} of the quorum device: the others of its {device} votes are not expected; \
-             see `quorumd` in cluster.conf(5))"
-        ),
-    };
-    // With `two_node`, one vote is expected. That would only confuse beside two members.
-    let expects = if present > expected {
-        format!("{present} votes {} here{of_device}", are(*present))
-    } else {
-        format!("{present} of {expected} expected votes {} here{of_device}", are(*present))
-    };
-    let count = format!("{expects}, {needed} {} needed", are(*needed));
+    let ViewVotes { present, needed, .. } = quorum_status.votes;
+    let count = count(quorum_status);
     if quorum_status.quorate {
         count
     } else if quorum_status.leaves {
@@ -193,20 +200,17 @@ pub(crate) fn why(quorum_status: &QuorumStatus<'_>) -> String {
          some will not come"
             .to_owned()
     } else if !quorum_status.votes.abstaining.is_empty() {
-        let nodes: Vec<String> =
-            quorum_status.votes.abstaining.iter().map(|id| id.to_string()).collect();
-        let subject = if nodes.len() == 1 { "node" } else { "nodes" };
+        let nodes = quorum_status.names.list(&quorum_status.votes.abstaining);
         format!(
-            "{count}; members without stored state have no vote ({subject} {}): waiting for more \
-             nodes, or for `cman quorum expect` if the others are certainly off",
-            nodes.join(", ")
+            "{count}; members without stored state have no vote ({nodes}): waiting for more \
+             nodes, or for `cman quorum expect` if the others are certainly off"
         )
     } else if present < needed {
         count
     } else if quorum_status.votes.eligible {
         quorum_status.silent.map_or_else(
             || "the members have not confirmed their votes yet".to_owned(),
-            |node| format!("node {node} does not answer"),
+            |node| format!("{} does not answer", quorum_status.names.of(node)),
         )
     } else {
         format!(
@@ -219,7 +223,7 @@ pub(crate) fn why(quorum_status: &QuorumStatus<'_>) -> String {
 /// One sentence about changed votes that did not change quorum.
 pub(crate) fn recount(quorum_status: &QuorumStatus<'_>) -> String {
     let outcome = if quorum_status.quorate { "quorum stays" } else { "still no quorum" };
-    format!("{RECOUNTED}: {}; {outcome}", why(quorum_status))
+    format!("votes recounted: {}; {outcome}", why(quorum_status))
 }
 
 /// One sentence about quorum that was gained or lost.
@@ -235,21 +239,27 @@ pub(crate) fn quorum(quorum_status: &QuorumStatus<'_>) -> String {
 
 /// One sentence about a rejection, for either side. `rejoin_delay` is the time for which the other
 /// node delays the rejoin of this one.
-pub(crate) fn rejection(rejection: &Rejection, me: NodeId, rejoin_delay: Duration) -> String {
-    let Rejection { by, node, reason, ours, theirs, other } = rejection;
-    let (subject, rejected) = if *by == me {
-        (format!("this node refuses node {node}"), format!("node {node}"))
+pub(crate) fn rejection(
+    rejection: &Rejection,
+    me: NodeId,
+    rejoin_delay: Duration,
+    names: &NodeNames,
+) -> String {
+    let Rejection { by, node: id, reason, ours, theirs, other } = rejection;
+    let (is_own, by, node) = (*by == me, names.of(*by), names.of(*id));
+    let (subject, rejected) = if is_own {
+        (format!("this node refuses {node}"), node.clone())
     } else {
-        (format!("node {by} refuses this node"), "this node".to_owned())
+        (format!("{by} refuses this node"), "this node".to_owned())
     };
     match reason {
         RejectReason::DuplicateNode => format!(
-            "{subject}: node id {node} is in use by a living node at {}; give each node its own \
+            "{subject}: node id {id} is in use by a living node at {}; give each node its own \
              nodeid in cluster.conf, or stop the other one",
             other.map_or_else(|| "another address".to_owned(), |at| at.to_string())
         ),
         RejectReason::NotConfigured => format!(
-            "{subject}: node id {node} is not in the configuration of node {by} (version {ours}); \
+            "{subject}: node id {id} is not in the configuration of {by} (version {ours}); \
              add it with `cman node add`, or start it with a newer cluster.conf that names it"
         ),
         RejectReason::ConfigOlder => format!(
@@ -265,12 +275,12 @@ pub(crate) fn rejection(rejection: &Rejection, me: NodeId, rejoin_delay: Duratio
              receives the cluster's; if it cannot use it, its log says why"
         ),
         RejectReason::WireVersion => format!(
-            "{subject}: {rejected} supports wire versions up to {theirs}, node {by} up to {ours}, \
+            "{subject}: {rejected} supports wire versions up to {theirs}, {by} up to {ours}, \
              and they have none in common; stop all nodes of the older release once, upgrade \
              them, and start them again"
         ),
         RejectReason::Other(number) => format!(
-            "{subject} for reason {number} of a later release; see the log of node {by}, or \
+            "{subject} for reason {number} of a later release; see the log of {by}, or \
              upgrade this node"
         ),
         RejectReason::NoDataPath => format!(
@@ -285,12 +295,12 @@ pub(crate) fn rejection(rejection: &Rejection, me: NodeId, rejoin_delay: Duratio
              a member may name the reason",
             Span(rejoin_delay)
         ),
-        RejectReason::Disallowed if *by == me => format!(
-            "node {node} is disallowed, and killed: its partition carries state and was separated \
+        RejectReason::Disallowed if is_own => format!(
+            "{node} is disallowed, and killed: its partition carries state and was separated \
              while the others continued; its clean nodes may join, the others after a restart"
         ),
         RejectReason::Disallowed => format!(
-            "killed, because this node carries state and was separated while node {by} and others \
+            "killed, because this node carries state and was separated while {by} and others \
              continued: it must not be merged; reboot this node, or fence it, and then let it join \
              again"
         ),
@@ -322,10 +332,15 @@ pub(crate) fn unknown_senders(notice: &UnknownSenderNotice, config_version: u64)
 }
 
 /// One sentence about a notice, and whether it is a warning. `rejoin_delay` as in [`rejection`].
-pub(crate) fn notice(notice: &Notice, me: NodeId, rejoin_delay: Duration) -> (bool, String) {
+pub(crate) fn notice(
+    notice: &Notice,
+    me: NodeId,
+    rejoin_delay: Duration,
+    names: &NodeNames,
+) -> (bool, String) {
     let text = match notice {
         Notice::Rejecting(rejection) | Notice::Rejected(rejection) => {
-            return (true, self::rejection(rejection, me, rejoin_delay));
+            return (true, self::rejection(rejection, me, rejoin_delay, names));
         }
         Notice::Stalled(late) => format!(
             "this node was stopped for {}; it suspects no node because of this time (look for CPU \
@@ -333,30 +348,31 @@ pub(crate) fn notice(notice: &Notice, me: NodeId, rejoin_delay: Duration) -> (bo
             Span(*late)
         ),
         Notice::CoordinatorLost(node) => {
-            format!("lost contact with coordinator {node}; looking for another view")
+            format!("lost contact with coordinator {}; looking for another view", names.bare(*node))
         }
         Notice::ActingAsHub(node) => {
-            return (
-                false,
-                format!(
-                    "coordinator {node} sends no heartbeats; this node gives leases in its \
-                     place"
-                ),
-            );
+            let node = names.bare(*node);
+            let text = "sends no heartbeats; this node gives leases in its place";
+            return (false, format!("coordinator {node} {text}"));
         }
-        &Notice::ConfigConflict { node, version, own } => config_conflict(node, version, own),
+        &Notice::ConfigConflict { node, version, own } => {
+            config_conflict(&names.of(node), version, own)
+        }
         Notice::Disallowing(node) => format!(
-            "node {node} is disallowed: its partition and this one both carry state, and neither \
-             has quorum; decide which one continues, and fence or reboot the nodes of the other"
+            "{node} is disallowed: its partition and this one both carry state, and neither \
+             has quorum; decide which one continues, and fence or reboot the nodes of the other",
+            node = names.of(*node)
         ),
         Notice::MulticastLost(node) => format!(
-            "node {node} receives this node's unicast but not its multicast; continuing with \
-             unicast; {MULTICAST_ADVICE}"
+            "{node} receives this node's unicast but not its multicast; continuing with \
+             unicast; {MULTICAST_ADVICE}",
+            node = names.of(*node)
         ),
         Notice::DataPathFailed(node) => format!(
-            "heartbeats of node {node} arrive, but messages do not pass between it and this node, \
+            "heartbeats of {node} arrive, but messages do not pass between it and this node, \
              so they cannot be in one view; open the data port in the firewalls of both, not only \
-             for replies (UDP, one below the control port: 5404 by default)"
+             for replies (UDP, one below the control port: 5404 by default)",
+            node = names.of(*node)
         ),
         Notice::DataPathLost => {
             "most members do not receive the messages that this node orders, so it leaves the view \
@@ -365,11 +381,13 @@ pub(crate) fn notice(notice: &Notice, me: NodeId, rejoin_delay: Duration) -> (bo
                 .to_owned()
         }
         Notice::RejoinDelayed(node, left) => format!(
-            "the rejoin of node {node} is delayed for {}: its last join failed or did not last",
-            Span(*left)
+            "the rejoin of {node} is delayed for {}: its last join failed or did not last",
+            Span(*left),
+            node = names.of(*node)
         ),
         Notice::Killing { node, by, because } => {
-            format!("a program on node {by} kills node {node}: {}", one_line(because))
+            let (node, by) = (names.of(*node), names.of(*by));
+            format!("a program on {by} kills {node}: {}", one_line(because))
         }
         Notice::VotesKept(why) => format!(
             "this node leaves, but its votes may stay expected: {}, start the node and run \
@@ -388,20 +406,20 @@ pub(crate) fn notice(notice: &Notice, me: NodeId, rejoin_delay: Duration) -> (bo
 }
 
 /// The operator must give both nodes the same file.
-fn config_conflict(node: NodeId, version: u64, own: u64) -> String {
+fn config_conflict(node: &str, version: u64, own: u64) -> String {
     format!(
-        "no quorum here while node {node} runs version {version} of the configuration, which \
+        "no quorum here while {node} runs version {version} of the configuration, which \
          differs from version {own} of this node: give both the same cluster.conf, with a higher \
          config_version, and restart cmand on the one that has no quorum"
     )
 }
 
 /// Why messages do not pass between a node and this one, if it is the size of their datagrams.
-pub(crate) fn datagrams_lost(node: NodeId, SizeLimit { bytes, outbound }: SizeLimit) -> String {
+pub(crate) fn datagrams_lost(node: &str, SizeLimit { bytes, outbound }: SizeLimit) -> String {
     let direction = if outbound {
-        format!("do not reach node {node}")
+        format!("do not reach {node}")
     } else {
-        format!("from node {node} do not arrive here")
+        format!("from {node} do not arrive here")
     };
     format!(
         "datagrams above {bytes} bytes {direction}, so that node cannot join: look for a smaller \
@@ -412,7 +430,12 @@ pub(crate) fn datagrams_lost(node: NodeId, SizeLimit { bytes, outbound }: SizeLi
 #[cfg(test)]
 mod tests {
     use super::*;
-    use cman_types::{Epoch, Incarnation, Member, MemberId, Salt, View, ViewId};
+    use cman_types::{Epoch, Incarnation, Member, MemberId, Salt, ViewId};
+
+    /// Nodes 1 and 2 have names.
+    static NAMES: std::sync::LazyLock<NodeNames> = std::sync::LazyLock::new(|| {
+        (1..=2).filter_map(NodeId::new).map(|id| (id, format!("n{id}"))).collect()
+    });
 
     fn quorum_status(votes: &ViewVotes) -> QuorumStatus<'_> {
         QuorumStatus {
@@ -422,6 +445,9 @@ mod tests {
             rejoin_delayed: false,
             votes,
             silent: None,
+            view: None,
+            has_witness: false,
+            names: &NAMES,
         }
     }
 
@@ -435,11 +461,14 @@ mod tests {
             silent: Duration::ZERO,
             because: String::new(),
         };
-        let sentence = clause(&change, true, true);
+        let sentence = clause(&change, true, true, &NAMES);
         assert_eq!(sentence, "node 4 merged");
         let left = Change { reason: MembershipReason::Left, ..change };
-        assert_eq!(clause(&left, false, true), "node 4 left (at its own request)");
-        assert_eq!(clause(&left, false, false), "node 4 was removed from the configuration");
+        assert_eq!(clause(&left, false, true, &NAMES), "node 4 left (at its own request)");
+        assert_eq!(
+            clause(&left, false, false, &NAMES),
+            "node 4 was removed from the configuration"
+        );
     }
 
     /// A coordinator that was stopped finds the others in another view, and joins it.
@@ -475,9 +504,9 @@ mod tests {
             flush: Duration::ZERO,
             recover: Duration::ZERO,
         };
-        let sentence = view(&change, |_| true);
-        let again = "members 1,2; coordinator 2; node 2 is in one view with this node again (they \
-                     were apart, detected by node 2); node 3 parted (";
+        let sentence = view(&change, |_| true, &NAMES);
+        let again = "members n1, n2; coordinator n2; n2 is in one view with this node again (they \
+                     were apart, detected by n2); node 3 parted (";
         assert!(sentence.contains(again), "{sentence}");
     }
 
@@ -494,7 +523,7 @@ mod tests {
         let sentence = why(&quorum_status(&votes));
         assert_eq!(sentence, "the members have not confirmed their votes yet");
         let silent = QuorumStatus { silent: NodeId::new(2), ..quorum_status(&votes) };
-        assert_eq!(why(&silent), "node 2 does not answer");
+        assert_eq!(why(&silent), "n2 does not answer");
         let quorate = QuorumStatus { quorate: true, ..quorum_status(&votes) };
         assert_eq!(why(&quorate), "2 of 2 expected votes are here, 2 are needed");
         let pair = ViewVotes { present: 2, expected: 1, needed: 1, ..ViewVotes::default() };
@@ -512,7 +541,7 @@ mod tests {
     fn the_reason_of_a_kill_is_one_printable_line() {
         let node = NodeId::new(2).unwrap();
         let killing = Notice::Killing { node, by: node, because: "a\x1b[2J\nb".to_owned() };
-        let (_, text) = notice(&killing, node, Duration::ZERO);
+        let (_, text) = notice(&killing, node, Duration::ZERO, &NAMES);
         assert!(text.ends_with(": a\\u{1b}[2J b"), "{text:?}");
     }
 }

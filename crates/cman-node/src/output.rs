@@ -368,6 +368,8 @@ pub struct Status {
     pub expected_votes: u32,
     /// Votes needed for quorum.
     pub needed: u32,
+    /// How the votes of the view count.
+    pub view_votes: cman_quorum::ViewVotes,
     /// Whether `wait_for_all` prevents quorum.
     pub waiting_for_all: bool,
     /// Whether quorum also needs a majority by the votes before their last change.

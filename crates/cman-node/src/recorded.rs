@@ -3,6 +3,7 @@
 use crate::{
     input::{Command, Lane, NodeConfig, Setup},
     link_set::Links,
+    names::NodeNames,
     output::Destination,
 };
 use bytes::Bytes;
@@ -45,6 +46,7 @@ record!(NodeConfig {
     port: u16,
     multicast: bool,
     addresses: BTreeSet<(NodeId, SocketAddr)>,
+    names: NodeNames,
     votes_only: NodeSet,
     fenceable: NodeSet,
     unfencing: NodeSet,

@@ -2,7 +2,7 @@
 
 use cman_proto::PeerReport;
 use cman_replicated::fencing::FencingStatus;
-use cman_types::{Epoch, Incarnation, Instant, NodeId, NodeSet, ViewId};
+use cman_types::{Epoch, Incarnation, Instant, NodeId, NodeSet, ViewId, witness::DEVICE_NAME};
 
 use crate::{
     node::Node,
@@ -49,6 +49,7 @@ impl Node {
             votes: votes.present,
             expected_votes: votes.expected,
             needed: votes.needed,
+            view_votes: votes.clone(),
             waiting_for_all: votes.waiting_for_all,
             earlier_votes_count: !votes.is_change_complete(),
             abstains: engine.abstains(),
@@ -123,6 +124,9 @@ impl Node {
             leaves: engine.is_leaving() || engine.has_ended(),
             rejoin_delayed: engine.own_rejoin_delayed_until().is_some(),
             votes: engine.votes(),
+            view: engine.view(),
+            has_witness: self.device_status().is_some_and(|it| it.name == DEVICE_NAME),
+            names: &self.setup.config.names,
             silent: if quorate { None } else { self.silent_member(now) },
         }
     }

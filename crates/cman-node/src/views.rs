@@ -20,11 +20,6 @@ impl Node {
         self.update_sessions(&change.view);
         self.update_session_peers(now);
         self.install_view_in_services(now, &change);
-        let came = |change: &cman_wire::frame::Change| MemberChange {
-            node: change.node,
-            reason: change.reason,
-            evidence: operator_text::evidence(change),
-        };
         self.votes_recounted |= change.vote_change.is_some() || !change.not_expected.is_empty();
         let switched = change.configuration;
         let ring = self.update_ring(&change);
@@ -32,8 +27,14 @@ impl Node {
         if !change.is_same_ring() {
             self.end_device_vote(now);
         }
+        let names = &self.setup.config.names;
+        let came = |change: &cman_wire::frame::Change| MemberChange {
+            node: change.node,
+            reason: change.reason,
+            evidence: operator_text::evidence(change, names),
+        };
         let event = ViewEvent {
-            text: operator_text::view(&change, |node| self.is_configured(node)),
+            text: operator_text::view(&change, |node| self.is_configured(node), names),
             reasons: change.changes.iter().map(came).collect(),
             view: change.view,
             ring,

@@ -36,4 +36,4 @@ pub use recording_cipher::RecordingCipher;
 pub const MAGIC: &[u8; 7] = b"CMANREC";
 
 /// The format that is written and read here.
-pub const FORMAT: u8 = b'8';
+pub const FORMAT: u8 = b'9';

@@ -305,6 +305,7 @@ pub(crate) mod tests {
             votes_only: Default::default(),
             fenceable: Default::default(),
             unfencing: Default::default(),
+            names: [(NodeId::MIN, "n1".to_owned())].into_iter().collect(),
             stop_times: Default::default(),
             works: Default::default(),
         }

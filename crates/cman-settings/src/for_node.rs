@@ -27,6 +27,7 @@ pub fn node_config(
     let nodes = || config.nodes.iter();
     let slow = config.services.iter().filter(|service| service.stop_time > STOP_TIME);
     NodeConfig {
+        names: nodes().map(|node| (node.id, node.name.clone())).collect(),
         votes_only: nodes().filter(|node| node.votes_only).map(|node| node.id).collect(),
         fenceable: nodes()
             .map(|node| node.id)

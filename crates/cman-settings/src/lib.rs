@@ -6,7 +6,9 @@
 mod change;
 mod for_node;
 mod identity;
+mod redundancy;
 
 pub use change::{Arrival, NodeAddresses, Obstacle, Refusal, check_change};
 pub use for_node::{cluster_config, node_config};
 pub use identity::identity;
+pub use redundancy::{guard_ms, redundancy};

@@ -212,6 +212,7 @@ impl Cluster {
             port: PORT,
             multicast: self.multicast,
             addresses,
+            names: Default::default(),
             stop_times: self.stop_times.clone(),
             works: BTreeMap::new(),
             votes_only: Default::default(),

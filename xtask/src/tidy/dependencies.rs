@@ -43,7 +43,19 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("cman-replicated", &["cman-types", "cman-ipc", "cman-wire", "bytes", "thiserror"]),
     ("cman-config", &["cman-types", "encoding_rs", "roxmltree", "thiserror"]),
     ("cman-edit", &["cman-types", "cman-config", "roxmltree", "thiserror"]),
-    ("cman-settings", &["cman-types", "cman-config", "cman-node", "cman-replicated", "thiserror"]),
+    (
+        "cman-settings",
+        &[
+            "cman-types",
+            "cman-config",
+            "cman-ipc",
+            "cman-node",
+            "cman-replicated",
+            "cman-verdict",
+            "thiserror",
+        ],
+    ),
+    ("cman-verdict", &["cman-types", "cman-config", "cman-ipc"]),
     ("cman-ipc", &["cman-types", "bytes", "postcard", "serde", "thiserror"]),
     (
         "cman-invitation",
@@ -67,7 +79,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
         "cman-client",
         &["cman-types", "cman-ipc", "cman-io", "bytes", "rustix", "thiserror", "tokio"],
     ),
-    ("cman-overview", &["cman-types", "cman-client", "jiff", "rustix", "serde"]),
+    ("cman-overview", &["cman-types", "cman-client", "cman-verdict", "jiff", "rustix", "serde"]),
     (
         "cman-submit",
         &["cman-types", "cman-config", "cman-edit", "cman-io", "cman-client", "thiserror"],

@@ -31,6 +31,7 @@ const LOGIC: &[&str] = &[
     "cman-config",
     "cman-edit",
     "cman-settings",
+    "cman-verdict",
     "cman-keeper-core",
     "cman-keymap",
     "cman-witness-log",

@@ -2,6 +2,7 @@
 
 use super::restart_reasons::differences;
 use cman_config::{Config, Fencing, Parsed, mark};
+use cman_ipc::problems::{Problem, ProblemCode};
 use cman_types::{ConfigId, NodeId};
 use std::{sync::Arc, time::Duration};
 
@@ -132,11 +133,12 @@ impl ConfigState {
     }
 
     /// A problem that needs an operator.
-    pub(super) fn alarm(&self) -> Option<String> {
-        self.disk_problem
-            .clone()
-            .or_else(|| self.file_problem.clone())
-            .or_else(|| (!self.restart_reasons.is_empty()).then(|| self.needs_restart()))
+    pub(super) fn alarm(&self) -> Option<Problem> {
+        if let Some(text) = self.disk_problem.as_ref().or(self.file_problem.as_ref()) {
+            return Some(Problem::new(ProblemCode::ConfigNotStored, text));
+        }
+        (!self.restart_reasons.is_empty())
+            .then(|| Problem::new(ProblemCode::ConfigNeedsRestart, self.needs_restart()))
     }
 
     /// Whether the configuration in force could not be written.
@@ -240,7 +242,7 @@ mod tests {
         state.store(renamed);
         let active = state.switch(id(6), true).unwrap();
         assert!(active.text.contains("the name of this node is m1, was n1"), "{}", active.text);
-        assert_eq!(state.alarm(), Some(active.text));
+        assert_eq!(state.alarm().map(|it| it.text), Some(active.text));
         state.store(stored(7, ""));
         state.switch(id(7), true);
         assert_eq!(state.alarm(), None, "relative to the start");

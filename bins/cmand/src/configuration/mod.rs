@@ -33,6 +33,7 @@ pub(crate) use in_force::{ActiveConfig, StoredConfig};
 use crate::blocking::in_thread;
 use cman_config::Config;
 use cman_io::lock::{Guard, Lock};
+use cman_ipc::problems::Problem;
 use cman_node::ConfigFile;
 use cman_types::{ConfigId, NodeId};
 use in_force::ConfigState;
@@ -115,7 +116,7 @@ impl Configuration {
     }
 
     /// A problem that needs an operator.
-    pub(crate) fn alarm(&self) -> Option<String> {
+    pub(crate) fn alarm(&self) -> Option<Problem> {
         self.state().alarm()
     }
 

@@ -2,7 +2,7 @@
 
 pub(super) use crate::configuration::node_name as name;
 use crate::{client_queue::error_replies::error_reply, context::Context, engine::FencingStep};
-use cman_config::{Config, GuardConfig};
+use cman_config::Config;
 use cman_ipc::{
     ErrorCode, Reply,
     classic::{FenceStatus, FencingState, OpenFencing},
@@ -11,6 +11,7 @@ use cman_ipc::{
     nodes::Fenced,
 };
 use cman_node::{FenceRecord, FenceWork, NodeStatus, Status};
+use cman_settings::guard_ms;
 use cman_types::NodeId;
 
 /// The reason for a loss if only the daemon of the node has ended.
@@ -25,14 +26,6 @@ pub(super) fn last_fencing(status: Status, node: NodeId) -> Reply {
             error_reply(ErrorCode::NotFound, text, "see `cman node list`")
         }
     }
-}
-
-/// The promise of the guard of a node. It counts only if the guard follows the configuration in
-/// force (FR-09).
-pub(super) fn guard_ms(node: &NodeStatus, config: &Config) -> Option<u32> {
-    let guard = node.presence.guard?;
-    let in_force = config.guard.as_ref().map(GuardConfig::digest);
-    (guard.settings.is_none() || guard.settings == in_force).then_some(guard.within_ms)
 }
 
 /// The state of fencing, with what depends on the configuration and on past events.
@@ -134,7 +127,7 @@ pub(super) fn sentence(context: &Context, open: &OpenFencing, config: &Config) -
         FencingState::Running => format!("{by} fences {node}, which was lost"),
         FencingState::Failed => format!(
             "{by} could not fence {node}: {}. If {node} is certainly off, run \
-             `cman fence confirm {node}`",
+             `cman node confirm-off {node}`",
             open.problem
         ),
     }

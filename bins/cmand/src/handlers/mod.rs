@@ -5,6 +5,7 @@ pub(crate) mod config_changes;
 pub(crate) mod corosync;
 mod corosync_conf;
 pub(crate) mod device_state;
+pub(crate) mod diagnosis;
 mod dirty;
 pub(crate) mod fencing;
 mod fencing_alarms;
@@ -88,11 +89,10 @@ async fn replies(context: &Context, request: Request) -> Result<Vec<Reply>, Engi
         }
         Request::Releases => Reply::Releases(context.announcements.releases()),
         Request::Services => {
-            let snapshot = engine.status().await?;
-            Reply::Services(managed_services::status::all(
-                &context.configuration.config(),
-                &snapshot,
-            ))
+            Reply::Services(managed_services::status::all(context, &engine.status().await?))
+        }
+        Request::Diagnosis => {
+            Reply::Diagnosis(Box::new(diagnosis::diagnosis(context, &engine.status().await?)))
         }
         Request::Status => {
             Reply::Status(Box::new(status::status(context, &engine.status().await?)))

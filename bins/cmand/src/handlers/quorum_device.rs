@@ -15,6 +15,7 @@ use cman_ipc::{
     ErrorCode, Reply,
     classic::{DEVICE_NAME_MAX, DeviceStatus},
     corosync::Ring,
+    problems::{Problem, ProblemCode},
 };
 use cman_node::{Command, CommandError, DeviceError, Status};
 use cman_types::ViewId;
@@ -81,8 +82,8 @@ pub(super) async fn status(context: &Context) -> Result<Reply, EngineError> {
     Ok(Reply::Device(DeviceStatus { name: device.name, alive: device.alive, votes: device.votes }))
 }
 
-/// The text for an operator if this node cannot rely on the configured device.
-pub(super) fn alarm(status: &Status, config: &Config) -> Option<String> {
+/// The alarm if this node cannot rely on the configured device.
+pub(super) fn alarm(status: &Status, config: &Config) -> Option<Problem> {
     config.quorum_device.as_ref()?;
     let text = match &status.device {
         None => "no program polls the quorum device on this node; start `corosync-qdevice`",
@@ -96,7 +97,7 @@ pub(super) fn alarm(status: &Status, config: &Config) -> Option<String> {
              whether its server answers"
         }
     };
-    Some(text.to_owned())
+    Some(Problem::new(ProblemCode::DeviceFailing, text))
 }
 
 /// The program of the device reports whether it votes for this node in this ring. `poll` makes

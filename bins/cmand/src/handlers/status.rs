@@ -2,10 +2,9 @@
 
 use crate::{
     blocking::in_thread,
-    configuration::cluster_keys::ENCRYPTION_IS_OFF,
     context::Context,
     engine::Snapshot,
-    handlers::{fencing, fencing_alarms, quorum_device, voting, witness},
+    handlers::{diagnosis, fencing, fencing_alarms},
     health::{FirstLink, FurtherLinkReport, MULTICAST_BLOCKED, RELAYED, multicast_by_link},
 };
 use cman_io::clock;
@@ -54,21 +53,7 @@ pub(crate) fn status(context: &Context, snapshot: &Snapshot) -> StatusReply {
             .chain(failed_paths)
             .chain(context.announcements.separated(status, &config))
             .collect(),
-        // The line of `cman check` has only the first one.
-        alarms: health
-            .lock_conflicts
-            .alarm(*at)
-            .into_iter()
-            .chain(voting::alarms(*at, status, &config))
-            .chain(health.alarms(&first_link))
-            .chain((!config.encryption).then(|| ENCRYPTION_IS_OFF.to_owned()))
-            .chain(context.configuration.alarm())
-            .chain(health.other_family.get(*at))
-            .chain(health.wrong_key.get(*at))
-            .chain(quorum_device::alarm(status, &config))
-            .chain(witness::alarms(context, status, &config))
-            .chain(fencing_alarms::all(context, status, &config))
-            .collect(),
+        alarms: diagnosis::alarms(context, snapshot).into_iter().map(|it| it.text).collect(),
         disallowed: disallowed(context, status),
         promise: promise(&status.timing),
         active_subsystems: context.clients.sessions.client_count(),

@@ -2,7 +2,10 @@
 
 use crate::{client_queue::error_replies::error_reply, context::Context, engine::EngineError};
 use cman_config::Config;
-use cman_ipc::{ErrorCode, Reply};
+use cman_ipc::{
+    ErrorCode, Reply,
+    problems::{Problem, ProblemCode, confirm_off},
+};
 use cman_node::{Status, VoteChangeError};
 use cman_types::{Instant, VoteChange};
 use std::{sync::Arc, time::Duration};
@@ -16,50 +19,55 @@ pub(super) fn alarms(
     now: Instant,
     status: &Status,
     config: &Config,
-) -> impl Iterator<Item = String> + use<> {
-    let alarms = [abstention(status), declaration(status, config), incomplete_change(now, status)];
+) -> impl Iterator<Item = Problem> + use<> {
+    let alarms =
+        [abstention(status, config), declaration(status, config), incomplete_change(now, status)];
     alarms.into_iter().flatten()
 }
 
+/// The names of the other nodes that are no members.
+fn absent(status: &Status, config: &Config) -> Vec<String> {
+    let is_absent = |id| status.view.as_ref().is_none_or(|view| view.member_of_node(id).is_none());
+    let others = config.nodes.iter().filter(|node| node.id != status.me.node);
+    others.filter(|node| is_absent(node.id)).map(|node| node.name.clone()).collect()
+}
+
 /// R-208.
-fn abstention(status: &Status) -> Option<String> {
-    let members =
-        status.nodes.iter().filter(|node| node.member.is_some() || node.id == status.me.node);
-    let here = members.fold(0, |sum: u32, node| sum.saturating_add(node.votes)).max(1);
-    status.abstains.then(|| {
-        format!(
-            "this node has no vote, because it has no stored state of the cluster; it gets its \
-             vote when it joins a majority of other nodes, or when all nodes run; if the absent \
-             nodes are certainly off, run `cman quorum expect {here}`"
-        )
+fn abstention(status: &Status, config: &Config) -> Option<Problem> {
+    let text = "this node has no vote, because it has no stored state of the cluster; it gets its \
+                vote when it joins a majority of other nodes, or when all nodes run";
+    let problem =
+        status.abstains.then(|| Problem::new(ProblemCode::NoVote, text).on(status.me.node))?;
+    Some(match absent(status, config).as_slice() {
+        [] => problem,
+        absent => {
+            problem.advising("; if the absent nodes are certainly off, run", confirm_off(absent))
+        }
     })
 }
 
 /// R-209.
-fn declaration(status: &Status, config: &Config) -> Option<String> {
-    let is_absent = |id| status.view.as_ref().is_none_or(|view| view.member_of_node(id).is_none());
-    let absent = config.nodes.iter().filter(|node| is_absent(node.id)).map(|node| &*node.name);
+fn declaration(status: &Status, config: &Config) -> Option<Problem> {
     status.has_declaration.then(|| {
-        format!(
+        let text = format!(
             "quorum rests on the declaration that the absent nodes are off ({}); if they run \
              without reaching this node, two sides act; it ends when enough of them have joined, \
-             or when all members have stopped; if they are gone for good, remove all of them at \
-             once with `cman config edit`",
-            absent.collect::<Vec<_>>().join(", ")
-        )
+             or when all members have stopped; if they are gone for good, remove all of them",
+            absent(status, config).join(", ")
+        );
+        Problem::new(ProblemCode::Declaration, text).advising(" at once with", "cman config edit")
     })
 }
 
 /// A change of votes stays incomplete, which usually takes one round of heartbeats. A node without
 /// quorum gives this reason anyway.
-fn incomplete_change(now: Instant, status: &Status) -> Option<String> {
+fn incomplete_change(now: Instant, status: &Status) -> Option<Problem> {
     let has_lasted = status.installed_at.is_some_and(|at| now.since(at) > status.timing.token);
-    (status.quorate && status.earlier_votes_count && has_lasted).then(|| {
-        "too few nodes have stored the last change of votes, so the earlier votes count as well, \
-         and fewer nodes may fail than it seems; start absent nodes, and look for a member that \
-         cannot write its state directory"
-            .to_owned()
-    })
+    let text = "too few nodes have stored the last change of votes, so the earlier votes count as \
+                well; start absent nodes, and look for a member that cannot write its state \
+                directory";
+    (status.quorate && status.earlier_votes_count && has_lasted)
+        .then(|| Problem::new(ProblemCode::VoteChangeIncomplete, text))
 }
 
 /// When the reply confirms a change, the change is in force on this node.

@@ -3,7 +3,10 @@
 use super::{fencing::name, quorum_device};
 use crate::{client_queue::error_replies::error_reply, context::Context, engine::EngineError};
 use cman_config::Config;
-use cman_ipc::{ErrorCode, Reply};
+use cman_ipc::{
+    ErrorCode, Reply,
+    problems::{Problem, ProblemCode},
+};
 use cman_node::{Command, Status};
 use cman_types::{Instant, NodeId, witness::ViewName};
 use cman_witness_log::Report;
@@ -36,29 +39,36 @@ pub(crate) async fn unregister(context: &Context) {
     let _reply = quorum_device::run(context, Command::DeviceUnregister).await;
 }
 
-/// A sentence for each member that could not continue by the witness.
-pub(super) fn alarms(context: &Context, status: &Status, config: &Config) -> Vec<String> {
+/// An alarm for each member that could not continue by the witness.
+pub(super) fn alarms(context: &Context, status: &Status, config: &Config) -> Vec<Problem> {
     let Some(witness) = &config.witness else { return Vec::new() };
     if witness.trial.is_some() {
         let text = "the witness is on trial, and has no vote; if `cman witness add` does not run \
                     any more, run it again, or `cman witness remove`";
-        return vec![text.to_owned()];
+        return vec![Problem::new(ProblemCode::WitnessTrial, text)];
     }
     let of_member = |node: NodeId| {
         let name = name(node, config);
-        match Report::decode(&context.key_map.device_extra_info(node), &witness.id) {
-            Some(report) => Some(format!("witness of {name}: {}", report.problem?)),
-            None => {
-                Some(format!("{name} does not ask the witness: start cman-witness.service there"))
+        let problem = match Report::decode(&context.key_map.device_extra_info(node), &witness.id) {
+            Some(report) => {
+                let text = format!("witness of {name}: {}", report.problem?);
+                Problem::new(ProblemCode::WitnessFailing, text).with_command("cman witness status")
             }
-        }
+            None => {
+                let text =
+                    format!("{name} does not ask the witness: start cman-witness.service there");
+                Problem::new(ProblemCode::WitnessNotAsked, text)
+                    .with_command("systemctl start cman-witness")
+            }
+        };
+        Some(problem.on(node))
     };
     let own = status.me.node;
     let is_counting = status.device.as_ref().is_some_and(|it| it.alive && !it.waiting);
     let own_alarm = of_member(own).or_else(|| {
         let text = "the vote of the witness does not count yet; stop no other node before this \
                     alarm has ended";
-        (!is_counting).then(|| text.to_owned())
+        (!is_counting).then(|| Problem::new(ProblemCode::WitnessVoteNew, text).on(own))
     });
     let others = status.nodes.iter().filter(|node| node.member.is_some() && node.id != own);
     let others = others.filter_map(|node| of_member(node.id));

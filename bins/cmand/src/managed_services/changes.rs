@@ -20,9 +20,11 @@ const DOWN_AFTER: Duration = Duration::from_secs(1);
 /// Publishes the events of services for as long as the daemon runs.
 pub(crate) async fn run(context: Arc<Context>) {
     let mut reported = Reported::default();
+    // A wait may end without a change of the locks.
+    let mut is_waiting = false;
     loop {
         let changed = context.engine.control.services_changed.notified();
-        if reported.is_pending() {
+        if is_waiting || reported.is_pending() {
             let _elapsed = timeout(DOWN_AFTER / 4, changed).await;
         } else {
             changed.await;
@@ -35,7 +37,8 @@ pub(crate) async fn run(context: Arc<Context>) {
         let Ok(snapshot) = context.engine.status().await else { continue };
         let is_member =
             |node| snapshot.status.view.iter().any(|it| it.member_of_node(node).is_some());
-        let services = status::all(&config, &snapshot);
+        let services = status::all(&context, &snapshot);
+        is_waiting = services.iter().any(|service| service.state == ServiceState::Waiting);
         for event in reported.update(clock::now(), &services, &config, is_member) {
             if event.state == ServiceState::Down {
                 tracing::warn!("{}", event.text);

@@ -1,12 +1,14 @@
 //! Derives the state of each service from the configuration and the requests for its lock.
 
-use crate::{configuration::node_name as name, engine::Snapshot};
+use super::missing_requests::Place;
+use crate::{configuration::node_name as name, context::Context, engine::Snapshot};
 use cman_config::{Config, NodeConfig, ServiceConfig};
 use cman_ipc::{
     locks::{Hindrance, ListedLock},
     services::{ServiceObstacle, ServiceState, ServiceStatus},
 };
 use cman_types::{NodeId, NodeSet, holder_state::HolderState, lock::STOP_TIME, text};
+use std::collections::BTreeSet;
 
 const FORMER_MACHINE: &str = "a replaced or removed machine may still run it; see `cman status`";
 const NO_KEEPER: &str = "cman-services.service does not run there";
@@ -18,13 +20,29 @@ pub(super) struct Facts<'a> {
     pub(super) locks: &'a [ListedLock],
     pub(super) members: &'a NodeSet,
     pub(super) is_quorate: bool,
+    /// The members that leave.
+    pub(super) leaving: &'a NodeSet,
+    /// The absent nodes that need no fencing, and whose guards may still stop programs (FR-14).
+    pub(super) guarded: &'a NodeSet,
+    /// The requests that are missing, and may still come.
+    pub(super) expected: &'a BTreeSet<Place>,
 }
 
 /// All services, in the order of the configuration.
-pub(crate) fn all(config: &Config, snapshot: &Snapshot) -> Vec<ServiceStatus> {
-    let members = snapshot.status.view.iter().flat_map(|view| view.nodes()).collect();
-    let (locks, is_quorate) = (&snapshot.service_holders.listed, snapshot.status.quorate);
-    let facts = Facts { config, locks, members: &members, is_quorate };
+pub(crate) fn all(context: &Context, snapshot: &Snapshot) -> Vec<ServiceStatus> {
+    let (config, status) = (&*context.configuration.config(), &snapshot.status);
+    context.health.missing_requests.observe(config, snapshot);
+    let settled = status.nodes.iter().filter(|it| it.member.is_none() && it.fencing.is_none());
+    let is_claimed = |id: &NodeId| status.fencing.of(*id).is_some_and(|it| it.is_claimed);
+    let facts = Facts {
+        config,
+        locks: &snapshot.service_holders.listed,
+        members: &status.view.iter().flat_map(|view| view.nodes()).collect(),
+        is_quorate: status.quorate,
+        leaving: &status.nodes.iter().filter(|it| it.leaving).map(|it| it.id).collect(),
+        guarded: &settled.map(|it| it.id).filter(is_claimed).collect(),
+        expected: &context.health.missing_requests.expected(),
+    };
     config.services.iter().map(|service| facts.status(service)).collect()
 }
 
@@ -65,12 +83,11 @@ impl Facts<'_> {
                     _ => (ServiceState::Waiting, reason),
                 }
             }
-            (None, Some(Hindrance::Fencing(nodes)))
-                if nodes.iter().any(|it| self.is_former(*it)) =>
-            {
-                (ServiceState::Down, FORMER_MACHINE.to_owned())
+            (None, Some(Hindrance::Fencing(nodes))) => self.awaiting(&nodes),
+            (None, Some(other)) => (ServiceState::Down, other.describe(|id| name(id, self.config))),
+            (None, None) if self.expected.iter().any(|(name, _)| *name == service.name) => {
+                (ServiceState::Waiting, "no node is ready for it yet".to_owned())
             }
-            (None, Some(hindrance)) => (ServiceState::Down, self.named(&hindrance.to_string())),
             (None, None) => (ServiceState::Down, self.no_candidate(&obstacles)),
         };
         let address = service.address.map(|address| address.to_string());
@@ -93,13 +110,34 @@ impl Facts<'_> {
         requests: &[&ListedLock],
     ) -> Option<ServiceObstacle> {
         service.rank(node).filter(|_| self.members.contains(node.id))?;
+        let is_leaving = self.leaving.contains(node.id);
         let text = match requests.iter().find(|it| it.node == node.id) {
             Some(it) if it.token.is_some() || it.terms.is_candidate => return None,
             Some(it) if it.terms.is_occupied => HolderState::from_note(&it.terms.note).reason(),
             Some(it) => text::one_line(&it.terms.note),
+            None if is_leaving => "it shuts down".to_owned(),
+            None if self.expected.contains(&(service.name.clone(), node.id)) => return None,
             None => NO_KEEPER.to_owned(),
         };
-        Some(ServiceObstacle { node: node.id, text, is_intended: node.drained })
+        Some(ServiceObstacle { node: node.id, text, is_intended: node.drained || is_leaving })
+    }
+
+    /// The state of a service whose lock waits until these nodes count as off.
+    fn awaiting(&self, nodes: &[NodeId]) -> (ServiceState, String) {
+        let name = |id| name(id, self.config);
+        let unfenced: Vec<_> =
+            nodes.iter().copied().filter(|it| !self.guarded.contains(*it)).collect();
+        if nodes.iter().any(|it| self.is_former(*it)) {
+            (ServiceState::Down, FORMER_MACHINE.to_owned())
+        } else if unfenced.is_empty() {
+            let nodes = nodes.iter().copied().map(name).collect::<Vec<_>>().join(" and ");
+            (
+                ServiceState::Waiting,
+                format!("it starts when the watchdog of {nodes} has had its time"),
+            )
+        } else {
+            (ServiceState::Down, Hindrance::Fencing(unfenced).with_advice(name))
+        }
     }
 
     /// FR-16: whether a machine that a lock waits for is not the one that has this id now.
@@ -114,10 +152,6 @@ impl Facts<'_> {
         let each =
             obstacles.iter().map(|it| format!("{}: {}", name(it.node, self.config), it.text));
         format!("no node can run it ({})", each.collect::<Vec<_>>().join("; "))
-    }
-
-    fn named(&self, clause: &str) -> String {
-        text::with_names(clause, |id| Some(&self.config.node(id)?.name))
     }
 }
 
@@ -164,9 +198,18 @@ pub(super) mod tests {
         ListedLock { node: node(id), terms, token, hindrance }
     }
 
-    fn shown(locks: &[ListedLock], is_quorate: bool) -> (&'static str, Option<u32>, String) {
-        let (config, members) = (config(), [node(1), node(2)].into_iter().collect());
-        let facts = Facts { config: &config, locks, members: &members, is_quorate };
+    type Shown = (&'static str, Option<u32>, String);
+
+    fn shown(locks: &[ListedLock], is_quorate: bool) -> Shown {
+        shown_with(locks, is_quorate, [None; 3])
+    }
+
+    /// The last argument has a node that leaves, one that is guarded, and one that is expected.
+    fn shown_with(locks: &[ListedLock], is_quorate: bool, nodes: [Option<u32>; 3]) -> Shown {
+        let (config, members) = (&config(), &[node(1), node(2)].into_iter().collect());
+        let [leaving, guarded, expected] = &nodes.map(|it| NodeSet::from_iter(it.map(node)));
+        let expected = &expected.iter().map(|node| ("web".to_owned(), node)).collect();
+        let facts = Facts { config, locks, members, is_quorate, leaving, guarded, expected };
         let status = facts.status(&config.services[0]);
         (status.state.name(), status.node.map(NodeId::get), status.reason)
     }
@@ -174,7 +217,9 @@ pub(super) mod tests {
     #[test]
     fn a_service_that_runs_nowhere_has_a_reason() {
         let fencing = request(1, None, Some(Hindrance::Fencing(vec![node(3)])), "starting");
-        assert_eq!(shown(&[fencing], true), ("down", None, "n3 must be fenced first".into()));
+        let advice =
+            "n3 must be fenced first; if it is certainly off, run `cman node confirm-off n3`";
+        assert_eq!(shown(&[fencing], true), ("down", None, advice.into()));
         let replaced = request(1, None, Some(Hindrance::Fencing(vec![node(2)])), "starting");
         assert_eq!(shown(&[replaced], true).2, FORMER_MACHINE);
         let reason = format!("no node can run it (n1: the check failed; n2: {NO_KEEPER})");
@@ -183,6 +228,20 @@ pub(super) mod tests {
         stray.terms.is_occupied = true;
         assert_eq!(shown(&[stray], true), ("waiting", None, "its unit still stops on n1".into()));
         assert_eq!(shown(&[], false).0, "unknown");
+    }
+
+    /// FR-14
+    #[test]
+    fn the_wait_for_a_guard_asks_for_no_fencing() {
+        let fencing = request(1, None, Some(Hindrance::Fencing(vec![node(3)])), "starting");
+        let reason = "it starts when the watchdog of n3 has had its time".to_owned();
+        assert_eq!(shown_with(&[fencing], true, [None, Some(3), None]), ("waiting", None, reason));
+    }
+
+    #[test]
+    fn a_keeper_that_starts_or_ends_is_not_reported_as_missing() {
+        assert_eq!(shown_with(&[], true, [None, None, Some(1)]).0, "waiting");
+        assert!(shown_with(&[], true, [Some(1), None, None]).2.contains("n1: it shuts down"));
     }
 
     /// KP-01

@@ -35,6 +35,7 @@ use cman_ipc::{
 use cman_node::Event;
 use cman_replicated::Session;
 use std::{
+    cell::Cell,
     convert::Infallible,
     future::{pending, poll_fn},
     io,
@@ -84,6 +85,8 @@ pub(crate) struct Service {
     stopping: watch::Sender<bool>,
     /// Whether SIGTERM or SIGINT was received.
     stop_requested: bool,
+    /// Whether this node had quorum by the last event.
+    was_quorate: Cell<bool>,
 }
 
 /// Listening sockets and signals.
@@ -170,6 +173,7 @@ impl Service {
             accept_errors: RateLimitedLog::default(),
             stopping: watch::Sender::new(false),
             stop_requested: false,
+            was_quorate: Cell::new(false),
         }
     }
 
@@ -298,7 +302,10 @@ impl Service {
     /// Passes an event to the parts of the daemon that it concerns.
     fn on_node_event(&self, event: &Event) {
         let Context { configuration, key_map, health, announcements, startup, .. } = &*self.context;
-        event_log::log_event(event, &configuration.config());
+        event_log::log_event(event, self.was_quorate.get(), &configuration.config());
+        if let Event::Quorum { quorate, .. } = *event {
+            self.was_quorate.set(quorate);
+        }
         debug::log_event(event);
         match *event {
             Event::View(ref view) => {
@@ -373,6 +380,11 @@ impl Service {
         }
         let place = Place { user, size: protocol.slots() };
         if let Err(taken) = self.places.take(place, access == Access::Admin) {
+            let text = format!(
+                "the daemon rejects clients of user {user}, because {taken} are connected; end \
+                 the program that keeps so many connections"
+            );
+            self.context.health.client_limit.set(clock::now(), text);
             // The old protocol has no message for this.
             if protocol == ClientProtocol::Current {
                 let text = "too many clients are connected to this daemon";

@@ -2,13 +2,13 @@
 //! disallowed nodes. Logs statistics of the stream, and why a node that just started has no quorum.
 
 use crate::{
-    announcements::failed_paths,
+    announcements::{Announcement, failed_paths},
     context::Context,
     engine::EngineCommand,
     events::notifications::notify_state,
+    handlers::diagnosis,
     health::{FirstLink, MULTICAST_BLOCKED, RELAYED, WRONG_KEY},
     log::debug,
-    service::event_log::with_names,
 };
 use cman_ipc::{
     event::{Event, LinkEvent, NodeChange, NodeEvent},
@@ -48,7 +48,7 @@ pub(crate) async fn run(context: Arc<Context>) {
             continue;
         }
         if let Some(why) = monitor.check_quorum(&snapshot.status) {
-            tracing::info!("{}", with_names(&why, &context.configuration.config()));
+            tracing::info!("{why}");
         }
         let own = context.startup.interface.address;
         let link = context.health.first_link(own, context.multicast_group(), &snapshot);
@@ -62,10 +62,11 @@ pub(crate) async fn run(context: Arc<Context>) {
             }
         }
         let (own, failed_paths) = (context.startup.own_node.id, failed_paths(&snapshot.status));
-        context
-            .announcements
-            .announce(own, &context.engine, |it| it.failed_paths = failed_paths)
-            .await;
+        let problems = diagnosis::to_announce(&context, &snapshot);
+        let change =
+            |it: &mut Announcement| (it.failed_paths, it.problems) = (failed_paths, problems);
+        context.announcements.announce(own, &context.engine, change).await;
+        context.health.missing_requests.observe(&context.configuration.config(), &snapshot);
         let changes = monitor.check_disallowed(&snapshot.status);
         for &(node, disallowed) in &changes {
             let state = context.events.membership_log().node_state(node);

@@ -5,7 +5,7 @@ use crate::{
     Error,
     locks::{ListedLock, LockName, MoveTarget},
 };
-use cman_ipc::{ErrorCode, Reply, Request, services::ServiceStatus};
+use cman_ipc::{ErrorCode, Reply, Request, diagnosis::Diagnosis, services::ServiceStatus};
 use cman_types::lock::SERVICE_PREFIX;
 
 impl Connection {
@@ -52,6 +52,20 @@ impl Connection {
             Ok(Reply::Services(services)) => Ok(services),
             Ok(_) => Err(Error::Unexpected),
             Err(error) if error.code() == Some(ErrorCode::Unsupported) => Ok(Vec::new()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// The problems of the cluster, and what its services depend on. A daemon up to release 0.3.0
+    /// has only the sentences in its status, and returns `None`.
+    ///
+    /// # Errors
+    /// Fails without a reply.
+    pub fn diagnosis(&mut self) -> Result<Option<Diagnosis>, Error> {
+        match self.request(Request::Diagnosis) {
+            Ok(Reply::Diagnosis(diagnosis)) => Ok(Some(*diagnosis)),
+            Ok(_) => Ok(None),
+            Err(error) if error.code() == Some(ErrorCode::Unsupported) => Ok(None),
             Err(error) => Err(error),
         }
     }

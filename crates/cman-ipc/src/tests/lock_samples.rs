@@ -3,7 +3,9 @@
 use super::samples::id;
 use crate::{
     Event, EventMessage, Message, Reply, Request,
+    diagnosis::Diagnosis,
     locks::{Hindrance, KeeperEvent, KeeperRequest, ListedLock, LockChange, LockListChunk},
+    problems::{Problem, ProblemCode},
     services::{ServiceEvent, ServiceObstacle, ServiceState, ServiceStatus},
 };
 use cman_types::lock::{LockKind, LockName, LockTerms, MoveTarget};
@@ -26,10 +28,18 @@ pub(super) fn all() -> Vec<Message> {
         Message::Request(Request::LockList { prefix: "service/".into() }),
         Message::Request(Request::LockMove { name, target: MoveTarget::Node(id(300)) }),
         Message::Request(Request::Services),
+        Message::Request(Request::Diagnosis),
+        Message::Reply(Reply::Diagnosis(Box::new(diagnosis()))),
         Message::Reply(Reply::LockList(LockListChunk { requests, last: true })),
         Message::Reply(Reply::Services(vec![service()])),
         Message::Event(EventMessage { at: 5, monotonic_ns: 6, event: service_event() }),
     ]
+}
+
+fn diagnosis() -> Diagnosis {
+    let problem = Problem::new(ProblemCode::NoStandby, "alone").on(id(300)).of_service("web");
+    let problems = vec![problem.advising("; see", "cman why web")];
+    Diagnosis { problems, drained: vec![id(2)], ..Diagnosis::default() }
 }
 
 fn service() -> ServiceStatus {

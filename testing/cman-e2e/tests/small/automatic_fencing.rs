@@ -299,7 +299,7 @@ fn of_two_nodes_only_the_survivor_acts() -> Result<()> {
     })?;
     ensure!(!is_quorate(&fenced.cluster, 2)?, "a node that starts alone acts");
     let advice = fenced.cluster.node(2)?.tool_prints(&["overview"])?;
-    ensure!(advice.contains("run `cman fence confirm n1`"), "{advice}");
+    ensure!(advice.contains("run `cman node confirm-off n1`"), "{advice}");
     fenced.fence_node(2, &["--ack", "n1"])?;
     fenced.cluster.wait_until("it acts", SOON, |cluster| is_quorate(cluster, 2)).map(drop)
 }

@@ -1,0 +1,207 @@
+//! Problems that need an operator. Programs decide by the code, and people read the text.
+
+use crate::ids;
+use cman_types::NodeId;
+use serde::{Deserialize, Serialize};
+
+/// How urgent a problem is.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+pub enum Severity {
+    /// The cluster does its work.
+    Warning,
+    /// Work is not done, or is about to end.
+    Critical,
+}
+
+impl Severity {
+    /// The word in JSON and in metrics.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Warning => "warning",
+            Self::Critical => "critical",
+        }
+    }
+}
+
+macro_rules! codes {
+    ($($code:ident = $name:literal, $severity:ident;)*) => {
+        /// The kind of a problem. It travels as its name, so a later release may add kinds.
+        #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+        #[serde(from = "String", into = "&'static str")]
+        #[non_exhaustive]
+        pub enum ProblemCode {
+            $(#[doc = concat!("`", $name, "` in the manual's list of alarms.")] $code,)*
+        }
+
+        impl ProblemCode {
+            /// All codes of this release.
+            pub const ALL: &[Self] = &[$(Self::$code),*];
+
+            /// The word in JSON, in metrics and in the manual. It never changes.
+            #[must_use]
+            pub const fn name(self) -> &'static str {
+                match self { $(Self::$code => $name,)* }
+            }
+
+            /// The severity of problems of this kind.
+            #[must_use]
+            pub const fn severity(self) -> Severity {
+                match self { $(Self::$code => Severity::$severity,)* }
+            }
+        }
+    };
+}
+
+// Each code is a heading in docs/manual/alarms.md.
+codes! {
+    LinkDown = "link-down", Warning;
+    MulticastBlocked = "multicast-blocked", Warning;
+    PathImpaired = "path-impaired", Warning;
+    AddressFamily = "address-family", Warning;
+    WrongKey = "wrong-key", Warning;
+    RejoinDelayed = "rejoin-delayed", Warning;
+    NodeAbsent = "node-absent", Warning;
+    NodeSilent = "node-silent", Warning;
+    NoQuorum = "no-quorum", Critical;
+    NoVote = "no-vote", Warning;
+    Declaration = "declaration", Warning;
+    VoteChangeIncomplete = "vote-change-incomplete", Warning;
+    WaitsForPartner = "waits-for-partner", Warning;
+    DeviceFailing = "device-failing", Warning;
+    WitnessTrial = "witness-trial", Warning;
+    WitnessNotAsked = "witness-not-asked", Warning;
+    WitnessVoteNew = "witness-vote-new", Warning;
+    WitnessUnreachable = "witness-unreachable", Warning;
+    WitnessDenied = "witness-denied", Warning;
+    WitnessBehind = "witness-behind", Warning;
+    WitnessAtRisk = "witness-at-risk", Warning;
+    WitnessFailing = "witness-failing", Warning;
+    ConfigNotStored = "config-not-stored", Warning;
+    ConfigNeedsRestart = "config-needs-restart", Warning;
+    ConfigOverruled = "config-overruled", Warning;
+    StateNotStored = "state-not-stored", Warning;
+    KeyFileChanged = "key-file-changed", Warning;
+    ClientLimit = "client-limit", Warning;
+    NoRealtime = "no-realtime", Warning;
+    MemoryNotLocked = "memory-not-locked", Warning;
+    EncryptionOff = "encryption-off", Warning;
+    Resetting = "resetting", Critical;
+    FencingOpen = "fencing-open", Warning;
+    FencingFailed = "fencing-failed", Warning;
+    FencingSurvived = "fencing-survived", Warning;
+    GuardMissing = "guard-missing", Warning;
+    FencerFailing = "fencer-failing", Warning;
+    PairUnfenced = "pair-unfenced", Warning;
+    NotFenceable = "not-fenceable", Warning;
+    FormerMachine = "former-machine", Warning;
+    DiskAwaited = "disk-awaited", Warning;
+    ServiceDown = "service-down", Critical;
+    ServiceChanging = "service-changing", Warning;
+    ServiceUnhealthy = "service-unhealthy", Warning;
+    ServiceObstacle = "service-obstacle", Warning;
+    NoStandby = "no-standby", Warning;
+    LockConflict = "lock-conflict", Warning;
+    Other = "other", Warning;
+}
+
+impl ProblemCode {
+    /// Whether such a problem may keep the vote of the witness or the quorum device from a node.
+    #[must_use]
+    pub const fn concerns_arbiter(self) -> bool {
+        matches!(
+            self,
+            Self::DeviceFailing
+                | Self::WitnessTrial
+                | Self::WitnessNotAsked
+                | Self::WitnessVoteNew
+                | Self::WitnessUnreachable
+                | Self::WitnessDenied
+                | Self::WitnessBehind
+                | Self::WitnessFailing
+        )
+    }
+}
+
+/// An unknown name becomes [`ProblemCode::Other`].
+impl From<String> for ProblemCode {
+    fn from(name: String) -> Self {
+        Self::ALL.iter().copied().find(|code| code.name() == name).unwrap_or(Self::Other)
+    }
+}
+
+impl From<ProblemCode> for &'static str {
+    fn from(code: ProblemCode) -> Self {
+        code.name()
+    }
+}
+
+/// One problem. It lasts as long as its cause.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Problem {
+    /// Its kind.
+    pub code: ProblemCode,
+    /// That of its code. It travels too, for clients that do not know the code.
+    pub severity: Severity,
+    /// The node that it concerns.
+    #[serde(with = "ids::maybe_node")]
+    pub node: Option<NodeId>,
+    /// The service that it concerns.
+    pub service: Option<String>,
+    /// What is wrong and what to do, with the names of nodes, and without a final full stop.
+    pub text: String,
+    /// The command that helps. The text states when it is safe.
+    pub command: Option<String>,
+}
+
+impl Problem {
+    /// A problem of the whole cluster.
+    #[must_use]
+    pub fn new(code: ProblemCode, text: impl Into<String>) -> Self {
+        let (severity, text) = (code.severity(), text.into());
+        Self { code, severity, node: None, service: None, text, command: None }
+    }
+
+    /// Sets the node.
+    #[must_use]
+    pub fn on(self, node: impl Into<Option<NodeId>>) -> Self {
+        Self { node: node.into(), ..self }
+    }
+
+    /// Sets the service.
+    #[must_use]
+    pub fn of_service(self, name: &str) -> Self {
+        Self { service: Some(name.to_owned()), ..self }
+    }
+
+    /// Sets the command, and leaves the text as it is.
+    #[must_use]
+    pub fn with_command(self, command: impl Into<String>) -> Self {
+        Self { command: Some(command.into()), ..self }
+    }
+
+    /// Sets the command, and appends it to the text after `lead`, such as `"; see"`.
+    #[must_use]
+    pub fn advising(self, lead: &str, command: impl Into<String>) -> Self {
+        let command = command.into();
+        Self { text: format!("{}{lead} `{command}`", self.text), ..self }.with_command(command)
+    }
+}
+
+/// The command by which an operator states that these nodes are off.
+#[must_use]
+pub fn confirm_off(names: &[String]) -> String {
+    format!("cman node confirm-off {}", names.join(" "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_code_of_a_later_release_is_read() {
+        let read = |name: &str| postcard::from_bytes(&postcard::to_allocvec(name).unwrap());
+        assert_eq!(read("no-standby"), Ok(ProblemCode::NoStandby));
+        assert_eq!(read("invented-later"), Ok(ProblemCode::Other));
+    }
+}

@@ -1,0 +1,78 @@
+//! The part of the configured redundancy that works now, as one node sees it.
+
+use cman_config::{Config, Fencing, GuardConfig};
+use cman_ipc::{
+    diagnosis::Redundancy,
+    fencing::{NodeFencing, Standing},
+    locks::ListedLock,
+};
+use cman_node::{NodeStatus, Status};
+use cman_types::{NodeId, NodeSet};
+use cman_verdict::planned;
+
+/// `locks` are the requests for services. `arbiter_works`: whether no member has a problem with the
+/// witness or the quorum device.
+#[must_use]
+pub fn redundancy(
+    config: &Config,
+    fencing: &Fencing,
+    status: &Status,
+    locks: &[ListedLock],
+    arbiter_works: bool,
+) -> Redundancy {
+    let staying = || status.nodes.iter().filter(|node| node.member.is_some() && !node.leaving);
+    let members: NodeSet = staying().map(|node| node.id).collect();
+    let votes = &status.view_votes;
+    let device = if arbiter_works { votes.device } else { 0 };
+    let mut facts = planned::redundancy(config, fencing, &members, &votes.majorities, device);
+    //
+    let voters = facts.counts.iter_mut().flat_map(|it| members.iter().zip(&mut it.votes));
+    voters.filter(|(node, _)| votes.abstaining.contains(*node)).for_each(|(_, votes)| *votes = 0);
+    let is_fenceable = |it: &&NodeStatus| {
+        planned::is_fenceable(config, fencing, it.id, guard_ms(it, config).is_some())
+    };
+    facts.fenceable = staying().filter(is_fenceable).map(|node| node.id).collect();
+    // FR-12
+    let fences = |it: &&NodeStatus| it.presence.service.as_ref().is_some_and(|it| it.is_empty());
+    facts.fencers = staying().filter(fences).map(|node| node.id).collect();
+    let is_held_back = holds_fenced_work_back(config, status);
+    // FR-15
+    let lacks_storage = |node: NodeId| {
+        fencing.is_unfenced_at_start(node)
+            && status.fencing.of(node).is_some_and(|it| it.is_fenced_member)
+    };
+    for service in &mut facts.services {
+        let requests = locks.iter().filter(|it| it.terms.name.service() == Some(&service.name));
+        let requests = requests.filter(|it| it.terms.is_candidate);
+        service.holder = requests.clone().find(|it| it.token.is_some()).map(|it| it.node);
+        let may_start = |node| !service.needs_fencing || !is_held_back && !lacks_storage(node);
+        let ready: NodeSet = requests
+            .filter(|it| it.token.is_some() || may_start(it.node))
+            .map(|it| it.node)
+            .collect();
+        service.candidates.retain(|node| ready.contains(*node));
+    }
+    facts
+}
+
+/// Whether fenced work could not start elsewhere, even if its holder were fenced (LK-05, FR-16,
+/// FR-18).
+fn holds_fenced_work_back(config: &Config, status: &Status) -> bool {
+    let is_open = |it: &&NodeFencing| {
+        it.standing == Standing::Lost
+            || it.standing == Standing::Unknown && !status.fencing.is_settled
+    };
+    let mut open = status.fencing.nodes.iter().filter(is_open);
+    open.any(|it| config.node(it.node).is_some_and(|node| !node.votes_only))
+        || !status.former_machines.is_empty()
+        || !status.awaited_disks.is_empty()
+}
+
+/// The promise of the guard of a node. It counts only if the guard follows the configuration in
+/// force (FR-09).
+#[must_use]
+pub fn guard_ms(node: &NodeStatus, config: &Config) -> Option<u32> {
+    let guard = node.presence.guard?;
+    let in_force = config.guard.as_ref().map(GuardConfig::digest);
+    (guard.settings.is_none() || guard.settings == in_force).then_some(guard.within_ms)
+}
