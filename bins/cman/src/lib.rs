@@ -1,31 +1,33 @@
 //! The administrator's program. Its commands are the functions of this crate, and the name under
 //! which it was started selects the command line that leads to them.
 //!
-//! | module | content | classic name |
+//! | layer | module | content |
 //! |---|---|---|
-//! | [`verbs`] | the command line of `cman`, which leads to all commands | |
-//! | [`cluster`] | starts, shows and changes the running cluster | `cman_tool` |
-//! | [`config`] | changes, checks and explains the configuration | `ccs_tool`, `ccs_config_validate` |
-//! | [`fencing`] | fences nodes | `fence_node` |
-//! | [`locks`] | runs commands under locks, and lists locks | |
-//! | [`service`] | adds, moves and stops services | |
-//! | [`witness`] | sets up and shows the deciding vote on storage | |
-//! | [`terminal`] | questions, secrets and keys from a person | |
+//! | command lines | [`verbs`] | `cman`, which leads to all commands |
+//! | | [`classic`] | `cman_tool`, `ccs_tool`, `ccs_config_validate` and `fence_node` |
+//! | commands | [`cluster`] | starts, shows and changes the running cluster |
+//! | | [`config`] | changes, checks and explains the configuration |
+//! | | [`fencing`] | fences nodes |
+//! | | [`locks`] | runs commands under locks, and lists locks |
+//! | | [`service`] | adds, moves and stops services |
+//! | | [`witness`] | sets up and shows the deciding vote on storage |
+//! | input and output | [`ui`] | results, messages, questions and times |
 //!
 //! The package has one executable, and symbolic links for the other names. Cargo makes no links, so
 //! `src/bin` has a target for each name.
 #![forbid(unsafe_code)]
 
+mod classic;
 mod cluster;
 mod config;
 mod fencing;
 mod locks;
 mod service;
-mod terminal;
+mod ui;
 mod verbs;
 mod witness;
 
-use cman_cli::spelling;
+use crate::ui::output;
 use std::{
     env,
     ffi::OsStr,
@@ -38,11 +40,11 @@ use std::{
 type Program = (&'static str, fn() -> ExitCode);
 
 const PROGRAMS: &[Program] = &[
-    (spelling::CMAN, verbs::main),
-    ("cman_tool", cluster::cman_tool::main),
-    ("ccs_tool", config::ccs_tool::main),
-    ("ccs_config_validate", config::ccs_tool::main),
-    ("fence_node", fencing::fence_node::main),
+    (output::CMAN, verbs::main),
+    ("cman_tool", classic::cman_tool::main),
+    ("ccs_tool", classic::ccs_tool::main),
+    ("ccs_config_validate", classic::ccs_tool::main),
+    ("fence_node", classic::fence_node::main),
     (locks::supervisor::NAME, locks::supervisor::main),
 ];
 
@@ -60,7 +62,7 @@ pub fn main(built_as: &str) -> ExitCode {
     let program = links.find_map(|link| named(link.file_name()?));
     let program = program.or_else(|| named(built_as.as_ref()));
     let Some((name, main)) = program else { return ExitCode::FAILURE };
-    spelling::set_program(name);
+    output::set_program(name);
     main()
 }
 

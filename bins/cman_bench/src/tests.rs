@@ -159,7 +159,7 @@ fn missing_messages_are_a_failure_with_their_number() {
     assert_eq!(failure, "fewer than 2 members were in the group for 500 ms");
     let dir = tempfile::tempdir().unwrap();
     let failure = run(dir.path(), "receive --group g --count 1").unwrap_err().to_string();
-    assert!(failure.contains("not running") && failure.contains("cman_tool join"), "{failure}");
+    assert!(failure.contains("not running") && failure.contains("cman start"), "{failure}");
 }
 
 #[test]

@@ -1,6 +1,5 @@
 //! Why a tool ends before its work is done.
 
-use crate::spelling::respelled;
 use cman_client::{Error, ipc::paths};
 use cman_config::Diagnostics;
 use cman_edit::EditError;
@@ -11,6 +10,9 @@ use std::fmt;
 /// The exit status of a tool that was refused, failed, or was used wrongly.
 pub const FAILED: u8 = 1;
 
+const CLASSIC_START: &str = "Start it with `cman_tool join` or `systemctl start cman`; if it uses \
+                             another run directory, name that with --run-dir.";
+
 /// Why a tool ends before its work is done.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Failure {
@@ -18,6 +20,8 @@ pub struct Failure {
     pub sentence: String,
     /// Advice for the operator. May be empty.
     pub advice: String,
+    /// The advice of the classic tools, if it names other commands.
+    pub classic_advice: Option<String>,
     /// The exit status.
     pub status: u8,
     /// Whether no daemon runs in the default run directory.
@@ -45,6 +49,24 @@ impl Failure {
         Self { status, ..Self::default() }
     }
 
+    /// Replaces the advice, also for the classic tools.
+    #[must_use]
+    pub fn with_advice(self, advice: impl Into<String>) -> Self {
+        Self { advice: advice.into(), classic_advice: None, ..self }
+    }
+
+    /// Adds the advice that the classic tools give instead. Scripts may compare it.
+    #[must_use]
+    pub fn with_classic_advice(self, advice: impl Into<String>) -> Self {
+        Self { classic_advice: Some(advice.into()), ..self }
+    }
+
+    /// The failure as a classic tool reports it.
+    #[must_use]
+    pub fn into_classic(self) -> Self {
+        Self { advice: self.classic_advice.unwrap_or(self.advice), classic_advice: None, ..self }
+    }
+
     /// Whether the tool prints nothing about it.
     #[must_use]
     pub const fn is_silent(&self) -> bool {
@@ -54,10 +76,10 @@ impl Failure {
     /// The object that `--json` prints.
     #[must_use]
     pub fn json(&self) -> Value {
-        let error = respelled(&self.sentence);
+        let error = &self.sentence;
         match self.advice.as_str() {
             "" => json!({ "error": error }),
-            advice => json!({ "error": error, "advice": respelled(advice) }),
+            advice => json!({ "error": error, "advice": advice }),
         }
     }
 }
@@ -74,7 +96,9 @@ impl From<Error> for Failure {
         // In another run directory the text must name it.
         let is_not_running = matches!(&error, Error::NotRunning { socket } | Error::Stale { socket }
             if socket.starts_with(paths::RUN_DIR));
-        Self { is_not_running, ..Self::new(error.to_string(), error.advice()) }
+        let lacks_daemon = matches!(error, Error::NotRunning { .. } | Error::Stale { .. });
+        let classic_advice = lacks_daemon.then(|| CLASSIC_START.to_owned());
+        Self { classic_advice, is_not_running, ..Self::new(error.to_string(), error.advice()) }
     }
 }
 

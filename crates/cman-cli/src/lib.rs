@@ -6,7 +6,6 @@ pub mod arguments;
 pub mod background_log;
 mod failure;
 pub mod fence_agent;
-pub mod spelling;
 
 pub use failure::{FAILED, Failure};
 
@@ -24,5 +23,5 @@ pub fn print(data: impl AsRef<[u8]>) -> io::Result<()> {
 
 /// Prints a line for people on standard error. If that is closed, the exit status must be enough.
 pub fn message(line: &str) {
-    let _lost = writeln!(io::stderr().lock(), "{}", spelling::respelled(line));
+    let _lost = writeln!(io::stderr().lock(), "{line}");
 }

@@ -138,7 +138,7 @@ impl Error {
     pub fn advice(&self) -> String {
         match self {
             Self::NotRunning { .. } | Self::Stale { .. } => {
-                "Start it with `cman_tool join` or `systemctl start cman`; if it uses another run \
+                "Start it with `cman start` or `systemctl start cman`; if it uses another run \
                  directory, name that with --run-dir."
                     .to_owned()
             }

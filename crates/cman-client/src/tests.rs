@@ -72,7 +72,7 @@ fn missing_socket_is_explained() {
             error.to_string(),
             format!("The cluster daemon is not running: there is no {}.", socket.display())
         );
-        assert!(error.advice().contains("cman_tool join"));
+        assert!(error.advice().contains("cman start"));
     }
 }
 

@@ -20,7 +20,7 @@ pub const LINE_BYTES_MAX: usize = 1024;
 pub enum LineError {
     /// It is another text.
     #[error(
-        "This is not an invitation.\nGive the line that `cman_tool invite` printed on a member: it \
+        "This is not an invitation.\nGive the line that `cman invite` printed on a member: it \
          begins with {WORD}."
     )]
     OtherText,

@@ -16,6 +16,7 @@ pub mod health;
 pub mod history;
 pub mod output;
 pub mod services;
+pub mod table;
 pub mod time;
 pub mod troubles;
 

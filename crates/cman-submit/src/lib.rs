@@ -144,7 +144,7 @@ impl Cluster {
                 let (bytes, is_file) = self.compared_with_file(bytes);
                 let notice = format!(
                     "{name} on this node is not the configuration in force, which is used here: \
-                     see `ccs_tool diff {name}`."
+                     see `cman config diff {name}`."
                 );
                 (bytes, (!is_file).then_some(notice))
             }

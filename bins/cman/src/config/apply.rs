@@ -1,6 +1,7 @@
 //! `cman config apply`: a file that states how the configuration should be.
 
-use super::{answer::Answer, change, cli::Files, compare, explain_distance::warning_of_change};
+use super::{change, compare, explain_distance::warning_of_change, options::Files};
+use crate::ui::Answer;
 use cman_cli::Failure;
 use cman_config::Parsed;
 use cman_edit::EditableFile;

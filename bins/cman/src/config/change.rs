@@ -1,34 +1,27 @@
 //! Changes a configuration: reads it, changes it, checks the result, writes it, and reports.
 
-use crate::config::{
-    answer::Answer,
-    check,
-    cli::{AddNode, Files, Named},
-    explain_distance::warning_of_change,
-    files,
+use crate::{
+    config::{check, explain_distance::warning_of_change, files, options::Files},
+    ui::Answer,
 };
-use cman_cli::{Failure, spelling};
-use cman_edit::{EditError, EditableFile, Edited, FenceUse, NewNode};
+use cman_cli::Failure;
+use cman_edit::{EditError, EditableFile, Edited};
 use cman_submit::{Cluster, Submitted};
 use serde_json::{Value, json};
 
-/// `ccs_tool addnode`.
-pub(crate) fn add_node(cluster: &Cluster, args: &AddNode) -> Result<Answer, Failure> {
-    let fence = args.fence.as_ref().map(|device| FenceUse { device, options: &args.options });
-    let (id, votes, altname) = (args.nodeid, args.votes, args.altname.as_deref());
-    let votes_only = args.votes_only;
-    let node = NewNode { name: &args.name, id, votes, votes_only, altname, fence };
-    run(cluster, &args.files, |file| cman_edit::add_node(file, &node))
-}
-
-/// `ccs_tool delnode`.
-pub(crate) fn remove_node(cluster: &Cluster, args: &Named, force: bool) -> Result<Answer, Failure> {
-    let remove = || run(cluster, &args.files, |file| cman_edit::remove_node(file, &args.name));
+/// Removes a node. With `force`, its daemon is ended if it refuses.
+pub(crate) fn remove_node(
+    cluster: &Cluster,
+    files: &Files,
+    name: &str,
+    force: bool,
+) -> Result<Answer, Failure> {
+    let remove = || run(cluster, files, |file| cman_edit::remove_node(file, name));
     // The node itself refuses if programs there need the cluster, or if it does not answer.
-    let refused_there = format!(": {}: ", args.name);
+    let refused_there = format!(": {name}: ");
     match remove() {
         Err(refusal) if force && refusal.to_string().contains(&refused_there) => {
-            cluster.end_node(&args.name)?;
+            cluster.end_node(name)?;
             remove()
         }
         result => result,
@@ -51,7 +44,7 @@ pub(crate) fn run(
 /// Reads the configuration to change.
 pub(crate) fn read(cluster: &Cluster, files: &Files) -> Result<EditableFile, Failure> {
     let of_this_node = files.quietly.then(|| cluster.file());
-    files::named_or_present(cluster, files.input.file.as_deref().or(of_this_node))
+    files::named_or_present(cluster, files.input.as_deref().or(of_this_node))
 }
 
 /// Checks the changed configuration, and writes it where it belongs.
@@ -101,12 +94,11 @@ pub(crate) fn finish(
         "messages": messages,
         "diagnostics": new.iter().copied().map(check::problem_json).collect::<Value>(),
         "document": written.document.as_ref().map(EditableFile::text),
+        "changed": true,
     });
     messages.extend(new.into_iter().map(check::problem_text));
     let text = written.document.as_ref().map(EditableFile::bytes).unwrap_or_default();
-    let answer = Answer { messages, ..Answer::new(text, json) };
-    // Scripts of `ccs_tool` may take the key itself for the sign that nothing was changed.
-    Ok(if spelling::is_classic() { answer } else { answer.with_key("changed", true.into()) })
+    Ok(Answer { messages, ..Answer::new(text, json) })
 }
 
 /// The result of a change that was not needed.
@@ -131,7 +123,7 @@ fn write(
     old: &EditableFile,
     new: &[u8],
 ) -> Result<Written, Failure> {
-    let input = files.input.file.as_deref();
+    let input = files.input.as_deref();
     let output = files.output.as_deref().or(input);
     let mut written = Written { file: old.name().to_owned(), submitted: None, document: None };
     match output {

@@ -1,6 +1,6 @@
 //! `ccs_tool check`: validates a file without a daemon.
 
-use crate::config::{answer::Answer, files};
+use crate::{config::files, ui::Answer};
 use cman_cli::Failure;
 use cman_config::{Diagnostic, Diagnostics, Parsed, Severity, combinations};
 use serde_json::{Value, json};

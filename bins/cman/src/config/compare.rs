@@ -1,6 +1,9 @@
 //! `ccs_tool diff`: what is different in two configurations.
 
-use crate::config::{answer::Answer, cli::Diff, files};
+use crate::{
+    config::{files, options::Diff},
+    ui::Answer,
+};
 use cman_cli::Failure;
 use cman_edit::Difference;
 use cman_submit::Cluster;

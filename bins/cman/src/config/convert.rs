@@ -1,6 +1,7 @@
 //! Converts from and to `corosync.conf`.
 
-use super::{answer::Answer, cli::Convert, files};
+use super::files;
+use crate::ui::Answer;
 use cman_cli::Failure;
 use cman_config::Parsed;
 use cman_edit::{Converted, EditableFile, NotConverted, from_corosync, to_corosync};
@@ -13,20 +14,28 @@ use std::{io::ErrorKind, path::Path};
 ///
 /// # Errors
 /// The configuration cannot be read or used, or the result not be written.
-pub(crate) fn run(cluster: &Cluster, args: &Convert) -> Result<Answer, Failure> {
-    let file = files::named_or_present(cluster, args.file.as_deref())?;
+pub(crate) fn run(
+    cluster: &Cluster,
+    file: Option<&Path>,
+    output: Option<&Path>,
+) -> Result<Answer, Failure> {
+    let file = files::named_or_present(cluster, file)?;
     let conversion =
         if is_xml(&file) { Conversion::to_corosync(&file)? } else { Conversion::to_cman(&file)? };
-    conversion.write(args.output.as_deref())
+    conversion.write(output)
 }
 
 /// Makes a `corosync.conf` of a `cluster.conf`.
 ///
 /// # Errors
 /// As for [`run`].
-pub(crate) fn export(cluster: &Cluster, args: &Convert) -> Result<Answer, Failure> {
-    let file = files::named_or_present(cluster, args.file.as_deref())?;
-    Conversion::to_corosync(&file)?.write(args.output.as_deref())
+pub(crate) fn export(
+    cluster: &Cluster,
+    file: Option<&Path>,
+    output: Option<&Path>,
+) -> Result<Answer, Failure> {
+    let file = files::named_or_present(cluster, file)?;
+    Conversion::to_corosync(&file)?.write(output)
 }
 
 /// Makes the file of this node, or `output`, of a `corosync.conf` or of an old `cluster.conf`. The

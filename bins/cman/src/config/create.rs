@@ -1,6 +1,9 @@
 //! `ccs_tool create`: a new configuration.
 
-use crate::config::{answer::Answer, check, cli::Create, files};
+use crate::{
+    config::{check, files, options::Create},
+    ui::Answer,
+};
 use cman_cli::Failure;
 use cman_config::{Severity, escape};
 use cman_edit::{AUTOMATIC_FENCING, NEW_JOIN_DELAY};

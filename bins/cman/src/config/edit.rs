@@ -1,6 +1,9 @@
 //! `ccs_tool edit` and `ccs_tool update`: a configuration that an operator wrote.
 
-use crate::config::{answer::Answer, change, cli::Files, files};
+use crate::{
+    config::{change, files, options::Files},
+    ui::Answer,
+};
 use cman_cli::Failure;
 use cman_edit::{EditableFile, Edited};
 use cman_io::replace_file;
@@ -48,10 +51,13 @@ pub(crate) fn edit(cluster: &Cluster, files: &Files) -> Result<Answer, Failure> 
     result.map_err(|failure| {
         let draft = draft.display();
         let Files { input, output, quietly, .. } = files;
-        let is_for_cluster = input.file.is_none() && output.is_none() && !quietly;
-        let advice = format!(": correct it, and run `ccs_tool update {draft}`");
-        let advice = if is_for_cluster { advice } else { String::new() };
-        Failure::of(format!("{failure}\nYour text is in {draft}{advice}."))
+        let is_for_cluster = input.is_none() && output.is_none() && !quietly;
+        let advising = |command: &str| {
+            let advice = format!(": correct it, and run `{command} {draft}`");
+            let advice = if is_for_cluster { advice } else { String::new() };
+            Failure::of(format!("{failure}\nYour text is in {draft}{advice}."))
+        };
+        advising("cman config apply").with_classic_advice(advising("ccs_tool update").advice)
     })
 }
 

@@ -1,13 +1,15 @@
 //! `ccs_tool explain`: which losses and partitions the cluster survives, and how long detection
 //! takes.
 
-use crate::config::{
-    answer::Answer,
-    check::counted,
-    cli::Explain,
-    explain_distance::Farthest,
-    explain_fencing, files,
-    survival::{Electorate, Fate},
+use crate::{
+    config::{
+        check::counted,
+        explain_distance::Farthest,
+        explain_fencing, files,
+        options::Explain,
+        survival::{Electorate, Fate},
+    },
+    ui::Answer,
 };
 use cman_cli::Failure;
 use cman_config::{Config, GuardConfig, Parsed, shown};

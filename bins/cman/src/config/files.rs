@@ -1,5 +1,6 @@
 //! Reads and writes the files that commands name. `-` is standard input or output.
 
+use crate::ui::output;
 use cman_cli::Failure;
 use cman_edit::EditableFile;
 use cman_io::replace_file;
@@ -39,7 +40,7 @@ pub(crate) fn named_or_present(
 ) -> Result<EditableFile, Failure> {
     let Some(file) = file else {
         let present = cluster.configuration()?;
-        present.notice.iter().for_each(|notice| cman_cli::message(notice));
+        present.notice.iter().for_each(|notice| output::message(notice));
         return Ok(present.config);
     };
     editable(file)

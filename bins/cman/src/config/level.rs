@@ -1,6 +1,9 @@
 //! `cman config level`.
 
-use crate::config::{answer::Answer, change, cli::Files, files};
+use crate::{
+    config::{change, files, options::Files},
+    ui::Answer,
+};
 use cman_cli::Failure;
 use cman_submit::Cluster;
 use cman_types::FeatureLevel;

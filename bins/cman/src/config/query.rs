@@ -1,13 +1,13 @@
 //! `ccs_tool query`: what an XPath expression selects.
 
-use crate::config::{answer::Answer, cli::Query, files};
+use crate::{config::files, ui::Answer};
 use cman_cli::Failure;
 use cman_edit::EditableFile;
 use cman_submit::Cluster;
 use core::{fmt::Display, ops::Range};
 use roxmltree::Document;
 use serde_json::json;
-use std::{collections::HashMap, thread};
+use std::{collections::HashMap, path::Path, thread};
 use sxd_document::{
     Package,
     dom::{self, Element},
@@ -23,16 +23,20 @@ const STACK_BYTES: usize = 256 << 20;
 ///
 /// # Errors
 /// The configuration cannot be read, or an expression is wrong or selects nothing.
-pub(crate) fn run(cluster: &Cluster, args: &Query) -> Result<Answer, Failure> {
-    let file = files::named_or_present(cluster, args.input.file.as_deref())?;
-    let too_long = args.expressions.iter().find(|it| it.len() > EXPRESSION_BYTES_MAX);
+pub(crate) fn run(
+    cluster: &Cluster,
+    file: Option<&Path>,
+    expressions: &[String],
+) -> Result<Answer, Failure> {
+    let file = files::named_or_present(cluster, file)?;
+    let too_long = expressions.iter().find(|it| it.len() > EXPRESSION_BYTES_MAX);
     if too_long.is_some() {
         return Err(Failure::of(format!(
             "an expression has more than {EXPRESSION_BYTES_MAX} bytes; ask for less at once"
         )));
     }
     let values = thread::scope(|scope| {
-        let evaluate = || evaluate(&file, &args.expressions);
+        let evaluate = || evaluate(&file, expressions);
         let thread = thread::Builder::new().stack_size(STACK_BYTES).spawn_scoped(scope, evaluate);
         let thread =
             thread.map_err(|error| Failure::of(format!("cannot start a thread: {error}")))?;

@@ -1,15 +1,17 @@
 //! Runs an agent for a device, and reports it. All requests use this.
 
-use crate::fencing::{
-    agent::{Outcome, Run, Supervisor, is_installed, missing},
-    cli::Cli,
-    description::Description,
-    messages::Messages,
-    printed::Printed,
-    report::{Report, StepReport},
-    signals::Signals,
-    target::Target,
-    time_limit::{LIMIT_MIN, limit_of},
+use crate::{
+    fencing::{
+        agent::{Outcome, Run, Supervisor, is_installed, missing},
+        description::Description,
+        printed::Printed,
+        report::{Report, StepReport},
+        request::{Origin, Request},
+        signals::Signals,
+        target::Target,
+        time_limit::{LIMIT_MIN, limit_of},
+    },
+    ui::messages::Messages,
 };
 use cman_cli::fence_agent::ONLY_ABSENT_ENV;
 use cman_client::ipc::paths::RUN_DIR_ENV;
@@ -27,7 +29,7 @@ const DESCRIPTION_TIMEOUT: Duration = Duration::from_secs(10);
 /// Everything that work on a node needs.
 #[derive(Debug)]
 pub(crate) struct Work<'a> {
-    pub(crate) cli: &'a Cli,
+    pub(crate) request: &'a Request,
     pub(crate) target: &'a Target,
     pub(crate) signals: &'a Signals,
     pub(crate) messages: &'a Messages,
@@ -60,7 +62,7 @@ impl Work<'_> {
         device: &FenceDevice,
         supervisor: &mut dyn Supervisor,
     ) -> Outcome {
-        let mut variables = vec![(RUN_DIR_ENV, self.cli.run_dir.as_os_str())];
+        let mut variables = vec![(RUN_DIR_ENV, self.request.run_dir.as_os_str())];
         variables.extend(supervisor.is_victim_absent().then_some((ONLY_ABSENT_ENV, "1".as_ref())));
         let input = input(device, &self.target.node.name, step.action.as_deref());
         let run = Run {
@@ -69,11 +71,11 @@ impl Work<'_> {
             variables: &variables,
             input: &input,
             with_errors: true,
-            limit: self.cli.timeout.map_or(LIMIT_MIN, Duration::from_secs),
+            limit: self.request.timeout.unwrap_or(LIMIT_MIN),
         };
         let start = Instant::now();
         // Most agents end long before their description would matter.
-        let longer = || match self.cli.timeout {
+        let longer = || match self.request.timeout {
             Some(_) => run.limit,
             None => limit_of(device, describe(device, self.signals).as_ref()),
         };
@@ -89,7 +91,10 @@ impl Work<'_> {
         step.end(&outcome, without_secrets(&printed, device), start.elapsed());
         let is_answer = step.action.as_deref() == Some("status")
             && matches!(&outcome, Outcome::Ended(status) if status.code() == Some(2));
-        if (!outcome.is_success() && !is_answer) || self.cli.verbose || self.cli.automatic {
+        if (!outcome.is_success() && !is_answer)
+            || self.request.verbose
+            || self.request.origin == Origin::Automatic
+        {
             self.messages.write(&step.message());
         }
         if matches!(&outcome, Outcome::NotStarted(error) if error.kind() == ErrorKind::NotFound) {

@@ -3,13 +3,12 @@
 use super::{
     agent_runs::Work,
     claim,
-    cli::Cli,
-    messages::Messages,
     report::{Report, StepReport},
+    request::Request,
     signals::{self, Signals},
     target::{self, NO_METHOD, Prefer, Target},
 };
-use crate::cluster::{deadline::Deadline, progress::Progress};
+use crate::ui::{deadline::Deadline, messages::Messages, progress::Progress};
 use cman_cli::{Failure, background_log};
 use cman_config::{FenceDevice, GUARD_AGENT, NodeConfig, Parsed};
 use cman_replicated::fencing::Standing;
@@ -43,11 +42,11 @@ impl Tested {
 /// # Errors
 /// A node is unknown, or there is nothing to test.
 pub(crate) fn devices(
-    cli: &Cli,
+    request: &Request,
     names: &[String],
     device: Option<&str>,
 ) -> Result<Tested, Failure> {
-    let parsed = target::read(cli)?;
+    let parsed = target::read(request)?;
     let Parsed { config, fencing, .. } = &parsed;
     let named = names.iter().map(|name| target::node(config, name, Prefer::Name));
     let mut nodes = named.collect::<Result<Vec<_>, _>>()?;
@@ -58,17 +57,17 @@ pub(crate) fn devices(
         return Err(Failure::new("No node has a fence method.", NO_METHOD));
     }
     let is_meant = |found: &FenceDevice| device.is_none_or(|name| found.name() == name);
-    ask(cli, &parsed, &nodes, device.map(|_| &is_meant as &dyn Fn(&FenceDevice) -> bool))
+    ask(request, &parsed, &nodes, device.map(|_| &is_meant as &dyn Fn(&FenceDevice) -> bool))
 }
 
 /// Waits until the guard of each working member holds its watchdog, and tests their methods.
 ///
 /// # Errors
 /// No daemon runs.
-pub(crate) fn guards(cli: &Cli, deadline: Deadline) -> Result<Tested, Failure> {
-    let parsed = target::read(cli)?;
-    let mut daemon = claim::connect(&cli.run_dir)?;
-    let progress = Progress::new(cli.json);
+pub(crate) fn guards(request: &Request, deadline: Deadline) -> Result<Tested, Failure> {
+    let parsed = target::read(request)?;
+    let mut daemon = claim::connect(&request.run_dir)?;
+    let progress = Progress::new(request.json);
     progress.set_message("Waiting until the guard of each node holds its watchdog");
     let status = loop {
         let status = daemon.fencing_status()?;
@@ -93,20 +92,20 @@ pub(crate) fn guards(cli: &Cli, deadline: Deadline) -> Result<Tested, Failure> {
             None => problems.push(format!("{name} is absent, so its guard was not tested.")),
         }
     }
-    let mut tested = ask(cli, &parsed, &armed, Some(&|device| device.agent() == GUARD_AGENT))?;
+    let mut tested = ask(request, &parsed, &armed, Some(&|device| device.agent() == GUARD_AGENT))?;
     tested.problems.extend(problems);
     Ok(tested)
 }
 
 /// Asks the devices of each node for its state. `only` selects methods by one of their devices.
 fn ask(
-    cli: &Cli,
+    request: &Request,
     parsed: &Parsed,
     nodes: &[&NodeConfig],
     only: Option<&dyn Fn(&FenceDevice) -> bool>,
 ) -> Result<Tested, Failure> {
     let signals = &Signals::catch().map_err(signals::unhandled)?;
-    let messages = &Messages { print: !cli.json, log: false };
+    let messages = &Messages { print: !request.json, log: false };
     let mut tested = Tested::default();
     for node in nodes {
         if signals.interrupt(Duration::ZERO).map_err(signals::unhandled)? {
@@ -114,7 +113,7 @@ fn ask(
         }
         let (mut target, report) = (Target::of(parsed, node), Report::new(node, false));
         only.into_iter().for_each(|is_meant| target.keep_methods_with(is_meant));
-        let mut work = Work { cli, target: &target, signals, messages, caller: None, report };
+        let mut work = Work { request, target: &target, signals, messages, caller: None, report };
         let result = work.status().and_then(|()| check_state(&work));
         let mut report = work.report;
         (report.request, report.done) = ("status", result.is_ok());

@@ -44,7 +44,7 @@ impl<'a> Work<'a> {
         self.report.text = format!("{name} was fenced by {agents} (method {}).\n", method.name);
         self.report.method = Some(method.name.clone());
         let fencing =
-            Fencing::now(target.node.id, claim.period(), agents, self.cli.run_dir.clone());
+            Fencing::now(target.node.id, claim.period(), agents, self.request.run_dir.clone());
         if self.caller.is_some() {
             self.report.claim = claim.held;
             self.report.unrecorded = Some(fencing);
@@ -189,14 +189,16 @@ impl<'a> Work<'a> {
             " If {name} is certainly off, `dlm_tool fence_ack {id}` lets the lock manager continue \
              without it."
         );
-        Failure::new(
-            format!("{name} is not fenced: no method succeeded."),
+        let acknowledge = if has_lockspace() { acknowledge } else { String::new() };
+        let advice = |command: &str| {
             format!(
-                "Solve the problems that are reported; `fence_node --status {name}` tries the \
-                 devices and fences nothing.{}",
-                if has_lockspace() { acknowledge } else { String::new() }
-            ),
-        )
+                "Solve the problems that are reported; `{command} {name}` tries the devices and \
+                 fences nothing.{acknowledge}"
+            )
+        };
+        let sentence = format!("{name} is not fenced: no method succeeded.");
+        Failure::new(sentence, advice("cman fence test"))
+            .with_classic_advice(advice("fence_node --status"))
     }
 
     /// Reports the fencing to the daemon. The node is fenced also if this fails.

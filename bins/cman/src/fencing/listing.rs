@@ -1,7 +1,7 @@
 //! `cman fence list`: the methods of each node.
 
-use super::{cli::Cli, target};
-use crate::config::answer::Answer;
+use super::{request::Request, target};
+use crate::ui::Answer;
 use cman_cli::Failure;
 use cman_config::{FenceDevice, FenceMethod, NodeConfig, Parsed};
 use cman_overview::events::one_line;
@@ -11,8 +11,8 @@ use serde_json::{Map, Value, json};
 ///
 /// # Errors
 /// The configuration cannot be used.
-pub(crate) fn run(cli: &Cli) -> Result<Answer, Failure> {
-    let Parsed { config, fencing, .. } = target::read(cli)?;
+pub(crate) fn run(request: &Request) -> Result<Answer, Failure> {
+    let Parsed { config, fencing, .. } = target::read(request)?;
     let is_automatic = fencing.automatic.is_some();
     let mut lines =
         vec![format!("Automatic fencing is {}.", if is_automatic { "on" } else { "off" })];

@@ -2,9 +2,7 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | [`fence_node`] | the program of this name |
-//! | [`cli`] | the command line |
-//! | [`agent_options`] | this program as a fence agent |
+//! | [`request`] | what is to be done, and how |
 //! | [`perform`] | carries out a request for one node |
 //! | [`listing`], [`device_test`] | show and test the methods of all nodes |
 //! | [`target`] | the configuration, and the node to fence |
@@ -16,36 +14,31 @@
 //! | [`record`] | reports a fencing to the daemon |
 //! | [`claim`] | one program at a time fences a node, while the decision holds |
 //! | [`requests`] | an administrator or a program wants a node fenced |
-//! | [`service`] | fences lost nodes without a request, and checks the devices |
+//! | [`automatic`] | fences lost nodes without a request, and checks the devices |
 //! | [`pacemaker`] | the command that sets Pacemaker up |
-//! | [`afterwards`] | what is left to do when this program has ended as an agent |
-//! | [`report`], [`messages`] | results and messages |
+//! | [`report`] | the result of a request |
 
-mod afterwards;
 pub(crate) mod agent;
-mod agent_options;
 mod agent_runs;
+pub(crate) mod automatic;
 mod claim;
-pub(crate) mod cli;
 mod description;
 pub(crate) mod device_test;
 mod fence;
-pub(crate) mod fence_node;
 pub(crate) mod listing;
-mod messages;
 pub(crate) mod pacemaker;
 pub(crate) mod perform;
 mod plan;
 mod printed;
 mod process_group;
 pub(crate) mod record;
-mod report;
+pub(crate) mod report;
+pub(crate) mod request;
 mod requests;
-mod service;
 mod signals;
 mod status;
-mod target;
+pub(crate) mod target;
 #[cfg(test)]
 mod test_support;
-mod time_limit;
+pub(crate) mod time_limit;
 mod unfence;

@@ -2,7 +2,7 @@
 
 use crate::fencing::{
     agent_runs::describe,
-    cli::Cli,
+    request::Request,
     signals::{self, Signals},
     target::{self, NO_METHOD},
     time_limit::limit_of,
@@ -13,9 +13,9 @@ use cman_replicated::fencing::CLAIM_TIMEOUT;
 use std::{collections::BTreeMap, time::Duration};
 
 /// Pacemaker ends an agent after 60 s by default, which is before its second method.
-pub(crate) fn command(cli: &Cli) -> Result<String, Failure> {
+pub(crate) fn command(request: &Request) -> Result<String, Failure> {
     let signals = &Signals::catch().map_err(signals::unhandled)?;
-    let Parsed { config, fencing, .. } = target::read(cli)?;
+    let Parsed { config, fencing, .. } = target::read(request)?;
     let mut descriptions = BTreeMap::new();
     let mut time_of = |device: &FenceDevice| {
         let description = descriptions.entry(device.agent().to_owned());

@@ -1,122 +1,72 @@
 //! Carries out a request for one node, and reports its result.
 
 use super::{
-    afterwards,
-    agent_options::Request,
     agent_runs::Work,
-    cli::Cli,
-    messages::Messages,
-    record::Fencing,
     report::Report,
+    request::{Action, Origin, Request},
     signals::{self, Signals},
     target::{Prefer, Target},
 };
-use cman_cli::{
-    Failure, background_log,
-    fence_agent::{Action, IS_OFF},
-    print,
-};
-use cman_client::Connection;
-use std::process::ExitCode;
+use crate::ui::{messages::Messages, output};
+use cman_cli::{FAILED, Failure, background_log};
 
 /// The name of the node that a request of an administrator means.
-pub(crate) fn node_name(cli: &Cli) -> Result<String, Failure> {
-    Ok(Target::find(cli, Prefer::Name)?.node.name)
+pub(crate) fn node_name(request: &Request) -> Result<String, Failure> {
+    Ok(Target::find(request, Prefer::Name)?.node.name)
 }
 
-/// Carries out a request of an administrator.
-pub(crate) fn request(cli: Cli) -> ExitCode {
-    let json = cli.json;
-    let code = serve(Ok(Request::Node(cli)), None, json);
-    background_log::flush();
-    code
+/// Carries out a request of an administrator, and prints its result.
+pub(crate) fn run(request: &Request) -> Result<(), Failure> {
+    let report = report(request, None, &Messages { print: !request.json, log: false })?;
+    if report.has_failed() { Err(Failure::silent(FAILED)) } else { Ok(()) }
 }
 
-/// Carries out a request and reports its result. An agent has a calling process and an action.
-pub(super) fn serve(
-    request: Result<Request, Failure>,
-    agent: Option<(u32, Action)>,
-    json: bool,
-) -> ExitCode {
-    let (caller, action) = agent.unzip();
-    let messages = Messages { print: !json, log: caller.is_some() };
-    let (report, result) = match request {
-        Ok(Request::Node(cli)) => run(&cli, caller, &messages),
-        Ok(Request::Answered(text)) => return answer(text),
-        Err(failure) => (None, Err(failure)),
-    };
-    if let Err(failure) = &result {
-        messages.write(&failure.to_string());
-    }
-    background_log::flush();
-    let printed = match (&report, &result) {
-        (Some(report), _) if json => print(format!("{}\n", serde_json::json!(report))),
-        (None, Err(failure)) if json => print(format!("{}\n", failure.json())),
-        (Some(report), _) => print(&report.text),
-        (None, _) => Ok(()),
-    };
-    if let Err(error) = printed {
-        // What was done counts, not whether it can be printed.
-        messages.write(&format!("Cannot write to standard output: {error}."));
-    }
-    if action == Some(Action::Status) && report.as_ref().is_some_and(Report::is_off) {
-        return IS_OFF.into();
-    }
-    if caller.is_some() {
-        let Report { unrecorded, claim, .. } = report.unwrap_or_default();
-        finish(unrecorded.as_ref(), claim, &messages);
-    }
-    exit_code(&result)
-}
-
-pub(super) const fn exit_code<E>(result: &Result<(), E>) -> ExitCode {
-    if result.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
-}
-
-/// Prints a text that is all that was requested.
-pub(super) fn answer(text: impl AsRef<[u8]>) -> ExitCode {
-    exit_code(&print(text))
-}
-
-/// Leaves the rest to another process, because programs wait for the end of this one.
-fn finish(unrecorded: Option<&Fencing>, claim: Option<Connection>, messages: &Messages) {
-    let Err(error) = afterwards::start(unrecorded, claim) else { return };
-    messages.write(&format!("Cannot start another process: {error}."));
-    if let Some(Err(problem)) = unrecorded.map(Fencing::record) {
-        messages.write(&problem);
-    }
-}
-
-/// Does what is requested. There is no report if the node is not known.
-fn run(
-    cli: &Cli,
+/// Carries out a request, and prints its result. `caller` has started this program as its agent.
+///
+/// # Errors
+/// The work cannot begin, and nothing was printed. Later failures are in the report.
+pub(crate) fn report(
+    request: &Request,
     caller: Option<u32>,
     messages: &Messages,
-) -> (Option<Report>, Result<(), Failure>) {
-    let (target, signals) = match prepare(cli, caller.is_some()) {
-        Ok(found) => found,
-        Err(failure) => return (None, Err(failure)),
-    };
-    let report = Report::new(&target.node, cli.dry_run);
-    let mut work = Work { cli, target: &target, signals: &signals, messages, caller, report };
-    let (request, result) = match cli {
-        Cli { unfence: true, .. } => ("unfence", work.unfence_on_request()),
-        Cli { status: true, .. } => ("status", work.status()),
-        Cli { dry_run: true, .. } => ("fence", work.plan_fence()),
-        Cli { ack: true, .. } => ("fence", work.acknowledge()),
-        _ => ("fence", work.fence_on_request()),
+) -> Result<Report, Failure> {
+    let (target, signals) = prepare(request, caller.is_some())?;
+    let report = Report::new(&target.node, request.dry_run);
+    let mut work = Work { request, target: &target, signals: &signals, messages, caller, report };
+    let (name, result) = match request.action {
+        Action::Unfence => ("unfence", work.unfence_on_request()),
+        Action::Status => ("status", work.status()),
+        Action::Fence if request.dry_run => ("fence", work.plan_fence()),
+        Action::Fence => ("fence", work.fence_on_request()),
+        Action::Confirm => ("fence", work.acknowledge()),
     };
     let mut report = work.report;
-    report.request = request;
-    match &result {
-        Ok(()) => report.done = !cli.dry_run,
-        Err(failure) => report.fail(failure),
+    report.request = name;
+    match result {
+        Ok(()) => report.done = !request.dry_run,
+        Err(failure) => {
+            let is_classic = request.origin == Origin::Classic;
+            let failure = if is_classic { failure.into_classic() } else { failure };
+            report.fail(&failure);
+            messages.write(&failure.to_string());
+        }
     }
-    (Some(report), result)
+    print(&report, request.json, messages);
+    Ok(report)
 }
 
-fn prepare(cli: &Cli, is_agent: bool) -> Result<(Target, Signals), Failure> {
+/// What was done counts, not whether it can be printed.
+fn print(report: &Report, json: bool, messages: &Messages) {
+    background_log::flush();
+    let printed = if json { output::json_line(report) } else { output::text(&report.text) };
+    if let Some(failure) = printed.err().filter(|failure| !failure.is_silent()) {
+        messages.write(&failure.to_string());
+        background_log::flush();
+    }
+}
+
+fn prepare(request: &Request, is_agent: bool) -> Result<(Target, Signals), Failure> {
     // dlm_controld knows nodes by their ids.
-    let target = Target::find(cli, if is_agent { Prefer::Id } else { Prefer::Name })?;
+    let target = Target::find(request, if is_agent { Prefer::Id } else { Prefer::Name })?;
     Ok((target, Signals::catch().map_err(signals::unhandled)?))
 }

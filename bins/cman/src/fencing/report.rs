@@ -67,6 +67,10 @@ impl Report {
         self.done && !self.steps.is_empty() && self.steps.iter().all(|it| it.state == Some("off"))
     }
 
+    pub(crate) const fn has_failed(&self) -> bool {
+        self.error.is_some()
+    }
+
     /// Adds the reason why it is not done.
     pub(crate) fn fail(&mut self, failure: &Failure) {
         self.error = Some(failure.sentence.clone());

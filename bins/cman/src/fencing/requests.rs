@@ -5,6 +5,7 @@ use crate::fencing::{
     agent_runs::Work,
     claim::{self, Claim, Refusal},
     record::Fencing,
+    request::Origin,
 };
 use cman_cli::Failure;
 use cman_replicated::fencing::{Decision, FencingStatus, NodeFencing, Standing};
@@ -16,10 +17,10 @@ impl Work<'_> {
     pub(crate) fn fence_on_request(&mut self) -> Result<(), Failure> {
         let (node, name) = (self.target.node.id, &self.target.node.name);
         self.target.methods()?;
-        let status = claim::status(&self.cli.run_dir);
+        let status = claim::status(&self.request.run_dir);
         self.check_quorum(status.as_ref())?;
         let decision = status.and_then(|status| Decision::requested(node, &status));
-        let mut claim = Claim::new(&self.cli.run_dir, node, decision);
+        let mut claim = Claim::new(&self.request.run_dir, node, decision);
         loop {
             match (claim.take(), self.caller) {
                 (Err(Refusal::Needless), Some(_)) => break,
@@ -40,7 +41,7 @@ impl Work<'_> {
 
     /// What the members know about the node now.
     pub(crate) fn state(&self) -> Option<NodeFencing> {
-        let status = claim::status(&self.cli.run_dir).filter(|status| status.is_synced)?;
+        let status = claim::status(&self.request.run_dir).filter(|status| status.is_synced)?;
         status.of(self.target.node.id).copied()
     }
 
@@ -69,10 +70,10 @@ impl Work<'_> {
     /// Refuses a dangerous request that a person has typed. A script that runs `fence_node` gets a
     /// warning.
     pub(crate) fn object(&mut self, sentence: String, advice: &str) -> Result<(), Failure> {
-        if self.cli.force {
+        if self.request.force {
             return Ok(());
         }
-        if self.cli.is_strict || io::stdin().is_terminal() {
+        if self.request.origin == Origin::Cman || io::stdin().is_terminal() {
             return Err(Failure::new(sentence, advice));
         }
         self.warn(sentence);
@@ -81,7 +82,7 @@ impl Work<'_> {
 
     /// Records that an administrator has switched the node off.
     pub(crate) fn acknowledge(&mut self) -> Result<(), Failure> {
-        let (node, run_dir) = (&self.target.node, &self.cli.run_dir);
+        let (node, run_dir) = (&self.target.node, &self.request.run_dir);
         let status = claim::connect(run_dir)?.fencing_status()?;
         let state = status.of(node.id);
         if node.id == status.node || state.is_some_and(|state| state.standing == Standing::Member) {

@@ -4,6 +4,7 @@ use crate::fencing::{
     agent::{Outcome, Supervisor, always, is_installed, knows_metadata, missing},
     agent_runs::{Work, describe},
     report::StepReport,
+    request::Origin,
 };
 use cman_cli::Failure;
 use cman_config::{FenceDevice, FenceMethod, GUARD_AGENT};
@@ -60,7 +61,7 @@ impl Work<'_> {
         device: &FenceDevice,
         supervisor: &mut dyn Supervisor,
     ) -> Answer {
-        if self.cli.automatic && !knows_metadata(device.agent()) {
+        if self.request.origin == Origin::Automatic && !knows_metadata(device.agent()) {
             return Answer::NotAsked;
         }
         let Some(description) = describe(device, self.signals) else { return Answer::Undescribed };

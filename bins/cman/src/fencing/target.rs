@@ -1,6 +1,9 @@
 //! The configuration, and the node that is meant.
 
-use crate::fencing::{claim, cli::Cli};
+use crate::fencing::{
+    claim,
+    request::{Action, Request},
+};
 use cman_cli::Failure;
 use cman_config::{
     CONFIG_FILE, Config, FILE_SIZE_MAX, FenceDevice, FenceMethod, NodeConfig, OwnNode, Parsed, Uses,
@@ -34,11 +37,11 @@ impl Target {
     ///
     /// # Errors
     /// When the file cannot be used, or does not have the node.
-    pub(crate) fn find(cli: &Cli, prefer: Prefer) -> Result<Self, Failure> {
-        let parsed = read(cli)?;
-        let node = match &cli.node {
+    pub(crate) fn find(request: &Request, prefer: Prefer) -> Result<Self, Failure> {
+        let parsed = read(request)?;
+        let node = match &request.node {
             Some(name) => node(&parsed.config, name, prefer)?,
-            None if cli.unfence => own_node(&parsed.config)?,
+            None if request.action == Action::Unfence => own_node(&parsed.config)?,
             None => {
                 return Err(Failure::new(
                     "No node is named.",
@@ -91,10 +94,10 @@ impl Target {
 }
 
 /// The configuration that is used.
-pub(crate) fn read(cli: &Cli) -> Result<Parsed, Failure> {
-    let path = cli.config.as_deref().unwrap_or(Path::new(CONFIG_FILE));
+pub(crate) fn read(request: &Request) -> Result<Parsed, Failure> {
+    let path = request.config.as_deref().unwrap_or(Path::new(CONFIG_FILE));
     let name = path.to_string_lossy();
-    let in_force = if cli.config.is_none() { in_force(&cli.run_dir) } else { None };
+    let in_force = if request.config.is_none() { in_force(&request.run_dir) } else { None };
     let bytes = in_force.map_or_else(|| read_file(path), Ok)?;
     cman_config::parse(&name, &bytes).map_err(|problems| {
         let sentence =

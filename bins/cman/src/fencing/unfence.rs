@@ -15,7 +15,7 @@ impl Work<'_> {
     /// none takes a node with access for fenced (FR-03).
     pub(crate) fn unfence_on_request(&mut self) -> Result<(), Failure> {
         let gives_access =
-            !self.cli.dry_run && self.target.unfence_devices().is_ok_and(|it| !it.is_empty());
+            !self.request.dry_run && self.target.unfence_devices().is_ok_and(|it| !it.is_empty());
         if gives_access && self.state().is_some_and(|it| it.standing == Standing::Fenced) {
             let name = &self.target.node.name;
             self.object(
@@ -25,8 +25,8 @@ impl Work<'_> {
                 "Restart it first, or add --force.",
             )?;
         }
-        if !self.cli.dry_run
-            && let Ok(mut daemon) = claim::connect(&self.cli.run_dir)
+        if !self.request.dry_run
+            && let Ok(mut daemon) = claim::connect(&self.request.run_dir)
             && let Err(error) = daemon.report_unfencing(self.target.node.id)
         {
             self.warn(format!("The unfencing is not recorded. {error}"));
@@ -43,13 +43,13 @@ impl Work<'_> {
         for device in devices {
             let action = device.action().unwrap_or("on");
             let planned = StepReport::planned(None, device, Some(action), Duration::ZERO);
-            if self.cli.dry_run {
+            if self.request.dry_run {
                 self.plan(planned);
             } else if !self.run(planned, device, supervisor).is_success() {
                 failed.push(device.name());
             }
         }
-        if self.cli.dry_run {
+        if self.request.dry_run {
             return Ok(());
         }
         if !failed.is_empty() {

@@ -1,7 +1,7 @@
 //! Keeps new jobs away from a drained node.
 
 use super::job_mark::enclosing_token;
-use cman_cli::spelling;
+use crate::ui::output;
 use cman_client::{Connection, Error, Socket, ipc::status::StatusReply};
 use cman_config::Config;
 use std::{path::Path, time::Duration};
@@ -43,7 +43,7 @@ impl<'a> Admission<'a> {
     }
 
     fn connect(&self, socket: Socket, patience: Duration) -> Result<Connection, Error> {
-        Connection::open_within(self.run_dir, socket, spelling::program(), patience)
+        Connection::open_within(self.run_dir, socket, output::program(), patience)
     }
 
     /// `None` for a user who may read neither the configuration in force nor its file.

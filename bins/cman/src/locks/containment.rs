@@ -1,7 +1,7 @@
 //! Chooses what ends the processes of a job if its supervisor cannot.
 
 use super::job_group::JobGroup;
-use crate::cluster::output;
+use crate::ui::output;
 use clap::Args;
 use cman_cli::Failure;
 use cman_io::process_tree;

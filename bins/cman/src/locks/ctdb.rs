@@ -8,7 +8,7 @@ use super::{
     keeper::{Keeper, Miss},
     run::named,
 };
-use crate::cluster::{cli::Common, output};
+use crate::ui::{Common, output};
 use cman_cli::{FAILED, Failure};
 use cman_client::{
     connection::REPLY_TIMEOUT,

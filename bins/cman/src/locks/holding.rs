@@ -6,7 +6,7 @@ use super::{
     keeper::Keeper,
     supervisor::{Ending, Order},
 };
-use crate::cluster::output;
+use crate::ui::output;
 use cman_client::locks::{LockEnd, STOP_TIME};
 use cman_io::{clock, signal_queue::Arrival};
 use cman_types::Instant;

@@ -5,8 +5,8 @@ use super::{
     admission::{self, Admission},
     cannot, wait_for,
 };
-use crate::{cluster::output, config::level};
-use cman_cli::{Failure, spelling};
+use crate::{config::level, ui::output};
+use cman_cli::Failure;
 use cman_client::{
     Error, LockSession, Socket,
     connection::REPLY_TIMEOUT,
@@ -193,7 +193,7 @@ impl Keeper {
 impl Request {
     fn send(run_dir: &Path, terms: &LockTerms, patience: Duration) -> Result<Self, Failure> {
         let mut session =
-            LockSession::open_within(run_dir, Socket::Public, spelling::program(), patience)?;
+            LockSession::open_within(run_dir, Socket::Public, output::program(), patience)?;
         let mut timer = KillTimer::new().map_err(cannot("create a timer"))?;
         let signals = SignalQueue::new(&[&FORWARDED[..], &STOPPING].concat());
         let signals = signals.map_err(cannot("handle signals"))?;

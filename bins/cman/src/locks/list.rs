@@ -1,13 +1,16 @@
 //! `cman lock list`.
 
 use super::job_mark::LockNote;
-use crate::cluster::{cli::Common, output};
+use crate::ui::{Common, output};
 use cman_cli::Failure;
 use cman_client::{
     ipc::nodes::NodeStatus,
     locks::{ListedLock, LockKind},
 };
-use cman_overview::events::{name_or_id, with_names};
+use cman_overview::{
+    events::{name_or_id, with_names},
+    table,
+};
 use cman_types::text::one_line;
 use serde_json::{Value, json};
 
@@ -72,15 +75,5 @@ fn table(requests: &[ListedLock], nodes: &[NodeStatus]) -> String {
             waits_because(request, nodes).unwrap_or_default(),
         ]
     };
-    let rows: Vec<_> =
-        [TITLES.map(str::to_owned)].into_iter().chain(requests.iter().map(row)).collect();
-    let mut widths = [0; TITLES.len()];
-    for (column, cell) in rows.iter().flat_map(|row| row.iter().enumerate()) {
-        widths[column] = widths[column].max(cell.chars().count());
-    }
-    let line = |row: &[String; TITLES.len()]| {
-        let cells = row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}  "));
-        format!("{}\n", cells.collect::<String>().trim_end())
-    };
-    rows.iter().map(line).collect()
+    table::text(TITLES, requests.iter().map(row))
 }

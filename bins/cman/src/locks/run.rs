@@ -11,7 +11,7 @@ use super::{
     parse_name,
     supervisor::{self, Ending},
 };
-use crate::cluster::{cli::Common, output};
+use crate::ui::{Common, duration, output};
 use clap::Args;
 use cman_cli::Failure;
 use cman_client::{
@@ -22,7 +22,6 @@ use cman_io::clock;
 use cman_overview::events::with_names;
 use cman_submit::Cluster;
 use cman_types::{Instant, Span};
-use jiff::SignedDuration;
 use rustix::process::{Signal, getpid};
 use signal_hook::low_level::emulate_default_handler;
 use std::{
@@ -39,7 +38,7 @@ const NOT_OBTAINED: u8 = 75;
 const LOST: u8 = 76;
 
 /// The longest time of an option.
-const TIME_MAX: Duration = Duration::from_secs(366 * 24 * 3600);
+const TIME_MAX: Duration = duration::DAY.saturating_mul(366);
 
 /// The most processes that a message names.
 const NAMED_MAX: usize = 10;
@@ -72,12 +71,8 @@ pub(crate) struct Run {
 }
 
 fn parse_time(text: &str) -> Result<Duration, String> {
-    let time = match text.parse::<f64>() {
-        Ok(seconds) => Duration::try_from_secs_f64(seconds).ok(),
-        Err(_) => text.parse::<SignedDuration>().ok().and_then(|it| Duration::try_from(it).ok()),
-    };
     let expected = "expected seconds, or a time such as 90s, 5m or 2h, of at most a year";
-    time.filter(|time| *time <= TIME_MAX).ok_or_else(|| expected.to_owned())
+    duration::parse(text).ok().filter(|time| *time <= TIME_MAX).ok_or_else(|| expected.to_owned())
 }
 
 impl Run {
@@ -211,12 +206,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_time_is_seconds_or_has_a_unit() {
-        for (text, ms) in [("0", 0), ("0.5", 500), ("90", 90_000), ("1m30s", 90_000)] {
-            assert_eq!(parse_time(text), Ok(Duration::from_millis(ms)));
-        }
-        for text in ["", "-1", "-1s", "nan", "inf", "1e30", "9000h", "soon"] {
-            assert!(parse_time(text).is_err(), "{text}");
-        }
+    fn a_time_is_at_most_a_year() {
+        assert_eq!(["366d", "9000h"].map(|text| parse_time(text).is_ok()), [true, false]);
     }
 }

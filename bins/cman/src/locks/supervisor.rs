@@ -6,8 +6,8 @@
 //! a handler, and has to reap orphans.
 
 use super::{FORWARDED, cannot, wait_for};
-use crate::cluster::output;
-use cman_cli::{FAILED, Failure, spelling};
+use crate::ui::output;
+use cman_cli::{FAILED, Failure};
 use cman_io::{
     control_group::ControlGroup, inherited_fds, process_tree, sched, signal_queue::SignalQueue,
 };
@@ -101,7 +101,6 @@ impl Ending {
 /// The arguments are the number of the socket to `cman run`, the directory of the control group or
 /// an empty word, and the command.
 pub(crate) fn main() -> ExitCode {
-    spelling::set_program(spelling::CMAN);
     let mut args = env::args_os().skip(1);
     let link = args.next().and_then(|number| inherited_fds::take(number.to_str()?.parse().ok()?));
     let group = args.next().filter(|it| !it.is_empty()).map(|it| ControlGroup::at(it.into()));
@@ -225,7 +224,7 @@ fn reap(command: Option<Pid>) -> (Option<Ending>, bool) {
 pub(super) fn repeat_as_child() -> Result<u8, Failure> {
     process_tree::keep_exit_statuses();
     let mut again = Command::new("/proc/self/exe");
-    again.arg0(spelling::CMAN).args(env::args_os().skip(1));
+    again.arg0(output::CMAN).args(env::args_os().skip(1));
     let signals = SignalQueue::new(&[&FORWARDED[..], &[Signal::CHILD]].concat());
     let signals = signals.map_err(cannot("handle signals"))?;
     let child = process_tree::supervise(&mut again).spawn().map_err(cannot("start a process"))?;

@@ -1,7 +1,7 @@
 //! What the units of a service are on each node, for the operator who adds or removes it.
 
 use super::inquiry::Answers;
-use crate::config::answer::Answer;
+use crate::ui::Answer;
 use cman_keeper_core::inquiry::Line;
 use cman_types::NodeId;
 use serde_json::json;

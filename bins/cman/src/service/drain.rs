@@ -2,9 +2,9 @@
 
 use super::{Goal, Services, listing::Snapshot};
 use crate::{
-    cluster::deadline::timed_out,
-    config::{answer::Answer, explain},
+    config::explain,
     locks::job_mark::{LockNote, enclosing_token},
+    ui::{Answer, deadline::timed_out, output},
 };
 use cman_cli::Failure;
 use cman_client::{Connection, locks::ListedLock};
@@ -56,7 +56,7 @@ impl Services<'_> {
         let answer = self.change(|file| cman_edit::drain_node(file, node, true))?;
         let jobs = HeldLocks::read(&mut daemon, id)?.jobs;
         if !jobs.is_empty() && !self.common.json {
-            cman_cli::message(&format!("Waiting for the jobs on {node}: {}.", described(&jobs)));
+            output::message(&format!("Waiting for the jobs on {node}: {}.", described(&jobs)));
         }
         let enabled = config.services.iter().filter(|it| it.enabled).map(|it| it.name.as_str());
         let moving: Vec<_> = enabled.filter(|name| before.status(name).node == Some(id)).collect();

@@ -1,6 +1,6 @@
 //! Asks the keepers of other nodes (KP-16).
 
-use crate::cluster::cli::Common;
+use crate::ui::Common;
 use cman_cli::Failure;
 use cman_client::{LockSession, Socket};
 use cman_keeper_core::inquiry::{self, ANSWER_TIME_MAX, Line, Question};

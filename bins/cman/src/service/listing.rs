@@ -1,6 +1,6 @@
 //! The states of the services, as text and as JSON.
 
-use crate::{cluster::cli::Common, config::answer::Answer};
+use crate::ui::{Answer, Common};
 use cman_cli::Failure;
 use cman_client::{
     Connection,

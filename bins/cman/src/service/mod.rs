@@ -10,8 +10,8 @@ mod moving;
 mod waiting;
 
 use crate::{
-    cluster::{cli::Common, deadline::Deadline},
-    config::{answer::Answer, change, cli::Files},
+    config::{change, options::Files},
+    ui::{Answer, Common, deadline::Deadline, output},
 };
 use cman_cli::Failure;
 use cman_client::{Connection, ipc::fencing::Standing};
@@ -21,6 +21,7 @@ use cman_keeper_core::inquiry::Question;
 use cman_submit::Cluster;
 use composition::Description;
 use listing::Snapshot;
+use std::time::Duration;
 use waiting::Goal;
 
 /// The services of the cluster, for one command.
@@ -32,7 +33,7 @@ pub(crate) struct Services<'a> {
 }
 
 impl<'a> Services<'a> {
-    pub(crate) fn new(common: &'a Common, cluster: Cluster, timeout: u64) -> Self {
+    pub(crate) fn new(common: &'a Common, cluster: Cluster, timeout: Duration) -> Self {
         Self { common, cluster, deadline: Deadline::after(Some(timeout)) }
     }
 
@@ -128,7 +129,7 @@ impl<'a> Services<'a> {
 
     fn tell(&self, messages: impl IntoIterator<Item = String>) {
         if !self.common.json {
-            messages.into_iter().for_each(|message| cman_cli::message(&message));
+            messages.into_iter().for_each(|message| output::message(&message));
         }
     }
 

@@ -1,7 +1,7 @@
 //! `cman service move`.
 
 use super::{Goal, Services, inquiry, listing::Snapshot};
-use crate::config::{answer::Answer, explain};
+use crate::{config::explain, ui::Answer};
 use cman_cli::Failure;
 use cman_client::locks::{LockName, MoveTarget};
 use cman_config::{Config, ServiceConfig, shown};

@@ -1,7 +1,7 @@
 //! Waits until the keepers have followed a command.
 
 use super::{Services, listing::Snapshot};
-use crate::cluster::deadline::timed_out;
+use crate::ui::deadline::timed_out;
 use cman_cli::Failure;
 use cman_client::{Connection, ipc::services::ServiceState};
 use cman_types::holder_state::HolderState;

@@ -5,13 +5,14 @@ use super::{
     service::ServiceVerb, setup, witness::WitnessVerb,
 };
 use crate::{
-    cluster::cli::{Common, Notify, RotateKey},
+    cluster::options::{Notify, RotateKey},
     locks::run::Run,
+    ui::{Common, duration},
 };
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 use cman_config::{CONFIG_ENV, KEY_FILE};
-use std::path::PathBuf;
+use std::{path::PathBuf, time::Duration};
 
 /// Sets up, watches and changes a cluster.
 #[derive(Parser, Debug)]
@@ -99,8 +100,8 @@ pub(super) enum Verb {
         #[arg(long)]
         fenced: bool,
         /// Give up after this time; 0 is no limit
-        #[arg(long, value_name = "SECONDS")]
-        timeout: Option<u64>,
+        #[arg(long, value_name = "TIME", value_parser = duration::parse)]
+        timeout: Option<Duration>,
     },
     /// Print the state for Prometheus
     Metrics {
@@ -209,8 +210,7 @@ pub(super) enum DebugPart {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clap::{Command, CommandFactory, error::ErrorKind};
-    use cman_cli::spelling::EQUIVALENTS;
+    use clap::{Command, CommandFactory};
 
     const MANUAL: &str = include_str!("../../../../docs/manual/cman.8.md");
 
@@ -228,7 +228,8 @@ mod tests {
     fn assert_options(command: &Command, title: &str) {
         let (_, text) = MANUAL.split_once(&format!("\n{title}\n")).expect(title);
         let chapter = text.split("\n##").next().unwrap();
-        for long in command.get_arguments().filter_map(clap::Arg::get_long) {
+        let shown = command.get_arguments().filter(|option| !option.is_hide_set());
+        for long in shown.filter_map(clap::Arg::get_long) {
             assert!(chapter.contains(&format!("`--{long}`")), "{title}: --{long}");
         }
     }
@@ -253,14 +254,6 @@ mod tests {
                 let words = example.split(['|', '>']).next().unwrap().split_whitespace();
                 Cli::try_parse_from(words).expect(example);
             }
-        }
-    }
-
-    #[test]
-    fn the_equivalents_of_classic_commands_exist() {
-        for (_, command) in EQUIVALENTS {
-            let error = Cli::try_parse_from(command.split(' ').chain(["--help"])).unwrap_err();
-            assert_eq!(error.kind(), ErrorKind::DisplayHelp, "{command}");
         }
     }
 }

@@ -1,11 +1,13 @@
 //! `cman config`.
 
 use super::cli::Global;
-use crate::config::{
-    answer::Answer,
-    apply, check,
-    cli::{Convert, Diff, Explain, Files, Input, Query},
-    compare, convert, edit, explain, files, level, query,
+use crate::{
+    config::{
+        apply, check, compare, convert, edit, explain, files, level,
+        options::{Diff, Explain, Files},
+        query,
+    },
+    ui::{Answer, output},
 };
 use clap::Subcommand;
 use cman_cli::Failure;
@@ -91,9 +93,7 @@ impl ConfigVerb {
                 let json = json!({ "schema": 1, "file": it.name(), "document": it.text() });
                 Answer::new(it.bytes(), json)
             }
-            Self::Get { expressions } => {
-                query::run(cluster, &Query { expressions, input: Input::default() })?
-            }
+            Self::Get { expressions } => query::run(cluster, None, &expressions)?,
             Self::Edit => edit::edit(cluster, &Files::default())?,
             Self::Apply { file, dry_run } => {
                 let new = files::editable(&file)?;
@@ -103,14 +103,16 @@ impl ConfigVerb {
             Self::Check { .. } => check::run(cluster.file())?,
             Self::Explain(args) => {
                 if args.file.is_none() && cluster.membership().is_none() {
-                    cman_cli::message(NO_DAEMON);
+                    output::message(NO_DAEMON);
                 }
                 explain::run(cluster, &args, global.common.json)?
             }
             Self::Level { level: None } => level::show(cluster)?,
             Self::Level { level: Some(it) } => level::raise(cluster, FeatureLevel(it))?,
             Self::Import { file, output } => convert::import(cluster, &file, output.as_deref())?,
-            Self::Export { file, output } => convert::export(cluster, &Convert { file, output })?,
+            Self::Export { file, output } => {
+                convert::export(cluster, file.as_deref(), output.as_deref())?
+            }
         };
         global.print(answer)
     }

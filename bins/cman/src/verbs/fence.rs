@@ -2,25 +2,24 @@
 
 use super::{cli::Global, node::configured_name};
 use crate::{
-    cluster::{deadline::Deadline, output},
-    config::{answer::Answer, change, cli::Files},
+    config::{change, options::Files},
     fencing::{
         agent,
-        cli::Cli as Request,
         device_test::{self, Tested},
         listing, pacemaker, perform,
+        request::{Action, Request},
     },
-    terminal,
+    ui::{Answer, deadline::Deadline, duration, output, terminal},
 };
-use clap::{Args, Subcommand, value_parser};
-use cman_cli::{FAILED, Failure};
+use clap::{Args, Subcommand};
+use cman_cli::Failure;
 use cman_client::ipc::{ErrorCode, fencing::FORMER_MACHINE};
 use cman_config::Parsed;
 use cman_edit::{EditableFile, NewMethod, find};
 use cman_submit::Cluster;
 use cman_types::NodeId;
 use serde_json::json;
-use std::{path::Path, process::ExitCode};
+use std::{path::Path, time::Duration};
 
 #[derive(Subcommand, Debug)]
 pub(super) enum FenceVerb {
@@ -60,8 +59,8 @@ pub(super) enum FenceVerb {
         #[arg(long)]
         force: bool,
         /// End an agent that takes longer
-        #[arg(long, value_name = "SECONDS", value_parser = value_parser!(u64).range(1..=86_400))]
-        timeout: Option<u64>,
+        #[arg(long, value_name = "TIME", value_parser = duration::up_to_hours::<24>)]
+        timeout: Option<Duration>,
         /// Also report steps that succeed
         #[arg(long)]
         verbose: bool,
@@ -104,7 +103,8 @@ impl FenceVerb {
                 report(global, None, &tested, ["The fence devices of", "work"], "")
             }
             Self::Now { node, dry_run, force, timeout, verbose } => {
-                let it = Request { node: Some(node), dry_run, force, timeout, verbose, ..base };
+                let (action, node) = (Action::Fence, Some(node));
+                let it = &Request { action, node, dry_run, force, timeout, verbose, ..base };
                 carry_out(
                     global,
                     it,
@@ -114,13 +114,13 @@ impl FenceVerb {
             Self::Confirm { node, former: true, .. } => confirm_former(global, &node),
             Self::Confirm { node, force, .. } => carry_out(
                 global,
-                Request { node: Some(node), ack: true, force, ..base },
+                &Request { action: Action::Confirm, node: Some(node), force, ..base },
                 "You declare that NODE is off. If it runs, both sides write to shared storage, and \
                  data is damaged.",
             ),
             Self::Unfence { node, force } => carry_out(
                 global,
-                Request { node, unfence: true, force, ..base },
+                &Request { action: Action::Unfence, node, force, ..base },
                 "This gives NODE access to shared storage, and it no longer counts as fenced.",
             ),
             Self::Pacemaker => {
@@ -136,16 +136,15 @@ impl FenceVerb {
 fn request(global: &Global) -> Request {
     let config = global.config.clone().filter(|_| global.common.connect_admin().is_err());
     let (run_dir, json) = (global.common.run_dir.clone(), global.common.json);
-    Request { config, run_dir, json, is_strict: true, ..Request::default() }
+    Request { config, run_dir, json, ..Request::default() }
 }
 
 /// Asks, and carries out a request for one node, which is `NODE` in `danger`.
-fn carry_out(global: &Global, request: Request, danger: &str) -> Result<(), Failure> {
+fn carry_out(global: &Global, request: &Request, danger: &str) -> Result<(), Failure> {
     if !request.dry_run {
-        global.confirm(&danger.replace("NODE", &perform::node_name(&request)?))?;
+        global.confirm(&danger.replace("NODE", &perform::node_name(request)?))?;
     }
-    let is_done = perform::request(request) == ExitCode::SUCCESS;
-    if is_done { Ok(()) } else { Err(Failure::silent(FAILED)) }
+    perform::run(request)
 }
 
 /// The configuration has no name for such a machine (FR-16).
@@ -264,8 +263,8 @@ pub(super) struct Watchdog {
     #[arg(long, value_name = "FILE")]
     device: Option<String>,
     /// How long to wait for the guards
-    #[arg(long, value_name = "SECONDS", default_value_t = 20)]
-    timeout: u64,
+    #[arg(long, value_name = "TIME", default_value = "20s", value_parser = duration::parse)]
+    timeout: Duration,
     /// Remove the guard and its methods
     #[arg(long, conflicts_with_all = ["programs", "device"])]
     off: bool,

@@ -20,20 +20,18 @@ mod witness;
 
 use crate::{
     cluster::{
-        cli::{History, Report, Top, Votes, Wait},
         commands::{
-            debug, history, key, keygen, links, metrics, notify, overview, report, services,
-            version, voting, wait,
+            debug, groups, key, keygen, links, log, metrics, notify, report, status, version,
+            voting, wait, why,
         },
-        output,
+        options::{Goal, Report, Selection, Wait},
         render::metrics::Format,
     },
-    config::answer::Answer,
-    terminal,
+    ui::{Answer, output, terminal},
 };
 use clap::error::ErrorKind;
 use cli::{Cli, Global, KeyVerb, QuorumVerb, Verb};
-use cman_cli::{FAILED, Failure, arguments, spelling};
+use cman_cli::{FAILED, Failure, arguments};
 use cman_config::CONFIG_FILE;
 use cman_submit::Cluster;
 use cman_types::witness::DEVICE_NAME;
@@ -59,7 +57,7 @@ fn usage(error: &clap::Error) -> Result<(), Failure> {
     match arguments::usage(error) {
         Ok(help) => output::text(&help),
         Err(help) if error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
-            cman_cli::message(&help);
+            output::message(&help);
             Err(Failure::silent(FAILED))
         }
         Err(text) => {
@@ -77,18 +75,18 @@ fn run(global: &Global, verb: Verb) -> Result<(), Failure> {
         Verb::Invite(args) => args.run(global),
         Verb::Start(args) => args.run(global),
         Verb::Stop(args) => args.run(global),
-        Verb::Status { watch } => overview::top(common, &Top { once: !watch }),
-        Verb::Check => overview::check(common),
-        Verb::Why { node } => history::why(common, &node),
-        Verb::Log { follow: true, since, node } => {
-            history::follow(common, &History { since, node })
-        }
-        Verb::Log { since, node, .. } => history::run(common, &History { since, node }),
+        Verb::Status { watch: true } => status::watch(common),
+        Verb::Status { watch: false } => status::run(common),
+        Verb::Check => status::check(common),
+        Verb::Why { node } => why::run(common, &node),
+        Verb::Log { follow: true, since, node } => log::follow(common, &Selection { since, node }),
+        Verb::Log { since, node, .. } => log::run(common, &Selection { since, node }),
         Verb::Links => links::run(common),
-        Verb::Services => services::run(common),
-        Verb::Wait { quorum, fenced, timeout } => {
-            wait::run(common, &Wait { fenced, quorum, timeout, expects_daemon: true, wait: true })
-        }
+        Verb::Services => groups::run(common),
+        Verb::Wait { quorum, fenced, timeout } => wait::run(
+            common,
+            &Wait { goal: Goal::of_wait(quorum, fenced), timeout, expects_daemon: true },
+        ),
         Verb::Metrics { http: true } => metrics::run(common, Format::OpenMetrics, true),
         Verb::Metrics { http: false } => metrics::run(common, Format::Prometheus, false),
         Verb::Notify(args) => notify::run(common, &args),
@@ -101,7 +99,7 @@ fn run(global: &Global, verb: Verb) -> Result<(), Failure> {
         Verb::Witness(verb) => verb.run(global),
         Verb::Quorum(QuorumVerb::Expect { votes }) => expect(global, votes),
         Verb::Quorum(QuorumVerb::Votes { node, votes }) => {
-            voting::votes(common, &Votes { votes, name: vec![node] })
+            voting::votes(common, Some(&node), votes)
         }
         Verb::Key(KeyVerb::Create { keyfile }) => keygen::run(common, &keyfile),
         Verb::Key(KeyVerb::Rotate(args)) => key::rotate(common, &args),
@@ -110,9 +108,7 @@ fn run(global: &Global, verb: Verb) -> Result<(), Failure> {
             debug::run(common, parts.iter().fold(0, |mask, part| mask | *part as u32))
         }
         Verb::Version => version::releases(common),
-        Verb::Completions { shell } => {
-            output::text(&String::from_utf8_lossy(&arguments::completions::<Cli>(shell)))
-        }
+        Verb::Completions { shell } => output::text(&arguments::completions::<Cli>(shell)),
     }
 }
 
@@ -151,14 +147,11 @@ impl Global {
         let of_daemon = || Some(self.common.connect().ok()?.status().ok()?.daemon.config_file);
         let file = self.config.clone().or_else(|| of_daemon().map(PathBuf::from));
         let file = file.unwrap_or_else(|| self.file());
-        Cluster::new(self.common.run_dir.clone(), file, spelling::CMAN)
+        Cluster::new(self.common.run_dir.clone(), file, output::program())
     }
 
     /// Prints the result of a command, which includes its exit status.
     fn print(&self, answer: Answer) -> Result<(), Failure> {
-        match answer.print(self.common.json)? {
-            0 => Ok(()),
-            status => Err(Failure::silent(status)),
-        }
+        answer.print(self.common.json)
     }
 }

@@ -2,15 +2,8 @@
 
 use super::{cli::Global, service::Patience};
 use crate::{
-    cluster::{
-        cli::Status,
-        commands::{kill, nodes, status},
-    },
-    config::{
-        change,
-        cli::{Files, Named},
-        explain,
-    },
+    cluster::commands::{kill, node_show, nodes},
+    config::{change, explain, options::Files},
     service::Services,
 };
 use clap::{Subcommand, value_parser};
@@ -18,6 +11,7 @@ use cman_cli::Failure;
 use cman_config::NODE_ID_MAX;
 use cman_edit::NewNode;
 use cman_submit::Cluster;
+use std::time::Duration;
 
 #[derive(Subcommand, Debug)]
 pub(super) enum NodeVerb {
@@ -78,7 +72,7 @@ impl NodeVerb {
         let common = &global.common;
         match self {
             Self::List => nodes::list(common),
-            Self::Show => status::run(common, &Status { long: true, watch: false }),
+            Self::Show => node_show::run(common, true),
             Self::Add { name, id, votes, votes_only, altname } => {
                 let (name, altname) = (name.as_str(), altname.as_deref());
                 let node = NewNode { name, id, votes, votes_only, altname, fence: None };
@@ -92,7 +86,7 @@ impl NodeVerb {
             }
             Self::Resume { node } => {
                 let node = configured_name(&global.cluster(), &node)?;
-                global.print(Services::new(common, global.cluster(), 0).resume(&node)?)
+                global.print(Services::new(common, global.cluster(), Duration::ZERO).resume(&node)?)
             }
             Self::Kill { nodes } => {
                 let known = common.connect_admin()?.nodes()?;
@@ -114,8 +108,7 @@ fn remove(global: &Global, node: &str, force: bool) -> Result<(), Failure> {
         "This removes {name} from the cluster, which then no longer fences it. Make sure that it \
          uses no shared data."
     ))?;
-    let node = Named { name, verbose: false, files: Files::default() };
-    global.print(change::remove_node(&cluster, &node, force)?)
+    global.print(change::remove_node(&cluster, &Files::default(), &name, force)?)
 }
 
 /// The name that the configuration has for the node with this name or id.

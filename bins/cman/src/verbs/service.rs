@@ -1,11 +1,15 @@
 //! `cman service`.
 
 use super::{cli::Global, node::configured_name};
-use crate::service::{Services, listing};
+use crate::{
+    service::{Services, listing},
+    ui::duration,
+};
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use cman_cli::Failure;
 use cman_edit::NewService;
 use cman_types::lock::STOP_TIME;
+use std::time::Duration;
 
 #[derive(Subcommand, Debug)]
 pub(super) enum ServiceVerb {
@@ -43,8 +47,8 @@ pub(super) struct Named {
 #[derive(Args, Debug)]
 pub(super) struct Patience {
     /// Stop waiting for the result after this time; 0 is no limit
-    #[arg(long, value_name = "SECONDS", default_value_t = 120)]
-    timeout: u64,
+    #[arg(long, value_name = "TIME", default_value = "120s", value_parser = duration::parse)]
+    timeout: Duration,
 }
 
 #[derive(Args, Debug)]
@@ -68,20 +72,20 @@ pub(super) struct Add {
     /// A command line for the shell; after three failures in a row the service moves
     #[arg(long, value_name = "COMMAND")]
     check: Option<String>,
-    /// The time between two checks; by default 2
-    #[arg(long, value_name = "SECONDS", requires = "check")]
+    /// The time between two checks; by default 2s
+    #[arg(long, value_name = "TIME", value_parser = duration::seconds, requires = "check")]
     check_interval: Option<u32>,
-    /// The time that a check may take; by default 5
-    #[arg(long, value_name = "SECONDS", requires = "check")]
+    /// The time that a check may take; by default 5s
+    #[arg(long, value_name = "TIME", value_parser = duration::seconds, requires = "check")]
     check_timeout: Option<u32>,
-    /// The time after a start in which failed checks do not count; by default 30 with a unit
-    #[arg(long, value_name = "SECONDS", requires = "check")]
+    /// The time after a start in which failed checks do not count; by default 30s with a unit
+    #[arg(long, value_name = "TIME", value_parser = duration::seconds, requires = "check")]
     check_grace: Option<u32>,
     /// Whether the unit waits until a lost node is fenced; by default on
     #[arg(long, requires = "unit")]
     fencing: Option<Switch>,
-    /// With `--fencing off`: the time that the unit of a lost node has to stop; by default 2
-    #[arg(long, value_name = "SECONDS", requires = "unit")]
+    /// With `--fencing off`: the time that the unit of a lost node has to stop; by default 2s
+    #[arg(long, value_name = "TIME", value_parser = duration::seconds, requires = "unit")]
     stop_time: Option<u32>,
     #[command(flatten)]
     service: Named,

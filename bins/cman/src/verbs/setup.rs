@@ -3,15 +3,15 @@
 use super::cli::Global;
 use crate::{
     cluster::{
-        cli::{self as classic, Accept, InviteOptions, JoinOptions, Leave, LeaveHow},
-        commands::{accept, init, invite, join, leave},
-        legacy_options::LegacyOptions,
+        commands::{init, invite, join, start, stop},
+        options::{self, DaemonFiles, Goal, InviteOptions},
     },
-    config::cli::Create,
+    config::options::Create,
+    ui::duration,
 };
 use clap::Args;
 use cman_cli::Failure;
-use std::path::PathBuf;
+use std::{path::PathBuf, time::Duration};
 
 /// The files of a daemon, besides its configuration.
 #[derive(Args, Debug)]
@@ -26,15 +26,10 @@ struct Files {
 
 impl Files {
     /// A start that waits for nothing.
-    fn options(self, global: &Global) -> JoinOptions {
+    fn start(self, global: &Global) -> options::Start {
         let (Self { state_dir, keyfile }, config) = (self, global.config.clone());
-        JoinOptions { wait: false, quorum: false, timeout: None, config, state_dir, keyfile }
+        options::Start { files: DaemonFiles { config, state_dir, keyfile }, ..Default::default() }
     }
-}
-
-fn start_of(options: JoinOptions, name: Option<String>, force_clean: bool) -> classic::Join {
-    let name = name.into_iter().collect();
-    classic::Join { options, name, force_clean, legacy: LegacyOptions::default() }
 }
 
 #[derive(Args, Debug)]
@@ -63,7 +58,7 @@ impl Init {
     pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
         let Self { cluster, nodes, votes_only, two_node, name, invitations, files } = self;
         let cluster = Create { name: cluster, nodes, two_node, votes_only, file: global.file() };
-        let start = start_of(files.options(global), name, false);
+        let start = options::Start { name, ..files.start(global) };
         init::run(&global.common, &cluster, &start, invitations)
     }
 }
@@ -79,8 +74,8 @@ pub(super) struct Join {
     #[arg(long)]
     force: bool,
     /// Stop waiting for the other nodes after this time; 0 is no limit
-    #[arg(long, value_name = "SECONDS", default_value_t = 60)]
-    timeout: u64,
+    #[arg(long, value_name = "TIME", default_value = "60s", value_parser = duration::parse)]
+    timeout: Duration,
     #[command(flatten)]
     files: Files,
 }
@@ -88,9 +83,9 @@ pub(super) struct Join {
 impl Join {
     pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
         let Self { line, no_start, force, timeout, files } = self;
-        let join = JoinOptions { timeout: Some(timeout), ..files.options(global) };
-        let args = Accept { line, no_join: no_start, force, waits_for_others: true, join };
-        accept::run(&global.common, &args)
+        let (goal, timeout) = (Some(Goal::Together), Some(timeout));
+        let start = options::Start { goal, timeout, ..files.start(global) };
+        join::run(&global.common, &options::Join { line, no_start, force, start })
     }
 }
 
@@ -106,12 +101,18 @@ pub(super) struct Invite {
     /// The cluster key file
     #[arg(short, long, value_name = "FILE", env = "CMAN_KEYFILE", hide_env_values = true)]
     keyfile: Option<PathBuf>,
+    /// Set by the `invite` that started this one in the background
+    #[arg(long, hide = true)]
+    detached: bool,
 }
 
 impl Invite {
     pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
-        let Self { node, votes_only, options, keyfile } = self;
-        let args = classic::Invite { node, votes_only, options, keyfile, detached: false };
+        let Self { node, votes_only, options, keyfile, detached } = self;
+        let args = options::Invite { node, votes_only, options, keyfile };
+        if detached {
+            return invite::wait_for_machine(&global.common, &args);
+        }
         invite::run(&global.common, &args)
     }
 }
@@ -125,8 +126,8 @@ pub(super) struct Start {
     #[arg(long)]
     quorum: bool,
     /// Give up after this time; 0 is no limit
-    #[arg(long, value_name = "SECONDS")]
-    timeout: Option<u64>,
+    #[arg(long, value_name = "TIME", value_parser = duration::parse)]
+    timeout: Option<Duration>,
     /// The node of this machine, if its host name and its addresses do not tell
     #[arg(long, value_name = "NODE")]
     name: Option<String>,
@@ -153,8 +154,9 @@ impl Start {
                  If one has, it may damage shared data.",
             )?;
         }
-        let options = JoinOptions { wait, quorum, timeout, ..files.options(global) };
-        join::run(&global.common, &start_of(options, name, force_clean))
+        let goal = Goal::of(wait, quorum);
+        let start = options::Start { name, force_clean, goal, timeout, ..files.start(global) };
+        start::run(&global.common, &start)
     }
 }
 
@@ -167,8 +169,8 @@ pub(super) struct Stop {
     #[arg(long)]
     force: bool,
     /// Give up after this time; 0 is no limit
-    #[arg(long, value_name = "SECONDS")]
-    timeout: Option<u64>,
+    #[arg(long, value_name = "TIME", value_parser = duration::parse)]
+    timeout: Option<Duration>,
 }
 
 impl Stop {
@@ -179,8 +181,7 @@ impl Stop {
                  not fence a node that has left.",
             )?;
         }
-        let how = [(self.remove, LeaveHow::Remove), (self.force, LeaveHow::Force)];
-        let how = how.into_iter().filter_map(|(is_set, how)| is_set.then_some(how)).collect();
-        leave::run(&global.common, &Leave { how, wait: true, timeout: self.timeout })
+        let Self { remove, force, timeout } = self;
+        stop::run(&global.common, &options::Stop { remove, force, wait: true, timeout })
     }
 }

@@ -3,7 +3,8 @@
 use super::cli::Global;
 use crate::{
     cluster::commands::wait,
-    config::{answer::Answer, change, cli::Files},
+    config::{change, options::Files},
+    ui::Answer,
     witness::{add, members::Members, status, take},
 };
 use clap::Subcommand;

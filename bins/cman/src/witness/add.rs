@@ -10,8 +10,8 @@ use super::{
     take::vote_deadline,
 };
 use crate::{
-    cluster::{cli::Common, deadline::Deadline},
-    config::{answer::Answer, change, check, cli::Files, explain},
+    config::{change, check, explain, options::Files},
+    ui::{Answer, Common, deadline::Deadline},
 };
 use clap::Args;
 use cman_cli::Failure;
@@ -188,7 +188,7 @@ fn set(common: &Common, cluster: &Cluster, witness: &WitnessConfig) -> Result<bo
 
 /// Waits for the races of all nodes, judges them, and returns the longest delay.
 fn run_trial(members: &mut Members, witness: &WitnessConfig) -> Result<Duration, Failure> {
-    let (mut steps, mut deadline) = (0, Deadline::after(Some(STEP_TIMEOUT_S)));
+    let (mut steps, mut deadline) = (0, Deadline::in_seconds(STEP_TIMEOUT_S));
     let nodes = witness.trial.clone().unwrap_or_default();
     loop {
         let mut all = members.of(&witness.id)?;
@@ -204,7 +204,7 @@ fn run_trial(members: &mut Members, witness: &WitnessConfig) -> Result<Duration,
         }
         let done = reports.iter().map(|report| report.steps).sum();
         if done > steps {
-            (steps, deadline) = (done, Deadline::after(Some(STEP_TIMEOUT_S)));
+            (steps, deadline) = (done, Deadline::in_seconds(STEP_TIMEOUT_S));
         }
         let failed = all.iter().find(|it| it.report.is_some() && it.problem().is_some());
         let slowest = || all.iter().min_by_key(|it| it.report.as_ref().map(|it| it.steps));

@@ -1,7 +1,7 @@
 //! Reads from the daemon what the members report about the witness.
 
-use crate::cluster::cli::Common;
-use cman_cli::{Failure, spelling};
+use crate::ui::{Common, output};
+use cman_cli::Failure;
 use cman_client::{
     Connection, RequestConnection, Socket,
     ipc::{
@@ -45,7 +45,7 @@ impl Members {
         let daemon = common.connect_admin()?;
         Ok(Self {
             daemon,
-            keys: RequestConnection::open(&common.run_dir, Socket::Admin, spelling::CMAN)?,
+            keys: RequestConnection::open(&common.run_dir, Socket::Admin, output::program())?,
         })
     }
 

@@ -1,6 +1,9 @@
 //! Runs `cman-witness`.
 
-use crate::cluster::{cli::Common, commands::join, deadline::Deadline};
+use crate::{
+    cluster::commands::start,
+    ui::{Common, deadline::Deadline},
+};
 use cman_cli::Failure;
 use std::{
     ffi::OsStr,
@@ -19,10 +22,10 @@ pub(super) fn run(common: &Common, arguments: &[&OsStr]) -> Result<Vec<u8>, Fail
     let cannot_run = |error: io::Error| {
         Failure::new(format!("Cannot run {NAME}: {error}."), "It is a part of the package of cman.")
     };
-    let mut command = Command::new(join::beside_this_tool(NAME));
+    let mut command = Command::new(start::beside_this_tool(NAME));
     command.arg("--run-dir").arg(&common.run_dir).args(arguments);
     let output = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
-    let (mut child, deadline) = (output.map_err(cannot_run)?, Deadline::after(Some(TIMEOUT_S)));
+    let (mut child, deadline) = (output.map_err(cannot_run)?, Deadline::in_seconds(TIMEOUT_S));
     // Its output is shorter than a pipe, so it does not wait for a reader.
     while child.try_wait().map_err(cannot_run)?.is_none() {
         if deadline.has_passed() {

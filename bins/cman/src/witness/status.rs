@@ -1,7 +1,7 @@
 //! `cman witness status`: what each member knows of the witness.
 
 use super::members::{Member, Members};
-use crate::{cluster::cli::Common, config::answer::Answer};
+use crate::ui::{Answer, Common};
 use cman_cli::Failure;
 use cman_config::{Config, shown};
 use cman_types::{NodeId, NodeSet};

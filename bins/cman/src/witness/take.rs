@@ -1,11 +1,13 @@
 //! `cman witness take`: makes the witness vote for the members of this node (W-08).
 
 use super::program;
-use crate::cluster::{
-    cli::Common,
-    deadline::{Deadline, timed_out},
+use crate::{
+    fencing::record::Fencing,
+    ui::{
+        Common,
+        deadline::{Deadline, timed_out},
+    },
 };
-use crate::fencing::record::Fencing;
 use cman_cli::Failure;
 use cman_client::ipc::fencing::{NodeFencing, Standing};
 use cman_config::{Parsed, WitnessConfig};
@@ -57,5 +59,5 @@ pub(crate) fn confirm_off(
 /// Several times as long as a new vote takes until it counts.
 pub(super) fn vote_deadline(witness: &WitnessConfig, token_ms: u64) -> Deadline {
     let token = Duration::from_millis(token_ms);
-    Deadline::after(Some(((witness.poll * 3 + token) * 4).as_secs() + 5))
+    Deadline::in_seconds(((witness.poll * 3 + token) * 4).as_secs() + 5)
 }

@@ -1,6 +1,6 @@
-//! `cman_tool debug`.
+//! `cman debug`.
 
-use crate::cluster::cli::Common;
+use crate::ui::Common;
 use cman_cli::Failure;
 
 /// Enables or disables debug messages in the daemon's log.

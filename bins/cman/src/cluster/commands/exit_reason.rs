@@ -1,6 +1,6 @@
 //! The reason why a daemon ends while the tool waits for it.
 
-use crate::cluster::cli::Common;
+use crate::ui::Common;
 use cman_cli::Failure;
 use cman_client::ipc::{Event, EventMessage};
 use std::{

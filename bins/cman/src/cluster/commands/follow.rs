@@ -1,6 +1,9 @@
 //! Follows the events of the daemon: `cman_tool events`, and outputs that repeat after each event.
 
-use crate::cluster::{cli::Common, output, render};
+use crate::{
+    cluster::render,
+    ui::{Common, output},
+};
 use cman_cli::Failure;
 use cman_client::{
     Error, Events,
@@ -23,7 +26,7 @@ const TOGETHER: Duration = Duration::from_millis(30);
 const TOGETHER_MAX: usize = 50;
 
 /// Prints one line for each event, until interrupted or until the daemon has left.
-pub(super) fn events(common: &Common) -> Result<(), Failure> {
+pub(crate) fn events(common: &Common) -> Result<(), Failure> {
     each_event(common.connect()?.subscribe()?, |event| {
         if common.json {
             return output::json_line(&render::json::event(&event));
@@ -57,7 +60,7 @@ pub(super) fn skip_waiting(events: &mut Events) -> Result<(), Failure> {
 
 /// Prints an output. If `repeats`, it is printed again after each event, and on a terminal each
 /// second, until the daemon ends.
-pub(super) fn watch(
+pub(crate) fn watch(
     common: &Common,
     repeats: bool,
     show: impl Fn() -> Result<(), Failure>,

@@ -3,18 +3,17 @@
 use super::{
     earlier_cluster,
     invite::{self, Invited},
-    join,
     keygen::{self, directory_of},
     own_node::{self, OWN_NAME_TIMEOUT},
-    unit,
+    start, unit,
 };
 use crate::{
     cluster::{
-        cli::{Common, Invite, InviteOptions, Join},
         invitation::server::PORTS_MAX,
-        output,
+        options::{Invite, InviteOptions, Start},
     },
-    config::{check, cli::Create, create, files},
+    config::{check, create, files, options::Create},
+    ui::{Common, output},
 };
 use cman_cli::Failure;
 use cman_config::{Config, KEY_FILE, NodeConfig, OwnNode, Parsed, Severity};
@@ -26,17 +25,17 @@ use std::{fs, path::Path};
 pub(crate) fn run(
     common: &Common,
     cluster: &Create,
-    start: &Join,
+    start: &Start,
     options: InviteOptions,
 ) -> Result<(), Failure> {
     // What can be checked comes first, so that a corrected command finds no files.
     refuse_present(&cluster.file)?;
-    join::refuse_second(common)?;
-    earlier_cluster::refuse(&start.options, &cluster.name, |_| true)?;
+    start::refuse_second(common)?;
+    earlier_cluster::refuse(&start.files, &cluster.name, |_| true)?;
     let text = create::text(cluster);
     let Parsed { config, warnings, .. } = parse(cluster, &text)?;
-    let own = &find_own(&config, start.name.first())?.name;
-    let keyfile = &start.options.keyfile;
+    let own = &find_own(&config, start.name.as_ref())?.name;
+    let keyfile = &start.files.keyfile;
     store(common, &cluster.file, &text, keyfile.as_deref().unwrap_or(KEY_FILE.as_ref()))?;
     let warnings = warnings.iter().filter(|problem| problem.severity == Severity::Warning);
     warnings.for_each(|problem| output::message(&check::problem_text(problem)));
@@ -44,7 +43,7 @@ pub(crate) fn run(
         output::message(&format!("Two nodes stop when one fails. {}", create::TWO_NODES));
     }
     unit::enable(common, start);
-    join::start_until(common, start, None).map_err(|failure| {
+    start::start_and_wait(common, start).map_err(|failure| {
         then(failure, "The files are written: continue with `cman start` and `cman invite NODE`.")
     })?;
     common.tell(&format!("Created the cluster {}, and started {own}.", config.cluster_name));
@@ -53,7 +52,7 @@ pub(crate) fn run(
     let mut invitations = Vec::new();
     let invited = now.iter().try_for_each(|&node| {
         let (name, keyfile) = (node.clone(), keyfile.clone());
-        let args = Invite { node: name, votes_only: false, options, keyfile, detached: false };
+        let args = Invite { node: name, votes_only: false, options, keyfile };
         invite::open(common, &args).map(|invited| invitations.push((node.as_str(), invited)))
     });
     // The lines that exist are valid also if a later one has failed.

@@ -1,15 +1,17 @@
-//! `cman_tool invite`.
+//! `cman invite`.
 //!
 //! The command starts this program again in the background, which waits for the new machine. Then
 //! it adds the node, and prints the line that it received from there. So nothing is added if the
 //! machine could not join. Only the process in the background has the secret.
 
-use crate::cluster::{
-    cli::{Common, Invite},
-    invitation::{ClusterFiles, KEY_BYTES_MAX, server},
-    output,
+use crate::{
+    cluster::{
+        invitation::{ClusterFiles, KEY_BYTES_MAX, server},
+        options::Invite,
+    },
+    ui::{Common, output},
 };
-use cman_cli::{Failure, spelling};
+use cman_cli::Failure;
 use cman_client::ipc::nodes::NodeState;
 use cman_config::{KEY_FILE, OwnNode, Parsed};
 use cman_crypto::KeyFile;
@@ -66,15 +68,12 @@ impl Invited {
 
 /// Adds a node unless it exists, and prints an invitation for it.
 pub(crate) fn run(common: &Common, args: &Invite) -> Result<(), Failure> {
-    if args.detached {
-        return wait_for_machine(common, args);
-    }
     let invited = open(common, args)?;
     if common.json {
         return output::json_line(&invited.json());
     }
     let Invited { node: NumberedNode { id, name }, offer, until } = &invited;
-    if spelling::is_classic() {
+    if common.dialect.is_classic() {
         output::message(&format!(
             "{name} has node id {id}. Until {until}, run `cman_tool accept` there with this line, \
              which works once:"
@@ -131,7 +130,7 @@ fn find_or_add(
 ) -> Result<(NumberedNode, Option<Edited>), Failure> {
     let (name, votes_only) = (args.node.as_str(), args.votes_only);
     let Parsed { config, .. } = cman_config::parse(old.name(), old.bytes())?;
-    // It was added by an earlier invitation, or by `ccs_tool addnode` with more options.
+    // It was added by an earlier invitation, or by `cman node add` with more options.
     if let Some(node) = config.nodes.iter().find(|node| node.name.eq_ignore_ascii_case(name)) {
         if votes_only && !node.votes_only {
             return Err(Failure::new(
@@ -162,7 +161,7 @@ fn add(common: &Common, args: &Invite) -> Result<NumberedNode, Failure> {
     cman_submit::repeat_overtaken(add, |failure: &Failure| failure.is_overtaken)
 }
 
-/// Adds the node to the configuration of the cluster, as `ccs_tool addnode` does.
+/// Adds the node to the configuration of the cluster.
 fn submit(cluster: &Cluster, old: &EditableFile, edited: &Edited) -> Result<(), Failure> {
     let submitted = cluster.submit(Some(old.bytes()), &edited.bytes)?;
     edited.notes.iter().chain(&submitted.messages).for_each(|text| output::message(text));
@@ -185,7 +184,7 @@ fn start_server(common: &Common, args: &Invite, name: &str) -> Result<(Offer, Ch
     // On an old kernel only the standard ones are closed.
     let _old_kernel = inherited_fds::keep_from_children();
     let mut command = Command::new(env::current_exe().map_err(failed)?);
-    command.arg0("cman_tool").args(["invite", "--detached", "--json", "--run-dir"]);
+    command.arg0(output::CMAN).args(["invite", "--detached", "--json", "--run-dir"]);
     command.arg(absolute(&common.run_dir).map_err(failed)?);
     command.arg("--valid-for").arg(format!("{}s", args.options.valid_for.as_secs()));
     if let Some(address) = args.options.address {
@@ -221,7 +220,7 @@ fn start_server(common: &Common, args: &Invite, name: &str) -> Result<(Offer, Ch
 }
 
 /// Prints an offer, and waits for the new machine in the background.
-fn wait_for_machine(common: &Common, args: &Invite) -> Result<(), Failure> {
+pub(crate) fn wait_for_machine(common: &Common, args: &Invite) -> Result<(), Failure> {
     // The end of the session of the operator must not end this process. It fails only for a process
     // that leads a group, which does not end with a session either.
     let _leader = rustix::process::setsid();

@@ -1,230 +1,197 @@
-//! `cman_tool join`.
+//! `cman join`.
 
 use super::{
-    daemon_output::DaemonOutput,
-    exit_reason::{self, ExitReason},
-    unit,
-    wait::{self, Goal},
+    earlier_cluster,
+    keygen::directory_of,
+    own_node::{self, OWN_NAME_TIMEOUT},
+    start, unit,
 };
-use crate::cluster::{
-    cli::{Common, Join, JoinOptions},
-    deadline::{Deadline, timed_out},
-    progress::Progress,
+use crate::{
+    cluster::{
+        invitation::{ClusterFiles, client},
+        options::{Goal, Join, Start},
+    },
+    ui::{Common, deadline::Deadline, progress::Progress},
 };
-use cman_cli::{Failure, spelling};
-use cman_client::Error;
+use cman_cli::Failure;
+use cman_client::ipc::{StatusReply, nodes::NodeState};
+use cman_config::{CONFIG_FILE, Config, KEY_FILE, first_label};
+use cman_invitation::line::{Invitation, LINE_BYTES_MAX};
+use cman_io::{
+    regular_file, replace_file,
+    resolve::{ResolveError, own_interface},
+};
+use rustix::fs::{Access, access};
 use std::{
-    io::{self, ErrorKind, Write},
-    os::unix::process::ExitStatusExt,
-    path::PathBuf,
-    process::{Child, Command, ExitStatus, Stdio},
-    thread,
+    fs,
+    io::{self, ErrorKind, Read},
+    path::{Path, PathBuf},
     time::Duration,
 };
+use zeroize::Zeroizing;
 
-/// The program of the daemon.
-const DAEMON: &str = "cmand";
-/// Makes the daemon continue after this tool has ended. The content does not matter.
-const DETACH: &[u8] = b"go on\n";
-/// The interval at which a starting daemon is checked.
-const INTERVAL: Duration = Duration::from_millis(20);
-/// The time in which a daemon that has ended prints the reason.
-const EXIT_REASON_LIMIT: Duration = Duration::from_millis(500);
+/// Quorum follows a new view within this time, in seconds, if the votes suffice.
+const QUORUM_FOLLOWS_WITHIN: u64 = 3;
+const QUORUM_INTERVAL: Duration = Duration::from_millis(50);
+/// Configurations may hold passwords of fence devices.
+const CONFIG_MODE: u32 = 0o640;
+/// The daemon accepts no other mode.
+const KEY_MODE: u32 = 0o600;
 
-/// Starts the daemon, and waits if requested.
+/// Fetches the files of the cluster from the member that sent the invitation, and joins.
 pub(crate) fn run(common: &Common, args: &Join) -> Result<(), Failure> {
-    let goal = Goal::of(&args.options);
-    start_until(common, args, goal)?;
-    common.done(goal.map_or("The cluster daemon has started.", Goal::reached))
-}
-
-/// Starts the daemon, and waits for a goal.
-pub(super) fn start_until(common: &Common, args: &Join, goal: Option<Goal>) -> Result<(), Failure> {
-    args.legacy.check()?;
-    refuse_second_name(&args.name)?;
-    refuse_second(common)?;
-    let deadline = Deadline::after(args.options.timeout);
+    let invitation = Invitation::parse(&read_line(&args.line)?).map_err(Failure::of)?;
+    // Everything that can fail here comes first, because the invitation works only once.
+    start::refuse_second(common)?;
+    let config = args.start.files.config.as_deref().unwrap_or(CONFIG_FILE.as_ref());
+    check_place(config, &invitation, args.force)?;
     let progress = Progress::new(common.json);
-    progress.set_message("Waiting for the cluster daemon to start");
-    let exit_reason = ExitReason::watch(common);
-    start(common, args, deadline, &progress, &exit_reason)?;
-    goal.map_or(Ok(()), |goal| wait::until(common, goal, deadline, &progress, &exit_reason))
+    progress.set_message(format!("Looking for the address of {} on this machine", invitation.node));
+    check_machine(&invitation.node)?;
+    progress.set_message(format!("Fetching the configuration from {}", invitation.address.ip()));
+    let files = client::fetch(&invitation)?;
+    drop(progress);
+    let stored = store(args, config, &files)?;
+    if args.no_start {
+        return common.done(&stored);
+    }
+    common.tell(&stored);
+    let start = Start { name: Some(invitation.node), ..args.start.clone() };
+    unit::enable(common, &start);
+    start::start_and_wait(common, &start)?;
+    common.announce(&arrival(common, start.goal)?)
 }
 
-/// In the original, each additional name selected an additional network.
-fn refuse_second_name(names: &[String]) -> Result<(), Failure> {
-    if names.len() <= 1 {
+/// Says whether this node has joined the others.
+fn arrival(common: &Common, goal: Option<Goal>) -> Result<String, Failure> {
+    if goal == Some(Goal::Together) {
+        let is_settled = |it: StatusReply| it.quorum.quorate || it.quorum.votes < it.quorum.needed;
+        let has_settled = || common.connect().and_then(|mut it| it.status()).is_ok_and(is_settled);
+        Deadline::in_seconds(QUORUM_FOLLOWS_WITHIN).wait_until(QUORUM_INTERVAL, has_settled);
+    }
+    let mut daemon = common.connect()?;
+    let (StatusReply { node_name, cluster, quorum, .. }, nodes) =
+        (daemon.status()?, daemon.nodes()?);
+    let members = nodes.nodes.into_iter().filter(|node| node.state == NodeState::Member);
+    let members: Vec<String> = members.map(|node| node.name).collect();
+    if members.len() < 2 {
+        return Ok(format!(
+            "{node_name} has started, and looks for the other nodes of {cluster}: see `cman \
+             status`."
+        ));
+    }
+    let quorum = if quorum.quorate { "quorum" } else { "no quorum yet" };
+    let members = members.join(", ");
+    Ok(format!("{node_name} has joined {cluster}. Members: {members}. The cluster has {quorum}."))
+}
+
+/// The line of the command line, or the first one of standard input.
+fn read_line(line: &str) -> Result<String, Failure> {
+    if line != "-" {
+        return Ok(line.to_owned());
+    }
+    let mut text = String::new();
+    let limit = u64::try_from(LINE_BYTES_MAX).unwrap_or(u64::MAX);
+    io::stdin().lock().take(limit).read_to_string(&mut text).map_err(|error| {
+        Failure::new(format!("Cannot read the line from standard input: {error}."), "")
+    })?;
+    // `cman invite` prints the whole command.
+    Ok(text.trim_start().trim_start_matches("cman join ").to_owned())
+}
+
+/// Checks that the configuration can be written, and replaces none of another cluster.
+fn check_place(path: &Path, invitation: &Invitation, force: bool) -> Result<(), Failure> {
+    let directory = directory_of(path);
+    let writable = fs::create_dir_all(directory)
+        .and_then(|()| access(directory, Access::WRITE_OK).map_err(Into::into));
+    writable.map_err(|error| {
+        Failure::new(
+            format!("Cannot write into {}: {error}.", directory.display()),
+            "Run this as root, or name another file with --config.",
+        )
+    })?;
+    let cluster = match regular_file::read(path, u64::MAX) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        Err(_) => None,
+        Ok(bytes) => cman_config::parse("", &bytes).ok().map(|parsed| parsed.config.cluster_name),
+    };
+    if force || cluster.as_ref() == Some(&invitation.cluster) {
         return Ok(());
     }
+    let (path, invited) = (path.display(), &invitation.cluster);
+    let present = match cluster {
+        Some(cluster) => {
+            format!("is that of cluster {cluster}, and the invitation is to {invited}")
+        }
+        None => "exists and cannot be used".to_owned(),
+    };
     Err(Failure::new(
-        "A node has one name, and uses one network.",
-        "Give -n once, with the name that cluster.conf has for this node.",
+        format!("{path} {present}."),
+        format!("With --force it is replaced, and kept as {path}.old."),
     ))
 }
 
-/// Only one daemon can use a run directory.
-pub(super) fn refuse_second(common: &Common) -> Result<(), Failure> {
-    match common.connect() {
-        Ok(daemon) => Err(Failure::new(
-            format!(
-                "The cluster daemon is already running in {}, as process {}.",
-                common.run_dir.display(),
-                daemon.daemon().pid
-            ),
-            "`cman_tool status` shows its state; `cman_tool wait` waits until it is a member.",
-        )),
-        Err(error) if error.is_not_running() => Ok(()),
-        Err(error) => Err(error.into()),
-    }
-}
-
-/// Starts the daemon, by its unit if there is one. Otherwise its first process ends when the
-/// sockets are ready.
-fn start(
-    common: &Common,
-    args: &Join,
-    deadline: Deadline,
-    progress: &Progress,
-    exit_reason: &ExitReason,
-) -> Result<(), Failure> {
-    if let Some(mut systemctl) = unit::start_command(common, args) {
-        let was_active = unit::is_active();
-        let mut child = systemctl
-            .spawn()
-            .map_err(|error| Failure::new(format!("Cannot run systemctl: {error}."), ""))?;
-        let status = wait_for_exit(&mut child, deadline, thread::sleep)?;
-        if was_active && common.connect().is_err_and(|error| error.is_not_running()) {
-            return Err(unit::without_socket());
+/// Checks that the daemon will find the address of the node on this machine.
+fn check_machine(node: &str) -> Result<(), Failure> {
+    let Err(error) = own_interface(node, None, OWN_NAME_TIMEOUT, |_| ()) else { return Ok(()) };
+    let host = own_node::host_name();
+    let is_host = first_label(&host).eq_ignore_ascii_case(first_label(node));
+    let (sentence, advice) = match error {
+        // The configuration gives the node another address than its name has.
+        ResolveError::NotHere { .. } if is_host => return Ok(()),
+        ResolveError::NotHere { addresses, .. } => {
+            let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();
+            let addresses = addresses.join(", ");
+            (
+                format!(
+                    "This invitation is for {node} with the address {addresses}, which this \
+                     machine does not have."
+                ),
+                format!(
+                    "Use the line on {node}. For this machine, make another one on a member: \
+                     cman invite NODE."
+                ),
+            )
         }
-        return if status.success() { Ok(()) } else { Err(unit::failure()) };
-    }
-    let mut child = command(common, args)
-        // The pipe closes when this tool is killed. The daemon then ends too.
-        .stdin(Stdio::piped())
-        .stdout(Stdio::null())
-        .stderr(Stdio::piped())
-        .spawn()
-        .map_err(|error| cannot_run(&error))?;
-    let mut output = DaemonOutput::new(child.stderr.take());
-    let mut last_line = String::new();
-    let status = wait_for_exit(&mut child, deadline, |limit| {
-        for line in output.lines(limit).into_iter().filter(|line| !line.trim().is_empty()) {
-            // With JSON the last line becomes part of the error.
-            if !common.json {
-                progress.line(&line);
-            }
-            last_line = line;
-        }
-    })?;
-    if !status.success() {
-        return Err(not_started(common, status, last_line));
-    }
-    let connected = common.connect();
-    // The daemon may have ended before it accepted clients.
-    let limit = if connected.is_ok() { Duration::ZERO } else { EXIT_REASON_LIMIT };
-    let sentence = "The cluster daemon started, and ended at once.";
-    match (output.exit_reason(limit), connected) {
-        (Some(reason), _) => Err(exit_reason::failure(sentence, &reason)),
-        (None, Ok(_)) => Ok(()),
-        (None, Err(error)) if error.is_not_running() || matches!(error, Error::Closed) => {
-            Err(exit_reason.failure(sentence))
-        }
-        (None, Err(error)) => Err(error.into()),
-    }
-}
-
-/// The command line of the daemon.
-fn command(common: &Common, args: &Join) -> Command {
-    let mut command = Command::new(program());
-    command.arg("--tied").arg("--run-dir").arg(&common.run_dir);
-    let JoinOptions { config, state_dir, keyfile, .. } = &args.options;
-    for (option, path) in [("--config", config), ("--state-dir", state_dir), ("--keyfile", keyfile)]
-    {
-        if let Some(path) = path {
-            command.arg(option).arg(path);
-        }
-    }
-    if let Some(name) = args.name.first() {
-        command.arg("--name").arg(name);
-    }
-    if args.force_clean {
-        command.arg("--force-clean");
-    }
-    command.args(args.legacy.daemon_options());
-    command
-}
-
-fn program() -> PathBuf {
-    beside_this_tool(DAEMON)
-}
-
-/// The program in the directory of this tool, otherwise the one in `PATH`.
-pub(crate) fn beside_this_tool(name: &str) -> PathBuf {
-    let own = std::env::current_exe().ok();
-    let beside = own.as_deref().and_then(|own| own.parent()).map(|dir| dir.join(name));
-    beside.filter(|path| path.is_file()).unwrap_or_else(|| PathBuf::from(name))
-}
-
-fn cannot_run(error: &io::Error) -> Failure {
-    let program = program();
-    if error.kind() == ErrorKind::NotFound {
-        return Failure::new(
-            format!(
-                "There is no program cmand, neither beside {} nor in PATH.",
-                spelling::program()
-            ),
-            "Install the daemon, or put its directory into PATH.",
-        );
-    }
-    Failure::new(format!("Cannot start {}: {error}.", program.display()), "")
-}
-
-/// Waits for the first process of the daemon. After the time limit the daemon continues alone.
-/// `show_output` shows what the daemon prints for the given time.
-fn wait_for_exit(
-    child: &mut Child,
-    deadline: Deadline,
-    mut show_output: impl FnMut(Duration),
-) -> Result<ExitStatus, Failure> {
-    loop {
-        match child.try_wait() {
-            Ok(Some(status)) => {
-                show_output(Duration::ZERO);
-                return Ok(status);
-            }
-            Ok(None) if deadline.has_passed() => {
-                if let Some(stdin) = &mut child.stdin {
-                    // A daemon that has ended needs no message.
-                    let _gone = stdin.write_all(DETACH);
-                }
-                return Err(timed_out(
-                    "The cluster daemon is still starting.",
-                    "It continues in the background: `cman status` answers when it has \
-                     started.",
-                ));
-            }
-            Ok(None) => show_output(INTERVAL),
-            Err(error) => {
-                return Err(Failure::new(format!("Lost track of {DAEMON}: {error}."), ""));
-            }
-        }
-    }
-}
-
-fn not_started(common: &Common, status: ExitStatus, last_line: String) -> Failure {
-    let sentence = match (status.code(), status.signal()) {
-        (Some(3), _) => {
-            "The cluster refused or removed this node, or state from its last run prevents the \
-             join."
-                .to_owned()
-        }
-        (_, Some(signal)) => format!("The cluster daemon was ended by signal {signal}."),
-        _ => "The cluster daemon did not start.".to_owned(),
+        error => (
+            format!("This machine cannot join as {node}: {error}."),
+            "The invitation can still be used.".to_owned(),
+        ),
     };
-    let advice = match (last_line.is_empty(), common.json) {
-        (true, _) => "`cmand --foreground` shows its messages.".to_owned(),
-        (false, true) => last_line,
-        (false, false) => "Its messages are shown above.".to_owned(),
+    Err(Failure::new(sentence, advice))
+}
+
+/// Writes the files where the daemon reads them, the configuration last.
+fn store(args: &Join, path: &Path, files: &ClusterFiles) -> Result<String, Failure> {
+    let parsed = cman_config::parse(&path.to_string_lossy(), &files.config)?;
+    let mut stored = format!("Stored {}", path.display());
+    if !files.key.is_empty() {
+        let key = args.start.files.keyfile.clone().or(parsed.config.keyfile.clone());
+        let key = key.unwrap_or_else(|| PathBuf::from(KEY_FILE));
+        // With a lower version and another key, the invitation is to a new cluster of that name.
+        let own_key = regular_file::read(&key, u64::MAX).map(Zeroizing::new);
+        let is_new_key = !own_key.is_ok_and(|own| own.starts_with(&files.key));
+        let is_newer = |stored: &Config| stored.config_version > parsed.config.config_version;
+        earlier_cluster::refuse(&args.start.files, &parsed.config.cluster_name, |it| {
+            is_new_key && is_newer(it)
+        })?;
+        replace(&key, &files.key, KEY_MODE)?;
+        stored = format!("{stored} and {}", key.display());
+    }
+    replace(path, &files.config, CONFIG_MODE)?;
+    Ok(format!("{stored}."))
+}
+
+/// Writes a file. Another one in its place is kept, with the ending `.old`.
+fn replace(path: &Path, content: &[u8], mode: u32) -> Result<(), Failure> {
+    let keep = || match regular_file::read(path, u64::MAX).map(Zeroizing::new) {
+        Ok(old) if *old != content => replace_file::keep(path).map(drop),
+        Ok(_) | Err(_) => Ok(()),
     };
-    Failure::new(sentence, advice)
+    keep().and_then(|()| replace_file::write(path, content, mode)).map_err(|error| {
+        Failure::new(
+            format!("Cannot write {}: {error}.", path.display()),
+            "Remove the reason, and make a new invitation on a member: this one is used up.",
+        )
+    })
 }

@@ -1,12 +1,11 @@
-//! `cman_tool key rotate`.
+//! `cman key rotate`.
 
 use super::keygen;
-use crate::cluster::{
-    cli::{Common, RotateKey},
-    deadline::Deadline,
-    output,
+use crate::{
+    cluster::options::RotateKey,
+    ui::{Common, deadline::Deadline, output},
 };
-use cman_cli::{Failure, spelling};
+use cman_cli::Failure;
 use cman_client::{
     RequestConnection, Socket,
     ipc::{
@@ -36,8 +35,7 @@ fn age_in_days(key: &Metadata) -> u64 {
 
 /// The key file of the daemon; `None` if an earlier release does not tell.
 fn used_file(common: &Common) -> Option<PathBuf> {
-    let daemon =
-        RequestConnection::open(&common.run_dir, Socket::Admin, spelling::program()).ok()?;
+    let daemon = RequestConnection::open(&common.run_dir, Socket::Admin, output::program()).ok()?;
     let request = CorosyncRequest::KeyGet { key: KEY_FILE_KEY.to_owned() };
     let Ok(Reply::Key(value)) = daemon.request(Request::Corosync(request)) else { return None };
     let path = value.bytes.strip_suffix(b"\0").unwrap_or(&value.bytes);
@@ -77,7 +75,7 @@ fn remove_leftovers(present: &Path) {
 
 /// The daemon takes the next key away when it switches. Returns whether it did.
 fn is_taken(next: &Path) -> bool {
-    Deadline::after(Some(TAKEN_MAX_S)).wait_until(Duration::from_millis(20), || !next.exists())
+    Deadline::in_seconds(TAKEN_MAX_S).wait_until(Duration::from_millis(20), || !next.exists())
 }
 
 /// Writes a new key beside the present one, and raises the version of the configuration. The daemon

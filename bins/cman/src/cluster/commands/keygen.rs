@@ -1,7 +1,7 @@
-//! `cman_tool keygen`.
+//! `cman key create`.
 
-use crate::cluster::cli::Common;
-use cman_cli::{Failure, spelling};
+use crate::ui::Common;
+use cman_cli::Failure;
 use cman_crypto::{ClusterKey, key::KEY_SIZE};
 use std::{
     fs::{self, File, OpenOptions},
@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 pub(crate) fn run(common: &Common, keyfile: &Path) -> Result<(), Failure> {
     create(keyfile)?;
     let text = format!("Wrote a new cluster key to {}.", keyfile.display());
-    if spelling::is_classic() {
+    if common.dialect.is_classic() {
         common.tell(&format!("{text} `cman_tool invite NODE` brings it to the others."));
     }
     common.done(&text)

@@ -1,6 +1,6 @@
-//! `cman_tool kill`.
+//! `cman node kill`.
 
-use crate::cluster::{cli::Common, output};
+use crate::ui::{Common, output};
 use cman_cli::Failure;
 use cman_client::ipc::{NodesReply, StatusReply, nodes::NodeState};
 use cman_types::NodeId;

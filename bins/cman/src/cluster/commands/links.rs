@@ -1,6 +1,9 @@
-//! `cman_tool links`.
+//! `cman links`.
 
-use crate::cluster::{cli::Common, output, render};
+use crate::{
+    cluster::render,
+    ui::{Common, output},
+};
 use cman_cli::Failure;
 
 /// Shows the links of this node, and the paths to the other members over each link.

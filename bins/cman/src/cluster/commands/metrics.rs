@@ -1,9 +1,8 @@
-//! `cman_tool metrics`.
+//! `cman metrics`.
 
-use crate::cluster::{
-    cli::Common,
-    output,
-    render::metrics::{self, Format, Observed},
+use crate::{
+    cluster::render::metrics::{self, Format, Observed},
+    ui::{Common, output},
 };
 use cman_cli::Failure;
 use cman_client::Error;

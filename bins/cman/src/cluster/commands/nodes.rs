@@ -1,63 +1,16 @@
-//! `cman_tool nodes`.
+//! `cman node list`.
 
-use super::{follow, kill::find};
-use crate::cluster::{
-    cli::{Common, NodeField, Nodes},
-    output,
-    render::{self, classic::Widths},
+use crate::{
+    cluster::render,
+    ui::{Common, output},
 };
 use cman_cli::Failure;
 use cman_client::{
     Connection, Error,
-    ipc::{NodesReply, classic::FenceStatus, nodes::NodeState},
+    ipc::{NodesReply, classic::FenceStatus},
 };
 use cman_types::NodeId;
-use std::{
-    collections::BTreeMap,
-    io::{IsTerminal, stdout},
-};
-
-/// Shows all or some of the configured nodes.
-pub(crate) fn run(common: &Common, args: &Nodes) -> Result<(), Failure> {
-    follow::watch(common, args.watch, || show(common, args))
-}
-
-fn show(common: &Common, args: &Nodes) -> Result<(), Failure> {
-    let mut daemon = common.connect()?;
-    let (mut reply, mut device) = (daemon.nodes()?, daemon.quorum_device()?);
-    if !args.name.is_empty() {
-        keep_only(&mut reply, &args.name)?;
-        device = None;
-    }
-    let device = device.as_ref();
-    if common.json {
-        return output::json_line(&render::json::nodes(&reply, device));
-    }
-    if !args.format.is_empty() {
-        let expected_votes = match args.format.contains(&NodeField::Exp) {
-            true => daemon.status()?.quorum.expected_votes,
-            false => 0,
-        };
-        let text = render::classic::node_fields(&reply, device, expected_votes, &args.format);
-        return output::text(&text);
-    }
-    if reply.nodes.iter().any(|node| node.state == NodeState::Disallowed) {
-        output::remark("warning: some nodes are disallowed; other nodes may show other members.");
-    }
-    // Programs rely on fixed columns; on a terminal the columns are aligned.
-    let on_terminal = stdout().is_terminal();
-    let widths = if on_terminal { Widths::fitting(&reply) } else { Widths::CLASSIC };
-    let fencings = if args.fence { Some(fencings(&mut daemon, &reply)?) } else { None };
-    let fencings = fencings.as_ref();
-    let has_links = reply.nodes.iter().any(|node| node.addresses.len() > 1);
-    let paths = match args.addresses {
-        // A daemon of an earlier release does not know them.
-        true if has_links => Some(daemon.network_paths().unwrap_or_default().paths),
-        true => Some(Vec::new()),
-        false => None,
-    };
-    output::text(&render::classic::nodes(&reply, device, widths, paths.as_deref(), fencings))
-}
+use std::collections::BTreeMap;
 
 /// Lists the nodes for people, and says which of them only vote.
 pub(crate) fn list(common: &Common) -> Result<(), Failure> {
@@ -78,15 +31,9 @@ pub(crate) fn list(common: &Common) -> Result<(), Failure> {
 }
 
 /// The fencing record of each node, including fencings before its last failure.
-pub(super) fn fencings(
+pub(crate) fn fencings(
     daemon: &mut Connection,
     reply: &NodesReply,
 ) -> Result<BTreeMap<NodeId, FenceStatus>, Error> {
     reply.nodes.iter().map(|node| Ok((node.id, daemon.fencing(node.id)?))).collect()
-}
-
-fn keep_only(reply: &mut NodesReply, names: &[String]) -> Result<(), Failure> {
-    let ids = names.iter().map(|name| find(reply, name)).collect::<Result<Vec<_>, _>>()?;
-    reply.nodes.retain(|node| ids.contains(&node.id));
-    Ok(())
 }

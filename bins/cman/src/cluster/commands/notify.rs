@@ -1,8 +1,8 @@
-//! `cman_tool notify`: runs programs at events.
+//! `cman notify`: runs programs at events.
 
-use crate::cluster::{
-    cli::{Common, Notify},
-    output, render,
+use crate::{
+    cluster::{options::Notify, render},
+    ui::{Common, output},
 };
 use cman_cli::Failure;
 use cman_client::{
@@ -122,7 +122,7 @@ fn notify(
         command.env("CMAN_NOTIFICATION_QUORUM", if *is_quorate { "1" } else { "0" });
         let is_fenced = *is_quorate && is_safe(common);
         command.env("CMAN_NOTIFICATION_FENCED", if is_fenced { "1" } else { "0" });
-        if let Err(problem) = execute(&mut command, &input, Duration::from_secs(args.timeout)) {
+        if let Err(problem) = execute(&mut command, &input, args.timeout) {
             output::remark(&format!("{}: {problem}", program.display()));
         }
     }

@@ -1,10 +1,12 @@
-//! `cman_tool report`.
+//! `cman report`.
 
-use crate::cluster::{
-    cli::{Common, Report},
-    output,
-    render::{self, classic::Widths},
-    report::{archive, redact::redact, system},
+use crate::{
+    cluster::{
+        options::Report,
+        render::{self, classic::Widths},
+        report::{archive, redact::redact, system},
+    },
+    ui::{Common, output},
 };
 use cman_cli::{FAILED, Failure};
 use cman_client::{

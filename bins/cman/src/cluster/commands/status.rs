@@ -1,59 +1,58 @@
-//! `cman_tool status`.
+//! `cman status` and `cman check`.
 
-use super::{
-    follow,
-    wait::{missing, why_inquorate},
-};
-use crate::cluster::{
-    cli::{Common, Status},
-    output, render,
-};
+use super::follow;
+use crate::ui::{Common, output, terminal};
 use cman_cli::Failure;
-use cman_client::{
-    Connection, Error,
-    ipc::{StatusReply, status::State},
+use cman_overview::{
+    Health, Overview,
+    output::{Json, Terminal, text},
 };
-use cman_overview::troubles::troubles;
+use std::thread::sleep;
 
-/// Shows the state of this node and its cluster.
-pub(crate) fn run(common: &Common, args: &Status) -> Result<(), Failure> {
-    follow::watch(common, args.watch, || show(common, args))
+/// The exit status of `check` if no daemon answers.
+const UNKNOWN: u8 = 3;
+
+/// Shows the whole cluster.
+pub(crate) fn run(common: &Common) -> Result<(), Failure> {
+    let overview = Overview::read(&mut common.connect()?)?;
+    if common.json {
+        return output::json_line(&Json::new(&overview));
+    }
+    output::text(&text(&overview, Terminal::of_stdout()))
 }
 
-fn show(common: &Common, args: &Status) -> Result<(), Failure> {
-    let mut daemon = common.connect()?;
-    let mut status = daemon.status()?;
-    if common.json {
-        return output::json_line(&render::json::status(&status));
+/// Shows it again after each event. On a terminal, it waits for the daemon to return.
+pub(crate) fn watch(common: &Common) -> Result<(), Failure> {
+    common.connect()?;
+    let _keys = (!common.json).then(terminal::quit_on_key);
+    loop {
+        let failure = match follow::watch(common, true, || run(common)) {
+            Err(it) if !it.is_silent() && !common.json && Terminal::of_stdout().is_some() => {
+                common.dialect.failure(it)
+            }
+            ended => return ended,
+        };
+        output::text(&format!("{}{failure}\n", follow::CLEAR_SCREEN,))?;
+        sleep(follow::REFRESH);
     }
-    hide_dead_device(&mut daemon, &mut status)?;
-    let mut text = render::classic::status(&status);
-    if args.long {
-        text.push_str(&render::long::status(&status));
-    } else {
-        warn(&status);
-        if status.state == State::Member && !status.quorum.quorate {
-            let missing = missing(&mut daemon, status.node);
-            let why = why_inquorate(&status, &missing);
-            output::remark(&format!("warning: no quorum: {why}"));
+}
+
+/// One line for monitoring, and the exit status that monitoring programs expect.
+pub(crate) fn check(common: &Common) -> Result<(), Failure> {
+    let overview = common.connect_monitor().and_then(|mut daemon| Overview::read(&mut daemon));
+    let overview = overview.map_err(|error| common.dialect.failure(error.into()));
+    match (&overview, common.json) {
+        (Ok(overview), true) => output::json_line(&Json::new(overview))?,
+        (Ok(overview), false) => output::text(&(overview.line() + "\n"))?,
+        (Err(failure), true) => output::failure(failure, true),
+        (Err(failure), false) => {
+            let why = failure.sentence.lines().next().unwrap_or_default();
+            output::text(&format!("UNKNOWN: {why}\n"))?;
         }
     }
-    output::text(&text)
-}
-
-/// The text shows the votes of a quorum device only while it is alive: init scripts wait for the
-/// line, and then rely on the device.
-fn hide_dead_device(daemon: &mut Connection, status: &mut StatusReply) -> Result<(), Error> {
-    if status.quorum_device_votes.is_some() {
-        let device = daemon.quorum_device()?.filter(|device| device.alive);
-        status.quorum_device_votes = device.map(|device| device.votes);
-    }
-    Ok(())
-}
-
-/// Problems go to standard error, because programs parse the classic text.
-fn warn(status: &StatusReply) {
-    for trouble in troubles(status) {
-        output::remark(&format!("warning: {trouble}"));
-    }
+    Err(Failure::silent(overview.map_or(UNKNOWN, |overview| match overview.health() {
+        Health::Good => 0,
+        Health::Warning => 1,
+        Health::Critical => 2,
+    })))
 }

@@ -2,7 +2,7 @@
 //! crash, and `systemctl stop` would not end it.
 
 use super::own_node;
-use crate::cluster::cli::{Common, Join};
+use crate::{cluster::options::Start, ui::Common};
 use cman_cli::Failure;
 use cman_client::ipc::paths::RUN_DIR;
 use cman_config::{CONFIG_FILE, Parsed, first_label};
@@ -18,14 +18,14 @@ const SYSTEMD: &str = "/run/systemd/system";
 
 /// The command that starts the daemon by its unit. `None` if there is no unit, or if the unit would
 /// start another daemon than the one that these options describe.
-pub(super) fn start_command(common: &Common, args: &Join) -> Option<Command> {
-    let options = &args.options;
-    let changed = [&options.config, &options.state_dir, &options.keyfile];
+pub(super) fn start_command(common: &Common, args: &Start) -> Option<Command> {
+    let files = &args.files;
+    let changed = [&files.config, &files.state_dir, &files.keyfile];
     let is_usual = common.run_dir == Path::new(RUN_DIR)
         && changed.into_iter().all(Option::is_none)
         && args.name.iter().all(|name| is_default_node(name))
         && !args.force_clean
-        && args.legacy.daemon_options().is_empty();
+        && args.overrides.is_empty();
     if !is_usual || !Path::new(SYSTEMD).exists() || show("LoadState")? != "loaded" {
         return None;
     }
@@ -35,7 +35,7 @@ pub(super) fn start_command(common: &Common, args: &Join) -> Option<Command> {
 }
 
 /// Lets the daemon of a new node start at boot. Only the Debian package enables the unit itself.
-pub(super) fn enable(common: &Common, args: &Join) {
+pub(super) fn enable(common: &Common, args: &Start) {
     if start_command(common, args).is_none() || show("UnitFileState").as_deref() != Some("disabled")
     {
         return;

@@ -1,6 +1,9 @@
-//! `cman_tool version`.
+//! `cman version`.
 
-use crate::cluster::{cli::Common, output, render};
+use crate::{
+    cluster::render,
+    ui::{Common, output},
+};
 use cman_cli::Failure;
 use cman_submit::restart_needed;
 use serde_json::json;

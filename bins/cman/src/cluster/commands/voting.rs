@@ -1,11 +1,7 @@
-//! `cman_tool votes` and `cman_tool expected`.
+//! `cman quorum`.
 
 use super::kill::find;
-use crate::cluster::{
-    cli::{Common, Votes},
-    deadline::Deadline,
-    output,
-};
+use crate::ui::{Common, deadline::Deadline, output};
 use cman_cli::Failure;
 use cman_client::{Connection, connection::REPLY_TIMEOUT};
 use cman_types::limits::VOTE_CHANGE_TOKENS;
@@ -17,25 +13,15 @@ const QUORUM_FOLLOWS_WITHIN: u64 = 1;
 const INTERVAL: Duration = Duration::from_millis(50);
 
 /// Changes the votes of a node. Returns when they count.
-pub(crate) fn votes(common: &Common, args: &Votes) -> Result<(), Failure> {
-    let name = match args.name.as_slice() {
-        [] => None,
-        [name] => Some(name),
-        _ => {
-            return Err(Failure::new(
-                "Votes are given to one node at a time.",
-                "Run `cman_tool votes` once for each node.",
-            ));
-        }
-    };
+pub(crate) fn votes(common: &Common, name: Option<&str>, votes: u32) -> Result<(), Failure> {
     let mut daemon = connect(common)?;
     let node = match name {
         Some(name) => Some(find(&daemon.nodes()?, name)?),
         None => None,
     };
-    daemon.set_votes(node, args.votes)?;
-    let whose = name.map_or("This node", String::as_str);
-    common.done(&format!("{whose} has {} votes.", args.votes))
+    daemon.set_votes(node, votes)?;
+    let whose = name.unwrap_or("This node");
+    common.done(&format!("{whose} has {votes} votes."))
 }
 
 /// Changes the expected votes. Returns when they count. Operators use it to regain quorum, so it
@@ -60,7 +46,7 @@ fn connect(common: &Common) -> Result<Connection, Failure> {
 
 /// The reason why this node has no quorum; `None` if it has, or gets it soon.
 fn why_inquorate(daemon: &mut Connection) -> Option<String> {
-    let deadline = Deadline::after(Some(QUORUM_FOLLOWS_WITHIN));
+    let deadline = Deadline::in_seconds(QUORUM_FOLLOWS_WITHIN);
     loop {
         daemon.set_reply_timeout(deadline.patience());
         let quorum = daemon.status().ok()?.quorum;

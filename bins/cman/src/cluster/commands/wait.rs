@@ -1,10 +1,13 @@
-//! `cman_tool wait`, and the waiting part of `cman_tool join`.
+//! `cman wait`, and the waiting part of `cman start`.
 
 use super::{exit_reason::ExitReason, unit};
-use crate::cluster::{
-    cli::{Common, JoinOptions, Wait},
-    deadline::{Deadline, timed_out},
-    progress::Progress,
+use crate::{
+    cluster::options::{Goal, Wait},
+    ui::{
+        Common, Dialect,
+        deadline::{Deadline, timed_out},
+        progress::Progress,
+    },
 };
 use cman_cli::Failure;
 use cman_client::{
@@ -21,25 +24,8 @@ const INTERVAL: Duration = Duration::from_millis(50);
 /// The interval at which a daemon is looked for.
 const DAEMON_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The condition to wait for.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Goal {
-    /// This node is a member.
-    Membership,
-    /// This node is a member together with another one.
-    Together,
-    /// This node is a member and has quorum.
-    Quorum,
-    /// This node has quorum, and no fencing is open.
-    Fenced,
-}
-
 pub(crate) fn run(common: &Common, args: &Wait) -> Result<(), Failure> {
-    let goal = match args {
-        Wait { fenced: true, .. } => Goal::Fenced,
-        Wait { quorum: true, .. } => Goal::Quorum,
-        _ => Goal::Membership,
-    };
+    let goal = args.goal;
     let progress = Progress::new(common.json);
     let exit_reason = ExitReason::watch(common);
     let deadline = Deadline::after(args.timeout);
@@ -86,7 +72,9 @@ pub(super) fn until(
         let status = daemon.status().map_err(lost)?;
         let waiting = match goal.is_reached(&status)? {
             false => Some(goal.waiting(&status, &missing(&mut daemon, status.node))),
-            true if goal == Goal::Fenced => open_fencing(&mut daemon).map_err(lost)?,
+            true if goal == Goal::Fenced => {
+                open_fencing(&mut daemon, common.dialect).map_err(lost)?
+            }
             true => None,
         };
         let Some(waiting) = waiting else { return Ok(()) };
@@ -99,7 +87,7 @@ pub(super) fn until(
 }
 
 /// Describes the fencing that programs have to wait for, if there is one.
-fn open_fencing(daemon: &mut Connection) -> Result<Option<String>, Error> {
+fn open_fencing(daemon: &mut Connection, dialect: Dialect) -> Result<Option<String>, Error> {
     let status = daemon.fencing_status()?;
     if status.is_safe() {
         return Ok(None);
@@ -112,8 +100,9 @@ fn open_fencing(daemon: &mut Connection) -> Result<Option<String>, Error> {
             "Waiting until cman-fence.service has unfenced this node".to_owned()
         }
         Some(node) => format!(
-            "Waiting until {0} is fenced; if it is certainly off, run `fence_node --ack {0}`",
-            node.name
+            "Waiting until {0} is fenced; if it is certainly off, run `{1} {0}`",
+            node.name,
+            dialect.confirm_command()
         ),
     }))
 }
@@ -137,15 +126,6 @@ fn absent(missing: &[String]) -> String {
 }
 
 impl Goal {
-    /// What the options of a start request.
-    pub(super) const fn of(options: &JoinOptions) -> Option<Self> {
-        match (options.wait, options.quorum) {
-            (_, true) => Some(Self::Quorum),
-            (true, false) => Some(Self::Membership),
-            (false, false) => None,
-        }
-    }
-
     /// What to do if the goal was not reached in time.
     fn advice(self, status: &StatusReply) -> String {
         match status.links.first().filter(|_| self == Self::Together) {

@@ -57,7 +57,7 @@ fn connect(address: SocketAddr) -> io::Result<TcpStream> {
 
 /// What to do if an invitation does not work.
 fn another(invitation: &Invitation) -> String {
-    format!("Make a new one on a member: cman_tool invite {}", invitation.node)
+    format!("Make a new one on a member: cman invite {}", invitation.node)
 }
 
 /// What to do if an invitation may be used up.

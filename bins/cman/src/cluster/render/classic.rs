@@ -1,7 +1,7 @@
 //! The classic text output. Programs parse it, so every byte is fixed, including trailing blanks.
 
 use super::long;
-use crate::cluster::cli::NodeField;
+use clap::ValueEnum;
 use cman_client::ipc::{
     NetworkPath, NodeStatus, NodesReply, StatusReply,
     classic::{DeviceStatus, FenceStatus},
@@ -16,6 +16,18 @@ use std::{
     fmt::{Display, Write as _},
     net::IpAddr,
 };
+
+/// A column that `cman_tool nodes -F` selects.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+pub(crate) enum NodeField {
+    Id,
+    Name,
+    Type,
+    Addr,
+    Votes,
+    Exp,
+    State,
+}
 
 /// The protocol version between cman and its clients in the text.
 pub(super) const PROTOCOL: &str = "6.2.0";

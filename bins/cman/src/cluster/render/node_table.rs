@@ -1,7 +1,7 @@
 //! The nodes as a table for people.
 
 use cman_client::ipc::{NodeStatus, NodesReply, classic::DeviceStatus, nodes::NodeState};
-use cman_overview::{events::one_line, time};
+use cman_overview::{events::one_line, table, time};
 use cman_types::NodeId;
 
 type Row = [String; 6];
@@ -13,19 +13,10 @@ pub(crate) fn table(
     own: NodeId,
     votes_only: impl Fn(NodeId) -> Option<bool>,
 ) -> String {
-    let head = ["  NODE", "ID", "STATE", "VOTES", "ADDRESSES", "SINCE"].map(str::to_owned);
+    let head = ["  NODE", "ID", "STATE", "VOTES", "ADDRESSES", "SINCE"];
     let nodes = reply.nodes.iter();
     let nodes = nodes.map(|it| node_row(it, it.id == own, votes_only(it.id).unwrap_or(false)));
-    let rows: Vec<Row> = [head].into_iter().chain(nodes).chain(device.map(device_row)).collect();
-    let mut widths = [0; 6];
-    for row in &rows {
-        widths.iter_mut().zip(row).for_each(|(it, cell)| *it = cell.chars().count().max(*it));
-    }
-    let line = |row: &Row| {
-        let cells = row.iter().zip(widths).map(|(cell, width)| format!("{cell:<width$}  "));
-        cells.collect::<String>().trim_end().to_owned() + "\n"
-    };
-    rows.iter().map(line).collect()
+    table::text(head, nodes.chain(device.map(device_row)))
 }
 
 fn node_row(node: &NodeStatus, is_own: bool, votes_only: bool) -> Row {

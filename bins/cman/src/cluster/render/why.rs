@@ -1,5 +1,6 @@
 //! Tells from past events of all members what led to the last departure of a node.
 
+use crate::ui::Dialect;
 use cman_client::{
     MemberRecords,
     ipc::{
@@ -38,6 +39,7 @@ pub(crate) struct Story<'a> {
     pub(crate) links: usize,
     /// Whether that node has quorum.
     pub(crate) has_quorum: bool,
+    pub(crate) dialect: Dialect,
 }
 
 /// A departure in the records of a member.
@@ -67,11 +69,7 @@ impl Story<'_> {
         if !self.has_quorum {
             sentences.push(NO_QUORUM.to_owned());
         }
-        sentences.extend(history::missing(
-            self.members,
-            self.nodes,
-            cman_cli::spelling::is_classic(),
-        ));
+        sentences.extend(history::missing(self.members, self.nodes, self.dialect.is_classic()));
         let sentences = sentences.iter().map(|it| events::with_names(it, self.nodes));
         sentences.map(|it| events::one_line(&it)).collect()
     }
@@ -460,8 +458,15 @@ mod tests {
             (other.id, other.name) = (id(number), format!("n{number}"));
             other.state = NodeState::Member;
         }
-        let sentences =
-            Story { node: &node, nodes: &nodes, members, links: 1, has_quorum: true }.sentences();
+        let sentences = Story {
+            node: &node,
+            nodes: &nodes,
+            members,
+            links: 1,
+            has_quorum: true,
+            dialect: Dialect::Classic,
+        }
+        .sentences();
         let without_times = |sentence: String| {
             let words = sentence.split(' ').filter(|word| !word.starts_with("19"));
             let is_time = |word: &&str| word.len() >= 8 && word.as_bytes()[2] == b':';

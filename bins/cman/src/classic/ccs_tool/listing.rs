@@ -1,0 +1,157 @@
+//! `ccs_tool lsnode` and `ccs_tool lsfence`, with the output that scripts know. Files that cannot
+//! be used are listed as well.
+
+use super::cli::List;
+use crate::{config::files, ui::Answer};
+use cman_cli::Failure;
+use cman_edit::find::{child, children, listed};
+use cman_submit::Cluster;
+use cman_types::secret::{HIDDEN, is_secret};
+use roxmltree::Node;
+use serde_json::{Value, json};
+use std::{collections::BTreeMap, fmt::Write};
+
+/// `ccs_tool lsnode`.
+///
+/// # Errors
+/// The configuration cannot be read, or has no list of nodes.
+pub(super) fn nodes(cluster: &Cluster, args: &List) -> Result<Answer, Failure> {
+    let file = files::named_or_present(cluster, args.input.file.as_deref())?;
+    let document = file.document()?;
+    let root = document.root_element();
+    let list = child(root, "clusternodes").ok_or_else(|| {
+        let file = file.name();
+        Failure::of(format!("Can't find \"clusternodes\" in {file}; is it a cluster.conf?"))
+    })?;
+    let nodes: Vec<_> = children(list, "clusternode").collect();
+    let multicast = child(root, "cman").and_then(|cman| child(cman, "multicast"));
+    let multicast = multicast.and_then(|multicast| value(multicast, "addr"));
+    let json = json!({
+        "schema": 1,
+        "file": file.name(),
+        "cluster": value(root, "name"),
+        "config_version": number(root, "config_version"),
+        "multicast": multicast,
+        "nodes": nodes.iter().copied().map(node_json).collect::<Value>(),
+    });
+    let (name, version) = (printable(root, "name"), printable(root, "config_version"));
+    let mut text = format!("\nCluster name: {name}, config_version: {version}\n\n");
+    if let Some(multicast) = multicast {
+        text.push_str(&format!("Multicast address for cluster: {}\n\n", clean(multicast)));
+    }
+    text.push_str("Nodename                        Votes Nodeid Fencetype\n");
+    for node in nodes {
+        let device = devices(node).next();
+        let fence = device.map(|device| printable(device, "name")).unwrap_or_default();
+        let (votes, id) = (number(node, "votes").unwrap_or(1), number(node, "nodeid").unwrap_or(0));
+        let name = printable(node, "name");
+        // Writing to a string cannot fail.
+        let _ = writeln!(text, "{name:<32} {votes:3}  {id:3}    {fence}");
+        if args.verbose {
+            if let Some(altname) = child(node, "altname") {
+                let others = properties(altname, &[]);
+                let _ = writeln!(text, " altname name={}{others}", printable(altname, "name"));
+            }
+            push_properties(&mut text, "  Node properties: ", node, &["votes", "nodeid"]);
+            if let Some(device) = device {
+                push_properties(&mut text, "  Fence properties: ", device, &["agent"]);
+            }
+        }
+    }
+    Ok(Answer::new(text, json))
+}
+
+/// `ccs_tool lsfence`.
+///
+/// # Errors
+/// The configuration cannot be read.
+pub(super) fn fence_devices(cluster: &Cluster, args: &List) -> Result<Answer, Failure> {
+    let file = files::named_or_present(cluster, args.input.file.as_deref())?;
+    let document = file.document()?;
+    let root = document.root_element();
+    let devices = listed(root, "fencedevices", "fencedevice");
+    let json = json!({
+        "schema": 1,
+        "file": file.name(),
+        "cluster": value(root, "name"),
+        "config_version": number(root, "config_version"),
+        "fence_devices": devices.iter().copied().map(device_json).collect::<Value>(),
+    });
+    let mut text = "Name             Agent\n".to_owned();
+    for device in devices {
+        let (name, agent) = (printable(device, "name"), printable(device, "agent"));
+        let _ = writeln!(text, "{name:<16} {agent}");
+        if args.verbose {
+            push_properties(&mut text, "  Properties: ", device, &["agent"]);
+        }
+    }
+    Ok(Answer::new(text, json))
+}
+
+/// The fence devices that a node uses.
+fn devices<'a, 'input>(node: Node<'a, 'input>) -> impl Iterator<Item = Node<'a, 'input>> {
+    let methods = child(node, "fence").into_iter().flat_map(|fence| children(fence, "method"));
+    methods.flat_map(|method| children(method, "device"))
+}
+
+/// The value of an attribute as the cluster suite read it: in any XML namespace.
+fn value<'a>(element: Node<'a, '_>, name: &str) -> Option<&'a str> {
+    element.attributes().find(|found| found.name() == name).map(|found| found.value())
+}
+
+/// A number as the cluster suite read it: what stands behind its digits does not count.
+fn number(element: Node<'_, '_>, name: &str) -> Option<u64> {
+    let text = value(element, name)?.trim();
+    let digits = text.find(|c: char| !c.is_ascii_digit()).map_or(text, |end| &text[..end]);
+    Some(digits.parse().unwrap_or(0))
+}
+
+fn printable(element: Node<'_, '_>, name: &str) -> String {
+    clean(value(element, name).unwrap_or(""))
+}
+
+/// Without characters that would move the cursor or colour the terminal.
+fn clean(text: &str) -> String {
+    text.chars().map(|c| if c.is_control() { ' ' } else { c }).collect()
+}
+
+/// All attributes but the name and `others`, each with a blank before it.
+fn properties(element: Node<'_, '_>, others: &[&str]) -> String {
+    let shown =
+        element.attributes().filter(|it| it.name() != "name" && !others.contains(&it.name()));
+    let shown =
+        shown.map(|it| format!(" {}={}", it.name(), clean(shown_value(it.name(), it.value()))));
+    shown.collect()
+}
+
+fn push_properties(text: &mut String, title: &str, element: Node<'_, '_>, others: &[&str]) {
+    let properties = properties(element, others);
+    if !properties.is_empty() {
+        let _ = writeln!(text, "{title}{properties}");
+    }
+}
+
+/// The value, or what is shown instead of a secret.
+fn shown_value<'a>(name: &str, value: &'a str) -> &'a str {
+    if is_secret(name, value) { HIDDEN } else { value }
+}
+
+fn node_json(node: Node<'_, '_>) -> Value {
+    json!({
+        "id": number(node, "nodeid").filter(|&id| id > 0),
+        "name": value(node, "name"),
+        "votes": number(node, "votes").unwrap_or(1),
+        "altname": child(node, "altname").and_then(|altname| value(altname, "name")),
+        "fence_devices": devices(node).filter_map(|it| value(it, "name")).collect::<Value>(),
+    })
+}
+
+fn device_json(device: Node<'_, '_>) -> Value {
+    let options = device.attributes().filter(|it| !["name", "agent"].contains(&it.name()));
+    let options = options.map(|it| (it.name(), shown_value(it.name(), it.value())));
+    json!({
+        "name": value(device, "name"),
+        "agent": value(device, "agent"),
+        "options": options.collect::<BTreeMap<_, _>>(),
+    })
+}

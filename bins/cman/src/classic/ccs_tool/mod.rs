@@ -1,0 +1,103 @@
+//! The program `ccs_tool`.
+
+mod cli;
+mod listing;
+mod validate;
+
+use crate::{
+    config::{change, check, compare, convert, create, edit, explain, options::Create, query},
+    ui::{Answer, output},
+};
+use cli::{AddNode, Cli, Command};
+use cman_cli::{FAILED, Failure, arguments};
+use cman_edit::{FenceUse, NewNode};
+use cman_submit::Cluster;
+use serde_json::Value;
+use std::{ffi::OsString, path::Path, process::ExitCode};
+
+/// The name of this tool in the daemon's log.
+const PROGRAM: &str = "ccs_tool";
+
+pub(crate) fn main() -> ExitCode {
+    let args: Vec<OsString> = std::env::args_os().collect();
+    let Err(failure) = run(&args).map_err(Failure::into_classic) else { return ExitCode::SUCCESS };
+    // The JSON of this tool has the advice within the error.
+    if arguments::requests_json(&args) {
+        output::failure(&Failure::new(failure.to_string(), ""), true);
+    } else if !failure.is_silent() {
+        output::message(&format!("{PROGRAM}: {failure}"));
+    }
+    failure.status.into()
+}
+
+/// Does what the command line asks for.
+fn run(args: &[OsString]) -> Result<(), Failure> {
+    // This program is installed under two names.
+    if args.first().is_some_and(|program| Path::new(program).ends_with(validate::NAME)) {
+        return match arguments::read(args) {
+            Ok(options) => validate::run(&options)?.print(false),
+            Err(error) => usage(&error, validate::WRONG_USAGE),
+        };
+    }
+    match arguments::read(args) {
+        Ok(Cli { command, run_dir, json }) => {
+            let cluster = Cluster::new(run_dir, cli::configuration(), PROGRAM);
+            without_changed(execute(command, &cluster, json)?).print(json)
+        }
+        Err(error) => usage(&error, FAILED),
+    }
+}
+
+fn execute(command: Command, cluster: &Cluster, json: bool) -> Result<Answer, Failure> {
+    match command {
+        Command::Check { file } => check::run(&file),
+        Command::Create(cli::Create { name, nodes, two_node, file }) => {
+            create::run(&Create { name, nodes, two_node, votes_only: Vec::new(), file })
+        }
+        Command::Addnode(args) => add_node(cluster, args),
+        Command::Delnode { force, node } => {
+            change::remove_node(cluster, &node.files.into(), &node.name, force)
+        }
+        Command::Addnodeids(args) => change::run(cluster, &args.files.into(), |file| {
+            cman_edit::add_node_ids(file, args.nodeid, args.multicast)
+        }),
+        Command::Lsnode(args) => listing::nodes(cluster, &args),
+        Command::Addfence(args) => change::run(cluster, &args.files.into(), |file| {
+            cman_edit::add_fence_device(file, &args.name, &args.agent, &args.options)
+        }),
+        Command::Delfence(args) => change::run(cluster, &args.files.into(), |file| {
+            cman_edit::remove_fence_device(file, &args.name)
+        }),
+        Command::Lsfence(args) => listing::fence_devices(cluster, &args),
+        Command::Edit { files } => edit::edit(cluster, &files.into()),
+        Command::Update { file } => edit::update(cluster, &file),
+        Command::Diff(args) => compare::run(cluster, &args),
+        Command::Query(args) => query::run(cluster, args.input.file.as_deref(), &args.expressions),
+        Command::Convert(args) => {
+            convert::run(cluster, args.file.as_deref(), args.output.as_deref())
+        }
+        Command::Explain(args) => explain::run(cluster, &args, json),
+        Command::Completions { shell } => Ok(Answer::text(arguments::completions::<Cli>(shell))),
+    }
+}
+
+fn add_node(cluster: &Cluster, args: AddNode) -> Result<Answer, Failure> {
+    let fence = args.fence.as_ref().map(|device| FenceUse { device, options: &args.options });
+    let (id, votes, altname) = (args.nodeid, args.votes, args.altname.as_deref());
+    let node = NewNode { name: &args.name, id, votes, votes_only: args.votes_only, altname, fence };
+    change::run(cluster, &args.files.into(), |file| cman_edit::add_node(file, &node))
+}
+
+/// Scripts of this tool may take the key `changed` itself for the sign that nothing was changed.
+fn without_changed(mut answer: Answer) -> Answer {
+    if let Some(Value::Object(fields)) = &mut answer.json {
+        fields.retain(|key, value| key != "changed" || value == false);
+    }
+    answer
+}
+
+/// Help and version are results; everything else is wrong usage.
+fn usage(error: &clap::Error, status: u8) -> Result<(), Failure> {
+    let help = arguments::usage(error).map_err(|wrong| Failure { status, ..Failure::of(wrong) })?;
+    Answer::text(help).print(false)
+}

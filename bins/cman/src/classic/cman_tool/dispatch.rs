@@ -1,0 +1,101 @@
+//! Translates the verbs of `cman_tool` into commands.
+
+use super::{
+    cli::{self, Cli, JoinOptions, KeyCommand, LeaveHow, Verb},
+    nodes,
+};
+use crate::{
+    cluster::{
+        commands::{
+            debug, follow, groups, invite, join, key, keygen, kill, links, log, metrics, node_show,
+            notify, report, start, status, stop, version, voting, wait, why,
+        },
+        options::{DaemonFiles, Goal, Invite, Join, Report, Selection, Start, Stop, Wait},
+        render::metrics::Format,
+    },
+    ui::{Common, output},
+};
+use cman_cli::{Failure, arguments};
+use std::time::Duration;
+
+pub(super) fn run(common: &Common, verb: Verb) -> Result<(), Failure> {
+    match verb {
+        Verb::Accept(cli::Accept { line, no_join, force, join }) => {
+            join::run(common, &Join { line, no_start: no_join, force, start: join.into() })
+        }
+        Verb::Check => status::check(common),
+        Verb::Completions { shell } => output::text(&arguments::completions::<Cli>(shell)),
+        Verb::Debug { debug } => debug::run(common, debug),
+        Verb::Events => follow::events(common),
+        Verb::Expected { expected } => voting::expected(common, expected),
+        Verb::History(cli::History { since, node }) => log::run(common, &Selection { since, node }),
+        Verb::Invite(cli::Invite { node, options, keyfile }) => {
+            invite::run(common, &Invite { node, votes_only: false, options, keyfile })
+        }
+        Verb::Join(args) => start::run(common, &start_of(*args)?),
+        Verb::Key(KeyCommand::Rotate(args)) => key::rotate(common, &args),
+        Verb::Keygen { keyfile } => keygen::run(common, &keyfile),
+        Verb::Kill { name } => kill::run(common, &name),
+        Verb::Leave(cli::Leave { how, wait, timeout }) => {
+            let (remove, force) = (how.contains(&LeaveHow::Remove), how.contains(&LeaveHow::Force));
+            stop::run(common, &Stop { remove, force, wait, timeout: seconds(timeout) })
+        }
+        Verb::Links => links::run(common),
+        Verb::Metrics { http } => metrics::run(common, Format::OpenMetrics, http),
+        Verb::Nodes(args) => follow::watch(common, args.watch, || nodes::show(common, &args)),
+        Verb::Notify(args) => notify::run(common, &args),
+        Verb::Overview(_) | Verb::Top(cli::Top { once: true }) => status::run(common),
+        Verb::Report(cli::Report { output, config }) => {
+            report::run(common, &Report { output, config })
+        }
+        Verb::Services => groups::run(common),
+        Verb::Status(args) => {
+            follow::watch(common, args.watch, || node_show::run(common, args.long))
+        }
+        Verb::Top(_) => status::watch(common),
+        Verb::Version { reload } => version::run(common, reload),
+        Verb::Votes(args) if args.name.len() > 1 => Err(Failure::new(
+            "Votes are given to one node at a time.",
+            "Run `cman_tool votes` once for each node.",
+        )),
+        Verb::Votes(args) => {
+            voting::votes(common, args.name.first().map(String::as_str), args.votes)
+        }
+        Verb::Wait(args) => {
+            let (goal, timeout) = (Goal::of_wait(args.quorum, args.fenced), seconds(args.timeout));
+            wait::run(common, &Wait { goal, timeout, expects_daemon: false })
+        }
+        Verb::Why { node } => why::run(common, &node),
+    }
+}
+
+fn seconds(timeout: Option<u64>) -> Option<Duration> {
+    timeout.map(Duration::from_secs)
+}
+
+impl From<JoinOptions> for Start {
+    fn from(options: JoinOptions) -> Self {
+        let JoinOptions { wait, quorum, timeout, config, state_dir, keyfile } = options;
+        let files = DaemonFiles { config, state_dir, keyfile };
+        Self { files, goal: Goal::of(wait, quorum), timeout: seconds(timeout), ..Self::default() }
+    }
+}
+
+fn start_of(args: cli::Join) -> Result<Start, Failure> {
+    let cli::Join { options, mut name, force_clean, overrides } = args;
+    overrides.check()?;
+    refuse_second_name(&name)?;
+    let overrides = overrides.daemon_options();
+    Ok(Start { name: name.pop(), force_clean, overrides, ..options.into() })
+}
+
+/// In the original, each additional name selected an additional network.
+fn refuse_second_name(names: &[String]) -> Result<(), Failure> {
+    if names.len() <= 1 {
+        return Ok(());
+    }
+    Err(Failure::new(
+        "A node has one name, and uses one network.",
+        "Give -n once, with the name that cluster.conf has for this node.",
+    ))
+}

@@ -1,0 +1,267 @@
+//! The original syntax: verbs after their options, and options that a verb ignores.
+
+use super::cli::Cli;
+use clap::CommandFactory;
+use std::ffi::{OsStr, OsString};
+
+/// The original verbs. All of them accept all original options, and ignore those without a meaning.
+const ORIGINAL_VERBS: [&str; 11] = [
+    "debug", "expected", "join", "kill", "leave", "nodes", "services", "status", "version",
+    "votes", "wait",
+];
+/// The letters of all original options without a value.
+const SWITCHES: &str = "2APSXafqwz";
+/// The letters of all options with a value: the next argument is not the verb.
+const WITH_VALUE: &str = "CFNceikmnoptv";
+/// The letters of options whose value can only follow directly.
+const WITH_ATTACHED_VALUE: &str = "D";
+/// Options with an optional number.
+const WITH_NUMBER: &str = "dr";
+
+/// The role of the argument after an option.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum NextArgument {
+    Nothing,
+    Value,
+    /// A value if it is a number.
+    MaybeNumber,
+}
+
+/// The original option for help, ...
+const HELP_OF_2009: &str = "-?";
+/// ... and its replacement.
+const HELP_OPTION: &str = "-h";
+
+/// Prints the version instead of anything else.
+const VERSION: &str = "-V";
+/// The verb that explains the others.
+const HELP: &str = "help";
+
+/// Translates an original command line: moves the verb in front of the options, and removes options
+/// that this verb ignores.
+pub(super) fn translate(args: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
+    without_ignored(verb_first(args))
+}
+
+/// Removes original options that have no meaning for the verb.
+fn without_ignored(args: Vec<OsString>) -> Vec<OsString> {
+    let command = Cli::command();
+    let original = |verb: &&str| ORIGINAL_VERBS.contains(verb);
+    let verb = args.get(1).and_then(|verb| verb.to_str()).filter(original);
+    let Some(verb) = verb.and_then(|verb| command.find_subcommand(verb)) else { return args };
+    let accepted: String = verb.get_arguments().filter_map(clap::Arg::get_short).collect();
+    let ignores = |letter| {
+        let known = [SWITCHES, WITH_VALUE, WITH_NUMBER, WITH_ATTACHED_VALUE];
+        !accepted.contains(letter) && known.iter().any(|known| known.contains(letter))
+    };
+    // Any verb accepted the words of `leave`.
+    let ignores_words = verb.get_positionals().next().is_none();
+    let mut kept = Vec::new();
+    let mut ignore_value = false;
+    for (role, arg) in roles(&args).into_iter().zip(&args) {
+        let letters = arg.to_str().and_then(|arg| arg.strip_prefix('-'));
+        let letters = letters.filter(|letters| !letters.starts_with('-'));
+        match (role, letters) {
+            (Role::Value, _) if ignore_value => {}
+            (Role::Word, _) if ignores_words && (arg == "remove" || arg == "force") => {}
+            (Role::Option, Some(letters)) => {
+                let (rest, ignored) = without_letters(letters, ignores);
+                ignore_value = ignored;
+                kept.extend((!rest.is_empty()).then(|| format!("-{rest}").into()));
+                continue;
+            }
+            _ => kept.push(arg.clone()),
+        }
+        ignore_value = false;
+    }
+    kept
+}
+
+/// Removes ignored letters, with their values, from letters that share a dash. Returns the rest,
+/// and whether the next argument can be the value of an ignored letter.
+fn without_letters(letters: &str, ignores: impl Fn(char) -> bool) -> (String, bool) {
+    let mut rest = String::new();
+    for (at, letter) in letters.char_indices() {
+        let takes_value = takes_value(letter);
+        match (ignores(letter), takes_value) {
+            (true, true) => return (rest, at + letter.len_utf8() == letters.len()),
+            (true, false) => {}
+            (false, true) => {
+                rest.push_str(letters.get(at..).unwrap_or_default());
+                return (rest, false);
+            }
+            (false, false) => rest.push(letter),
+        }
+    }
+    (rest, false)
+}
+
+fn takes_value(letter: char) -> bool {
+    let with_value = [WITH_VALUE, WITH_NUMBER, WITH_ATTACHED_VALUE];
+    with_value.iter().any(|known| known.contains(letter))
+}
+
+/// Moves the verb in front of the options, as in `cman_tool -t 60 -w join`. For `help` it removes
+/// the options. As in the original, `-V` takes precedence over any verb.
+fn verb_first(args: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
+    let today = |arg| if arg == HELP_OF_2009 { HELP_OPTION.into() } else { arg };
+    let mut args: Vec<OsString> = args.into_iter().map(today).collect();
+    let roles = roles(&args);
+    let Some(first) = roles.iter().position(|role| *role == Role::Word) else { return args };
+    let mut options = args.iter().zip(&roles).filter(|(_, role)| **role == Role::Option);
+    if options.any(|(arg, _)| arg == VERSION) {
+        return args.into_iter().take(1).chain([VERSION.into()]).collect();
+    }
+    if args.get(first).is_some_and(|verb| verb == HELP) {
+        let kept = |(arg, role)| matches!(role, Role::Program | Role::Word).then_some(arg);
+        return args.into_iter().zip(roles).filter_map(kept).collect();
+    }
+    let verb = args.remove(first);
+    args.insert(1, verb);
+    args
+}
+
+/// The role of an argument.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Role {
+    Program,
+    Option,
+    Value,
+    Word,
+}
+
+fn roles(args: &[OsString]) -> Vec<Role> {
+    let mut next = NextArgument::Nothing;
+    let role = |(at, arg): (usize, &OsString)| {
+        if at == 0 {
+            return Role::Program;
+        }
+        let bytes = arg.as_encoded_bytes();
+        let is_value = match next {
+            NextArgument::Nothing => false,
+            NextArgument::Value => true,
+            NextArgument::MaybeNumber => bytes.iter().all(u8::is_ascii_digit),
+        };
+        next = if is_value { NextArgument::Nothing } else { option(arg) };
+        match (is_value, bytes.starts_with(b"-")) {
+            (true, _) => Role::Value,
+            (false, true) => Role::Option,
+            (false, false) => Role::Word,
+        }
+    };
+    args.iter().enumerate().map(role).collect()
+}
+
+/// Several letters may share a dash, and a value may follow its letter directly: `-wt60`.
+fn option(arg: &OsStr) -> NextArgument {
+    let text = arg.to_string_lossy();
+    if let Some(name) = text.strip_prefix("--") {
+        return long_option(&Cli::command(), name).unwrap_or(NextArgument::Nothing);
+    }
+    let Some(letters) = text.strip_prefix('-') else { return NextArgument::Nothing };
+    // The first letter with a value, and the text after it.
+    let taker = letters.find(takes_value).and_then(|at| letters.get(at..)).unwrap_or_default();
+    match taker.len() {
+        1 if WITH_ATTACHED_VALUE.contains(taker) => NextArgument::Nothing,
+        1 if WITH_NUMBER.contains(taker) => NextArgument::MaybeNumber,
+        1 => NextArgument::Value,
+        _ => NextArgument::Nothing,
+    }
+}
+
+/// What follows the option with this name, by its declaration in any verb.
+fn long_option(command: &clap::Command, name: &str) -> Option<NextArgument> {
+    let Some(option) = command.get_arguments().find(|it| it.get_long() == Some(name)) else {
+        return command.get_subcommands().find_map(|verb| long_option(verb, name));
+    };
+    let is_optional = option.get_num_args().is_some_and(|values| values.min_values() == 0);
+    let next = if is_optional { NextArgument::MaybeNumber } else { NextArgument::Value };
+    option.get_action().takes_values().then_some(next)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn reordered(line: &str) -> String {
+        let args = verb_first(line.split(' ').map(OsString::from));
+        args.iter().map(|arg| arg.to_str().unwrap()).collect::<Vec<_>>().join(" ")
+    }
+
+    fn translated(line: &str) -> String {
+        let args = translate(line.split(' ').map(OsString::from));
+        args.iter().map(|arg| arg.to_str().unwrap()).collect::<Vec<_>>().join(" ")
+    }
+
+    /// Command lines of programs and init scripts of 2006 to 2017.
+    #[test]
+    fn options_without_a_meaning_for_the_verb_are_ignored() {
+        for (line, expected) in [
+            ("cman_tool -t 120 -w join -DWARN", "cman_tool join -t 120 -w"),
+            ("cman_tool -z -t 120 -w join -DWARN", "cman_tool join -t 120 -w"),
+            ("cman_tool -zwt 120 join -D", "cman_tool join -wt 120"),
+            ("cman_tool version -r -S", "cman_tool version -r"),
+            ("cman_tool -t 5 status", "cman_tool status"),
+            ("cman_tool -t5 status -l", "cman_tool status -l"),
+            ("cman_tool -d nodes", "cman_tool nodes"),
+            ("cman_tool -d8 nodes -a", "cman_tool nodes -a"),
+            ("cman_tool nodes -d 8 -n n1", "cman_tool nodes -n n1"),
+            ("cman_tool -qt 60 status", "cman_tool status"),
+            ("cman_tool -t 60 -w leave remove", "cman_tool leave -t 60 -w remove"),
+            ("cman_tool status force", "cman_tool status"),
+            ("cman_tool kill -n force -w", "cman_tool kill -n force"),
+            ("cman_tool status -V", "cman_tool -V"),
+            ("cman_tool status --run-dir -t", "cman_tool status --run-dir -t"),
+            // Unknown options stay, and are refused.
+            ("cman_tool status -bt 5", "cman_tool status -b"),
+            // Verbs that the original did not have.
+            ("cman_tool events -t 5", "cman_tool events -t 5"),
+        ] {
+            assert_eq!(translated(line), expected, "{line}");
+        }
+    }
+
+    #[test]
+    fn the_verb_may_stand_last() {
+        assert_eq!(reordered("cman_tool -t 60 -w join"), "cman_tool join -t 60 -w");
+        assert_eq!(reordered("cman_tool -wq wait -t 3"), "cman_tool wait -wq -t 3");
+        assert_eq!(reordered("cman_tool -wt 3 wait"), "cman_tool wait -wt 3");
+        assert_eq!(reordered("cman_tool -wt3 wait"), "cman_tool wait -wt3");
+        assert_eq!(reordered("cman_tool -d join -w"), "cman_tool join -d -w");
+        assert_eq!(reordered("cman_tool -d 8 debug"), "cman_tool debug -d 8");
+        assert_eq!(reordered("cman_tool -w leave remove"), "cman_tool leave -w remove");
+    }
+
+    #[test]
+    fn the_value_of_an_option_is_no_verb() {
+        assert_eq!(reordered("cman_tool -n wait kill"), "cman_tool kill -n wait");
+        assert_eq!(reordered("cman_tool --run-dir -n kill"), "cman_tool kill --run-dir -n");
+        assert_eq!(reordered("cman_tool --run-dir=/x status"), "cman_tool status --run-dir=/x");
+        assert_eq!(reordered("cman_tool -r 7 version"), "cman_tool version -r 7");
+        assert_eq!(reordered("cman_tool -r version"), "cman_tool version -r");
+        assert_eq!(reordered("cman_tool --reload 7 version"), "cman_tool version --reload 7");
+        assert_eq!(reordered("cman_tool --debug join"), "cman_tool join --debug");
+        assert_eq!(reordered("cman_tool --wait join"), "cman_tool join --wait");
+        let invite = "cman_tool invite --valid-for 2h n4";
+        assert_eq!(reordered("cman_tool --valid-for 2h invite n4"), invite);
+    }
+
+    #[test]
+    fn help_ignores_options() {
+        assert_eq!(reordered("cman_tool --run-dir X help"), "cman_tool help");
+        assert_eq!(reordered("cman_tool --json help --run-dir X join -w"), "cman_tool help join");
+        assert_eq!(reordered("cman_tool --run-dir help join"), "cman_tool join --run-dir help");
+    }
+
+    #[test]
+    fn question_mark_shows_the_help() {
+        assert_eq!(reordered("cman_tool -?"), "cman_tool -h");
+        assert_eq!(reordered("cman_tool -? join"), "cman_tool join -h");
+    }
+
+    #[test]
+    fn without_a_verb_nothing_moves() {
+        assert_eq!(reordered("cman_tool -t 60"), "cman_tool -t 60");
+        assert_eq!(reordered("cman_tool"), "cman_tool");
+    }
+}

@@ -1,0 +1,79 @@
+//! The program `fence_node`.
+
+mod afterwards;
+mod agent_options;
+mod cli;
+
+use crate::{
+    fencing::{automatic, pacemaker, perform, record::Fencing, report::Report},
+    ui::{messages::Messages, output},
+};
+use agent_options::Call;
+use cli::Cli;
+use cman_cli::{
+    FAILED, Failure, arguments, background_log,
+    fence_agent::{Action, IS_OFF, Options},
+};
+use cman_client::Connection;
+use std::{ffi::OsString, os::unix::process::parent_id, process::ExitCode};
+
+pub(crate) fn main() -> ExitCode {
+    let args: Vec<OsString> = std::env::args_os().collect();
+    if afterwards::run(&args) {
+        return ExitCode::SUCCESS;
+    }
+    let result = dispatch(&args).unwrap_or_else(|error| usage(&error));
+    background_log::flush();
+    let Err(failure) = result.map_err(Failure::into_classic) else { return ExitCode::SUCCESS };
+    output::failure(&failure, arguments::requests_json(&args));
+    failure.status.into()
+}
+
+fn dispatch(args: &[OsString]) -> Result<Result<(), Failure>, clap::Error> {
+    let (program, rest) = args.split_at(args.len().min(1));
+    if agent_options::is_agent(rest) {
+        let (caller, log) = (parent_id(), Messages { print: false, log: true });
+        let options =
+            Options::read("fence_node", rest).inspect_err(|it| log.write(&it.to_string()))?;
+        return Ok(run_as_agent(&options, arguments::read(program)?, caller));
+    }
+    Ok(match arguments::read(args)? {
+        Cli { completions: Some(shell), .. } => output::text(&arguments::completions::<Cli>(shell)),
+        cli @ Cli { automatic: true, .. } => automatic::run(&cli.into()),
+        cli @ Cli { pacemaker: true, .. } => {
+            pacemaker::command(&cli.into()).and_then(|text| output::text(&text))
+        }
+        cli => perform::run(&cli.into()),
+    })
+}
+
+fn run_as_agent(options: &Options, defaults: Cli, caller: u32) -> Result<(), Failure> {
+    let messages = Messages { print: true, log: true };
+    let report = match agent_options::call(options, defaults) {
+        Ok(Call::Answered(text)) => return output::text(&text),
+        Ok(Call::Node(request)) => perform::report(&request, Some(caller), &messages),
+        Err(failure) => Err(failure),
+    };
+    let report = report.map_err(|failure| messages.write(&failure.into_classic().to_string())).ok();
+    if options.action == Action::Status && report.as_ref().is_some_and(Report::is_off) {
+        return Err(Failure::silent(IS_OFF));
+    }
+    let has_failed = report.as_ref().is_none_or(Report::has_failed);
+    let Report { unrecorded, claim, .. } = report.unwrap_or_default();
+    finish(unrecorded.as_ref(), claim, &messages);
+    if has_failed { Err(Failure::silent(FAILED)) } else { Ok(()) }
+}
+
+/// Leaves the rest to another process, because programs wait for the end of this one.
+fn finish(unrecorded: Option<&Fencing>, claim: Option<Connection>, messages: &Messages) {
+    let Err(error) = afterwards::start(unrecorded, claim) else { return };
+    messages.write(&format!("Cannot start another process: {error}."));
+    if let Some(Err(problem)) = unrecorded.map(Fencing::record) {
+        messages.write(&problem);
+    }
+}
+
+/// Help and version are results; everything else is wrong usage.
+fn usage(error: &clap::Error) -> Result<(), Failure> {
+    output::text(&arguments::usage(error).map_err(|wrong| Failure::new(wrong, ""))?)
+}

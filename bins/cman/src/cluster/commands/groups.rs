@@ -1,0 +1,18 @@
+//! `cman groups`.
+
+use crate::{
+    cluster::render,
+    ui::{Common, output},
+};
+use cman_cli::Failure;
+
+/// Shows all groups of the cluster with their members.
+pub(crate) fn run(common: &Common) -> Result<(), Failure> {
+    let mut daemon = common.connect()?;
+    let groups = daemon.groups()?;
+    if common.json {
+        return output::json_line(&render::json::groups(&groups));
+    }
+    let nodes = daemon.nodes()?;
+    output::text(&render::groups::table(&groups, &nodes))
+}

@@ -1,0 +1,146 @@
+//! `cman log`.
+
+use super::{follow, kill};
+use crate::{
+    cluster::{options::Selection, render},
+    ui::{Common, Dialect, output},
+};
+use cman_cli::Failure;
+use cman_client::{
+    Connection,
+    ipc::{Event, EventMessage, NodeStatus},
+};
+use cman_overview::history::{self, Recorded};
+use cman_types::NodeId;
+use jiff::{Span, Timestamp, Zoned, civil::DateTime};
+
+/// How many past events precede the new ones, unless a time is given.
+const LAST_EVENTS: usize = 10;
+
+/// Prints the events that the members have stored.
+pub(crate) fn run(common: &Common, args: &Selection) -> Result<(), Failure> {
+    Log::open(common, args)?.print_past(usize::MAX).map(drop)
+}
+
+/// Prints the last events, and then each new one of this node.
+pub(crate) fn follow(common: &Common, args: &Selection) -> Result<(), Failure> {
+    let mut log = Log::open(common, args)?;
+    let own = log.daemon.status()?.node;
+    let mut events = common.connect()?.subscribe()?;
+    // A subscription begins with the present state. The past events include it.
+    follow::skip_waiting(&mut events)?;
+    let printed = log.print_past(if args.since.is_some() { usize::MAX } else { LAST_EVENTS })?;
+    follow::each_event(events, |message| {
+        if matches!(message.event, Event::Config(_)) {
+            // The old names serve if the daemon has just ended.
+            log.nodes = log.daemon.nodes().map_or_else(|_| log.nodes.clone(), |it| it.nodes);
+        }
+        let is_new = !printed.contains(&message) && !matches!(message.event, Event::Port(_));
+        let recorded = Recorded { by: vec![own], message };
+        if is_new && log.selects(&recorded) { log.print(&recorded) } else { Ok(()) }
+    })
+}
+
+/// The events that the options select.
+struct Log {
+    daemon: Connection,
+    nodes: Vec<NodeStatus>,
+    since: Option<Timestamp>,
+    node: Option<NodeId>,
+    json: bool,
+    dialect: Dialect,
+}
+
+impl Log {
+    fn open(common: &Common, args: &Selection) -> Result<Self, Failure> {
+        let since = args.since.as_deref().map(|text| start(text, &Zoned::now())).transpose()?;
+        let mut daemon = connect(common)?;
+        let nodes = daemon.nodes()?;
+        let node = args.node.as_deref().map(|name| kill::find(&nodes, name)).transpose()?;
+        Ok(Self {
+            daemon,
+            nodes: nodes.nodes,
+            since,
+            node,
+            json: common.json,
+            dialect: common.dialect,
+        })
+    }
+
+    fn selects(&self, recorded: &Recorded) -> bool {
+        self.since.is_none_or(|since| i128::from(recorded.message.at) >= since.as_nanosecond())
+            && self.node.is_none_or(|node| recorded.concerns(node))
+    }
+
+    fn print(&self, recorded: &Recorded) -> Result<(), Failure> {
+        if self.json {
+            return output::json_line(&render::json::recorded(recorded));
+        }
+        output::text(&recorded.line(&self.nodes))
+    }
+
+    /// Prints the last events of all members. Returns those of this node.
+    fn print_past(&mut self, count: usize) -> Result<Vec<EventMessage>, Failure> {
+        let members = self.daemon.member_events()?;
+        let own = members.first().and_then(|own| own.events.clone()).unwrap_or_default();
+        let missing = history::missing(&members, &self.nodes, self.dialect.is_classic());
+        let mut past = history::merge(members);
+        past.retain(|recorded| self.selects(recorded));
+        let mut last = past.iter().skip(past.len().saturating_sub(count));
+        last.try_for_each(|recorded| self.print(recorded))?;
+        missing.iter().for_each(|missing| output::message(missing));
+        Ok(own)
+    }
+}
+
+/// The members have the records of a node whose daemon has ended.
+pub(super) fn connect(common: &Common) -> Result<Connection, Failure> {
+    common.connect().map_err(Failure::from).map_err(|mut failure| {
+        if failure.is_not_running {
+            failure = failure.with_advice("Ask on a member of the cluster.");
+        }
+        failure
+    })
+}
+
+/// The time that an operator means.
+fn start(text: &str, now: &Zoned) -> Result<Timestamp, Failure> {
+    let local = match text {
+        "today" => now.start_of_day().ok(),
+        "yesterday" => now.yesterday().and_then(|day| day.start_of_day()).ok(),
+        text => {
+            let ago = text.parse::<Span>().and_then(|span| now.checked_sub(span.abs()));
+            let date = || text.parse::<DateTime>()?.to_zoned(now.time_zone().clone());
+            ago.or_else(|_| date()).ok()
+        }
+    };
+    // Times in JSON have a zone.
+    text.parse().ok().or(local.map(|time| time.timestamp())).ok_or_else(|| {
+        Failure::new(
+            format!("{text} is no time."),
+            "Use yesterday, 2h, 3d, 2026-11-22 or \"2026-11-22 15:04\", for example.",
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn operators_write_times_in_many_ways() {
+        let now: Zoned = "2026-11-22T15:04:05+01:00[+01:00]".parse().unwrap();
+        for (text, expected) in [
+            ("today", "2026-11-21T23:00:00Z"),
+            ("yesterday", "2026-11-20T23:00:00Z"),
+            ("2h", "2026-11-22T12:04:05Z"),
+            ("3d", "2026-11-19T14:04:05Z"),
+            ("2026-11-20", "2026-11-19T23:00:00Z"),
+            ("2026-11-20 15:04", "2026-11-20T14:04:00Z"),
+            ("2026-11-20T15:04:05.123Z", "2026-11-20T15:04:05.123Z"),
+        ] {
+            assert_eq!(start(text, &now).unwrap().to_string(), expected, "{text}");
+        }
+        assert!(start("soon", &now).is_err());
+    }
+}

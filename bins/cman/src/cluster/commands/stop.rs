@@ -1,0 +1,112 @@
+//! `cman stop`.
+
+use crate::{
+    cluster::options::Stop,
+    ui::{
+        Common,
+        deadline::{Deadline, timed_out},
+        progress::Progress,
+    },
+};
+use cman_cli::Failure;
+use cman_client::{Connection, Error, Socket, ipc::ErrorCode, process};
+use std::time::Duration;
+
+/// The interval at which a request is repeated while another shutdown is in progress, and at which
+/// an ending daemon is checked.
+const INTERVAL: Duration = Duration::from_millis(100);
+
+/// The time that a daemon needs to end after it has stopped listening.
+const ENDING_LIMIT_S: u64 = 2;
+
+/// Makes the daemon leave the cluster and end, unless a program on this node objects.
+pub(crate) fn run(common: &Common, args: &Stop) -> Result<(), Failure> {
+    common.done(leave(common, args)?)
+}
+
+/// Returns the text of the result, when its progress is no longer shown.
+fn leave(common: &Common, args: &Stop) -> Result<&'static str, Failure> {
+    let deadline = Deadline::after(args.timeout);
+    let progress = Progress::new(common.json);
+    let Some(daemon) = request_shutdown(common, args, deadline, &progress)? else {
+        return Ok("The daemon was leaving the cluster already, and has ended.");
+    };
+    let pid = daemon.daemon().pid;
+    if !args.wait {
+        return Ok("The daemon has left the cluster.");
+    }
+    progress.set_message("Waiting for the daemon to end");
+    daemon.wait_for_end(deadline.left()).map_err(|error| match error {
+        Error::TimedOut { .. } => not_ended(),
+        error => error.into(),
+    })?;
+    // Another daemon can start only after the process has ended.
+    if !deadline.wait_until(INTERVAL, || common.connect().is_err() && !process::is_daemon(pid)) {
+        return Err(not_ended());
+    }
+    Ok("The daemon has left the cluster and ended.")
+}
+
+/// Requests the shutdown and waits until the node has left. With `--wait` it repeats the request
+/// while another program requests a shutdown. Returns `None` if the daemon has just ended.
+fn request_shutdown(
+    common: &Common,
+    args: &Stop,
+    deadline: Deadline,
+    progress: &Progress,
+) -> Result<Option<Connection>, Failure> {
+    let opened = common.open(Socket::Admin, deadline.patience());
+    let mut daemon = match opened {
+        Ok(daemon) => daemon,
+        Err(Error::NotListening { pid, .. }) if has_ended(pid) => return Ok(None),
+        Err(error) => return Err(reply_failure(error, deadline)),
+    };
+    loop {
+        daemon.set_reply_timeout(deadline.patience());
+        progress.set_message("Asking the programs on this node, and waiting until it has left");
+        match daemon.shut_down(args.force, args.remove, deadline.long_patience()) {
+            Ok(()) => return Ok(Some(daemon)),
+            Err(error) if args.wait && error.code() == Some(ErrorCode::Already) => {
+                if deadline.has_passed() {
+                    return Err(timed_out(error.to_string(), error.advice()));
+                }
+                progress.set_message(error.to_string());
+                deadline.sleep(INTERVAL);
+            }
+            Err(Error::TimedOut { .. }) => return Err(not_left()),
+            Err(error) => return Err(error.into()),
+        }
+    }
+}
+
+/// Returns whether a daemon that does not listen ends soon: then it was already leaving.
+fn has_ended(pid: u32) -> bool {
+    Deadline::in_seconds(ENDING_LIMIT_S).wait_until(INTERVAL, || !process::is_daemon(pid))
+}
+
+/// Converts the error of a daemon that does not answer.
+fn reply_failure(error: Error, deadline: Deadline) -> Failure {
+    match error {
+        Error::TimedOut { .. } if deadline.has_passed() => timed_out(
+            "The daemon has not answered in the time given.",
+            "It may be stopped or stuck; see its log.",
+        ),
+        error => error.into(),
+    }
+}
+
+/// Closing the connection cancels the request.
+fn not_left() -> Failure {
+    timed_out(
+        "This node has not left the cluster in the time given.",
+        "Programs that it asked may not have answered yet, and may until shutdown_timeout, see \
+         cluster.conf(5); `cman status` shows whether it is leaving.",
+    )
+}
+
+fn not_ended() -> Failure {
+    timed_out(
+        "The daemon has not ended in the time given; it is still leaving.",
+        "`cman status` shows what it is doing.",
+    )
+}

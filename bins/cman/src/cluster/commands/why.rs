@@ -1,0 +1,51 @@
+//! `cman why`.
+
+use super::{kill, log::connect};
+use crate::{
+    cluster::render::{self, why::Story},
+    ui::{Common, output},
+};
+use cman_cli::Failure;
+use cman_overview::{history, services::ServiceRow};
+use serde_json::json;
+
+/// Explains the last departure of a node, or the state of a service.
+pub(crate) fn run(common: &Common, name: &str) -> Result<(), Failure> {
+    let mut daemon = connect(common)?;
+    let (status, nodes) = (daemon.status()?, daemon.nodes()?);
+    let id = match kill::find(&nodes, name) {
+        Ok(id) => id,
+        Err(no_node) => {
+            let service = daemon.services()?.into_iter().find(|service| service.name == name);
+            let row = ServiceRow::new(&service.ok_or(no_node)?, &nodes.nodes);
+            let past = history::merge(daemon.member_events()?);
+            let sentences = render::why_service::sentences(&row, &past);
+            return print_sentences(common, ("service", name), &sentences);
+        }
+    };
+    let Some(node) = nodes.nodes.iter().find(|node| node.id == id) else { return Ok(()) };
+    let mut members = daemon.member_events()?;
+    history::align(&mut members);
+    let (links, has_quorum) = (status.links.len(), status.quorum.quorate);
+    let sentences = Story {
+        node,
+        nodes: &nodes.nodes,
+        members: &members,
+        links,
+        has_quorum,
+        dialect: common.dialect,
+    }
+    .sentences();
+    print_sentences(common, ("node", &node.name), &sentences)
+}
+
+fn print_sentences(
+    common: &Common,
+    (kind, name): (&str, &str),
+    sentences: &[String],
+) -> Result<(), Failure> {
+    if common.json {
+        return output::json_line(&json!({ kind: name, "sentences": sentences }));
+    }
+    output::text(&(sentences.join("\n") + "\n"))
+}

@@ -1,0 +1,144 @@
+//! The options of the commands. Those that all command lines spell alike are declared here, too.
+
+use crate::ui::duration;
+use clap::Args;
+use std::{ffi::OsString, net::IpAddr, path::PathBuf, time::Duration};
+
+/// The condition to wait for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Goal {
+    /// This node is a member.
+    Membership,
+    /// This node is a member together with another one.
+    Together,
+    /// This node is a member and has quorum.
+    Quorum,
+    /// This node has quorum, and no fencing is open.
+    Fenced,
+}
+
+impl Goal {
+    /// The strictest goal that the switches of a command line select.
+    pub(crate) fn of(membership: bool, quorum: bool) -> Option<Self> {
+        quorum.then_some(Self::Quorum).or(membership.then_some(Self::Membership))
+    }
+
+    /// The same for a command that always waits.
+    pub(crate) const fn of_wait(quorum: bool, fenced: bool) -> Self {
+        match (fenced, quorum) {
+            (true, _) => Self::Fenced,
+            (false, true) => Self::Quorum,
+            (false, false) => Self::Membership,
+        }
+    }
+}
+
+/// The files of a daemon, unless they are the usual ones.
+#[derive(Clone, Default, Debug)]
+pub(crate) struct DaemonFiles {
+    pub(crate) config: Option<PathBuf>,
+    pub(crate) state_dir: Option<PathBuf>,
+    pub(crate) keyfile: Option<PathBuf>,
+}
+
+#[derive(Clone, Default, Debug)]
+pub(crate) struct Start {
+    pub(crate) files: DaemonFiles,
+    /// The node of this machine, unless the daemon finds it.
+    pub(crate) name: Option<String>,
+    /// Whether the state that programs had under the last daemon is declared gone.
+    pub(crate) force_clean: bool,
+    /// Options of the daemon that override the configuration.
+    pub(crate) overrides: Vec<OsString>,
+    pub(crate) goal: Option<Goal>,
+    pub(crate) timeout: Option<Duration>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Join {
+    /// The invitation; `-` stands for standard input.
+    pub(crate) line: String,
+    /// Whether the files are only stored.
+    pub(crate) no_start: bool,
+    /// Whether the configuration of another cluster is replaced.
+    pub(crate) force: bool,
+    pub(crate) start: Start,
+}
+
+#[derive(Debug)]
+pub(crate) struct Stop {
+    /// Whether the other nodes lower their expected votes.
+    pub(crate) remove: bool,
+    /// Whether the node leaves although programs object.
+    pub(crate) force: bool,
+    /// Whether the command waits for other requests to leave, and for the end of the daemon.
+    pub(crate) wait: bool,
+    pub(crate) timeout: Option<Duration>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Wait {
+    pub(crate) goal: Goal,
+    pub(crate) timeout: Option<Duration>,
+    /// Whether the command waits for a daemon although nothing shows that one is starting.
+    pub(crate) expects_daemon: bool,
+}
+
+/// Which events the log shows.
+#[derive(Debug)]
+pub(crate) struct Selection {
+    pub(crate) since: Option<String>,
+    pub(crate) node: Option<String>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Report {
+    pub(crate) output: Option<PathBuf>,
+    /// The configuration file, if no running daemon reports its path.
+    pub(crate) config: PathBuf,
+}
+
+#[derive(Debug)]
+pub(crate) struct Invite {
+    pub(crate) node: String,
+    /// Whether a node that is added only votes.
+    pub(crate) votes_only: bool,
+    pub(crate) options: InviteOptions,
+    pub(crate) keyfile: Option<PathBuf>,
+}
+
+/// Where and how long a member waits for a new machine.
+#[derive(Args, Clone, Copy, Debug)]
+pub(crate) struct InviteOptions {
+    /// How long the line is valid: 90s, 30m or 24h, for example
+    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = duration::up_to_hours::<168>)]
+    pub(crate) valid_for: Duration,
+    /// The address of this machine that listens; that of the cluster by default
+    #[arg(long, value_name = "ADDRESS")]
+    pub(crate) address: Option<IpAddr>,
+    /// The address that the new machine connects to, if this machine is behind NAT
+    #[arg(long, value_name = "ADDRESS")]
+    pub(crate) public_address: Option<IpAddr>,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct Notify {
+    /// The directories with the programs
+    #[arg(value_name = "DIR")]
+    #[arg(default_values = ["/etc/cluster/notify.d", "/etc/cluster/cman-notify.d"])]
+    pub(crate) directory: Vec<PathBuf>,
+    /// End a program that takes longer
+    #[arg(short, long, value_name = "SECONDS", default_value = "30")]
+    #[arg(value_parser = duration::parse)]
+    pub(crate) timeout: Duration,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct RotateKey {
+    /// The key file of the daemon, if the configuration does not name it
+    #[arg(short, long, value_name = "FILE", env = "CMAN_KEYFILE", hide_env_values = true)]
+    pub(crate) keyfile: Option<PathBuf>,
+    /// Only if the present key is older
+    #[arg(long, value_name = "DAYS", value_parser = duration::days)]
+    pub(crate) older_than: Option<u32>,
+}

@@ -1,0 +1,175 @@
+//! The work of the service that runs agents.
+
+use crate::{
+    fencing::{
+        agent::{Moment, Supervisor, is_installed},
+        agent_runs::Work,
+        claim::{self, Claim},
+        report::Report,
+        request::Request,
+        signals::Signals,
+        status::Answer,
+        target::{self, Target},
+    },
+    ui::messages::Messages,
+};
+use cman_config::{FenceMethod, GUARD_AGENT, Parsed};
+use cman_replicated::fencing::{Decision, FencingStatus, Standing};
+use cman_types::NodeId;
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    thread,
+    time::Duration,
+};
+
+/// For questions that are repeated all day.
+const SILENT: Messages = Messages { print: false, log: false };
+/// A device may serve one caller at a time, so it is asked again after this pause.
+const SECOND_TRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// What a job needs.
+#[derive(Clone, Debug)]
+pub(super) struct Jobs<'a> {
+    pub(super) request: &'a Request,
+    pub(super) signals: &'a Signals,
+    pub(super) messages: &'a Messages,
+    pub(super) own: NodeId,
+    /// The configuration in force.
+    pub(super) parsed: Arc<Parsed>,
+}
+
+impl Jobs<'_> {
+    /// The devices are those of `--config`, if that is given.
+    fn target(&self, node: NodeId) -> Option<Target> {
+        let named = self.request.config.as_ref().and_then(|_| target::read(self.request).ok());
+        let parsed = named.as_ref().unwrap_or(&self.parsed);
+        Some(Target::of(parsed, parsed.config.node(node)?))
+    }
+
+    fn work<'w>(&'w self, target: &'w Target, messages: &'w Messages) -> Work<'w> {
+        let Self { request, signals, .. } = *self;
+        Work { request, target, signals, messages, caller: None, report: Report::default() }
+    }
+
+    /// Ends agents when this does not hold, or when the daemon does not answer.
+    fn as_long_as(&self, holds: impl Fn(&FencingStatus) -> bool) -> impl Supervisor {
+        move |_| {
+            let status = claim::status(&self.request.run_dir).filter(&holds);
+            status.map(drop).ok_or_else(|| "the cluster has changed".to_owned())
+        }
+    }
+
+    /// Fences a node, if no other program does. Returns whether that has failed.
+    pub(super) fn fence(&self, decision: Decision) -> bool {
+        let node = decision.victim().node;
+        let Some(target) = self.target(node) else { return true };
+        let mut claim = Claim::new(&self.request.run_dir, node, Some(decision));
+        if claim.take().is_err() || claim.check(Moment::Before).is_err() {
+            return false;
+        }
+        let is_unknown = decision.victim().incarnation == 0;
+        let why = if is_unknown { "has not joined since the cluster started" } else { "was lost" };
+        self.messages.write(&format!("{} {why}, and is fenced now.", target.node.name));
+        let mut work = self.work(&target, self.messages);
+        let result = work.fence(claim);
+        let text = result.as_ref().map_or_else(ToString::to_string, |()| work.report.text.clone());
+        self.messages.write(text.trim_end());
+        result.is_err() && !work.report.was_revoked
+    }
+
+    /// Whether the devices of some method of a node answer. All methods are asked at once, because
+    /// the management board of a machine without power is silent for a long time.
+    pub(super) fn reach(&self, decision: Decision) -> bool {
+        let node = decision.victim().node;
+        let Some(target) = self.target(node) else { return false };
+        let is_reached = AtomicBool::new(false);
+        let ask = |method: &FenceMethod| {
+            let mut is_needed = self.as_long_as(|status| {
+                decision.may_begin(status).is_ok() && !is_reached.load(Ordering::Relaxed)
+            });
+            let problem = self.problem_of(&target, method, &mut is_needed, || false);
+            is_reached.fetch_or(problem.is_none(), Ordering::Relaxed);
+            problem
+        };
+        let methods = target.methods().unwrap_or_default().iter();
+        let problem = thread::scope(|scope| {
+            let switches = methods.filter(|method| method.works_without_quorum());
+            let asking: Vec<_> = switches.map(|method| scope.spawn(|| ask(method))).collect();
+            asking.into_iter().find_map(|thread| thread.join().ok().flatten())
+        });
+        let is_reached = is_reached.into_inner();
+        let mut claim = Claim::new(&self.request.run_dir, node, Some(decision));
+        if !is_reached && claim.check(Moment::Before).is_ok() && claim.take().is_ok() {
+            claim.report_failure(&problem.unwrap_or_default());
+        }
+        is_reached
+    }
+
+    /// Why a method would fail. `must_be_on`: whether the node is known to run.
+    fn problem_of(
+        &self,
+        target: &Target,
+        method: &FenceMethod,
+        supervisor: &mut dyn Supervisor,
+        must_be_on: impl Fn() -> bool,
+    ) -> Option<String> {
+        let devices = match &method.devices {
+            Ok(devices) => devices,
+            Err(reason) => return Some(format!("method {} cannot be used: {reason}", method.name)),
+        };
+        let mut work = self.work(target, &SILENT);
+        devices.iter().find_map(|device| {
+            let (name, agent) = (device.name(), device.agent());
+            if !is_installed(agent) {
+                return Some(format!("the agent {agent} is not installed"));
+            }
+            // The daemon knows the guards itself.
+            match (agent != GUARD_AGENT).then(|| work.ask(method, device, supervisor))? {
+                Answer::Failed => Some(work.report.last_problem()),
+                Answer::Off if must_be_on() => {
+                    Some(format!("{name} reports it as off, but it runs"))
+                }
+                // After a loss it is worth an attempt all the same.
+                Answer::Undescribed if must_be_on() => Some(format!("`{agent} -o metadata` fails")),
+                _ => None,
+            }
+        })
+    }
+
+    /// Why this node could not fence one of the others; empty if it could fence all (FR-12).
+    /// `None` if a fencing needed the devices meanwhile.
+    pub(super) fn check_devices(&self) -> Option<String> {
+        let mut is_calm = self.as_long_as(|status| !status.nodes.iter().any(|it| it.is_claimed));
+        let others = self.parsed.config.nodes.iter().filter(|node| node.id != self.own);
+        for target in others.filter_map(|node| self.target(node.id)) {
+            // A node is off at its storage from its start until it has unfenced itself.
+            let must_be_on = || {
+                let id = target.node.id;
+                let node = claim::status(&self.request.run_dir).and_then(|it| it.of(id).copied());
+                node.is_some_and(|it| it.standing == Standing::Member && !it.is_fenced_member)
+                    && !self.parsed.fencing.is_unfenced_at_start(id)
+            };
+            for method in target.methods().unwrap_or_default() {
+                let mut ask = || self.problem_of(&target, method, &mut is_calm, must_be_on);
+                let pause = SECOND_TRY_PAUSE * (1 + self.own.get() % 3);
+                let first = ask().filter(|_| !self.signals.interrupt(pause).unwrap_or_default());
+                if let Some(problem) = first.and_then(|_| ask()) {
+                    is_calm.check(Moment::During).ok()?;
+                    return Some(format!("it cannot fence {}: {problem}", target.node.name));
+                }
+            }
+        }
+        Some(String::new())
+    }
+
+    /// Gives this node access to its storage. The error is the reason for a failure.
+    pub(super) fn unfence(&self) -> Result<(), String> {
+        let Some(target) = self.target(self.own) else { return Ok(()) };
+        let mut work = self.work(&target, self.messages);
+        let result = work.unfence(&mut self.as_long_as(FencingStatus::may_unfence));
+        result.map_err(|failure| failure.sentence.trim_end_matches('.').to_owned())
+    }
+}

@@ -1,0 +1,66 @@
+//! The result of a command, and how it is printed.
+
+use super::{json, output};
+use cman_cli::{FAILED, Failure};
+use serde::Serialize;
+use serde_json::Value;
+
+/// The result of a command in both of its forms.
+#[derive(Default, Debug)]
+pub(crate) struct Answer {
+    /// The result for `--json`; `None` if the text is printed then, too. The keys are documented in
+    /// cman(8) and stay.
+    pub(crate) json: Option<Value>,
+    /// The result for standard output.
+    pub(crate) text: Vec<u8>,
+    /// The lines for standard error that follow the text.
+    pub(crate) messages: Vec<String>,
+    /// The exit status.
+    pub(crate) status: u8,
+}
+
+impl Answer {
+    /// A result that has no form in JSON.
+    pub(crate) fn text(text: impl Into<Vec<u8>>) -> Self {
+        Self { text: text.into(), ..Self::default() }
+    }
+
+    /// A result in both forms.
+    pub(crate) fn new(text: impl Into<Vec<u8>>, json: impl Serialize) -> Self {
+        Self { json: Some(json::value(json)), ..Self::text(text) }
+    }
+
+    /// Adds a key to the result for `--json`.
+    pub(crate) fn with_key(mut self, key: &str, value: Value) -> Self {
+        if let Some(json) = &mut self.json {
+            json[key] = value;
+        }
+        self
+    }
+
+    /// Makes the exit status the answer to a question: 0 is yes.
+    pub(crate) fn with_verdict(self, is_yes: bool) -> Self {
+        Self { status: if is_yes { 0 } else { FAILED }, ..self }
+    }
+
+    /// Adds the fields of a struct to the result for `--json`.
+    pub(crate) fn with_fields(mut self, fields: impl Serialize) -> Self {
+        if let (Some(Value::Object(all)), Value::Object(more)) =
+            (&mut self.json, json::value(fields))
+        {
+            all.extend(more);
+        }
+        self
+    }
+
+    /// Prints one of the forms. An exit status other than 0 is a silent failure.
+    pub(crate) fn print(self, as_json: bool) -> Result<(), Failure> {
+        if let Some(json) = self.json.filter(|_| as_json) {
+            output::json_line(&json)?;
+        } else {
+            output::text(&self.text)?;
+            self.messages.iter().for_each(|message| output::message(message));
+        }
+        if self.status == 0 { Ok(()) } else { Err(Failure::silent(self.status)) }
+    }
+}

@@ -1,0 +1,65 @@
+//! Messages for people: on standard error, and in the log of the system if a program started this
+//! one as its fence agent, because such programs discard the output.
+
+use super::output;
+use std::{io, os::unix::net::UnixDatagram, path::Path};
+
+/// The socket of the system's log.
+const LOG_SOCKET: &str = "/dev/log";
+/// The facility `daemon` with the severity `notice`.
+const PRIORITY: u8 = (3 << 3) | 5;
+
+/// Where messages go.
+#[derive(Debug)]
+pub(crate) struct Messages {
+    /// Whether they go to standard error.
+    pub(crate) print: bool,
+    /// Whether they go to the log of the system.
+    pub(crate) log: bool,
+}
+
+impl Messages {
+    /// Writes a message of one or more lines. A message that cannot be written is lost: fencing
+    /// continues, and the exit status counts.
+    pub(crate) fn write(&self, text: &str) {
+        if self.print {
+            output::remark_in_background(text);
+        }
+        if self.log {
+            let _lost = log(Path::new(LOG_SOCKET), text);
+        }
+    }
+}
+
+/// Writes each line as an entry of its own.
+fn log(socket: &Path, text: &str) -> io::Result<()> {
+    let log = UnixDatagram::unbound()?;
+    log.connect(socket)?;
+    // A log that is stuck must not delay fencing.
+    log.set_nonblocking(true)?;
+    let pid = std::process::id();
+    for line in text.lines() {
+        log.send(format!("<{PRIORITY}>fence_node[{pid}]: {line}").as_bytes())?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_log_gets_each_line() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("log");
+        let socket = UnixDatagram::bind(&path).unwrap();
+        log(&path, "one\ntwo").unwrap();
+        let mut bytes = [0; 100];
+        let pid = std::process::id();
+        for line in ["one", "two"] {
+            let length = socket.recv(&mut bytes).unwrap();
+            let entry = String::from_utf8_lossy(&bytes[..length]).into_owned();
+            assert_eq!(entry, format!("<29>fence_node[{pid}]: {line}"));
+        }
+    }
+}
