@@ -1,12 +1,18 @@
 //! `cman config apply`: a file that states how the configuration should be.
 
 use super::{change, compare, explain_distance::warning_of_change, options::Files};
-use crate::ui::Answer;
+use crate::ui::{Answer, json::Schema};
 use cman_cli::Failure;
 use cman_config::Parsed;
 use cman_edit::EditableFile;
 use cman_submit::Cluster;
-use serde_json::json;
+use serde::Serialize;
+
+#[derive(Serialize)]
+struct Planned {
+    schema: Schema,
+    changed: bool,
+}
 
 /// Makes a file the configuration of the cluster, unless that has the same settings. `confirm`
 /// decides whether a dangerous change may be made.
@@ -34,7 +40,7 @@ pub(crate) fn run(
             let warning =
                 before.ok().and_then(|it| warning_of_change(cluster, &it.config, &after.config));
             let messages = warning.into_iter().collect();
-            Answer { messages, ..Answer::new("", json!({ "schema": 1, "changed": true })) }
+            Answer { messages, ..Answer::new("", Planned { schema: Schema, changed: true }) }
         } else {
             let dangers = before.map(|before| dangers(&before, &after)).unwrap_or_default();
             if !dangers.is_empty() {
@@ -43,7 +49,7 @@ pub(crate) fn run(
             change::finish(cluster, &Files::default(), &present, &successor)?
         };
         answer.text = differences.iter().map(compare::line).collect::<String>().into_bytes();
-        Ok(answer.with_key("differences", compare::as_json(&differences)))
+        Ok(answer.with_fields(compare::as_json(&differences)))
     };
     cman_submit::repeat_overtaken(apply, |failure: &Failure| failure.is_overtaken)
 }
@@ -75,6 +81,18 @@ fn dangers(before: &Parsed, after: &Parsed) -> Vec<String> {
         .collect()
 }
 
+#[derive(Serialize)]
+struct First {
+    schema: Schema,
+    file: String,
+    changed: bool,
+    config_version: u64,
+    in_force: bool,
+    messages: Vec<String>,
+    #[serde(flatten)]
+    differences: compare::Differences,
+}
+
 /// Gives a machine its first configuration.
 fn first(cluster: &Cluster, new: &EditableFile, is_dry_run: bool) -> Result<Answer, Failure> {
     let version = cman_config::parse(new.name(), new.bytes())?.config.config_version;
@@ -84,14 +102,14 @@ fn first(cluster: &Cluster, new: &EditableFile, is_dry_run: bool) -> Result<Answ
     } else {
         cluster.submit(None, new.bytes())?.messages
     };
-    let json = json!({
-        "schema": 1,
-        "file": file,
-        "changed": true,
-        "config_version": version,
-        "in_force": false,
-        "messages": messages,
-        "differences": [],
-    });
+    let json = First {
+        schema: Schema,
+        file,
+        changed: true,
+        config_version: version,
+        in_force: false,
+        messages: messages.clone(),
+        differences: compare::as_json(&[]),
+    };
     Ok(Answer { messages, ..Answer::new("", json) })
 }

@@ -2,12 +2,12 @@
 
 use crate::{
     config::{check, explain_distance::warning_of_change, files, options::Files},
-    ui::Answer,
+    ui::{Answer, json::Schema},
 };
 use cman_cli::Failure;
 use cman_edit::{EditError, EditableFile, Edited};
 use cman_submit::{Cluster, Submitted};
-use serde_json::{Value, json};
+use serde::Serialize;
 
 /// Removes a node. With `force`, its daemon is ended if it refuses.
 pub(crate) fn remove_node(
@@ -45,6 +45,25 @@ pub(crate) fn run(
 pub(crate) fn read(cluster: &Cluster, files: &Files) -> Result<EditableFile, Failure> {
     let of_this_node = files.quietly.then(|| cluster.file());
     files::named_or_present(cluster, files.input.as_deref().or(of_this_node))
+}
+
+#[derive(Serialize)]
+struct Changed<'a> {
+    schema: Schema,
+    file: String,
+    config_version: u64,
+    in_force: Option<bool>,
+    nodes: Vec<NodeJson<'a>>,
+    messages: Vec<String>,
+    diagnostics: Vec<check::ProblemJson<'a>>,
+    document: Option<&'a str>,
+    changed: bool,
+}
+
+#[derive(Serialize)]
+struct NodeJson<'a> {
+    id: u32,
+    name: &'a str,
 }
 
 /// Checks the changed configuration, and writes it where it belongs.
@@ -85,25 +104,31 @@ pub(crate) fn finish(
     if after.is_err() {
         messages.push(format!("{} cannot be used yet; see `cman config check`.", old.name()));
     }
-    let json = json!({
-        "schema": 1,
-        "file": written.file,
-        "config_version": edited.config_version,
-        "in_force": written.submitted.map(|submitted| submitted.in_force),
-        "nodes": nodes.map(|node| json!({ "id": node.id, "name": node.name })).collect::<Value>(),
-        "messages": messages,
-        "diagnostics": new.iter().copied().map(check::problem_json).collect::<Value>(),
-        "document": written.document.as_ref().map(EditableFile::text),
-        "changed": true,
-    });
+    let json = Changed {
+        schema: Schema,
+        file: written.file,
+        config_version: edited.config_version,
+        in_force: written.submitted.map(|submitted| submitted.in_force),
+        nodes: nodes.map(|node| NodeJson { id: node.id, name: &node.name }).collect(),
+        messages: messages.clone(),
+        diagnostics: new.iter().copied().map(check::problem_json).collect(),
+        document: written.document.as_ref().map(EditableFile::text),
+        changed: true,
+    };
     messages.extend(new.into_iter().map(check::problem_text));
     let text = written.document.as_ref().map(EditableFile::bytes).unwrap_or_default();
     Ok(Answer { messages, ..Answer::new(text, json) })
 }
 
+#[derive(Serialize)]
+struct Unchanged {
+    changed: bool,
+    schema: Schema,
+}
+
 /// The result of a change that was not needed.
 pub(crate) fn unchanged() -> Answer {
-    let answer = Answer::new("", json!({ "changed": false, "schema": 1 }));
+    let answer = Answer::new("", Unchanged { changed: false, schema: Schema });
     Answer { messages: vec!["Nothing was changed.".to_owned()], ..answer }
 }
 

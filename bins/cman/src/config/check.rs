@@ -1,30 +1,46 @@
 //! `ccs_tool check`: validates a file without a daemon.
 
-use crate::{config::files, ui::Answer};
+use crate::{
+    config::files,
+    ui::{Answer, json::Schema},
+};
 use cman_cli::Failure;
 use cman_config::{Diagnostic, Diagnostics, Parsed, Severity, combinations};
-use serde_json::{Value, json};
+use serde::Serialize;
 use std::path::Path;
 
 /// The result of a check: the configuration if the file can be used, and all problems.
 pub(crate) type Outcome = Result<Parsed, Diagnostics>;
+
+#[derive(Serialize)]
+struct Checked<'a> {
+    schema: Schema,
+    file: &'a str,
+    valid: bool,
+    cluster: Option<&'a String>,
+    config_version: Option<u64>,
+    nodes: Option<usize>,
+    expected_votes: Option<u32>,
+    diagnostics: Vec<ProblemJson<'a>>,
+    omitted: usize,
+}
 
 /// Lists all problems of a file, and whether it can be used.
 pub(crate) fn run(file: &Path) -> Result<Answer, Failure> {
     let outcome = read(file)?;
     let config = outcome.as_ref().ok().map(|parsed| &parsed.config);
     let problems = problems(&outcome);
-    let json = json!({
-        "schema": 1,
-        "file": problems.file_name(),
-        "valid": config.is_some(),
-        "cluster": config.map(|config| &config.cluster_name),
-        "config_version": config.map(|config| config.config_version),
-        "nodes": config.map(|config| config.nodes.len()),
-        "expected_votes": config.map(|config| config.expected_votes),
-        "diagnostics": problems.iter().map(problem_json).collect::<Value>(),
-        "omitted": problems.omitted(),
-    });
+    let json = Checked {
+        schema: Schema,
+        file: problems.file_name(),
+        valid: config.is_some(),
+        cluster: config.map(|config| &config.cluster_name),
+        config_version: config.map(|config| config.config_version),
+        nodes: config.map(|config| config.nodes.len()),
+        expected_votes: config.map(|config| config.expected_votes),
+        diagnostics: problems.iter().map(problem_json).collect(),
+        omitted: problems.omitted(),
+    };
     let mut answer = Answer::new(text(&outcome), json).with_verdict(outcome.is_ok());
     let unsimulated = outcome.as_ref().ok().and_then(combinations::warning);
     answer.messages.extend(unsimulated.map(|text| format!("warning: {text}")));
@@ -79,17 +95,29 @@ pub(crate) fn problem_text(problem: &Diagnostic) -> String {
     format!("{severity}[{code}]: {message}\n  help: {help}")
 }
 
-pub(crate) fn problem_json(problem: &Diagnostic) -> Value {
+#[derive(Serialize)]
+pub(crate) struct ProblemJson<'a> {
+    code: &'a str,
+    severity: String,
+    message: &'a str,
+    help: &'a str,
+    line: Option<usize>,
+    column: Option<usize>,
+    length: Option<usize>,
+    text: &'a str,
+}
+
+pub(crate) fn problem_json(problem: &Diagnostic) -> ProblemJson<'_> {
     // The file as a whole has no place.
     let place = |value: usize| Some(value).filter(|&value| value > 0);
-    json!({
-        "code": problem.code.as_str(),
-        "severity": problem.severity.to_string(),
-        "message": problem.message,
-        "help": problem.help,
-        "line": place(problem.line),
-        "column": place(problem.column),
-        "length": place(problem.length),
-        "text": problem.text,
-    })
+    ProblemJson {
+        code: problem.code.as_str(),
+        severity: problem.severity.to_string(),
+        message: &problem.message,
+        help: &problem.help,
+        line: place(problem.line),
+        column: place(problem.column),
+        length: place(problem.length),
+        text: &problem.text,
+    }
 }

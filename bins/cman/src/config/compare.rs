@@ -2,12 +2,22 @@
 
 use crate::{
     config::{files, options::Diff},
-    ui::Answer,
+    ui::{Answer, json::Schema},
 };
 use cman_cli::Failure;
 use cman_edit::Difference;
 use cman_submit::Cluster;
-use serde_json::{Value, json};
+use serde::Serialize;
+
+#[derive(Serialize)]
+struct Compared<'a> {
+    schema: Schema,
+    old: &'a str,
+    new: &'a str,
+    same: bool,
+    #[serde(flatten)]
+    differences: Differences,
+}
 
 /// Lists all differences. The exit status is 0 if there is none.
 ///
@@ -19,19 +29,32 @@ pub(crate) fn run(cluster: &Cluster, args: &Diff) -> Result<Answer, Failure> {
         None => (cluster.configuration()?.config, files::editable(&args.first)?),
     };
     let differences = cman_edit::differences(&old, &new)?;
-    let json = json!({
-        "schema": 1,
-        "old": old.name(),
-        "new": new.name(),
-        "same": differences.is_empty(),
-        "differences": as_json(&differences),
-    });
+    let json = Compared {
+        schema: Schema,
+        old: old.name(),
+        new: new.name(),
+        same: differences.is_empty(),
+        differences: as_json(&differences),
+    };
     let text: String = differences.iter().map(line).collect();
     Ok(Answer::new(text, json).with_verdict(differences.is_empty()))
 }
 
-pub(crate) fn as_json(differences: &[Difference]) -> Value {
-    differences.iter().map(|it| json!({ "path": it.path, "old": it.old, "new": it.new })).collect()
+#[derive(Serialize)]
+pub(crate) struct Differences {
+    differences: Vec<DifferenceJson>,
+}
+
+#[derive(Serialize)]
+struct DifferenceJson {
+    path: String,
+    old: Option<String>,
+    new: Option<String>,
+}
+
+pub(crate) fn as_json(differences: &[Difference]) -> Differences {
+    let json = |Difference { path, old, new }| DifferenceJson { path, old, new };
+    Differences { differences: differences.iter().cloned().map(json).collect() }
 }
 
 /// One line: `+` is new, `-` is gone, `~` has another value.

@@ -1,13 +1,13 @@
 //! Converts from and to `corosync.conf`.
 
 use super::files;
-use crate::ui::Answer;
+use crate::ui::{Answer, json::Schema};
 use cman_cli::Failure;
 use cman_config::Parsed;
 use cman_edit::{Converted, EditableFile, NotConverted, from_corosync, to_corosync};
 use cman_io::replace_file;
 use cman_submit::Cluster;
-use serde_json::{Value, json};
+use serde::Serialize;
 use std::{io::ErrorKind, path::Path};
 
 /// Converts a configuration in the direction that its content gives.
@@ -49,7 +49,7 @@ pub(crate) fn import(
     output: Option<&Path>,
 ) -> Result<Answer, Failure> {
     let mut conversion = Conversion::to_cman(&files::editable(file)?)?;
-    let (is_valid, own) = (conversion.is_valid, cluster.file());
+    let (is_valid, own) = (conversion.json.valid, cluster.file());
     if output.is_some() {
         return Ok(conversion.write(output)?.with_verdict(is_valid));
     }
@@ -76,27 +76,45 @@ fn is_xml(file: &EditableFile) -> bool {
 /// A converted configuration.
 struct Conversion {
     bytes: Vec<u8>,
-    is_valid: bool,
-    json: Value,
+    json: ConversionJson,
     /// What has no equivalent, and the problems of the result.
     messages: Vec<String>,
 }
 
+#[derive(Serialize)]
+struct LostSetting {
+    setting: String,
+    reason: String,
+}
+
+#[derive(Serialize)]
+struct ConversionJson {
+    schema: Schema,
+    file: String,
+    format: &'static str,
+    document: String,
+    valid: bool,
+    not_converted: Vec<LostSetting>,
+}
+
 impl Conversion {
-    fn new(file: &EditableFile, format: &str, converted: Converted) -> Self {
+    fn new(file: &EditableFile, format: &'static str, converted: Converted) -> Self {
         let Converted { text, not_converted } = converted;
-        let setting = |it: &NotConverted| json!({ "setting": it.setting, "reason": it.reason });
-        let json = json!({
-            "schema": 1,
-            "file": file.name(),
-            "format": format,
-            "document": text,
-            "valid": true,
-            "not_converted": not_converted.iter().map(setting).collect::<Value>(),
-        });
+        let setting = |it: &NotConverted| LostSetting {
+            setting: it.setting.clone(),
+            reason: it.reason.clone(),
+        };
+        let json = ConversionJson {
+            schema: Schema,
+            file: file.name().to_owned(),
+            format,
+            document: text.clone(),
+            valid: true,
+            not_converted: not_converted.iter().map(setting).collect(),
+        };
         let lost = |it: &NotConverted| format!("{}: {} {}", file.name(), it.setting, it.reason);
         let messages = not_converted.iter().map(lost).collect();
-        Self { bytes: text.into_bytes(), is_valid: true, json, messages }
+        Self { bytes: text.into_bytes(), json, messages }
     }
 
     fn to_corosync(file: &EditableFile) -> Result<Self, Failure> {
@@ -127,7 +145,7 @@ impl Conversion {
             }
             Err(problems) => {
                 result.messages.push(format!("{problems}The result cannot be used yet."));
-                (result.is_valid, result.json["valid"]) = (false, false.into());
+                result.json.valid = false;
             }
         }
         Ok(result)

@@ -2,7 +2,7 @@
 
 use crate::{
     config::{check, files, options::Create},
-    ui::Answer,
+    ui::{Answer, json::Schema},
 };
 use cman_cli::Failure;
 use cman_config::{Severity, escape};
@@ -11,13 +11,22 @@ use cman_io::{
     replace_file,
     resolve::{ResolveError, own_interface},
 };
-use serde_json::{Value, json};
+use serde::Serialize;
 use std::{fmt::Write, fs, io::ErrorKind, time::Duration};
 
 /// Two nodes cannot know which of them is alive.
 pub(crate) const TWO_NODES: &str = "When both run, let a bucket or a shared directory decide \
                          (`cman witness add URL`), and the watchdogs fence (`cman fence \
                          watchdog`). That needs no third machine: see cman-two-nodes(7).";
+
+#[derive(Serialize)]
+struct Created<'a> {
+    schema: Schema,
+    file: &'a str,
+    config_version: u64,
+    nodes: usize,
+    diagnostics: Vec<check::ProblemJson<'a>>,
+}
 
 /// Writes a new configuration.
 ///
@@ -42,13 +51,13 @@ pub(crate) fn run(args: &Create) -> Result<Answer, Failure> {
     })?;
     let warnings = check::problems(&parsed).iter();
     let warnings = warnings.filter(|problem| problem.severity == Severity::Warning);
-    let json = json!({
-        "schema": 1,
-        "file": file,
-        "config_version": 1,
-        "nodes": args.nodes.len(),
-        "diagnostics": warnings.clone().map(check::problem_json).collect::<Value>(),
-    });
+    let json = Created {
+        schema: Schema,
+        file: &file,
+        config_version: 1,
+        nodes: args.nodes.len(),
+        diagnostics: warnings.clone().map(check::problem_json).collect(),
+    };
     let mut messages: Vec<String> = warnings.map(check::problem_text).collect();
     messages.extend(own_address_problem(&args.nodes).map(|problem| format!("warning: {problem}")));
     messages.extend((args.nodes.len() == 2).then(|| TWO_NODES.to_owned()));

@@ -2,13 +2,13 @@
 
 use crate::{
     config::{change, files, options::Files},
-    ui::Answer,
+    ui::{Answer, json::Schema},
 };
 use cman_cli::Failure;
 use cman_edit::{EditableFile, Edited};
 use cman_io::replace_file;
 use cman_submit::Cluster;
-use serde_json::json;
+use serde::Serialize;
 use std::{env, fs, path::Path, process::Command};
 
 /// The editor, unless the environment names another one.
@@ -96,6 +96,15 @@ fn check_version(new: &EditableFile, version: u64, present: u64) -> Result<(), F
     )))
 }
 
+#[derive(Serialize)]
+struct Updated {
+    config_version: u64,
+    file: String,
+    in_force: bool,
+    messages: Vec<String>,
+    schema: Schema,
+}
+
 /// Makes a file the configuration of the cluster.
 ///
 /// # Errors
@@ -114,12 +123,12 @@ pub(crate) fn update(cluster: &Cluster, file: &Path) -> Result<Answer, Failure> 
         check_version(&new, version, present)?;
     }
     let submitted = cluster.submit(old, new.bytes())?;
-    let json = json!({
-        "config_version": version,
-        "file": cluster.file().display().to_string(),
-        "in_force": submitted.in_force,
-        "messages": submitted.messages,
-        "schema": 1,
-    });
+    let json = Updated {
+        config_version: version,
+        file: cluster.file().display().to_string(),
+        in_force: submitted.in_force,
+        messages: submitted.messages.clone(),
+        schema: Schema,
+    };
     Ok(Answer { messages: submitted.messages, ..Answer::new("", json) })
 }

@@ -2,19 +2,26 @@
 
 use crate::{
     config::{change, files, options::Files},
-    ui::Answer,
+    ui::{Answer, json::Schema},
 };
 use cman_cli::Failure;
 use cman_submit::Cluster;
 use cman_types::FeatureLevel;
-use serde_json::json;
+use serde::Serialize;
+
+#[derive(Serialize)]
+struct Level {
+    schema: Schema,
+    feature_level: u16,
+    highest: u16,
+}
 
 /// Prints the feature level of the cluster.
 pub(crate) fn show(cluster: &Cluster) -> Result<Answer, Failure> {
     let file = files::named_or_present(cluster, None)?;
     let level = cman_config::parse(file.name(), file.bytes())?.config.feature_level;
     let highest = FeatureLevel::HIGHEST.0;
-    let json = json!({ "schema": 1, "feature_level": level.0, "highest": highest });
+    let json = Level { schema: Schema, feature_level: level.0, highest };
     Ok(Answer::new(format!("{level}\n"), json))
 }
 

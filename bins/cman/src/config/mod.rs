@@ -9,7 +9,7 @@
 //! | [`edit`] | a configuration that an operator wrote |
 //! | [`apply`] | a file that states how the configuration should be |
 //! | [`level`] | shows and raises the feature level |
-//! | [`query`], [`compare`] | show a part of a configuration, and differences |
+//! | [`show`], [`query`], [`compare`] | show a configuration, a part of it, and differences |
 //! | [`convert`] | from and to `corosync.conf` |
 //! | [`explain`], [`survival`] | which losses and partitions the cluster survives |
 //! | [`explain_distance`] | whether the token bears the round trips |
@@ -30,4 +30,5 @@ pub(crate) mod files;
 pub(crate) mod level;
 pub(crate) mod options;
 pub(crate) mod query;
+pub(crate) mod show;
 mod survival;

@@ -1,12 +1,15 @@
 //! `ccs_tool query`: what an XPath expression selects.
 
-use crate::{config::files, ui::Answer};
+use crate::{
+    config::files,
+    ui::{Answer, json::Schema},
+};
 use cman_cli::Failure;
 use cman_edit::EditableFile;
 use cman_submit::Cluster;
 use core::{fmt::Display, ops::Range};
 use roxmltree::Document;
-use serde_json::json;
+use serde::Serialize;
 use std::{collections::HashMap, path::Path, thread};
 use sxd_document::{
     Package,
@@ -18,6 +21,13 @@ use sxd_xpath::{Context, Factory, Value, nodeset::Node};
 const EXPRESSION_BYTES_MAX: usize = 1000;
 const DEPTH_MAX: usize = 1000;
 const STACK_BYTES: usize = 256 << 20;
+
+#[derive(Serialize)]
+struct Selected<'a> {
+    schema: Schema,
+    file: &'a str,
+    values: Vec<String>,
+}
 
 /// Lists what each expression selects, one line for each.
 ///
@@ -43,7 +53,7 @@ pub(crate) fn run(
         thread.join().unwrap_or_else(|_| Err(Failure::of("the expression cannot be evaluated")))
     })?;
     let text: String = values.iter().map(|value| format!("{value}\n")).collect();
-    Ok(Answer::new(text, json!({ "schema": 1, "file": file.name(), "values": values })))
+    Ok(Answer::new(text, Selected { schema: Schema, file: file.name(), values }))
 }
 
 fn evaluate(file: &EditableFile, expressions: &[String]) -> Result<Vec<String>, Failure> {

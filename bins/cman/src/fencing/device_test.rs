@@ -8,11 +8,11 @@ use super::{
     signals::{self, Signals},
     target::{self, NO_METHOD, Prefer, Target},
 };
-use crate::ui::{deadline::Deadline, messages::Messages, progress::Progress};
+use crate::ui::{deadline::Deadline, json::Schema, messages::Messages, progress::Progress};
 use cman_cli::{Failure, background_log};
 use cman_config::{FenceDevice, GUARD_AGENT, NodeConfig, Parsed};
 use cman_replicated::fencing::Standing;
-use serde_json::{Value, json};
+use serde::Serialize;
 use std::time::Duration;
 
 /// The interval at which starting guards are looked for.
@@ -30,10 +30,18 @@ pub(crate) struct Tested {
     reports: Vec<Report>,
 }
 
+#[derive(Serialize)]
+struct TestedJson<'a> {
+    schema: Schema,
+    works: bool,
+    problems: &'a [String],
+    tests: &'a [Report],
+}
+
 impl Tested {
-    pub(crate) fn json(&self) -> Value {
+    pub(crate) fn json(&self) -> impl Serialize {
         let works = self.problems.is_empty();
-        json!({ "schema": 1, "works": works, "problems": self.problems, "tests": self.reports })
+        TestedJson { schema: Schema, works, problems: &self.problems, tests: &self.reports }
     }
 }
 

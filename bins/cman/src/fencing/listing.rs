@@ -1,11 +1,26 @@
 //! `cman fence list`: the methods of each node.
 
 use super::{request::Request, target};
-use crate::ui::Answer;
+use crate::ui::{Answer, json::Schema};
 use cman_cli::Failure;
 use cman_config::{FenceDevice, FenceMethod, NodeConfig, Parsed};
 use cman_overview::events::one_line;
-use serde_json::{Map, Value, json};
+use serde::Serialize;
+use serde_json::{Map, Value};
+
+#[derive(Serialize)]
+struct NodeJson<'a> {
+    id: u32,
+    name: String,
+    methods: Vec<MethodJson<'a>>,
+}
+
+#[derive(Serialize)]
+struct Listing<'a> {
+    schema: Schema,
+    automatic: bool,
+    nodes: Vec<NodeJson<'a>>,
+}
 
 /// Lists the methods of each node in their order, without secrets.
 ///
@@ -25,12 +40,12 @@ pub(crate) fn run(request: &Request) -> Result<Answer, Failure> {
     }));
     lines.extend(config.nodes.iter().flat_map(|node| node_lines(node, fencing.methods(node.id))));
     let node_json = |node: &NodeConfig| {
-        let methods: Value = fencing.methods(node.id).iter().map(method_json).collect();
-        json!({ "id": node.id.get(), "name": node.name, "methods": methods })
+        let methods = fencing.methods(node.id).iter().map(method_json).collect();
+        NodeJson { id: node.id.get(), name: node.name.clone(), methods }
     };
-    let nodes: Value = config.nodes.iter().map(node_json).collect();
+    let nodes = config.nodes.iter().map(node_json).collect();
     let text: String = lines.iter().map(|line| one_line(line) + "\n").collect();
-    Ok(Answer::new(text, json!({ "schema": 1, "automatic": is_automatic, "nodes": nodes })))
+    Ok(Answer::new(text, Listing { schema: Schema, automatic: is_automatic, nodes }))
 }
 
 fn node_lines(node: &NodeConfig, methods: &[FenceMethod]) -> Vec<String> {
@@ -56,15 +71,29 @@ fn device_text(device: &FenceDevice) -> String {
     format!("{} ({}{})", device.name(), device.agent(), options.collect::<String>())
 }
 
-fn method_json(method: &FenceMethod) -> Value {
+#[derive(Serialize)]
+struct DeviceJson {
+    name: String,
+    agent: String,
+    options: Map<String, Value>,
+}
+
+#[derive(Serialize)]
+struct MethodJson<'a> {
+    name: &'a str,
+    problem: Option<&'a String>,
+    devices: Vec<DeviceJson>,
+}
+
+fn method_json(method: &FenceMethod) -> MethodJson<'_> {
     let device_json = |device: &FenceDevice| {
         let options = device.options().map(|it| (it.name.clone(), it.shown_value().into()));
-        let options: Map<String, Value> = options.collect();
-        json!({ "name": device.name(), "agent": device.agent(), "options": options })
+        let options = options.collect();
+        DeviceJson { name: device.name().to_owned(), agent: device.agent().to_owned(), options }
     };
-    json!({
-        "name": method.name,
-        "problem": method.devices.as_ref().err(),
-        "devices": method.devices.iter().flatten().map(device_json).collect::<Value>(),
-    })
+    MethodJson {
+        name: &method.name,
+        problem: method.devices.as_ref().err(),
+        devices: method.devices.iter().flatten().map(device_json).collect(),
+    }
 }

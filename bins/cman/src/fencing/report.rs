@@ -1,6 +1,9 @@
 //! The result of a request, as text and as JSON. The keys are documented in cman(8) and stay.
 
-use crate::fencing::{agent::Outcome, record::Fencing};
+use crate::{
+    fencing::{agent::Outcome, record::Fencing},
+    ui::json::Schema,
+};
 use cman_cli::Failure;
 use cman_client::Connection;
 use cman_config::{FenceDevice, NodeConfig};
@@ -10,7 +13,7 @@ use std::{fmt::Write, time::Duration};
 /// The whole result.
 #[derive(Default, Debug, Serialize)]
 pub(crate) struct Report {
-    schema: u32,
+    schema: Schema,
     node: String,
     node_id: u32,
     /// `fence`, `unfence` or `status`.
@@ -45,7 +48,7 @@ pub(crate) struct Report {
 impl Report {
     pub(crate) fn new(node: &NodeConfig, dry_run: bool) -> Self {
         let (node, node_id) = (node.name.clone(), node.id.get());
-        Self { schema: 1, node, node_id, dry_run, ..Self::default() }
+        Self { node, node_id, dry_run, ..Self::default() }
     }
 
     /// The device that failed last, with the last line of its agent.

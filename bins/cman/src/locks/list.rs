@@ -1,7 +1,7 @@
 //! `cman lock list`.
 
 use super::job_mark::LockNote;
-use crate::ui::{Common, output};
+use crate::ui::{Common, json::Schema, output};
 use cman_cli::Failure;
 use cman_client::{
     ipc::nodes::NodeStatus,
@@ -12,9 +12,16 @@ use cman_overview::{
     table,
 };
 use cman_types::text::one_line;
-use serde_json::{Value, json};
+use serde::Serialize;
 
 const TITLES: [&str; 6] = ["Lock", "Node", "State", "Token", "Note", "Waits because"];
+
+#[derive(Serialize)]
+struct Listing<'a> {
+    schema: Schema,
+    quorate: bool,
+    requests: Vec<RequestJson<'a>>,
+}
 
 /// Shows the requests of all members.
 pub(crate) fn run(common: &Common) -> Result<(), Failure> {
@@ -22,10 +29,8 @@ pub(crate) fn run(common: &Common) -> Result<(), Failure> {
     let (requests, nodes) = (daemon.locks()?, daemon.nodes()?.nodes);
     let quorate = daemon.status()?.quorum.quorate;
     if common.json {
-        let requests: Value = requests.iter().map(|request| object(request, &nodes)).collect();
-        return output::json_line(
-            &json!({ "schema": 1, "quorate": quorate, "requests": requests }),
-        );
+        let requests = requests.iter().map(|request| object(request, &nodes)).collect();
+        return output::json_line(&Listing { schema: Schema, quorate, requests });
     }
     if !quorate {
         output::message("This node has no quorum: it holds no lock, and other nodes may.");
@@ -45,23 +50,35 @@ fn waits_because(request: &ListedLock, nodes: &[NodeStatus]) -> Option<String> {
     request.hindrance.as_ref().map(|why| with_names(&why.to_string(), nodes))
 }
 
-fn object(request: &ListedLock, nodes: &[NodeStatus]) -> Value {
+#[derive(Serialize)]
+struct RequestJson<'a> {
+    lock: &'a str,
+    node_id: u32,
+    node_name: String,
+    state: &'a str,
+    token: Option<u64>,
+    kind: &'a str,
+    note: &'a str,
+    waits_because: Option<String>,
+}
+
+fn object<'a>(request: &'a ListedLock, nodes: &[NodeStatus]) -> RequestJson<'a> {
     let kind = match request.terms.kind {
         LockKind::Address => "address",
         LockKind::Process => "process",
         LockKind::Unit => "unit",
         LockKind::FencedUnit => "fenced_unit",
     };
-    json!({
-        "lock": request.terms.name.as_str(),
-        "node_id": request.node.get(),
-        "node_name": name_or_id(request.node, nodes),
-        "state": state(request),
-        "token": request.token,
-        "kind": kind,
-        "note": LockNote::of(request).text,
-        "waits_because": waits_because(request, nodes),
-    })
+    RequestJson {
+        lock: request.terms.name.as_str(),
+        node_id: request.node.get(),
+        node_name: name_or_id(request.node, nodes),
+        state: state(request),
+        token: request.token,
+        kind,
+        note: LockNote::of(request).text,
+        waits_because: waits_because(request, nodes),
+    }
 }
 
 fn table(requests: &[ListedLock], nodes: &[NodeStatus]) -> String {

@@ -5,14 +5,13 @@ use crate::{
     config::{
         apply, check, compare, convert, edit, explain, files, level,
         options::{Diff, Explain, Files},
-        query,
+        query, show,
     },
-    ui::{Answer, output},
+    ui::output,
 };
 use clap::Subcommand;
 use cman_cli::Failure;
 use cman_types::FeatureLevel;
-use serde_json::json;
 use std::path::PathBuf;
 
 const NO_DAEMON: &str = "No daemon runs here, so this assumes that all nodes run. Ask a member \
@@ -88,11 +87,7 @@ impl ConfigVerb {
         }
         let cluster = &global.cluster();
         let answer = match self {
-            Self::Show => {
-                let it = files::named_or_present(cluster, None)?;
-                let json = json!({ "schema": 1, "file": it.name(), "document": it.text() });
-                Answer::new(it.bytes(), json)
-            }
+            Self::Show => show::run(cluster)?,
             Self::Get { expressions } => query::run(cluster, None, &expressions)?,
             Self::Edit => edit::edit(cluster, &Files::default())?,
             Self::Apply { file, dry_run } => {

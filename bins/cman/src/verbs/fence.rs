@@ -9,7 +9,7 @@ use crate::{
         listing, pacemaker, perform,
         request::{Action, Request},
     },
-    ui::{Answer, deadline::Deadline, duration, output, terminal},
+    ui::{Answer, deadline::Deadline, duration, json::Schema, output, terminal},
 };
 use clap::{Args, Subcommand};
 use cman_cli::Failure;
@@ -18,7 +18,7 @@ use cman_config::Parsed;
 use cman_edit::{EditableFile, NewMethod, find};
 use cman_submit::Cluster;
 use cman_types::NodeId;
-use serde_json::json;
+use serde::Serialize;
 use std::{path::Path, time::Duration};
 
 #[derive(Subcommand, Debug)]
@@ -90,6 +90,12 @@ pub(super) enum FenceVerb {
     Pacemaker,
 }
 
+#[derive(Serialize)]
+struct PacemakerCommand<'a> {
+    schema: Schema,
+    command: &'a str,
+}
+
 impl FenceVerb {
     pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
         let base = request(global);
@@ -125,8 +131,8 @@ impl FenceVerb {
             ),
             Self::Pacemaker => {
                 let text = pacemaker::command(&base)?;
-                let json = json!({ "schema": 1, "command": text.trim_end() });
-                global.print(Answer::new(text, json))
+                let json = PacemakerCommand { schema: Schema, command: text.trim_end() };
+                global.print(Answer::new(text.as_str(), json))
             }
         }
     }
@@ -145,6 +151,13 @@ fn carry_out(global: &Global, request: &Request, danger: &str) -> Result<(), Fai
         global.confirm(&danger.replace("NODE", &perform::node_name(request)?))?;
     }
     perform::run(request)
+}
+
+#[derive(Serialize)]
+struct Confirmed {
+    schema: Schema,
+    nodeid: u32,
+    recorded: bool,
 }
 
 /// The configuration has no name for such a machine (FR-16).
@@ -170,7 +183,8 @@ fn confirm_former(global: &Global, id: &str) -> Result<(), Failure> {
         result => result?,
     }
     let text = format!("Recorded: you confirmed that the former node {node} is off.\n");
-    global.print(Answer::new(text, json!({ "schema": 1, "nodeid": node.get(), "recorded": true })))
+    global
+        .print(Answer::new(text, Confirmed { schema: Schema, nodeid: node.get(), recorded: true }))
 }
 
 fn remove(global: &Global, node: &str, method: Option<&str>) -> Result<(), Failure> {
@@ -323,11 +337,11 @@ fn report(
 ) -> Result<(), Failure> {
     let works = tested.problems.is_empty();
     if global.common.json {
-        let mut json = change.and_then(|change| change.json).unwrap_or_else(|| json!({}));
-        for (key, value) in tested.json().as_object().into_iter().flatten() {
-            json[key] = value.clone();
-        }
-        return global.print(Answer::new("", json).with_verdict(works));
+        let answer = match change {
+            Some(change) => change.with_fields(tested.json()),
+            None => Answer::new("", tested.json()),
+        };
+        return global.print(answer.with_verdict(works));
     }
     output::text(&tested.text)?;
     if !works {

@@ -2,14 +2,27 @@
 //! be used are listed as well.
 
 use super::cli::List;
-use crate::{config::files, ui::Answer};
+use crate::{
+    config::files,
+    ui::{Answer, json::Schema},
+};
 use cman_cli::Failure;
 use cman_edit::find::{child, children, listed};
 use cman_submit::Cluster;
 use cman_types::secret::{HIDDEN, is_secret};
 use roxmltree::Node;
-use serde_json::{Value, json};
+use serde::Serialize;
 use std::{collections::BTreeMap, fmt::Write};
+
+#[derive(Serialize)]
+struct NodeList<'a> {
+    schema: Schema,
+    file: &'a str,
+    cluster: Option<&'a str>,
+    config_version: Option<u64>,
+    multicast: Option<&'a str>,
+    nodes: Vec<NodeJson<'a>>,
+}
 
 /// `ccs_tool lsnode`.
 ///
@@ -26,14 +39,14 @@ pub(super) fn nodes(cluster: &Cluster, args: &List) -> Result<Answer, Failure> {
     let nodes: Vec<_> = children(list, "clusternode").collect();
     let multicast = child(root, "cman").and_then(|cman| child(cman, "multicast"));
     let multicast = multicast.and_then(|multicast| value(multicast, "addr"));
-    let json = json!({
-        "schema": 1,
-        "file": file.name(),
-        "cluster": value(root, "name"),
-        "config_version": number(root, "config_version"),
-        "multicast": multicast,
-        "nodes": nodes.iter().copied().map(node_json).collect::<Value>(),
-    });
+    let json = NodeList {
+        schema: Schema,
+        file: file.name(),
+        cluster: value(root, "name"),
+        config_version: number(root, "config_version"),
+        multicast,
+        nodes: nodes.iter().copied().map(node_json).collect(),
+    };
     let (name, version) = (printable(root, "name"), printable(root, "config_version"));
     let mut text = format!("\nCluster name: {name}, config_version: {version}\n\n");
     if let Some(multicast) = multicast {
@@ -61,6 +74,15 @@ pub(super) fn nodes(cluster: &Cluster, args: &List) -> Result<Answer, Failure> {
     Ok(Answer::new(text, json))
 }
 
+#[derive(Serialize)]
+struct DeviceList<'a> {
+    schema: Schema,
+    file: &'a str,
+    cluster: Option<&'a str>,
+    config_version: Option<u64>,
+    fence_devices: Vec<DeviceJson<'a>>,
+}
+
 /// `ccs_tool lsfence`.
 ///
 /// # Errors
@@ -70,13 +92,13 @@ pub(super) fn fence_devices(cluster: &Cluster, args: &List) -> Result<Answer, Fa
     let document = file.document()?;
     let root = document.root_element();
     let devices = listed(root, "fencedevices", "fencedevice");
-    let json = json!({
-        "schema": 1,
-        "file": file.name(),
-        "cluster": value(root, "name"),
-        "config_version": number(root, "config_version"),
-        "fence_devices": devices.iter().copied().map(device_json).collect::<Value>(),
-    });
+    let json = DeviceList {
+        schema: Schema,
+        file: file.name(),
+        cluster: value(root, "name"),
+        config_version: number(root, "config_version"),
+        fence_devices: devices.iter().copied().map(device_json).collect(),
+    };
     let mut text = "Name             Agent\n".to_owned();
     for device in devices {
         let (name, agent) = (printable(device, "name"), printable(device, "agent"));
@@ -136,22 +158,38 @@ fn shown_value<'a>(name: &str, value: &'a str) -> &'a str {
     if is_secret(name, value) { HIDDEN } else { value }
 }
 
-fn node_json(node: Node<'_, '_>) -> Value {
-    json!({
-        "id": number(node, "nodeid").filter(|&id| id > 0),
-        "name": value(node, "name"),
-        "votes": number(node, "votes").unwrap_or(1),
-        "altname": child(node, "altname").and_then(|altname| value(altname, "name")),
-        "fence_devices": devices(node).filter_map(|it| value(it, "name")).collect::<Value>(),
-    })
+#[derive(Serialize)]
+struct NodeJson<'a> {
+    id: Option<u64>,
+    name: Option<&'a str>,
+    votes: u64,
+    altname: Option<&'a str>,
+    fence_devices: Vec<&'a str>,
 }
 
-fn device_json(device: Node<'_, '_>) -> Value {
+fn node_json<'a>(node: Node<'a, '_>) -> NodeJson<'a> {
+    NodeJson {
+        id: number(node, "nodeid").filter(|&id| id > 0),
+        name: value(node, "name"),
+        votes: number(node, "votes").unwrap_or(1),
+        altname: child(node, "altname").and_then(|altname| value(altname, "name")),
+        fence_devices: devices(node).filter_map(|it| value(it, "name")).collect(),
+    }
+}
+
+#[derive(Serialize)]
+struct DeviceJson<'a> {
+    name: Option<&'a str>,
+    agent: Option<&'a str>,
+    options: BTreeMap<&'a str, &'a str>,
+}
+
+fn device_json<'a>(device: Node<'a, '_>) -> DeviceJson<'a> {
     let options = device.attributes().filter(|it| !["name", "agent"].contains(&it.name()));
     let options = options.map(|it| (it.name(), shown_value(it.name(), it.value())));
-    json!({
-        "name": value(device, "name"),
-        "agent": value(device, "agent"),
-        "options": options.collect::<BTreeMap<_, _>>(),
-    })
+    DeviceJson {
+        name: value(device, "name"),
+        agent: value(device, "agent"),
+        options: options.collect(),
+    }
 }

@@ -18,7 +18,7 @@ use crate::{
 use cman_cli::Failure;
 use cman_config::{Config, KEY_FILE, NodeConfig, OwnNode, Parsed, Severity};
 use cman_io::{replace_file, resolve::own_interface};
-use serde_json::{Value, json};
+use serde::Serialize;
 use std::{fs, path::Path};
 
 /// Creates a cluster with this machine as its first member.
@@ -130,6 +130,13 @@ fn then(failure: Failure, next: &str) -> Failure {
     Failure { advice: format!("{}\n{next}", failure.advice).trim_start().to_owned(), ..failure }
 }
 
+#[derive(Serialize)]
+struct Created<'a> {
+    cluster: &'a str,
+    node_name: &'a str,
+    invitations: Vec<invite::InvitedJson<'a>>,
+}
+
 fn print(
     common: &Common,
     config: &Config,
@@ -137,11 +144,11 @@ fn print(
     invitations: &[(&str, Invited)],
 ) -> Result<(), Failure> {
     if common.json {
-        return output::json_line(&json!({
-            "cluster": config.cluster_name,
-            "node_name": own,
-            "invitations": invitations.iter().map(|(_, it)| it.json()).collect::<Value>(),
-        }));
+        return output::json_line(&Created {
+            cluster: &config.cluster_name,
+            node_name: own,
+            invitations: invitations.iter().map(|(_, it)| it.json()).collect(),
+        });
     }
     if let Some((_, Invited { until, .. })) = invitations.first() {
         common

@@ -20,7 +20,8 @@ use cman_invitation::{Invitation, Secret};
 use cman_io::{clock, inherited_fds, regular_file, resolve::addresses_of};
 use cman_overview::time;
 use cman_submit::Cluster;
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::Value;
 use std::{
     env,
     io::{self, BufRead, BufReader, ErrorKind, Read},
@@ -37,6 +38,7 @@ const OFFER_BYTES_MAX: u64 = 64 << 10;
 const NAME_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What the process in the background prints.
+#[derive(Serialize)]
 struct Offer {
     line: String,
     expires_at: String,
@@ -50,19 +52,27 @@ pub(super) struct Invited {
     pub(super) until: String,
 }
 
+#[derive(Serialize)]
+pub(super) struct InvitedJson<'a> {
+    line: &'a str,
+    node_id: u32,
+    node_name: &'a str,
+    expires_at: &'a str,
+}
+
 impl Invited {
     /// The command for the new machine.
     pub(super) fn command(&self) -> String {
         format!("cman join {}", self.offer.line)
     }
 
-    pub(super) fn json(&self) -> Value {
-        json!({
-            "line": self.offer.line,
-            "node_id": self.node.id,
-            "node_name": self.node.name,
-            "expires_at": self.offer.expires_at,
-        })
+    pub(super) fn json(&self) -> InvitedJson<'_> {
+        InvitedJson {
+            line: &self.offer.line,
+            node_id: self.node.id,
+            node_name: &self.node.name,
+            expires_at: &self.offer.expires_at,
+        }
     }
 }
 
@@ -250,7 +260,7 @@ pub(crate) fn wait_for_machine(common: &Common, args: &Invite) -> Result<(), Fai
         secret: Secret::random().map_err(Failure::of)?,
     };
     let expires_at = time::rfc3339_ms(invitation.expires.saturating_mul(1_000_000_000));
-    output::json_line(&json!({ "line": invitation.to_line(), "expires_at": expires_at }))?;
+    output::json_line(&Offer { line: invitation.to_line(), expires_at })?;
     // A node that was removed meanwhile must not get the key.
     let is_named = |files: &ClusterFiles| {
         let parsed = cman_config::parse("", &files.config);

@@ -24,10 +24,7 @@ pub(crate) fn list(common: &Common) -> Result<(), Failure> {
         let table = render::node_table::table(&reply, device.as_ref(), status.node, votes_only);
         return output::text(&table);
     }
-    let mut json = render::json::nodes(&reply, device.as_ref());
-    let objects = json["nodes"].as_array_mut().into_iter().flatten();
-    objects.zip(&reply.nodes).for_each(|(it, node)| it["votes_only"] = votes_only(node.id).into());
-    output::json_line(&json)
+    output::json_line(&render::json::nodes(&reply, device.as_ref()).with_roles(votes_only))
 }
 
 /// The fencing record of each node, including fencings before its last failure.

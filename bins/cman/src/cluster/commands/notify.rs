@@ -2,7 +2,7 @@
 
 use crate::{
     cluster::{options::Notify, render},
-    ui::{Common, output},
+    ui::{Common, json, output},
 };
 use cman_cli::Failure;
 use cman_client::{
@@ -14,6 +14,7 @@ use rustix::{
     fs::{MemfdFlags, memfd_create},
     process::{Pid, Signal, kill_process_group},
 };
+use serde::Serialize;
 use serde_json::{Map, Value};
 use std::{
     collections::BTreeSet,
@@ -84,8 +85,7 @@ fn follow(
             // A node that was removed keeps its name for the event of its departure.
             names.extend(common.connect().and_then(|mut it| names_of(&mut it)).unwrap_or_default());
         }
-        let mut input = render::json::event(&message);
-        input["names"] = names.clone().into();
+        let input = json::value(Input { event: render::json::event(&message), names: &names });
         if let Some(reason) = reason(&message.event)
             && queue.try_send((input, reason, is_quorate && !is_end)).is_err()
         {
@@ -95,6 +95,14 @@ fn follow(
             return Ok(());
         }
     }
+}
+
+/// What a program reads from standard input.
+#[derive(Serialize)]
+struct Input<'a> {
+    #[serde(flatten)]
+    event: render::json::EventJson<'a>,
+    names: &'a Map<String, Value>,
 }
 
 /// The names of the nodes by their ids.

@@ -6,7 +6,7 @@ use crate::{
         render::{self, classic::Widths},
         report::{archive, redact::redact, system},
     },
-    ui::{Common, output},
+    ui::{Common, json, output},
 };
 use cman_cli::{FAILED, Failure};
 use cman_client::{
@@ -16,7 +16,7 @@ use cman_client::{
 use cman_io::regular_file;
 use cman_overview::events;
 use jiff::Timestamp;
-use serde_json::{Value, json};
+use serde::Serialize;
 use std::{
     io::{self, ErrorKind},
     path::{Path, PathBuf},
@@ -72,8 +72,8 @@ impl Parts {
         self.files.push((name, content.into()));
     }
 
-    fn add_json(&mut self, name: &'static str, object: &Value) {
-        self.add(name, format!("{object:#}"));
+    fn add_json(&mut self, name: &'static str, object: &impl Serialize) {
+        self.add(name, format!("{:#}", json::value(object)));
     }
 
     fn add_lines(&mut self, name: &'static str, events: &[EventMessage]) {
@@ -117,7 +117,8 @@ impl Parts {
         }
         if let Some(events) = self.keep_or_note("events", daemon.past_events()) {
             self.add_lines("events.txt", &events);
-            let lines = events.iter().map(|event| format!("{}\n", render::json::event(event)));
+            let lines =
+                events.iter().map(|event| format!("{}\n", json::value(render::json::event(event))));
             self.add("events.jsonl", lines.collect::<String>());
         }
         if let Some(events) = self.keep_or_note("present", present(common)) {
@@ -168,9 +169,15 @@ fn refused(path: &Path, error: &io::Error) -> Failure {
     Failure::new(sentence, "Name another file with --output.")
 }
 
+#[derive(Serialize)]
+struct Written<'a> {
+    file: &'a str,
+    problems: &'a [String],
+}
+
 fn print_result(common: &Common, path: &Path, problems: &[String]) -> Result<(), Failure> {
     if common.json {
-        return output::json_line(&json!({ "file": path.to_string_lossy(), "problems": problems }));
+        return output::json_line(&Written { file: &path.to_string_lossy(), problems });
     }
     for problem in problems {
         output::remark(&format!("left out: {problem}"));

@@ -6,7 +6,7 @@ use crate::{
 };
 use cman_cli::Failure;
 use cman_submit::restart_needed;
-use serde_json::json;
+use serde::Serialize;
 
 /// Shows the versions, or reloads the configuration.
 pub(crate) fn run(common: &Common, reload: Option<u64>) -> Result<(), Failure> {
@@ -26,6 +26,12 @@ pub(crate) fn run(common: &Common, reload: Option<u64>) -> Result<(), Failure> {
     }
 }
 
+#[derive(Serialize)]
+struct WithoutDaemon<'a> {
+    tool_version: &'a str,
+    daemon_version: Option<&'a str>,
+}
+
 /// Shows the releases of this program and, if one runs, of the daemon.
 pub(crate) fn releases(common: &Common) -> Result<(), Failure> {
     let own = env!("CARGO_PKG_VERSION");
@@ -35,7 +41,9 @@ pub(crate) fn releases(common: &Common) -> Result<(), Failure> {
     };
     match (running, common.json) {
         (Some(version), true) => output::json_line(&render::json::version(&version)),
-        (None, true) => output::json_line(&json!({ "tool_version": own, "daemon_version": null })),
+        (None, true) => {
+            output::json_line(&WithoutDaemon { tool_version: own, daemon_version: None })
+        }
         (Some(it), false) => output::text(&format!(
             "cman {own}\ncmand {}, with version {} of the configuration\n",
             it.release, it.config_version

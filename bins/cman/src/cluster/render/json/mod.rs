@@ -1,0 +1,68 @@
+//! The replies of the daemon as JSON. Parts of a reply that have exactly the promised form are
+//! serialized directly; the tests compare everything with stored texts.
+
+mod events;
+mod links;
+mod nodes;
+mod status;
+
+pub(crate) use events::{EventJson, event, recorded};
+pub(crate) use links::links;
+pub(crate) use nodes::nodes;
+pub(crate) use status::status;
+
+use super::classic;
+use cman_client::ipc::{ListedGroup, reply::VersionReply};
+use cman_types::{NodeId, Process};
+use serde::Serialize;
+
+#[derive(Serialize)]
+struct Version<'a> {
+    version: &'a str,
+    config_version: u64,
+    protocol_version: String,
+    daemon_version: &'a str,
+    tool_version: &'a str,
+}
+
+/// `cman version --json`.
+pub(crate) fn version(version: &VersionReply) -> impl Serialize {
+    Version {
+        version: classic::PROTOCOL,
+        config_version: version.config_version,
+        protocol_version: version.wire_version.to_string(),
+        daemon_version: &version.release,
+        tool_version: env!("CARGO_PKG_VERSION"),
+    }
+}
+
+#[derive(Serialize)]
+struct Member {
+    node: u32,
+    pid: u32,
+}
+
+#[derive(Serialize)]
+struct Group {
+    name: String,
+    members: Vec<Member>,
+}
+
+#[derive(Serialize)]
+struct Groups {
+    groups: Vec<Group>,
+}
+
+/// `cman groups --json`.
+pub(crate) fn groups(groups: &[ListedGroup]) -> impl Serialize {
+    let process = |it: &Process| Member { node: it.node.get(), pid: it.pid };
+    let group = |ListedGroup { group, members }: &ListedGroup| {
+        let members = members.iter().map(process).collect();
+        Group { name: group.to_string(), members }
+    };
+    Groups { groups: groups.iter().map(group).collect() }
+}
+
+fn ids(nodes: &[NodeId]) -> Vec<u32> {
+    nodes.iter().map(|node| node.get()).collect()
+}

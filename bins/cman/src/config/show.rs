@@ -1,0 +1,22 @@
+//! `cman config show`.
+
+use super::files;
+use crate::ui::{Answer, json::Schema};
+use cman_cli::Failure;
+use cman_submit::Cluster;
+use serde::Serialize;
+
+#[derive(Serialize)]
+struct Shown<'a> {
+    schema: Schema,
+    file: &'a str,
+    document: &'a str,
+}
+
+pub(crate) fn run(cluster: &Cluster) -> Result<Answer, Failure> {
+    let file = files::named_or_present(cluster, None)?;
+    Ok(Answer::new(
+        file.bytes(),
+        Shown { schema: Schema, file: file.name(), document: file.text() },
+    ))
+}
