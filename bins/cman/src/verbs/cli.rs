@@ -88,8 +88,9 @@ pub(super) enum Verb {
     },
     /// Show the networks of this node, and its paths to the others
     Links,
-    /// Show the process groups of programs; see also `service list`
-    Services,
+    /// Show the process groups of programs
+    #[command(alias = "services")]
+    Groups,
     /// Wait until this node is a member, has quorum, or may take over
     #[command(after_help = "Example:\n  cman wait --fenced --timeout 120")]
     Wait {

@@ -4,15 +4,15 @@ use super::{cli::Global, node::configured_name};
 use crate::{
     config::{change, options::Files},
     fencing::{
-        agent,
+        agent, automatic,
         device_test::{self, Tested},
         listing, pacemaker, perform,
-        request::{Action, Request},
+        request::{Action, Origin, Request},
     },
     ui::{Answer, deadline::Deadline, duration, json::Schema, output, terminal},
 };
 use clap::{Args, Subcommand};
-use cman_cli::Failure;
+use cman_cli::{Failure, background_log};
 use cman_client::ipc::{ErrorCode, fencing::FORMER_MACHINE};
 use cman_config::Parsed;
 use cman_edit::{EditableFile, NewMethod, find};
@@ -88,6 +88,8 @@ pub(super) enum FenceVerb {
     /// Print the command that lets Pacemaker fence by these methods
     #[command(after_help = "Example:\n  cman fence pacemaker | sh")]
     Pacemaker,
+    /// Fence each node that the cluster loses, until ended; cman-fence.service runs this
+    Automatic,
 }
 
 #[derive(Serialize)]
@@ -129,6 +131,12 @@ impl FenceVerb {
                 &Request { action: Action::Unfence, node, force, ..base },
                 "This gives NODE access to shared storage, and it no longer counts as fenced.",
             ),
+            Self::Automatic => {
+                let config = global.config.clone();
+                let ended = automatic::run(&Request { origin: Origin::Automatic, config, ..base });
+                background_log::flush();
+                ended
+            }
             Self::Pacemaker => {
                 let text = pacemaker::command(&base)?;
                 let json = PacemakerCommand { schema: Schema, command: text.trim_end() };

@@ -5,7 +5,7 @@ use clap::{Command, Subcommand};
 
 const GROUPS: &[(&str, &[&str])] = &[
     ("Set up", &["init", "join", "invite", "start", "stop"]),
-    ("Watch", &["status", "check", "why", "log", "links", "services", "wait", "metrics", "notify"]),
+    ("Watch", &["status", "check", "why", "log", "links", "groups", "wait", "metrics", "notify"]),
     ("Run on one node", &["service", "run", "lock"]),
     ("Change", &["node", "config", "fence", "witness", "quorum", "key"]),
     ("Support", &["report", "debug", "version", "completions"]),

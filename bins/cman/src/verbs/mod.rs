@@ -82,7 +82,7 @@ fn run(global: &Global, verb: Verb) -> Result<(), Failure> {
         Verb::Log { follow: true, since, node } => log::follow(common, &Selection { since, node }),
         Verb::Log { since, node, .. } => log::run(common, &Selection { since, node }),
         Verb::Links => links::run(common),
-        Verb::Services => groups::run(common),
+        Verb::Groups => groups::run(common),
         Verb::Wait { quorum, fenced, timeout } => wait::run(
             common,
             &Wait { goal: Goal::of_wait(quorum, fenced), timeout, expects_daemon: true },

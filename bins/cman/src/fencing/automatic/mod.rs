@@ -1,4 +1,4 @@
-//! `fence_node --automatic`: fences lost nodes as [`Automatic`] decides, until it is ended.
+//! `cman fence automatic`: fences lost nodes as [`Automatic`] decides, until it is ended.
 //!
 //! This thread only talks to the daemon. Whatever runs an agent has a thread of its own.
 //!
