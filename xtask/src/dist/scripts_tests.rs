@@ -217,9 +217,14 @@ fn corosync_keeps_its_unit_until_cman_replaces_it() {
 
 #[test]
 fn a_program_runs_with_the_private_libraries() {
+    assert_runs("packaging/cman-libraries", &["run"]);
+    assert_runs("packaging/cman-run", &[]);
+}
+
+fn assert_runs(script: &str, words: &[&str]) {
     let run = |arguments: &[&str], path: Option<&str>| {
-        let mut command = Command::new(repository::root().join("packaging/cman-run"));
-        command.args(arguments).env_remove("LD_LIBRARY_PATH");
+        let mut command = Command::new(repository::root().join(script));
+        command.args(words).args(arguments).env_remove("LD_LIBRARY_PATH");
         command.envs(path.map(|path| ("LD_LIBRARY_PATH", path)));
         command.output().unwrap()
     };
