@@ -36,6 +36,7 @@ impl Node {
         }
         let before = self.device.votes();
         self.device.register(name, votes)?;
+        self.engine.set_foreign_device(!self.has_witness);
         self.recount_device(now, before);
         Ok(())
     }

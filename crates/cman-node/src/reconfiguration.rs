@@ -9,7 +9,6 @@ use crate::{input::NodeConfig, node::Node, output::Event, quorum_device::DeviceE
 impl Node {
     /// The configuration is on disk, so this node may switch to it.
     pub(crate) fn accept_config(&mut self, now: Instant, config: NodeConfig) {
-        self.engine.set_foreign_device(self.device.device().is_some() && !self.has_witness);
         if self.engine.config_stored(now, config.cluster.clone()) {
             // Members that switch earlier use it at once.
             self.session_layer.accept_key(config.cluster.key);

@@ -44,12 +44,14 @@ impl Node {
         }
         self.register_device(now, DEVICE_NAME.to_vec(), 1)?;
         self.has_witness = true;
+        self.engine.set_foreign_device(false);
         Ok(())
     }
 
     pub(crate) fn unregister_device(&mut self) -> Result<(), DeviceError> {
         self.device.unregister()?;
         self.has_witness = false;
+        self.engine.set_foreign_device(false);
         Ok(())
     }
 

@@ -50,11 +50,22 @@ impl Engine {
     /// Whether a part that misses the switch to `next` could compete for a device by other times
     /// . The witness is not expected, and has the times in its log (W-07).
     pub(crate) fn changes_device_times(&self, next: &ClusterConfig) -> bool {
-        let times = |config: &ClusterConfig| (config.timing.lease, config.device_poll);
         let has_room = self.votes.count.majorities.iter().any(|count| count.device_votes(1) > 0);
+        next.device_times() != self.cfg.device_times() && has_room && self.has_foreign_device()
+    }
+
+    /// Whether the cluster expects a quorum device, or this node has one other than the witness.
+    pub(crate) fn has_foreign_device(&self) -> bool {
         let of_nodes = self.cfg.rules.sum(self.cfg.rules.votes.keys().copied());
         let is_expected = self.cfg.rules.expected_votes.max(self.votes.count.expected) > of_nodes;
-        times(next) != times(&self.cfg) && has_room && (is_expected || self.votes.device.is_foreign)
+        is_expected || self.votes.device.is_foreign
+    }
+
+    /// Whether the view is eligible only with the witness.
+    pub(crate) fn rests_on_witness(&self) -> bool {
+        self.votes.count.eligible
+            && !self.votes.device.is_foreign
+            && !self.cfg.rules.is_eligible_without_device(&self.votes.agreement)
     }
 
     /// For how long a new vote for a ring does not count.

@@ -215,11 +215,19 @@ impl Engine {
         let own = self.config_rank();
         let is_same_version = (agreed, id.version) == (own.0, own.1.version);
         if self.admission.config_conflicts.has_quorum(now, of, self.hello_window()) {
-            (agreed, id) > own || is_same_version
+            (agreed, id) > own || is_same_version || self.yields_to(now, id)
         } else {
             let goes_back = self.durable.abstains && id.version < own.1.version;
             (agreed, id) > own && !goes_back && !self.is_config_of_quorum(now)
         }
+    }
+
+    /// Whether nodes have quorum with this configuration, and have refused to switch to that of
+    /// this node (CF-14).
+    fn yields_to(&self, now: Instant, id: ConfigId) -> bool {
+        let limit = now.before(self.hello_window() * 2);
+        self.config_updates.declined.is_some_and(|(own, at)| own == self.cfg.id && at >= limit)
+            && self.admission.config_conflicts.had_quorum_with(id, limit)
     }
 
     /// Whether a node reported quorum with the configuration of this one lately, also before this
@@ -247,7 +255,9 @@ impl Engine {
     fn adopt_config(&mut self, now: Instant, abstains: bool) {
         let Some(stored) = &self.config_updates.stored else { return };
         let (own, next) = (&self.cfg, (stored.agreed, stored.cluster.id.version));
-        if self.is_quorate(now) || self.has_ended() || next < (own.agreed, own.id.version) {
+        let is_outdated =
+            next < (own.agreed, own.id.version) && !self.yields_to(now, stored.cluster.id);
+        if self.is_quorate(now) || self.has_ended() || is_outdated {
             return;
         }
         let (id, agreed) = (stored.cluster.id, stored.agreed);
@@ -320,6 +330,9 @@ impl Engine {
                 Some(_) => {}
             }
             return;
+        }
+        if id == self.cfg.id && refusal.is_some() {
+            self.config_updates.declined = Some((id, now));
         }
         let is_it = |wanted: &Wanted| {
             matches!(wanted, Wanted::Configuration(wanted)
@@ -439,7 +452,12 @@ impl Engine {
         next: &ClusterConfig,
     ) -> Result<(), VoteChangeError> {
         let agreement = self.current_agreement().ok_or(VoteChangeError::NoView)?;
-        self.check_may_change(now, agreement)?;
+        self.check_none_disallowed(now)?;
+        if self.votes.count.eligible && self.keeps_vote_state(next) {
+            let pauses = self.rests_on_witness() && next.device_times() != self.cfg.device_times();
+            return if pauses { Err(VoteChangeError::WitnessTimes) } else { Ok(()) };
+        }
+        self.check_own_votes(agreement)?;
         self.cfg.rules.check_switch(&next.rules, agreement)
     }
 
@@ -460,13 +478,15 @@ impl Engine {
     }
 
     /// The sender of a hello runs on another configuration. It gets this node's if that is newer or
-    /// preferred (CF-06).
+    /// preferred (CF-06), or if the members have refused its own (CF-14).
     pub(crate) fn offer_config(&mut self, now: Instant, from: MemberId, hello: &Hello) {
         let (own, theirs) = (self.config_rank(), rank_of(hello));
         let is_same_version = (own.0, own.1.version) == (theirs.0, theirs.1.version);
+        let refusal = self.config_updates.refusal.as_ref();
+        let is_declined = refusal.is_some_and(|(_, reply, _)| reply.id == hello.config);
         let is_useful = own > theirs
             || own.1.version > theirs.1.version
-            || is_same_version && self.is_quorate(now);
+            || (is_same_version || is_declined) && self.is_quorate(now);
         let answers = self.is_candidate() || self.coordinates();
         let pause = self.cfg.timing.config_offer_pause();
         if self.conflicts_with(hello)

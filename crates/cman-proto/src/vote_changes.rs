@@ -1,6 +1,6 @@
 //! Votes and expected votes that administrators change while the cluster runs.
 
-use cman_quorum::{BallotVoteChanges, VoteAgreement, VoteChangeError};
+use cman_quorum::{BallotVoteChanges, ClusterConfig, VoteAgreement, VoteChangeError};
 use cman_types::{ConfigId, Epoch, Instant, MemberId, NodeSet, ViewId, VoteChange};
 use cman_wire::{Frame, frame::ChangeVotes};
 use core::time::Duration;
@@ -19,7 +19,7 @@ impl Engine {
     /// Requests a change of votes. [`Event::VoteChangeDone`] with this ticket reports the outcome,
     /// at the latest when no vote change was installed for eight tokens.
     pub fn request_vote_change(&mut self, now: Instant, ticket: u64, change: VoteChange) {
-        let (views_before, eligible) = (self.installed.count, self.votes.count.eligible);
+        let (views_before, eligible) = (self.installed.count, self.is_eligible_without_witness());
         let wanted = Wanted::Votes(WantedVotes { ticket, change, views_before, eligible });
         self.request(now, wanted, now + self.vote_change_timeout());
         self.handle_timeout(now);
@@ -71,7 +71,7 @@ impl Engine {
         if has_new_view && in_force {
             return Some(Ok(()));
         }
-        if request.eligible && !eligible {
+        if request.eligible && !self.is_eligible_without_witness() {
             return Some(Err(VoteChangeError::QuorumLost));
         }
         match self.check_vote_change(now, agreement, request.change) {
@@ -81,16 +81,22 @@ impl Engine {
         }
     }
 
-    /// Votes are not changed while nodes are present whose state must not be merged with ours
-    /// (R-80m). Nor in a view that is eligible by its device alone: the ballot would take the
-    /// change for a declaration that no other node acts, which nobody has made.
-    pub(crate) fn check_may_change(
-        &self,
-        now: Instant,
-        agreement: &VoteAgreement,
-    ) -> Result<(), VoteChangeError> {
-        if !self.disallowed(now).is_empty() {
-            return Err(VoteChangeError::Disallowed);
+    /// In any other view, expected votes declare that the absent nodes are off.
+    fn is_eligible_without_witness(&self) -> bool {
+        self.votes.count.eligible && !self.rests_on_witness()
+    }
+
+    /// Nothing changes while nodes are present whose state must not be merged with ours (R-80m).
+    pub(crate) fn check_none_disallowed(&self, now: Instant) -> Result<(), VoteChangeError> {
+        if self.disallowed(now).is_empty() { Ok(()) } else { Err(VoteChangeError::Disallowed) }
+    }
+
+    /// Votes do not change in a view that is eligible by its device alone: the ballot would take
+    /// the change for a declaration that no other node acts, which nobody has made.
+    pub(crate) fn check_own_votes(&self, agreement: &VoteAgreement) -> Result<(), VoteChangeError> {
+        if self.rests_on_witness() {
+            let present = self.cfg.rules.evaluate(agreement, 0).present;
+            return Err(VoteChangeError::NeedsWitness { present });
         }
         if self.votes.count.eligible && !self.cfg.rules.is_eligible_without_device(agreement) {
             return Err(VoteChangeError::NeedsDevice);
@@ -104,8 +110,13 @@ impl Engine {
         agreement: &VoteAgreement,
         change: VoteChange,
     ) -> Result<(), VoteChangeError> {
-        self.check_may_change(now, agreement)?;
-        self.cfg.rules.check_change(agreement, change)
+        self.check_none_disallowed(now)?;
+        let checked = self.cfg.rules.check_change(agreement, change);
+        // Only expected votes pass that check without a majority. They are a declaration.
+        if checked.is_ok() && self.rests_on_witness() {
+            return Ok(());
+        }
+        self.check_own_votes(agreement).and(checked)
     }
 
     pub(crate) fn send_vote_change(&mut self, now: Instant, view: ViewId, change: VoteChange) {
@@ -143,7 +154,7 @@ impl Engine {
     /// excluded. Returns whether it started. R-158.
     pub(crate) fn change_votes(&mut self, now: Instant, mut draft: ProposalDraft) -> bool {
         draft.members = self.view.iter().flat_map(|view| view.members.clone()).collect();
-        let starts = self.may_change_votes(now) && self.keeps_quorum(now, &draft);
+        let starts = self.may_change_votes(now, &draft) && self.keeps_quorum(now, &draft);
         if starts {
             self.start_ballot(now, draft);
         } else {
@@ -178,6 +189,7 @@ impl Engine {
         configuration: Option<ConfigId>,
     ) -> BallotVoteChanges {
         let next = configuration.and_then(|id| self.config_updates.stored(id));
+        let next = next.filter(|next| !self.keeps_vote_state(next));
         BallotVoteChanges {
             departing: departing.clone(),
             removing: removing.clone(),
@@ -188,10 +200,20 @@ impl Engine {
         }
     }
 
-    fn may_change_votes(&self, now: Instant) -> bool {
-        let votes = &self.votes;
-        let is_certain =
-            !votes.count.eligible || (self.is_quorate(now) && votes.count.is_change_complete());
+    /// Whether the members cannot change votes, and need not in order to switch to `next` (CF-13).
+    pub(crate) fn keeps_vote_state(&self, next: &ClusterConfig) -> bool {
+        self.cfg.may_coexist_with(next, self.has_foreign_device())
+            && self.cfg.rules.check_switch(&next.rules, &self.votes.agreement).is_err()
+    }
+
+    fn may_change_votes(&self, now: Instant, draft: &ProposalDraft) -> bool {
+        let count = &self.votes.count;
+        // Members that need a device cannot complete a change.
+        let next = draft.configuration.and_then(|id| self.config_updates.stored(id));
+        let need_not_wait =
+            self.rests_on_witness() || next.is_some_and(|it| self.keeps_vote_state(it));
+        let is_certain = !count.eligible
+            || (self.is_quorate(now) && (count.is_change_complete() || need_not_wait));
         is_certain && self.receives_all_members(now)
     }
 

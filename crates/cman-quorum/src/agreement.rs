@@ -115,6 +115,8 @@ impl VoteRules {
     ) {
         let Some(declaration) = &mut next.declaration else { return };
         let configured = changes.next_rules.as_ref().unwrap_or(self).votes.keys().copied();
+        // It is as if a second switch added the new nodes.
+        let configured = configured.filter(|node| self.votes.contains_key(node));
         let (configured, members): (NodeSet, _) =
             (configured.collect(), known.nodes.without(&changes.departing));
         let before = declaration.before.as_ref();

@@ -21,7 +21,21 @@ pub struct ClusterConfig {
     pub key: Option<u8>,
     /// Which features the members may use.
     pub feature_level: FeatureLevel,
+    /// What else absent nodes rely on.
+    pub safeguards: Safeguards,
 }
+
+/// Digests of the settings that keep two parts of a cluster apart, besides the votes (CF-13). A
+/// node compares only its own, so releases may compute different ones.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+pub struct Safeguards {
+    /// What decides between two halves: the witness, a quorum device, or the fencing of a pair.
+    pub arbiter: u64,
+    /// What a node waits for before it takes over the work of another one.
+    pub takeover: u64,
+}
+
+record!(Safeguards { arbiter: u64, takeover: u64 });
 
 record!(ClusterConfig {
     id: ConfigId,
@@ -30,6 +44,7 @@ record!(ClusterConfig {
     device_poll: Duration,
     key: Option<u8>,
     feature_level: FeatureLevel,
+    safeguards: Safeguards,
 });
 
 impl ClusterConfig {
@@ -45,7 +60,8 @@ impl ClusterConfig {
         };
         let (id, timing) = (ConfigId { version: 1, hash: 0 }, Timing::new(token));
         let (device_poll, feature_level) = (Duration::from_secs(10), FeatureLevel::FIRST);
-        Self { id, rules, timing, device_poll, key: None, feature_level }
+        let safeguards = Safeguards::default();
+        Self { id, rules, timing, device_poll, key: None, feature_level, safeguards }
     }
 
     /// Whether a node id is configured.
@@ -62,7 +78,7 @@ impl ClusterConfig {
     #[must_use]
     pub fn rules_digest(&self) -> u64 {
         // Without `..`, so that a new field is not forgotten.
-        let Self { id: _, key: _, rules, timing, device_poll, feature_level } = self;
+        let Self { id: _, key: _, safeguards: _, rules, timing, device_poll, feature_level } = self;
         let VoteRules { votes, expected_votes, two_node, wait_for_all, options } = rules;
         let VoteOptions { tie_breakers, last_man_standing } = options;
         let Timing { token, heartbeat_interval, lease, clock_error_ppm, stall_bound } = *timing;
@@ -75,6 +91,22 @@ impl ClusterConfig {
         (token, heartbeat_interval, lease).write(out);
         (clock_error_ppm, stall_bound, *device_poll).write(out);
         fnv_1a(out)
+    }
+
+    /// The times by which parts of the cluster compete for a quorum device.
+    #[must_use]
+    pub const fn device_times(&self) -> (Duration, Duration) {
+        (self.timing.lease, self.device_poll)
+    }
+
+    /// Whether nodes with this configuration and nodes with `next` exclude each other as if they
+    /// had the same, so that no majority has to know of the switch (CF-13).
+    #[must_use]
+    pub fn may_coexist_with(&self, next: &Self, has_foreign_device: bool) -> bool {
+        let takeover = |config: &Self| (config.safeguards.takeover, config.device_times());
+        self.rules == next.rules
+            && self.safeguards.arbiter == next.safeguards.arbiter
+            && (!has_foreign_device || takeover(self) == takeover(next))
     }
 
     /// Checks whether `members` may switch to the feature level of `next` (CF-11). Each member

@@ -33,7 +33,7 @@ pub mod vote_change;
 pub mod votes;
 
 pub use agreement::BallotVoteChanges;
-pub use cluster_config::ClusterConfig;
+pub use cluster_config::{ClusterConfig, Safeguards};
 pub use device::{DeviceError, DeviceWatch};
 pub use guard::{Guard, Reset, ResetWait};
 pub use lease::{GrantTable, MemberLease};

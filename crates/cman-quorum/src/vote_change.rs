@@ -43,6 +43,13 @@ pub enum VoteChangeError {
     /// The view has quorum only with a quorum device, which stores no change: absent nodes could
     /// get its votes later, and act by the old count.
     NeedsDevice,
+    /// The view has quorum only with the witness, and a configuration would change how votes count.
+    NeedsWitness {
+        /// Votes of the members.
+        present: u32,
+    },
+    /// The view has quorum only with the witness, whose vote would pause for other times (W-07).
+    WitnessTimes,
     /// The view could have quorum at the time of the request, and cannot any more.
     QuorumLost,
     /// Disallowed nodes are present: their state must not be merged with ours.
@@ -81,6 +88,16 @@ impl fmt::Display for VoteChangeError {
             Self::NeedsDevice => f.write_str(
                 "quorum rests on the quorum device, which may later vote for absent nodes that do \
                  not know the change",
+            ),
+            Self::NeedsWitness { present } => write!(
+                f,
+                "quorum rests on the witness, so the nodes, their votes and the witness must stay: \
+                 start or replace the absent nodes; if they are off for good, run `cman quorum \
+                 expect {present}`, and then remove them"
+            ),
+            Self::WitnessTimes => f.write_str(
+                "quorum rests on the witness, and another token or poll would interrupt its vote: \
+                 start or replace the absent nodes first",
             ),
             Self::QuorumLost => f.write_str(
                 "quorum was lost meanwhile, and not all was changed: see `cman status`, and \

@@ -289,6 +289,7 @@ pub(crate) mod tests {
             options,
         };
         let cluster = ClusterConfig {
+            safeguards: cman_node::Safeguards { arbiter: 5, takeover: 6 },
             id: ConfigId { version: 4, hash: 9 },
             rules,
             timing: Timing::new(Duration::from_secs(2)),

@@ -1,25 +1,29 @@
 //! What the node needs of a configuration.
 
 use cman_config::{Config, Parsed, ServiceConfig};
-use cman_node::{ClusterConfig, NodeConfig, Timing, VoteRules};
+use cman_node::{ClusterConfig, NodeConfig, Safeguards, Timing, VoteRules};
 use cman_replicated::locks::{StopTime, WorkId};
 use cman_types::{
     ConfigId, NodeId,
     hash::fnv_1a,
     lock::{LockName, STOP_TIME},
 };
-use core::net::{IpAddr, SocketAddr};
+use core::{
+    fmt::Debug,
+    net::{IpAddr, SocketAddr},
+};
 
 /// A configuration, as this node uses it. Names are resolved later in the background. IP addresses
 /// are used at once.
 #[must_use]
 pub fn node_config(
-    Parsed { config, fencing, .. }: &Parsed,
+    parsed: &Parsed,
     id: ConfigId,
     key: Option<u8>,
     own_node: NodeId,
     own: IpAddr,
 ) -> NodeConfig {
+    let Parsed { config, fencing, .. } = parsed;
     let address = |node: &cman_config::NodeConfig| {
         let ip = if node.id == own_node { Some(own) } else { node.host().parse().ok() };
         Some((node.id, SocketAddr::new(ip?, config.port)))
@@ -41,7 +45,7 @@ pub fn node_config(
             .filter(|id| fencing.is_unfenced_at_start(*id))
             .collect(),
         works: config.services.iter().filter_map(work).collect(),
-        cluster: cluster_config(config, id, key),
+        cluster: cluster_config(parsed, id, key),
         port: config.port,
         multicast: config.multicast_group(own).is_some(),
         addresses: config.nodes.iter().filter_map(address).collect(),
@@ -55,7 +59,8 @@ fn work(service: &ServiceConfig) -> Option<(LockName, WorkId)> {
 
 /// What all members have in common.
 #[must_use]
-pub fn cluster_config(config: &Config, id: ConfigId, key: Option<u8>) -> ClusterConfig {
+pub fn cluster_config(parsed: &Parsed, id: ConfigId, key: Option<u8>) -> ClusterConfig {
+    let config = &parsed.config;
     let (expected_votes, two_node) = config.quorum_rule();
     let rules = VoteRules {
         votes: config.nodes.iter().map(|node| (node.id, node.votes)).collect(),
@@ -65,5 +70,19 @@ pub fn cluster_config(config: &Config, id: ConfigId, key: Option<u8>) -> Cluster
         options: config.vote_options(),
     };
     let Config { token, device_poll, feature_level, .. } = *config;
-    ClusterConfig { id, rules, timing: Timing::new(token), device_poll, key, feature_level }
+    let (timing, safeguards) = (Timing::new(token), safeguards(parsed));
+    ClusterConfig { id, rules, timing, device_poll, key, feature_level, safeguards }
+}
+
+/// CF-13
+fn safeguards(Parsed { config, fencing, .. }: &Parsed) -> Safeguards {
+    let digest = |settings: &dyn Debug| fnv_1a(format!("{settings:?}").as_bytes());
+    let witness = config.voting_witness().map(|it| (&it.id, &it.location));
+    let services = config.services.iter().map(|it| (work(it), it.fencing, it.stop_time));
+    let nodes = config.working_nodes().map(|it| (it.id, fencing.methods(it.id)));
+    let (services, nodes): (Vec<_>, Vec<_>) = (services.collect(), nodes.collect());
+    Safeguards {
+        arbiter: digest(&(witness, config.has_quorumd, &config.quorum_device, config.two_node)),
+        takeover: digest(&(services, nodes, &config.guard)),
+    }
 }

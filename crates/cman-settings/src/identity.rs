@@ -9,7 +9,7 @@ use cman_types::{ConfigId, hash::fnv_1a};
 #[must_use]
 pub fn identity(parsed: &Parsed, key_check: Option<&str>) -> ConfigId {
     let version = parsed.config.config_version;
-    let rules = cluster_config(&parsed.config, ConfigId { version, hash: 0 }, None).rules_digest();
+    let rules = cluster_config(parsed, ConfigId { version, hash: 0 }, None).rules_digest();
     let (content, key) = (parsed.content_hash, key_check.unwrap_or(""));
     let bytes = [&content.to_be_bytes(), &rules.to_be_bytes(), key.as_bytes()].concat();
     ConfigId { version, hash: fnv_1a(&bytes) }

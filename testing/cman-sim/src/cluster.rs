@@ -169,7 +169,7 @@ impl Cluster {
     #[must_use]
     pub fn config_id(&self, key: Option<u8>) -> ConfigId {
         if let Some(parsed) = self.parsed() {
-            return cman_settings::identity(parsed, None);
+            return cman_settings::identity(parsed, key.map(|id| id.to_string()).as_deref());
         }
         let Self { votes, two_node, wait_for_all, vote_options, token, multicast, .. } = self;
         let content = (votes, two_node, wait_for_all, vote_options, token, multicast, key);
@@ -206,6 +206,7 @@ impl Cluster {
             device_poll: self.device_poll,
             key,
             feature_level: self.feature_level,
+            safeguards: Default::default(),
         };
         NodeConfig {
             cluster,

@@ -147,6 +147,7 @@ const fn is_temporary(error: &VoteChangeError) -> bool {
             | VoteChangeError::NotMember(_)
             | VoteChangeError::NotQuorate
             | VoteChangeError::NeedsDevice
+            | VoteChangeError::NeedsWitness { .. }
     )
 }
 

@@ -29,6 +29,8 @@ pub(crate) struct ConfigUpdates {
     /// The last refusal, and its receiver, which may repeat the request. It holds until the time,
     /// because its reason may pass (CF-12).
     pub refusal: Option<(MemberId, ConfigurationReply, Instant)>,
+    /// The configuration in force that a quorum has refused to switch to, and when (CF-14).
+    pub declined: Option<(ConfigId, Instant)>,
     /// Which configuration was sent to which node lately.
     pub sent: Throttle<(NodeId, ConfigId)>,
 }
