@@ -43,6 +43,15 @@ impl Deployment<'_> {
         for node in self.awaited_nodes(host) {
             self.confirm(host, node, false);
         }
+        for _ in 0..self.prng.below(4) {
+            let (on, about) = (self.draw_host(), self.draw_host());
+            let on = if self.once_in(2) { host } else { on };
+            if self.once_in(2) {
+                self.rotate_key(on)?
+            } else {
+                self.drain(on, about, true)?
+            };
+        }
         self.pass_up_to(BREACH_MAX)
     }
 

@@ -10,12 +10,14 @@
 //! | `troubles` | faults of machines, programs, the network and the store of the witness |
 //! | `operator` | commands, and changes of the file by `cman-edit` |
 //! | `assumptions` | rounds that break an assumption of INV-LOCK for a while |
+//! | `survivor` | rounds in which machines stay dead, and the rest must be a whole cluster |
 //! | `recovery` | the end of a round: each service runs, or a command helps |
 
 mod assumptions;
 pub(crate) mod layout;
 mod operator;
 mod recovery;
+mod survivor;
 mod troubles;
 
 use cman_config::combinations::Arbiter;
@@ -106,11 +108,12 @@ impl<'a> Deployment<'a> {
         self.install()?;
         for _ in 0..ROUNDS {
             let victim = self.draw_victim();
-            match self.prng.below(16) {
+            match self.prng.below(20) {
                 0 | 1 => self.break_assumption(victim)?,
                 2 => self.reinstall(victim)?,
                 3 | 4 => self.lose_for_good(victim)?,
                 5..9 => self.cut_off(victim)?,
+                9..13 => self.survive(victim)?,
                 _ => self.disturb(victim)?,
             }
             self.recover()?;

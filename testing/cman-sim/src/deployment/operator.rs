@@ -39,23 +39,58 @@ impl Deployment<'_> {
         self.world.hosts[host].in_force().conf.clone()
     }
 
+    /// The file of a host after a change; `None` if the command itself refuses that.
+    pub(super) fn changed(
+        &self,
+        on: usize,
+        change: impl FnOnce(&EditableFile) -> Result<Edited, EditError>,
+    ) -> Option<Rc<Cluster>> {
+        let file = EditableFile::read(FILE_NAME, self.conf(on)?.text.as_bytes()).ok()?;
+        let text = String::from_utf8(change(&file).ok()?.bytes).ok()?;
+        Cluster::of_conf(text).ok().map(Rc::new)
+    }
+
+    /// Returns whether the file has come into force on the host.
+    fn submit(
+        &mut self,
+        on: usize,
+        next: &Rc<Cluster>,
+        key: Option<u8>,
+    ) -> Result<bool, Violation> {
+        let file = self.world.config_file(next, key);
+        Ok(self.world.command(on, Command::ProposeConfig(file)).is_ok()
+            && self.wait(CHANGE_TIME, |it| it.world.hosts[on].in_force() == next)?)
+    }
+
     /// Changes the file on a host, and submits it. Returns whether it has come into force there.
-    fn edit(
+    pub(super) fn edit(
         &mut self,
         on: usize,
         command: &str,
         change: impl FnOnce(&EditableFile) -> Result<Edited, EditError>,
     ) -> Result<bool, Violation> {
-        let file =
-            self.conf(on).and_then(|it| EditableFile::read(FILE_NAME, it.text.as_bytes()).ok());
-        let text = file.and_then(|file| String::from_utf8(change(&file).ok()?.bytes).ok());
-        let Some(next) = text.and_then(|text| Cluster::of_conf(text).ok()).map(Rc::new) else {
-            return Ok(false);
-        };
+        let Some(next) = self.changed(on, change) else { return Ok(false) };
         self.world.log(on, || format!("runs `cman {command}`"));
-        let file = self.world.config_file(&next, self.world.hosts[on].keys[0]);
-        Ok(self.world.command(on, Command::ProposeConfig(file)).is_ok()
-            && self.wait(CHANGE_TIME, |it| *it.world.hosts[on].in_force() == next)?)
+        self.submit(on, &next, self.world.hosts[on].keys[0])
+    }
+
+    /// `cman key rotate`
+    pub(super) fn rotate_key(&mut self, on: usize) -> Result<bool, Violation> {
+        let Some(next) = self.changed(on, cman_edit::raise_version) else { return Ok(false) };
+        self.world.log(on, || "runs `cman key rotate`".to_owned());
+        let used = self.world.hosts.iter().flat_map(|host| &host.keys).flatten().max();
+        self.submit(on, &next, used.map(|id| id.wrapping_add(1)))
+    }
+
+    /// `cman node drain`, or `cman node resume`
+    pub(super) fn drain(
+        &mut self,
+        on: usize,
+        host: usize,
+        drains: bool,
+    ) -> Result<bool, Violation> {
+        let (verb, name) = (if drains { "drain" } else { "resume" }, node_name(host));
+        self.edit(on, &format!("node {verb} {name}"), |it| cman_edit::drain_node(it, &name, drains))
     }
 
     /// `cman config edit`
@@ -117,7 +152,7 @@ impl Deployment<'_> {
         let (config, id) = (&conf.parsed.config, self.world.hosts[about].node);
         let service = config.services.get(self.prng.index(config.services.len().max(1)));
         let may_go = config.working_nodes().count() > 2 && self.hosts().len() > 2;
-        let result = match (self.prng.below(13), service) {
+        let result = match (self.prng.below(14), service) {
             (0..6, Some(service)) => return self.operate_service(on, service),
             (6, _) => return self.change_times(on, &conf),
             (7 | 8, _) if may_go => self
@@ -133,11 +168,8 @@ impl Deployment<'_> {
                 self.keepers.machines.request(self.world, on, about);
                 Ok(true)
             }
-            _ => {
-                let drains = config.node(id).is_some_and(|node| !node.drained);
-                let command = format!("node {} {name}", if drains { "drain" } else { "resume" });
-                self.edit(on, &command, |it| cman_edit::drain_node(it, &name, drains))
-            }
+            (12, _) => self.rotate_key(on),
+            _ => self.drain(on, about, config.node(id).is_some_and(|node| !node.drained)),
         };
         result.map(drop)
     }

@@ -105,10 +105,18 @@ impl Deployment<'_> {
         Some(format!("the service {name}: {requests:?}"))
     }
 
-    /// Whether the configuration lets a living host run a service.
+    /// Whether the configuration lets a living host run a service, perhaps after `node resume`.
     fn may_run(&self, parsed: &Parsed, service: &ServiceConfig) -> bool {
-        let plan = |host: usize| Plan::of(service, parsed, self.world.hosts[host].node);
-        self.hosts().into_iter().filter_map(plan).any(|it| it.is_enabled && it.obstacle.is_none())
+        self.hosts().into_iter().any(|host| {
+            let plan = Plan::of(service, parsed, self.world.hosts[host].node);
+            plan.is_some_and(|it| it.is_enabled && (it.obstacle.is_none() || self.is_drained(host)))
+        })
+    }
+
+    pub(super) fn is_drained(&self, host: usize) -> bool {
+        let host = &self.world.hosts[host];
+        let node = host.in_force().parsed().and_then(|it| it.config.node(host.node));
+        node.is_some_and(|it| it.drained)
     }
 
     fn runs(&self, service: &ServiceConfig) -> bool {
@@ -172,6 +180,9 @@ impl Deployment<'_> {
             {
                 self.confirm(on, node, true);
             }
+        }
+        if let Some(host) = self.hosts().into_iter().find(|it| self.is_drained(*it)) {
+            self.drain(on, host, false)?;
         }
         // The alarm about a member that was fenced asks for its restart.
         for host in self.hosts() {

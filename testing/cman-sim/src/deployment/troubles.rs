@@ -181,6 +181,14 @@ impl Deployment<'_> {
         Ok(())
     }
 
+    /// Another machine takes the place of a dead one.
+    pub(super) fn install_anew(&mut self, host: usize, file: &Rc<Cluster>) {
+        self.world.log(host, || "is installed anew".to_owned());
+        self.world.reinstall(host, file);
+        self.world.hosts[host].machine += 1;
+        self.world.hosts[host].sightings.clear();
+    }
+
     /// A machine of a whole cluster is installed anew. Its hand-made file has a higher version, and
     /// other names for the services.
     pub(crate) fn reinstall(&mut self, host: usize) -> Check {
@@ -195,10 +203,7 @@ impl Deployment<'_> {
         };
         self.bury(host);
         self.recover()?;
-        self.world.log(host, || "is installed anew".to_owned());
-        self.world.reinstall(host, &Rc::new(file));
-        self.world.hosts[host].machine += 1;
-        self.world.hosts[host].sightings.clear();
+        self.install_anew(host, &Rc::new(file));
         // Its keeper reads the hand-made file before the link is up.
         split(self.world, &[host]);
         self.revive(host);

@@ -40,6 +40,7 @@ mod restarts;
 mod stale_members;
 mod stalls;
 mod starts;
+mod survivors;
 mod tokens;
 mod undecided_votes;
 mod view_ends;
@@ -139,6 +140,7 @@ pub fn all() -> Vec<Scenario> {
         votes::all(),
         mutant_cases::all(),
         stale_members::all(),
+        survivors::all(),
         group_load::all(),
         barriers::all(),
         ports::all(),

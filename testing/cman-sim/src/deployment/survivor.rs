@@ -1,0 +1,184 @@
+//! Rounds in which machines stay dead for long. The living ones must accept each change that keeps
+//! the votes (CF-13), and then get new partners.
+
+use cman_config::{ServiceConfig, combinations::Arbiter};
+use cman_edit::{EditError, EditableFile, Edited, NewService};
+use core::time::Duration;
+use std::rc::Rc;
+
+use super::{Deployment, EVENTS_MAX, layout::one_of};
+use crate::{
+    scenarios::helpers::token,
+    violation::{Check, Violation},
+    witness::{self, Way, set_way},
+};
+
+/// How often the operator repeats a refused command: for longer than the slowest unit stops.
+const ATTEMPTS_MAX: usize = 60;
+const ATTEMPT_PAUSE: Duration = Duration::from_secs(1);
+const STORE_OUTAGE_MAX: Duration = Duration::from_secs(60);
+const PAUSE_SECONDS_MAX: u64 = 5;
+
+impl<'a> Deployment<'a> {
+    /// What may happen to a survivor.
+    const EPISODES: [fn(&mut Deployment<'a>, usize) -> Check; 6] = [
+        Self::redefine_service,
+        Self::rotate_keys,
+        Self::lose_store,
+        Self::pause_shortly,
+        Self::reboot_survivor,
+        Self::operate,
+    ];
+
+    /// Up to half of the machines die. They may return later, or be replaced now.
+    pub(super) fn survive(&mut self, victim: usize) -> Check {
+        let mut others = self.hosts();
+        others.retain(|host| *host != victim);
+        let survivor = self.prng.choose(&others).unwrap_or(victim);
+        if self.once_in(2) {
+            self.drain(survivor, survivor, true)?;
+        }
+        let dying = [victim].into_iter().chain(others).filter(|host| *host != survivor);
+        dying.take(self.hosts().len() / 2).for_each(|host| self.bury(host));
+        self.recover()?;
+        for _ in 0..=self.prng.below(EVENTS_MAX) {
+            let (episode, host) = (one_of(&mut self.prng, &Self::EPISODES), self.draw_host());
+            episode(self, host)?;
+            self.recover()?;
+        }
+        if self.once_in(2) {
+            self.replace_and_fail_over()?;
+        }
+        Ok(())
+    }
+
+    /// One machine of a pair dies while the other one is drained, and each episode follows.
+    pub(crate) fn survive_everything(&mut self, victim: usize, survivor: usize) -> Check {
+        self.insist(survivor, "node drain", |it| it.drain(survivor, survivor, true))?;
+        self.bury(victim);
+        self.recover()?;
+        for episode in Self::EPISODES {
+            episode(self, survivor)?;
+            self.recover()?;
+        }
+        self.replace_and_fail_over()?;
+        self.recover()
+    }
+
+    /// Repeats a command until it succeeds. A refusal may ask for `cman node confirm-off`.
+    fn insist(
+        &mut self,
+        on: usize,
+        command: &str,
+        attempt: impl Fn(&mut Self) -> Result<bool, Violation>,
+    ) -> Check {
+        for _ in 0..ATTEMPTS_MAX {
+            if attempt(self)? {
+                return Ok(());
+            }
+            self.confirm_off(on);
+            self.pass(ATTEMPT_PAUSE)?;
+        }
+        self.fail("a quorum can operate", format!("host {on} refuses `cman {command}`"))
+    }
+
+    /// The same for a change of the file, unless the file does not permit it.
+    fn insist_on_edit(
+        &mut self,
+        on: usize,
+        command: &str,
+        change: impl Fn(&EditableFile) -> Result<Edited, EditError>,
+    ) -> Check {
+        self.insist(on, command, |it| {
+            Ok(it.changed(on, &change).is_none() || it.edit(on, command, &change)?)
+        })
+    }
+
+    /// `cman node confirm-off` for all dead machines.
+    fn confirm_off(&mut self, on: usize) {
+        for host in self.keepers.machines.dead.clone() {
+            self.confirm(on, self.world.hosts[host].node, !self.is_wanted(host));
+        }
+    }
+
+    /// Stops a service, and adds its work under another name. A quorum device permits only the
+    /// stop and the start.
+    fn redefine_service(&mut self, on: usize) -> Check {
+        let services =
+            self.conf(on).map(|it| it.parsed.config.services.clone()).unwrap_or_default();
+        let service = services.get(self.prng.index(services.len().max(1)));
+        let Some(ServiceConfig { name, address, unit, fencing, .. }) = service else {
+            return Ok(());
+        };
+        self.insist_on_edit(on, "service stop", |it| cman_edit::enable_service(it, name, false))?;
+        if self.layout.arbiter == Arbiter::Device {
+            return self.insist_on_edit(on, "service start", |it| {
+                cman_edit::enable_service(it, name, true)
+            });
+        }
+        self.insist_on_edit(on, "service remove", |it| cman_edit::remove_service(it, name))?;
+        let (name, address) = (format!("{name}y"), address.map(|it| it.to_string()));
+        let service = NewService {
+            name: &name,
+            address: address.as_deref(),
+            unit: unit.as_deref(),
+            fencing: unit.as_ref().map(|_| *fencing),
+            ..NewService::default()
+        };
+        self.insist_on_edit(on, "service add", |it| cman_edit::add_service(it, &service))
+    }
+
+    fn rotate_keys(&mut self, on: usize) -> Check {
+        (0..=self.prng.below(3))
+            .try_for_each(|_| self.insist(on, "key rotate", |it| it.rotate_key(on)))
+    }
+
+    /// The store of the witness is away, and its program may restart meanwhile.
+    fn lose_store(&mut self, host: usize) -> Check {
+        if self.layout.arbiter != Arbiter::Witness {
+            return Ok(());
+        }
+        self.pass(token(self.world) * 2)?;
+        set_way(self.world, host, Way { is_away: true, ..Way::default() });
+        self.pass_up_to(STORE_OUTAGE_MAX / 2)?;
+        if self.once_in(2) {
+            witness::restart(self.world, host);
+        }
+        self.rotate_key(host)?;
+        self.pass_up_to(STORE_OUTAGE_MAX / 2)
+    }
+
+    fn pause_shortly(&mut self, host: usize) -> Check {
+        let span = self.seconds_up_to(PAUSE_SECONDS_MAX);
+        self.world.stall(host, span);
+        self.pass(span)
+    }
+
+    fn reboot_survivor(&mut self, host: usize) -> Check {
+        let span = self.seconds_up_to(8);
+        self.keepers.machines.reboot(self.world, host, span);
+        self.pass(span)
+    }
+
+    /// Fresh machines get the ids of the dead ones, and an invitation. Then a survivor dies.
+    fn replace_and_fail_over(&mut self) -> Check {
+        let survivor = self.draw_host();
+        let mut dead = self.keepers.machines.dead.clone();
+        dead.retain(|host| self.is_wanted(*host));
+        for &host in &dead {
+            self.confirm_off(survivor);
+            self.pass(ATTEMPT_PAUSE)?;
+            let file = Rc::clone(self.world.hosts[survivor].in_force());
+            self.install_anew(host, &file);
+            self.world.copy_marked_config(host, &file);
+            self.world.hosts[host].keys = vec![self.world.hosts[survivor].keys[0]];
+            self.revive(host);
+            self.recover()?;
+        }
+        if !dead.is_empty() {
+            self.pass_up_to(Duration::from_secs(15))?;
+            self.bury(survivor);
+        }
+        Ok(())
+    }
+}
