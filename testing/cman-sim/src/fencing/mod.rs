@@ -12,7 +12,7 @@ mod checks;
 mod guard;
 pub(crate) mod rounds;
 mod service;
-#[path = "../../../../bins/cman/src/fencing/service/settings.rs"]
+#[path = "../../../../bins/cman/src/fencing/automatic/settings.rs"]
 mod settings;
 
 pub(crate) use cman_config::combinations::FenceKind as Method;
