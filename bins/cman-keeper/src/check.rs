@@ -2,39 +2,69 @@
 
 use cman_config::ServiceCheck;
 use cman_io::{clock, waker::Waker};
+use cman_types::{
+    secret::{HIDDEN, secrets_within},
+    text::one_line,
+};
 use rustix::{
     event::{PollFd, PollFlags, poll},
     io::Errno,
     process::{Pid, PidfdFlags, Signal, kill_process_group, pidfd_open},
 };
 use std::{
-    io,
+    io::{self, PipeReader, Read},
+    os::fd::AsFd,
     os::unix::process::{CommandExt, ExitStatusExt},
     process::{Command, Stdio},
     time::Duration,
 };
 
-/// The kernel spares the keeper when memory is short, which a check must not inherit.
-const AS_ORDINARY_PROCESS: &str =
-    r#"echo 0 2>/dev/null >/proc/self/oom_score_adj; exec /bin/sh -c "$0""#;
+/// The kernel spares the keeper when memory is short, which a check must not inherit. The command
+/// comes in the environment, because every user can read the arguments of a process.
+const SCRIPT: &str =
+    r#"echo 0 2>/dev/null >/proc/self/oom_score_adj; eval "unset CMAN_CHECK; $CMAN_CHECK""#;
+
+/// So much of what a check writes to standard error is kept.
+const OUTPUT_BYTES_MAX: usize = 2048;
+
+/// How one run of a check has ended.
+#[derive(Debug)]
+pub(crate) struct Outcome {
+    pub(crate) result: Result<(), String>,
+    /// Its standard error as one line, for the log of this node only.
+    pub(crate) output: String,
+}
 
 /// Waits until the check ends, its time is over, or `cancel` is woken. Nothing of its process
 /// group remains, because that could keep a file system busy.
-pub(crate) fn run(
+pub(crate) fn run(check: &ServiceCheck, variables: &[(&str, String)], cancel: &Waker) -> Outcome {
+    let mut output = Vec::new();
+    let result = execute(check, variables, cancel, &mut output);
+    let text = String::from_utf8_lossy(&output).into_owned();
+    let text = secrets_within(&check.command).fold(text, |text, it| text.replace(it, HIDDEN));
+    let mut words: Vec<_> = text.split_whitespace().collect();
+    // A word that was cut may be the beginning of a secret.
+    if let Some(last) = words.last_mut().filter(|_| output.len() == OUTPUT_BYTES_MAX) {
+        *last = "...";
+    }
+    Outcome { result, output: one_line(&words.join(" ")) }
+}
+
+fn execute(
     check: &ServiceCheck,
     variables: &[(&str, String)],
     cancel: &Waker,
+    output: &mut Vec<u8>,
 ) -> Result<(), String> {
     let failed = |error: io::Error| format!("it cannot be run: {error}");
+    // `shell` keeps the pipe open, so that it is readable only when it has bytes.
+    let (errors, writer) = io::pipe().map_err(failed)?;
     let mut shell = Command::new("/bin/sh");
-    shell
-        .args(["-c", AS_ORDINARY_PROCESS, &check.command])
-        .envs(variables.iter().cloned())
-        .current_dir("/");
-    shell.stdin(Stdio::null()).stdout(Stdio::null()).process_group(0);
-    let mut shell = shell.spawn().map_err(failed)?;
+    shell.args(["-c", SCRIPT]).env("CMAN_CHECK", &check.command).envs(variables.iter().cloned());
+    shell.current_dir("/").stdin(Stdio::null()).stdout(Stdio::null()).stderr(writer);
+    let mut shell = shell.process_group(0).spawn().map_err(failed)?;
     let pid = Pid::from_child(&shell);
-    let has_ended = wait(pid, check.timeout, cancel);
+    let has_ended = wait(pid, check.timeout, cancel, &errors, output);
     // The shell is not reaped yet, so no other group can have this number.
     let _is_empty = kill_process_group(pid, Signal::KILL);
     if !matches!(has_ended, Ok(true)) {
@@ -51,15 +81,31 @@ pub(crate) fn run(
     }
 }
 
-/// Returns whether the process has ended.
-fn wait(pid: Pid, timeout: Duration, cancel: &Waker) -> io::Result<bool> {
+/// Collects the output of the process. Returns whether it has ended.
+fn wait(
+    pid: Pid,
+    timeout: Duration,
+    cancel: &Waker,
+    mut errors: &PipeReader,
+    output: &mut Vec<u8>,
+) -> io::Result<bool> {
     let (process, end) = (pidfd_open(pid, PidfdFlags::empty())?, clock::now() + timeout);
     loop {
-        let mut fds = [PollFd::new(&process, PollFlags::IN), PollFd::new(cancel, PollFlags::IN)];
+        let fds = [process.as_fd(), cancel.as_fd(), errors.as_fd()];
+        let mut fds = fds.map(|fd| PollFd::from_borrowed_fd(fd, PollFlags::IN));
         let left = end.since(clock::now()).try_into().map_err(io::Error::other)?;
         match poll(&mut fds, Some(&left)) {
-            Err(Errno::INTR) => {}
-            result => return Ok(result? > 0 && !fds[0].revents().is_empty()),
+            Err(Errno::INTR) => continue,
+            result => result?,
+        };
+        let [has_ended, is_cancelled, has_output] = fds.map(|fd| !fd.revents().is_empty());
+        if has_output {
+            let mut bytes = [0; OUTPUT_BYTES_MAX];
+            let count = errors.read(&mut bytes)?;
+            output.extend(&bytes[..count.min(OUTPUT_BYTES_MAX - output.len())]);
+        }
+        if has_ended || is_cancelled || clock::now() >= end {
+            return Ok(has_ended);
         }
     }
 }
@@ -67,9 +113,12 @@ fn wait(pid: Pid, timeout: Duration, cancel: &Waker) -> io::Result<bool> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::io::Read;
 
     fn result(command: &str, cancel: &Waker) -> Result<(), String> {
+        outcome(command, cancel).result
+    }
+
+    fn outcome(command: &str, cancel: &Waker) -> Outcome {
         let (command, time) = (command.to_owned(), Duration::from_secs(1));
         let check = ServiceCheck { command, interval: time, timeout: time, grace: time };
         run(&check, &[("CMAN_SERVICE", "web".to_owned())], cancel)
@@ -93,5 +142,20 @@ mod tests {
         let never = Waker::new().unwrap();
         assert_eq!(result(&command, &never), Err("no result within 1 s".to_owned()));
         assert_eq!(reader.join().unwrap().unwrap(), 0);
+    }
+
+    #[test]
+    fn the_output_is_one_short_line_without_the_password() {
+        let output = |command| outcome(command, &Waker::new().unwrap()).output;
+        assert_eq!(output("PASS=hush; printf 'no\\n%s\\n' $PASS >&2"), "no ***");
+        assert!(!output("printf '\\033[2J' >&2").contains('\x1b'));
+        let flood = output("yes word >&2");
+        assert!(flood.ends_with("word ...") && flood.len() < 2 * OUTPUT_BYTES_MAX);
+    }
+
+    #[test]
+    fn no_list_of_processes_shows_the_command() {
+        let hidden = "! grep -q hush /proc/$$/cmdline && ! env | grep -q hush";
+        assert_eq!(result(hidden, &Waker::new().unwrap()), Ok(()));
     }
 }

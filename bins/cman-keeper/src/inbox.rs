@@ -1,5 +1,6 @@
 //! How other threads report to the main thread.
 
+use crate::check::Outcome;
 use cman_client::LockSession;
 use cman_io::waker::Waker;
 use cman_keeper_core::{Input, Peers, Reading, inquiry::Line};
@@ -34,7 +35,7 @@ pub(crate) enum Message {
     /// The check with this number has ended.
     Checked {
         number: u64,
-        result: Result<(), String>,
+        outcome: Outcome,
     },
     /// The keeper is to end.
     Signalled,

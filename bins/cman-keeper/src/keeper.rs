@@ -217,8 +217,8 @@ impl Keeper {
                 self.act()?;
                 let _too_late = reply.send(Vec::new());
             }
-            Message::Checked { number, result } => {
-                self.slots.iter_mut().for_each(|slot| slot.on_checked(number, &result));
+            Message::Checked { number, outcome } => {
+                self.slots.iter_mut().for_each(|slot| slot.on_checked(number, &outcome));
             }
             Message::Signalled => {
                 self.agenda.end();

@@ -57,6 +57,8 @@ pub(crate) struct Slot {
     orders: u64,
     /// The number of the check that runs, and what cancels it.
     check: Option<(u64, Waker)>,
+    /// What the check has written since it passed last. The log has it once.
+    check_output: String,
 }
 
 impl Slot {
@@ -72,6 +74,7 @@ impl Slot {
             permitted: left_over,
             orders: 0,
             check: None,
+            check_output: String::new(),
         })
     }
 
@@ -113,10 +116,16 @@ impl Slot {
     }
 
     /// Passes on the result of a check, if that is the present one of this service.
-    pub(crate) fn on_checked(&mut self, number: u64, result: &std::result::Result<(), String>) {
-        if self.check.take_if(|(own, _)| *own == number).is_some() {
-            self.service.handle(clock::now(), Input::Checked(result.clone()));
+    pub(crate) fn on_checked(&mut self, number: u64, outcome: &check::Outcome) {
+        if self.check.take_if(|(own, _)| *own == number).is_none() {
+            return;
         }
+        let output = if outcome.result.is_ok() { "" } else { &outcome.output };
+        if !output.is_empty() && output != self.check_output {
+            self.log(&format!("the check wrote: {output}"));
+        }
+        output.clone_into(&mut self.check_output);
+        self.service.handle(clock::now(), Input::Checked(outcome.result.clone()));
     }
 
     /// Passes on what the units report, unless a later order has outdated it.
@@ -275,8 +284,10 @@ impl Slot {
         let (number, cancel, outbox) = (tools.next_number(), Waker::new()?, tools.outbox.clone());
         self.check = Some((number, cancel.clone()));
         thread::Builder::new().spawn(move || {
-            outbox
-                .send(Message::Checked { number, result: check::run(&check, &variables, &cancel) });
+            outbox.send(Message::Checked {
+                number,
+                outcome: check::run(&check, &variables, &cancel),
+            });
         })?;
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Decides by its name whether a setting holds a secret, so that no output shows its value.
+//! Decides whether a setting holds a secret, so that no output shows its value.
 
 /// The replacement for a secret in output.
 pub const HIDDEN: &str = "***";
@@ -8,18 +8,43 @@ const SECRET: [&str; 7] = ["auth", "community", "credential", "key", "pass", "pw
 /// Names that contain such a part, but whose values are only paths or switches.
 const NO_SECRET: [&str; 3] = ["keyfile", "key_file", "secauth"];
 
-/// The shortest `token` that is a secret. A shorter one, or a number, is the token time of the
+/// The check of a service is a command line, which can contain a password in any notation.
+const COMMAND_LINE: &str = "check";
+
+/// The shortest `token` that is a secret. A shorter one, or a number, is the token timeout of the
 /// cluster.
 const TOKEN_BYTES_MIN: usize = 20;
 
-/// Returns whether an attribute or option of this name, with this value, holds a secret.
+/// Returns whether an attribute or option of this name, with this value, may hold a secret.
 #[must_use]
 pub fn is_secret(name: &str, value: &str) -> bool {
+    name == COMMAND_LINE || is_named_secret(name, value) || secrets_within(value).next().is_some()
+}
+
+fn is_named_secret(name: &str, value: &str) -> bool {
     let name = name.to_ascii_lowercase();
     let by_name = SECRET.iter().any(|part| name.contains(part));
-    let is_number = value.bytes().all(|byte| byte.is_ascii_digit());
-    let is_token = name.contains("token") && value.len() >= TOKEN_BYTES_MIN && !is_number;
-    (by_name && !NO_SECRET.contains(&name.as_str())) || is_token
+    let is_timeout = value.bytes().all(|byte| byte.is_ascii_digit())
+        || name.starts_with("token") && value.len() < TOKEN_BYTES_MIN;
+    (by_name && !NO_SECRET.contains(&name.as_str())) || (name.contains("token") && !is_timeout)
+}
+
+/// The secrets that can be recognized in a text: `PASSWORD=x`, and the password of a URL.
+pub fn secrets_within(text: &str) -> impl Iterator<Item = &str> {
+    let pieces = || text.split('=');
+    let assigned = pieces().zip(pieces().skip(1)).filter_map(|(before, after)| {
+        let name = before.rsplit(|c: char| !c.is_alphanumeric() && !"-_".contains(c)).next()?;
+        let value = match after.chars().next()? {
+            quote @ ('"' | '\'') => after.split(quote).nth(1)?,
+            _ => after.split([' ', '"', '\'', '&', ';']).next()?,
+        };
+        is_named_secret(name, value).then_some(value)
+    });
+    let in_urls = text.split("://").skip(1).filter_map(|rest| {
+        let (user, _host) = rest.split([' ', '/']).next()?.rsplit_once('@')?;
+        Some(user.split_once(':')?.1)
+    });
+    assigned.chain(in_urls).filter(|secret| !secret.is_empty())
 }
 
 #[cfg(test)]
@@ -36,5 +61,13 @@ mod tests {
         }
         assert!(is_secret("api_token", "3f9a0c71-88ad-4a5e-9a3c"));
         assert!(!is_secret("token", "2000 ms"));
+    }
+
+    #[test]
+    fn secrets_are_recognized_within_values() {
+        let text = "PGPASSWORD='a b' psql --port=1 db://me:c@host:5/x?api_token=d&e=f";
+        assert_eq!(secrets_within(text).collect::<Vec<_>>(), ["a b", "d", "c"]);
+        assert!(is_secret("proxy", "http://me:c@host") && !is_secret("proxy", "http://me@host:1"));
+        assert!(is_secret("check", "mysqladmin -phush ping") && !is_secret("check_grace", "5"));
     }
 }
