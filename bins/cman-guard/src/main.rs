@@ -57,14 +57,14 @@ struct Cli {
     #[arg(env = paths::RUN_DIR_ENV, hide_env_values = true)]
     run_dir: PathBuf,
     /// The directory for what holds until the machine starts again
-    #[arg(long, value_name = "DIR", default_value = "/run/cman-guard")]
+    #[arg(long, value_name = "DIR", default_value = paths::GUARD_DIR)]
     state_dir: PathBuf,
 }
 
 impl Cli {
     /// Each file in this directory stands for a program that must not run without quorum.
     fn marks(&self) -> PathBuf {
-        self.state_dir.join("programs")
+        self.state_dir.join(paths::GUARD_MARKS_DIR)
     }
 
     /// This file exists from the start of the watchdog until its orderly end.

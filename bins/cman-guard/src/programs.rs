@@ -1,6 +1,7 @@
 //! Finds and ends the programs that must not run without quorum.
 
 use crate::units;
+use cman_client::ipc::paths::{GUARDED_SERVICE_PREFIX, PERMITS_DIR};
 use rustix::process::{Pid, Signal, kill_process};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -62,6 +63,10 @@ impl Process {
         name.bytes().take(NAME_MAX).eq(self.name.bytes()) || self.script.as_deref() == Some(name)
     }
 
+    fn belongs_to_service(&self) -> bool {
+        units::of(self.pid).is_some_and(|unit| Path::new(PERMITS_DIR).join(unit).exists())
+    }
+
     fn runs(&self) -> bool {
         Self::read(self.pid).is_some_and(|now| now.start == self.start)
     }
@@ -83,9 +88,15 @@ fn script_in(command_line: &str) -> Option<&str> {
 /// All that is protected and runs. If the processes cannot be listed, each name may run.
 pub(crate) fn running(names: &[String], marks: &Path) -> Vec<String> {
     let all = Process::all();
-    let runs =
-        |name: &&String| all.as_ref().is_none_or(|all| all.iter().any(|it| it.is_named(name)));
-    names.iter().filter(runs).cloned().chain(others(marks)).collect()
+    let entry = |name: &String| {
+        let Some(all) = &all else { return Some(name.clone()) };
+        let mut processes = all.iter().filter(|it| it.is_named(name)).peekable();
+        processes.peek()?;
+        // The node hands its services over before it leaves, so their programs do not keep it.
+        let is_kept = processes.all(Process::belongs_to_service);
+        Some(if is_kept { format!("{GUARDED_SERVICE_PREFIX}process {name}") } else { name.clone() })
+    };
+    names.iter().filter_map(entry).chain(others(marks)).collect()
 }
 
 /// What is protected and is no process: the files in `marks`, and the lockspaces of the kernel.

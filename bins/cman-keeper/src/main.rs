@@ -44,7 +44,8 @@ struct Cli {
     #[arg(env = paths::RUN_DIR_ENV, hide_env_values = true)]
     run_dir: PathBuf,
     /// The directory in which a file tells cman-guard that a protected program runs
-    #[arg(long, value_name = "DIR", default_value = "/run/cman-guard/programs")]
+    #[arg(long, value_name = "DIR")]
+    #[arg(default_value_os_t = PathBuf::from(paths::GUARD_DIR).join(paths::GUARD_MARKS_DIR))]
     guard_dir: PathBuf,
     /// The file from which the generator of the package learns which units to block
     #[arg(long, value_name = "FILE", env = "CMAN_BLOCK_LIST", hide_env_values = true)]

@@ -1,7 +1,7 @@
 //! The files that say which units may run on this machine (KP-09). They outlive the keeper and the
 //! daemon, but not the machine.
 
-use cman_client::ipc::paths::{GUARDED_SERVICE_PREFIX, SERVICES_DIR};
+use cman_client::ipc::paths::{GUARDED_SERVICE_PREFIX, PERMITS_DIR, SERVICES_DIR};
 use cman_keeper_core::{Service, Work};
 use cman_types::lock::STOP_TIME;
 use std::{
@@ -14,9 +14,6 @@ const FENCING: &str = "CMAN_FENCING";
 /// These lines of a record are comments, so they reach the environment of no unit.
 const MEMBER: &str = "# member ";
 const GROUP: &str = "# control group ";
-/// KP-15: `packaging/block-generator` names this directory too. systemd empties it when the keeper
-/// ends.
-const PERMITS: &str = "/run/cman-permits";
 
 /// What a later keeper has to stop. The records of release 0.3.0 have neither list.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -35,10 +32,10 @@ impl Extent {
     /// Lets systemd start these members, and no longer the further ones of `before`.
     pub(crate) fn permit(&self, before: &Self) -> io::Result<()> {
         let mut gone = before.members.iter().filter(|unit| !self.members.contains(unit));
-        gone.try_for_each(|unit| remove_file(&Path::new(PERMITS).join(unit)))?;
+        gone.try_for_each(|unit| remove_file(&Path::new(PERMITS_DIR).join(unit)))?;
         self.members.iter().try_for_each(|unit| {
-            fs::create_dir_all(PERMITS)?;
-            fs::write(Path::new(PERMITS).join(unit), "")
+            fs::create_dir_all(PERMITS_DIR)?;
+            fs::write(Path::new(PERMITS_DIR).join(unit), "")
         })
     }
 }

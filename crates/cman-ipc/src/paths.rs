@@ -41,3 +41,10 @@ pub const GUARDED_SERVICE_PREFIX: &str = "service-";
 /// A daemon creates this empty file in the run directory before it ends because the cluster has
 /// removed its node. The next daemon deletes it.
 pub const REMOVED_FILE: &str = "removed";
+/// The default directory of the guard, for what holds until the machine starts again.
+pub const GUARD_DIR: &str = "/run/cman-guard";
+/// Each file in this directory of the guard stands for a program that must not run without quorum.
+pub const GUARD_MARKS_DIR: &str = "programs";
+/// This directory has a file for each unit that the keeper runs (KP-15), with the name of the unit.
+/// `packaging/block-generator` names it too. systemd empties it when the keeper ends.
+pub const PERMITS_DIR: &str = "/run/cman-permits";
