@@ -118,6 +118,7 @@ codes! {
     ServiceNodeUnusable "CM0603" Error "An entry in the nodes of a service that cannot be used.",
     ServiceUnfenced "CM0604" Error "A service that needs fencing, in a cluster that lacks it.",
     ServiceOptionUnused "CM0605" Warning "An attribute of a service that needs another one.",
+    OwnUnit "CM0606" Warning "A service with a unit of cman itself.",
 }
 
 impl fmt::Display for Code {

@@ -33,6 +33,7 @@
 //! | `witness` | the deciding vote on storage: [`WitnessConfig`] |
 //! | `quorum_options` | options for quorum: [`TieBreaker`] |
 //! | `services`, `read_services` | what runs on one node at a time: [`ServiceConfig`] |
+//! | `own_units` | the units of cman, which no service can have |
 //! | [`combinations`] | the tie-breakers and kinds of fencing with which services are simulated |
 //! | `suggest` | finds the nearest known name for a misspelt one |
 //! | `template` | writes a minimal valid file |
@@ -70,6 +71,7 @@ mod lookalikes;
 pub mod mark;
 mod overrides;
 mod own_node;
+mod own_units;
 mod quorum_device;
 mod quorum_options;
 mod read;
@@ -107,6 +109,7 @@ pub use further_links::LinkConfig;
 pub use guard::GuardConfig;
 pub use overrides::{OverrideError, Overrides};
 pub use own_node::{Family, OwnNode, first_label};
+pub use own_units::is_own_unit;
 pub use quorum_device::QuorumDevice;
 pub use quorum_options::TieBreaker;
 pub use read_services::node_names;

@@ -5,6 +5,7 @@ use crate::{
     config::{NodeConfig, comparable},
     diagnostic::Findings,
     fencing::Fencing,
+    own_units::{is_own_unit, is_refused_in_files},
     services::{OTHER_NODES, SERVICE_NAME_MAX, SERVICES_MAX, ServiceCheck, ServiceConfig},
     suggest::nearest,
     text::shown,
@@ -24,9 +25,6 @@ const INTERFACE_NAME_MAX: usize = 15;
 /// The kinds of units that can be started and stopped.
 const UNIT_SUFFIXES: [&str; 8] =
     ["service", "target", "mount", "automount", "socket", "timer", "path", "swap"];
-
-/// Units that must run on every node. The list cannot grow, because a file keeps its meaning.
-const OWN_UNITS: [&str; 5] = ["cman", "cman-services", "cman-guard", "cman-fence", "corosync"];
 
 /// The longest of all times of a service, in seconds.
 const SECONDS_MAX: u64 = 3600;
@@ -192,14 +190,16 @@ fn unit(element: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<String> {
         )
     } else if stem.ends_with('@') {
         ("is a template", "write the name of an instance, such as postgresql@15-main.service")
-    } else if suffix == "service" && OWN_UNITS.contains(&stem) {
+    } else if is_own_unit(&unit) {
         ("is a part of the cluster itself", "write a unit that must run on one node only")
     } else {
         return Some(unit);
     };
     let message = format!("the unit \"{}\" {problem}", shown(text));
-    findings.report(Code::BadService, given.range_value(), message, help);
-    None
+    let is_usable = is_name && !stem.ends_with('@') && !is_refused_in_files(&unit);
+    let code = if is_usable { Code::OwnUnit } else { Code::BadService };
+    findings.report(code, given.range_value(), message, help);
+    is_usable.then_some(unit)
 }
 
 fn stop_time(element: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<Duration> {

@@ -42,11 +42,6 @@ pub enum EditError {
     /// A service has no other node than the one that is to be removed.
     #[error("the service {0} would have no node left; change its `nodes`, or remove it first")]
     LastNodeOfService(String),
-    /// A service would have one of cman's own units.
-    #[error(
-        "the unit {0} is a part of the cluster itself; choose a unit that must run on one node"
-    )]
-    OwnUnit(String),
     /// All node ids are in use.
     #[error("there is no free node id from {0} on; choose a smaller one")]
     NoFreeId(u32),

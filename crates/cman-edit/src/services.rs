@@ -12,20 +12,6 @@ use roxmltree::Node;
 
 const LIST: &str = "services";
 
-/// The units of the package, without suffix and instance. Each belongs to its own node.
-const OWN_UNITS: [&str; 10] = [
-    "cman",
-    "cman-fence",
-    "cman-guard",
-    "cman-key-rotation",
-    "cman-metrics",
-    "cman-notify",
-    "cman-services",
-    "cman-web",
-    "cman-witness",
-    "corosync",
-];
-
 /// A service to add. [`cman_config::parse`] checks the values.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct NewService<'a> {
@@ -58,16 +44,13 @@ pub struct NewService<'a> {
 /// Adds a service.
 ///
 /// # Errors
-/// Its name is in use, or its unit is one of cman's own.
+/// Its name is in use.
 pub fn add_service(file: &EditableFile, service: &NewService<'_>) -> Result<Edited, EditError> {
     let document = file.document()?;
     let root = document.root_element();
     if find_service(file, root, service.name).is_ok() {
         let (name, file) = (shown(service.name), file.name().to_owned());
         return Err(EditError::Exists { what: "service", name, file });
-    }
-    if let Some(unit) = service.unit.filter(|unit| is_own_unit(unit)) {
-        return Err(EditError::OwnUnit(shown(unit)));
     }
     let element = Element::new("service")
         .with("name", service.name)
@@ -87,12 +70,6 @@ pub fn add_service(file: &EditableFile, service: &NewService<'_>) -> Result<Edit
     let has_times = service.check_grace.or(service.stop_time).is_some();
     draft.require_level(root, if has_times { FeatureLevel::THIRD } else { FeatureLevel::SECOND });
     draft.finish(root)
-}
-
-fn is_own_unit(unit: &str) -> bool {
-    let unit = unit.trim();
-    let stem = [".service", ".socket", ".timer"].iter().find_map(|it| unit.strip_suffix(it));
-    stem.unwrap_or(unit).split('@').next().is_some_and(|name| OWN_UNITS.contains(&name))
 }
 
 /// Removes a service.
@@ -243,18 +220,6 @@ mod tests {
         assert_eq!(added(app), (2, 2, 30));
         assert_eq!(added(NewService { stop_time: Some(15), ..app }), (3, 15, 30));
         assert_eq!(added(NewService { check_grace: Some(0), ..app }), (3, 2, 0));
-    }
-
-    #[test]
-    fn units_of_cman_are_refused() {
-        let is_refused = |unit| {
-            let service = NewService { name: "a", unit: Some(unit), ..NewService::default() };
-            matches!(add_service(&file(&with_web(&[]).bytes), &service), Err(EditError::OwnUnit(_)))
-        };
-        for own in ["cman-witness", "cman-key-rotation.timer", "cman-metrics@1.service"] {
-            assert!(is_refused(own), "{own}");
-        }
-        assert!(!is_refused("cman-backup") && !is_refused("cman.mount"));
     }
 
     #[test]

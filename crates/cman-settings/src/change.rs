@@ -51,8 +51,16 @@ pub fn check_change(old: &Config, new: &Config, arrival: Arrival<'_>) -> Result<
         dropped_nodes::check(old, new, holders)?;
         stop_times::check(old, new, holders)?;
     }
+    check_units(old, new)?;
     // This comes last, because the address of a service that still stops is on its node, too.
     check_addresses(new, node_addresses)
+}
+
+/// Leaves out a unit that is in force already, so that it blocks no other change.
+fn check_units(old: &Config, new: &Config) -> Result<(), Refusal> {
+    let added = new.services.iter().filter(|it| old.services.iter().all(|old| old.unit != it.unit));
+    let own = added.filter_map(|it| it.unit.clone()).find(|unit| cman_config::is_own_unit(unit));
+    own.map_or(Ok(()), |unit| Err(Refusal::OwnUnit(unit)))
 }
 
 /// The other nodes would send to the holder of the service, so the owner would drop out.

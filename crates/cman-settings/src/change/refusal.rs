@@ -38,6 +38,8 @@ pub enum Refusal {
     FormerMachine { service: String, id: u32 },
     #[error("the service {service} has not stopped on {node}; first run `cman node drain {node}`")]
     HolderDropped { service: String, node: String },
+    #[error("the unit {0} is a part of the cluster itself; choose one that must run on one node")]
+    OwnUnit(String),
     #[error("a node has just joined, and has not reported its services yet; try again")]
     Syncing,
     #[error("it would shorten the wait of {seconds} s for the service {service}, which {obstacle}")]

@@ -134,3 +134,11 @@ fn a_node_that_may_run_a_fenced_unit_stays_one_that_is_waited_for() {
         assert_eq!(refusal(&old, new, &absent_for(0)), "");
     }
 }
+
+/// CF-12
+#[test]
+fn no_change_adds_a_unit_of_cman() {
+    let (own, holders) = (config("", &["name='a' unit='cman-witness'"]), ServiceHolders::default());
+    assert!(refusal(&config("", &[]), &own, &holders).contains("a part of the cluster itself"));
+    assert_eq!(refusal(&own, &own, &holders), "");
+}
