@@ -107,9 +107,11 @@ fn report_not_fenced(node: &NodeRead<'_, '_>, findings: &mut Findings<'_>) {
     findings.report_with(Code::NodeNotFenced, span, || {
         let name = shown(node.name.unwrap_or("this node"));
         let message = format!("{name} has no fence method, unlike other nodes");
-        let help = "write `<fence><method name=\"1\"><device name=\"...\"/></method></fence>` \
-                    within it: locks of a dead node are kept until it is fenced";
-        (message, help.to_owned())
+        let help = format!(
+            "run `cman fence add {name} AGENT` or `cman fence watchdog`: locks of a dead node are \
+             kept until it is fenced"
+        );
+        (message, help)
     });
 }
 
