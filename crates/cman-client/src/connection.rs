@@ -371,6 +371,14 @@ impl Connection {
         self.file(Request::Configuration)
     }
 
+    /// The configuration in force with `***` in place of its secrets and comments, on any socket.
+    ///
+    /// # Errors
+    /// When there is no such answer. An older daemon replies with [`ErrorCode::Unsupported`].
+    pub fn redacted_configuration(&mut self) -> Result<Vec<u8>, Error> {
+        self.file(Request::RedactedConfiguration)
+    }
+
     /// Requests a file, and puts its parts together.
     fn file(&mut self, request: Request) -> Result<Vec<u8>, Error> {
         self.request_chunks(request, |reply| match reply {

@@ -150,8 +150,8 @@ impl Error {
                 "Try again as root, or as the user of the daemon.".to_owned()
             }
             Self::Forbidden { .. } => {
-                "Try again as root. To let a user read the state of the cluster, add it to the \
-                 group cman."
+                "Try again as root. Members of the group cman may read the state of the cluster, \
+                 but cannot take locks or send messages."
                     .to_owned()
             }
             Self::Closed => "The daemon's log says why.".to_owned(),

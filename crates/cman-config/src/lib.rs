@@ -13,6 +13,7 @@
 //! | `overrides` | values that replace those of the file on one node: [`Overrides`] |
 //! | `code`, `diagnostic`, `excerpt`, `render` | problems: codes, places, lines, text for people |
 //! | `secrets` | finds secrets, and hides them in lines that messages show |
+//! | `redact` | a whole file without its secrets |
 //! | `source`, `text` | the text of the file, its places, and pieces of it for messages |
 //! | `editable` | a file for programs that change it: [`EditableFile`] |
 //! | [`mark`] | the comment that shows that a cluster has written a file |
@@ -77,6 +78,7 @@ mod quorum_options;
 mod read;
 mod read_fencing;
 mod read_services;
+mod redact;
 mod render;
 mod rules;
 mod schema;
@@ -113,6 +115,7 @@ pub use own_units::is_own_unit;
 pub use quorum_device::QuorumDevice;
 pub use quorum_options::TieBreaker;
 pub use read_services::node_names;
+pub use redact::redact;
 pub use secrets::has_secrets;
 pub use services::{OTHER_NODES, SERVICE_NAME_MAX, SERVICES_MAX, ServiceCheck, ServiceConfig};
 pub use template::{escape, template};

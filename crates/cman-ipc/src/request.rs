@@ -91,6 +91,9 @@ messages! {
         PastEvents = 0x0016 => PAST_EVENTS,
         /// The flight recorder -> `Recorder`, in chunks. Admin socket only.
         Recorder = 0x0015 => RECORDER,
+        /// The configuration in force without its secrets and comments -> `Configuration`, in
+        /// chunks.
+        RedactedConfiguration = 0x001f => REDACTED_CONFIGURATION,
         /// The releases of the members -> `Releases`.
         Releases = 0x001b => RELEASES,
         /// The services of the configuration -> `Services`.
@@ -144,6 +147,7 @@ impl Request {
                 | Self::Nodes
                 | Self::PastEvents
                 | Self::Releases
+                | Self::RedactedConfiguration
                 | Self::Services
                 | Self::Status
                 | Self::Subscribe

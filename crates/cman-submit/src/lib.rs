@@ -7,6 +7,7 @@
 
 use cman_client::{
     Connection, Error, Socket,
+    connection::REPLY_TIMEOUT,
     ipc::{ErrorCode, Event, NetworkPath, event::ConfigEvent, nodes::NodeState},
 };
 use cman_config::{
@@ -150,15 +151,29 @@ impl Cluster {
             }
             Err(error) if error.is_not_running() => (read(&self.file)?, None),
             Err(error) if matches!(error, Error::Forbidden { .. }) || is_unsupported(&error) => {
-                let notice = format!(
-                    "{error}\nSo this is {name}, which may differ from the configuration in force."
-                );
-                (read(&self.file)?, Some(notice))
+                let (bytes, notice) = self.substitute()?;
+                (bytes, Some(format!("{error}\nSo this is {notice}.")))
             }
             Err(error) => return Err(error.into()),
         };
         let config = EditableFile::read(&name, &bytes).map_err(SubmitError::new)?;
         Ok(Present { config, notice })
+    }
+
+    /// What a user gets instead of the configuration in force, and what that is.
+    fn substitute(&self) -> Result<(Vec<u8>, String), SubmitError> {
+        let file = self.file.display();
+        match read(&self.file) {
+            Ok(it) => Ok((it, format!("{file}, which may differ from the configuration in force"))),
+            Err(error) => {
+                let redacted = self.reader().and_then(|mut it| it.redacted_configuration());
+                Ok((redacted.or(Err(error))?, "the configuration without its secrets".to_owned()))
+            }
+        }
+    }
+
+    fn reader(&self) -> Result<Connection, Error> {
+        Connection::open_to_read(&self.run_dir, self.program, REPLY_TIMEOUT)
     }
 
     /// A connection for changes; `None` if no daemon runs here.
@@ -313,14 +328,14 @@ impl Cluster {
     /// The measured paths from this node to the other members; none if no daemon answers here.
     #[must_use]
     pub fn paths(&self) -> Vec<NetworkPath> {
-        let daemon = Connection::open(&self.run_dir, Socket::Public, self.program);
+        let daemon = self.reader();
         daemon.and_then(|mut it| it.network_paths()).map(|it| it.paths).unwrap_or_default()
     }
 
     /// Who is a member now; `None` if no daemon answers here.
     #[must_use]
     pub fn membership(&self) -> Option<Membership> {
-        let mut daemon = Connection::open(&self.run_dir, Socket::Public, self.program).ok()?;
+        let mut daemon = self.reader().ok()?;
         let status = daemon.status().ok()?;
         let nodes = daemon.nodes().ok()?.nodes;
         let members = nodes.iter().filter(|node| node.state == NodeState::Member);

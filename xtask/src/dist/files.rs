@@ -104,6 +104,10 @@ pub(super) fn fill(tree: &Path, layout: &Layout, programs: &Programs) -> Result<
     }
     add_programs(&tree.join("usr/sbin"), programs)?;
     add_texts(tree, layout)?;
+    if FOR_DEBIAN.contains(&layout.format) {
+        // There, only root has `/usr/sbin` in its PATH.
+        symlink("../sbin/cman", tree.join("usr/bin/cman")).context("cannot link cman")?;
+    }
     add_completions(tree, layout, &programs.native_cman)?;
     library::fill(tree, layout, &programs.libraries)?;
     manual::fill(tree, layout)

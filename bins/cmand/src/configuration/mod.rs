@@ -110,6 +110,17 @@ impl Configuration {
         self.state().config()
     }
 
+    /// The file in force without its secrets.
+    pub(crate) async fn redacted(&self) -> Vec<u8> {
+        let content = self.state().content().to_vec();
+        let redacted = in_thread(move || {
+            let file = cman_config::EditableFile::read("", &content).ok()?;
+            let text = cman_config::redact(file.text());
+            Some(file.encode(&text).unwrap_or_else(|_| text.into_bytes()))
+        });
+        redacted.await.unwrap_or_default()
+    }
+
     /// The version in force.
     pub(crate) fn version(&self) -> u64 {
         self.config().config_version

@@ -73,6 +73,10 @@ async fn replies(context: &Context, request: Request) -> Result<Vec<Reply>, Engi
                 Reply::Configuration,
             ));
         }
+        Request::RedactedConfiguration => {
+            let content = context.configuration.redacted().await;
+            return Ok(file_chunks([content.as_slice()], Reply::Configuration));
+        }
         Request::Logs => return Ok(log_chunks(context.log.recent())),
         Request::Recorder => {
             let chunks = engine.request(EngineCommand::ReadRecorder).await?;

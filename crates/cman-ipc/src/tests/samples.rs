@@ -79,6 +79,7 @@ fn requests() -> Vec<Request> {
         Request::Nodes,
         Request::PastEvents,
         Request::Recorder,
+        Request::RedactedConfiguration,
         Request::Status,
         Request::Subscribe,
         Request::Version,
