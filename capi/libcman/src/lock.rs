@@ -63,12 +63,17 @@ fn errno_of(error: &Error) -> Errno {
     }
 }
 
+/// Each lock has a connection, so the limit of connections is that of locks.
+fn errno_of_connecting(error: &Error) -> Errno {
+    if error.is_busy() { Errno::NOLCK } else { error::of_connecting(error) }
+}
+
 impl Request {
     fn send(name: LockName, is_try: bool) -> Result<Self> {
         let (run_dir, program) = (environment::run_dir(), environment::program_name());
         let mut session =
             LockSession::open_within(&run_dir, Socket::Public, &program, GREETING_LIMIT)
-                .map_err(|error| error::of_connecting(&error))?;
+                .map_err(|error| errno_of_connecting(&error))?;
         let note = format!("{program}, process {}", process::id());
         let terms = LockTerms { is_try, note, ..LockTerms::new(name) };
         let id = session.request(terms).map_err(|error| errno_of(&error))?;
@@ -162,5 +167,18 @@ impl Lock {
         while let Ok(Some(change)) = self.request.next(deadline).await
             && change != LockChange::Released
         {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use cman_client::ipc::ErrorReply;
+
+    #[test]
+    fn a_full_daemon_is_not_taken_for_a_dead_one() {
+        let full = ErrorReply { code: ErrorCode::Busy, text: String::new(), advice: String::new() };
+        assert_eq!(errno_of_connecting(&Error::Refused(full)), Errno::NOLCK);
+        assert_eq!(errno_of_connecting(&Error::Stale { socket: "a".into() }), Errno::CONNREFUSED);
     }
 }
