@@ -20,6 +20,7 @@
 //! | [`find`] | elements and attributes by name |
 //! | `path` | names elements in the notation of XPath |
 //! | `compare` | lists the differences between two files |
+//! | `summary` | the same in a few words, for events |
 //! | `corosync` | converts from and to `corosync.conf` |
 //! | `error` | why a change is impossible |
 //!
@@ -52,6 +53,7 @@ mod nodes;
 mod path;
 mod replacement;
 mod services;
+mod summary;
 mod votes;
 mod witness;
 
@@ -73,4 +75,5 @@ pub use nodes::{
 };
 pub use replacement::{changed_settings, succeed};
 pub use services::{NewService, add_service, drain_node, enable_service, remove_service};
+pub use summary::summary;
 pub use witness::{remove_witness, set_witness};

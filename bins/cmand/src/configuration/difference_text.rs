@@ -1,4 +1,4 @@
-//! What is different in two configurations, for the log.
+//! What is different in two configurations, for the log and for events.
 
 use cman_edit::{Difference, EditableFile, for_each_difference};
 
@@ -21,6 +21,13 @@ pub(crate) fn difference_text(old: &[u8], new: &[u8]) -> String {
         listed.push(format!("and {more} more"));
     }
     listed.join("; ")
+}
+
+/// What follows "is in force" in an event; empty if no setting has changed.
+pub(crate) fn summary_text(old: &[u8], new: &[u8]) -> String {
+    let read = |bytes| EditableFile::read("cluster.conf", bytes);
+    let text = read(old).and_then(|old| cman_edit::summary(&old, &read(new)?)).unwrap_or_default();
+    if text.is_empty() { text } else { format!(": {text}") }
 }
 
 fn clause(Difference { path, old, new }: &Difference) -> String {

@@ -19,7 +19,9 @@ pub(crate) use proposal::set_version;
 use crate::{
     client_queue::error_replies::error_reply,
     configuration::{
-        ActiveConfig, ConfigTask, difference_text::difference_text, longest_token::LongestToken,
+        ActiveConfig, ConfigTask,
+        difference_text::{difference_text, summary_text},
+        longest_token::LongestToken,
     },
     context::{Context, StartupInfo},
     engine::{engine_unavailable, peers},
@@ -108,8 +110,11 @@ async fn on_switched(context: &Arc<Context>, id: ConfigId, agreed: bool) {
     }
     context.configuration.own_proposal.on_decision(id, Ok(()));
     context.events.subscribers.publish(Topic::State, &Message::Notice(Notice::Config { version }));
-    let config_event =
-        ConfigEvent { config_version: version, other: None, text: active.text + key };
+    let mut text = format!("{text}{key}");
+    if restart_free {
+        text += &summary_text(earlier_content, context.configuration.state().content());
+    }
+    let config_event = ConfigEvent { config_version: version, other: None, text };
     context.events.publish_now(Event::Config(config_event));
 }
 
