@@ -27,9 +27,10 @@ pub(crate) enum Message {
         input: Input,
     },
     Peers(BTreeMap<LockName, Peers>),
-    /// An operator ends the back-off of a service.
-    Retry {
+    /// What an operator requests for a service.
+    Requested {
         service: String,
+        input: Input,
         reply: Sender<Vec<Line>>,
     },
     /// The check with this number has ended.

@@ -211,8 +211,8 @@ impl Keeper {
                         .handle(clock::now(), Input::Peers(peers.remove(lock).unwrap_or_default()));
                 }
             }
-            Message::Retry { service, reply } => {
-                self.tell_all(|work| (work.name == service).then_some(Input::Retry));
+            Message::Requested { service, input, reply } => {
+                self.tell_all(|work| (work.name == service).then(|| input.clone()));
                 // The command reads the new request after the answer.
                 self.act()?;
                 let _too_late = reply.send(Vec::new());

@@ -12,7 +12,7 @@ use cman_client::{
 };
 use cman_io::{clock, lease_page::LeaseReader, lock::Lock};
 use cman_keeper_core::{
-    Peers,
+    Input, Peers,
     inquiry::{self, Line, Question},
 };
 use cman_types::{Instant, NodeId, holder_state::HolderState, lock::STOP_TIME};
@@ -131,7 +131,12 @@ impl Reader {
         let (reply, lines) = channel();
         match question {
             Question::Describe(unit) => self.units.send(Command::Describe { unit, reply }),
-            Question::Retry(service) => self.outbox.send(Message::Retry { service, reply }),
+            Question::Retry(service) => {
+                self.outbox.send(Message::Requested { service, input: Input::Retry, reply })
+            }
+            Question::Restart(service) => {
+                self.outbox.send(Message::Requested { service, input: Input::Restart, reply })
+            }
         }
         Ok(Answer { session, awaited: Some((lines, clock::now() + inquiry::ANSWER_TIME_MAX)) })
     }

@@ -20,6 +20,8 @@ pub enum Question {
     Describe(String),
     /// The keeper is to end the back-off of the service with this name.
     Retry(String),
+    /// The keeper that runs the service with this name is to stop and start it.
+    Restart(String),
 }
 
 /// One line of an answer.
@@ -33,6 +35,10 @@ pub enum Line {
     Enabled(String),
     /// Something will not work as an operator expects.
     Remark(String),
+    /// A remark that does not apply with fencing or a stop time.
+    NeedsTime(String),
+    /// A remark that does not apply with a check.
+    NeedsCheck(String),
     /// Why the node cannot start the service.
     Obstacle(String),
     /// The answer is complete.
@@ -57,6 +63,7 @@ impl Question {
         match self {
             Self::Describe(unit) => terms(name, 1, unit),
             Self::Retry(service) => terms(name, 2, service),
+            Self::Restart(service) => terms(name, 3, service),
         }
     }
 
@@ -65,6 +72,7 @@ impl Question {
         match terms.rank {
             1 => Some(Self::Describe(terms.note.clone())),
             2 => Some(Self::Retry(terms.note.clone())),
+            3 => Some(Self::Restart(terms.note.clone())),
             _ => None,
         }
     }
@@ -79,6 +87,8 @@ impl Line {
             Self::Enabled(unit) => terms(name, 102, unit),
             Self::Remark(text) => terms(name, 103, text),
             Self::Obstacle(text) => terms(name, 104, text),
+            Self::NeedsTime(text) => terms(name, 105, text),
+            Self::NeedsCheck(text) => terms(name, 106, text),
             Self::Done => terms(name, 199, ""),
         }
     }
@@ -92,6 +102,8 @@ impl Line {
             102 => Some(Self::Enabled(text)),
             103 => Some(Self::Remark(text)),
             104 => Some(Self::Obstacle(text)),
+            105 => Some(Self::NeedsTime(text)),
+            106 => Some(Self::NeedsCheck(text)),
             199 => Some(Self::Done),
             _ => None,
         }
@@ -110,10 +122,19 @@ mod tests {
             assert!(!terms.is_candidate);
             (Question::from_terms(&terms), Line::from_terms(&terms))
         };
-        for question in [Question::Describe, Question::Retry].map(|it| it("a".into())) {
+        for question in
+            [Question::Describe, Question::Retry, Question::Restart].map(|it| it("a".into()))
+        {
             assert_eq!(read(question.to_terms(&name)), (Some(question), None));
         }
-        let lines = [Line::Member, Line::Enabled, Line::Remark, Line::Obstacle];
+        let lines = [
+            Line::Member,
+            Line::Enabled,
+            Line::Remark,
+            Line::Obstacle,
+            Line::NeedsTime,
+            Line::NeedsCheck,
+        ];
         for line in lines.map(|it| it("a".into())).into_iter().chain([Line::Begun, Line::Done]) {
             assert_eq!(read(line.to_terms(&name)), (None, Some(line)));
         }

@@ -31,6 +31,8 @@ pub enum Input {
     Peers(Peers),
     /// An operator ends the back-off.
     Retry,
+    /// An operator restarts the service on its holder.
+    Restart,
     /// Why the address cannot be on this node, if it cannot.
     Network(Option<String>),
     /// The interface of the address has changed, or has lost the address.

@@ -183,6 +183,11 @@ impl Service {
             Input::Merged => self.merged(now),
             Input::Peers(peers) => self.on_peers(now, &peers),
             Input::Retry => self.back_off = BackOff::default(),
+            // KP-18: the next step starts it again, unless a reason against that has appeared.
+            Input::Restart if matches!(self.phase, Phase::Active(_)) => {
+                self.stop(now, "the operator restarts it".to_owned());
+            }
+            Input::Restart => {}
             Input::Network(problem) => {
                 let count = self.network_problem.take().map_or(1, |(_, count)| count + 1);
                 self.network_problem = problem.map(|problem| (problem, count));

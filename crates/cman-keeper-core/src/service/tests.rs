@@ -236,3 +236,16 @@ fn the_configuration_stops_a_holder_only_if_it_must() {
     assert_eq!(bench.sees(down()), [ForgetUnits, Release]);
     assert!(bench.service.has_ended());
 }
+
+/// KP-18
+#[test]
+fn a_restart_keeps_the_lock_and_starts_nothing_without_it() {
+    let mut bench = Bench::running(work(false, true, true), plan());
+    assert_eq!(bench.on(Input::Restart), [stop()]);
+    assert_eq!(bench.sees(down()), [ForgetUnits, StartUnits]);
+    bench.sees(up());
+    bench.on(Input::Restart);
+    bench.on(Input::Lost);
+    assert_eq!(bench.sees(down()), [ForgetUnits, Release, candidate()]);
+    assert_eq!(bench.on(Input::Restart), []);
+}

@@ -4,6 +4,7 @@ use super::{
     definition::{Definition, file_name, has_type, is_within},
     members::Family,
 };
+use crate::inquiry::Line;
 
 /// Programs that let work run in another control group.
 const LAUNCHERS: [&str; 12] = [
@@ -62,44 +63,40 @@ pub(super) fn needed_files(family: &Family) -> Vec<(String, String)> {
     needed
 }
 
-pub(super) fn remarks(family: &Family) -> Vec<String> {
-    let of_members = family.units.values().filter_map(|unit| about_member(family, unit));
-    of_members.chain(family.others.values().filter_map(|it| about_other(family, it))).collect()
+pub(super) fn remarks(family: &Family) -> Vec<Line> {
+    let of_members = family.units.values().flat_map(|unit| about_member(family, unit));
+    let of_others = family.others.values().filter_map(|it| about_other(family, it));
+    of_members.chain(of_others.map(Line::Remark)).collect()
 }
 
-fn about_member(family: &Family, unit: &Definition) -> Option<String> {
+fn about_member(family: &Family, unit: &Definition) -> Vec<Line> {
     let name = &unit.name;
     let commands = unit.start.iter().flat_map(|command| command.commands());
     let mut programs = commands.filter_map(|words| words.first().copied().map(file_name));
     let launcher = programs.find(|program| LAUNCHERS.contains(program));
     let launcher = launcher.or(unit.uses_engine().then_some("docker"));
+    let remark = |text| vec![Line::Remark(format!("{name} {text}"))];
+    let unseen_work = |text: &str| {
+        let time =
+            format!("{name} {text}; it needs fencing, or a --stop-time longer than its stop");
+        let check = format!("{name} stays active when its work ends, which only a --check notices");
+        [Line::NeedsTime(time)].into_iter().chain(unit.remains.then_some(Line::NeedsCheck(check)))
+    };
     if unit.is_engine_client() && unit.stop.is_empty() {
-        return Some(format!(
-            "{name} cannot end its container; give it `docker stop` as ExecStop="
-        ));
-    }
-    if let Some(launcher) = launcher.or(unit.has_session.then_some("PAMName=")) {
-        let check = if unit.remains { ", and only a --check notices its end" } else { "" };
-        return Some(format!(
-            "{name} runs work outside of its control group ({launcher}), which cman cannot kill; \
-             it needs fencing, or a --stop-time longer than its stop{check}"
-        ));
-    }
-    if *name != family.main {
-        None
+        remark("cannot end its container; give it `docker stop` as ExecStop=")
+    } else if let Some(by) = launcher.or(unit.has_session.then_some("PAMName=")) {
+        let text = format!("runs work outside of its control group ({by}), which cman cannot kill");
+        unseen_work(&text).collect()
+    } else if *name != family.main {
+        Vec::new()
     } else if unit.remains && unit.start.iter().all(|command| command.program() == "true") {
-        Some(format!("{name} is only a wrapper: each of its parts moves, and has to run"))
+        remark("is only a wrapper: each of its parts moves, and has to run")
     } else if unit.remains && !unit.is_forking {
-        Some(format!(
-            "{name} stays active when its work ends, which only a --check notices; work outside \
-             of its control group needs fencing, or a --stop-time"
-        ))
+        unseen_work("may run work outside of its control group").collect()
     } else if unit.is_oneshot {
-        Some(format!(
-            "{name} ends by itself, which is a failure; name its timer, or use `cman run`"
-        ))
+        remark("ends by itself, which is a failure; name its timer, or use `cman run`")
     } else {
-        None
+        Vec::new()
     }
 }
 

@@ -67,7 +67,7 @@ pub struct Composition {
     /// The files without which it cannot start, each with the unit that needs it.
     pub needed_files: Vec<(String, String)>,
     /// What will not work as an operator expects, as clauses.
-    pub remarks: Vec<String>,
+    pub remarks: Vec<Line>,
 }
 
 impl Composition {
@@ -122,7 +122,7 @@ impl Composition {
     pub fn describe(&self) -> Vec<Line> {
         let members = || self.members.iter().rev();
         let enabled = members().filter(|it| it.is_enabled).map(|it| Line::Enabled(it.name.clone()));
-        let remarks = self.remarks.iter().cloned().map(Line::Remark);
+        let remarks = self.remarks.iter().cloned();
         members().map(|it| Line::Member(it.name.clone())).chain(enabled).chain(remarks).collect()
     }
 }

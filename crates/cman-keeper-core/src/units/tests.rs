@@ -1,4 +1,5 @@
 use super::*;
+use crate::inquiry::Line;
 use std::convert::Infallible;
 
 /// Units, with the reverse dependencies that systemd adds. It has loaded no timer.
@@ -84,7 +85,9 @@ fn only_the_mounts_that_exist_for_a_service_belong_to_it() {
         "net.mount, Type=gfs2",
     ]);
     assert_eq!(names(&found, |_| true), ["db.service", "a-own.mount", "keys.mount"]);
-    let [mount, helper] = &found.remarks[..] else { panic!("{found:?}") };
+    let [Line::Remark(mount), Line::Remark(helper)] = &found.remarks[..] else {
+        panic!("{found:?}")
+    };
     assert!(
         mount.starts_with("/home is mounted regardless") && helper.contains("PartOf=db.service")
     );
@@ -110,9 +113,10 @@ fn the_wanted_parts_of_a_wrapper_have_to_run() {
     let found =
         read(&[wrapper, "pg@a.service, PartOf=pg.service", "pg@b.service, PartOf=pg.service"]);
     assert_eq!(names(&found, |it| !it.must_stay), ["pg@b.service"]);
-    assert!(found.remarks[0].contains("only a wrapper"));
+    assert!(matches!(&found.remarks[..], [Line::Remark(it)] if it.contains("only a wrapper")));
     let found = read(&["c.service, Start=/usr/bin/docker run c, Stop=docker stop c"]);
-    assert!(found.members[0].is_engine_client && found.remarks[0].contains("(docker)"));
+    assert!(found.members[0].is_engine_client);
+    assert!(matches!(&found.remarks[..], [Line::NeedsTime(it)] if it.contains("(docker)")));
 }
 
 /// KP-14
