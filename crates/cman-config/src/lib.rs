@@ -117,7 +117,9 @@ pub use quorum_options::TieBreaker;
 pub use read_services::node_names;
 pub use redact::redact;
 pub use secrets::has_secrets;
-pub use services::{OTHER_NODES, SERVICE_NAME_MAX, SERVICES_MAX, ServiceCheck, ServiceConfig};
+pub use services::{
+    OTHER_NODES, SERVICE_NAME_MAX, SERVICE_NEEDS, SERVICES_MAX, ServiceCheck, ServiceConfig,
+};
 pub use template::{escape, template};
 pub use text::shown;
 pub use value::{attribute, written_name};

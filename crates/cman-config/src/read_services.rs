@@ -6,7 +6,9 @@ use crate::{
     diagnostic::Findings,
     fencing::Fencing,
     own_units::{is_own_unit, is_refused_in_files},
-    services::{OTHER_NODES, SERVICE_NAME_MAX, SERVICES_MAX, ServiceCheck, ServiceConfig},
+    services::{
+        OTHER_NODES, SERVICE_NAME_MAX, SERVICE_NEEDS, SERVICES_MAX, ServiceCheck, ServiceConfig,
+    },
     suggest::nearest,
     text::shown,
     value::{
@@ -80,16 +82,7 @@ fn service(
         let help = "give it an address, a systemd unit such as nginx.service, or both";
         findings.report(Code::MissingAttribute, tag_span(element), message, help);
     }
-    let needs = [
-        ("interface", "address"),
-        ("fencing", "unit"),
-        ("failback", "nodes"),
-        ("check_interval", "check"),
-        ("check_timeout", "check"),
-        ("check_grace", "check"),
-        ("stop_time", "unit"),
-    ];
-    for (given, needed) in needs.into_iter().filter(|&(given, needed)| has(given) && !has(needed)) {
+    for (given, needed) in SERVICE_NEEDS.into_iter().filter(|it| has(it.0) && !has(it.1)) {
         let message = format!("`{given}` has no effect in a service without `{needed}`");
         findings.report(Code::ServiceOptionUnused, span_of(element, given), message, "remove it");
     }

@@ -11,6 +11,17 @@ pub const SERVICE_NAME_MAX: usize = 64;
 /// The last entry of `nodes` that admits all other nodes.
 pub const OTHER_NODES: &str = "*";
 
+/// Attributes of a service, each with the one without which it has no effect.
+pub const SERVICE_NEEDS: [(&str, &str); 7] = [
+    ("interface", "address"),
+    ("fencing", "unit"),
+    ("failback", "nodes"),
+    ("check_interval", "check"),
+    ("check_timeout", "check"),
+    ("check_grace", "check"),
+    ("stop_time", "unit"),
+];
+
 /// One service. It has an address or a unit, or both.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ServiceConfig {

@@ -40,7 +40,7 @@ pub enum EditError {
         owner: String,
     },
     /// A service has no other node than the one that is to be removed.
-    #[error("the service {0} would have no node left; change its `nodes`, or remove it first")]
+    #[error("the service {0} would have no node left; first run `cman service set {0} --nodes`")]
     LastNodeOfService(String),
     /// All node ids are in use.
     #[error("there is no free node id from {0} on; choose a smaller one")]

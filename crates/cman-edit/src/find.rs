@@ -1,7 +1,8 @@
 //! Elements and attributes by name.
 
+use cman_config::Diagnostic;
 pub(crate) use cman_config::attribute;
-use roxmltree::Node;
+use roxmltree::{Document, Node};
 
 /// The child elements of this name.
 pub fn children<'a, 'input>(
@@ -33,4 +34,19 @@ pub(crate) fn value<'a>(element: Node<'a, '_>, name: &str) -> Option<&'a str> {
 /// The value of this attribute as a number.
 pub(crate) fn number(element: Node<'_, '_>, name: &str) -> Option<u32> {
     value(element, name)?.trim().parse().ok()
+}
+
+/// The names of the element and of its attribute in which a problem begins.
+#[must_use]
+pub fn place_of<'a>(
+    document: &'a Document<'a>,
+    problem: &Diagnostic,
+) -> Option<(&'a str, &'a str)> {
+    let mut lines = document.input_text().split_inclusive('\n');
+    let start: usize = lines.by_ref().take(problem.line.checked_sub(1)?).map(str::len).sum();
+    let at = start + lines.next()?.char_indices().nth(problem.column.checked_sub(1)?)?.0;
+    document.descendants().find_map(|element| {
+        let found = element.attributes().find(|it| it.range().contains(&at))?;
+        Some((element.tag_name().name(), found.name()))
+    })
 }

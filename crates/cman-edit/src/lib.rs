@@ -12,7 +12,7 @@
 //! | `fence_methods` | gives nodes fence methods or the guard, and removes them |
 //! | `witness` | adds and removes the witness |
 //! | `replacement` | a whole file that replaces the present one |
-//! | `services` | adds, switches and removes services, and drains nodes |
+//! | `services` | adds, changes and removes services, and drains nodes |
 //! | `votes` | keeps the expected votes in line with the nodes |
 //! | `draft` | collects the pieces to replace, and raises the version |
 //! | `element` | new elements, and the sections of `corosync.conf` |
@@ -73,7 +73,9 @@ pub use fence_methods::{
 pub use nodes::{
     FenceUse, NewNode, add_node, add_node_ids, keep_removed_ids, remove_node, replace_node,
 };
-pub use replacement::{changed_settings, succeed};
-pub use services::{NewService, add_service, drain_node, enable_service, remove_service};
+pub use replacement::{changed_settings, keep_maintenance, succeed};
+pub use services::{
+    NewService, add_service, change_service, drain_node, enable_service, remove_service,
+};
 pub use summary::summary;
 pub use witness::{remove_witness, set_witness};

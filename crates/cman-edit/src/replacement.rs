@@ -8,7 +8,8 @@ use crate::{
     find,
     nodes::{HIGHEST_ID, highest_id},
 };
-use cman_config::{EditableFile, LEVEL_ATTRIBUTE, mark};
+use cman_config::{EditableFile, LEVEL_ATTRIBUTE, NodeConfig, Parsed, mark};
+use cman_types::NodeId;
 
 /// Attributes that the tools maintain. The author of a file cannot know their present values.
 const MAINTAINED: [&str; 2] = ["/cluster/@config_version", "/cluster/clusternodes/@highest_nodeid"];
@@ -30,6 +31,40 @@ pub fn changed_settings(
     let is_maintained = |path: &str| MAINTAINED.contains(&path) || path == LEVEL && !raises_level;
     changed.retain(|difference| !is_maintained(&difference.path));
     Ok(changed)
+}
+
+/// Lets drained nodes and stopped services stay so, unless `new` has the attribute itself: its
+/// author cannot know of a maintenance. Returns the file, and a sentence for each of them.
+///
+/// # Errors
+/// A file is no XML.
+pub fn keep_maintenance(
+    present: &EditableFile,
+    new: &EditableFile,
+) -> Result<(EditableFile, Vec<String>), EditError> {
+    let Ok(Parsed { config, .. }) = cman_config::parse("", present.bytes()) else {
+        return Ok((new.clone(), Vec::new()));
+    };
+    let document = new.document()?;
+    let (root, mut draft) = (document.root_element(), Draft::new(new));
+    let lacking = |list, entry, attribute| {
+        find::listed(root, list, entry).into_iter().filter(move |&it| !it.has_attribute(attribute))
+    };
+    for element in lacking("clusternodes", "clusternode", "drained") {
+        let node = find::number(element, "nodeid").and_then(|id| config.node(NodeId::new(id)?));
+        if let Some(NodeConfig { name, drained: true, .. }) = node {
+            draft.set(element, "drained", 1);
+            draft.notes.push(format!("{name} stays drained until `cman node resume {name}`."));
+        }
+    }
+    for element in lacking("services", "service", "enabled") {
+        let name = find::value(element, "name").unwrap_or("");
+        if config.services.iter().any(|it| it.name == name && !it.enabled) {
+            draft.set(element, "enabled", 0);
+            draft.notes.push(format!("{name} stays stopped until `cman service start {name}`."));
+        }
+    }
+    Ok((EditableFile::read(new.name(), &draft.content()?)?, draft.notes))
 }
 
 /// Makes `new` the successor of `present`: it gets a higher version, keeps the feature level, and

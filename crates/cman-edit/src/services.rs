@@ -1,4 +1,4 @@
-//! Adds, switches and removes services, and drains nodes.
+//! Adds, changes and removes services, and drains nodes.
 
 use crate::{
     draft::{Draft, Edited},
@@ -6,13 +6,14 @@ use crate::{
     error::EditError,
     find, nodes,
 };
-use cman_config::{EditableFile, node_names, shown};
+use cman_config::{EditableFile, SERVICE_NEEDS, node_names, shown};
 use cman_types::FeatureLevel;
 use roxmltree::Node;
+use std::collections::BTreeSet;
 
 const LIST: &str = "services";
 
-/// A service to add. [`cman_config::parse`] checks the values.
+/// The settings of a service, or those that change. [`cman_config::parse`] checks the values.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct NewService<'a> {
     /// Its name.
@@ -41,6 +42,33 @@ pub struct NewService<'a> {
     pub failback: bool,
 }
 
+impl NewService<'_> {
+    /// The attributes that are given, without the name.
+    pub fn attributes(&self) -> impl Iterator<Item = (&'static str, String)> {
+        let text = |value: Option<&str>| value.map(str::to_owned);
+        let number = |value: Option<u32>| value.map(|it| it.to_string());
+        let all = [
+            ("address", text(self.address)),
+            ("interface", text(self.interface)),
+            ("unit", text(self.unit)),
+            ("nodes", (!self.nodes.is_empty()).then(|| self.nodes.join(","))),
+            ("check", text(self.check)),
+            ("check_interval", number(self.check_interval)),
+            ("check_timeout", number(self.check_timeout)),
+            ("check_grace", number(self.check_grace)),
+            ("fencing", text(self.fencing.map(|is_on| if is_on { "on" } else { "off" }))),
+            ("stop_time", number(self.stop_time)),
+            ("failback", number(self.failback.then_some(1))),
+        ];
+        all.into_iter().filter_map(|(name, value)| Some((name, value?)))
+    }
+
+    fn level(&self) -> FeatureLevel {
+        let has_times = self.check_grace.or(self.stop_time).is_some();
+        if has_times { FeatureLevel::THIRD } else { FeatureLevel::SECOND }
+    }
+}
+
 /// Adds a service.
 ///
 /// # Errors
@@ -52,23 +80,39 @@ pub fn add_service(file: &EditableFile, service: &NewService<'_>) -> Result<Edit
         let (name, file) = (shown(service.name), file.name().to_owned());
         return Err(EditError::Exists { what: "service", name, file });
     }
-    let element = Element::new("service")
-        .with("name", service.name)
-        .with_some("address", service.address)
-        .with_some("interface", service.interface)
-        .with_some("unit", service.unit)
-        .with_some("nodes", (!service.nodes.is_empty()).then(|| service.nodes.join(",")))
-        .with_some("check", service.check)
-        .with_some("check_interval", service.check_interval)
-        .with_some("check_timeout", service.check_timeout)
-        .with_some("check_grace", service.check_grace)
-        .with_some("fencing", service.fencing.map(|is_on| if is_on { "on" } else { "off" }))
-        .with_some("stop_time", service.stop_time)
-        .with_some("failback", service.failback.then_some(1));
+    let named = Element::new("service").with("name", service.name);
+    let element = service.attributes().fold(named, |it, (name, value)| it.with(name, value));
     let mut draft = Draft::new(file);
     draft.insert_into_list(root, LIST, element);
-    let has_times = service.check_grace.or(service.stop_time).is_some();
-    draft.require_level(root, if has_times { FeatureLevel::THIRD } else { FeatureLevel::SECOND });
+    draft.require_level(root, service.level());
+    draft.finish(root)
+}
+
+/// Gives a service these settings, and removes the attributes in `unset` with those that need them.
+/// The others stay.
+///
+/// # Errors
+/// There is no such service.
+pub fn change_service(
+    file: &EditableFile,
+    service: &NewService<'_>,
+    unset: &[&str],
+) -> Result<Edited, EditError> {
+    let document = file.document()?;
+    let root = document.root_element();
+    let element = find_service(file, root, service.name)?;
+    let dependent = SERVICE_NEEDS.iter().filter(|(_, needed)| unset.contains(needed));
+    let mut gone: BTreeSet<_> = dependent.map(|it| it.0).chain(unset.iter().copied()).collect();
+    if service.fencing == Some(true) || gone.contains("fencing") {
+        gone.insert("stop_time");
+    }
+    let mut draft = Draft::new(file);
+    for (name, value) in service.attributes() {
+        gone.remove(name);
+        draft.set(element, name, value);
+    }
+    gone.into_iter().for_each(|name| draft.unset(element, name));
+    draft.require_level(root, service.level());
     draft.finish(root)
 }
 
@@ -204,6 +248,21 @@ mod tests {
         assert!(matches!(add_service(&file(&added.bytes), &again), Err(EditError::Exists { .. })));
         let unknown = remove_service(&file(&added.bytes), "wbe").unwrap_err().to_string();
         assert!(unknown.ends_with("there are web"), "{unknown}");
+    }
+
+    #[test]
+    fn a_change_keeps_the_other_settings_and_removes_dependent_ones() {
+        let web = NewService { name: "web", ..NewService::default() };
+        let change = |old: &Edited, new, unset| change_service(&file(&old.bytes), &new, unset);
+        let old = with_web(&["n2"]);
+        let slow = change(&old, NewService { check_interval: Some(9), ..web }, &[]).unwrap();
+        let mut expected = config(&old).services;
+        expected[0].check.as_mut().unwrap().interval = core::time::Duration::from_secs(9);
+        assert_eq!(config(&slow).services, expected);
+        let plain = change(&slow, NewService { failback: true, ..web }, &["check"]).unwrap();
+        assert!(!file(&plain.bytes).text().contains("check"));
+        assert!(config(&plain).services[0].failback);
+        assert_eq!(change(&plain, web, &["check"]).unwrap().bytes, plain.bytes);
     }
 
     /// CF-10
