@@ -42,6 +42,10 @@ impl Levels {
             LaterSetting { path: "witness", level: FeatureLevel::SECOND },
             LaterSetting { path: "services/service/@check_grace", level: FeatureLevel::THIRD },
             LaterSetting { path: "services/service/@stop_time", level: FeatureLevel::THIRD },
+            LaterSetting {
+                path: "fencedevices/fencedevice/@options_file",
+                level: FeatureLevel::THIRD,
+            },
         ],
     };
 

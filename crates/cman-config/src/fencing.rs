@@ -32,6 +32,10 @@ const HARMLESS: [&str; 11] = [
     "validate-all",
 ];
 
+/// The attribute of a `fencedevice` that names a file with further options. Unlike the
+/// configuration, that file is only on the nodes to which the operator copies it.
+pub const OPTIONS_FILE: &str = "options_file";
+
 /// How the nodes of a cluster are fenced.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Fencing {
@@ -45,6 +49,14 @@ impl Fencing {
     /// Whether each of these nodes has a method that works without quorum.
     pub(crate) fn covers(&self, nodes: &[NodeConfig]) -> bool {
         nodes.iter().all(|node| self.methods(node.id).iter().any(FenceMethod::works_without_quorum))
+    }
+
+    /// Whether a node runs the agents. One that only votes is not meant to have an
+    /// [`OPTIONS_FILE`], and no work waits for a fencing while it is alone.
+    #[must_use]
+    pub fn is_done_by(&self, node: &NodeConfig) -> bool {
+        let mut devices = self.nodes.iter().flat_map(|it| self.devices(it.node));
+        !node.votes_only || devices.all(|device| device.options_file().is_none())
     }
 
     /// The ways to fence this node.
@@ -189,8 +201,15 @@ impl FenceDevice {
     pub fn options(&self) -> impl Iterator<Item = &FenceOption> {
         let own = &self.own.options;
         let is_replaced = |shared: &&FenceOption| own.iter().any(|own| own.name == shared.name);
-        let shared = self.definition.settings.options.iter();
+        let shared = self.definition.settings.options.iter().filter(|it| it.name != OPTIONS_FILE);
         shared.filter(move |shared| !is_replaced(shared)).chain(own)
+    }
+
+    /// The file with further options of the agent.
+    #[must_use]
+    pub fn options_file(&self) -> Option<&str> {
+        let mut shared = self.definition.settings.options.iter();
+        shared.find(|it| it.name == OPTIONS_FILE).map(|it| it.value.as_str())
     }
 
     /// Whether the node cannot go on as before once the agent is done.

@@ -6,7 +6,8 @@ use crate::{
     error::EditError,
     find, nodes,
 };
-use cman_config::{EditableFile, shown};
+use cman_config::{EditableFile, OPTIONS_FILE, shown};
+use cman_types::FeatureLevel;
 use roxmltree::Node;
 
 pub(crate) const LIST: &str = "fencedevices";
@@ -40,8 +41,16 @@ pub fn add_fence_device(
         .with("agent", agent)
         .with_options(options)?;
     let mut draft = Draft::new(file);
+    require_level_of(&mut draft, root, options);
     insert_device(&mut draft, root, element);
     draft.finish(root)
+}
+
+/// Raises the feature level if the options of a device need that.
+pub(crate) fn require_level_of(draft: &mut Draft<'_>, root: Node<'_, '_>, options: &[String]) {
+    if options.iter().any(|it| it.split('=').next() == Some(OPTIONS_FILE)) {
+        draft.require_level(root, FeatureLevel::THIRD);
+    }
 }
 
 /// Adds the element of a device, and with the first one automatic fencing.

@@ -4,7 +4,9 @@ use crate::{
     draft::{Draft, Edited},
     element::Element,
     error::EditError,
-    fence_devices::{AUTOMATIC_FENCING, LIST, insert_device, switch_automatic_on},
+    fence_devices::{
+        AUTOMATIC_FENCING, LIST, insert_device, require_level_of, switch_automatic_on,
+    },
     find, nodes,
 };
 use cman_config::{EditableFile, GUARD_AGENT};
@@ -48,6 +50,7 @@ pub fn add_fence_method(file: &EditableFile, new: &NewMethod<'_>) -> Result<Edit
     let mut draft = Draft::new(file);
     if let Some(agent) = new.agent {
         let device = device_element(new.device, agent).with_options(&of_device)?;
+        require_level_of(&mut draft, root, &of_device);
         match present {
             Some(present) => draft.exchange(present, &device),
             None => insert_device(&mut draft, root, device),
