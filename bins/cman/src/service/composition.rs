@@ -4,7 +4,7 @@ use super::inquiry::Answers;
 use crate::ui::Answer;
 use cman_keeper_core::inquiry::Line;
 use cman_types::NodeId;
-use serde_json::json;
+use serde::Serialize;
 use std::{
     collections::{BTreeMap, BTreeSet},
     process::{Command, Stdio},
@@ -21,6 +21,12 @@ pub(super) fn real_name(unit: &str) -> Option<String> {
     let real = names.next().filter(|name| !name.starts_with('"'))?;
     let is_given = |name: &str| name == unit || name.strip_suffix(".service") == Some(unit);
     names.any(is_given).then(|| real.to_owned())
+}
+
+#[derive(Serialize)]
+struct UnitsJson<'a> {
+    units: Vec<&'a str>,
+    remarks: Vec<String>,
 }
 
 /// The answers of the keepers, by the names of their nodes.
@@ -83,7 +89,7 @@ impl Description {
 
     /// The same for `--json`.
     pub(super) fn add_to(&self, answer: Answer) -> Answer {
-        answer.with_key("units", json!(self.members())).with_key("remarks", json!(self.remarks()))
+        answer.with_fields(UnitsJson { units: self.members(), remarks: self.remarks() })
     }
 
     /// The messages about units that nothing blocks any more.

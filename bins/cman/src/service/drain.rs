@@ -9,7 +9,7 @@ use crate::{
 use cman_cli::Failure;
 use cman_client::{Connection, locks::ListedLock};
 use cman_types::{NodeId, text::one_line};
-use serde_json::Value;
+use serde::Serialize;
 use std::time::Duration;
 
 /// How often the locks are listed while jobs run.
@@ -42,7 +42,13 @@ fn described(locks: &[ListedLock]) -> String {
     locks.iter().map(one).collect::<Vec<_>>().join(", ")
 }
 
-fn names(locks: &[ListedLock]) -> Value {
+#[derive(Serialize)]
+struct LocksJson<'a> {
+    jobs: Vec<&'a str>,
+    locks: Vec<&'a str>,
+}
+
+fn names(locks: &[ListedLock]) -> Vec<&str> {
     locks.iter().map(|it| it.terms.name.as_str()).collect()
 }
 
@@ -68,7 +74,7 @@ impl Services<'_> {
         }
         let drained = format!("{node} runs no service until `cman node resume {node}`.\n");
         answer.text.extend(drained.bytes());
-        Ok(answer.with_key("jobs", names(&jobs)).with_key("locks", names(&others)))
+        Ok(answer.with_fields(LocksJson { jobs: names(&jobs), locks: names(&others) }))
     }
 
     fn wait_for_jobs(

@@ -16,7 +16,12 @@ use cman_overview::{
     services::{ServiceRow, table},
 };
 use cman_types::{NodeId, holder_state::HolderState};
-use serde_json::{Value, json};
+use serde::Serialize;
+
+#[derive(Serialize)]
+struct ServicesJson<'a> {
+    services: &'a [ServiceRow],
+}
 
 /// What the daemon knows about the services.
 #[derive(Debug)]
@@ -80,8 +85,13 @@ impl Snapshot {
     pub(super) fn report(&self, answer: Answer, services: &[&str]) -> Answer {
         let rows: Vec<_> = services.iter().map(|service| self.row(service)).collect();
         let text: String = rows.iter().map(|row| row.sentence() + ".\n").collect();
-        Answer { text: text.into_bytes(), ..answer }.with_key("services", json!(rows))
+        Answer { text: text.into_bytes(), ..answer }.with_fields(ServicesJson { services: &rows })
     }
+}
+
+/// The result of a command that changes no configuration, before [`Snapshot::report`].
+pub(super) fn empty_answer() -> Answer {
+    Answer::new("", ServicesJson { services: &[] })
 }
 
 /// `cman service list`.
@@ -89,7 +99,7 @@ pub(crate) fn list(common: &Common) -> Result<Answer, Failure> {
     let mut daemon = common.connect()?;
     let (nodes, services) = (daemon.nodes()?.nodes, daemon.services()?);
     let rows: Vec<_> = services.iter().map(|it| ServiceRow::new(it, &nodes)).collect();
-    let json: Value = json!({ "services": rows });
+    let json = ServicesJson { services: &rows };
     if rows.is_empty() {
         return Ok(Answer::new("There is no service; `cman service add` adds one.\n", json));
     }

@@ -1,13 +1,15 @@
 //! `cman service move`.
 
-use super::{Goal, Services, inquiry, listing::Snapshot};
+use super::{
+    Goal, Services, inquiry,
+    listing::{Snapshot, empty_answer},
+};
 use crate::{config::explain, ui::Answer};
 use cman_cli::Failure;
 use cman_client::locks::{LockName, MoveTarget};
 use cman_config::{Config, ServiceConfig, shown};
 use cman_keeper_core::inquiry::Question;
 use cman_types::NodeId;
-use serde_json::json;
 
 impl Services<'_> {
     pub(crate) fn move_to(&self, name: &str, node: Option<&str>) -> Result<Answer, Failure> {
@@ -17,7 +19,7 @@ impl Services<'_> {
             return Err(Failure::new(sentence, "`cman service list` shows all services."));
         };
         let target = node.map(|node| explain::node(&config, node)).transpose()?;
-        let (before, answer) = (Snapshot::read(&mut daemon)?, Answer::new("", json!({})));
+        let (before, answer) = (Snapshot::read(&mut daemon)?, empty_answer());
         let Some(holder) = before.status(name).node else {
             let sentence = before.row(name).sentence() + ".";
             return Err(Failure::new(sentence, "Only a service that runs can move."));

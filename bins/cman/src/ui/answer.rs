@@ -30,14 +30,6 @@ impl Answer {
         Self { json: Some(json::value(json)), ..Self::text(text) }
     }
 
-    /// Adds a key to the result for `--json`.
-    pub(crate) fn with_key(mut self, key: &str, value: Value) -> Self {
-        if let Some(json) = &mut self.json {
-            json[key] = value;
-        }
-        self
-    }
-
     /// Makes the exit status the answer to a question: 0 is yes.
     pub(crate) fn with_verdict(self, is_yes: bool) -> Self {
         Self { status: if is_yes { 0 } else { FAILED }, ..self }
