@@ -1,7 +1,7 @@
 //! Changes a configuration: reads it, changes it, checks the result, writes it, and reports.
 
 use crate::{
-    config::{check, explain_distance::warning_of_change, files, options::Files},
+    config::{check, explain_distance::warning_of_change, files, options::Files, wrong_options},
     ui::{Answer, json::Schema},
 };
 use cman_cli::Failure;
@@ -36,7 +36,9 @@ pub(crate) fn run(
 ) -> Result<Answer, Failure> {
     let make = || {
         let old = read(cluster, files)?;
-        finish(cluster, files, &old, &change(&old)?)
+        let edited = change(&old)?;
+        wrong_options::refuse(&old, &edited.bytes)?;
+        finish(cluster, files, &old, &edited)
     };
     cman_submit::repeat_overtaken(make, |failure| failure.is_overtaken)
 }
@@ -83,10 +85,7 @@ pub(crate) fn finish(
     let before = cman_config::parse(old.name(), old.bytes());
     let after = cman_config::parse(old.name(), &edited.bytes);
     if let (Ok(_), Err(problems)) = (&before, &after) {
-        let file = old.name();
-        return Err(Failure::of(format!(
-            "the result could not be used:\n{problems}{file} is as before."
-        )));
+        return Err(wrong_options::unusable(old.name(), problems));
     }
     let new = cman_submit::new_problems(check::problems(&before), check::problems(&after));
     let configs = before.as_ref().ok().zip(after.as_ref().ok());

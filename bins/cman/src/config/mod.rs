@@ -32,3 +32,4 @@ pub(crate) mod options;
 pub(crate) mod query;
 pub(crate) mod show;
 mod survival;
+pub(crate) mod wrong_options;

@@ -1,9 +1,10 @@
-//! What the units of a service are on each node, for the operator who adds or removes it.
+//! What the units of a service are on each node, for the operator who adds, shows or removes it.
 
 use super::inquiry::Answers;
 use crate::ui::Answer;
+use cman_config::ServiceConfig;
 use cman_keeper_core::inquiry::Line;
-use cman_types::NodeId;
+use cman_types::{NodeId, lock::STOP_TIME};
 use serde::Serialize;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,6 +22,15 @@ pub(super) fn real_name(unit: &str) -> Option<String> {
     let real = names.next().filter(|name| !name.starts_with('"'))?;
     let is_given = |name: &str| name == unit || name.strip_suffix(".service") == Some(unit);
     names.any(is_given).then(|| real.to_owned())
+}
+
+/// Whether a line is no advice that the service follows already.
+pub(super) fn applies(line: &Line, service: &ServiceConfig) -> bool {
+    match line {
+        Line::NeedsTime(_) => !service.fencing && service.stop_time <= STOP_TIME,
+        Line::NeedsCheck(_) => service.check.is_none(),
+        _ => true,
+    }
 }
 
 #[derive(Serialize)]
@@ -64,7 +74,10 @@ impl Description {
             Line::Enabled(unit) => {
                 Some(format!("{unit} is enabled, but only cman starts it from now on"))
             }
-            Line::Remark(text) | Line::Obstacle(text) => Some(text.clone()),
+            Line::Remark(text)
+            | Line::NeedsTime(text)
+            | Line::NeedsCheck(text)
+            | Line::Obstacle(text) => Some(text.clone()),
             _ => None,
         };
         self.sentences(|lines| {
@@ -80,8 +93,8 @@ impl Description {
         })
     }
 
-    /// The messages about a new service.
-    pub(super) fn after_adding(&self, service: &str) -> Vec<String> {
+    /// What a service consists of, and the remarks.
+    pub(super) fn overview(&self, service: &str) -> Vec<String> {
         let members = Some(self.members().join(", ")).filter(|list| !list.is_empty());
         let members = members.map(|list| format!("Service {service} consists of {list}."));
         members.into_iter().chain(self.remarks()).collect()
@@ -119,7 +132,7 @@ mod tests {
         let description =
             Description::new(nodes, [(node(1), with_mount), (node(2), common)].into());
         assert_eq!(
-            description.after_adding("db"),
+            description.overview("db"),
             [
                 "Service db consists of srv.mount, db.service.",
                 "On n1, n2: db.service is enabled, but only cman starts it from now on.",
@@ -130,5 +143,20 @@ mod tests {
         let warning =
             "On n1, n2: the next boot starts db.service; `systemctl disable` prevents that.";
         assert_eq!(description.after_removing(), [warning]);
+    }
+
+    #[test]
+    fn advice_that_is_followed_is_left_out() {
+        let advised = |attributes: &str| {
+            let text = format!(
+                "<cluster name='a' config_version='1' feature_level='3'><clusternodes>\
+                 <clusternode name='n1' nodeid='1'/></clusternodes><services>\
+                 <service name='a' unit='a' fencing='off' {attributes}/></services></cluster>"
+            );
+            let service = &cman_config::parse("", text.as_bytes()).unwrap().config.services[0];
+            [Line::NeedsTime, Line::NeedsCheck].map(|line| applies(&line(String::new()), service))
+        };
+        assert_eq!(advised("stop_time='15'"), [false, true]);
+        assert_eq!(advised("check='true'"), [true, false]);
     }
 }

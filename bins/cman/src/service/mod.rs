@@ -7,6 +7,9 @@ mod free_address;
 mod inquiry;
 pub(crate) mod listing;
 mod moving;
+mod restart;
+mod settings;
+mod show;
 mod waiting;
 
 use crate::{
@@ -15,10 +18,11 @@ use crate::{
 };
 use cman_cli::Failure;
 use cman_client::{Connection, ipc::fencing::Standing};
-use cman_config::Config;
-use cman_edit::{EditError, EditableFile, Edited, NewService};
+use cman_config::{Config, ServiceConfig, shown};
+use cman_edit::{EditError, EditableFile, Edited};
 use cman_keeper_core::inquiry::Question;
 use cman_submit::Cluster;
+use cman_types::holder_state::HolderState;
 use composition::Description;
 use listing::Snapshot;
 use std::time::Duration;
@@ -37,25 +41,9 @@ impl<'a> Services<'a> {
         Self { common, cluster, deadline: Deadline::after(Some(timeout)) }
     }
 
-    /// `cman service add`.
-    pub(crate) fn add(&self, service: &NewService<'_>) -> Result<Answer, Failure> {
-        free_address::check(self.daemon()?, service)?;
-        let real_name = service.unit.and_then(composition::real_name);
-        let service = NewService { unit: real_name.as_deref().or(service.unit), ..*service };
-        let answer = self.change(|file| cman_edit::add_service(file, &service))?;
-        let description = self.describe(&self.configuration()?, service.name)?;
-        self.tell(description.after_adding(service.name));
-        self.conclude(description.add_to(answer), &[service.name], Goal::Runs)
-    }
-
     /// `cman service start`.
     pub(crate) fn start(&self, name: &str) -> Result<Answer, Failure> {
-        if let Some(mut daemon) = self.daemon()? {
-            let now = Snapshot::read(&mut daemon)?;
-            let declining = now.requests(name).filter(|it| !it.terms.is_candidate);
-            let nodes: Vec<_> = declining.map(|request| request.node).collect();
-            inquiry::ask(self.common, &nodes, &Question::Retry(name.to_owned()))?;
-        }
+        self.end_back_off(name)?;
         let answer = self.change(|file| cman_edit::enable_service(file, name, true))?;
         self.conclude(answer, &[name], Goal::Runs)
     }
@@ -74,6 +62,17 @@ impl<'a> Services<'a> {
         Ok(answer)
     }
 
+    /// Lets each node that has given up on a service try it again. After the answers, the states
+    /// of those nodes are no longer about their earlier attempts.
+    fn end_back_off(&self, name: &str) -> Result<(), Failure> {
+        let Some(mut daemon) = self.daemon()? else { return Ok(()) };
+        let now = Snapshot::read(&mut daemon)?;
+        let is_troubled = now.holder_state(name).is_some_and(|it| it != HolderState::Running);
+        let failing = now.requests(name).filter(|it| is_troubled || !it.terms.is_candidate);
+        let nodes: Vec<_> = failing.map(|request| request.node).collect();
+        inquiry::ask(self.common, &nodes, &Question::Retry(name.to_owned())).map(drop)
+    }
+
     /// Asks the nodes of a service about its unit.
     fn describe(&self, config: &Config, name: &str) -> Result<Description, Failure> {
         let service = config.services.iter().find(|it| it.name == name);
@@ -84,7 +83,8 @@ impl<'a> Services<'a> {
         let now = Snapshot::read(&mut daemon)?;
         let nodes = || config.nodes.iter().filter(|node| service.rank(node).is_some());
         let members: Vec<_> = nodes().map(|node| node.id).filter(|id| now.is_member(*id)).collect();
-        let answers = inquiry::ask(self.common, &members, &Question::Describe(unit))?;
+        let mut answers = inquiry::ask(self.common, &members, &Question::Describe(unit))?;
+        answers.values_mut().for_each(|lines| lines.retain(|it| composition::applies(it, service)));
         Ok(Description::new(nodes().map(|node| (node.id, node.name.clone())).collect(), answers))
     }
 
@@ -142,4 +142,11 @@ impl<'a> Services<'a> {
         let Some(mut daemon) = self.daemon()? else { return Ok(answer) };
         Ok(self.wait(&mut daemon, names, goal)?.report(answer, names))
     }
+}
+
+fn find<'c>(config: &'c Config, name: &str) -> Result<&'c ServiceConfig, Failure> {
+    config.services.iter().find(|service| service.name == name).ok_or_else(|| {
+        let sentence = format!("There is no service {}.", shown(name));
+        Failure::new(sentence, "`cman service list` shows all services.")
+    })
 }

@@ -1,23 +1,20 @@
 //! `cman service move`.
 
 use super::{
-    Goal, Services, inquiry,
+    Goal, Services, find, inquiry,
     listing::{Snapshot, empty_answer},
 };
 use crate::{config::explain, ui::Answer};
 use cman_cli::Failure;
 use cman_client::locks::{LockName, MoveTarget};
-use cman_config::{Config, ServiceConfig, shown};
+use cman_config::{Config, ServiceConfig};
 use cman_keeper_core::inquiry::Question;
 use cman_types::NodeId;
 
 impl Services<'_> {
     pub(crate) fn move_to(&self, name: &str, node: Option<&str>) -> Result<Answer, Failure> {
         let (mut daemon, config) = (self.common.connect_admin()?, self.configuration()?);
-        let Some(service) = config.services.iter().find(|service| service.name == name) else {
-            let sentence = format!("There is no service {}.", shown(name));
-            return Err(Failure::new(sentence, "`cman service list` shows all services."));
-        };
+        let service = find(&config, name)?;
         let target = node.map(|node| explain::node(&config, node)).transpose()?;
         let (before, answer) = (Snapshot::read(&mut daemon)?, empty_answer());
         let Some(holder) = before.status(name).node else {

@@ -3,7 +3,7 @@
 use super::{cli::Global, node::configured_name};
 use crate::{
     service::{Services, listing},
-    ui::duration,
+    ui::{Answer, duration},
 };
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use cman_cli::Failure;
@@ -16,10 +16,21 @@ pub(super) enum ServiceVerb {
     /// Show where each service runs, or why it runs nowhere
     #[command(alias = "status")]
     List,
+    /// Show the state and the settings of a service
+    Show {
+        /// The name of the service
+        name: String,
+    },
     /// Keep an address, a systemd unit or both on one node
     #[command(after_help = "Examples:\n  cman service add ip --address 192.0.2.10\n  \
                             cman service add web --address 192.0.2.10 --unit nginx --nodes n1,n2")]
     Add(Box<Add>),
+    /// Change settings of a service, and keep its others
+    #[command(after_help = "Examples:\n  cman service set web --nodes n2,n1 --failback\n  \
+                            cman service set web --unset check")]
+    Set(Box<Set>),
+    /// Stop a service, and start it again on the same node
+    Restart(Named),
     /// Stop a service, and start it on another node
     #[command(after_help = "Example:\n  cman service move web n2")]
     Move {
@@ -54,11 +65,45 @@ pub(super) struct Patience {
 #[derive(Args, Debug)]
 #[command(group = ArgGroup::new("work").args(["address", "unit"]).required(true).multiple(true))]
 pub(super) struct Add {
+    #[command(flatten)]
+    settings: Settings,
+    #[command(flatten)]
+    service: Named,
+}
+
+/// What `--unset` accepts: the options of [`Settings`].
+const OPTIONS: [&str; 11] = [
+    "address",
+    "interface",
+    "unit",
+    "nodes",
+    "failback",
+    "check",
+    "check-interval",
+    "check-timeout",
+    "check-grace",
+    "fencing",
+    "stop-time",
+];
+
+#[derive(Args, Debug)]
+pub(super) struct Set {
+    #[command(flatten)]
+    settings: Settings,
+    /// Remove these settings, or return them to their defaults
+    #[arg(long, value_name = "OPTION,...", value_delimiter = ',', value_parser = OPTIONS)]
+    unset: Vec<String>,
+    #[command(flatten)]
+    service: Named,
+}
+
+#[derive(Args, Debug)]
+struct Settings {
     /// An IPv4 or IPv6 address that moves with the service
     #[arg(long)]
     address: Option<String>,
     /// The interface for the address; by default the one in its subnet
-    #[arg(long, value_name = "NAME", requires = "address")]
+    #[arg(long, value_name = "NAME")]
     interface: Option<String>,
     /// A systemd unit that runs on one node
     #[arg(long)]
@@ -67,28 +112,26 @@ pub(super) struct Add {
     #[arg(long, value_name = "NODE,...", value_delimiter = ',')]
     nodes: Vec<String>,
     /// Return to a better node when that has been ready for a minute
-    #[arg(long, requires = "nodes")]
+    #[arg(long)]
     failback: bool,
     /// A command line for the shell; after three failures in a row the service moves
     #[arg(long, value_name = "COMMAND")]
     check: Option<String>,
     /// The time between two checks; by default 2s
-    #[arg(long, value_name = "TIME", value_parser = duration::seconds, requires = "check")]
+    #[arg(long, value_name = "TIME", value_parser = duration::seconds)]
     check_interval: Option<u32>,
     /// The time that a check may take; by default 5s
-    #[arg(long, value_name = "TIME", value_parser = duration::seconds, requires = "check")]
+    #[arg(long, value_name = "TIME", value_parser = duration::seconds)]
     check_timeout: Option<u32>,
     /// The time after a start in which failed checks do not count; by default 30s with a unit
-    #[arg(long, value_name = "TIME", value_parser = duration::seconds, requires = "check")]
+    #[arg(long, value_name = "TIME", value_parser = duration::seconds)]
     check_grace: Option<u32>,
     /// Whether the unit waits until a lost node is fenced; by default on
-    #[arg(long, requires = "unit")]
+    #[arg(long)]
     fencing: Option<Switch>,
     /// With `--fencing off`: the time that the unit of a lost node has to stop; by default 2s
-    #[arg(long, value_name = "TIME", value_parser = duration::seconds, requires = "unit")]
+    #[arg(long, value_name = "TIME", value_parser = duration::seconds)]
     stop_time: Option<u32>,
-    #[command(flatten)]
-    service: Named,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
@@ -107,7 +150,12 @@ impl ServiceVerb {
     pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
         let answer = match self {
             Self::List => listing::list(&global.common),
-            Self::Add(add) => return add.run(global),
+            Self::Show { name } => {
+                Services::new(&global.common, global.cluster(), Duration::ZERO).show(&name)
+            }
+            Self::Add(add) => add.run(global),
+            Self::Set(set) => set.run(global),
+            Self::Restart(Named { name, patience }) => patience.services(global).restart(&name),
             Self::Move { service: Named { name, patience }, node } => {
                 patience.services(global).move_to(&name, node.as_deref())
             }
@@ -135,24 +183,37 @@ fn must_stop_first(global: &Global, name: &str) -> bool {
 }
 
 impl Add {
-    fn run(self, global: &Global) -> Result<(), Failure> {
-        // The setting would raise the feature level for nothing, and that never falls.
-        if self.stop_time.is_some() && self.fencing != Some(Switch::Off) {
-            return Err(Failure::new(
-                "`--stop-time` has no effect in a service whose successor waits for fencing.",
-                "Leave it out; or, if the unit writes no shared data, add `--fencing off`.",
-            ));
+    fn run(mut self, global: &Global) -> Result<Answer, Failure> {
+        let Named { name, patience } = &self.service;
+        patience.services(global).add(&self.settings.resolve(name, global))
+    }
+}
+
+impl Set {
+    fn run(mut self, global: &Global) -> Result<Answer, Failure> {
+        let Named { name, patience } = &self.service;
+        let given = self.settings.resolve(name, global);
+        if given.attributes().next().is_none() && self.unset.is_empty() {
+            return Err(Failure::new("No setting is given.", "See `cman help service set`."));
         }
-        // The check of the configuration explains a name that is none.
+        let attribute = |option: &String| option.to_lowercase().replace('-', "_");
+        let unset: Vec<_> = self.unset.iter().map(attribute).collect();
+        patience.services(global).set(&given, &unset.iter().map(String::as_str).collect::<Vec<_>>())
+    }
+}
+
+impl Settings {
+    /// Replaces ids of nodes by their names. The check of the configuration explains other words.
+    fn resolve<'a>(&'a mut self, name: &'a str, global: &Global) -> NewService<'a> {
         let cluster = global.cluster();
-        let name = |node: String| configured_name(&cluster, &node).unwrap_or(node);
-        let nodes: Vec<_> = self.nodes.into_iter().map(name).collect();
-        let service = NewService {
-            name: &self.service.name,
+        let configured = |node: String| configured_name(&cluster, &node).unwrap_or(node);
+        self.nodes = self.nodes.drain(..).map(configured).collect();
+        NewService {
+            name,
             address: self.address.as_deref(),
             interface: self.interface.as_deref(),
             unit: self.unit.as_deref(),
-            nodes: &nodes,
+            nodes: &self.nodes,
             check: self.check.as_deref(),
             check_interval: self.check_interval,
             check_timeout: self.check_timeout,
@@ -160,7 +221,6 @@ impl Add {
             stop_time: self.stop_time,
             fencing: self.fencing.map(|switch| switch == Switch::On),
             failback: self.failback,
-        };
-        global.print(self.service.patience.services(global).add(&service)?)
+        }
     }
 }

@@ -13,6 +13,8 @@ mod replies;
 #[cfg(test)]
 mod running;
 #[cfg(test)]
+mod services;
+#[cfg(test)]
 #[expect(dead_code, reason = "the tests of `cman_tool` use the rest")]
 #[path = "../cman_tool/support.rs"]
 mod support;

@@ -1,5 +1,6 @@
 //! Services with an address, kept by real keepers. Units need systemd: see the tests on machines.
 
+mod changes;
 mod display;
 
 use anyhow::{Context, Result, ensure};

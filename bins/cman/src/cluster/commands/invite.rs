@@ -173,6 +173,7 @@ fn add(common: &Common, args: &Invite) -> Result<NumberedNode, Failure> {
 
 /// Adds the node to the configuration of the cluster.
 fn submit(cluster: &Cluster, old: &EditableFile, edited: &Edited) -> Result<(), Failure> {
+    crate::config::wrong_options::refuse(old, &edited.bytes)?;
     let submitted = cluster.submit(Some(old.bytes()), &edited.bytes)?;
     edited.notes.iter().chain(&submitted.messages).for_each(|text| output::message(text));
     let parse = |bytes| cman_config::parse(old.name(), bytes);

@@ -67,7 +67,7 @@ const PROGRAMS: [Program; 6] = [
         service: "stack",
         unit: "stack",
         options: "--fencing off --stop-time 15 --check 'pgrep -x -r D,R,S stack'",
-        remarks: &["consists of stack.service.", "outside of its control group"],
+        remarks: &["consists of stack.service."],
         traces: &["stack"],
         write: "writes stack",
     },

@@ -1,0 +1,53 @@
+//! Problems of a configuration that a command has made. The operator has written options, not XML.
+
+use super::check::problem_text;
+use cman_cli::Failure;
+use cman_config::{Diagnostics, Severity};
+use cman_edit::{EditableFile, find::place_of};
+
+/// Refuses a change that makes a usable configuration unusable.
+pub(crate) fn refuse(old: &EditableFile, new: &[u8]) -> Result<(), Failure> {
+    let file = old.name();
+    match cman_config::parse(file, new) {
+        Err(problems) if cman_config::parse(file, old.bytes()).is_ok() => {
+            let in_file = unusable(file, &problems);
+            Err(unusable(file, &text(new, &problems)).with_classic_advice(in_file.advice))
+        }
+        _ => Ok(()),
+    }
+}
+
+pub(super) fn unusable(file: &str, problems: &dyn std::fmt::Display) -> Failure {
+    Failure::of(format!("the result could not be used:\n{problems}{file} is as before."))
+}
+
+/// The errors of this content, each after the option that has caused it.
+pub(super) fn text(content: &[u8], problems: &Diagnostics) -> String {
+    let file = EditableFile::read("", content).ok();
+    let document = file.as_ref().and_then(|file| file.document().ok());
+    let errors = problems.iter().filter(|problem| problem.severity == Severity::Error);
+    let line = |problem| {
+        let option = document.as_ref().and_then(|it| option_of(place_of(it, problem)?));
+        option.map(|it| it + ": ").unwrap_or_default() + &problem_text(problem) + "\n"
+    };
+    errors.map(line).collect()
+}
+
+/// The option that sets an attribute of an element.
+fn option_of(place: (&str, &str)) -> Option<String> {
+    let option = match place {
+        ("service", attribute) if attribute != "name" => &service_option(attribute),
+        ("clusternode", "nodeid") => "--id",
+        ("clusternode", "votes") => "--votes",
+        ("altname", "name") => "--altname",
+        ("guard", "watchdog") => "--device",
+        ("guard", "timeout") => "--watchdog-timeout",
+        ("guard", "stop_time") => "--stop-time",
+        _ => return None,
+    };
+    Some(option.to_owned())
+}
+
+pub(crate) fn service_option(attribute: &str) -> String {
+    format!("--{}", attribute.replace('_', "-"))
+}

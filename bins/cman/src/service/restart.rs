@@ -1,0 +1,29 @@
+//! `cman service restart` (KP-18).
+
+use super::{
+    Goal, Services, find, inquiry,
+    listing::{Snapshot, empty_answer},
+};
+use crate::ui::Answer;
+use cman_cli::Failure;
+use cman_keeper_core::inquiry::Question;
+
+impl Services<'_> {
+    pub(crate) fn restart(&self, name: &str) -> Result<Answer, Failure> {
+        let (mut daemon, config) = (self.common.connect_admin()?, self.configuration()?);
+        let (service, before) = (find(&config, name)?, Snapshot::read(&mut daemon)?);
+        // A script that reloads a certificate must not end a maintenance.
+        let Some(holder) = before.status(name).node.filter(|_| service.enabled) else {
+            let advice = "Only a service that runs restarts: see `cman service start`.";
+            return Err(Failure::new(before.row(name).sentence() + ".", advice));
+        };
+        if inquiry::ask(self.common, &[holder], &Question::Restart(name.to_owned()))?.is_empty() {
+            let node = before.name(holder);
+            return Err(Failure::new(
+                format!("The keeper on {node} has not answered; one of release 0.3.0 never does."),
+                format!("Run `cman service stop {name}` and `cman service start {name}`."),
+            ));
+        }
+        self.conclude(empty_answer(), &[name], Goal::Runs)
+    }
+}

@@ -1,0 +1,44 @@
+//! `cman service set`, `restart` and `show`.
+
+use super::{SOON, Site, V4, V6};
+use anyhow::{Result, ensure};
+use cman_e2e::attempt::expect_words;
+use serde_json::Value;
+
+/// KP-11, KP-18
+#[test]
+fn a_service_restarts_only_for_the_settings_that_need_it() -> Result<()> {
+    let site = Site::with_web(V4)?;
+    let starts = || site.cluster.nodes().map(|it| it.log().matches("web: starts").count());
+    let set = site.done(3, "service set web --nodes N2,n1 --check true --check-interval 1m")?;
+    expect_words(&set, &["running on n1"])?;
+    ensure!(starts().eq([1, 0, 0]));
+    expect_words(&site.done(3, "service restart web")?, &["running on n1"])?;
+    site.cluster.wait_until("the second start is logged", SOON, |_| Ok(starts().eq([2, 0, 0])))?;
+    ensure!(site.has(1, V4)?);
+    expect_words(&site.done(3, "service show web")?, &["n2,n1", "60s", "Ready for it: n2."])?;
+
+    expect_words(&site.done(1, "service set web --nodes n3")?, &["running on n3"])?;
+    site.done(1, &format!("service set web --address {V6} --unset check"))?;
+    ensure!(site.has(3, V6)? && !site.has(3, V4)?);
+    let shown: Value = serde_json::from_str(&site.done(2, "service show web --json")?)?;
+    ensure!(shown["settings"]["address"] == V6 && shown["settings"]["check"].is_null(), "{shown}");
+
+    site.done(1, "service stop web")?;
+    expect_words(&site.done(1, "service set web --unset nodes")?, &["is stopped"])?;
+    expect_words(&site.cman(1, "service restart web", 1)?, &["is stopped"])?;
+    expect_words(&site.done(1, "log")?, &["in force: service web is changed (nodes)"])
+}
+
+#[test]
+fn a_failing_check_is_corrected_and_its_password_is_in_no_log() -> Result<()> {
+    let site = Site::new()?;
+    let check = "PGPASSWORD=hush;echo~denied:~$PGPASSWORD~>&2;false --check-interval 1";
+    let added =
+        site.cman(1, &format!("service add web --address {V4} --nodes n1 --check {check}"), 1)?;
+    expect_words(&site.done(2, "service set web --check true")?, &["running on n1."])?;
+    let logs: String = site.cluster.nodes().map(|node| node.log()).collect();
+    ensure!(logs.matches("web: the check wrote: denied: ***").count() == 1, "{logs}");
+    ensure!(![logs, added, site.done(1, "log")?].concat().contains("hush"));
+    Ok(())
+}
