@@ -1,6 +1,6 @@
 //! `cman config apply`: a file that states how the configuration should be.
 
-use super::{change, compare, explain_distance::warning_of_change, options::Files};
+use super::{change, check, compare, explain_distance::warning_of_change, options::Files};
 use crate::ui::{Answer, json::Schema};
 use cman_cli::Failure;
 use cman_config::Parsed;
@@ -30,6 +30,7 @@ pub(crate) fn run(
             Err(_) if !cluster.file().exists() => return first(cluster, new, is_dry_run),
             present => present?.config,
         };
+        let (new, kept) = &cman_edit::keep_maintenance(&present, new)?;
         let differences = cman_edit::changed_settings(&present, new)?;
         let successor = cman_edit::succeed(&present, new)?;
         let after = cman_config::parse(new.name(), &successor.bytes)?;
@@ -42,16 +43,33 @@ pub(crate) fn run(
             let messages = warning.into_iter().collect();
             Answer { messages, ..Answer::new("", Planned { schema: Schema, changed: true }) }
         } else {
-            let dangers = before.map(|before| dangers(&before, &after)).unwrap_or_default();
-            if !dangers.is_empty() {
-                confirm(&dangers.join(" "))?;
-            }
+            confirm_dangers(present.bytes(), &successor.bytes, &confirm)?;
             change::finish(cluster, &Files::default(), &present, &successor)?
         };
+        answer.messages.extend_from_slice(kept);
         answer.text = differences.iter().map(compare::line).collect::<String>().into_bytes();
         Ok(answer.with_fields(compare::as_json(&differences)))
     };
     cman_submit::repeat_overtaken(apply, |failure: &Failure| failure.is_overtaken)
+}
+
+/// Asks before a file that an operator has written takes something away.
+pub(super) fn confirm_dangers(
+    old: &[u8],
+    new: &[u8],
+    confirm: impl Fn(&str) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let [Ok(before), Ok(after)] = [old, new].map(|it| cman_config::parse("", it)) else {
+        return Ok(());
+    };
+    let dangers = dangers(&before, &after);
+    if dangers.is_empty() {
+        return Ok(());
+    }
+    // A warning may be the cause, such as that of a second list, which does not count.
+    let warnings = cman_submit::new_problems(&before.warnings, &after.warnings);
+    let warnings = warnings.into_iter().map(check::problem_text);
+    confirm(&warnings.chain([dangers.join(" ")]).collect::<Vec<_>>().join("\n"))
 }
 
 /// What a file takes away that an older copy may merely lack, one sentence each.

@@ -1,7 +1,7 @@
 //! `ccs_tool edit` and `ccs_tool update`: a configuration that an operator wrote.
 
 use crate::{
-    config::{change, files, options::Files},
+    config::{apply::confirm_dangers, change, files, options::Files},
     ui::{Answer, json::Schema},
 };
 use cman_cli::Failure;
@@ -15,11 +15,16 @@ use std::{env, fs, path::Path, process::Command};
 const EDITOR: &str = "vi";
 
 /// Lets the operator change the configuration in an editor. The text has the next version already.
+/// `confirm` decides whether a dangerous change may be made.
 ///
 /// # Errors
 /// The editor fails, or the result cannot be used. Then the configuration is as before, and the
 /// text of the operator is kept.
-pub(crate) fn edit(cluster: &Cluster, files: &Files) -> Result<Answer, Failure> {
+pub(crate) fn edit(
+    cluster: &Cluster,
+    files: &Files,
+    confirm: impl Fn(&str) -> Result<(), Failure>,
+) -> Result<Answer, Failure> {
     let old = change::read(cluster, files)?;
     // The operator may want to correct a file that is no XML.
     let raised = cman_edit::raise_version(&old).map(|edited| edited.bytes);
@@ -40,6 +45,7 @@ pub(crate) fn edit(cluster: &Cluster, files: &Files) -> Result<Answer, Failure> 
         if config_version > 0 && bytes != old.bytes() {
             check_version(&new, config_version, version_of(old.bytes()))?;
         }
+        confirm_dangers(old.bytes(), &bytes, confirm)?;
         let edited = Edited { bytes, config_version, nodes: Vec::new(), notes: Vec::new() };
         change::finish(cluster, files, &old, &edited)
     });

@@ -89,7 +89,7 @@ impl ConfigVerb {
         let answer = match self {
             Self::Show => show::run(cluster)?,
             Self::Get { expressions } => query::run(cluster, None, &expressions)?,
-            Self::Edit => edit::edit(cluster, &Files::default())?,
+            Self::Edit => edit::edit(cluster, &Files::default(), |it| global.confirm(it))?,
             Self::Apply { file, dry_run } => {
                 let new = files::editable(&file)?;
                 apply::run(cluster, &new, dry_run, |danger| global.confirm(danger))?

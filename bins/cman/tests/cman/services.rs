@@ -30,3 +30,40 @@ fn a_wrong_option_is_named_without_xml() {
         assert_eq!(machine.config(), before, "{line}");
     }
 }
+
+#[test]
+fn a_file_ends_a_maintenance_only_if_it_says_so() {
+    let machine = machine();
+    let plain = machine.config();
+    let with = |node: &str, service: &str| {
+        plain
+            .replace("\"n2\"", &format!("\"n2\" {node}"))
+            .replace("address=", &format!("{service} address="))
+    };
+    machine.write("cluster.conf", &with("drained='1'", "enabled='0'"));
+    let apply = |text: &str| {
+        machine.write("wanted", text);
+        machine.cman("config apply wanted")
+    };
+    let same = apply(&plain).err;
+    assert!(same.contains("Nothing was changed") && same.contains("n2 stays drained"), "{same}");
+    let other = apply(&with("", "check='mysql -phush'")).out;
+    assert_eq!(other, "+ /cluster/services/service[@name=\"web\"]/@check \"***\"\n");
+    assert!(machine.config().contains("enabled=\"0\""));
+    assert!(apply(&with("drained='0'", "")).out.contains("@drained \"1\" -> \"0\""));
+}
+
+#[test]
+fn an_edit_that_hides_a_service_needs_a_yes() {
+    let machine = machine();
+    let before = machine.config();
+    let edit = |line| {
+        let mut command = machine.cman_command(line);
+        command.env("VISUAL", "sed -i 's|<services>|<services/>&|'");
+        command.env("TMPDIR", machine.dir.path()).output().unwrap()
+    };
+    let refused = String::from_utf8(edit("config edit").stderr).unwrap();
+    assert!(refused.contains("stops these services: web") && refused.contains("Your text is in"));
+    assert_eq!(machine.config(), before);
+    assert!(edit("config edit --yes").status.success());
+}

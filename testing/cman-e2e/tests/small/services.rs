@@ -155,7 +155,7 @@ fn the_commands_wait_for_their_result() -> Result<()> {
 
     let edit = |script: &str| {
         let mut cman = site.cluster.node(1)?.cman_command();
-        cman.env("EDITOR", format!("sed -i {script}")).args(["config", "edit"]);
+        cman.env("EDITOR", format!("sed -i {script}")).args(["config", "edit", "--yes"]);
         anyhow::Ok(printed(&bounded(&mut cman, SOON)?))
     };
     expect_words(&edit("s/web/www/")?, &["from the service web to www"])?;

@@ -12,7 +12,7 @@ fn no_service_is_added_while_a_removed_one_has_not_stopped() -> Result<()> {
     // The lock outlives the keeper until the kernel has removed the address.
     site.keepers.remove(0);
     let mut cman = site.cluster.node(2)?.cman_command();
-    cman.env("EDITOR", "sed -i /\"web\"/d").args(["config", "edit"]);
+    cman.env("EDITOR", "sed -i /\"web\"/d").args(["config", "edit", "--yes"]);
     bounded(&mut cman, SOON)?;
     let mut cman = site.cluster.node(2)?.cman_command();
     let added = bounded(cman.args(["service", "add", "www", "--address", V4]), SOON)?;
