@@ -83,7 +83,7 @@ impl Victim {
     fn find(mut daemon: Connection, options: &Options) -> Result<Self, Failure> {
         let (name, nodes) = (options.node()?, daemon.nodes()?.nodes);
         let by_id = || nodes.iter().find(|node| node.id.get().to_string() == name);
-        let node = nodes.iter().find(|node| node.name == name).or_else(by_id);
+        let node = nodes.iter().find(|node| node.name.eq_ignore_ascii_case(name)).or_else(by_id);
         let node =
             node.ok_or_else(|| Failure::of(format!("there is no node {}", name.escape_debug())))?;
         let timeout = Duration::from_secs(options.timeout.unwrap_or(METADATA.timeout_seconds));

@@ -9,12 +9,17 @@ use std::ffi::OsString;
 /// # Errors
 /// The options are invalid, or the user requests help: see [`usage`].
 pub fn read<T: Parser>(args: &[OsString]) -> Result<T, clap::Error> {
-    let command = without_empty_variables(T::command());
+    let command = tolerant(T::command());
     T::from_arg_matches(&command.try_get_matches_from(args)?)
 }
 
-fn without_empty_variables(command: Command) -> Command {
-    command.mut_args(unless_empty).mut_subcommands(without_empty_variables)
+/// Words from a list of choices may have any case, as in the configuration.
+fn tolerant(command: Command) -> Command {
+    let any_case = |arg: Arg| {
+        let has_value = arg.get_action().takes_values();
+        arg.ignore_case(has_value)
+    };
+    command.mut_args(unless_empty).mut_args(any_case).mut_subcommands(tolerant)
 }
 
 /// An empty variable of the environment counts as none: scripts set all of them.

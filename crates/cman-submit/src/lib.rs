@@ -311,7 +311,9 @@ impl Cluster {
         let Some(mut daemon) = self.daemon()? else { return Ok(()) };
         let (status, nodes) = (daemon.status()?, daemon.nodes()?);
         let mut members = nodes.nodes.iter().filter(|node| node.state == NodeState::Member);
-        let Some(node) = members.find(|node| node.name == name) else { return Ok(()) };
+        let Some(node) = members.find(|node| node.name.eq_ignore_ascii_case(name)) else {
+            return Ok(());
+        };
         if node.id == status.node {
             return Err(SubmitError::new(format!("{name} is this node: use another member")));
         }

@@ -67,3 +67,13 @@ fn an_edit_that_hides_a_service_needs_a_yes() {
     assert_eq!(machine.config(), before);
     assert!(edit("config edit --yes").status.success());
 }
+
+#[test]
+fn choices_and_nodes_have_any_case() {
+    let machine = machine();
+    let ran = machine.cman("service set web --unit cman-test --fencing OFF --unset ADDRESS");
+    assert!(ran.code == Some(0) && !machine.config().contains("address"), "{}", ran.err);
+    let mut machine = Machine::new();
+    machine.start_daemon(crate::replies::daemon(crate::replies::healthy()));
+    assert_eq!(machine.cman("why N2").done(), machine.cman("why n2").done());
+}

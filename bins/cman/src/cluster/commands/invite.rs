@@ -127,7 +127,10 @@ fn present_configuration(common: &Common, name: &str) -> Result<(Cluster, Editab
 /// The other nodes find the new one by this name.
 fn warn_if_unresolved(old: &EditableFile, name: &str) {
     let nodes = cman_config::parse("", old.bytes()).map(|it| it.config.nodes).unwrap_or_default();
-    let host = nodes.iter().find(|node| node.name == name).map_or(name, |node| node.host());
+    let host = nodes
+        .iter()
+        .find(|node| node.name.eq_ignore_ascii_case(name))
+        .map_or(name, |node| node.host());
     if let Err(error) = addresses_of(host, NAME_TIMEOUT) {
         output::remark(&format!("warning: {error}"));
     }

@@ -37,7 +37,7 @@ fn lost_quorum(status: &StatusReply, nodes: &NodesReply, killed: &[NodeId]) -> O
 /// Finds a node by its name, or by its id.
 pub(crate) fn find(nodes: &NodesReply, name: &str) -> Result<NodeId, Failure> {
     let nodes = &nodes.nodes;
-    let by_name = nodes.iter().find(|node| node.name == name);
+    let by_name = nodes.iter().find(|node| node.name.eq_ignore_ascii_case(name));
     let by_id = || nodes.iter().find(|node| node.id.to_string() == name);
     by_name.or_else(by_id).map(|node| node.id).ok_or_else(|| {
         let known: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();

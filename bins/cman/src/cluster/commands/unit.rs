@@ -83,8 +83,9 @@ pub(super) fn is_starting(common: &Common) -> bool {
 
 /// Whether the daemon takes this node if it is given none.
 fn is_default_node(name: &str) -> bool {
-    let is_found =
-        |parsed: Parsed| own_node::find(&parsed.config).is_some_and(|it| it.name == name);
+    let is_found = |parsed: Parsed| {
+        own_node::find(&parsed.config).is_some_and(|it| it.name.eq_ignore_ascii_case(name))
+    };
     let bytes = || cman_submit::read(CONFIG_FILE.as_ref()).ok();
     first_label(name) == first_label(&own_node::host_name())
         || bytes().and_then(|bytes| cman_config::parse("", &bytes).ok()).is_some_and(is_found)
