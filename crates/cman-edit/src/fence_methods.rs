@@ -99,22 +99,34 @@ pub fn remove_fence_methods(
     draft.finish(root)
 }
 
-/// Lets the guard fence each node that does not only vote, and switches automatic fencing on. The
-/// programs and the watchdog stay as they are unless they are given.
+/// Settings of the guard. Those that are not given stay as they are.
+#[derive(Clone, Copy, Default, Debug)]
+pub struct NewGuard<'a> {
+    /// The protected programs.
+    pub programs: &'a [String],
+    /// The watchdog device.
+    pub watchdog: Option<&'a str>,
+    /// The seconds after which the watchdog resets the machine.
+    pub timeout: Option<u32>,
+    /// The seconds that programs have to stop.
+    pub stop_time: Option<u32>,
+}
+
+/// Lets the guard fence each node that does not only vote, and switches automatic fencing on.
 ///
 /// # Errors
 /// The file cannot be used, or another device has the name `guard`.
-pub fn add_guard(
-    file: &EditableFile,
-    programs: &[String],
-    watchdog: Option<&str>,
-) -> Result<Edited, EditError> {
+pub fn add_guard(file: &EditableFile, new: &NewGuard<'_>) -> Result<Edited, EditError> {
     let parsed = cman_config::parse(file.name(), file.bytes())?;
     let document = file.document()?;
     let root = document.root_element();
     let mut draft = Draft::new(file);
-    let programs = (!programs.is_empty()).then(|| programs.join(" "));
-    let settings = [("programs", programs.as_deref()), ("watchdog", watchdog)];
+    let settings = [
+        ("programs", (!new.programs.is_empty()).then(|| new.programs.join(" "))),
+        ("watchdog", new.watchdog.map(str::to_owned)),
+        ("timeout", new.timeout.map(|it| it.to_string())),
+        ("stop_time", new.stop_time.map(|it| it.to_string())),
+    ];
     let settings = settings.into_iter().filter_map(|(name, value)| Some((name, value?)));
     match find::child(root, "guard") {
         Some(guard) => settings.for_each(|(name, value)| draft.set(guard, name, value)),
@@ -249,7 +261,11 @@ mod tests {
     }
 
     fn guarded(file: &EditableFile) -> EditableFile {
-        read(add_guard(file, &["db".to_owned()], None).unwrap().bytes)
+        read(
+            add_guard(file, &NewGuard { programs: &["db".to_owned()], ..NewGuard::default() })
+                .unwrap()
+                .bytes,
+        )
     }
 
     /// Each use of a device, as `NODE METHOD AGENT OPTION...`.
@@ -293,7 +309,11 @@ mod tests {
         assert_eq!(uses_in(&file), expected);
         assert_eq!(uses_in(&add(&guarded(&read(PLAIN)), "n1 a apc -")), expected);
         assert_eq!(guarded(&file).text(), file.text());
-        assert_eq!(add_guard(&file, &[], None).unwrap().bytes, file.bytes());
+        assert_eq!(add_guard(&file, &NewGuard::default()).unwrap().bytes, file.bytes());
+        let slow = NewGuard { timeout: Some(10), stop_time: Some(4), ..NewGuard::default() };
+        let slow = cman_config::parse("", &add_guard(&file, &slow).unwrap().bytes);
+        let guard = slow.unwrap().config.guard.unwrap();
+        assert_eq!((guard.timeout.as_secs(), guard.stop_time.as_secs()), (10, 4));
         let removed = read(remove_guard(&file).unwrap().bytes);
         assert_eq!(uses_in(&removed), ["n1 a apc"]);
         assert!(!removed.text().contains("guard"), "{}", removed.text());

@@ -68,7 +68,7 @@ pub use error::EditError;
 pub use feature_level::require_level;
 pub use fence_devices::{AUTOMATIC_FENCING, NEW_JOIN_DELAY, add_fence_device, remove_fence_device};
 pub use fence_methods::{
-    NewMethod, add_fence_method, add_guard, remove_fence_methods, remove_guard,
+    NewGuard, NewMethod, add_fence_method, add_guard, remove_fence_methods, remove_guard,
 };
 pub use nodes::{
     FenceUse, NewNode, add_node, add_node_ids, keep_removed_ids, remove_node, replace_node,

@@ -15,7 +15,7 @@ use clap::{Args, Subcommand};
 use cman_cli::{Failure, background_log};
 use cman_client::ipc::{ErrorCode, fencing::FORMER_MACHINE};
 use cman_config::Parsed;
-use cman_edit::{EditableFile, NewMethod, find};
+use cman_edit::{EditableFile, NewGuard, NewMethod, find};
 use cman_submit::Cluster;
 use cman_types::NodeId;
 use serde::Serialize;
@@ -284,11 +284,17 @@ pub(super) struct Watchdog {
     /// The watchdog; by default the present one, or /dev/watchdog
     #[arg(long, value_name = "FILE")]
     device: Option<String>,
-    /// How long to wait for the guards
+    /// The time after which the watchdog resets a machine; by default the present one, or 5s
+    #[arg(long, value_name = "TIME", value_parser = duration::seconds)]
+    watchdog_timeout: Option<u32>,
+    /// The time that programs have to stop; by default the present one, or 2s
+    #[arg(long, value_name = "TIME", value_parser = duration::seconds)]
+    stop_time: Option<u32>,
+    /// How long this command waits for the guards
     #[arg(long, value_name = "TIME", default_value = "20s", value_parser = duration::parse)]
     timeout: Duration,
     /// Remove the guard and its methods
-    #[arg(long, conflicts_with_all = ["programs", "device"])]
+    #[arg(long, conflicts_with_all = ["programs", "device", "watchdog_timeout", "stop_time"])]
     off: bool,
 }
 
@@ -316,7 +322,13 @@ impl Watchdog {
             "From now on, a machine that loses its quorum stops the protected programs, or else \
              its watchdog resets it.",
         )?;
-        let add = |file: &_| cman_edit::add_guard(file, &self.programs, self.device.as_deref());
+        let guard = NewGuard {
+            programs: &self.programs,
+            watchdog: self.device.as_deref(),
+            timeout: self.watchdog_timeout,
+            stop_time: self.stop_time,
+        };
+        let add = |file: &_| cman_edit::add_guard(file, &guard);
         let change = print_change(global, change::run(&cluster, &files, add)?)?;
         let tested = device_test::guards(request, Deadline::after(Some(self.timeout)))?;
         let advice = "The configuration stays, and a guard starts as soon as it has a watchdog: \

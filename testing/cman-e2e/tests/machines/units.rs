@@ -130,6 +130,36 @@ fn nginx_answers_through_failures_and_maintenance() -> Result<()> {
     Ok(())
 }
 
+/// KP-18
+#[test]
+fn a_guarded_service_restarts_and_lets_its_node_stop() -> Result<()> {
+    let machines = cluster(3)?;
+    machines.run_on(&NODES, FAKE_WATCHDOG)?;
+    machines.run_on(&NODES, TARGET)?;
+    machines.run(1, "cman --yes fence watchdog database --watchdog-timeout 10s")?;
+    machines.run(1, "cman config get //guard/@timeout | grep 10")?;
+    machines
+        .run(1, "cman service add db --unit db.target --nodes n1,n2 --check 'PASS=hush true'")?;
+    let first = machines.run(1, "touch /srv/my-data/old && pidof database")?;
+    expect_words(&machines.run(3, "cman service restart db")?, &["running on n1"])?;
+    ensure!(machines.run(1, "test ! -e /srv/my-data/old && pidof database")? != first);
+    expect_words(&machines.run(3, "cman service show db")?, &["db.service", "hush"])?;
+
+    machines
+        .run(1, "cman report --output r.tar.gz && tar xzOf r.tar.gz >all && ! grep hush all")?;
+    machines.run(1, "grep -aq 'cman-guard.[0-9]' all && grep -aq 'fenced automatically' all")?;
+    machines.run(1, "useradd --groups cman monitor")?;
+    let read = "runuser -u monitor -- env PATH=/usr/bin \
+                sh -c 'cman service show db && cman config explain && cman config show' 2>&1";
+    let read = machines.run(1, read)?;
+    ensure!(!read.contains("hush") && !read.contains("No daemon"), "{read}");
+
+    machines.run(1, "cman stop")?;
+    wait(&machines, 2, RUNS)?;
+    machines.run(2, "systemd-run --service-type=exec database 999")?;
+    expect_words(&machines.run(2, "! cman stop 2>&1")?, &["the protected program database runs"])
+}
+
 /// KP-05, KP-07, KP-09, KP-12
 #[test]
 fn a_target_ends_with_all_its_parts_before_it_starts_elsewhere() -> Result<()> {
