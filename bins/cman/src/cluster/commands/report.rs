@@ -4,17 +4,20 @@ use crate::{
     cluster::{
         options::Report,
         render::{self, classic::Widths},
-        report::{archive, redact::redact, system},
+        report::{archive, system},
     },
     ui::{Common, json, output},
+    witness,
 };
 use cman_cli::{FAILED, Failure};
 use cman_client::{
     Error,
     ipc::{EventMessage, StatusReply},
 };
+use cman_config::redact;
 use cman_io::regular_file;
 use cman_overview::events;
+use cman_types::secret::HIDDEN;
 use jiff::Timestamp;
 use serde::Serialize;
 use std::{
@@ -33,8 +36,8 @@ const LISTEN: Duration = Duration::from_millis(300);
 pub(crate) fn run(common: &Common, args: &Report) -> Result<(), Failure> {
     let mut parts = Parts::default();
     let status = parts.daemon(common);
-    parts.configuration(&config_file(args, status.as_ref()));
-    parts.add("system.txt", system::facts());
+    parts.configuration(common, &config_file(args, status.as_ref()));
+    parts.add("system.txt", without_checks(&system::facts()));
     parts.add_list_of_problems();
 
     let now = Timestamp::now();
@@ -113,7 +116,7 @@ impl Parts {
             self.add_json("version.json", &render::json::version(&version));
         }
         if let Some(lines) = self.keep_or_note("logs", daemon.logs()) {
-            self.add("log.txt", lines.join("\n") + "\n");
+            self.add("log.txt", without_checks(&lines.join("\n")));
         }
         if let Some(events) = self.keep_or_note("events", daemon.past_events()) {
             self.add_lines("events.txt", &events);
@@ -131,11 +134,24 @@ impl Parts {
         status
     }
 
-    /// The configuration without its secrets. The key file is never read.
-    fn configuration(&mut self, path: &Path) {
+    /// The configuration without its secrets, and the state of its witness.
+    /// The key file is never read.
+    fn configuration(&mut self, common: &Common, path: &Path) {
         match regular_file::read(path, CONFIG_MAX) {
-            Ok(bytes) => self.add("cluster.conf", redact(&String::from_utf8_lossy(&bytes))),
+            Ok(bytes) => {
+                self.add("cluster.conf", redact(&String::from_utf8_lossy(&bytes)));
+                if cman_config::parse("", &bytes).is_ok_and(|it| it.config.witness.is_some()) {
+                    self.witness(common);
+                }
+            }
             Err(error) => self.problem(&path.display().to_string(), &error),
+        }
+    }
+
+    fn witness(&mut self, common: &Common) {
+        match witness::status::run(common) {
+            Ok(answer) => self.add("witness.txt", answer.text),
+            Err(failure) => self.problem("witness", &failure),
         }
     }
 
@@ -145,6 +161,18 @@ impl Parts {
             self.add("problems.txt", list);
         }
     }
+}
+
+/// Daemons of release 0.3.0 have logged the commands of checks, which may contain passwords.
+fn without_checks(log: &str) -> String {
+    const ATTRIBUTE: &str = "/@check \"";
+    let line = |line: &str| match line.split_once(ATTRIBUTE) {
+        Some((before, value)) if !value.starts_with(HIDDEN) => {
+            [before, ATTRIBUTE, HIDDEN, "\n"].concat()
+        }
+        _ => [line, "\n"].concat(),
+    };
+    log.lines().map(line).collect()
 }
 
 /// The events that every new subscriber receives, and those of the next moment.
@@ -193,5 +221,10 @@ mod tests {
     fn a_name_never_leaves_its_directory() {
         let name = directory("../a b/ü", Timestamp::UNIX_EPOCH);
         assert_eq!(name, "cman-report-.._a_b__-19700101T000000Z");
+    }
+
+    #[test]
+    fn a_check_in_an_old_log_is_cut_off() {
+        assert_eq!(without_checks("a/@check \"hush\" is added\nb"), "a/@check \"***\nb\n");
     }
 }

@@ -28,19 +28,13 @@ const FILES: [&str; 14] = [
 ];
 
 /// Programs that change nothing.
-const PROGRAMS: [&[&str]; 5] = [
+const PROGRAMS: [&[&str]; 6] = [
     &["ip", "-details", "-statistics", "address"],
     &["ip", "route", "show", "table", "all"],
     &["ip", "maddress"],
     &["systemctl", "status", "--no-pager", "cman"],
-    &[
-        "journalctl",
-        "--no-pager",
-        "--lines=5000",
-        "--unit=cman",
-        "--unit=cman-services",
-        "--unit=cman-witness",
-    ],
+    &["systemctl", "list-units", "--no-pager", "--all", "cman*"],
+    &["journalctl", "--no-pager", "--lines=5000", "--unit=cman*"],
 ];
 
 /// Collects all of them. A missing part is replaced by the error.
