@@ -285,6 +285,7 @@ impl Cluster {
                 let messages = replaced.notice().into_iter().chain(restart_needed(&mut daemon));
                 let messages = messages.chain(unresolved_altnames(old, new));
                 let messages = messages.chain(encryption_ended(old, new));
+                let messages = messages.chain(secrets_at_voters(old, new));
                 Ok(Submitted { in_force: true, messages: messages.collect() })
             }
             Err(error @ Error::Refused(_)) => {
@@ -375,6 +376,25 @@ fn encryption_ended(old: Option<&[u8]>, new: &[u8]) -> Option<String> {
         "Encryption is off: anyone who can send to this network can impersonate any node."
             .to_owned()
     })
+}
+
+/// What the operator has to know if this change gives secrets to a node that only votes.
+fn secrets_at_voters(old: Option<&[u8]>, new: &[u8]) -> Vec<String> {
+    let sentences = |bytes: &[u8]| {
+        let mut all = BTreeSet::new();
+        let Ok(Parsed { config, fencing, .. }) = cman_config::parse("", bytes) else { return all };
+        let mut devices = config.nodes.iter().flat_map(|node| fencing.devices(node.id));
+        let has_password = devices.any(|device| device.options().any(|it| it.is_secret()));
+        let password = has_password
+            .then_some("the passwords of fence devices; see `options_file` in cluster.conf(5)");
+        let keys = config.witness.and_then(|it| it.credentials).map(|_| "the keys of the witness");
+        for node in config.nodes.iter().filter(|node| node.votes_only) {
+            let sentence = |what| format!("{} only votes, but receives {what}.", node.name);
+            all.extend(password.into_iter().chain(keys).map(sentence));
+        }
+        all
+    };
+    sentences(new).difference(&old.map(sentences).unwrap_or_default()).cloned().collect()
 }
 
 /// Whether both files are the same, or both are missing.

@@ -4,6 +4,7 @@ use crate::{
     fencing::{
         agent::{Outcome, Run, Supervisor, is_installed, missing},
         description::Description,
+        options_file,
         printed::Printed,
         report::{Report, StepReport},
         request::{Origin, Request},
@@ -15,7 +16,7 @@ use crate::{
 };
 use cman_cli::fence_agent::ONLY_ABSENT_ENV;
 use cman_client::ipc::paths::RUN_DIR_ENV;
-use cman_config::{FenceDevice, FenceMethod};
+use cman_config::{FenceDevice, FenceMethod, FenceOption};
 use std::{
     fmt::Write,
     io::ErrorKind,
@@ -64,7 +65,11 @@ impl Work<'_> {
     ) -> Outcome {
         let mut variables = vec![(RUN_DIR_ENV, self.request.run_dir.as_os_str())];
         variables.extend(supervisor.is_victim_absent().then_some((ONLY_ABSENT_ENV, "1".as_ref())));
-        let input = input(device, &self.target.node.name, step.action.as_deref());
+        let (local, problem) = match options_file::read(device) {
+            Ok(local) => (local, None),
+            Err(problem) => (Vec::new(), Some(problem)),
+        };
+        let input = input(device, &local, &self.target.node.name, step.action.as_deref());
         let run = Run {
             program: device.agent(),
             arguments: &[],
@@ -87,8 +92,11 @@ impl Work<'_> {
             }
             _ => supervisor.check(moment),
         };
-        let (outcome, printed) = run.execute_within(signals, &mut supervisor, longer);
-        step.end(&outcome, without_secrets(&printed, device), start.elapsed());
+        let (outcome, printed) = match problem {
+            None => run.execute_within(signals, &mut supervisor, longer),
+            Some(problem) => (Outcome::NotStarted(problem), Printed::default()),
+        };
+        step.end(&outcome, without_secrets(&printed, device, &local), start.elapsed());
         let is_answer = step.action.as_deref() == Some("status")
             && matches!(&outcome, Outcome::Ended(status) if status.code() == Some(2));
         if (!outcome.is_success() && !is_answer)
@@ -126,10 +134,10 @@ pub(crate) fn describe(device: &FenceDevice, signals: &Signals) -> Option<Descri
 }
 
 /// The input of an agent: an option on each line.
-fn input(device: &FenceDevice, node: &str, action: Option<&str>) -> String {
+fn input(device: &FenceDevice, local: &[FenceOption], node: &str, action: Option<&str>) -> String {
     let mut input = String::new();
     // Writing to a string cannot fail.
-    for option in device.options() {
+    for option in local.iter().chain(device.options()) {
         let _ = writeln!(input, "{}={}", option.name, option.value);
     }
     if device.options().all(|option| option.name != "nodename") {
@@ -141,8 +149,8 @@ fn input(device: &FenceDevice, node: &str, action: Option<&str>) -> String {
     input
 }
 
-fn without_secrets(printed: &Printed, device: &FenceDevice) -> String {
-    let secrets = device.options().filter(|option| option.is_secret());
+fn without_secrets(printed: &Printed, device: &FenceDevice, local: &[FenceOption]) -> String {
+    let secrets = device.options().filter(|option| option.is_secret()).chain(local);
     let secrets: Vec<&str> = secrets.map(|option| option.value.as_str()).collect();
     printed.text(&secrets)
 }

@@ -26,6 +26,7 @@ mod description;
 pub(crate) mod device_test;
 mod fence;
 pub(crate) mod listing;
+mod options_file;
 pub(crate) mod pacemaker;
 pub(crate) mod perform;
 mod plan;

@@ -98,3 +98,21 @@ fn a_node_is_fenced_only_after_a_yes() {
     assert_eq!(machine.cman("fence now n2 --yes --json").json()["done"], true);
     assert!(agent_log(&machine).ends_with("fence_power 0 usual nodename=n2\n"));
 }
+
+#[test]
+fn a_password_in_a_file_reaches_only_the_agent() {
+    let machine = machine();
+    let line = format!("n2 fence_power options_file={}", file(&machine, "options").display());
+    assert!(add(&machine, &line).err.contains("cannot be read on this node"));
+    for (text, words) in
+        [("hush", "on line 1"), ("action=on", "belongs into"), ("say=hush\nfail=status", "***")]
+    {
+        machine.write("options", text);
+        let ran = machine.cman("fence test");
+        assert!(ran.err.contains(words) && !ran.err.contains("hush"), "{text}: {}", ran.err);
+    }
+    machine.write("options", "# BMC\n\npassword = hu=sh\r\n");
+    machine.cman("fence test").done();
+    assert!(agent_log(&machine).ends_with("status password=hu=sh nodename=n2\n"));
+    assert!(machine.config().contains("feature_level=\"3\""));
+}

@@ -142,6 +142,9 @@ impl Jobs<'_> {
     /// Why this node could not fence one of the others; empty if it could fence all (FR-12).
     /// `None` if a fencing needed the devices meanwhile.
     pub(super) fn check_devices(&self) -> Option<String> {
+        if self.parsed.config.node(self.own).is_some_and(|it| !self.parsed.fencing.is_done_by(it)) {
+            return Some(String::new());
+        }
         let mut is_calm = self.as_long_as(|status| !status.nodes.iter().any(|it| it.is_claimed));
         let others = self.parsed.config.nodes.iter().filter(|node| node.id != self.own);
         for target in others.filter_map(|node| self.target(node.id)) {

@@ -9,7 +9,8 @@ pub(super) fn fence_settings(
     Parsed { config, fencing, .. }: &Parsed,
     own: NodeId,
 ) -> Option<Settings> {
-    let automatic = fencing.automatic?;
+    let automatic =
+        fencing.automatic.filter(|_| config.node(own).is_none_or(|it| fencing.is_done_by(it)))?;
     let nodes = || config.nodes.iter().map(|node| node.id);
     let turn = |other| Turn {
         wait: fencing.pair_wait(own, other),
