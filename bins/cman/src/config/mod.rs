@@ -6,6 +6,7 @@
 //! | [`check`] | validates a file without a daemon |
 //! | [`create`] | a new configuration |
 //! | [`change`] | adds and removes nodes and fence devices |
+//! | [`wrong_options`] | the problems of a change, in the words of its command line |
 //! | [`edit`] | a configuration that an operator wrote |
 //! | [`apply`] | a file that states how the configuration should be |
 //! | [`level`] | shows and raises the feature level |

@@ -22,7 +22,7 @@ pub(super) fn unusable(file: &str, problems: &dyn std::fmt::Display) -> Failure 
 }
 
 /// The errors of this content, each after the option that has caused it.
-pub(super) fn text(content: &[u8], problems: &Diagnostics) -> String {
+fn text(content: &[u8], problems: &Diagnostics) -> String {
     let file = EditableFile::read("", content).ok();
     let document = file.as_ref().and_then(|file| file.document().ok());
     let errors = problems.iter().filter(|problem| problem.severity == Severity::Error);

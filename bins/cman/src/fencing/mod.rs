@@ -8,6 +8,7 @@
 //! | [`target`] | the configuration, and the node to fence |
 //! | [`plan`] | decides in which order a method uses its devices, without I/O |
 //! | [`agent_runs`] | runs an agent for a device, and reports it |
+//! | [`options_file`] | the options of a device that only this node has |
 //! | [`fence`], [`unfence`], [`status`] | one module for each request |
 //! | [`agent`], [`process_group`], [`signals`], [`time_limit`] | run an agent, and end it |
 //! | [`description`], [`printed`] | the metadata and the output of an agent |

@@ -158,6 +158,34 @@ fn a_device_that_reports_a_member_as_off_fails_its_test() -> Result<()> {
     expect_words(&done(cluster, 3, "fence test")?, &["n2: power-n2 (fence_power): on"])
 }
 
+/// FR-12
+#[test]
+fn a_node_that_only_votes_needs_no_password() -> Result<()> {
+    let mut cluster = Stage::new(&Scale::short(), 3)?.cluster;
+    let directory = cluster.lab().directory().to_owned();
+    let agent = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../bins/cman/tests/agent.sh");
+    symlink(agent, directory.join("fence_power"))?;
+    let mut edit = cman(&cluster, 1, "config edit")?;
+    bounded(edit.env("VISUAL", r#"sed -i 's/nodeid="3"/& votes_only="1"/'"#), SOON)?;
+    let add = |options| cman(&cluster, 1, &format!("fence add n2 fence_power {options}"));
+    let open = bounded(&mut add("log=/dev/null password=old".to_owned())?, SOON)?;
+    expect_words(&printed(&open), &["n3 only votes, but receives", "options_file"])?;
+
+    let [options, log, of_voter] = ["options", "log", "voter"].map(|name| directory.join(name));
+    fs::write(&options, format!("password=hush\nlog={}", log.display()))?;
+    bounded(&mut add(format!("options_file={}", options.display()))?, SOON)?;
+    let has_it = |it: &_| Ok(done(it, 3, "config show")?.contains("options_file"));
+    cluster.wait_until("n3 has the change", SOON, has_it)?;
+    let mut voter = cman(&cluster, 3, "fence automatic")?;
+    let _voter = Helper(voter.stderr(File::create(&of_voter)?).spawn()?);
+    let _worker = Helper(cman(&cluster, 1, "fence automatic")?.spawn()?);
+    cluster.kill_together(&[2])?;
+    let is_fenced = |_: &_| Ok(fs::read_to_string(&log)?.contains("usual password=hush"));
+    cluster.wait_until("n2 is fenced", SOON, is_fenced)?;
+    ensure!(fs::read(&of_voter)?.is_empty() && !done(&cluster, 3, "config show")?.contains("hush"));
+    Ok(())
+}
+
 /// A guard whose watchdog is a file, which `strace` lets accept the requests of a driver.
 fn guard(node: &Node, watchdog: &Path) -> Result<Helper> {
     let mut command = Command::new("strace");
