@@ -29,7 +29,7 @@ groups:
           group by (cluster)
           (cman:node and on (job, instance) (cman_quorate == 1 and cman_reserve_nodes == 0))
         for: 10m
-        annotations: { summary: "{{ $labels.cluster }} loses quorum if one more node fails" }
+        annotations: { summary: "{{ $labels.cluster }} does not survive the next failure: see cman status" }
       - alert: ClusterNodeAbsent
         expr: >
           max by (cluster, node) (cman_member * on (job, instance) group_left (cluster)

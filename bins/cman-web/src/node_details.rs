@@ -4,11 +4,14 @@ use cman_client::{
     Connection,
     ipc::{
         NodeStatus,
-        classic::FencingState,
+        classic::{FencingState, OpenFencing},
+        diagnosis::Redundancy,
         fencing::{NodeFencing, Standing},
     },
 };
 use cman_overview::Overview;
+use cman_types::NodeId;
+use cman_verdict::losses::Loss;
 use serde::Serialize;
 use std::{collections::BTreeMap, net::IpAddr};
 
@@ -30,39 +33,62 @@ pub(crate) fn read(daemon: &mut Connection, overview: &Overview) -> BTreeMap<u32
     let open = daemon.open_fencings().unwrap_or_default();
     let details = |node: &NodeStatus| {
         let fencing = status.as_ref().and_then(|status| status.of(node.id));
-        let has_failed = open.iter().any(|open| {
-            open.node == node.id && (open.state == FencingState::Failed || !open.problem.is_empty())
-        });
+        let words = |it: &NodeFencing| match it.standing {
+            Standing::Member if it.is_fenced_member => Some("fenced, but runs"),
+            Standing::Member => {
+                overview.has_codes.then(|| readiness(&overview.diagnosis.redundancy, node.id))
+            }
+            _ => progress(
+                it,
+                open.iter().find(|open| open.node == node.id),
+                overview.status.quorum.quorate,
+            ),
+        };
         let announced = overview.releases.iter().find(|known| known.node == node.id);
         let own = (node.id == overview.status.node).then_some(&overview.status.daemon.release);
         Details {
             addresses: node.addresses.clone(),
             votes: node.votes,
             release: announced.map(|known| &known.release).or(own).cloned(),
-            fencing: fencing.and_then(|it| words(it, has_failed, overview.status.quorum.quorate)),
+            fencing: fencing.and_then(words),
             guard_ms: fencing.and_then(|fencing| fencing.guard_ms),
         }
     };
     overview.nodes.iter().map(|node| (node.id.get(), details(node))).collect()
 }
 
-/// The state of fencing. The nodes that a part without quorum has lost are probably healthy.
-fn words(fencing: &NodeFencing, has_failed: bool, quorate: bool) -> Option<&'static str> {
-    Some(match fencing.standing {
-        Standing::Member if fencing.is_fenced_member => "fenced, but runs",
-        Standing::Member | Standing::Left => "not needed",
-        Standing::Fenced => "fenced",
-        _ if has_failed => "failed",
+/// Whether the others would fence a member after its failure.
+fn readiness(facts: &Redundancy, node: NodeId) -> &'static str {
+    if !facts.need_fencing.contains(&node) {
+        "not automatic"
+    } else if Loss::of(facts, [node].into_iter().collect()).unfenced.is_empty() {
+        "ready"
+    } else {
+        "would fail"
+    }
+}
+
+/// The fencing of an absent node. Those that a part without quorum has lost are probably healthy.
+fn progress(
+    fencing: &NodeFencing,
+    open: Option<&OpenFencing>,
+    quorate: bool,
+) -> Option<&'static str> {
+    Some(match (fencing.standing, open) {
+        // FR-14
+        (_, None) if fencing.is_claimed => "waits for its watchdog",
+        (Standing::Left, _) => "left cleanly",
+        (Standing::Fenced, _) => "fenced",
+        (_, Some(it)) if it.state == FencingState::Failed || !it.problem.is_empty() => "failed",
         _ if fencing.is_claimed => "running",
         _ if !quorate => return None,
-        Standing::Lost | Standing::Unknown => "not fenced",
+        _ => "not fenced",
     })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use cman_types::NodeId;
 
     #[test]
     fn a_node_without_quorum_does_not_call_the_others_unfenced() {
@@ -77,10 +103,14 @@ mod tests {
             is_awaited: true,
             guard_ms: None,
         };
-        assert_eq!(words(&lost, false, true), Some("not fenced"));
-        assert_eq!(words(&lost, false, false), None);
+        assert_eq!(progress(&lost, None, true), Some("not fenced"));
+        assert_eq!(progress(&lost, None, false), None);
         let claimed = NodeFencing { is_claimed: true, ..lost };
-        assert_eq!(words(&claimed, false, true), Some("running"));
-        assert_eq!(words(&claimed, true, true), Some("failed"), "also during the next attempt");
+        assert_eq!(progress(&claimed, None, true), Some("waits for its watchdog"));
+        let (node, state, problem) = (lost.node, FencingState::Running, String::new());
+        let mut open = OpenFencing { node, state, by: None, problem, guard_ms: None };
+        assert_eq!(progress(&claimed, Some(&open), true), Some("running"));
+        open.problem = "of the last attempt".to_owned();
+        assert_eq!(progress(&claimed, Some(&open), true), Some("failed"));
     }
 }

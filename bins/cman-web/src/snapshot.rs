@@ -3,10 +3,15 @@
 
 use crate::{node_details, timeline};
 use cman_client::{Connection, Error, ipc::NetworkPath};
-use cman_overview::{Overview, output::Json};
+use cman_overview::{
+    Overview,
+    json::{Json, ProblemJson},
+};
 use jiff::Zoned;
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::json;
 use std::{
+    collections::BTreeMap,
     path::{Path, PathBuf},
     sync::Arc,
     time::{Duration, Instant},
@@ -80,30 +85,52 @@ impl Cache {
     }
 }
 
-fn read(mut daemon: Connection) -> Result<(Connection, Snapshot), Error> {
-    let overview = Overview::read(&mut daemon)?;
-    let past = timeline::changes(&overview.events);
-    let now = json!({
-        // As `cman_tool overview --json`.
-        "overview": Json::new(&overview),
-        "verdict": overview.verdict(),
-        "explanation": overview.explanation(),
-        "node": overview.status.node.get(),
-        "details": node_details::read(&mut daemon, &overview),
-        // The page shows the times of this machine, as the texts of the overview do.
-        "utc_offset_s": Zoned::now().offset().seconds(),
-        "changed_at_ms": past.last().map(|change| change.at_ms),
-        "paths": overview.paths.iter().map(path).collect::<Value>(),
-    });
-    Ok((daemon, Snapshot { now: now.to_string(), past: json!(past).to_string() }))
+/// The present state.
+#[derive(Debug, Serialize)]
+struct Now<'a> {
+    /// As `cman status --json`.
+    overview: Json<'a>,
+    verdict: &'static str,
+    explanation: String,
+    /// The problems below the heading.
+    troubles: Vec<ProblemJson>,
+    node: u32,
+    details: BTreeMap<u32, node_details::Details>,
+    /// The page shows the times of this machine, as the texts of the overview do.
+    utc_offset_s: i32,
+    changed_at_ms: Option<u64>,
+    paths: Vec<MeasuredPath>,
 }
 
-fn path(path: &NetworkPath) -> Value {
-    json!({
-        "node": path.node.get(),
-        "link": path.link,
-        "up": path.up,
-        "loss": path.loss,
-        "latency_us": path.latency_us,
-    })
+#[derive(Debug, Serialize)]
+struct MeasuredPath {
+    node: u32,
+    link: u8,
+    up: bool,
+    loss: u8,
+    latency_us: Option<u64>,
+}
+
+fn read(mut daemon: Connection) -> Result<(Connection, Snapshot), Error> {
+    let overview = Overview::read(&mut daemon)?;
+    let (verdict, past) = (overview.verdict(), timeline::changes(&overview.events));
+    let path = |&NetworkPath { node, link, up, loss, latency_us, .. }| MeasuredPath {
+        node: node.get(),
+        link,
+        up,
+        loss,
+        latency_us,
+    };
+    let now = Now {
+        overview: Json::new(&overview),
+        verdict: verdict.title(),
+        explanation: verdict.explanation(),
+        troubles: verdict.troubles().map(|it| ProblemJson::new(it, &overview.nodes)).collect(),
+        node: overview.status.node.get(),
+        details: node_details::read(&mut daemon, &overview),
+        utc_offset_s: Zoned::now().offset().seconds(),
+        changed_at_ms: past.last().map(|change| change.at_ms),
+        paths: overview.paths.iter().map(path).collect(),
+    };
+    Ok((daemon, Snapshot { now: json!(now).to_string(), past: json!(past).to_string() }))
 }

@@ -196,14 +196,14 @@ pub(crate) fn why(quorum_status: &QuorumStatus<'_>) -> String {
              after its last join (`cman status` shows for how long)"
         )
     } else if quorum_status.votes.waiting_for_all {
-        "waiting for all nodes to be seen once (wait_for_all), or for `cman quorum expect` if \
+        "waiting for all nodes to be seen once (wait_for_all), or for `cman node confirm-off` if \
          some will not come"
             .to_owned()
     } else if !quorum_status.votes.abstaining.is_empty() {
         let nodes = quorum_status.names.list(&quorum_status.votes.abstaining);
         format!(
             "{count}; members without stored state have no vote ({nodes}): waiting for more \
-             nodes, or for `cman quorum expect` if the others are certainly off"
+             nodes, or for `cman node confirm-off` if the others are certainly off"
         )
     } else if present < needed {
         count
@@ -215,7 +215,7 @@ pub(crate) fn why(quorum_status: &QuorumStatus<'_>) -> String {
     } else {
         format!(
             "{count}, but votes or nodes were changed while the cluster ran, and too few members \
-             took part in that: waiting for the others, or for `cman quorum expect`"
+             took part in that: waiting for the others, or for `cman node confirm-off`"
         )
     }
 }

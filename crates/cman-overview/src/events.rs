@@ -1,12 +1,12 @@
 //! Events as text, one line each.
 
-use crate::time;
+use crate::{history::name, older_daemons::with_names, time};
 use cman_client::ipc::{
     Event, EventMessage, NodeStatus,
     event::{ChangeReason, ShutdownEvent, ViewEvent},
 };
+use cman_types::NodeId;
 pub use cman_types::text::one_line;
-use cman_types::{NodeId, text};
 
 /// A daemon that could not record its end has ended within this time after that event.
 const UNRECORDED_END_NS: u64 = 60_000_000_000;
@@ -14,7 +14,7 @@ const UNRECORDED_END_NS: u64 = 60_000_000_000;
 /// The line of an event, with its line end. Programs may choose a part of the text.
 #[must_use]
 pub fn line(message: &EventMessage) -> String {
-    format!("{} {}\n", time::local_ms(message.at), one_line(&what(&message.event)))
+    format!("{} {}\n", time::local_ms(message.at), one_line(&what(&message.event, &[])))
 }
 
 /// The same with the names of those that recorded it, and of the nodes.
@@ -48,9 +48,10 @@ pub fn crash(message: &EventMessage) -> Option<String> {
         .then(|| format!("crashed or lost power between {from} and {to}"))
 }
 
-fn named(event: &Event, nodes: &[NodeStatus]) -> String {
-    let Event::View(event) = event else { return with_names(&what(event), nodes) };
-    with_names(&with_text(view(event, |id| name_or_id(id, nodes)), &reasons(event)), nodes)
+/// What happened, with the names of the nodes, also if an earlier release has recorded it.
+#[must_use]
+pub fn named(event: &Event, nodes: &[NodeStatus]) -> String {
+    with_names(&what(event, nodes), nodes)
 }
 
 /// The configured name of a node, or its number.
@@ -58,12 +59,6 @@ fn named(event: &Event, nodes: &[NodeStatus]) -> String {
 pub fn name_or_id(id: NodeId, nodes: &[NodeStatus]) -> String {
     let node = nodes.iter().find(|node| node.id == id);
     node.map_or_else(|| id.to_string(), |node| node.name.clone())
-}
-
-/// Replaces `node 3` by the name of that node. The daemon's texts have the ids.
-#[must_use]
-pub fn with_names(text: &str, nodes: &[NodeStatus]) -> String {
-    text::with_names(text, |id| Some(&nodes.iter().find(|node| node.id == id)?.name))
 }
 
 /// Whether an event is about a node.
@@ -81,13 +76,13 @@ pub fn concerns(event: &Event, node: NodeId) -> bool {
     }
 }
 
-fn what(event: &Event) -> String {
+fn what(event: &Event, nodes: &[NodeStatus]) -> String {
     match event {
         Event::Config(event) => {
             with_text(format!("configuration {}", event.config_version), &event.text)
         }
         Event::Fencing(event) => with_text(
-            format!("fencing of node {} {}", event.node, event.change.name()),
+            format!("fencing of {} {}", name(event.node, nodes), event.change.name()),
             &event.text,
         ),
         Event::Link(event) => {
@@ -95,11 +90,14 @@ fn what(event: &Event) -> String {
             if event.text.starts_with(&format!("link {} is {state}", event.link)) {
                 return event.text.clone();
             }
-            let path = event.node.map(|node| format!(", path to node {node}")).unwrap_or_default();
+            let path = event
+                .node
+                .map(|node| format!(", path to {}", name(node, nodes)))
+                .unwrap_or_default();
             with_text(format!("link {}{path} {state}", event.link), &event.text)
         }
         Event::Node(event) => {
-            with_text(format!("node {} {}", event.node, event.change.name()), &event.text)
+            with_text(format!("{} {}", name(event.node, nodes), event.change.name()), &event.text)
         }
         Event::Port(event) => {
             let state = if event.bound { "bound" } else { "free again" };
@@ -111,7 +109,9 @@ fn what(event: &Event) -> String {
         }
         Event::Service(event) => event.text.clone(),
         Event::Shutdown(event) => with_text("shutdown".to_owned(), &event.text),
-        Event::View(event) => with_text(view(event, |id| id.to_string()), &reasons(event)),
+        Event::View(event) => {
+            with_text(view(event, |id| name_or_id(id, nodes)), &reasons(event, nodes))
+        }
         // An event that the library knows and this tool does not.
         other => format!("{other:?}"),
     }
@@ -133,34 +133,14 @@ fn view(event: &ViewEvent, name: impl Fn(NodeId) -> String) -> String {
 /// The reason for each node that joined or left. The event's own text repeats them and adds the
 /// members.
 #[must_use]
-pub fn reasons(event: &ViewEvent) -> String {
+pub fn reasons(event: &ViewEvent, nodes: &[NodeStatus]) -> String {
     let clause = |ChangeReason { node, reason, evidence }: &ChangeReason| match evidence.as_str() {
-        "" => format!("node {node} {reason}"),
-        evidence => format!("node {node} {reason} ({evidence})"),
+        "" => format!("{} {reason}", name(*node, nodes)),
+        evidence => format!("{} {reason} ({evidence})", name(*node, nodes)),
     };
     event.reasons.iter().map(clause).collect::<Vec<_>>().join("; ")
 }
 
 fn with_text(head: String, text: &str) -> String {
     if text.is_empty() { head } else { format!("{head}: {text}") }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use cman_client::fake_daemon::member_node;
-
-    #[test]
-    fn people_read_names() {
-        let node = |id, name| member_node(NodeId::new(id).unwrap(), name);
-        let nodes = [node(1, "db-a"), node(11, "db-b")];
-        for (text, expected) in [
-            ("node 1 left: detected by node 11", "db-a left: detected by db-b"),
-            ("node 12, node id 1, this node", "node 12, node id 1, this node"),
-            ("node ", "node "),
-            ("lost contact with coordinator 11", "lost contact with coordinator db-b"),
-        ] {
-            assert_eq!(with_names(text, &nodes), expected);
-        }
-    }
 }

@@ -10,6 +10,8 @@ use cman_client::{
     },
 };
 use cman_types::{Epoch, NodeId};
+pub use cman_verdict::words::name;
+use cman_verdict::words::some;
 use std::collections::BTreeMap;
 
 /// Members install a view within this time, so it shows no smaller differences of their clocks.
@@ -17,8 +19,6 @@ use std::collections::BTreeMap;
 const INSTALL_TIME_NS: u64 = 250_000_000;
 /// Members record the same event of another node within this time.
 const SAME_EVENT_NS: u64 = 10_000_000_000;
-/// Members whose names a line has.
-const NAMES_MAX: usize = 4;
 
 /// An event, and which members recorded it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -46,37 +46,6 @@ impl Recorded {
         let by = some(&by);
         events::line_by(&self.message, &by, nodes)
     }
-}
-
-/// The first names, and how many more there are.
-pub(crate) fn some(names: &[String]) -> String {
-    match names.split_at_checked(NAMES_MAX) {
-        Some((first, others @ [_, ..])) => format!("{} and {} more", first.join(" "), others.len()),
-        _ => names.join(" "),
-    }
-}
-
-/// The same as a part of a sentence: `n1, n2 and n3`.
-pub(crate) fn listed(names: &[String]) -> String {
-    match (names.split_at_checked(NAMES_MAX), names) {
-        (Some((first, others @ [_, ..])), _) => {
-            format!("{} and {} more", first.join(", "), others.len())
-        }
-        (_, [first @ .., last]) if !first.is_empty() => format!("{} and {last}", first.join(", ")),
-        _ => names.concat(),
-    }
-}
-
-/// The verb that follows such a list.
-pub(crate) const fn is_or_are(names: &[String]) -> &'static str {
-    if names.len() == 1 { "is" } else { "are" }
-}
-
-/// The name of a node, or its number if it is not configured any more.
-#[must_use]
-pub fn name(node: NodeId, nodes: &[NodeStatus]) -> String {
-    let found = nodes.iter().find(|found| found.id == node);
-    found.map_or_else(|| format!("node {node}"), |found| found.name.clone())
 }
 
 /// Why the records of a node are missing.

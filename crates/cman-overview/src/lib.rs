@@ -2,22 +2,29 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | [`health`] | what the daemon of this node knows, and what follows from it |
-//! | [`output`] | that as text and as JSON |
+//! | [`overview`] | what the daemon of this node knows |
+//! | [`output`] | that and its verdict as text |
+//! | [`json`] | the same as JSON |
+//! | [`older_daemons`] | reads the sentences of daemons up to release 0.3.0 |
 //! | [`services`] | the services of the configuration |
 //! | [`events`] | events, one line each |
 //! | [`history`] | the events of all members in one order |
-//! | [`troubles`] | problems for the operator |
-//! | [`time`] | times |
+//! | [`troubles`] | the problems in the status of one node |
+//! | [`table`], [`time`] | tables and times |
 #![forbid(unsafe_code)]
 
 pub mod events;
-pub mod health;
 pub mod history;
+pub mod json;
+pub mod older_daemons;
 pub mod output;
+pub mod overview;
 pub mod services;
 pub mod table;
+#[cfg(test)]
+mod tests;
 pub mod time;
 pub mod troubles;
 
-pub use health::{Health, Overview};
+pub use cman_verdict::{Health, Verdict};
+pub use overview::Overview;

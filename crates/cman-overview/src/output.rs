@@ -1,15 +1,11 @@
-//! The overview as text for people, and as JSON.
+//! The overview as text for people.
 
-use crate::{
-    health::{Health, Overview},
-    services::{self, ServiceRow},
-    time,
+use crate::{Health, Overview, json::ArbiterRow, services, time};
+use cman_client::ipc::{
+    NodeStatus, nodes::NodeState, problems::Severity, services::ServiceState, status::LEVEL_NOTE,
 };
-use cman_client::ipc::status::LEVEL_NOTE;
-use cman_client::ipc::{NodeStatus, nodes::NodeState, services::ServiceState};
 use rustix::termios::tcgetwinsize;
-use serde::Serialize;
-use std::io::stdout;
+use std::{io::stdout, iter::repeat};
 
 const RESET: &str = "\x1b[0m";
 const BOLD: &str = "\x1b[1m";
@@ -53,30 +49,24 @@ pub fn text(overview: &Overview, terminal: Option<Terminal>) -> String {
         Some(_) => format!("{colour}{text}{RESET}"),
         None => text.to_owned(),
     };
-    let head = match overview.health() {
+    let verdict = overview.verdict();
+    let head = match verdict.health {
         Health::Good => GREEN,
         Health::Warning => YELLOW,
         Health::Critical => RED,
     };
-    let summary = overview.summary();
-    let mut troubles: Vec<_> = overview.troubles().iter().map(|it| format!("! {it}")).collect();
+    let summary = verdict.summary();
+    let mut troubles: Vec<_> = verdict.troubles().map(|it| format!("! {}", it.text)).collect();
     let mut last_events = overview.last_events();
-    let has_table = !overview.managed_services.is_empty();
-    let services = match overview.services() {
-        Some(services) if !services.is_empty() => {
-            Some(format!("Services: {}", services.join(", ")))
-        }
-        _ if has_table => None,
-        Some(_) => Some("Services: none".to_owned()),
-        None => Some("Services: unknown".to_owned()),
-    };
+    let groups = overview.groups().filter(|groups| !groups.is_empty());
+    let groups = groups.map(|groups| format!("Groups: {}", groups.join(", ")));
     let mut lines = vec![paint(&summary, &format!("{BOLD}{head}"))];
-    let reason = overview.reason();
+    let reason = verdict.reason();
     lines.push(reason.clone());
-    lines.extend(services.map(|line| shorten(&line, terminal.map_or(usize::MAX, |it| it.columns))));
+    lines.extend(groups.map(|line| shorten(&line, terminal.map_or(usize::MAX, |it| it.columns))));
     lines.push(String::new());
     lines.extend(nodes(overview, terminal, paint));
-    if has_table {
+    if !overview.managed_services.is_empty() {
         lines.push(String::new());
         lines.extend(service_table(overview, terminal, paint));
     }
@@ -89,7 +79,9 @@ pub fn text(overview: &Overview, terminal: Option<Terminal>) -> String {
     let room = terminal.map(|it| limit(&mut troubles, it, it.lines.saturating_sub(used)));
     if !troubles.is_empty() {
         lines.push(String::new());
-        lines.extend(troubles.iter().map(|trouble| paint(trouble, YELLOW)));
+        let critical = verdict.troubles().filter(|it| it.severity == Severity::Critical);
+        let colours = critical.map(|_| RED).chain(repeat(YELLOW));
+        lines.extend(troubles.iter().zip(colours).map(|(trouble, colour)| paint(trouble, colour)));
     }
     if let Some((Terminal { columns, .. }, room)) = terminal.zip(room) {
         // An empty line and a heading precede them.
@@ -116,19 +108,21 @@ fn limit(troubles: &mut Vec<String>, terminal: Terminal, lines: usize) -> usize 
     let hidden = troubles.len() - shown;
     if hidden > 0 {
         troubles.truncate(shown);
-        troubles.push(format!("! and {hidden} more: see `cman node show`"));
+        troubles.push(format!("! and {hidden} more: see `cman status | less`"));
     }
     left
 }
 
-/// A table of the nodes.
+/// A table of the nodes, and of the witness or the quorum device.
 fn nodes(
     overview: &Overview,
     terminal: Option<Terminal>,
     paint: impl Fn(&str, &str) -> String,
 ) -> Vec<String> {
     let Overview { nodes, status, .. } = overview;
-    let width = nodes.iter().map(|node| node.name.len()).max().unwrap_or(0).max(4);
+    let arbiter = overview.diagnosis.arbiter.as_ref().map(ArbiterRow::new);
+    let names = nodes.iter().map(|it| &*it.name).chain(arbiter.as_ref().map(|it| it.kind));
+    let width = names.map(str::len).max().unwrap_or(0).max(4);
     let releases = overview.mixed_releases();
     // The column exists only while the releases differ.
     let release_width = releases.values().map(|it| it.len().max(RELEASE.len()) + 2).max();
@@ -141,7 +135,10 @@ fn nodes(
     // A terminal has room for those that need attention.
     let room = terminal.map_or(usize::MAX, |it| it.lines / 3).max(1);
     let needs_attention = |node: &&NodeStatus| {
-        nodes.len() <= room || node.state != NodeState::Member || node.id == status.node
+        nodes.len() <= room
+            || node.state != NodeState::Member
+            || node.id == status.node
+            || overview.is_drained(node)
     };
     let shown: Vec<_> = nodes.iter().filter(needs_attention).take(room).collect();
     let hidden = nodes.len() - shown.len();
@@ -154,14 +151,25 @@ fn nodes(
             Some(terminal) => shorten(&why, terminal.columns.saturating_sub(before_reason)),
             None => why,
         };
-        let state = format!("{:10}", words(overview, node));
-        let state = if node.state == NodeState::Member { state } else { paint(&state, RED) };
+        let state = format!("{:10}", overview.state_text(node));
+        let state = match node.state {
+            NodeState::Member if overview.is_drained(node) => paint(&state, YELLOW),
+            NodeState::Member => state,
+            _ => paint(&state, RED),
+        };
         let release = column(releases.get(&node.id).map_or("", String::as_str));
         let line = format!("{own} {:width$}  {state}  {release}{since:19}  {why}", node.name);
         lines.push(line.trim_end().to_owned());
     }
     if hidden > 0 {
         lines.push(format!("  and {hidden} more nodes"));
+    }
+    if let Some(ArbiterRow { kind, location, ready, state_text, .. }) = arbiter {
+        let state = format!("{state_text:10}");
+        let state = if ready { state } else { paint(&state, RED) };
+        let room = terminal.map_or(usize::MAX, |it| it.columns.saturating_sub(width + 16));
+        let location = shorten(&location.unwrap_or_default(), room);
+        lines.push(format!("  {kind:width$}  {state}  {location}").trim_end().to_owned());
     }
     lines
 }
@@ -193,94 +201,17 @@ fn shorten(text: &str, columns: usize) -> String {
     text.chars().take(columns.saturating_sub(1)).chain(['…']).collect()
 }
 
-fn words(overview: &Overview, node: &NodeStatus) -> &'static str {
-    match node.state {
-        NodeState::NeverSeen if node.id == overview.status.node => "joining",
-        NodeState::NeverSeen if overview.since(node).1.is_some() => "absent",
-        NodeState::Member => "member",
-        NodeState::Dead => "absent",
-        NodeState::Leaving => "leaving",
-        NodeState::Disallowed => "disallowed",
-        NodeState::NeverSeen => "never seen",
-    }
-}
-
-/// The same for programs.
-#[derive(Debug, Serialize)]
-pub struct Json<'a> {
-    schema: u32,
-    cluster: &'a str,
-    health: &'static str,
-    summary: String,
-    reason: String,
-    quorate: bool,
-    may_fail: usize,
-    nodes: Vec<NodeJson<'a>>,
-    services: Option<Vec<String>>,
-    /// Only in a cluster that has some.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    managed_services: Vec<ServiceRow>,
-    troubles: Vec<String>,
-    events: Vec<String>,
-}
-
-#[derive(Debug, Serialize)]
-struct NodeJson<'a> {
-    id: u32,
-    name: &'a str,
-    state: &'static str,
-    /// The word that people read.
-    state_text: &'static str,
-    since: Option<String>,
-    reason: Option<String>,
-    /// Only while the releases of the members differ.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    release: Option<String>,
-}
-
-impl<'a> Json<'a> {
-    /// Selects and words what programs get.
-    #[must_use]
-    pub fn new(overview: &'a Overview) -> Self {
-        let releases = overview.mixed_releases();
-        let node = |node: &'a NodeStatus| {
-            let (since, reason) = overview.since(node);
-            NodeJson {
-                id: node.id.get(),
-                name: &node.name,
-                state: node.state.name(),
-                state_text: words(overview, node),
-                since: since.map(time::rfc3339_ms),
-                reason,
-                release: releases.get(&node.id).cloned(),
-            }
-        };
-        Self {
-            schema: 1,
-            cluster: &overview.status.cluster,
-            health: overview.health().name(),
-            summary: overview.summary(),
-            reason: overview.reason(),
-            quorate: overview.status.quorum.quorate,
-            may_fail: overview.reserve(),
-            nodes: overview.nodes.iter().map(node).collect(),
-            services: overview.services(),
-            managed_services: overview.service_rows(),
-            troubles: overview.troubles(),
-            events: overview.last_events(),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{json::Json, tests::of_older_daemon};
     use cman_client::{
         fake_daemon::{member_node, member_status},
         ipc::{
             Event, EventMessage, ListedGroup,
             event::{NodeChange, NodeEvent},
             nodes::NodeRelease,
+            problems::{Problem, ProblemCode},
         },
     };
     use cman_types::{GroupName, NodeId, Process};
@@ -300,15 +231,7 @@ mod tests {
         });
         let status = member_status(nodes[0].id);
         let events = vec![EventMessage { at: 1, monotonic_ns: 1, event }; events];
-        Overview {
-            status,
-            nodes,
-            events,
-            paths: Vec::new(),
-            groups: None,
-            releases: Vec::new(),
-            managed_services: Vec::new(),
-        }
+        Overview { events, ..of_older_daemon(status, nodes) }
     }
 
     #[test]
@@ -324,7 +247,8 @@ mod tests {
         ] {
             let terminal = Terminal { lines: 24, columns };
             let mut overview = overview(nodes, absent, 20);
-            overview.status.alarms = vec!["too long for one line ".repeat(4); alarms];
+            overview.diagnosis.problems =
+                vec![Problem::new(ProblemCode::Other, "too long for one line ".repeat(4)); alarms];
             let text = text(&overview, Some(terminal));
             let plain = [RESET, BOLD, RED, GREEN, YELLOW];
             let text = plain.iter().fold(text, |text, colour| text.replace(colour, ""));
@@ -336,11 +260,10 @@ mod tests {
     }
 
     #[test]
-    fn services_name_their_nodes_unless_all_members_have_them() {
+    fn groups_name_their_nodes_unless_all_members_have_them() {
         let mut overview = overview(4, 1, 0);
-        assert!(text(&overview, None).contains("\nServices: unknown\n"));
         overview.groups = Some(Vec::new());
-        assert!(text(&overview, None).contains("\nServices: none\n"));
+        assert!(!text(&overview, None).contains("Groups"));
         let group = |name: &[u8], nodes: &[u32]| {
             let nodes = nodes.iter().filter_map(|node| NodeId::new(*node));
             let members = nodes.map(|node| Process { node, pid: 1 }).collect();
@@ -349,8 +272,8 @@ mod tests {
         overview.groups =
             Some(vec![group(b"crmd", &[1, 1, 2, 3]), group(b"dlm:ls:data\0", &[1, 3])]);
         overview.status.ports_bound = vec![0, 11];
-        let services = "\nServices: crmd, lockspace data (n1 n3), port 11 (n1)\n";
-        assert!(text(&overview, None).contains(services), "{}", text(&overview, None));
+        let groups = "\nGroups: crmd, lockspace data (n1 n3), port 11 (n1)\n";
+        assert!(text(&overview, None).contains(groups), "{}", text(&overview, None));
     }
 
     #[test]
@@ -368,8 +291,8 @@ mod tests {
             let of =
                 |(node, it): (&NodeStatus, &str)| NodeRelease { node: node.id, release: it.into() };
             overview.releases = nodes.map(of).collect();
-            let json: Vec<_> =
-                Json::new(&overview).nodes.into_iter().map(|it| it.release).collect();
+            let json = serde_json::to_value(Json::new(&overview)).unwrap();
+            let json = [0, 1, 2].map(|at| json["nodes"][at]["release"].as_str().map(String::from));
             (text(&overview, None), json)
         };
         let (text, json) = shown(["0.2.0", "0.2.0"]);

@@ -1,11 +1,12 @@
 //! The services of the configuration: where they run, or why nowhere.
 
-use crate::history::name;
 use cman_client::ipc::{
     NodeStatus,
     services::{ServiceState, ServiceStatus},
 };
 use cman_types::text::one_line;
+pub use cman_verdict::problems::is_unhealthy;
+use cman_verdict::words::{name, some};
 use serde::Serialize;
 
 /// One service with the names of its nodes, for tables and as JSON.
@@ -45,10 +46,17 @@ impl ServiceRow {
         }
     }
 
-    /// The last column of a table: the reason, or else what the service consists of.
+    /// The last column of a table: the reason, or else what the service consists of, and where it
+    /// could go.
     #[must_use]
     pub fn details(&self) -> String {
-        self.reason.clone().unwrap_or_else(|| self.resources.join(", "))
+        let resources = self.resources.join(", ");
+        match (&self.reason, &self.node, self.standby.as_slice()) {
+            (Some(reason), ..) => reason.clone(),
+            (None, None, _) => resources,
+            (None, Some(_), []) => format!("{resources}; no standby"),
+            (None, Some(_), standby) => format!("{resources}; standby: {}", some(standby)),
+        }
     }
 
     /// Its state as a sentence without the full stop.
@@ -70,40 +78,5 @@ pub fn table(rows: &[ServiceRow]) -> Vec<String> {
     let node = |row: &ServiceRow| row.node.clone().unwrap_or_else(|| "-".to_owned());
     let cells =
         rows.iter().map(|row| [row.name.clone(), row.state.into(), node(row), row.details()]);
-    let heading = ["SERVICE", "STATE", "NODE", "DETAILS"].map(String::from);
-    let cells: Vec<[String; 4]> = [heading].into_iter().chain(cells).collect();
-    let width = |column: usize| cells.iter().map(|row| row[column].len()).max().unwrap_or(0);
-    let (names, states, nodes) = (width(0), width(1), width(2));
-    let line = |[name, state, node, details]: &[String; 4]| {
-        format!("{name:names$}  {state:states$}  {node:nodes$}  {details}")
-    };
-    cells.iter().map(line).collect()
-}
-
-/// The problems of a service, one sentence each.
-pub(crate) fn troubles(service: &ServiceStatus, nodes: &[NodeStatus]) -> Vec<String> {
-    let ServiceStatus { name: own, reason, .. } = service;
-    let of_holder = match (service.state, service.node.map(|node| name(node, nodes))) {
-        (ServiceState::Unknown, _) => return Vec::new(),
-        (ServiceState::Down, None) => return vec![format!("service {own} runs nowhere: {reason}")],
-        (ServiceState::Down, Some(node)) => {
-            Some(format!("service {own} is down on {node}: {reason}"))
-        }
-        (_, Some(node)) if is_unhealthy(service) => {
-            Some(format!("service {own} is unhealthy on {node}: {reason}"))
-        }
-        _ => None,
-    };
-    let unwanted = service.obstacles.iter().filter(|it| !it.is_intended);
-    let sentence = |node, text| format!("service {own} cannot run on {node}: {text}");
-    of_holder
-        .into_iter()
-        .chain(unwanted.map(|it| sentence(name(it.node, nodes), &it.text)))
-        .collect()
-}
-
-/// Whether a service runs although its check fails, or its interface has a problem.
-#[must_use]
-pub fn is_unhealthy(service: &ServiceStatus) -> bool {
-    service.state == ServiceState::Running && !service.reason.is_empty()
+    crate::table::lines(["SERVICE", "STATE", "NODE", "DETAILS"], cells)
 }

@@ -1,4 +1,4 @@
-//! Problems for the operator, one sentence each.
+//! The problems in the status of one node, which has ids and no names.
 
 use cman_client::ipc::{StatusReply, status::HoldDown};
 pub use cman_types::text::escape_control;
@@ -16,7 +16,5 @@ pub fn troubles(status: &StatusReply) -> Vec<String> {
 /// Why a node does not become a member yet.
 #[must_use]
 pub fn hold_down(held: &HoldDown) -> String {
-    let seconds = held.left_ms.div_ceil(1000);
-    let (node, why) = (held.node, &held.why);
-    format!("the rejoin of node {node} is delayed for another {seconds} s: {why}")
+    cman_verdict::problems::rejoin_delay(held, &format!("node {}", held.node))
 }

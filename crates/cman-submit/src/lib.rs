@@ -8,7 +8,10 @@
 use cman_client::{
     Connection, Error, Socket,
     connection::REPLY_TIMEOUT,
-    ipc::{ErrorCode, Event, NetworkPath, event::ConfigEvent, nodes::NodeState},
+    ipc::{
+        ErrorCode, Event, NetworkPath, diagnosis::Redundancy, event::ConfigEvent, nodes::NodeState,
+        problems::ProblemCode,
+    },
 };
 use cman_config::{
     Diagnostic, Diagnostics, Parsed, Severity,
@@ -349,6 +352,13 @@ impl Cluster {
             quorate: status.quorum.quorate,
         })
     }
+
+    /// What the members depend on now; `None` if no daemon here has a view, or if it is too old.
+    #[must_use]
+    pub fn redundancy(&self) -> Option<Redundancy> {
+        let mut daemon = self.reader().ok()?;
+        Some(daemon.diagnosis().ok()??.redundancy).filter(|it| !it.members.is_empty())
+    }
 }
 
 /// What the operator has to know about new names on further links. The names of nodes are tried by
@@ -477,6 +487,11 @@ pub fn new_problems<'a>(before: &Diagnostics, after: &'a Diagnostics) -> Vec<&'a
 /// The changes of the configuration in force that need a restart. Without an answer it is in force
 /// nevertheless.
 pub fn restart_needed(daemon: &mut Connection) -> Option<String> {
+    if let Some(diagnosis) = daemon.diagnosis().ok()? {
+        let wanted = (ProblemCode::ConfigNeedsRestart, Some(daemon.status().ok()?.node));
+        return Some(diagnosis.problems.into_iter().find(|it| (it.code, it.node) == wanted)?.text);
+    }
+    // A daemon up to release 0.3.0 has no codes.
     let alarms = daemon.status().ok()?.alarms;
     let events = daemon.past_events().ok()?;
     let announced = events.into_iter().rev().find_map(|event| match event.event {

@@ -5,7 +5,18 @@
 //! |---|---|
 //! | [`planned`] | the redundancy that a configuration gives if everything works |
 //! | [`losses`] | what a loss of members stops, and how many may fail |
+//! | [`problems`] | the problems that follow from the state of nodes, paths and services |
+//! | [`verdict`] | [`Verdict::of`]: the health, the problems and the reserve, and their sentences |
+//! | [`words`] | lists of names, and a loss as a clause |
 #![forbid(unsafe_code)]
 
 pub mod losses;
 pub mod planned;
+pub mod problems;
+pub mod verdict;
+pub mod words;
+
+mod facts;
+
+pub use facts::Facts;
+pub use verdict::{Health, Verdict};

@@ -2,6 +2,7 @@
 
 use super::interrupt::Interrupt;
 use anyhow::Result;
+use cman_client::ipc::problems::ProblemCode;
 use cman_client::{Connection, ipc::EventMessage};
 use cman_e2e::{cluster::Cluster, node::Node};
 use cman_overview::{
@@ -60,7 +61,8 @@ fn overview(cluster: &Cluster, interrupt: &Interrupt) -> Result<Option<Overview>
         interrupt.check()?;
         let Ok(mut overview) = read(node) else { continue };
         // Without root, the alarms about privileges would take the room of the events for ever.
-        overview.status.alarms.retain(|alarm| !alarm.contains("may react late"));
+        let of_privileges = [ProblemCode::NoRealtime, ProblemCode::MemoryNotLocked];
+        overview.diagnosis.problems.retain(|problem| !of_privileges.contains(&problem.code));
         if overview.status.quorum.quorate {
             return Ok(Some(overview));
         }

@@ -16,7 +16,7 @@ const NODES_MESHED = 6;
 const TICK_MINUTES = [1, 2, 5, 10, 15, 30, 60, 120, 180, 360, 720];
 const TICK_PIXELS = 70;
 // Other states of a service are red.
-const SERVICE_STYLES = { running: "member", starting: "unreachable", stopped: "unreachable", unknown: "unreachable" };
+const SERVICE_STYLES = { running: "member", starting: "changing", stopping: "changing", stopped: "unreachable", unknown: "unreachable" };
 const SVG = "http://www.w3.org/2000/svg";
 
 const get = (id) => document.getElementById(id);
@@ -50,8 +50,9 @@ function time(ms, now) {
 
 // Without quorum it is this node that is in trouble, and the nodes that it has lost may be healthy.
 function look(node, now) {
-  const isMember = node.state === "member";
-  if (now.overview.quorate) return { style: isMember ? "member" : "lost", text: node.state_text };
+  const isSilent = now.overview.problems.some((one) => one.code === "node-silent" && one.node === node.name);
+  const isMember = node.state === "member" && !isSilent;
+  if (now.overview.quorate) return { style: !isMember ? "lost" : node.drained ? "drained" : "member", text: node.state_text };
   if (isMember || node.id === now.node) return { style: "lost", text: "no quorum" };
   return node.state === "disallowed" ? { style: "lost", text: node.state_text } : { style: "unreachable", text: "unreachable" };
 }
@@ -86,11 +87,31 @@ function drawNode(rows, node, now) {
   if (node.reason) write(add(add(rows, "tr"), "td", { class: "reason faint", colspan: 8 }), node.reason);
 }
 
+function drawArbiter(rows, arbiter) {
+  const row = add(rows, "tr", { class: "node" });
+  add(row, "td", { class: "name" }, arbiter.kind);
+  add(add(row, "td"), "span", { class: `state ${arbiter.ready ? "member" : "lost"}` }, arbiter.state_text);
+  for (const [label, value] of Object.entries({ since: "", address: arbiter.location, votes: arbiter.votes })) {
+    add(row, "td", { "data-label": label, colspan: label === "votes" ? 4 : 1 }, value ?? "");
+  }
+}
+
+function drawTroubles(troubles) {
+  get("problems").hidden = !troubles.length;
+  const list = empty("troubles");
+  for (const { severity, text, code } of troubles) {
+    const item = add(list, "li", { class: severity === "critical" ? "urgent" : "" });
+    write(item, text);
+    add(item, "span", { class: "faint" }, `[${code}]`);
+  }
+}
+
 function drawNodes(now) {
   const rows = empty("nodes");
   const { nodes } = now.overview;
   const isLost = (node) => nodes.length > NODES_MESHED && node.state !== "member";
   for (const node of [...nodes.filter(isLost), ...nodes.filter((node) => !isLost(node))]) drawNode(rows, node, now);
+  if (now.overview.arbiter) drawArbiter(rows, now.overview.arbiter);
 }
 
 function drawServices(services) {
@@ -104,8 +125,9 @@ function drawServices(services) {
     for (const [label, value] of Object.entries({
       node: service.node,
       resources: service.resources.join(", "),
-      standby: service.standby.join(", "),
     })) add(row, "td", { "data-label": label }, value ?? "");
+    const isAlone = service.node && !service.standby.length;
+    add(row, "td", { "data-label": "standby", class: isAlone ? "lacking" : "" }, isAlone ? "none" : service.standby.join(", "));
     if (service.reason) write(add(add(rows, "tr"), "td", { class: "reason faint", colspan: 5 }), service.reason);
   }
 }
@@ -297,15 +319,12 @@ async function update() {
   drawHead(overview.health, now.verdict, now.explanation, overview.reason);
   get("main").className = "";
   // Only root may list them.
-  const managed = overview.managed_services ?? [];
-  get("services").hidden = !overview.services || (managed.length > 0 && !overview.services.length);
-  get("services").textContent = `Services: ${overview.services?.join(", ") || "none"}`;
-  get("problems").hidden = !overview.troubles.length;
-  const troubles = empty("troubles");
-  for (const trouble of overview.troubles) write(add(troubles, "li"), trouble);
+  get("groups").hidden = !overview.services?.length;
+  get("groups").textContent = `Groups: ${overview.services?.join(", ")}`;
+  drawTroubles(now.troubles);
   drawEvents(overview.events);
   drawNodes(now);
-  drawServices(managed);
+  drawServices(overview.managed_services ?? []);
   drawMap(now, ownName);
   get("footer").textContent = `Times are those of ${ownName}.`;
   shown = { text, changed_at_ms: now.changed_at_ms };

@@ -1,23 +1,30 @@
-//! `ccs_tool explain`: which losses and partitions the cluster survives, and how long detection
+//! `cman config explain`: which losses and partitions the cluster survives, and how long detection
 //! takes.
 
 use crate::{
     config::{
         check::counted,
         explain_distance::Farthest,
-        explain_fencing, files,
+        explain_fencing::{self, FencingJson},
+        files,
         options::Explain,
         survival::{Electorate, Fate},
     },
-    ui::Answer,
+    ui::{Answer, json::Schema},
 };
 use cman_cli::Failure;
+use cman_client::ipc::diagnosis::Redundancy;
 use cman_config::{Config, GuardConfig, Parsed, shown};
+use cman_overview::json::LossJson;
 use cman_quorum::{Timing, guard::Guard};
 use cman_submit::{Cluster, Membership};
 use cman_types::{NodeId, NodeSet};
+use cman_verdict::{
+    losses::Loss,
+    words::{effect, listed},
+};
 use core::time::Duration;
-use serde_json::{Value, json};
+use serde::Serialize;
 
 /// Explains the cluster, or answers whether it survives what the options name. The exit status is 0
 /// if it does.
@@ -30,24 +37,32 @@ pub(crate) fn run(cluster: &Cluster, args: &Explain, json: bool) -> Result<Answe
     let running = if args.file.is_none() { cluster.membership() } else { None };
     let electorate = Electorate::new(&parsed, running.as_ref());
     let config = &parsed.config;
-    let question = Question::new(&parsed, args, &electorate)?;
+    let facts = running.as_ref().and_then(|_| cluster.redundancy());
+    let facts = facts.unwrap_or_else(|| electorate.planned(&parsed));
+    let question = Question::new(&parsed, args, &electorate, &facts)?;
     // Measuring takes a moment, and no question depends on it.
     let farthest = if question.is_none() { Farthest::of(&cluster.paths()) } else { None };
     let answer = match &question {
-        _ if json => {
-            Answer::new("", as_json(file.name(), &parsed, &electorate, question.as_ref(), farthest))
-        }
+        _ if json => Answer::new(
+            "",
+            as_json(file.name(), &parsed, &electorate, &facts, question.as_ref(), farthest),
+        ),
         Some(question) => Answer::text(question.text(config, &electorate)),
         None => {
             let distance = farthest.and_then(|it| it.warning(config)).unwrap_or_default();
-            Answer::text(summary(&parsed, &electorate, running.is_some()) + &distance)
+            Answer::text(summary(&parsed, &electorate, &facts, running.is_some()) + &distance)
         }
     };
     Ok(answer.with_verdict(question.is_none_or(|question| question.survives())))
 }
 
 /// What the cluster survives in general.
-fn summary(parsed: &Parsed, electorate: &Electorate, is_running: bool) -> String {
+fn summary(
+    parsed: &Parsed,
+    electorate: &Electorate,
+    facts: &Redundancy,
+    is_running: bool,
+) -> String {
     let config = &parsed.config;
     let all = electorate.votes(&electorate.present, 0);
     let (nodes, needed) = (config.nodes.len(), all.needed);
@@ -71,7 +86,7 @@ fn summary(parsed: &Parsed, electorate: &Electorate, is_running: bool) -> String
     if !voters.is_empty() {
         text.push_str(&format!("Votes only: {}\n", names(config, &voters)));
     }
-    text.push_str(&quorum_lines(parsed, electorate));
+    text.push_str(&quorum_lines(parsed, electorate, facts));
     text.extend(
         config.guard.as_ref().map(|guard| format!("Guard:      {}\n", reset(config, guard))),
     );
@@ -82,10 +97,11 @@ fn summary(parsed: &Parsed, electorate: &Electorate, is_running: bool) -> String
 
 /// The lines of the summary about quorum.
 pub(crate) fn survival(parsed: &Parsed, running: Option<&Membership>) -> String {
-    quorum_lines(parsed, &Electorate::new(parsed, running))
+    let electorate = Electorate::new(parsed, running);
+    quorum_lines(parsed, &electorate, &electorate.planned(parsed))
 }
 
-fn quorum_lines(parsed: &Parsed, electorate: &Electorate) -> String {
+fn quorum_lines(parsed: &Parsed, electorate: &Electorate, facts: &Redundancy) -> String {
     let (config, needed) = (&parsed.config, electorate.votes(&electorate.present, 0).needed);
     let partitions =
         explain_fencing::survivor(parsed).unwrap_or_else(|| partitions(config, electorate, needed));
@@ -99,7 +115,7 @@ fn quorum_lines(parsed: &Parsed, electorate: &Electorate) -> String {
     });
     format!(
         "Losses:     {}\nPartitions: {partitions}\nDetection:  {}\n{}",
-        losses(config, electorate),
+        losses(config, electorate, facts),
         detection(config),
         witness.filter(|_| breaks_ties(electorate)).unwrap_or_default()
     )
@@ -141,7 +157,27 @@ fn votes_of(votes: u32) -> String {
     counted(usize::try_from(votes).unwrap_or(usize::MAX), "vote")
 }
 
-fn losses(config: &Config, electorate: &Electorate) -> String {
+/// What the votes permit, after the weak point if services, fencing or a fault permit less.
+fn losses(config: &Config, electorate: &Electorate, facts: &Redundancy) -> String {
+    let (loss, by_votes) = (Loss::smallest(facts), losses_by_votes(config, electorate));
+    if Some(loss.reserve()) >= electorate.losses_survived(Fate::NeedsDisk) {
+        return by_votes;
+    }
+    let weak_point = if loss.nodes.is_empty() && !loss.stopped.is_empty() {
+        format!("no node can run {}", listed(&loss.stopped))
+    } else if loss.nodes.is_empty() {
+        format!("quorum rests on {}, which has a problem", device_name(config))
+    } else {
+        format!(
+            "the loss of {} {}",
+            names(config, &loss.nodes),
+            effect(&loss, |id| name(config, id))
+        )
+    };
+    format!("{weak_point}; by the votes alone, {by_votes}")
+}
+
+fn losses_by_votes(config: &Config, electorate: &Electorate) -> String {
     let heaviest = names(config, &electorate.heaviest().into_iter().collect());
     let may_fail = |fate| match electorate.losses_survived(fate) {
         None => "the cluster has no quorum as it is".to_owned(),
@@ -223,10 +259,12 @@ fn seconds(time: Duration) -> String {
 /// The most nodes that a sentence lists.
 const LISTED_MAX: usize = 8;
 
+fn name(config: &Config, id: NodeId) -> String {
+    config.node(id).map_or_else(|| id.to_string(), |node| shown(&node.name))
+}
+
 fn names(config: &Config, nodes: &NodeSet) -> String {
-    let name =
-        |id: NodeId| config.node(id).map_or_else(|| id.to_string(), |node| shown(&node.name));
-    let listed: Vec<String> = nodes.iter().take(LISTED_MAX).map(name).collect();
+    let listed: Vec<String> = nodes.iter().take(LISTED_MAX).map(|id| name(config, id)).collect();
     match nodes.len().saturating_sub(LISTED_MAX) {
         0 => listed.join(", "),
         more => format!("{} and {more} more", listed.join(", ")),
@@ -237,7 +275,17 @@ fn names(config: &Config, nodes: &NodeSet) -> String {
 #[derive(Clone, Debug)]
 struct Question {
     lost: NodeSet,
-    parts: Vec<(NodeSet, Fate)>,
+    parts: Vec<Part>,
+}
+
+/// Members that still reach each other.
+#[derive(Clone, Debug)]
+struct Part {
+    members: NodeSet,
+    /// What the votes permit.
+    fate: Fate,
+    /// What the loss of all other members stops.
+    loss: Loss,
 }
 
 impl Question {
@@ -246,6 +294,7 @@ impl Question {
         parsed: &Parsed,
         args: &Explain,
         electorate: &Electorate,
+        facts: &Redundancy,
     ) -> Result<Option<Self>, Failure> {
         let config = &parsed.config;
         let named = |names: &mut dyn Iterator<Item = &str>| {
@@ -280,26 +329,31 @@ impl Question {
                 electorate.fate(part)
             }
         };
-        let parts = parts.into_iter().map(|part| (part.clone(), fate(&part))).collect();
+        let part = |members: NodeSet| Part {
+            fate: fate(&members),
+            loss: Loss::of(facts, electorate.present.without(&members)),
+            members,
+        };
+        let parts = parts.into_iter().map(part).collect();
         Ok(Some(Self { lost, parts }))
     }
 
     fn survives(&self) -> bool {
-        self.parts.iter().any(|(_, fate)| *fate > Fate::Stops)
+        self.parts.iter().any(|part| part.fate > Fate::Stops && part.loss.is_survived())
     }
 
     fn text(&self, config: &Config, electorate: &Electorate) -> String {
-        let name = shown(&config.cluster_name);
+        let cluster = shown(&config.cluster_name);
         let answer = if self.survives() { "survives" } else { "does not survive" };
         let what = match (self.lost.is_empty(), self.parts.len()) {
             (true, _) => "this partition".to_owned(),
             (false, 0 | 1) => format!("the loss of {}", names(config, &self.lost)),
             (false, _) => format!("the loss of {} with this partition", names(config, &self.lost)),
         };
-        let mut text = format!("{name} {answer} {what}.\n");
-        for (part, fate) in &self.parts {
+        let mut text = format!("{cluster} {answer} {what}.\n");
+        for Part { members: part, fate, loss } in &self.parts {
             let votes = electorate.votes(part, 0);
-            let fate = match fate {
+            let outcome = match fate {
                 Fate::Continues if config.survivor_acts && !votes.eligible => {
                     "continues when it has fenced the other node"
                 }
@@ -311,13 +365,17 @@ impl Question {
                 Fate::Stops => "stops",
             };
             text.push_str(&format!(
-                "{}: {fate}, with {} of the {} that quorum takes\n",
+                "{}: {outcome}, with {} of the {} that quorum takes\n",
                 names(config, part),
                 votes_of(votes.present),
                 votes.needed
             ));
+            if *fate > Fate::Stops && !loss.is_survived() {
+                let effect = effect(loss, |id| name(config, id));
+                text.push_str(&format!("But as things are, this {effect}.\n"));
+            }
         }
-        let continuing = self.parts.iter().filter(|(_, fate)| *fate == Fate::Continues).count();
+        let continuing = self.parts.iter().filter(|part| part.fate == Fate::Continues).count();
         if continuing > 1 {
             text.push_str("More than one part continues: fencing has to decide between them.\n");
         }
@@ -337,41 +395,122 @@ pub(crate) fn node(config: &Config, name: &str) -> Result<NodeId, Failure> {
     })
 }
 
+#[derive(Debug, Serialize)]
+struct Json {
+    schema: Schema,
+    file: String,
+    cluster: String,
+    config_version: u64,
+    members: Vec<u32>,
+    votes: u32,
+    needed: u32,
+    may_fail: usize,
+    weak_point: LossJson,
+    losses_survived: Option<usize>,
+    losses_survived_with_disk: Option<usize>,
+    token_ms: u128,
+    round_trip_us: Option<u128>,
+    round_trip_max_us: u128,
+    witness: Option<String>,
+    fencing: FencingJson,
+    survives: Option<bool>,
+    parts: Vec<PartJson>,
+}
+
+#[derive(Debug, Serialize)]
+struct PartJson {
+    members: Vec<u32>,
+    votes: u32,
+    quorate: bool,
+    quorate_with_disk: bool,
+    loss: LossJson,
+}
+
 fn as_json(
     file: &str,
     parsed: &Parsed,
     electorate: &Electorate,
+    facts: &Redundancy,
     question: Option<&Question>,
     farthest: Option<Farthest>,
-) -> Value {
+) -> Json {
     let config = &parsed.config;
-    let ids = |nodes: &NodeSet| nodes.iter().map(NodeId::get).collect::<Value>();
-    let all = electorate.votes(&electorate.present, 0);
+    let ids = |nodes: &NodeSet| nodes.iter().map(NodeId::get).collect();
+    let named = |loss: &Loss| LossJson::new(loss, |id| name(config, id));
+    let (all, weak_point) = (electorate.votes(&electorate.present, 0), Loss::smallest(facts));
     let parts = question.into_iter().flat_map(|question| &question.parts);
-    let parts = parts.map(|(part, fate)| {
-        json!({
-            "members": ids(part),
-            "votes": electorate.votes(part, 0).present,
-            "quorate": *fate == Fate::Continues,
-            "quorate_with_disk": *fate >= Fate::NeedsDisk,
-        })
+    let parts = parts.map(|Part { members, fate, loss }| PartJson {
+        members: ids(members),
+        votes: electorate.votes(members, 0).present,
+        quorate: *fate == Fate::Continues,
+        quorate_with_disk: *fate >= Fate::NeedsDisk,
+        loss: named(loss),
     });
-    json!({
-        "schema": 1,
-        "file": file,
-        "cluster": config.cluster_name,
-        "config_version": config.config_version,
-        "members": ids(&electorate.present),
-        "votes": all.present,
-        "needed": all.needed,
-        "losses_survived": electorate.losses_survived(Fate::Continues),
-        "losses_survived_with_disk": electorate.losses_survived(Fate::NeedsDisk),
-        "token_ms": config.token.as_millis(),
-        "round_trip_us": farthest.map(|it| it.round_trip.as_micros()),
-        "round_trip_max_us": Timing::new(config.token).round_trip_max().as_micros(),
-        "witness": config.voting_witness().map(|witness| witness.location.to_string()),
-        "fencing": explain_fencing::as_json(parsed),
-        "survives": question.map(Question::survives),
-        "parts": parts.collect::<Value>(),
-    })
+    let losses_survived_with_disk = electorate.losses_survived(Fate::NeedsDisk);
+    Json {
+        schema: Schema,
+        file: file.to_owned(),
+        cluster: config.cluster_name.clone(),
+        config_version: config.config_version,
+        members: ids(&electorate.present),
+        votes: all.present,
+        needed: all.needed,
+        may_fail: losses_survived_with_disk.map_or(0, |_| weak_point.reserve()),
+        weak_point: named(&weak_point),
+        losses_survived: electorate.losses_survived(Fate::Continues),
+        losses_survived_with_disk,
+        token_ms: config.token.as_millis(),
+        round_trip_us: farthest.map(|it| it.round_trip.as_micros()),
+        round_trip_max_us: Timing::new(config.token).round_trip_max().as_micros(),
+        witness: config.voting_witness().map(|witness| witness.location.to_string()),
+        fencing: explain_fencing::as_json(parsed),
+        survives: question.map(Question::survives),
+        parts: parts.collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The summary and the answer for a cluster whose service has a drained standby, and the JSON.
+    fn without(node: &str) -> (String, serde_json::Value) {
+        let text = "<cluster name='a' config_version='1' feature_level='2'><clusternodes>
+            <clusternode name='n1' nodeid='1'/><clusternode name='n2' nodeid='2' drained='1'/>
+            <clusternode name='n3' nodeid='3'/></clusternodes>
+            <services><service name='web' address='10.0.0.9' nodes='n1,n2'/></services></cluster>";
+        let parsed = &cman_config::parse("cluster.conf", text.as_bytes()).unwrap();
+        let electorate = &Electorate::new(parsed, None);
+        let facts = &electorate.planned(parsed);
+        let args = Explain { file: None, without: vec![node.to_owned()], split: None };
+        let question = Question::new(parsed, &args, electorate, facts).unwrap().unwrap();
+        let json = as_json("", parsed, electorate, facts, Some(&question), None);
+        let answer = question.text(&parsed.config, electorate);
+        (summary(parsed, electorate, facts, false) + &answer, crate::ui::json::value(json))
+    }
+
+    #[test]
+    fn a_loss_that_stops_a_service_is_not_survived() {
+        let (text, json) = without("n1");
+        for part in ["Losses:     the loss of n1 stops web;", "does not survive", "this stops web."]
+        {
+            assert!(text.contains(part), "{text}");
+        }
+        assert!(json["survives"] == false && json["may_fail"] == 0 && json["losses_survived"] == 1);
+        assert_eq!(without("n2").1["survives"], true);
+    }
+
+    #[test]
+    fn the_json_has_all_fields_of_release_0_3_0() {
+        let (_, json) = without("n1");
+        for (object, fields) in [
+            (&json, "schema file cluster config_version members votes needed witness survives"),
+            (&json, "losses_survived losses_survived_with_disk"),
+            (&json, "token_ms round_trip_us round_trip_max_us"),
+            (&json["fencing"], "survivor takeover_ms outage_without_reset_ms"),
+            (&json["parts"][0], "members votes quorate quorate_with_disk"),
+        ] {
+            fields.split(' ').for_each(|it| assert!(object.get(it).is_some(), "{it}: {object}"));
+        }
+    }
 }

@@ -8,7 +8,7 @@ use crate::config::{
 use cman_config::{Config, FenceDevice, GUARD_AGENT, GuardConfig, NodeConfig, Parsed, shown};
 use cman_quorum::{Timing, guard::Guard};
 use core::time::Duration;
-use serde_json::{Value, json};
+use serde::Serialize;
 
 fn seconds(time: Duration) -> String {
     format!("{:.1} s", time.as_secs_f64())
@@ -129,14 +129,21 @@ pub(crate) fn outage(parsed: &Parsed) -> String {
 }
 
 /// The same figures for programs.
-pub(crate) fn as_json(parsed: &Parsed) -> Value {
+#[derive(Debug, Serialize)]
+pub(super) struct FencingJson {
+    survivor: Option<u32>,
+    takeover_ms: Option<u128>,
+    outage_without_reset_ms: Option<u128>,
+}
+
+pub(super) fn as_json(parsed: &Parsed) -> FencingJson {
     let config = &parsed.config;
     let outage = config.guard.as_ref().map(|guard| without_reset(config, guard));
-    json!({
-        "survivor": pair(parsed).map(|(first, ..)| first.id.get()),
-        "takeover_ms": takeover_time(parsed).map(|time| time.as_millis()),
-        "outage_without_reset_ms": outage.map(|time| time.as_millis()),
-    })
+    FencingJson {
+        survivor: pair(parsed).map(|(first, ..)| first.id.get()),
+        takeover_ms: takeover_time(parsed).map(|time| time.as_millis()),
+        outage_without_reset_ms: outage.map(|time| time.as_millis()),
+    }
 }
 
 #[cfg(test)]
@@ -167,10 +174,7 @@ mod tests {
         {
             let parsed = parse(r#"<cman two_node="1" expected_votes="1"/>"#, "fence_x", &delays);
             let json = as_json(&parsed);
-            assert_eq!(
-                (&json["survivor"], &json["takeover_ms"]),
-                (&json!(survivor), &json!(takeover_ms))
-            );
+            assert_eq!((json.survivor, json.takeover_ms), (Some(survivor), Some(takeover_ms)));
             assert_eq!(Electorate::new(&parsed, None).losses_survived(Fate::Continues), Some(1));
         }
     }

@@ -1,9 +1,11 @@
 //! Which losses and partitions a cluster survives, by the rules that the daemon counts votes with.
 
+use cman_client::ipc::diagnosis::Redundancy;
 use cman_config::{Config, Parsed};
 use cman_quorum::{ViewVotes, VoteAgreement, VoteRules};
 use cman_submit::Membership;
 use cman_types::{NodeId, NodeSet, VoteChange, VoteState};
+use cman_verdict::planned;
 
 /// The nodes that are present, and how their votes count.
 #[derive(Clone, Debug)]
@@ -106,6 +108,12 @@ impl Electorate {
         } else {
             Fate::Stops
         }
+    }
+
+    /// What these nodes can do for each other if every program and device works.
+    pub(crate) fn planned(&self, Parsed { config, fencing, .. }: &Parsed) -> Redundancy {
+        let majorities = self.votes(&self.present, 0).majorities;
+        planned::redundancy(config, fencing, &self.present, &majorities, self.disk_votes)
     }
 
     /// The nodes that are present, those with the most votes first.

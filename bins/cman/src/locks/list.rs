@@ -7,10 +7,7 @@ use cman_client::{
     ipc::nodes::NodeStatus,
     locks::{ListedLock, LockKind},
 };
-use cman_overview::{
-    events::{name_or_id, with_names},
-    table,
-};
+use cman_overview::{events::name_or_id, history, table};
 use cman_types::text::one_line;
 use serde::Serialize;
 
@@ -47,7 +44,7 @@ const fn state(request: &ListedLock) -> &'static str {
 }
 
 fn waits_because(request: &ListedLock, nodes: &[NodeStatus]) -> Option<String> {
-    request.hindrance.as_ref().map(|why| with_names(&why.to_string(), nodes))
+    request.hindrance.as_ref().map(|why| why.describe(|node| history::name(node, nodes)))
 }
 
 #[derive(Serialize)]

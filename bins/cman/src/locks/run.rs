@@ -19,7 +19,7 @@ use cman_client::{
     locks::{Hindrance, LockEnd, LockName, LockTerms},
 };
 use cman_io::clock;
-use cman_overview::events::with_names;
+use cman_overview::history;
 use cman_submit::Cluster;
 use cman_types::{Instant, Span};
 use rustix::process::{Signal, getpid};
@@ -198,7 +198,8 @@ fn report_leftovers(processes: &[String]) {
 /// A hindrance with the names of its nodes, if the daemon provides them.
 pub(super) fn named(common: &Common, hindrance: &Hindrance) -> String {
     let nodes = common.connect().and_then(|mut daemon| daemon.nodes());
-    with_names(&hindrance.to_string(), &nodes.map(|reply| reply.nodes).unwrap_or_default())
+    let nodes = nodes.map(|reply| reply.nodes).unwrap_or_default();
+    hindrance.with_advice(|node| history::name(node, &nodes))
 }
 
 #[cfg(test)]

@@ -176,7 +176,8 @@ fn a_target_ends_with_all_its_parts_before_it_starts_elsewhere() -> Result<()> {
     };
     wait_for(&machines, 1, &[2])?;
     let first = token(&machines, 1)?;
-    machines.run(1, "systemctl restart db.target && sleep 1 && cman service list | grep ' n1 '")?;
+    machines
+        .run(1, "systemctl restart db.target && sleep 1 && cman service list | grep '  n1  '")?;
     ensure!(token(&machines, 1)? == first, "a restart of the unit has moved the service");
 
     // The next keeper stops the unit, and its node is still the best one.

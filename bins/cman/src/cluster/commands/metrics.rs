@@ -31,6 +31,7 @@ fn read(common: &Common) -> Result<Observed, Error> {
     let overview = Overview::read(&mut daemon)?;
     Ok(Observed {
         overview,
+        dialect: common.dialect,
         // An older daemon does not have these.
         fencings: daemon.open_fencings().unwrap_or_default(),
         messages: daemon.daemon_metrics().unwrap_or_default(),

@@ -4,8 +4,9 @@ use super::follow;
 use crate::ui::{Common, output, terminal};
 use cman_cli::Failure;
 use cman_overview::{
-    Health, Overview,
-    output::{Json, Terminal, text},
+    Overview,
+    json::Json,
+    output::{Terminal, text},
 };
 use std::thread::sleep;
 
@@ -43,16 +44,12 @@ pub(crate) fn check(common: &Common) -> Result<(), Failure> {
     let overview = overview.map_err(|error| common.dialect.failure(error.into()));
     match (&overview, common.json) {
         (Ok(overview), true) => output::json_line(&Json::new(overview))?,
-        (Ok(overview), false) => output::text(&(overview.line() + "\n"))?,
+        (Ok(overview), false) => output::text(&(overview.verdict().line() + "\n"))?,
         (Err(failure), true) => output::failure(failure, true),
         (Err(failure), false) => {
             let why = failure.sentence.lines().next().unwrap_or_default();
             output::text(&format!("UNKNOWN: {why}\n"))?;
         }
     }
-    Err(Failure::silent(overview.map_or(UNKNOWN, |overview| match overview.health() {
-        Health::Good => 0,
-        Health::Warning => 1,
-        Health::Critical => 2,
-    })))
+    Err(Failure::silent(overview.map_or(UNKNOWN, |it| it.verdict().health.exit_status())))
 }

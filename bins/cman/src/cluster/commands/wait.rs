@@ -99,6 +99,13 @@ fn open_fencing(daemon: &mut Connection, dialect: Dialect) -> Result<Option<Stri
         Some(own) if own.id == status.node => {
             "Waiting until cman-fence.service has unfenced this node".to_owned()
         }
+        // FR-14: no agent runs, and a confirmation would not help.
+        Some(node)
+            if status.of(node.id).is_some_and(|it| it.is_claimed)
+                && daemon.open_fencings()?.iter().all(|open| open.node != node.id) =>
+        {
+            format!("Waiting until the watchdog of {} has had its time", node.name)
+        }
         Some(node) => format!(
             "Waiting until {0} is fenced; if it is certainly off, run `{1} {0}`",
             node.name,

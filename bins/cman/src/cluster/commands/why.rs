@@ -7,7 +7,21 @@ use crate::{
 };
 use cman_cli::Failure;
 use cman_overview::{history, services::ServiceRow};
-use serde_json::json;
+use serde::Serialize;
+
+#[derive(Debug, Serialize)]
+struct Json<'a> {
+    #[serde(flatten)]
+    subject: Subject<'a>,
+    sentences: &'a [String],
+}
+
+#[derive(Clone, Copy, Debug, Serialize)]
+#[serde(rename_all = "lowercase")]
+enum Subject<'a> {
+    Node(&'a str),
+    Service(&'a str),
+}
 
 /// Explains the last departure of a node, or the state of a service.
 pub(crate) fn run(common: &Common, name: &str) -> Result<(), Failure> {
@@ -20,7 +34,7 @@ pub(crate) fn run(common: &Common, name: &str) -> Result<(), Failure> {
             let row = ServiceRow::new(&service.ok_or(no_node)?, &nodes.nodes);
             let past = history::merge(daemon.member_events()?);
             let sentences = render::why_service::sentences(&row, &past);
-            return print_sentences(common, ("service", name), &sentences);
+            return print_sentences(common, Subject::Service(name), &sentences);
         }
     };
     let Some(node) = nodes.nodes.iter().find(|node| node.id == id) else { return Ok(()) };
@@ -36,16 +50,28 @@ pub(crate) fn run(common: &Common, name: &str) -> Result<(), Failure> {
         dialect: common.dialect,
     }
     .sentences();
-    print_sentences(common, ("node", &node.name), &sentences)
+    print_sentences(common, Subject::Node(&node.name), &sentences)
 }
 
 fn print_sentences(
     common: &Common,
-    (kind, name): (&str, &str),
+    subject: Subject<'_>,
     sentences: &[String],
 ) -> Result<(), Failure> {
     if common.json {
-        return output::json_line(&json!({ kind: name, "sentences": sentences }));
+        return output::json_line(&Json { subject, sentences });
     }
     output::text(&(sentences.join("\n") + "\n"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_json_has_all_fields_of_release_0_3_0() {
+        let of = |subject| serde_json::to_string(&Json { subject, sentences: &[] }).unwrap();
+        assert_eq!(of(Subject::Node("n1")), r#"{"node":"n1","sentences":[]}"#);
+        assert_eq!(of(Subject::Service("web")), r#"{"service":"web","sentences":[]}"#);
+    }
 }

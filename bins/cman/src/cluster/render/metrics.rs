@@ -3,6 +3,7 @@
 //! Only gauges and counters are used, because the text-file collector of Prometheus knows no other
 //! types of OpenMetrics.
 
+use crate::ui::Dialect;
 use cman_client::ipc::{
     NetworkPath, NodeStatus,
     classic::{FencingState, OpenFencing},
@@ -10,14 +11,14 @@ use cman_client::ipc::{
     reply::DaemonMetrics,
     services::{ServiceState, ServiceStatus},
 };
-use cman_overview::{Overview, events::name_or_id};
+use cman_overview::{Overview, Verdict, events::name_or_id, json::ArbiterRow};
 use prometheus_client::{
     collector::Collector,
     encoding::{DescriptorEncoder, NoLabelSet, text::encode},
     metrics::MetricType,
     registry::Registry,
 };
-use std::fmt;
+use std::{collections::BTreeMap, fmt};
 
 /// The media type of the text.
 pub(crate) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -26,6 +27,7 @@ pub(crate) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0
 #[derive(Debug)]
 pub(crate) struct Observed {
     pub(crate) overview: Overview,
+    pub(crate) dialect: Dialect,
     pub(crate) fencings: Vec<OpenFencing>,
     pub(crate) messages: DaemonMetrics,
 }
@@ -44,7 +46,11 @@ pub(crate) fn text(observed: Option<&Observed>, format: Format) -> String {
     let mut page = Page::default();
     page.gauge("up", "Whether the daemon answers", one(u8::from(observed.is_some())));
     if let Some(observed) = observed {
-        page.add_cluster(&observed.overview);
+        let verdict = observed.overview.verdict();
+        page.add_cluster(observed, &verdict);
+        if observed.overview.has_codes {
+            page.add_diagnosis(&observed.overview, &verdict);
+        }
         page.add_nodes(observed);
         page.add_services(&observed.overview);
         page.add_network(observed);
@@ -134,7 +140,11 @@ impl Page {
         self.0.push(Metric { name, help, kind: MetricType::Counter, samples });
     }
 
-    fn add_cluster(&mut self, overview: &Overview) {
+    fn add_cluster(
+        &mut self,
+        Observed { overview, dialect, .. }: &Observed,
+        verdict: &Verdict<'_>,
+    ) {
         let (status, quorum) = (&overview.status, &overview.status.quorum);
         let about = vec![
             ("cluster", status.cluster.clone()),
@@ -146,14 +156,48 @@ impl Page {
         self.gauge("votes", "Votes of the members", one(quorum.votes));
         self.gauge("votes_expected", "Votes of all nodes", one(quorum.expected_votes));
         self.gauge("votes_needed", "Votes that quorum needs", one(quorum.needed));
-        let reserve = u32::try_from(overview.reserve()).unwrap_or(u32::MAX);
+        let reserve = u32::try_from(verdict.may_fail).unwrap_or(u32::MAX);
         self.gauge("reserve_nodes", "How many more nodes may fail", one(reserve));
-        let troubles = u32::try_from(overview.troubles().len()).unwrap_or(u32::MAX);
-        self.gauge("problems", "Problems that cman_tool overview lists", one(troubles));
+        let troubles = u32::try_from(verdict.troubles().count()).unwrap_or(u32::MAX);
+        let help = if dialect.is_classic() {
+            "Problems that cman_tool overview lists"
+        } else {
+            "Problems that cman status lists"
+        };
+        self.gauge("problems", help, one(troubles));
         let views = status.view.as_ref().map_or(0, |view| view.changes);
         self.counter("view_changes", "Views since the daemon started", one(float(views)));
         let version = float(status.config_version);
         self.gauge("config_version", "Version of the configuration in force", one(version));
+    }
+
+    fn add_diagnosis(&mut self, overview: &Overview, verdict: &Verdict<'_>) {
+        let help = "The exit status of cman check: 0 healthy, 1 warning, 2 critical";
+        self.gauge("health", help, one(verdict.health.exit_status()));
+        // Prometheus refuses two samples with the same labels.
+        let mut problems = BTreeMap::<Labels, f64>::new();
+        for problem in &verdict.problems {
+            let node = problem.node.map(|node| name_or_id(node, &overview.nodes));
+            let labels = vec![
+                ("code", problem.code.name().to_owned()),
+                ("severity", problem.severity.name().to_owned()),
+                ("node", node.unwrap_or_default()),
+                ("service", problem.service.clone().unwrap_or_default()),
+            ];
+            *problems.entry(labels).or_default() += 1.0;
+        }
+        self.gauge("problem", "Present problems of one kind", problems);
+        let is_drained = |node: &NodeStatus| {
+            (vec![("node", node.name.clone())], f64::from(overview.is_drained(node)))
+        };
+        self.gauge("drained", "Whether a node is drained", overview.nodes.iter().map(is_drained));
+        if let Some(arbiter) = overview.diagnosis.arbiter.as_ref().map(ArbiterRow::new) {
+            let sample = |value: f64| [(vec![("kind", arbiter.kind.to_owned())], value)];
+            let help = "Whether each member could continue by the witness or the quorum device";
+            self.gauge("arbiter_ready", help, sample(arbiter.ready.into()));
+            let help = "Votes of the witness or the quorum device that count for this node";
+            self.gauge("arbiter_votes", help, sample(arbiter.votes.into()));
+        }
     }
 
     fn add_nodes(&mut self, observed: &Observed) {

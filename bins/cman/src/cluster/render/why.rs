@@ -9,7 +9,7 @@ use cman_client::{
         nodes::NodeState,
     },
 };
-use cman_overview::{events, history, time};
+use cman_overview::{events, history, older_daemons, time};
 use std::collections::BTreeMap;
 
 /// Problems of the network before a departure count as its cause within this time.
@@ -70,7 +70,7 @@ impl Story<'_> {
             sentences.push(NO_QUORUM.to_owned());
         }
         sentences.extend(history::missing(self.members, self.nodes, self.dialect.is_classic()));
-        let sentences = sentences.iter().map(|it| events::with_names(it, self.nodes));
+        let sentences = sentences.iter().map(|it| older_daemons::with_names(it, self.nodes));
         sentences.map(|it| events::one_line(&it)).collect()
     }
 
@@ -252,7 +252,7 @@ impl Story<'_> {
                     let left = left.collect::<Vec<_>>().join(", ");
                     Some(format!(
                         "{name} was without {left} from {at} on: {}.",
-                        events::reasons(view)
+                        events::reasons(view, self.nodes)
                     ))
                 }
                 _ => None,
@@ -294,8 +294,9 @@ impl Story<'_> {
         }
         let down = last.into_iter().filter(|(_, (up, _))| !up).take(CAUSES_MAX);
         down.map(|((member, ..), (_, message))| {
-            let (member, line) = (history::name(member, self.nodes), events::line(message));
-            format!("Before that, on {member}: {}.", line.trim_end().trim_end_matches('.'))
+            let (member, at) = (history::name(member, self.nodes), time::local_ms(message.at));
+            let what = events::named(&message.event, self.nodes);
+            format!("Before that, on {member}: {at} {}.", what.trim_end_matches('.'))
         })
         .collect()
     }

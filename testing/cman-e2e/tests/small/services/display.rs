@@ -51,8 +51,25 @@ fn each_place_shows_where_a_service_runs_or_why_nowhere() -> Result<()> {
     site.keepers.clear();
     let reason = "runs nowhere: no node can run it (n2: cman-services.service does not run there";
     hook_has(&site, reason)?;
-    expect_words(&site.done(3, "status")?, &["! service web", reason])?;
-    expect_words(&site.cman(3, "check", 1)?, &[reason])?;
+    expect_words(&site.done(3, "status")?, &["SERVICE DOWN", "web is not running", reason])?;
+    expect_words(&site.cman(3, "check", 2)?, &["CRITICAL", reason])?;
     expect_words(&site.done(3, "status --json")?, &["managed_services", "\"down\""])?;
     expect_words(&site.done(3, "metrics")?, &[r#"cman_service_down{service="web"} 1"#])
+}
+
+#[test]
+fn each_verdict_notices_a_service_without_a_standby() -> Result<()> {
+    let mut site = Site::with_web(V4)?;
+    site.done(1, "node drain n2")?;
+    expect_words(&site.done(3, "status")?, &["One node may fail", "drained", "standby: n3"])?;
+    site.done(3, "config explain --without n1")?;
+
+    site.keepers.pop();
+    site.wait_for_list(3, r#""standby":[]"#)?;
+    let words = ["DEGRADED", "A failure of n1 stops web.", "`cman node resume n2`"];
+    expect_words(&site.done(3, "status")?, &words)?;
+    expect_words(&site.cman(3, "check", 1)?, &["no more node may fail"])?;
+    expect_words(&site.cman(3, "config explain --without n1", 1)?, &["this stops web"])?;
+    let problem = r#"cman_problem{code="no-standby",severity="warning",node="n1",service="web"} 1"#;
+    expect_words(&site.done(3, "metrics")?, &[problem, "cman_reserve_nodes 0", "cman_health 1"])
 }

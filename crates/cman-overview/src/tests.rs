@@ -1,9 +1,16 @@
 //! The words of the overview.
 
-use super::*;
+mod verdicts;
+
+use crate::{Overview, older_daemons};
 use cman_client::{
     fake_daemon::{member_node, member_status},
-    ipc::event::{NodeEvent, QuorumEvent, ShutdownEvent},
+    ipc::{
+        Event, EventMessage, NodeStatus, StatusReply,
+        event::{NodeChange, NodeEvent, QuorumEvent, ShutdownEvent},
+        nodes::NodeState,
+        status::RESET_ALARM,
+    },
 };
 use cman_types::NodeId;
 
@@ -21,8 +28,13 @@ fn overview(absent: u32, state: NodeState) -> Overview {
     };
     let mut status = member_status(id(1));
     (status.quorum.votes, status.quorum.quorate) = (3 - absent, absent < 2);
-    let nodes = (1..=3).map(node).collect();
+    of_older_daemon(status, (1..=3).map(node).collect())
+}
+
+pub(crate) fn of_older_daemon(mut status: StatusReply, nodes: Vec<NodeStatus>) -> Overview {
     Overview {
+        diagnosis: older_daemons::adapt(&mut status, &nodes, &[]),
+        has_codes: false,
         status,
         nodes,
         events: Vec::new(),
@@ -43,21 +55,19 @@ fn end(text: &str) -> Event {
 }
 
 #[test]
-fn the_verdict_comes_first_and_names_follow() {
-    let mut whole = overview(0, NodeState::Dead);
-    assert_eq!(whole.summary(), "HEALTHY: alpha: All 3 nodes are up. One node may fail.");
-    whole.status.alarms.push("link 1 is down".to_owned());
-    assert!(whole.summary().starts_with("DEGRADED: alpha: All 3 nodes are up, but there is a pr"));
-    whole.status.alarms.push(RESET_ALARM.to_owned());
-    assert_eq!(whole.verdict(), "RESETTING");
-    let degraded = overview(1, NodeState::Dead).summary();
-    assert_eq!(degraded, "DEGRADED: alpha: n3 is down. One more failure stops the cluster.");
-    let mut alone = overview(2, NodeState::Dead);
-    alone.status.quorum.why = "node 2 does not answer".to_owned();
-    assert!(alone.summary().starts_with("NO QUORUM: alpha: n1 is cut off from all other nodes"));
-    let reason = "Cause: n2 does not answer. n2 and n3 are unreachable, and may still be running.";
-    assert_eq!(alone.reason(), reason);
-    assert!(overview(2, NodeState::NeverSeen).summary().contains("has found no other node yet"));
+fn the_sentences_of_an_older_daemon_give_a_verdict() {
+    let with_alarm = |absent, votes, alarm: Option<&str>| {
+        let Overview { mut status, nodes, .. } = overview(absent, NodeState::Dead);
+        (status.quorum.votes, status.alarms) = (votes, Vec::from_iter(alarm.map(String::from)));
+        of_older_daemon(status, nodes).verdict().summary()
+    };
+    assert_eq!(with_alarm(0, 3, None), "HEALTHY: alpha: All 3 nodes are up. One node may fail.");
+    assert!(with_alarm(0, 3, Some("link 1 is down")).contains("are up, but there is a problem"));
+    assert!(with_alarm(0, 3, Some(RESET_ALARM)).starts_with("RESETTING"));
+    let degraded = "DEGRADED: alpha: n3 is down. One more failure stops the cluster.";
+    assert_eq!(with_alarm(1, 2, None), degraded);
+    assert!(with_alarm(1, 3, None).ends_with("One more node may fail."));
+    assert_eq!(with_alarm(1, 3, Some("n2 does not ask the witness")), degraded);
 }
 
 #[test]

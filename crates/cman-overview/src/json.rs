@@ -1,0 +1,158 @@
+//! The overview and its verdict as JSON. Fields are added, but never renamed or removed.
+
+use crate::{Overview, services::ServiceRow, time};
+use cman_client::ipc::{NodeStatus, diagnosis::Arbiter, problems::Problem};
+use cman_types::{NodeId, text::one_line};
+use cman_verdict::{losses::Loss, words::name};
+use serde::Serialize;
+
+/// What `cman status --json` prints.
+#[derive(Debug, Serialize)]
+pub struct Json<'a> {
+    schema: u32,
+    cluster: &'a str,
+    health: &'static str,
+    summary: String,
+    reason: String,
+    quorate: bool,
+    may_fail: usize,
+    weak_point: Option<LossJson>,
+    nodes: Vec<NodeJson<'a>>,
+    arbiter: Option<ArbiterRow>,
+    #[serde(rename = "services")]
+    groups: Option<Vec<String>>,
+    /// Only in a cluster that has some.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    managed_services: Vec<ServiceRow>,
+    troubles: Vec<String>,
+    problems: Vec<ProblemJson>,
+    events: Vec<String>,
+}
+
+impl<'a> Json<'a> {
+    /// Selects and words what programs get.
+    #[must_use]
+    pub fn new(overview: &'a Overview) -> Self {
+        let (verdict, releases) = (overview.verdict(), overview.mixed_releases());
+        let node = |node: &'a NodeStatus| {
+            let (since, reason) = overview.since(node);
+            NodeJson {
+                id: node.id.get(),
+                name: &node.name,
+                state: node.state.name(),
+                state_text: overview.state_text(node),
+                drained: overview.is_drained(node),
+                since: since.map(time::rfc3339_ms),
+                reason,
+                release: releases.get(&node.id).cloned(),
+            }
+        };
+        let (nodes, quorate) = (&overview.nodes, overview.status.quorum.quorate);
+        Self {
+            schema: 1,
+            cluster: &overview.status.cluster,
+            health: verdict.health.name(),
+            summary: verdict.summary(),
+            reason: verdict.reason(),
+            quorate,
+            may_fail: verdict.may_fail,
+            weak_point: quorate.then(|| LossJson::new(&verdict.weak_point, |id| name(id, nodes))),
+            nodes: nodes.iter().map(node).collect(),
+            arbiter: overview.diagnosis.arbiter.as_ref().map(ArbiterRow::new),
+            groups: overview.groups(),
+            managed_services: overview.service_rows(),
+            troubles: verdict.troubles().map(|problem| problem.text.clone()).collect(),
+            problems: verdict.problems.iter().map(|it| ProblemJson::new(it, nodes)).collect(),
+            events: overview.last_events(),
+        }
+    }
+}
+
+#[derive(Debug, Serialize)]
+struct NodeJson<'a> {
+    id: u32,
+    name: &'a str,
+    state: &'static str,
+    /// The word that people read.
+    state_text: &'static str,
+    drained: bool,
+    since: Option<String>,
+    reason: Option<String>,
+    /// Only while the releases of the members differ.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    release: Option<String>,
+}
+
+/// A problem with the name of its node.
+#[derive(Debug, Serialize)]
+pub struct ProblemJson {
+    code: &'static str,
+    severity: &'static str,
+    node: Option<String>,
+    service: Option<String>,
+    text: String,
+    command: Option<String>,
+}
+
+impl ProblemJson {
+    /// Replaces the id of the node by its name.
+    #[must_use]
+    pub fn new(problem: &Problem, nodes: &[NodeStatus]) -> Self {
+        let Problem { code, severity, node, service, text, command } = problem.clone();
+        let node = node.map(|node| name(node, nodes));
+        Self { code: code.name(), severity: severity.name(), node, service, text, command }
+    }
+}
+
+/// A loss with the names of its nodes.
+#[derive(Debug, Serialize)]
+pub struct LossJson {
+    nodes: Vec<String>,
+    ends_quorum: bool,
+    unfenced: Vec<String>,
+    stopped_services: Vec<String>,
+}
+
+impl LossJson {
+    /// Replaces the ids of nodes by their names.
+    pub fn new(loss: &Loss, name: impl Fn(NodeId) -> String) -> Self {
+        Self {
+            nodes: loss.nodes.iter().map(&name).collect(),
+            ends_quorum: loss.ends_quorum,
+            unfenced: loss.unfenced.iter().copied().map(name).collect(),
+            stopped_services: loss.stopped.clone(),
+        }
+    }
+}
+
+/// The witness or the quorum device, for tables and as JSON.
+#[derive(Debug, Serialize)]
+#[expect(missing_docs, reason = "cman-web(8) describes the fields")]
+pub struct ArbiterRow {
+    pub kind: &'static str,
+    pub location: Option<String>,
+    pub ready: bool,
+    pub votes: u32,
+    pub state_text: &'static str,
+}
+
+impl ArbiterRow {
+    /// Words its state.
+    #[must_use]
+    pub fn new(&Arbiter { ref witness, votes, is_ready }: &Arbiter) -> Self {
+        let state_text = match (is_ready, votes) {
+            (true, 0) => "idle",
+            (true, _) => "votes",
+            (false, 0) => "no vote",
+            (false, _) => "impaired",
+        };
+        let kind = if witness.is_some() { "witness" } else { "device" };
+        Self {
+            kind,
+            location: witness.as_deref().map(one_line),
+            ready: is_ready,
+            votes,
+            state_text,
+        }
+    }
+}

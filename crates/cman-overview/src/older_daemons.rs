@@ -1,0 +1,80 @@
+//! Reads the sentences of daemons up to release 0.3.0, which have no codes, and call nodes by their
+//! ids. Their events stay in the history after an upgrade.
+
+use cman_client::ipc::{
+    NodeStatus, StatusReply,
+    diagnosis::{Diagnosis, Redundancy, ServicePlaces, VoteCount},
+    nodes::NodeState,
+    problems::{Problem, ProblemCode},
+    services::{ServiceState, ServiceStatus},
+    status::{Flag, RESET_ALARM},
+};
+use cman_types::text;
+
+/// Replaces `node 3` by the name of that node.
+#[must_use]
+pub fn with_names(text: &str, nodes: &[NodeStatus]) -> String {
+    text::with_names(text, |id| Some(&nodes.iter().find(|node| node.id == id)?.name))
+}
+
+/// Puts names into the status, and derives a diagnosis from it. That knows nothing about fencing.
+pub(crate) fn adapt(
+    status: &mut StatusReply,
+    nodes: &[NodeStatus],
+    services: &[ServiceStatus],
+) -> Diagnosis {
+    status.quorum.why = with_names(&status.quorum.why, nodes);
+    let problem = |alarm: &String| Problem::new(code(alarm), with_names(alarm, nodes));
+    let problems: Vec<_> = status.alarms.iter().map(problem).collect();
+    let members = nodes.iter().filter(|node| node.state == NodeState::Member);
+    let (members, votes): (Vec<_>, Vec<_>) = members.map(|node| (node.id, node.votes)).unzip();
+    let needed = if status.flags.contains(&Flag::TwoNode) {
+        1
+    } else if problems.iter().any(|problem| problem.code.concerns_arbiter()) {
+        status.quorum.needed
+    } else {
+        let of_device = votes.iter().copied().fold(status.quorum.votes, u32::saturating_sub);
+        status.quorum.needed.saturating_sub(of_device)
+    };
+    let places = |service: &ServiceStatus| ServicePlaces {
+        name: service.name.clone(),
+        holder: service.node,
+        candidates: service.node.iter().chain(&service.standby).copied().collect(),
+        needs_fencing: false,
+    };
+    let services =
+        services.iter().filter(|it| it.state != ServiceState::Stopped).map(places).collect();
+    let counts = vec![VoteCount { votes, needed }];
+    let redundancy = Redundancy { members, counts, services, ..Redundancy::default() };
+    Diagnosis { problems, redundancy, ..Diagnosis::default() }
+}
+
+/// Recognises the alarms that change the verdict.
+fn code(alarm: &str) -> ProblemCode {
+    match alarm {
+        RESET_ALARM => ProblemCode::Resetting,
+        _ if alarm.contains("witness") => ProblemCode::WitnessFailing,
+        _ => ProblemCode::Other,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use cman_client::fake_daemon::member_node;
+    use cman_types::NodeId;
+
+    #[test]
+    fn people_read_names() {
+        let node = |id, name| member_node(NodeId::new(id).unwrap(), name);
+        let nodes = [node(1, "db-a"), node(11, "db-b")];
+        for (text, expected) in [
+            ("node 1 left: detected by node 11", "db-a left: detected by db-b"),
+            ("node 12, node id 1, this node", "node 12, node id 1, this node"),
+            ("node ", "node "),
+            ("lost contact with coordinator 11", "lost contact with coordinator db-b"),
+        ] {
+            assert_eq!(with_names(text, &nodes), expected);
+        }
+    }
+}

@@ -1,0 +1,180 @@
+//! Verdicts about clusters with a service.
+
+use super::{id, overview};
+use crate::{Health, Overview, json::Json, output::text};
+use cman_client::ipc::{
+    diagnosis::Arbiter,
+    nodes::{NodeRelease, NodeState},
+    problems::{Problem, ProblemCode},
+    services::{ServiceObstacle, ServiceState, ServiceStatus},
+};
+use cman_types::{Majority, NodeSet};
+use cman_verdict::planned;
+use serde_json::{Value, json};
+
+const METHOD: &str = "<fence><method><device name='d'/></method></fence>";
+
+/// Three members, of which n1 runs the fenced service `web`. The arguments are parts of the file:
+/// the nodes of the service, and what follows the id of n2.
+fn with_web(nodes: &str, of_n2: &str) -> Overview {
+    let text = format!(
+        "<cluster name='alpha' config_version='1' feature_level='2'><fence_daemon automatic='1'/>
+         <clusternodes><clusternode name='n1' nodeid='1'>{METHOD}</clusternode>
+         <clusternode name='n2' nodeid='2' {of_n2}</clusternode>
+         <clusternode name='n3' nodeid='3' votes_only='1'/></clusternodes>
+         <fencedevices><fencedevice name='d' agent='fence_x'/></fencedevices>
+         <services><service name='web' unit='web' nodes='{nodes}'/></services></cluster>"
+    );
+    let parsed = cman_config::parse("cluster.conf", text.as_bytes()).unwrap();
+    let (config, members) = (&parsed.config, (1..=3).map(id).collect::<NodeSet>());
+    let majority = Majority::new(2, members.iter().map(|node| (node, 1)));
+    let mut facts = planned::redundancy(config, &parsed.fencing, &members, &[majority], 0);
+    facts.services[0].holder = Some(id(1));
+    let (mut overview, n2) = (overview(0, NodeState::Dead), &config.nodes[1]);
+    let obstacle = config.services[0].obstacle(n2, &parsed.fencing).map(String::from);
+    let obstacle =
+        obstacle.map(|text| ServiceObstacle { node: n2.id, text, is_intended: n2.drained });
+    overview.managed_services.push(ServiceStatus {
+        name: "web".into(),
+        resources: vec!["web.service".into()],
+        state: ServiceState::Running,
+        node: Some(id(1)),
+        reason: String::new(),
+        standby: facts.services[0].candidates[1..].to_vec(),
+        obstacles: obstacle.into_iter().collect(),
+    });
+    overview.diagnosis.drained.extend(n2.drained.then_some(n2.id));
+    overview.diagnosis.redundancy = facts;
+    overview
+}
+
+fn healthy() -> Overview {
+    with_web("n1,n2", &format!(">{METHOD}"))
+}
+
+fn drained() -> Overview {
+    with_web("n1,n2", &format!("drained='1'>{METHOD}"))
+}
+
+fn json_of(overview: &Overview) -> Value {
+    serde_json::to_value(Json::new(overview)).unwrap()
+}
+
+#[test]
+fn no_node_may_fail_while_a_service_has_no_standby() {
+    assert_eq!(
+        healthy().verdict().summary(),
+        "HEALTHY: alpha: All 3 nodes are up. One node may fail."
+    );
+    for overview in [drained(), with_web("n1", &format!(">{METHOD}")), with_web("n1,n2", ">")] {
+        let verdict = overview.verdict();
+        assert_eq!((verdict.health, verdict.may_fail), (Health::Warning, 0));
+        assert!(verdict.summary().ends_with("A failure of n1 stops web."), "{}", verdict.summary());
+        assert!(verdict.problems.iter().any(|it| it.code == ProblemCode::NoStandby));
+    }
+}
+
+#[test]
+fn no_node_may_fail_that_would_not_be_fenced() {
+    let without = |fenceable, fencers: &[u32]| {
+        let mut overview = healthy();
+        let facts = &mut overview.diagnosis.redundancy;
+        facts.fenceable.retain(|node| node.get() != fenceable);
+        facts.fencers.retain(|node| !fencers.contains(&node.get()));
+        overview.verdict().explanation()
+    };
+    assert!(
+        without(1, &[]).ends_with("a problem. A failure of n1 stops web, and n1 cannot be fenced.")
+    );
+    assert!(without(2, &[]).ends_with("n2 needs an operator, because n2 cannot be fenced."));
+    assert!(without(3, &[2]).ends_with("One node may fail."));
+    assert!(without(3, &[2, 3]).ends_with("n1 cannot be fenced."));
+}
+
+#[test]
+fn a_service_that_should_run_and_does_not_is_critical() {
+    for (state, health) in [
+        (ServiceState::Down, Health::Critical),
+        (ServiceState::Waiting, Health::Critical),
+        (ServiceState::Stopped, Health::Warning),
+    ] {
+        let mut overview = healthy();
+        overview.diagnosis.problems.push(Problem::new(ProblemCode::NoRealtime, "slow"));
+        (overview.managed_services[0].state, overview.managed_services[0].node) = (state, None);
+        let verdict = overview.verdict();
+        assert_eq!(verdict.health, health);
+        if health == Health::Critical {
+            assert_eq!(
+                verdict.summary(),
+                "SERVICE DOWN: alpha: web is not running. All 3 nodes are up."
+            );
+            assert!(verdict.line().ends_with("no more node may fail; service web runs nowhere"));
+        }
+    }
+}
+
+#[test]
+fn the_headline_without_quorum_names_the_cause_and_the_command() {
+    let mut alone = overview(2, NodeState::NeverSeen);
+    assert!(alone.verdict().summary().starts_with("NO QUORUM: alpha: n1 has found no other node"));
+    alone.diagnosis.problems.push(Problem::new(ProblemCode::WitnessDenied, "403").on(id(1)));
+    (alone.diagnosis.fenced, alone.status.quorum.why) = (vec![id(2)], "1 vote".to_owned());
+    let verdict = alone.verdict();
+    assert_eq!(
+        verdict.explanation(),
+        "The witness refuses the keys, and n2 and n3 are absent, so n1 must not act."
+    );
+    let reason = "Cause: 1 vote. n2 is fenced. n3 is unreachable, and may still be running. If \
+                  they are certainly off, run `cman node confirm-off n2 n3`.";
+    assert_eq!(verdict.reason(), reason);
+}
+
+#[test]
+fn standbys_drained_nodes_and_the_witness_are_visible() {
+    assert!(text(&healthy(), None).contains("web.service; standby: n2\n"));
+    let mut overview = drained();
+    overview.diagnosis.arbiter =
+        Some(Arbiter { witness: Some("s3://b".into()), votes: 1, is_ready: true });
+    let text = text(&overview, None);
+    for part in ["  n2       drained", "  witness  votes       s3://b\n", "service; no standby\n"] {
+        assert!(text.contains(part), "{text}");
+    }
+    let problem = json!({
+        "code": "no-standby", "severity": "warning", "node": "n1", "service": "web",
+        "text": "service web has no standby: n2 is drained; when it is ready, run \
+                 `cman node resume n2`",
+        "command": "cman node resume n2",
+    });
+    assert_eq!(json_of(&overview)["problems"], json!([problem]));
+}
+
+#[test]
+fn the_json_has_all_fields_of_release_0_3_0() {
+    let mut overview = drained();
+    overview.releases =
+        [1, 2].map(|it| NodeRelease { node: id(it), release: it.to_string() }).into();
+    let json = json_of(&overview);
+    for (object, fields) in [
+        (&json, "schema cluster health summary reason quorate may_fail services troubles events"),
+        (&json["nodes"][0], "id name state state_text since reason release"),
+        (&json["managed_services"][0], "name state node resources reason standby obstacles"),
+    ] {
+        fields.split(' ').for_each(|it| assert!(object.get(it).is_some(), "{it}: {object}"));
+    }
+    assert!(json["troubles"][0].is_string() && json["nodes"][1]["state"] == "member");
+}
+
+#[test]
+fn the_manual_has_a_heading_for_each_code() {
+    let manual = include_str!("../../../../docs/manual/alarms.md");
+    let entry = |text: &'static str| {
+        let (code, rest) = text.split_once("\n\n").unwrap();
+        (code, if rest.starts_with("**Critical.**") { "critical" } else { "warning" })
+    };
+    let mut listed: Vec<_> = manual.split("\n### ").skip(1).map(entry).collect();
+    let mut codes: Vec<_> =
+        ProblemCode::ALL.iter().map(|it| (it.name(), it.severity().name())).collect();
+    listed.sort_unstable();
+    codes.sort_unstable();
+    assert_eq!(listed, codes);
+}

@@ -1,0 +1,43 @@
+//! What a verdict follows from.
+
+use crate::words;
+use cman_ipc::{
+    NetworkPath, NodeStatus, StatusReply, diagnosis::Diagnosis, nodes::NodeState,
+    problems::ProblemCode, services::ServiceStatus,
+};
+use cman_types::NodeId;
+
+/// The replies of one daemon.
+#[derive(Clone, Copy, Debug)]
+#[expect(missing_docs, reason = "each field is the reply of that name")]
+pub struct Facts<'a> {
+    pub status: &'a StatusReply,
+    pub nodes: &'a [NodeStatus],
+    pub paths: &'a [NetworkPath],
+    pub services: &'a [ServiceStatus],
+    pub diagnosis: &'a Diagnosis,
+}
+
+impl Facts<'_> {
+    pub(crate) fn name(&self, node: NodeId) -> String {
+        words::name(node, self.nodes)
+    }
+
+    /// Whether the daemon reports such a problem of this node.
+    #[must_use]
+    pub fn reports(&self, code: ProblemCode, node: NodeId) -> bool {
+        self.diagnosis.problems.iter().any(|it| (it.code, it.node) == (code, Some(node)))
+    }
+
+    /// The other nodes that are no members, or that stay in the view although they are silent.
+    pub(crate) fn absent(&self) -> impl Iterator<Item = &NodeStatus> {
+        let others = self.nodes.iter().filter(|node| node.id != self.status.node);
+        others.filter(|it| {
+            it.state != NodeState::Member || self.reports(ProblemCode::NodeSilent, it.id)
+        })
+    }
+
+    pub(crate) fn absent_names(&self) -> Vec<String> {
+        self.absent().map(|node| node.name.clone()).collect()
+    }
+}

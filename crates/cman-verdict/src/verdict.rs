@@ -1,0 +1,210 @@
+//! How the cluster is, for people and for monitoring.
+
+use crate::{
+    Facts,
+    losses::Loss,
+    problems,
+    words::{effect, is_or_are, listed, some},
+};
+use cman_ipc::{
+    nodes::NodeState,
+    problems::{Problem, ProblemCode, Severity},
+};
+
+/// How the cluster is, for monitoring.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Health {
+    /// Nothing is wrong.
+    Good,
+    /// It works, and an operator should look at it.
+    Warning,
+    /// A service does not run, this node may not act, or its machine is about to be reset.
+    Critical,
+}
+
+impl Health {
+    /// The number that monitoring programs expect.
+    #[must_use]
+    pub const fn exit_status(self) -> u8 {
+        match self {
+            Self::Good => 0,
+            Self::Warning => 1,
+            Self::Critical => 2,
+        }
+    }
+
+    /// The word in JSON and in the line of `check`.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Good => "ok",
+            Self::Warning => "warning",
+            Self::Critical => "critical",
+        }
+    }
+}
+
+/// The judgement of the cluster by one node.
+#[derive(Clone, Debug)]
+pub struct Verdict<'a> {
+    facts: Facts<'a>,
+    /// The severity of the worst problem.
+    pub health: Health,
+    /// All problems, the most urgent ones first.
+    pub problems: Vec<Problem>,
+    /// How many more nodes may fail, whichever they are: the others then have quorum, fence them,
+    /// and run each service.
+    pub may_fail: usize,
+    /// A smallest loss that the cluster would not survive.
+    pub weak_point: Loss,
+}
+
+impl<'a> Verdict<'a> {
+    /// Judges the cluster.
+    #[must_use]
+    pub fn of(facts: Facts<'a>) -> Self {
+        let problems = problems::all(&facts);
+        let health = match problems.first().map(|worst| worst.severity) {
+            None => Health::Good,
+            Some(Severity::Warning) => Health::Warning,
+            Some(Severity::Critical) => Health::Critical,
+        };
+        let weak_point = Loss::smallest(&facts.diagnosis.redundancy);
+        let may_fail = if health == Health::Critical { 0 } else { weak_point.reserve() };
+        Self { facts, health, problems, may_fail, weak_point }
+    }
+
+    fn with(&self, code: ProblemCode) -> impl Iterator<Item = &Problem> {
+        self.problems.iter().filter(move |problem| problem.code == code)
+    }
+
+    /// The problems that are listed below the headline, which states the others in full.
+    pub fn troubles(&self) -> impl Iterator<Item = &Problem> {
+        let in_headline = [ProblemCode::NoQuorum, ProblemCode::NodeAbsent, ProblemCode::NodeSilent];
+        self.problems.iter().filter(move |problem| !in_headline.contains(&problem.code))
+    }
+
+    /// How the cluster is, in a word or two.
+    #[must_use]
+    pub fn title(&self) -> &'static str {
+        match (self.health, self.problems.first().map(|worst| worst.code)) {
+            (Health::Good, _) => "HEALTHY",
+            (Health::Warning, _) => "DEGRADED",
+            (_, Some(ProblemCode::NoQuorum)) => "NO QUORUM",
+            (_, Some(ProblemCode::Resetting)) => "RESETTING",
+            (_, Some(ProblemCode::ServiceDown)) => "SERVICE DOWN",
+            _ => "CRITICAL",
+        }
+    }
+
+    /// The sentences that explain the title.
+    #[must_use]
+    pub fn explanation(&self) -> String {
+        let Facts { status, nodes, .. } = self.facts;
+        if !status.quorum.quorate {
+            return self.without_quorum();
+        }
+        let absent = self.facts.absent_names();
+        let nodes = match nodes.len() {
+            _ if !absent.is_empty() => format!("{} {} down", listed(&absent), is_or_are(&absent)),
+            1 => format!("{} is up", status.node_name),
+            all => format!("All {all} nodes are up"),
+        };
+        let down: Vec<_> =
+            self.with(ProblemCode::ServiceDown).filter_map(|it| it.service.clone()).collect();
+        if !down.is_empty() {
+            return format!("{} {} not running. {nodes}.", listed(&down), is_or_are(&down));
+        }
+        if self.health == Health::Critical {
+            return format!("{nodes}.");
+        }
+        let problems = match self.troubles().count() {
+            count if count == 0 || !absent.is_empty() => String::new(),
+            1 => ", but there is a problem".to_owned(),
+            count => format!(", but there are {count} problems"),
+        };
+        format!(
+            "{nodes}{problems}. {}.",
+            self.reserve(if absent.is_empty() { "" } else { " more" })
+        )
+    }
+
+    /// How many nodes may fail, or what the next failure stops.
+    fn reserve(&self, more: &str) -> String {
+        let (loss, name) = (&self.weak_point, |node| self.facts.name(node));
+        match (self.may_fail, loss.nodes.iter().next()) {
+            (0, _) if loss.ends_quorum => format!("One{more} failure stops the cluster"),
+            (0, Some(node)) => format!("A failure of {} {}", name(node), effect(loss, name)),
+            (0, None) => format!("No node is ready for {}", listed(&loss.stopped)),
+            (1, _) => format!("One{more} node may fail"),
+            (count, _) => format!("{count}{more} nodes may fail"),
+        }
+    }
+
+    fn without_quorum(&self) -> String {
+        let (own, absent) = (&self.facts.status.node_name, self.facts.absent_names());
+        if absent.is_empty() {
+            return format!("{own} must not act.");
+        }
+        if let Some(arbiter) = self.arbiter_failure() {
+            let (nodes, are) = (listed(&absent), is_or_are(&absent));
+            return format!("{arbiter}, and {nodes} {are} absent, so {own} must not act.");
+        }
+        let has_lost = self.facts.absent().any(|node| node.state != NodeState::NeverSeen);
+        match (absent.len() + 1 == self.facts.nodes.len(), has_lost) {
+            (true, true) => format!("{own} is cut off from all other nodes, and must not act."),
+            (true, false) => format!("{own} has found no other node yet, and must not act."),
+            (false, _) => format!("{own} must not act."),
+        }
+    }
+
+    /// Why this node lacks the vote of the witness or the quorum device.
+    fn arbiter_failure(&self) -> Option<&'static str> {
+        let mut own = self.problems.iter().filter(|it| it.node == Some(self.facts.status.node));
+        Some(match own.find(|problem| problem.code.concerns_arbiter())?.code {
+            ProblemCode::WitnessDenied => "The witness refuses the keys",
+            ProblemCode::WitnessUnreachable => "The witness does not answer",
+            ProblemCode::WitnessBehind => "The witness has voted for the other side",
+            ProblemCode::WitnessVoteNew => "The vote of the witness does not count yet",
+            ProblemCode::DeviceFailing => "The quorum device gives no vote",
+            _ => "The witness gives no vote",
+        })
+    }
+
+    /// One line: the title, the cluster, and the explanation.
+    #[must_use]
+    pub fn summary(&self) -> String {
+        format!("{}: {}: {}", self.title(), self.facts.status.cluster, self.explanation())
+    }
+
+    /// The votes that give this node its quorum; without quorum, why, and what helps.
+    #[must_use]
+    pub fn reason(&self) -> String {
+        match self.with(ProblemCode::NoQuorum).next() {
+            Some(problem) => format!("Cause: {}.", problem.text),
+            None => format!("Votes: {}", problems::why(&self.facts)),
+        }
+    }
+
+    /// The state of quorum with the absent nodes and the first problem. Scripts read these words.
+    #[must_use]
+    pub fn line(&self) -> String {
+        let Facts { status, nodes, .. } = self.facts;
+        let members = nodes.iter().filter(|node| node.state == NodeState::Member).count();
+        let reserve = match self.may_fail {
+            0 => "no more node".to_owned(),
+            1 => "one more node".to_owned(),
+            more => format!("{more} more nodes"),
+        };
+        let quorum = if status.quorum.quorate {
+            format!("quorum, {members} of {} nodes are here, {reserve} may fail", nodes.len())
+        } else {
+            format!("no quorum: {}", problems::why(&self.facts))
+        };
+        let absent = self.facts.absent_names();
+        let absent = (!absent.is_empty()).then(|| format!("absent: {}", some(&absent)));
+        let trouble = self.troubles().next().map(|problem| problem.text.clone());
+        let parts: Vec<_> = [quorum].into_iter().chain(absent).chain(trouble).collect();
+        format!("{}: {}: {}", self.health.name().to_uppercase(), status.cluster, parts.join("; "))
+    }
+}
