@@ -12,6 +12,7 @@
 //! | `assumptions` | rounds that break an assumption of INV-LOCK for a while |
 //! | `survivor` | rounds in which machines stay dead, and the rest must be a whole cluster |
 //! | `recovery` | the end of a round: each service runs, or a command helps |
+//! | `verdict` | the end of a run: a node dies if the cluster claims that one may fail |
 
 mod assumptions;
 pub(crate) mod layout;
@@ -19,6 +20,7 @@ mod operator;
 mod recovery;
 mod survivor;
 mod troubles;
+mod verdict;
 
 use cman_config::combinations::Arbiter;
 use cman_types::{Prng, lock::LockKind};
@@ -119,7 +121,7 @@ impl<'a> Deployment<'a> {
             self.recover()?;
             self.repair_machines()?;
         }
-        Ok(())
+        self.check_verdict()
     }
 
     /// Mostly a host that runs a service.

@@ -119,7 +119,7 @@ impl Deployment<'_> {
         node.is_some_and(|it| it.drained)
     }
 
-    fn runs(&self, service: &ServiceConfig) -> bool {
+    pub(super) fn runs(&self, service: &ServiceConfig) -> bool {
         let index = index_of(&Work::of(service));
         let parts =
             [service.address.map(|_| Part::Address), service.unit.as_ref().map(|_| Part::Unit)];
@@ -130,7 +130,7 @@ impl Deployment<'_> {
         })
     }
 
-    fn requests(&self, on: usize, prefix: &str) -> Vec<ListedLock> {
+    pub(super) fn requests(&self, on: usize, prefix: &str) -> Vec<ListedLock> {
         let host = &self.world.hosts[on];
         let now = host.clock.local(self.world.now);
         host.running.as_ref().map(|it| it.node.locks(now, prefix)).unwrap_or_default()

@@ -1,0 +1,60 @@
+//! Checks the promise "One node may fail": a node of a quiet cluster dies, and all services must
+//! return without an operator.
+
+use cman_ipc::diagnosis::Redundancy;
+use cman_verdict::losses::Loss;
+use core::time::Duration;
+
+use super::Deployment;
+use crate::{coverage::CoveragePoint, scenarios::helpers::status, violation::Check};
+
+/// In this time new votes of a device begin to count, and faults of the last round end.
+const QUIET: Duration = Duration::from_secs(15);
+/// Longer than detection, fencing, the stop time of a service and a back-off in a row.
+const TAKEOVER_MAX: Duration = Duration::from_secs(300);
+
+impl Deployment<'_> {
+    pub(super) fn check_verdict(&mut self) -> Check {
+        self.pass(QUIET)?;
+        self.recover()?;
+        let (asked, victim) = (self.draw_host(), self.draw_victim());
+        let facts = self.redundancy(asked).filter(|it| Loss::smallest(it).reserve() > 0);
+        let Some(facts) = facts else { return Ok(()) };
+        self.world.coverage.count_one(CoveragePoint::PromisedFailures);
+        self.bury(victim);
+        if self.wait(TAKEOVER_MAX, |it| it.has_taken_over(victim))? {
+            return Ok(());
+        }
+        let node = self.world.hosts[victim].node;
+        self.fail("one node may fail", format!("{node:?} could not, despite {facts:?}"))
+    }
+
+    /// What the daemon of a host with quorum would report.
+    fn redundancy(&self, on: usize) -> Option<Redundancy> {
+        let mut own = status(self.world, on).filter(|it| it.quorate)?;
+        // The simulated fence services always run, and neither they nor the programs of devices
+        // send the reports from which the daemon learns that they work.
+        own.nodes.iter_mut().for_each(|node| node.presence.service = Some(Default::default()));
+        let has_vote = |host| status(self.world, host).is_some_and(|it| it.view_votes.device > 0);
+        let arbiter_works = self.hosts().into_iter().all(has_vote);
+        let (parsed, locks) = (self.world.hosts[on].in_force().parsed()?, self.requests(on, ""));
+        Some(cman_settings::redundancy(
+            &parsed.config,
+            &parsed.fencing,
+            &own,
+            &locks,
+            arbiter_works,
+        ))
+    }
+
+    /// Whether each living host has quorum without the victim, and each enabled service runs.
+    fn has_taken_over(&self, victim: usize) -> bool {
+        let node = self.world.hosts[victim].node;
+        self.hosts().into_iter().map(|host| &self.world.hosts[host]).all(|host| {
+            let services = host.in_force().parsed().into_iter().flat_map(|it| &it.config.services);
+            host.claims_quorum(self.world.now)
+                && host.view().is_some_and(|view| view.member_of_node(node).is_none())
+                && services.filter(|it| it.enabled).all(|service| self.runs(service))
+        })
+    }
+}
