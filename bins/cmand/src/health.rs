@@ -31,6 +31,8 @@ pub(crate) struct Health {
     pub(crate) lock_conflicts: LockConflicts,
     /// What the last check of the key file found.
     pub(crate) key_file: Lock<Option<String>>,
+    /// What the last check of the free space found.
+    pub(crate) full_disk: Lock<Option<String>>,
     state_dir: Arc<StateDirStatus>,
     /// The privileges that this daemon needs to react in time, as far as the system granted them.
     pub(crate) memory_locked: bool,
@@ -65,7 +67,7 @@ impl Health {
 
     /// Problems of the disk, the key file and the sockets, which other members cannot see.
     pub(crate) fn machine_alarms(&self, now: Instant) -> Vec<Problem> {
-        let disk = self.state_dir.get().map(|what| {
+        let disk = self.state_dir.get().or_else(|| self.full_disk.lock().clone()).map(|what| {
             format!("{what}; a restart may find an old state, and changes of votes may wait")
         });
         present([

@@ -2,7 +2,7 @@
 //! the engine thread.
 
 mod event_log;
-mod key_file_check;
+mod file_checks;
 mod link_upkeep;
 mod monitor;
 mod other_family;
@@ -189,7 +189,7 @@ impl Service {
         tasks.spawn(other_family::run(context.clone()));
         tasks.spawn(crate::wall_clock::follow(context.clone()));
         let configuration = tokio::spawn(config_changes::run(context.clone()));
-        tasks.spawn(key_file_check::run(context.clone()));
+        tasks.spawn(file_checks::run(context.clone()));
         tasks.spawn(link_upkeep::run(context.clone()));
         tasks.spawn(crate::managed_services::changes::run(context.clone()));
         tasks.spawn(device_state::run(context.clone()));

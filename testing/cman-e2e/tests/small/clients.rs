@@ -87,7 +87,7 @@ fn take_all_places(node: &Node) -> Result<()> {
     late.read_to_end(&mut reported)?;
     expect_words(&String::from_utf8_lossy(&reported), &["too many clients"])?;
     // The tool is run by one.
-    node.tool_prints(&["status"])?;
+    expect_words(&node.tool_prints(&["overview", "--json"])?, &["client-limit"])?;
     refused(node.tool_command().args(["kill", "-n", "nobody"]), 1, &["no node nobody"])?;
     Ok(())
 }

@@ -84,6 +84,25 @@ fn alarms(cluster: &Cluster) -> Result<String> {
     statuses.map(|status| Ok(status?.raw["alarms"].to_string())).collect()
 }
 
+/// AN-02
+#[test]
+fn the_full_disk_of_a_member_is_visible_on_the_others() -> Result<()> {
+    let mut cluster = trio()?;
+    let disk = SmallDisk::at(&cluster.node(2)?.state_dir())?;
+    cluster.start_all()?;
+    formed(&mut cluster)?;
+    let is_shown = |cluster: &Cluster| -> Result<bool> {
+        let labels = r#"code="state-not-stored",severity="warning",node="n2""#;
+        Ok(cluster.node(1)?.tool_prints(&["metrics"])?.contains(labels))
+    };
+    disk.fill()?;
+    cluster.wait_until("the problem", FORMED, is_shown)?;
+    disk.empty()?;
+    cluster.wait_until("its end", FORMED, |cluster| Ok(!is_shown(cluster)?))?;
+    drop(cluster);
+    Ok(())
+}
+
 #[test]
 fn a_full_disk_is_a_warning() -> Result<()> {
     let mut cluster = trio()?;

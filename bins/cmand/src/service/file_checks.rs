@@ -1,5 +1,6 @@
 //! Reports a key file that another program has changed, such as a playbook that puts an earlier key
-//! back. The daemon needs the file only at its next start, which is too late to notice that.
+//! back, and a full disk. The daemon needs the file only at its next start, and the disk only at
+//! the next change, which is too late to notice that.
 
 use crate::{blocking::in_thread, context::Context};
 use std::{sync::Arc, time::Duration};
@@ -17,5 +18,14 @@ pub(super) async fn run(context: Arc<Context>) {
         if let Some(problem) = problem.filter(|problem| before.as_ref() != Some(problem)) {
             tracing::warn!("{problem}");
         }
+        let state_dir = context.startup.state_dir.clone();
+        let problem = in_thread(move || full_disk(&state_dir)).await;
+        *context.health.full_disk.lock() = problem;
     }
+}
+
+fn full_disk(directory: &str) -> Option<String> {
+    let disk = rustix::fs::statvfs(directory).ok()?;
+    // A file system without a limit reports no blocks at all.
+    (disk.f_blocks > 0 && disk.f_bavail == 0).then(|| format!("the disk of {directory} is full"))
 }
