@@ -38,6 +38,8 @@ const NAMES_TIMEOUT: Duration = Duration::from_secs(5);
 /// One of several changes at the same time succeeds with each attempt.
 const ATTEMPTS_MAX: usize = 50;
 
+/// Programs on this node submit one change at a time, because all use its file.
+const SUBMIT_LOCK: &str = "submit.lock";
 /// How long another program on this node may take to submit a change.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
 const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(50);
@@ -204,7 +206,7 @@ impl Cluster {
             }
             thread::sleep(FILE_RETRY_INTERVAL);
             // Another program on this node may be submitting a change.
-            let _lock = self.lock();
+            let _lock = self.lock(SUBMIT_LOCK);
             in_force = self.in_force().unwrap_or(in_force);
         }
     }
@@ -222,16 +224,19 @@ impl Cluster {
     /// It was refused, or the present configuration is not `old` any more. The cluster and the file
     /// are as before.
     pub fn submit(&self, old: Option<&[u8]>, new: &[u8]) -> Result<Submitted, SubmitError> {
-        let _lock = self.lock()?;
+        let _lock = self.lock(SUBMIT_LOCK)?;
         self.submit_locked(old, new).map_err(|error| {
             let is_overtaken = self.in_force().is_ok_and(|present| !is_same(Some(&present), old));
             SubmitError { is_overtaken: is_overtaken || error.is_overtaken, ..error }
         })
     }
 
-    /// Programs on this node submit one change at a time, because all use its file.
-    fn lock(&self) -> Result<Option<LockFile>, SubmitError> {
-        let path = self.run_dir.join("submit.lock");
+    /// Waits until no other program on this node has the lock with this name.
+    ///
+    /// # Errors
+    /// Another program keeps it for a minute.
+    pub fn lock(&self, name: &str) -> Result<Option<LockFile>, SubmitError> {
+        let path = self.run_dir.join(name);
         let end = Instant::now() + LOCK_TIMEOUT;
         loop {
             match LockFile::acquire(&path) {

@@ -21,7 +21,10 @@ use std::{
     path::{Path, PathBuf},
     time::Duration,
 };
+use zeroize::Zeroizing;
 
+/// Rotations on this node take turns, because they would write the same file.
+const LOCK: &str = "rotate.lock";
 const DAY_S: u64 = 24 * 60 * 60;
 /// How long the daemon may take to store the new key after all members have switched.
 const TAKEN_MAX_S: u64 = 5;
@@ -34,7 +37,7 @@ fn age_in_days(key: &Metadata) -> u64 {
 }
 
 /// The key file of the daemon; `None` if an earlier release does not tell.
-fn used_file(common: &Common) -> Option<PathBuf> {
+pub(super) fn used_file(common: &Common) -> Option<PathBuf> {
     let daemon = RequestConnection::open(&common.run_dir, Socket::Admin, output::program()).ok()?;
     let request = CorosyncRequest::KeyGet { key: KEY_FILE_KEY.to_owned() };
     let Ok(Reply::Key(value)) = daemon.request(Request::Corosync(request)) else { return None };
@@ -73,14 +76,16 @@ fn remove_leftovers(present: &Path) {
     }
 }
 
-/// The daemon takes the next key away when it switches. Returns whether it did.
-fn is_taken(next: &Path) -> bool {
-    Deadline::in_seconds(TAKEN_MAX_S).wait_until(Duration::from_millis(20), || !next.exists())
+/// The line of the key that seals.
+fn first_key(path: &Path) -> Option<Zeroizing<Vec<u8>>> {
+    let keys = Zeroizing::new(fs::read(path).ok()?);
+    keys.split(|byte| *byte == b'\n').next().map(|line| line.to_vec().into())
 }
 
 /// Writes a new key beside the present one, and raises the version of the configuration. The daemon
 /// proposes both together, and all members switch at once.
 pub(crate) fn rotate(common: &Common, args: &RotateKey) -> Result<(), Failure> {
+    let _turn = common.cluster(&common.connect_admin()?.status()?).lock(LOCK)?;
     cman_submit::repeat_overtaken(|| rotate_once(common, args), |failure| failure.is_overtaken)
 }
 
@@ -95,9 +100,9 @@ fn rotate_once(common: &Common, args: &RotateKey) -> Result<(), Failure> {
         ));
     }
     let is_absent = |node: &NodeStatus| node.state != NodeState::Member;
-    if config.two_node && daemon.nodes()?.nodes.iter().any(is_absent) {
+    if config.two_node && !config.survivor_acts && daemon.nodes()?.nodes.iter().any(is_absent) {
         return Err(Failure::new(
-            "With two_node, the key changes only while both nodes are members.",
+            "With two_node and no fencing, the key changes only while both nodes are members.",
             "Otherwise the other node could change it as well, and they would not find each other.",
         ));
     }
@@ -109,6 +114,7 @@ fn rotate_once(common: &Common, args: &RotateKey) -> Result<(), Failure> {
         let text = format!("The key is not {days} days old, and stays.");
         return common.announce(&text);
     }
+    let before = first_key(&present);
     remove_leftovers(&present);
     let edited =
         cman_edit::raise_version(&old).map_err(|error| Failure::new(error.to_string(), ""))?;
@@ -121,8 +127,11 @@ fn rotate_once(common: &Common, args: &RotateKey) -> Result<(), Failure> {
     for message in submitted?.messages {
         output::message(&message);
     }
-    if !is_taken(&next) {
-        let _none = fs::remove_file(&next);
+    // The key of a rotation on another node may have won, with the same configuration.
+    let has_changed = Deadline::in_seconds(TAKEN_MAX_S)
+        .wait_until(Duration::from_millis(20), || first_key(&present) != before);
+    let _taken = fs::remove_file(&next);
+    if !has_changed {
         let text =
             format!("The key has not changed: the daemon does not use {}.", present.display());
         return Err(Failure::new(text, OTHER_FILE));
