@@ -9,6 +9,7 @@
 //! | | [`config`] | changes, checks and explains the configuration |
 //! | | [`fencing`] | fences nodes |
 //! | | [`locks`] | runs commands under locks, and lists locks |
+//! | | [`recovery`] | continues without machines that are off, and replaces them |
 //! | | [`service`] | adds, moves and stops services |
 //! | | [`witness`] | sets up and shows the deciding vote on storage |
 //! | input and output | [`ui`] | results, messages, questions and times |
@@ -22,6 +23,7 @@ mod cluster;
 mod config;
 mod fencing;
 mod locks;
+mod recovery;
 mod service;
 mod ui;
 mod verbs;

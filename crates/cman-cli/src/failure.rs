@@ -24,6 +24,8 @@ pub struct Failure {
     pub classic_advice: Option<String>,
     /// The exit status.
     pub status: u8,
+    /// Whether no daemon runs in the run directory of the command.
+    pub lacks_daemon: bool,
     /// Whether no daemon runs in the default run directory.
     pub is_not_running: bool,
     /// Whether another change of the configuration came first.
@@ -53,6 +55,12 @@ impl Failure {
     #[must_use]
     pub fn with_advice(self, advice: impl Into<String>) -> Self {
         Self { advice: advice.into(), classic_advice: None, ..self }
+    }
+
+    /// Adds how to continue, after a command that has done a part of its work.
+    #[must_use]
+    pub fn then(self, next: &str) -> Self {
+        Self { advice: format!("{}\n{next}", self.advice).trim_start().to_owned(), ..self }
     }
 
     /// Adds the advice that the classic tools give instead. Scripts may compare it.
@@ -98,7 +106,8 @@ impl From<Error> for Failure {
             if socket.starts_with(paths::RUN_DIR));
         let lacks_daemon = matches!(error, Error::NotRunning { .. } | Error::Stale { .. });
         let classic_advice = lacks_daemon.then(|| CLASSIC_START.to_owned());
-        Self { classic_advice, is_not_running, ..Self::new(error.to_string(), error.advice()) }
+        let failure = Self::new(error.to_string(), error.advice());
+        Self { classic_advice, lacks_daemon, is_not_running, ..failure }
     }
 }
 

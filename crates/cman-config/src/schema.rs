@@ -150,7 +150,8 @@ pub(crate) static CLUSTER: Element = Element {
     ..PLAIN
 };
 
-const OPERATOR: Fate = NotUsedYet("`cman fence confirm NAME` says that a node is off; it may stay");
+const OPERATOR: Fate =
+    NotUsedYet("`cman node confirm-off NAME` says that a node is off; it may stay");
 
 /// Which nodes are fenced automatically, and when.
 static FENCE_DAEMON: Element = Element {

@@ -1,10 +1,12 @@
 //! Reports a fencing to the daemon, which stores it on all members (FR-02).
 
+use super::claim::Claim;
+use cman_cli::Failure;
 use cman_client::{Connection, Socket};
 use cman_io::clock;
 use cman_types::NodeId;
 use std::{
-    path::PathBuf,
+    path::{Path, PathBuf},
     thread::sleep,
     time::{Duration, Instant},
 };
@@ -53,4 +55,13 @@ impl Fencing {
             }
         }
     }
+}
+
+/// Reports that an administrator has confirmed that a node is off.
+pub(crate) fn confirmed(run_dir: &Path, node: NodeId, period: Option<u64>) -> Result<(), Failure> {
+    // With a claim the members report an event, also for a node that they have never seen.
+    let mut claim = Claim::new(run_dir, node, None);
+    let _taken = claim.take();
+    let fencing = Fencing::now(node, period, "administrator".to_owned(), run_dir.to_owned());
+    fencing.record().map_err(|problem| Failure::new(problem, ""))
 }

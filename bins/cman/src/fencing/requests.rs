@@ -4,7 +4,7 @@ use crate::fencing::{
     agent::CHECK_INTERVAL,
     agent_runs::Work,
     claim::{self, Claim, Refusal},
-    record::Fencing,
+    record,
     request::Origin,
 };
 use cman_cli::Failure;
@@ -92,12 +92,7 @@ impl Work<'_> {
             ));
         }
         self.check_quorum(Some(&status))?;
-        let period = state.map(|state| state.period);
-        let fencing = Fencing::now(node.id, period, "administrator".to_owned(), run_dir.clone());
-        // With a claim the members report an event, also for a node that they have never seen.
-        let mut claim = Claim::new(run_dir, node.id, None);
-        let _taken = claim.take();
-        fencing.record().map_err(|problem| Failure::new(problem, ""))?;
+        record::confirmed(run_dir, node.id, state.map(|state| state.period))?;
         self.report.recorded = true;
         self.report.text = format!("Recorded: you confirmed that {} is off.\n", node.name);
         Ok(())

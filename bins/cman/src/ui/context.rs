@@ -37,7 +37,7 @@ impl Dialect {
     /// The command that declares a lost node off.
     pub(crate) const fn confirm_command(self) -> &'static str {
         match self {
-            Self::Cman => "cman fence confirm",
+            Self::Cman => "cman node confirm-off",
             Self::Classic => "fence_node --ack",
         }
     }

@@ -169,7 +169,7 @@ struct Confirmed {
 }
 
 /// The configuration has no name for such a machine (FR-16).
-fn confirm_former(global: &Global, id: &str) -> Result<(), Failure> {
+pub(super) fn confirm_former(global: &Global, id: &str) -> Result<(), Failure> {
     let unknown = || {
         Failure::new(
             format!("No service waits for a former machine with the id {}.", id.escape_debug()),

@@ -1,9 +1,16 @@
 //! `cman node`.
 
-use super::{cli::Global, service::Patience};
+use super::{cli::Global, fence::confirm_former, service::Patience};
 use crate::{
-    cluster::commands::{kill, node_show, nodes},
+    cluster::{
+        commands::{kill, node_show, nodes},
+        options::{Invite, InviteOptions},
+    },
     config::{change, explain, options::Files},
+    recovery::{
+        confirm_off::{self, Declaration, Purpose},
+        replace,
+    },
     service::Services,
 };
 use clap::{Subcommand, value_parser};
@@ -11,7 +18,7 @@ use cman_cli::Failure;
 use cman_config::NODE_ID_MAX;
 use cman_edit::NewNode;
 use cman_submit::Cluster;
-use std::time::Duration;
+use std::{path::PathBuf, slice, time::Duration};
 
 #[derive(Subcommand, Debug)]
 pub(super) enum NodeVerb {
@@ -37,6 +44,19 @@ pub(super) enum NodeVerb {
         #[arg(long, value_name = "NAME")]
         altname: Option<String>,
     },
+    /// Give the services and the fencing of a dead machine to a new one, and invite that
+    #[command(after_help = "Examples:\n  cman node replace n1\n  cman node replace n1 n5")]
+    Replace {
+        /// Name or id of the node
+        node: String,
+        /// The host name or the address of the new machine; by default that of the old one
+        new_name: Option<String>,
+        #[command(flatten)]
+        options: InviteOptions,
+        /// The cluster key file
+        #[arg(short, long, value_name = "FILE", env = "CMAN_KEYFILE", hide_env_values = true)]
+        keyfile: Option<PathBuf>,
+    },
     /// Remove a node from the configuration
     #[command(after_help = "Example:\n  cman node remove n4")]
     Remove {
@@ -59,6 +79,16 @@ pub(super) enum NodeVerb {
         /// Name or id of the node
         node: String,
     },
+    /// Declare that machines are off, so that the cluster continues without them
+    #[command(after_help = "Example, on the last node of three:\n  cman node confirm-off n2 n3")]
+    ConfirmOff {
+        /// Names or ids of the nodes; without quorum, all absent ones
+        #[arg(value_name = "NODE", required_unless_present = "former")]
+        nodes: Vec<String>,
+        /// The machine that had this id before its node was removed or installed anew
+        #[arg(long, value_name = "ID", conflicts_with = "nodes")]
+        former: Option<String>,
+    },
     /// End the daemons of nodes, even if they do not react. This is no fencing
     Kill {
         /// Names or ids of the nodes
@@ -79,6 +109,13 @@ impl NodeVerb {
                 let add = |file: &_| cman_edit::add_node(file, &node);
                 global.print(change::run(&global.cluster(), &Files::default(), add)?)
             }
+            Self::Replace { node, new_name, options, keyfile } => {
+                let cluster = global.cluster();
+                let old = configured_name(&cluster, &node)?;
+                let node = new_name.unwrap_or_else(|| old.clone());
+                let new = Invite { node, votes_only: false, options, keyfile };
+                replace::run(common, &cluster, &old, &new, |danger| global.confirm(danger))
+            }
             Self::Remove { node, force } => remove(global, &node, force),
             Self::Drain { node, patience } => {
                 let node = configured_name(&global.cluster(), &node)?;
@@ -88,6 +125,8 @@ impl NodeVerb {
                 let node = configured_name(&global.cluster(), &node)?;
                 global.print(Services::new(common, global.cluster(), Duration::ZERO).resume(&node)?)
             }
+            Self::ConfirmOff { former: Some(id), .. } => confirm_former(global, &id),
+            Self::ConfirmOff { nodes, .. } => confirm_off(global, &nodes),
             Self::Kill { nodes } => {
                 let known = common.connect_admin()?.nodes()?;
                 nodes.iter().try_for_each(|name| kill::find(&known, name).map(drop))?;
@@ -104,11 +143,32 @@ impl NodeVerb {
 fn remove(global: &Global, node: &str, force: bool) -> Result<(), Failure> {
     let cluster = global.cluster();
     let name = configured_name(&cluster, node)?;
-    global.confirm(&format!(
-        "This removes {name} from the cluster, which then no longer fences it. Make sure that it \
-         uses no shared data."
-    ))?;
-    global.print(change::remove_node(&cluster, &Files::default(), &name, force)?)
+    let removal = format!("This removes {name} from the cluster, which then no longer fences it.");
+    if confirm_off::is_needed_to_remove(&global.common, &name) {
+        cman_edit::remove_node(&cluster.configuration()?.config, &name)?;
+        let declaration =
+            Declaration::prepare(&global.common, slice::from_ref(&name), Purpose::Retire)?;
+        global.confirm(&format!("{removal} {}", declaration.danger()))?;
+        declaration.carry_out()?;
+    } else {
+        global.confirm(&format!("{removal} Make sure that it uses no shared data."))?;
+    }
+    let mut answer = change::remove_node(&cluster, &Files::default(), &name, force)?;
+    answer
+        .messages
+        .push(format!("`cman reset` on {name} deletes the secrets of the cluster there."));
+    global.print(answer)
+}
+
+fn confirm_off(global: &Global, nodes: &[String]) -> Result<(), Failure> {
+    let cluster = global.cluster();
+    let named = nodes.iter().map(|node| configured_name(&cluster, node));
+    let named = named.collect::<Result<Vec<_>, _>>()?;
+    let declaration = Declaration::prepare(&global.common, &named, Purpose::Continue)?;
+    if declaration.is_needed() {
+        global.confirm(&declaration.danger())?;
+    }
+    global.print(declaration.carry_out()?)
 }
 
 /// The name that the configuration has for the node with this name or id.

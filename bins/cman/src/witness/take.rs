@@ -2,7 +2,7 @@
 
 use super::program;
 use crate::{
-    fencing::record::Fencing,
+    fencing::record,
     ui::{
         Common,
         deadline::{Deadline, timed_out},
@@ -47,10 +47,7 @@ pub(crate) fn confirm_off(
             !matches!(it.standing, Standing::Member | Standing::Fenced) && it.guard_ms.is_none()
         };
         if state.is_none_or(is_open) {
-            let (period, by) = (state.map(|it| it.period), "administrator".to_owned());
-            Fencing::now(node.id, period, by, common.run_dir.clone())
-                .record()
-                .map_err(Failure::of)?;
+            record::confirmed(&common.run_dir, node.id, state.map(|it| it.period))?;
         }
     }
     Ok(())

@@ -27,13 +27,13 @@ pub enum Refusal {
     WorkStops { from: String, to: String, node: String },
     #[error(
         "{node} is absent and not fenced, so it may still run what the service {service} needs; \
-         try again when it is fenced or has returned, or run `cman fence confirm {node}` if it is \
-         certainly off"
+         try again when it is fenced or has returned, or run `cman node confirm-off {node}` if it \
+         is certainly off"
     )]
     Unfenced { service: String, node: String },
     #[error(
         "the machine that was node {id} may still run what the service {service} needs; run \
-         `cman fence confirm --former {id}` if it is certainly off"
+         `cman node confirm-off --former {id}` if it is certainly off"
     )]
     FormerMachine { service: String, id: u32 },
     #[error("the service {service} has not stopped on {node}; first run `cman node drain {node}`")]

@@ -108,7 +108,7 @@ fn a_unit_gets_another_lock_only_when_no_absent_node_can_run_it() {
     let (empty, fenced) = (config("", &[]), config("", &[APP]));
     let unfenced = config("", &["name='app' unit='app' fencing='off'"]);
     for (old, new) in [(&empty, &fenced), (&empty, &unfenced), (&fenced, &unfenced)] {
-        assert!(refusal(old, new, &lost()).contains("cman fence confirm n2"));
+        assert!(refusal(old, new, &lost()).contains("cman node confirm-off n2"));
         assert_eq!(refusal(old, new, &absent_for(0)), "");
     }
     let address = config("", &["name='web' address='10.0.0.9'"]);
@@ -130,7 +130,7 @@ fn a_node_that_may_run_a_fenced_unit_stays_one_that_is_waited_for() {
     held.listed[0].terms.kind = LockKind::FencedUnit;
     for new in [&voter, &removed] {
         assert!(refusal(&old, new, &held).contains("cman node drain n2"));
-        assert!(refusal(&old, new, &lost()).contains("cman fence confirm n2"));
+        assert!(refusal(&old, new, &lost()).contains("cman node confirm-off n2"));
         assert_eq!(refusal(&old, new, &absent_for(0)), "");
     }
 }

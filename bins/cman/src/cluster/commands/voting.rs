@@ -36,7 +36,7 @@ pub(crate) fn expected(common: &Common, votes: u32) -> Result<(), Failure> {
 }
 
 /// Connects to the daemon, and waits for each reply as long as a change may take.
-fn connect(common: &Common) -> Result<Connection, Failure> {
+pub(crate) fn connect(common: &Common) -> Result<Connection, Failure> {
     let mut daemon = common.connect_admin()?;
     let token = Duration::from_millis(daemon.status()?.promise.token_ms);
     let change = token.saturating_mul(VOTE_CHANGE_TOKENS);

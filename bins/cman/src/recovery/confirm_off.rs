@@ -1,0 +1,152 @@
+//! `cman node confirm-off`.
+
+pub(crate) use super::plan::Purpose;
+use super::{
+    plan::{Plan, Situation, Step},
+    situation,
+};
+use crate::{
+    cluster::commands::voting,
+    fencing::record,
+    ui::{
+        Answer, Common,
+        deadline::{Deadline, timed_out},
+        json::Schema,
+        progress::Progress,
+    },
+    witness::{members::Members, take},
+};
+use cman_cli::Failure;
+use cman_client::ipc::fencing::FencingStatus;
+use serde::Serialize;
+use std::time::Duration;
+
+/// A view follows a death or a start within this many token timeouts, also with a witness.
+const VIEW_TOKENS: u32 = 6;
+const INTERVAL: Duration = Duration::from_millis(100);
+
+#[derive(Serialize)]
+struct Confirmed<'a> {
+    schema: Schema,
+    changed: bool,
+    declared_off: &'a [String],
+}
+
+/// A declaration that nodes are off, which waits for the answer of the operator.
+pub(crate) struct Declaration<'a> {
+    common: &'a Common,
+    named: &'a [String],
+    purpose: Purpose,
+    plan: Plan,
+    view_timeout: Duration,
+}
+
+impl<'a> Declaration<'a> {
+    /// Plans it for the nodes with these configured names, and changes nothing.
+    pub(crate) fn prepare(
+        common: &'a Common,
+        named: &'a [String],
+        purpose: Purpose,
+    ) -> Result<Self, Failure> {
+        let token = Duration::from_millis(common.connect_admin()?.status()?.promise.token_ms);
+        let view_timeout = token.saturating_mul(VIEW_TOKENS);
+        let progress = Progress::new(common.json);
+        progress.set_message("Waiting until the cluster has noticed which nodes are absent");
+        // A majority without quorum is in the middle of a change.
+        let is_settled = |it: Situation| {
+            named.iter().all(|name| it.absent.iter().any(|node| node.name == *name))
+                && (it.quorate || !it.has_majority())
+        };
+        Deadline::after(Some(view_timeout)).wait_until(INTERVAL, || {
+            holds(common, |it| it.epoch > 0) && situation::read(common).is_ok_and(is_settled)
+        });
+        let plan = situation::read(common)?.plan(named, purpose)?;
+        Ok(Self { common, named, purpose, plan, view_timeout })
+    }
+
+    pub(crate) const fn is_needed(&self) -> bool {
+        !self.plan.with_quorum.is_empty()
+    }
+
+    /// What is at stake.
+    pub(crate) fn danger(&self) -> String {
+        let effect = if self.plan.for_quorum.is_empty() {
+            "Their services start elsewhere without fencing."
+        } else {
+            "This node gets quorum without them, starts their services, and may lack what they \
+             did last."
+        };
+        format!(
+            "You declare that these nodes are off: {}. {effect} If one of them runs, both sides \
+             may act, and damage shared data.",
+            self.named.join(", ")
+        )
+    }
+
+    pub(crate) fn carry_out(&self) -> Result<Answer, Failure> {
+        self.regain_quorum()?;
+        for &step in &self.plan.with_quorum {
+            self.take(step, &self.recheck()?)?;
+        }
+        let text = format!("Confirmed as off: {}. This node has quorum.\n", self.named.join(", "));
+        let json =
+            Confirmed { schema: Schema, changed: self.is_needed(), declared_off: self.named };
+        Ok(Answer::new(text, json))
+    }
+
+    /// A node may have joined or failed during the question, or during an earlier step.
+    fn recheck(&self) -> Result<Situation, Failure> {
+        let situation = situation::read(self.common)?;
+        situation.plan(self.named, self.purpose)?;
+        Ok(situation)
+    }
+
+    fn regain_quorum(&self) -> Result<(), Failure> {
+        let mut result: Result<(), Failure> = Ok(());
+        for &step in &self.plan.for_quorum {
+            let situation = self.recheck()?;
+            if situation.quorate {
+                return Ok(());
+            }
+            if let Err(failure) = result {
+                self.common.tell(&failure.sentence);
+            }
+            result = self.take(step, &situation);
+        }
+        result
+    }
+
+    /// Succeeds if this node has quorum after the step.
+    fn take(&self, step: Step, situation: &Situation) -> Result<(), Failure> {
+        let common = self.common;
+        match step {
+            Step::TakeWitness => take::run(common, &Members::connect(common)?.voting_witness()?)?,
+            Step::LowerVotes => {
+                voting::connect(common)?.set_expected_votes(situation.votes)?;
+                common.tell("The cluster expects only the votes of its members.");
+            }
+            Step::RecordFencing => {
+                for (node, period) in situation.unfenced(self.named) {
+                    record::confirmed(&common.run_dir, node, Some(period))?;
+                }
+            }
+        }
+        let has_quorum = || holds(common, |it| it.quorate && it.is_synced);
+        if Deadline::after(Some(self.view_timeout)).wait_until(INTERVAL, has_quorum) {
+            return Ok(());
+        }
+        Err(timed_out("This node has no quorum yet.", "`cman status` shows why."))
+    }
+}
+
+fn holds(common: &Common, condition: impl FnOnce(FencingStatus) -> bool) -> bool {
+    common.connect_admin().and_then(|mut daemon| daemon.fencing_status()).is_ok_and(condition)
+}
+
+/// Whether the removal of this node needs a declaration, and that would concern no other node.
+pub(crate) fn is_needed_to_remove(common: &Common, name: &str) -> bool {
+    let is_needed = |it: Situation| {
+        it.quorate && it.needs_witness() && matches!(&*it.absent, [only] if only.name == name)
+    };
+    situation::read(common).is_ok_and(is_needed)
+}

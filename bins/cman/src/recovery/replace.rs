@@ -1,0 +1,53 @@
+//! `cman node replace`.
+
+use super::{confirm_off::Declaration, plan::Purpose, situation};
+use crate::{
+    cluster::{commands::invite, options::Invite},
+    config::{change, options::Files},
+    ui::Common,
+};
+use cman_cli::Failure;
+use cman_submit::Cluster;
+
+/// Declares the node `old` off, gives its place to a new machine, and invites that. `confirm` asks
+/// the operator before the first change.
+pub(crate) fn run(
+    common: &Common,
+    cluster: &Cluster,
+    old: &str,
+    new: &Invite,
+    confirm: impl FnOnce(&str) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let replace = |file: &_| cman_edit::replace_node(file, old, &new.node);
+    let present = cluster.configuration()?.config;
+    cman_config::parse(present.name(), &replace(&present)?.bytes)?;
+    refuse_without_majority(common, old)?;
+    let named = [old.to_owned()];
+    let declaration = Declaration::prepare(common, &named, Purpose::Retire)?;
+    confirm(&format!("The old machine can never join again. {}", declaration.danger()))?;
+    declaration.carry_out()?;
+    let changed = change::run(cluster, &Files::default(), replace)?;
+    changed.messages.iter().for_each(|message| common.tell(message));
+    common.tell(&format!(
+        "The new machine has the services and the fence methods of {old}. If it has another BMC or \
+         power socket, correct that with `cman fence add`."
+    ));
+    invite::run(common, new).map_err(|failure| {
+        failure.then(&format!("The node is replaced: continue with `cman invite {}`.", new.node))
+    })
+}
+
+/// The new configuration would expect the votes of the other absent nodes again (CF-04).
+fn refuse_without_majority(common: &Common, name: &str) -> Result<(), Failure> {
+    let situation = situation::read(common)?;
+    if situation.has_majority() || situation.absent.len() <= 1 {
+        return Ok(());
+    }
+    Err(Failure::new(
+        format!("Too many nodes are absent to give {name} a new id."),
+        format!(
+            "Start more nodes. Or run `cman invite {name}`, which keeps the id: then the old disk \
+             must never boot again."
+        ),
+    ))
+}

@@ -1,0 +1,35 @@
+//! Reads from the daemon what a plan depends on.
+
+use super::plan::{AbsentNode, Situation, TieBreaker};
+use crate::ui::Common;
+use cman_cli::Failure;
+use cman_client::ipc::{fencing::Standing, nodes::NodeState, problems::ProblemCode};
+
+pub(super) fn read(common: &Common) -> Result<Situation, Failure> {
+    let mut daemon = common.connect_admin()?;
+    let config = cman_config::parse("cluster.conf", &daemon.configuration()?)?.config;
+    let problems = daemon.diagnosis()?.map(|it| it.problems).unwrap_or_default();
+    let (nodes, fencing) = (daemon.nodes()?.nodes, daemon.fencing_status()?);
+    // A side without quorum keeps silent members in its view for a while.
+    let is_silent =
+        |id| problems.iter().any(|it| it.code == ProblemCode::NodeSilent && it.node == Some(id));
+    let (members, absent): (Vec<_>, Vec<_>) = nodes.into_iter().partition(|node| {
+        node.id == fencing.node || node.state == NodeState::Member && !is_silent(node.id)
+    });
+    let absent = absent.into_iter().map(|node| {
+        let unfenced = fencing.of(node.id).filter(|it| it.standing != Standing::Fenced);
+        let unfenced_period = unfenced.map(|it| it.period);
+        AbsentNode { id: node.id, name: node.name, votes: node.votes, unfenced_period }
+    });
+    // Only lowered votes help a node that has no vote.
+    let has_vote = problems.iter().all(|it| it.code != ProblemCode::NoVote);
+    let witness = config.voting_witness().map(|_| TieBreaker::Witness);
+    let tie_breaker = witness.or(config.survivor_acts.then_some(TieBreaker::Fencing));
+    Ok(Situation {
+        absent: absent.collect(),
+        quorate: fencing.quorate,
+        votes: members.iter().map(|node| node.votes).fold(0, u32::saturating_add),
+        expected_votes: fencing.expected_votes,
+        tie_breaker: tie_breaker.filter(|_| has_vote),
+    })
+}
