@@ -2,7 +2,15 @@
 
 use crate::ui::duration;
 use clap::Args;
-use std::{ffi::OsString, net::IpAddr, path::PathBuf, time::Duration};
+use cman_config::{CONFIG_FILE, Config, KEY_FILE};
+use std::{
+    ffi::OsString,
+    net::IpAddr,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+const STATE_DIR: &str = "/var/lib/cman";
 
 /// The condition to wait for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -39,6 +47,20 @@ pub(crate) struct DaemonFiles {
     pub(crate) config: Option<PathBuf>,
     pub(crate) state_dir: Option<PathBuf>,
     pub(crate) keyfile: Option<PathBuf>,
+}
+
+impl DaemonFiles {
+    pub(crate) fn config(&self) -> &Path {
+        self.config.as_deref().unwrap_or(CONFIG_FILE.as_ref())
+    }
+
+    pub(crate) fn state_dir(&self) -> &Path {
+        self.state_dir.as_deref().unwrap_or(STATE_DIR.as_ref())
+    }
+
+    pub(crate) fn key<'a>(&'a self, config: Option<&'a Config>) -> &'a Path {
+        self.keyfile.as_deref().or_else(|| config?.keyfile.as_deref()).unwrap_or(KEY_FILE.as_ref())
+    }
 }
 
 #[derive(Clone, Default, Debug)]

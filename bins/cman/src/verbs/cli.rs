@@ -57,6 +57,14 @@ pub(super) enum Verb {
     /// Leave the cluster, and end the daemon of this node
     #[command(visible_alias = "leave")]
     Stop(setup::Stop),
+    /// Write the configuration and the key into a file
+    #[command(after_help = "Example:\n  cman backup cluster.tar.gz")]
+    Backup(setup::Backup),
+    /// Start a node from a backup, after the loss of all machines
+    #[command(after_help = "If a node is left, run `cman node replace` there instead.")]
+    Restore(setup::Restore),
+    /// End cman on this machine, and delete its configuration, key and state
+    Reset(setup::Reset),
     /// Show the whole cluster: quorum, nodes, problems and the last events
     Status {
         /// Show it again after each event, until q is pressed

@@ -4,7 +4,7 @@ use super::cli::Verb;
 use clap::{Command, Subcommand};
 
 const GROUPS: &[(&str, &[&str])] = &[
-    ("Set up", &["init", "join", "invite", "start", "stop"]),
+    ("Set up", &["init", "join", "invite", "start", "stop", "backup", "restore", "reset"]),
     ("Watch", &["status", "check", "why", "log", "links", "groups", "wait", "metrics", "notify"]),
     ("Run on one node", &["service", "run", "lock"]),
     ("Change", &["node", "config", "fence", "witness", "quorum", "key"]),

@@ -4,7 +4,7 @@
 //! | module | content |
 //! |---|---|
 //! | [`cli`], [`help`] | the top level, and its help |
-//! | [`setup`] | `init`, `join`, `invite`, `start` and `stop` |
+//! | [`setup`] | `init`, `join`, `invite`, `start`, `stop`, `backup`, `restore` and `reset` |
 //! | [`service`], [`node`], [`configuration`], [`fence`], [`lock`] | the commands below these words |
 //! | [`witness`] | the commands below that word |
 
@@ -40,7 +40,9 @@ use std::{ffi::OsString, path::PathBuf, process::ExitCode};
 pub(crate) fn main() -> ExitCode {
     let args: Vec<OsString> = std::env::args_os().collect();
     let (json, result) = match arguments::read::<Cli>(&args) {
-        Ok(Cli { global, verb }) => (global.common.json, run(&global, verb)),
+        Ok(Cli { global, verb }) => {
+            (global.common.json, run(&global, verb).map_err(|it| setup::advise(&global, it)))
+        }
         Err(error) => (arguments::requests_json(&args), usage(&error)),
     };
     result.map_or_else(
@@ -75,6 +77,9 @@ fn run(global: &Global, verb: Verb) -> Result<(), Failure> {
         Verb::Invite(args) => args.run(global),
         Verb::Start(args) => args.run(global),
         Verb::Stop(args) => args.run(global),
+        Verb::Backup(args) => args.run(global),
+        Verb::Restore(args) => args.run(global),
+        Verb::Reset(args) => args.run(global),
         Verb::Status { watch: true } => status::watch(common),
         Verb::Status { watch: false } => status::run(common),
         Verb::Check => status::check(common),
@@ -120,7 +125,7 @@ fn expect(global: &Global, votes: u32) -> Result<(), Failure> {
     if !absent.is_empty() {
         let has_witness = daemon.quorum_device()?.is_some_and(|it| it.name == DEVICE_NAME);
         let of_witness = " Until the witness has recorded this, one that starts may get quorum by \
-                          itself. `cman witness take` is safer.";
+                          itself. `cman node confirm-off` is safer.";
         let of_witness = if has_witness { of_witness } else { "" };
         global.confirm(&format!(
             "You declare that these nodes are off: {}. If one of them runs, both sides may act, \

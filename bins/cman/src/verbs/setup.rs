@@ -1,9 +1,9 @@
-//! `cman init`, `join`, `invite`, `start` and `stop`.
+//! `cman init`, `join`, `invite`, `start`, `stop`, `backup`, `restore` and `reset`.
 
 use super::cli::Global;
 use crate::{
     cluster::{
-        commands::{init, invite, join, start, stop},
+        commands::{backup, init, invite, join, reset, restore, start, stop},
         options::{self, DaemonFiles, Goal, InviteOptions},
     },
     config::options::Create,
@@ -11,6 +11,7 @@ use crate::{
 };
 use clap::Args;
 use cman_cli::Failure;
+use cman_client::ipc::paths::REMOVED_FILE;
 use std::{path::PathBuf, time::Duration};
 
 /// The files of a daemon, besides its configuration.
@@ -66,7 +67,9 @@ impl Init {
 #[derive(Args, Debug)]
 pub(super) struct Join {
     /// What `cman init` or `cman invite` printed on a member; `-` reads it from standard input
-    line: String,
+    // The shell splits a line that was wrapped.
+    #[arg(required = true)]
+    line: Vec<String>,
     /// Only store the configuration and the key
     #[arg(long)]
     no_start: bool,
@@ -85,7 +88,7 @@ impl Join {
         let Self { line, no_start, force, timeout, files } = self;
         let (goal, timeout) = (Some(Goal::Together), Some(timeout));
         let start = options::Start { goal, timeout, ..files.start(global) };
-        join::run(&global.common, &options::Join { line, no_start, force, start })
+        join::run(&global.common, &options::Join { line: line.concat(), no_start, force, start })
     }
 }
 
@@ -142,12 +145,7 @@ impl Start {
     pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
         let Self { wait, quorum, timeout, name, force_clean, files } = self;
         // The unit would do nothing, and report success.
-        if global.file().try_exists().is_ok_and(|exists| !exists) {
-            return Err(Failure::new(
-                format!("This machine is in no cluster: there is no {}.", global.file().display()),
-                "`cman init` creates a cluster, and `cman join` joins one.",
-            ));
-        }
+        refuse_new_machine(global)?;
         if force_clean {
             global.confirm(
                 "You declare that no program here has locks or other state from the last daemon. \
@@ -183,5 +181,73 @@ impl Stop {
         }
         let Self { remove, force, timeout } = self;
         stop::run(&global.common, &options::Stop { remove, force, wait: true, timeout })
+    }
+}
+
+#[derive(Args, Debug)]
+pub(super) struct Backup {
+    /// The file to write
+    file: PathBuf,
+    /// The cluster key file
+    #[arg(short, long, value_name = "FILE", env = "CMAN_KEYFILE", hide_env_values = true)]
+    keyfile: Option<PathBuf>,
+}
+
+impl Backup {
+    pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
+        global.print(backup::run(&global.cluster(), self.keyfile.as_deref(), &self.file)?)
+    }
+}
+
+#[derive(Args, Debug)]
+pub(super) struct Restore {
+    /// A file of `cman backup`
+    file: PathBuf,
+    /// The node of this machine, if its host name and its addresses do not tell
+    #[arg(long, value_name = "NODE", env = "CMAN_NODENAME", hide_env_values = true)]
+    name: Option<String>,
+    #[command(flatten)]
+    files: Files,
+}
+
+impl Restore {
+    pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
+        let start = options::Start { name: self.name, ..self.files.start(global) };
+        global.print(restore::run(&global.common, &self.file, &start, |it| global.confirm(it))?)
+    }
+}
+
+#[derive(Args, Debug)]
+pub(super) struct Reset {
+    #[command(flatten)]
+    files: Files,
+}
+
+impl Reset {
+    pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
+        global
+            .print(reset::run(&global.common, &self.files.start(global), |it| global.confirm(it))?)
+    }
+}
+
+fn refuse_new_machine(global: &Global) -> Result<(), Failure> {
+    if global.file().try_exists().unwrap_or(true) {
+        return Ok(());
+    }
+    Err(Failure::new(
+        format!("This machine is in no cluster: there is no {}.", global.file().display()),
+        "`cman init` creates a cluster, and `cman join` joins one.",
+    ))
+}
+
+/// Replaces the advice to start the daemon where a start would fail.
+pub(super) fn advise(global: &Global, failure: Failure) -> Failure {
+    match refuse_new_machine(global) {
+        _ if !failure.lacks_daemon => failure,
+        Err(new_machine) => failure.with_advice(new_machine.to_string()),
+        Ok(()) if global.common.run_dir.join(REMOVED_FILE).exists() => failure.with_advice(
+            "This node was removed from its cluster. `cman reset` deletes what is left of it here.",
+        ),
+        Ok(()) => failure,
     }
 }

@@ -7,6 +7,8 @@ mod configuration;
 #[cfg(test)]
 mod fencing;
 #[cfg(test)]
+mod machine_files;
+#[cfg(test)]
 #[expect(dead_code, reason = "the tests of `cman_tool` use the rest")]
 #[path = "../cman_tool/replies.rs"]
 mod replies;

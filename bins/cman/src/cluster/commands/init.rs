@@ -44,7 +44,7 @@ pub(crate) fn run(
     }
     unit::enable(common, start);
     start::start_and_wait(common, start).map_err(|failure| {
-        then(failure, "The files are written: continue with `cman start` and `cman invite NODE`.")
+        failure.then("The files are written: continue with `cman start` and `cman invite NODE`.")
     })?;
     common.tell(&format!("Created the cluster {}, and started {own}.", config.cluster_name));
     let others: Vec<&String> = cluster.nodes.iter().filter(|name| *name != own).collect();
@@ -65,17 +65,17 @@ pub(crate) fn run(
              invite NODE` for {next} and the nodes after it."
         ));
     }
-    invited.map_err(|it| then(it, "The cluster runs: continue with `cman invite NODE`."))
+    invited.map_err(|it| it.then("The cluster runs: continue with `cman invite NODE`."))
 }
 
-fn refuse_present(file: &Path) -> Result<(), Failure> {
+pub(super) fn refuse_present(file: &Path) -> Result<(), Failure> {
     if file.symlink_metadata().is_err() {
         return Ok(());
     }
     Err(Failure::new(
         format!("This machine has a configuration already: {}.", file.display()),
         "`cman start` starts its node, and `cman invite NODE` adds another one. For a new cluster, \
-         move the file away.",
+         run `cman reset` first.",
     ))
 }
 
@@ -95,7 +95,10 @@ fn parse(cluster: &Create, text: &str) -> Result<Parsed, Failure> {
 }
 
 /// The node of this machine, if the daemon will find its address.
-fn find_own<'c>(config: &'c Config, name: Option<&String>) -> Result<&'c NodeConfig, Failure> {
+pub(super) fn find_own<'c>(
+    config: &'c Config,
+    name: Option<&String>,
+) -> Result<&'c NodeConfig, Failure> {
     let own = match name.map(|name| config.node_of_host(name)) {
         Some(OwnNode::Is(node)) => Some(node),
         Some(_) => None,
@@ -105,7 +108,7 @@ fn find_own<'c>(config: &'c Config, name: Option<&String>) -> Result<&'c NodeCon
         let name = name.cloned().unwrap_or_else(own_node::host_name);
         Failure::new(
             format!("This machine, {name}, is not among the nodes."),
-            "Run `cman init` on one of them, or name its node with --name.",
+            "Run this on one of them, or name its node with --name.",
         )
     })?;
     own_interface(own.host(), None, OWN_NAME_TIMEOUT, |_| ()).map_err(|error| {
@@ -123,11 +126,6 @@ fn store(common: &Common, file: &Path, text: &str, key: &Path) -> Result<(), Fai
         keygen::create(key)?;
     }
     replace_file::create(file, text.as_bytes()).map_err(|error| files::cannot_write(file, &error))
-}
-
-/// Adds how to continue.
-fn then(failure: Failure, next: &str) -> Failure {
-    Failure { advice: format!("{}\n{next}", failure.advice).trim_start().to_owned(), ..failure }
 }
 
 #[derive(Serialize)]

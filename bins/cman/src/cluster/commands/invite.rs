@@ -275,7 +275,10 @@ pub(crate) fn wait_for_machine(common: &Common, args: &Invite) -> Result<(), Fai
 }
 
 /// Reads the configuration in force, and its key.
-fn read_files(cluster: &Cluster, keyfile: Option<&Path>) -> Result<ClusterFiles, Failure> {
+pub(super) fn read_files(
+    cluster: &Cluster,
+    keyfile: Option<&Path>,
+) -> Result<ClusterFiles, Failure> {
     let present = cluster.configuration()?.config;
     // The first nodes are invited to found the cluster. Later ones must not.
     let is_founded = cluster.membership().is_some_and(|membership| membership.quorate);

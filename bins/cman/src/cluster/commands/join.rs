@@ -9,13 +9,13 @@ use super::{
 use crate::{
     cluster::{
         invitation::{ClusterFiles, client},
-        options::{Goal, Join, Start},
+        options::{DaemonFiles, Goal, Join, Start},
     },
     ui::{Common, deadline::Deadline, progress::Progress},
 };
 use cman_cli::Failure;
 use cman_client::ipc::{StatusReply, nodes::NodeState};
-use cman_config::{CONFIG_FILE, Config, KEY_FILE, first_label};
+use cman_config::{Config, Parsed, first_label, mark};
 use cman_invitation::line::{Invitation, LINE_BYTES_MAX};
 use cman_io::{
     regular_file, replace_file,
@@ -25,7 +25,7 @@ use rustix::fs::{Access, access};
 use std::{
     fs,
     io::{self, ErrorKind, Read},
-    path::{Path, PathBuf},
+    path::Path,
     time::Duration,
 };
 use zeroize::Zeroizing;
@@ -43,7 +43,7 @@ pub(crate) fn run(common: &Common, args: &Join) -> Result<(), Failure> {
     let invitation = Invitation::parse(&read_line(&args.line)?).map_err(Failure::of)?;
     // Everything that can fail here comes first, because the invitation works only once.
     start::refuse_second(common)?;
-    let config = args.start.files.config.as_deref().unwrap_or(CONFIG_FILE.as_ref());
+    let config = args.start.files.config();
     check_place(config, &invitation, args.force)?;
     let progress = Progress::new(common.json);
     progress.set_message(format!("Looking for the address of {} on this machine", invitation.node));
@@ -51,7 +51,10 @@ pub(crate) fn run(common: &Common, args: &Join) -> Result<(), Failure> {
     progress.set_message(format!("Fetching the configuration from {}", invitation.address.ip()));
     let files = client::fetch(&invitation)?;
     drop(progress);
-    let stored = store(args, config, &files)?;
+    let parsed = cman_config::parse(&config.to_string_lossy(), &files.config)?;
+    let stored = refuse_namesake(&args.start.files, &parsed, &files)
+        .and_then(|()| store(&args.start.files, &parsed.config, &files))
+        .map_err(|it| it.then("Then make a new invitation on a member: this one is used up."))?;
     if args.no_start {
         return common.done(&stored);
     }
@@ -85,7 +88,7 @@ fn arrival(common: &Common, goal: Option<Goal>) -> Result<String, Failure> {
     Ok(format!("{node_name} has joined {cluster}. Members: {members}. The cluster has {quorum}."))
 }
 
-/// The line of the command line, or the first one of standard input.
+/// The line of the command line, or standard input.
 fn read_line(line: &str) -> Result<String, Failure> {
     if line != "-" {
         return Ok(line.to_owned());
@@ -95,8 +98,7 @@ fn read_line(line: &str) -> Result<String, Failure> {
     io::stdin().lock().take(limit).read_to_string(&mut text).map_err(|error| {
         Failure::new(format!("Cannot read the line from standard input: {error}."), "")
     })?;
-    // `cman invite` prints the whole command.
-    Ok(text.trim_start().trim_start_matches("cman join ").to_owned())
+    Ok(text)
 }
 
 /// Checks that the configuration can be written, and replaces none of another cluster.
@@ -161,21 +163,32 @@ fn check_machine(node: &str) -> Result<(), Failure> {
     Err(Failure::new(sentence, advice))
 }
 
+/// Fails if the invitation is to a new cluster with the name of an earlier one, whose configuration
+/// would prevail here. A new cluster has another key, or has not had quorum yet.
+fn refuse_namesake(
+    places: &DaemonFiles,
+    new: &Parsed,
+    files: &ClusterFiles,
+) -> Result<(), Failure> {
+    let own_key = regular_file::read(places.key(Some(&new.config)), u64::MAX).unwrap_or_default();
+    let is_new =
+        !Zeroizing::new(own_key).starts_with(&files.key) || !mark::is_marked(&files.config);
+    earlier_cluster::refuse(places, &new.config.cluster_name, |stored| {
+        let is_outdated = stored.config.config_version < new.config.config_version;
+        is_new && !is_outdated && stored.content_hash != new.content_hash
+    })
+}
+
 /// Writes the files where the daemon reads them, the configuration last.
-fn store(args: &Join, path: &Path, files: &ClusterFiles) -> Result<String, Failure> {
-    let parsed = cman_config::parse(&path.to_string_lossy(), &files.config)?;
+pub(super) fn store(
+    places: &DaemonFiles,
+    config: &Config,
+    files: &ClusterFiles,
+) -> Result<String, Failure> {
+    let (path, key) = (places.config(), places.key(Some(config)));
     let mut stored = format!("Stored {}", path.display());
     if !files.key.is_empty() {
-        let key = args.start.files.keyfile.clone().or(parsed.config.keyfile.clone());
-        let key = key.unwrap_or_else(|| PathBuf::from(KEY_FILE));
-        // With a lower version and another key, the invitation is to a new cluster of that name.
-        let own_key = regular_file::read(&key, u64::MAX).map(Zeroizing::new);
-        let is_new_key = !own_key.is_ok_and(|own| own.starts_with(&files.key));
-        let is_newer = |stored: &Config| stored.config_version > parsed.config.config_version;
-        earlier_cluster::refuse(&args.start.files, &parsed.config.cluster_name, |it| {
-            is_new_key && is_newer(it)
-        })?;
-        replace(&key, &files.key, KEY_MODE)?;
+        replace(key, &files.key, KEY_MODE)?;
         stored = format!("{stored} and {}", key.display());
     }
     replace(path, &files.config, CONFIG_MODE)?;
@@ -189,9 +202,6 @@ fn replace(path: &Path, content: &[u8], mode: u32) -> Result<(), Failure> {
         Ok(_) | Err(_) => Ok(()),
     };
     keep().and_then(|()| replace_file::write(path, content, mode)).map_err(|error| {
-        Failure::new(
-            format!("Cannot write {}: {error}.", path.display()),
-            "Remove the reason, and make a new invitation on a member: this one is used up.",
-        )
+        Failure::new(format!("Cannot write {}: {error}.", path.display()), "Remove the reason.")
     })
 }

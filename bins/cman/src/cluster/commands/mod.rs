@@ -1,5 +1,6 @@
 //! One module for each command, and what several of them share.
 
+pub(crate) mod backup;
 mod daemon_output;
 pub(crate) mod debug;
 mod earlier_cluster;
@@ -20,6 +21,8 @@ pub(crate) mod nodes;
 pub(crate) mod notify;
 mod own_node;
 pub(crate) mod report;
+pub(crate) mod reset;
+pub(crate) mod restore;
 pub(crate) mod start;
 pub(crate) mod status;
 pub(crate) mod stop;

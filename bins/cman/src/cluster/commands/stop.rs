@@ -25,7 +25,7 @@ pub(crate) fn run(common: &Common, args: &Stop) -> Result<(), Failure> {
 }
 
 /// Returns the text of the result, when its progress is no longer shown.
-fn leave(common: &Common, args: &Stop) -> Result<&'static str, Failure> {
+pub(super) fn leave(common: &Common, args: &Stop) -> Result<&'static str, Failure> {
     let deadline = Deadline::after(args.timeout);
     let progress = Progress::new(common.json);
     let Some(daemon) = request_shutdown(common, args, deadline, &progress)? else {
@@ -59,6 +59,10 @@ fn request_shutdown(
     let mut daemon = match opened {
         Ok(daemon) => daemon,
         Err(Error::NotListening { pid, .. }) if has_ended(pid) => return Ok(None),
+        Err(error) if error.is_not_running() => {
+            let advice = "This node is stopped already.".to_owned();
+            return Err(Failure { advice, ..error.into() });
+        }
         Err(error) => return Err(reply_failure(error, deadline)),
     };
     loop {

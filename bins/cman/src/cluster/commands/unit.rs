@@ -26,7 +26,7 @@ pub(super) fn start_command(common: &Common, args: &Start) -> Option<Command> {
         && args.name.iter().all(|name| is_default_node(name))
         && !args.force_clean
         && args.overrides.is_empty();
-    if !is_usual || !Path::new(SYSTEMD).exists() || show("LoadState")? != "loaded" {
+    if !is_usual || !Path::new(SYSTEMD).exists() || !is_loaded(UNIT) {
         return None;
     }
     let mut command = Command::new("systemctl");
@@ -40,8 +40,7 @@ pub(super) fn enable(common: &Common, args: &Start) {
     {
         return;
     }
-    let status = Command::new("systemctl").args(["--quiet", "enable", UNIT]).status();
-    common.tell(if status.is_ok_and(|status| status.success()) {
+    common.tell(if systemctl(&["enable", UNIT]).is_ok() {
         "Enabled cman.service, so the daemon starts at boot."
     } else {
         "The daemon does not start at boot yet: run `systemctl enable cman`."
@@ -91,10 +90,28 @@ fn is_default_node(name: &str) -> bool {
         || bytes().and_then(|bytes| cman_config::parse("", &bytes).ok()).is_some_and(is_found)
 }
 
-/// A property of the unit.
+/// Whether systemd has a unit with this name.
+pub(super) fn is_loaded(unit: &str) -> bool {
+    property_of(unit, "LoadState").is_some_and(|state| state == "loaded")
+}
+
+pub(super) fn systemctl(arguments: &[&str]) -> Result<(), Failure> {
+    let reason = match Command::new("systemctl").args(arguments).output() {
+        Ok(output) if output.status.success() => return Ok(()),
+        Ok(output) => String::from_utf8_lossy(&output.stderr).into_owned(),
+        Err(error) => error.to_string(),
+    };
+    Err(Failure::of(format!("`systemctl {}` has failed: {reason}", arguments.join(" "))))
+}
+
+/// A property of the daemon's unit.
 fn show(property: &str) -> Option<String> {
+    property_of(UNIT, property)
+}
+
+fn property_of(unit: &str, property: &str) -> Option<String> {
     let mut command = Command::new("systemctl");
-    command.args(["show", "--value", "--property", property, UNIT]).stderr(Stdio::null());
+    command.args(["show", "--value", "--property", property, "--", unit]).stderr(Stdio::null());
     let output = command.output().ok().filter(|output| output.status.success())?;
     Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }

@@ -16,6 +16,17 @@ pub(crate) fn write(
     unix_seconds: u64,
     files: &[(&str, Vec<u8>)],
 ) -> io::Result<()> {
+    let archive = pack(directory, unix_seconds, files)?;
+    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
+    file.write_all(&archive).inspect_err(|_| drop(fs::remove_file(path)))
+}
+
+/// The bytes of such an archive.
+pub(crate) fn pack(
+    directory: &str,
+    unix_seconds: u64,
+    files: &[(&str, Vec<u8>)],
+) -> io::Result<Vec<u8>> {
     let mut tar = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
     for (name, content) in files {
         let mut header = tar::Header::new_gnu();
@@ -24,7 +35,5 @@ pub(crate) fn write(
         header.set_mtime(unix_seconds);
         tar.append_data(&mut header, format!("{directory}/{name}"), content.as_slice())?;
     }
-    let archive = tar.into_inner()?.finish()?;
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
-    file.write_all(&archive).inspect_err(|_| drop(fs::remove_file(path)))
+    tar.into_inner()?.finish()
 }

@@ -1,0 +1,90 @@
+//! `cman backup`, and the format of its file.
+//!
+//! A backup has what an invitation brings, and never the state of a node. An old state would let a
+//! restored node count votes and fencings as they once were (R-144, FR-19).
+
+use super::invite;
+use crate::{
+    cluster::{invitation::ClusterFiles, report::archive},
+    ui::{Answer, json::Schema},
+};
+use cman_cli::Failure;
+use cman_config::{Config, FILE_SIZE_MAX};
+use cman_io::{clock, regular_file, replace_file};
+use cman_submit::Cluster;
+use flate2::read::GzDecoder;
+use serde::Serialize;
+use std::{
+    io::{self, ErrorKind, Read},
+    path::Path,
+};
+use zeroize::Zeroizing;
+
+const DIRECTORY: &str = "cman-backup";
+const CONFIG: &str = "cluster.conf";
+const KEY: &str = "cman.key";
+const MODE: u32 = 0o600;
+const UNPACKED_BYTES_MAX: u64 = 2 * FILE_SIZE_MAX as u64;
+
+/// The JSON of `backup` and `restore`.
+#[derive(Serialize)]
+struct Content<'a> {
+    schema: Schema,
+    cluster: &'a str,
+    config_version: u64,
+}
+
+pub(crate) fn run(
+    cluster: &Cluster,
+    keyfile: Option<&Path>,
+    path: &Path,
+) -> Result<Answer, Failure> {
+    let shown = path.display();
+    if path.symlink_metadata().is_ok() && read(path).is_err() {
+        return Err(Failure::new(
+            format!("{shown} exists, and is no backup."),
+            "Name another file.",
+        ));
+    }
+    let files = invite::read_files(cluster, keyfile)?;
+    let config = cman_config::parse(CONFIG, &files.config)?.config;
+    let files = [(CONFIG, files.config.to_vec()), (KEY, files.key.to_vec())];
+    archive::pack(DIRECTORY, clock::wall().as_secs(), &files)
+        .and_then(|packed| replace_file::write(path, &packed, MODE))
+        .map_err(|error| Failure::new(format!("Cannot write {shown}: {error}."), ""))?;
+    let advice = "It contains the key and all passwords. Keep it safe, on another machine.";
+    Ok(answer(&format!("{shown} has"), &config, advice))
+}
+
+/// A result whose sentence ends with the version of the configuration.
+pub(super) fn answer(beginning: &str, config: &Config, advice: &str) -> Answer {
+    let (cluster, config_version) = (&*config.cluster_name, config.config_version);
+    let text = format!("{beginning} version {config_version} of the configuration of {cluster}.\n");
+    let json = Content { schema: Schema, cluster, config_version };
+    Answer { messages: vec![advice.to_owned()], ..Answer::new(text, json) }
+}
+
+pub(super) fn read(path: &Path) -> Result<ClusterFiles, Failure> {
+    regular_file::open(path).and_then(unpack).map_err(|error| {
+        Failure::new(
+            format!("Cannot read the backup {}: {error}.", path.display()),
+            "Name a file that `cman backup` has written.",
+        )
+    })
+}
+
+fn unpack(packed: impl Read) -> io::Result<ClusterFiles> {
+    // The checksum is at the end, which the reader of the entries would not reach.
+    let mut bytes = Zeroizing::new(Vec::new());
+    GzDecoder::new(packed).take(UNPACKED_BYTES_MAX).read_to_end(&mut bytes)?;
+    let file = |name: &str| {
+        for entry in tar::Archive::new(bytes.as_slice()).entries()? {
+            let (mut entry, mut content) = (entry?, Zeroizing::new(Vec::new()));
+            if entry.path()? == Path::new(DIRECTORY).join(name) {
+                return entry.read_to_end(&mut content).map(|_| content);
+            }
+        }
+        Err(io::Error::new(ErrorKind::InvalidData, format!("it has no {DIRECTORY}/{name}")))
+    };
+    Ok(ClusterFiles { config: file(CONFIG)?, key: file(KEY)? })
+}

@@ -1,0 +1,46 @@
+//! `cman restore`.
+
+use super::{backup, earlier_cluster, init, join, keygen::directory_of, start, unit};
+use crate::{
+    cluster::options::Start,
+    config::files::cannot_write,
+    ui::{Answer, Common},
+};
+use cman_cli::Failure;
+use cman_config::mark;
+use std::{fs, path::Path};
+
+const NO_VOTE: &str = "It has no vote until a majority admits it, or all nodes run. If the others \
+                       are certainly off, name them with `cman node confirm-off`.";
+
+/// Stores the files of a backup, and starts a node without a vote. `confirm` asks the operator
+/// before the first change.
+pub(crate) fn run(
+    common: &Common,
+    path: &Path,
+    start: &Start,
+    confirm: impl FnOnce(&str) -> Result<(), Failure>,
+) -> Result<Answer, Failure> {
+    let mut files = backup::read(path)?;
+    // With the mark, and without an agreed configuration, the node abstains (R-208).
+    files.config = mark::marked(&files.config).into();
+    let config = cman_config::parse(&path.to_string_lossy(), &files.config)?.config;
+    let file = start.files.config();
+    init::refuse_present(file)?;
+    start::refuse_second(common)?;
+    earlier_cluster::refuse(&start.files, &config.cluster_name, |_| true)?;
+    let own = &init::find_own(&config, start.name.as_ref())?.name;
+    let nodes: Vec<&str> = config.nodes.iter().map(|node| &*node.name).collect();
+    confirm(&format!(
+        "You declare that {} runs on no other machines than {}. These get quorum when all of them \
+         run, and would then act beside the others.",
+        config.cluster_name,
+        nodes.join(", ")
+    ))?;
+    fs::create_dir_all(directory_of(file)).map_err(|error| cannot_write(file, &error))?;
+    common.tell(&join::store(&start.files, &config, &files)?);
+    unit::enable(common, start);
+    start::start_and_wait(common, start)
+        .map_err(|failure| failure.then("The files are written: continue with `cman start`."))?;
+    Ok(backup::answer(&format!("{own} runs with"), &config, NO_VOTE))
+}

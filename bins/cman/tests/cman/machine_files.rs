@@ -1,0 +1,60 @@
+//! `backup`, `restore` and `reset`, and the advice on a machine without a daemon.
+
+use crate::support::{Machine, file};
+use std::{fs, os::unix::fs::MetadataExt};
+
+fn with_backup() -> Machine {
+    let machine = Machine::new().configured();
+    assert!(machine.cman_command("key create --keyfile key").output().unwrap().status.success());
+    assert!(machine.cman("backup saved --keyfile key").out.contains("saved has version 1"));
+    machine
+}
+
+#[test]
+fn a_backup_is_secret_and_replaces_only_a_backup() {
+    let machine = with_backup();
+    assert_eq!(file(&machine, "saved").metadata().unwrap().mode() & 0o777, 0o600);
+    assert!(machine.cman("backup saved --keyfile key --json").done().contains("\"alpha\""));
+    assert!(machine.cman("backup cluster.conf --keyfile key").failed(1).contains("is no backup"));
+}
+
+/// No node has this name, so a missing refusal would start nothing either.
+#[test]
+fn a_restore_needs_a_whole_backup_and_a_machine_without_a_cluster() {
+    let machine = with_backup();
+    let refusal = || machine.cman("restore saved --keyfile key --name other -y").failed(1);
+    assert!(refusal().contains("has a configuration already"));
+    fs::create_dir(file(&machine, "state")).unwrap();
+    fs::rename(file(&machine, "cluster.conf"), file(&machine, "state/cluster.conf")).unwrap();
+    assert!(refusal().contains("was a member of a cluster"));
+    let whole = fs::read(file(&machine, "saved")).unwrap();
+    for length in [0, whole.len() / 2, whole.len() - 1] {
+        fs::write(file(&machine, "saved"), &whole[..length]).unwrap();
+        assert!(refusal().contains("Cannot read the backup"), "{length}");
+    }
+}
+
+#[test]
+fn a_reset_deletes_each_copy_of_a_secret_and_nothing_else() {
+    let machine = with_backup();
+    fs::create_dir(file(&machine, "state")).unwrap();
+    let copies =
+        ["key.old", ".key.12.new", "cluster.conf.old", "state/cluster.conf.3", "state/state"];
+    let others = ["keyring", "state/statement", "saved"];
+    copies.iter().chain(&others).for_each(|name| machine.write(name, "text"));
+    let exists = |name: &&str| file(&machine, name).exists();
+    assert!(machine.cman("reset --keyfile key").failed(1).contains("cluster.conf.3"));
+    assert!(copies.iter().all(exists));
+    machine.cman("reset --keyfile key -y").done();
+    assert!(!copies.iter().chain(&["key", "cluster.conf"]).any(exists));
+    assert!(others.iter().all(exists));
+    assert!(machine.cman("reset --keyfile key -y --json").done().contains("\"deleted\":[]"));
+}
+
+#[test]
+fn only_a_stopped_member_is_told_to_start() {
+    assert!(Machine::new().cman("status").failed(1).contains("`cman init` creates"));
+    let member = Machine::new().configured();
+    assert!(member.cman("status").failed(1).contains("`cman start`"));
+    assert!(member.cman("stop").failed(1).contains("stopped already"));
+}
