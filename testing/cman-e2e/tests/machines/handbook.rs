@@ -12,8 +12,8 @@ use cman_e2e::{
 use std::{collections::BTreeSet, fs, path::Path, time::Instant};
 
 /// The pages on operating that have commands.
-const OPERATING: [&str; 6] =
-    ["operations", "nodes", "configuration", "restarting", "key", "lost-majority"];
+const OPERATING: [&str; 7] =
+    ["operations", "nodes", "configuration", "restarting", "key", "lost-majority", "backup"];
 
 /// The reader answers each question with yes, and has a password ready.
 const CONFIRM: &str = "cman() { echo secret | command cman --yes \"$@\"; }";
@@ -40,14 +40,19 @@ esac
 END
 chmod +x /usr/sbin/fence_ipmilan"#;
 
+/// No file and no unit of a cluster is left, and the advice is that for a new machine.
+const IS_RESET: &str = "! find /etc/cluster /var/lib/cman ! -type d | grep . &&
+! systemctl list-units --no-legend --type service,timer,socket 'cman*' | grep . &&
+cman status 2>&1 | grep 'cman init'";
+
 /// A block of commands, and the output that the page shows below it.
-struct Step {
-    section: Section,
-    shown: String,
+pub(crate) struct Step {
+    pub(crate) section: Section,
+    pub(crate) shown: String,
 }
 
 /// All blocks of commands of a page of the manual.
-fn steps(name: &str) -> Result<Vec<Step>> {
+pub(crate) fn steps(name: &str) -> Result<Vec<Step>> {
     let name = format!("docs/manual/{name}.md");
     let text = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(&name))?;
     let output = |block: &str| {
@@ -74,14 +79,18 @@ fn missing_line<'a>(shown: &'a str, printed: &str) -> Option<&'a str> {
 }
 
 /// A reader who follows one page after the other.
-struct Reader {
-    machines: Machines,
+pub(crate) struct Reader {
+    pub(crate) machines: Machines,
     /// How many machines there are in the cluster: `n1` and the next ones.
     members: usize,
     printed: String,
 }
 
 impl Reader {
+    pub(crate) const fn new(machines: Machines, members: usize) -> Self {
+        Self { machines, members, printed: String::new() }
+    }
+
     /// Runs a block, and returns its output.
     fn run(&mut self, section: &Section) -> Result<String> {
         let script = format!("exec 2>&1\n{CONFIRM}\n{}", section.typed(&self.printed));
@@ -97,7 +106,7 @@ impl Reader {
 
     /// Runs a block, and compares its output. A block that only looks is repeated, because the
     /// cluster needs time to notice a failure.
-    fn follow(&mut self, Step { section, shown }: &Step) -> Result<()> {
+    pub(crate) fn follow(&mut self, Step { section, shown }: &Step) -> Result<()> {
         let looks = ["cman status", "cman why", "cman service list"]
             .iter()
             .any(|it| section.script.starts_with(it));
@@ -110,6 +119,12 @@ impl Reader {
         }
     }
 
+    fn reinstall(&self, machine: usize) -> Result<()> {
+        self.machines.renew(machine)?;
+        self.machines.boot(&[machine])?;
+        self.machines.install(&[machine], &from_environment(PACKAGE)?)
+    }
+
     /// Makes the situation in which a section is read. `members` is how many there are after it.
     fn prepare(&mut self, title: &str) -> Result<()> {
         self.members = 3;
@@ -117,17 +132,18 @@ impl Reader {
             "Add a node" => self.members = 4,
             "Replace a node" => {
                 self.machines.cut_power(3)?;
-                self.machines.renew(3)?;
-                self.machines.boot(&[3])?;
-                self.machines.install(&[3], &from_environment(PACKAGE)?)?;
+                self.reinstall(3)?;
+            }
+            "Back up" => self.members = 1,
+            "Restore" => {
+                self.machines.run(1, "cman --yes reset")?;
+                self.machines.run_on(&[1, 4], IS_RESET)?;
+                self.reinstall(2)?;
+                self.members = 2;
             }
             "Continue without the missing nodes" => {
                 self.machines.cut_power(2)?;
                 self.machines.cut_power(3)?;
-                let lost = "test $(cman_tool nodes | grep -c ' M ') = 1";
-                self.machines.wait("the majority is lost", SOON, || {
-                    Ok(self.machines.run(1, lost).is_ok())
-                })?;
                 self.members = 1;
             }
             "3. Kill a node" | "8. Watch the fencing" => self.machines.cut_power(3)?,
@@ -140,7 +156,7 @@ impl Reader {
 }
 
 /// The steps of each section.
-fn by_section(steps: &[Step]) -> impl Iterator<Item = (&str, &[Step])> {
+pub(crate) fn by_section(steps: &[Step]) -> impl Iterator<Item = (&str, &[Step])> {
     let sections = steps.chunk_by(|one, other| one.section.title == other.section.title);
     sections.map(|steps| (steps[0].section.title.as_str(), steps))
 }
@@ -169,7 +185,7 @@ fn its_commands_work_as_printed() -> Result<()> {
     let machines = Machines::boot_new(4)?;
     let package = from_environment(PACKAGE)?;
     machines.all().into_iter().try_for_each(|machine| machines.copy(machine, &package, "root"))?;
-    let mut reader = Reader { machines, members: 4, printed: String::new() };
+    let mut reader = Reader::new(machines, 4);
     follow_readme(&mut reader)?;
     for page in OPERATING {
         for (title, steps) in by_section(&steps(page)?) {
@@ -189,7 +205,7 @@ fn the_tutorial_shows_what_its_commands_print() -> Result<()> {
 
 /// Follows the tutorial on three machines that have cman.
 pub(crate) fn follow_tutorial(machines: Machines) -> Result<()> {
-    let mut reader = Reader { machines, members: 3, printed: String::new() };
+    let mut reader = Reader::new(machines, 3);
     for (title, steps) in by_section(&steps("tutorial")?) {
         reader.prepare(title)?;
         steps.iter().try_for_each(|step| reader.follow(step))?;
@@ -198,7 +214,7 @@ pub(crate) fn follow_tutorial(machines: Machines) -> Result<()> {
 }
 
 /// The steps of the first chapter of the page on two nodes have numbers.
-fn is_of_witness(step: &Step) -> bool {
+pub(crate) fn is_of_witness(step: &Step) -> bool {
     step.section.title.starts_with(char::is_numeric)
 }
 
@@ -212,7 +228,7 @@ fn two_nodes_and_a_bucket_of_minio_move_a_service() -> Result<()> {
     let keys = lab.directory().join("keys.txt");
     machines.copy(1, &keys, "root")?;
     machines.run_on(&[1, 2], &format!("echo {} nas >>/etc/hosts", Lab::address(3)))?;
-    let mut reader = Reader { machines, members: 2, printed: String::new() };
+    let mut reader = Reader::new(machines, 2);
     let steps: Vec<_> = steps("two-nodes")?.into_iter().filter(is_of_witness).collect();
     for (title, steps) in by_section(&steps) {
         match title {
@@ -229,7 +245,7 @@ fn two_nodes_and_a_bucket_of_minio_move_a_service() -> Result<()> {
 
 #[test]
 fn two_nodes_get_fencing_and_then_a_third_vote() -> Result<()> {
-    let mut reader = Reader { machines: installed(3)?, members: 2, printed: String::new() };
+    let mut reader = Reader::new(installed(3)?, 2);
     reader.machines.run_on(&[1, 2], FAKE_AGENT)?;
     let (fencing, third): (Vec<_>, Vec<_>) = steps("two-nodes")?
         .into_iter()
@@ -242,7 +258,7 @@ fn two_nodes_get_fencing_and_then_a_third_vote() -> Result<()> {
 
 #[test]
 fn a_job_from_cron_runs_on_one_node() -> Result<()> {
-    let mut reader = Reader { machines: cluster(3)?, members: 3, printed: String::new() };
+    let mut reader = Reader::new(cluster(3)?, 3);
     let runs = |machines: &Machines| {
         let log = "cat /var/log/report.log 2>/dev/null || true";
         machines.run_on(&machines.all(), log).map(|logs| logs.concat())
@@ -277,6 +293,6 @@ fn shown_output_may_differ_only_in_numbers_and_blanks() {
 
 #[test]
 fn the_guide_for_a_service_works_as_printed() -> Result<()> {
-    let mut reader = Reader { machines: cluster(3)?, members: 3, printed: String::new() };
+    let mut reader = Reader::new(cluster(3)?, 3);
     steps("service")?.iter().try_for_each(|step| reader.follow(step))
 }

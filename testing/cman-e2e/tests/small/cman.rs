@@ -20,10 +20,10 @@ use std::{
 };
 
 /// Bound for steps that take no time of their own.
-const SOON: Duration = Duration::from_secs(60);
+pub(crate) const SOON: Duration = Duration::from_secs(60);
 
 /// A command line of `cman` on a machine, split at blanks.
-fn cman(cluster: &Cluster, number: usize, line: &str) -> Result<Command> {
+pub(crate) fn cman(cluster: &Cluster, number: usize, line: &str) -> Result<Command> {
     let mut command = cluster.node(number)?.cman_command();
     command.args(line.split_whitespace()).stdin(Stdio::null());
     // Fence agents are links in the directory of the lab.
@@ -33,7 +33,7 @@ fn cman(cluster: &Cluster, number: usize, line: &str) -> Result<Command> {
 }
 
 /// The standard output of a command that must succeed.
-fn done(cluster: &Cluster, number: usize, line: &str) -> Result<String> {
+pub(crate) fn done(cluster: &Cluster, number: usize, line: &str) -> Result<String> {
     let output = bounded(&mut cman(cluster, number, line)?, SOON)?;
     ensure!(output.status.success(), "cman {line}: {}", printed(&output));
     Ok(String::from_utf8(output.stdout)?)
@@ -49,7 +49,7 @@ impl Drop for Helper {
 }
 
 /// Machines without a configuration and a key.
-fn fresh_machines(count: usize) -> Result<Cluster> {
+pub(crate) fn fresh_machines(count: usize) -> Result<Cluster> {
     let conf = Conf::new(count).to_xml();
     let cluster = Cluster::in_lab(Lab::new(count)?, &conf, &binaries::programs()?)?;
     for node in cluster.nodes() {

@@ -49,6 +49,7 @@ mod ports;
 mod quorum;
 mod random_faults;
 mod recordings;
+mod recovery;
 mod removal_mark;
 mod restart;
 mod run;

@@ -1,0 +1,147 @@
+//! Machines die, and are confirmed as off, replaced, restored and reset.
+
+use crate::cman::{SOON, cman, done, fresh_machines};
+use anyhow::{Context, Result, ensure};
+use cman_e2e::{
+    attempt::{expect_words, printed, refused},
+    binaries,
+    cases::{Scale, Stage},
+    cluster::Cluster,
+    conf::Conf,
+    lab::Lab,
+    witness::{Kind, Site},
+};
+use std::{fs, process::Stdio};
+
+/// The command line for the machine that this command invites.
+fn join_line(cluster: &Cluster, node: usize, line: &str) -> Result<String> {
+    let printed = done(cluster, node, line)?;
+    Ok(printed.split_once("cman ").context("no invitation")?.1.to_owned())
+}
+
+fn gets_no_quorum(cluster: &Cluster, node: usize) -> Result<()> {
+    refused(&mut cman(cluster, node, "wait --quorum --timeout 10")?, 2, &[]).map(drop)
+}
+
+/// R-209, FR-02
+#[test]
+fn one_command_gives_the_last_node_quorum_and_ends_the_fencings() -> Result<()> {
+    let mut cluster = Stage::new(&Scale::short(), 3)?.cluster;
+    refused(&mut cman(&cluster, 1, "node confirm-off n2 -y")?, 1, &["n2 is a member"])?;
+    cluster.kill_together(&[2, 3])?;
+    refused(&mut cman(&cluster, 1, "node confirm-off n2 -y")?, 1, &["confirm-off n2 n3`"])?;
+    refused(&mut cman(&cluster, 1, "node confirm-off n2 n3")?, 1, &["off: n2, n3", "--yes"])?;
+    expect_words(&done(&cluster, 1, "node confirm-off N2 3 -y")?, &["has quorum"])?;
+    done(&cluster, 1, "wait --fenced --timeout 30")?;
+    expect_words(&done(&cluster, 1, "node confirm-off n2 --json")?, &["\"changed\":false"])?;
+    refused(&mut cman(&cluster, 1, "node replace n2 -y")?, 1, &["cman invite n2"]).map(drop)
+}
+
+/// W-08
+#[test]
+fn a_half_takes_the_witness_and_continues_without_it_if_the_store_is_gone() -> Result<()> {
+    let mut site = Site::with_witness(&Conf::new(2), Kind::Directory)?;
+    site.survive(&[&[1]], |site| site.power_off(2))?;
+    site.power_off(1)?;
+    site.start(2)?;
+    site.wait_for_alarm(2, "went on with n1")?;
+    site.run(2, "node confirm-off n1 -y")?;
+    ensure!(site.acts(2)?, "the command ends with quorum");
+    ensure!(!site.run(2, "status")?.contains("declaration"), "the witness was enough");
+
+    site.power_off(2)?;
+    fs::remove_dir_all(site.directory())?;
+    site.start(2)?;
+    site.wait_for_alarm(2, "mounted")?;
+    site.run(2, "node confirm-off n1 -y")?;
+    ensure!(site.acts(2)?, "the command ends with quorum");
+    expect_words(&site.run(2, "status")?, &["declaration"])
+}
+
+/// W-05. The third machine takes the place of n1, which returns with a key that no member accepts.
+#[test]
+fn a_replaced_machine_that_returns_gets_no_vote_of_the_witness() -> Result<()> {
+    let mut site = Site::with_witness(&Conf::new(2), Kind::Directory)?;
+    site.survive(&[&[2]], |site| site.power_off(1))?;
+    site.run(2, "key rotate")?;
+    site.run(3, &join_line(&site.cluster, 2, "node replace n1 n3 -y")?)?;
+    site.start_program(3, "true")?;
+    site.cluster.wait_until("the old key is refused", SOON, |cluster| {
+        Ok(cluster.node(2)?.log().contains("earlier ones are refused"))
+    })?;
+    site.start(1)?;
+    site.wait_for_alarm(1, "went on with")?;
+    gets_no_quorum(&site.cluster, 1)?;
+    site.survive(&[&[3]], |site| site.power_off(2))?;
+    site.run(3, "node remove n2 -y")?;
+    site.run(3, "wait --quorum --timeout 30").map(drop)
+}
+
+#[test]
+fn the_survivor_of_two_node_starts_alone_and_replaces_its_partner() -> Result<()> {
+    let conf = Conf { cman: "two_node=\"1\" expected_votes=\"1\"".to_owned(), ..Conf::new(2) };
+    let mut cluster = Cluster::in_lab(Lab::new(2)?, &conf.to_xml(), &binaries::programs()?)?;
+    [1, 2].into_iter().try_for_each(|node| cluster.node_mut(node)?.start())?;
+    cluster.wait_formed(&[1, 2], SOON)?;
+    for node in ["n1", "n2"] {
+        // The method stays, although this is no agent that passes its test.
+        cman(&cluster, 1, &format!("fence add {node} /bin/false"))?.output()?;
+    }
+    cluster.kill_together(&[1, 2])?;
+    done(&cluster, 2, "start")?;
+    done(&cluster, 2, "node confirm-off n1 -y")?;
+    done(&cluster, 2, "key rotate")?;
+    let join = join_line(&cluster, 2, "node replace n1 -y")?;
+    refused(&mut cman(&cluster, 1, "start --quorum --timeout 30")?, 1, &[])?;
+    refused(&mut cman(&cluster, 1, "status")?, 1, &["removed", "cman reset"])?;
+    done(&cluster, 1, "reset -y")?;
+    expect_words(&done(&cluster, 1, &join)?, &["Members: n2, n1"])?;
+    expect_words(&done(&cluster, 1, "fence list")?, &["false-n1"])
+}
+
+/// By their own votes, the two restored nodes would be a majority.
+#[test]
+fn restored_nodes_are_no_second_side() -> Result<()> {
+    let mut cluster = Stage::new(&Scale::short(), 3)?.cluster;
+    let file = cluster.lab().directory().join("backup").display().to_string();
+    done(&cluster, 1, &format!("backup {file}"))?;
+    cluster.kill_together(&[2, 3])?;
+    done(&cluster, 1, "node confirm-off n2 n3 -y")?;
+    cluster.lab_mut().partition(&[&[1], &[2, 3]])?;
+    for node in [2, 3] {
+        done(&cluster, node, "reset -y")?;
+        done(&cluster, node, &format!("restore {file} -y"))?;
+    }
+    gets_no_quorum(&cluster, 2)?;
+    cluster.lab_mut().heal()?;
+    cluster.wait_formed(&[1, 2, 3], SOON).map(drop)
+}
+
+#[test]
+fn the_messages_lead_to_a_new_cluster_of_the_same_name() -> Result<()> {
+    let cluster = fresh_machines(2)?;
+    done(&cluster, 2, &join_line(&cluster, 1, "init alpha n1 n2")?)?;
+    done(&cluster, 1, "key rotate")?;
+    done(&cluster, 2, "stop")?;
+    refused(&mut cman(&cluster, 1, "init alpha n1 n2")?, 1, &["cman reset"])?;
+    done(&cluster, 1, "reset -y")?;
+    // Not even the key tells the two clusters apart.
+    cluster.node(2)?.give_key(cluster.node(1)?)?;
+    let join = join_line(&cluster, 1, "init alpha n1 n2")?;
+    refused(&mut cman(&cluster, 2, &join)?, 1, &["cman reset"])?;
+    done(&cluster, 2, "reset -y")?;
+    let mut wrapped = join_line(&cluster, 1, "invite n2")?;
+    wrapped.insert(60, '\n');
+    expect_words(&done(&cluster, 2, &wrapped)?, &["The cluster has quorum"])
+}
+
+#[test]
+fn rotations_of_the_key_at_the_same_time_all_succeed() -> Result<()> {
+    let cluster = Stage::new(&Scale::short(), 3)?.cluster;
+    let start = |node| Ok(cman(&cluster, node, "key rotate")?.stderr(Stdio::piped()).spawn()?);
+    for rotation in [1, 1, 2, 3].into_iter().map(start).collect::<Result<Vec<_>>>()? {
+        let output = rotation.wait_with_output()?;
+        ensure!(output.status.success(), "{}", printed(&output));
+    }
+    Ok(())
+}
