@@ -4,16 +4,13 @@ use crate::Result;
 use cman_client::{
     Connection, Error, EventConnection, RequestConnection, Socket,
     ipc::{
-        ClassicRequest, CorosyncRequest, ErrorCode, Reply, Request,
+        CorosyncRequest, Reply, Request,
         corosync::{KeyValue, device_key},
     },
 };
 use cman_config::Config;
 use cman_keymap::Kind;
-use cman_types::{
-    Instant, NodeId,
-    witness::{Question, ViewName},
-};
+use cman_types::NodeId;
 use cman_witness_log::Report;
 use rustix::event::{PollFd, PollFlags, poll};
 use std::{
@@ -23,9 +20,9 @@ use std::{
 
 const PROGRAM: &str = "cman-witness";
 
-/// A connection to one daemon. The witness has no vote after its end.
+/// A connection to one daemon. Only a sole vote outlasts it.
 pub(crate) struct Daemon {
-    requests: RequestConnection,
+    pub(crate) requests: RequestConnection,
     run_dir: PathBuf,
     pub(crate) node: NodeId,
 }
@@ -39,14 +36,6 @@ impl Daemon {
         Ok(Self { requests, run_dir: run_dir.to_owned(), node: status.node })
     }
 
-    /// `None` if the daemon refuses with this code.
-    fn request(&self, request: CorosyncRequest, unless: ErrorCode) -> Result<Option<Reply>> {
-        match self.requests.request(Request::Corosync(request)) {
-            Err(error) if error.code() == Some(unless) => Ok(None),
-            reply => Ok(Some(reply?)),
-        }
-    }
-
     fn execute(&self, request: CorosyncRequest) -> Result<()> {
         Ok(self.requests.request(Request::Corosync(request)).map(drop)?)
     }
@@ -58,31 +47,6 @@ impl Daemon {
         Ok(parsed.map_err(|problems| problems.to_string())?.config)
     }
 
-    /// `None` while the node has no view, or is about to switch its configuration.
-    pub(crate) fn question(&self) -> Result<Option<Question>> {
-        match self.request(CorosyncRequest::WitnessAsk, ErrorCode::Busy)? {
-            Some(Reply::WitnessQuestion(question)) => Ok(Some((*question).into())),
-            Some(_) => Err(Error::Unexpected.into()),
-            None => Ok(None),
-        }
-    }
-
-    pub(crate) fn register(&self) -> Result<()> {
-        self.execute(CorosyncRequest::WitnessRegister)
-    }
-
-    /// The next round replaces a vote that comes too late.
-    pub(crate) fn vote(&self, ring: ViewName, confirmed_at: Instant) -> Result<()> {
-        let (ring, confirmed_at_ns) = (ring.into(), confirmed_at.as_nanos());
-        let vote = CorosyncRequest::WitnessVote { ring, confirmed_at_ns };
-        self.request(vote, ErrorCode::TimedOut).map(drop)
-    }
-
-    pub(crate) fn withdraw(&self) -> Result<()> {
-        let poll = ClassicRequest::DevicePoll { available: false };
-        Ok(self.requests.request(Request::Classic(poll)).map(drop)?)
-    }
-
     /// Shows the state of this node to all nodes.
     pub(crate) fn report(&self, report: &Report) -> Result<()> {
         let value = KeyValue { kind: Kind::Binary.number(), bytes: report.encode() };
@@ -91,11 +55,7 @@ impl Daemon {
 
     /// What a member has reported about the witness with this id.
     pub(crate) fn report_of(&self, node: NodeId, id: &str) -> Result<Option<Report>> {
-        let get = CorosyncRequest::KeyGet { key: device_key::extra_info(node) };
-        Ok(match self.request(get, ErrorCode::NotFound)? {
-            Some(Reply::Key(value)) => Report::decode(&value.bytes, id),
-            _ => None,
-        })
+        Ok(Report::decode(&self.requests.device_of(node)?.extra_info, id))
     }
 
     /// Calls `wake` for each new ring or ballot, and when the connection has ended.

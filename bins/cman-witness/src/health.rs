@@ -3,7 +3,7 @@
 use crate::{log, store::StoreError};
 use cman_config::WitnessConfig;
 use cman_types::{Instant, NodeId, NodeSet};
-use cman_witness_log::{Record, Report, Standing, Voter, trial::leaves_no_gap};
+use cman_witness_log::{ProblemKind, Record, Report, Standing, Voter, trial::leaves_no_gap};
 use std::{
     collections::{BTreeMap, VecDeque},
     time::Duration,
@@ -94,6 +94,7 @@ impl Health {
                  witness add` while all nodes run",
                 Record::name(*number)
             ),
+            Standing::Closed => format!("{url} was removed as the witness"),
             Standing::TooFew => "these members are no majority, even with its vote".to_owned(),
             Standing::Behind(members) => format!(
                 "the cluster went on with {}, so this node may have missed changes, and waits. If \
@@ -128,8 +129,11 @@ impl Health {
         let lasts = now >= self.voted_at + self.poll;
         let is_settled = lasts || matches!(standing, Standing::Votes | Standing::Lost(_));
         let before = &self.reported;
-        let problem =
-            if is_settled { self.explain(&standing, names) } else { before.problem.clone() };
+        let problem = if is_settled {
+            self.explain(&standing, names).map(|it| ProblemKind::Other.with(it))
+        } else {
+            before.problem.clone()
+        };
         // The search for the end of the log passes through old records.
         let record = voter.last().filter(|_| standing != Standing::Unconfirmed);
         let record =
@@ -142,7 +146,7 @@ impl Health {
             log(&format!("record {number} names {}", listed(members, names)));
         }
         if problem != before.problem {
-            log(problem.as_deref().unwrap_or("the problem has ended"));
+            log(problem.as_ref().map_or("the problem has ended", |it| &it.text));
         }
         self.reported = Report { problem, record, delay: self.delay(), ..before.clone() };
         self.reported_at = Some(now);

@@ -4,7 +4,7 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | [`service`] | follows the configuration of each daemon that runs |
+//! | [`main_loop`] | follows the configuration of each daemon that runs |
 //! | [`session`] | connects `cman_witness_log::Voter` with the store and the daemon |
 //! | [`health`] | what is wrong, in words for the operator |
 //! | [`trial`] | races for objects, before the witness gets a vote |
@@ -16,7 +16,7 @@
 mod credentials;
 mod daemon;
 mod health;
-mod service;
+mod main_loop;
 mod session;
 mod store;
 mod trial;
@@ -76,7 +76,7 @@ type Result<T> = std::result::Result<T, Box<dyn Error>>;
 fn main() -> ExitCode {
     let cli = Cli::parse();
     let result = match cli.job {
-        None => service::run(&cli.run_dir),
+        None => main_loop::run(&cli.run_dir),
         Some(Job::Prepare(args)) => prepare(&cli.run_dir, args),
         Some(Job::Take) => session::take(&cli.run_dir),
     };

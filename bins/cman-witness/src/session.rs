@@ -5,7 +5,7 @@ use crate::{
     Result,
     daemon::Daemon,
     health::Health,
-    service::InForce,
+    main_loop::InForce,
     store::{self, Store, StoreError},
 };
 use cman_config::WitnessConfig;
@@ -60,12 +60,10 @@ pub(crate) struct Session<'a> {
 }
 
 impl<'a> Session<'a> {
-    pub(crate) fn new(
-        daemon: &'a Daemon,
-        witness: &'a WitnessConfig,
-    ) -> std::result::Result<Self, StoreError> {
+    pub(crate) fn new(daemon: &'a Daemon, witness: &'a WitnessConfig) -> Result<Self> {
         let store = store::open(witness, witness.poll * 3)?;
-        let voter = Voter::new(daemon.node, witness.id.clone());
+        let is_sole = daemon.requests.device_of(daemon.node)?.has_vote;
+        let voter = Voter::new(daemon.node, witness.id.clone(), is_sole);
         let health = Health::new(clock::now(), witness);
         Ok(Self { daemon, witness, store, voter, health, inputs: channel() })
     }
@@ -85,6 +83,7 @@ impl<'a> Session<'a> {
             if in_force.witness.as_ref() != Some(self.witness) {
                 return Ok(());
             }
+            in_force.level.into_iter().for_each(|level| self.voter.set_level(level));
             self.advance(now, &question, true)?;
             let interval = if self.health.takes_records() { PROBE_INTERVAL } else { question.poll };
             let is_due = probed_at.is_none_or(|at| now >= at + interval);
@@ -104,9 +103,12 @@ impl<'a> Session<'a> {
         while let Some(output) = self.voter.poll_output() {
             match output {
                 Output::Request(id, request) => self.spawn(move |store| ask(store, id, &request)),
-                Output::Vote { .. } | Output::Withdraw if !votes => {}
-                Output::Vote { ring, confirmed_at } => self.daemon.vote(ring, confirmed_at)?,
-                Output::Withdraw => self.daemon.withdraw()?,
+                Output::Vote { .. } | Output::Share | Output::Withdraw if !votes => {}
+                Output::Vote { ring, confirmed_at, is_sole } => {
+                    self.daemon.requests.cast_witness_vote(ring, confirmed_at, is_sole)?
+                }
+                Output::Share => self.daemon.requests.share_witness_vote()?,
+                Output::Withdraw => self.daemon.requests.withdraw_witness_vote()?,
             }
         }
         Ok(())
@@ -162,7 +164,8 @@ pub(crate) fn take(run_dir: &Path) -> Result<()> {
     loop {
         let now = clock::now();
         // The operator has declared that the nodes outside of these members are off.
-        let present = daemon.question()?.filter(|it| it.members == question.members);
+        let present =
+            daemon.requests.witness_question()?.filter(|it| it.members == question.members);
         session.advance(
             now,
             &present.ok_or("the members have just changed; look again")?,

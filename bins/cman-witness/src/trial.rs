@@ -163,14 +163,15 @@ fn step(daemon: &Daemon, report: &mut Report, nodes: &NodeSet) -> Result<()> {
     report.steps += 1;
     daemon.report(report)?;
     let end = Instant::now() + STEP_TIMEOUT;
-    let config = daemon.question()?.map(|question| question.config);
+    let config = daemon.requests.witness_question()?.map(|question| question.config);
     for node in nodes.iter() {
         loop {
             let other = daemon.report_of(node, &report.id)?.unwrap_or_default();
             if other.steps >= report.steps {
                 break;
             }
-            let is_over = daemon.question()?.is_some_and(|it| Some(it.config) != config);
+            let is_over =
+                daemon.requests.witness_question()?.is_some_and(|it| Some(it.config) != config);
             if other.problem.is_some() || is_over || Instant::now() >= end {
                 return Err(Abandoned.into());
             }

@@ -12,12 +12,15 @@
 //! |---|---|
 //! | `pending` | a request in progress, and its reply |
 //! | `event_connection` | the connection for events |
+//! | `witness` | the requests about the witness |
 
 mod event_connection;
 mod pending;
+mod witness;
 
 pub use event_connection::EventConnection;
 pub use pending::{PendingReply, PendingSend};
+pub use witness::MemberDevice;
 
 use crate::{
     connection::{REPLY_TIMEOUT, Socket},

@@ -69,6 +69,16 @@ messages! {
             /// When the vote was confirmed, by `CLOCK_BOOTTIME`; not after the question was asked.
             confirmed_at_ns: u64,
         } = 0x006b => WITNESS_VOTE,
+        /// The same for a vote that no other node can get. The node keeps it without further
+        /// requests, also after the end of this connection.
+        WitnessSoleVote {
+            /// The ring.
+            ring: WitnessRing,
+            /// When the vote was confirmed.
+            confirmed_at_ns: u64,
+        } = 0x006c => WITNESS_SOLE_VOTE,
+        /// A sole vote becomes an ordinary one that was confirmed now -> `Done`.
+        WitnessShare = 0x006d => WITNESS_SHARE,
         /// Vote on a shutdown of this node that another client requests -> `Done`. The client
         /// receives [`Notice::TryShutdown`](crate::Notice::TryShutdown) and answers with
         /// [`ShutdownReply`](crate::ClassicRequest::ShutdownReply). A client that ends this agrees.
@@ -299,6 +309,8 @@ impl CorosyncRequest {
                 | Self::ShareMemory
                 | Self::WitnessRegister
                 | Self::WitnessVote { .. }
+                | Self::WitnessSoleVote { .. }
+                | Self::WitnessShare
         )
     }
 }

@@ -272,7 +272,13 @@ pub enum Command {
         ring: ViewName,
         /// When the vote was confirmed; not after that question was asked.
         confirmed_at: Instant,
+        /// Whether the node keeps the vote without further reports (W-11).
+        is_sole: bool,
     },
+    /// A sole vote becomes an ordinary one with the date of now.
+    WitnessShare,
+    /// The program of the witness has ended. So does its vote, unless that is a sole one.
+    WitnessDetach,
     /// Clients of this node carry state that must not be merged. This lasts until the node ends
     /// (R-80m).
     SetDirty,

@@ -19,6 +19,7 @@ use crate::{
     routing::Batches,
     session_layer::{self, ReceivedFrame, SessionLayer, SessionLayerConfig},
     status::ShownViews,
+    witness::SoleVote,
 };
 
 /// The longest reason for killing a node, in characters. Longer ones are cut.
@@ -65,6 +66,7 @@ pub struct Node {
     pub(crate) device_expectation: DeviceExpectation,
     /// Whether the device is a witness.
     pub(crate) has_witness: bool,
+    pub(crate) sole_vote: Option<SoleVote>,
     /// The ballot for which the device was asked since the last install, with its members.
     pub(crate) asked_ballot: Option<(ViewId, NodeSet)>,
     /// When this node last switched its configuration.
@@ -112,6 +114,7 @@ impl Node {
             reported_device: false,
             device_expectation: DeviceExpectation::default(),
             has_witness: false,
+            sole_vote: None,
             asked_ballot: None,
             config_entered_at: Instant::ZERO,
             votes_kept: None,
@@ -210,9 +213,11 @@ impl Node {
             Command::DeviceUpdate { name, votes } => Ok(self.update_device(now, name, votes)?),
             Command::DeviceUnregister => Ok(self.unregister_device()?),
             Command::WitnessRegister => Ok(self.register_witness(now)?),
-            Command::WitnessVote { ring, confirmed_at } => {
-                Ok(self.count_witness_vote(now, ring, confirmed_at)?)
+            Command::WitnessVote { ring, confirmed_at, is_sole } => {
+                Ok(self.count_witness_vote(now, ring, confirmed_at, is_sole)?)
             }
+            Command::WitnessShare => Ok(self.end_sole_vote(now)?),
+            Command::WitnessDetach => Ok(self.detach_witness(now)?),
             Command::DevicePoll { available, ring } => Ok(self.poll_device(now, available, ring)?),
             Command::DevicePollDated { ring, confirmed_at } => {
                 Ok(self.poll_device_dated(now, ring, confirmed_at)?)
@@ -249,11 +254,7 @@ impl Node {
                 self.paths.measure(now);
                 Ok(())
             }
-            Command::Announce { value } => {
-                let size = value.len();
-                let refusal = || format!("{size} bytes are too many for an announcement");
-                self.services.announce(value).ok_or_else(refusal).map_err(CommandError::Refused)
-            }
+            Command::Announce { value } => self.announce(value),
             Command::Resolved { node, address } => {
                 self.setup.config.addresses.insert((node, address));
                 Ok(())
@@ -261,6 +262,12 @@ impl Node {
         };
         self.collect(now);
         answer
+    }
+
+    fn announce(&mut self, value: bytes::Bytes) -> Result<(), CommandError> {
+        let size = value.len();
+        let refusal = || format!("{size} bytes are too many for an announcement");
+        self.services.announce(value).ok_or_else(refusal).map_err(CommandError::Refused)
     }
 
     /// The next datagram to send.
@@ -320,7 +327,7 @@ impl Node {
             }
             self.services.on_lease(now, self.engine.lease_end());
             self.keep_memory(now);
-            if !self.poll_services(now) && !self.renew_tokens(now) {
+            if !self.poll_services(now) && !self.renew_tokens(now) && !self.cast_sole_vote(now) {
                 break;
             }
         }

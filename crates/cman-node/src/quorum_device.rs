@@ -74,6 +74,7 @@ impl Node {
         available: bool,
         ring: Option<ViewId>,
     ) -> Result<(), DeviceError> {
+        self.end_sole_vote(now)?;
         self.device.poll(now, available)?;
         self.apply_poll(now, ring.map_or(DeviceScope::Node, DeviceScope::Ring));
         Ok(())
@@ -108,6 +109,10 @@ impl Node {
 
     /// Checks whether the device was polled in time.
     pub(crate) fn watch_device(&mut self, now: Instant) {
+        if self.sole_vote.is_some() && self.device.votes() > 0 {
+            // W-11: the node polls in place of the program.
+            _ = self.device.poll(now, true);
+        }
         if self.device.tick(now) {
             self.engine.set_device_votes(now, 0, None);
             self.report_device(now, "because it was not polled in time");

@@ -49,6 +49,7 @@ impl Node {
         let next = self.next_config.take_if(|config| config.cluster.id == id);
         let Some(config) = next else { return };
         let before = mem::replace(&mut self.setup.config, config);
+        self.review_sole_vote(now, &before);
         let NodeConfig { cluster, port, addresses, .. } = &mut self.setup.config;
         let (token, port) = (cluster.timing.token, *port);
         // Most names stay the same, and absent nodes still use the port before.

@@ -78,5 +78,7 @@ choice!(Command {
     30 = HandOverLocks,
     31 = Remembered { number },
     40 = WitnessRegister,
-    41 = WitnessVote { ring, confirmed_at },
+    41 = WitnessVote { ring, confirmed_at, is_sole },
+    42 = WitnessShare,
+    43 = WitnessDetach,
 });

@@ -1,4 +1,5 @@
-//! The witness as the quorum device of this node: the question to it, and its vote (W-02, W-07).
+//! The witness as the quorum device of this node: the question to it, and its vote (W-02, W-07,
+//! W-11).
 
 use cman_quorum::DeviceError;
 use cman_types::{
@@ -6,7 +7,16 @@ use cman_types::{
     witness::{DEVICE_NAME, Question, ViewName},
 };
 
-use crate::node::Node;
+use crate::{input::NodeConfig, node::Node};
+
+/// A vote that no other node can get, and that this node renews by itself (W-11).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct SoleVote {
+    /// The ring for which it was last cast.
+    ring: ViewId,
+    /// Whether a program is registered.
+    has_program: bool,
+}
 
 impl Node {
     /// What this node asks its witness; `None` before its first view.
@@ -38,6 +48,10 @@ impl Node {
     }
 
     pub(crate) fn register_witness(&mut self, now: Instant) -> Result<(), DeviceError> {
+        if let Some(sole) = self.sole_vote.as_mut().filter(|it| !it.has_program) {
+            sole.has_program = true;
+            return Ok(());
+        }
         // Two programs would not know of each other's votes (W-06).
         if self.device.device().is_some() {
             return Err(DeviceError::Exists);
@@ -46,6 +60,15 @@ impl Node {
         self.has_witness = true;
         self.engine.set_foreign_device(false);
         Ok(())
+    }
+
+    pub(crate) fn detach_witness(&mut self, now: Instant) -> Result<(), DeviceError> {
+        if let Some(sole) = &mut self.sole_vote {
+            sole.has_program = false;
+            return Ok(());
+        }
+        self.poll_device(now, false, None)?;
+        self.unregister_device()
     }
 
     pub(crate) fn unregister_device(&mut self) -> Result<(), DeviceError> {
@@ -60,16 +83,49 @@ impl Node {
         now: Instant,
         ring: ViewName,
         confirmed_at: Instant,
+        is_sole: bool,
     ) -> Result<(), DeviceError> {
         if !self.has_witness {
             return Err(DeviceError::Missing);
         }
+        if self.sole_vote.is_some() {
+            return Ok(());
+        }
         let asked = self.ring_for_device().map(|(asked, ..)| asked);
         // The program has asked for the times before the switch, so its record may not cover them.
         let is_of_this_config = confirmed_at > self.config_entered_at;
-        match asked.filter(|&asked| ring == asked.into() && is_of_this_config) {
-            Some(ring) => self.poll_device_dated(now, ring, confirmed_at),
-            None => Err(DeviceError::Outdated),
+        let asked = asked.filter(|&asked| ring == asked.into() && is_of_this_config);
+        let ring = asked.ok_or(DeviceError::Outdated)?;
+        self.poll_device_dated(now, ring, confirmed_at)?;
+        self.sole_vote = is_sole.then_some(SoleVote { ring, has_program: true });
+        Ok(())
+    }
+
+    /// Gives a sole vote to each ring that lacks it. Returns whether it has done so.
+    pub(crate) fn cast_sole_vote(&mut self, now: Instant) -> bool {
+        let Some(sole) = self.sole_vote else { return false };
+        let Some((ring, ..)) = self.ring_for_device() else { return false };
+        self.sole_vote = Some(SoleVote { ring, ..sole });
+        let is_cast = ring == sole.ring && self.engine.has_device_vote();
+        !is_cast && self.poll_device_dated(now, ring, now).is_ok()
+    }
+
+    /// From now on the vote needs the reports of a program again.
+    pub(crate) fn end_sole_vote(&mut self, now: Instant) -> Result<(), DeviceError> {
+        match self.sole_vote.take() {
+            Some(sole) if !sole.has_program => self.detach_witness(now),
+            _ => Ok(()),
+        }
+    }
+
+    /// A sole vote rests on one log, and on the times in its last record (W-07).
+    pub(crate) fn review_sole_vote(&mut self, now: Instant, before: &NodeConfig) {
+        let basis = |NodeConfig { cluster, .. }: &NodeConfig| {
+            (cluster.safeguards.arbiter, cluster.device_poll, cluster.timing.lease)
+        };
+        if basis(&self.setup.config) != basis(before) {
+            // With a sole vote the device is registered, so the call succeeds.
+            _ = self.end_sole_vote(now);
         }
     }
 }

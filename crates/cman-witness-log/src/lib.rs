@@ -6,15 +6,18 @@
 //! | `record` | a record, and its text: [`Record`] |
 //! | `voter` | reads and extends the log, and votes by it: [`Voter`] |
 //! | `report` | what the program of one node shows to all nodes: [`Report`] |
+//! | `problem` | what is wrong with the witness: [`Problem`] |
 //! | [`trial`] | whether a store has passed the races, and the times that fit it |
 #![forbid(unsafe_code)]
 #![deny(clippy::indexing_slicing)]
 
+mod problem;
 mod record;
 mod report;
 pub mod trial;
 mod voter;
 
-pub use record::{RECORD_BYTES_MAX, Record, Stamp};
+pub use problem::{Problem, ProblemKind};
+pub use record::{CLOSING_MARK, RECORD_BYTES_MAX, Record, Stamp};
 pub use report::Report;
 pub use voter::{Answer, Output, Request, RequestId, Standing, Voter};

@@ -6,6 +6,10 @@ use core::time::Duration;
 /// No record is longer, even with the most nodes and the longest ids.
 pub const RECORD_BYTES_MAX: usize = 64 << 10;
 
+/// Takes the place of the next record when the witness is removed (W-12). It is no record, so no
+/// release votes or writes after it.
+pub const CLOSING_MARK: &[u8] = b"cman witness closed\n";
+
 const FIRST_LINE: &str = "cman witness record 1";
 
 /// Orders the questions of all nodes: by their views, then by their configurations.
@@ -46,6 +50,12 @@ impl Record {
     #[must_use]
     pub fn first(members: NodeSet) -> Self {
         Self { stamp: Stamp::default(), members, hold: Duration::ZERO, earlier: Duration::ZERO }
+    }
+
+    /// The node that it names, if it names only one.
+    #[must_use]
+    pub fn sole_member(&self) -> Option<NodeId> {
+        self.members.iter().next().filter(|_| self.members.len() == 1)
     }
 
     /// The name of the object that holds the record with this number.

@@ -1,7 +1,10 @@
 //! What the program of one node shows to all nodes. The daemon announces it as a part of its quorum
 //! device (AN-02).
 
-use crate::record::{field, ids_of, ids_text};
+use crate::{
+    problem::{Problem, ProblemKind},
+    record::{field, ids_of, ids_text},
+};
 use cman_types::{NodeSet, text::one_line};
 use core::time::Duration;
 
@@ -13,8 +16,10 @@ const PROBLEM_CHARS_MAX: usize = 400;
 pub struct Report {
     /// The witness that it is about.
     pub id: String,
-    /// What is wrong, as a clause, and what to do. It contains no credentials.
-    pub problem: Option<String>,
+    /// What is wrong.
+    pub problem: Option<Problem>,
+    /// Whether the node keeps its vote without the store (W-11).
+    pub is_sole: bool,
     /// The number of the last record, and the nodes that it names.
     pub record: Option<(u64, NodeSet)>,
     /// How long the store usually takes for a request.
@@ -29,11 +34,13 @@ impl Report {
     /// One line for each field that has a value.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let cut = |text: &String| one_line(text).chars().take(PROBLEM_CHARS_MAX).collect();
+        let cut = |it: &Problem| one_line(&it.text).chars().take(PROBLEM_CHARS_MAX).collect();
         let digits = |wins: &Vec<u8>| wins.iter().map(|won| won.min(&9).to_string()).collect();
-        let fields: [(&str, Option<String>); 7] = [
+        let fields: [(&str, Option<String>); 9] = [
             ("witness", Some(self.id.clone())),
             ("problem", self.problem.as_ref().map(cut)),
+            ("code", self.problem.as_ref().map(|it| it.kind.code().to_owned())),
+            ("sole", self.is_sole.then(|| "1".to_owned())),
             ("record", self.record.as_ref().map(|(number, _)| number.to_string())),
             ("members", self.record.as_ref().map(|(_, members)| ids_text(members))),
             ("delay_us", self.delay.map(|delay| delay.as_micros().to_string())),
@@ -50,9 +57,11 @@ impl Report {
         let text = core::str::from_utf8(bytes).ok()?;
         let integer = |name| field(text, name)?.parse::<u64>().ok();
         let digit = |digit: char| u8::try_from(digit.to_digit(10)?).ok();
+        let kind = ProblemKind::from_code(field(text, "code").unwrap_or_default());
         Some(Self {
             id: field(text, "witness").filter(|&found| found == id)?.to_owned(),
-            problem: field(text, "problem").map(one_line),
+            problem: field(text, "problem").map(|it| kind.with(one_line(it))),
+            is_sole: field(text, "sole").is_some(),
             record: integer("record").zip(field(text, "members").and_then(ids_of)),
             delay: integer("delay_us").map(Duration::from_micros),
             wins: field(text, "wins").and_then(|wins| wins.chars().map(digit).collect()),
@@ -69,7 +78,8 @@ mod tests {
     fn a_report_reaches_other_nodes_whole() {
         let report = Report {
             id: "ab12".into(),
-            problem: Some("the store is away".into()),
+            problem: Some(ProblemKind::Unreachable.with("the store is away")),
+            is_sole: true,
             record: Some((9, ids_of("1 3").unwrap())),
             delay: Some(Duration::from_millis(12)),
             wins: Some(vec![1, 0, 2]),
@@ -81,8 +91,14 @@ mod tests {
     }
 
     #[test]
+    fn a_problem_of_an_earlier_release_has_no_code() {
+        let report = Report::decode(b"witness a\nproblem it is away\n", "a").unwrap();
+        assert_eq!(report.problem, Some(ProblemKind::Other.with("it is away")));
+    }
+
+    #[test]
     fn the_text_of_a_store_adds_no_field() {
-        let problem = Some("a\nrecord 5\nmembers 1".to_owned());
+        let problem = Some(ProblemKind::Lost.with("a\nrecord 5\nmembers 1"));
         let report = Report { id: "a".into(), problem, ..Report::default() };
         assert_eq!(Report::decode(&report.encode(), "a").unwrap().record, None);
     }

@@ -5,9 +5,9 @@
 //! slow. No decision needs a time limit: an answer that comes late proves something about an early
 //! time, and the vote carries that time.
 
-use crate::record::{Record, Stamp};
+use crate::record::{CLOSING_MARK, Record, Stamp};
 use cman_types::{
-    Instant, NodeId, NodeSet,
+    FeatureLevel, Instant, NodeId, NodeSet,
     witness::{Question, ViewName},
 };
 use std::collections::{BTreeMap, VecDeque};
@@ -16,6 +16,8 @@ use std::collections::{BTreeMap, VecDeque};
 const ROUNDS_MAX: usize = 16;
 /// The longest step of the search for the end of the log.
 const STRIDE_MAX: u64 = 1 << 32;
+/// The periods between two attempts to repeat a record (W-11).
+const REPEAT_POLLS: u32 = 10;
 
 /// Connects a request with its answer.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -54,7 +56,12 @@ pub enum Output {
         ring: ViewName,
         /// No later record existed at this time.
         confirmed_at: Instant,
+        /// No other node can get the vote, so the node keeps it without further reports (W-11).
+        is_sole: bool,
     },
+    /// Tell the node that it keeps the vote no longer by itself. Send no later request before the
+    /// node has replied.
+    Share,
     /// Tell the node that its vote has ended.
     Withdraw,
 }
@@ -68,6 +75,8 @@ pub enum Standing {
     Unconfirmed,
     /// The record with this number is missing, or is not the one that it was.
     Lost(u64),
+    /// The witness was removed (W-12).
+    Closed,
     /// Its members are no majority, even with the witness.
     TooFew,
     /// These nodes went on without it, or in a view that it has missed.
@@ -87,6 +96,8 @@ struct Last {
     clear_at: Instant,
     /// Whether this node has asked for its members since it knows it.
     was_asked: bool,
+    /// Whether no program of this node can have sent a next record that names another node.
+    is_unshared: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -115,8 +126,8 @@ pub struct Voter {
     last: Option<Last>,
     /// At this time no record after the last known one existed.
     confirmed_at: Option<Instant>,
-    /// The record that was missing or damaged, until a round succeeds.
-    lost: Option<u64>,
+    /// Why the log cannot be used, until a round succeeds.
+    broken: Option<Standing>,
     /// How far ahead the next round looks.
     stride: u64,
     rounds: BTreeMap<RequestId, Round>,
@@ -130,19 +141,26 @@ pub struct Voter {
     writes: bool,
     /// Whether an operator has declared all other nodes off.
     takes: bool,
+    /// Whether the feature level permits a sole vote.
+    may_be_sole: bool,
+    /// Whether the node keeps its vote by itself.
+    is_sole: bool,
+    /// The earliest time for the next attempt to repeat a record.
+    repeat_at: Instant,
     outputs: VecDeque<Output>,
 }
 
 impl Voter {
-    /// For a node that has no vote, and the witness with this id.
+    /// For the witness with this id. `is_sole`: whether the node has kept the vote of an earlier
+    /// program. Otherwise it has none.
     #[must_use]
-    pub const fn new(node: NodeId, id: String) -> Self {
+    pub const fn new(node: NodeId, id: String, is_sole: bool) -> Self {
         Self {
             node,
             id,
             last: None,
             confirmed_at: None,
-            lost: None,
+            broken: None,
             stride: 1,
             rounds: BTreeMap::new(),
             requests: 0,
@@ -151,6 +169,9 @@ impl Voter {
             voted: None,
             writes: false,
             takes: false,
+            may_be_sole: false,
+            is_sole,
+            repeat_at: Instant::ZERO,
             outputs: VecDeque::new(),
         }
     }
@@ -159,6 +180,17 @@ impl Voter {
     /// this node, whichever nodes the last one names (W-08).
     pub const fn take(&mut self) {
         (self.takes, self.round_at) = (true, None);
+    }
+
+    /// Sets the feature level of the configuration in force.
+    pub fn set_level(&mut self, level: FeatureLevel) {
+        self.may_be_sole = level >= FeatureLevel::THIRD;
+    }
+
+    /// Whether the node keeps its vote without the store (W-11).
+    #[must_use]
+    pub const fn is_sole(&self) -> bool {
+        self.is_sole
     }
 
     /// The next thing to do.
@@ -188,19 +220,17 @@ impl Voter {
     /// (W-07).
     pub fn advance(&mut self, now: Instant, question: &Question) {
         if self.question.as_ref() != Some(question) {
-            // W-08: otherwise a node that the last record names would start alone and act.
-            self.takes |= question.is_declared;
-            (self.question, self.round_at) = (Some(question.clone()), None);
+            self.enter_question(question);
+        }
+        if self.is_sole && self.confirmed_at.is_some() {
+            self.check_sole_vote(question);
         }
         if let Some(last) = &mut self.last {
             last.was_asked |= last.record.members == question.members;
         }
         let standing = self.standing(now);
-        if let (Standing::Votes, Some(confirmed_at)) = (&standing, self.confirmed_at) {
-            let ring = question.ring;
-            if self.voted.replace((ring, confirmed_at)) != Some((ring, confirmed_at)) {
-                self.outputs.push_back(Output::Vote { ring, confirmed_at });
-            }
+        if standing == Standing::Votes {
+            self.vote(now, question);
         }
         self.takes &= !matches!(standing, Standing::Votes | Standing::Waits);
         let wrote = core::mem::replace(&mut self.writes, standing == Standing::Writes);
@@ -209,11 +239,59 @@ impl Voter {
         }
     }
 
+    fn enter_question(&mut self, question: &Question) {
+        if let Some(before) = self.question.replace(question.clone()) {
+            // W-08: a member that leaves was not declared off.
+            self.takes &= before.members.iter().all(|node| question.members.contains(node));
+            // W-11: the node ends a sole vote when it switches to other times.
+            self.is_sole &= (before.poll, before.hold) == (question.poll, question.hold);
+        }
+        // W-08: otherwise a node that the last record names would start alone and act.
+        self.takes |= question.is_declared;
+        self.round_at = None;
+    }
+
+    /// Compares a sole vote with the end of the log. An earlier program may have reported it, so
+    /// this one takes it over as its own.
+    fn check_sole_vote(&mut self, question: &Question) {
+        match &mut self.last {
+            Some(last) if last.record.sole_member() == Some(self.node) => {
+                last.was_asked = true;
+                self.voted.get_or_insert((question.ring, Instant::ZERO));
+            }
+            _ => self.withdraw(),
+        }
+    }
+
+    /// W-04, W-11.
+    fn vote(&mut self, now: Instant, question: &Question) {
+        let (Some(last), Some(confirmed_at)) = (&self.last, self.confirmed_at) else { return };
+        let is_alone =
+            self.may_be_sole && question.suffices && last.record.sole_member() == Some(self.node);
+        let (ring, is_sole) = (question.ring, is_alone && last.is_unshared);
+        if self.voted.replace((ring, confirmed_at)) != Some((ring, confirmed_at)) {
+            self.is_sole |= is_sole;
+            self.outputs.push_back(Output::Vote { ring, confirmed_at, is_sole });
+        }
+        // Takes the number that a late write may be on its way to. The rounds that read go on
+        // beside this one, so a store that takes no writes does not cost the vote.
+        if is_alone && !is_sole && now >= self.repeat_at {
+            self.repeat_at = now + question.poll * REPEAT_POLLS;
+            self.write(now, question);
+        }
+    }
+
+    /// W-08: a declaration is about absent nodes, so it does not take the sole vote of a member.
+    fn may_take(&self, record: &Record, question: &Question) -> bool {
+        let is_other_member = |node| node != self.node && question.members.contains(node);
+        self.takes && !(self.may_be_sole && record.sole_member().is_some_and(is_other_member))
+    }
+
     /// Why this node has the vote, or lacks it (W-04, W-05).
     #[must_use]
     pub fn standing(&self, now: Instant) -> Standing {
-        if let Some(number) = self.lost {
-            return Standing::Lost(number);
+        if let Some(broken) = &self.broken {
+            return broken.clone();
         }
         let (Some(Last { record, clear_at, .. }), Some(question), Some(confirmed_at)) =
             (&self.last, &self.question, self.confirmed_at)
@@ -227,7 +305,9 @@ impl Voter {
             if now + question.wait < *clear_at { Standing::Waits } else { Standing::Votes }
         } else if !question.suffices {
             Standing::TooFew
-        } else if self.takes || (is_named && record.stamp < Stamp::of(question)) {
+        } else if self.may_take(record, question)
+            || (is_named && record.stamp < Stamp::of(question))
+        {
             Standing::Writes
         } else {
             Standing::Behind(record.members.clone())
@@ -236,22 +316,33 @@ impl Voter {
 
     fn start_round(&mut self, now: Instant, question: &Question) {
         self.round_at = Some(now);
-        let (base, writes) = (self.last.as_ref().map_or(0, |last| last.number), self.writes);
-        let number = base.saturating_add(if writes { 1 } else { self.stride });
-        let (phase, request) = match self.last.as_ref().filter(|_| writes) {
-            Some(last) => {
-                let record = Record {
-                    stamp: Stamp::of(question),
-                    members: question.members.clone(),
-                    hold: question.hold,
-                    earlier: last.record.hold.max(last.clear_at.since(now)),
-                };
-                let request = Request::Create(number, record.encode(&self.id, number));
-                (Phase::Creates(record), request)
-            }
-            None => (Phase::Reads, Request::Read(number)),
+        if self.writes {
+            return self.write(now, question);
+        }
+        let base = self.last.as_ref().map_or(0, |last| last.number);
+        let number = base.saturating_add(self.stride);
+        self.send(
+            Round { started_at: now, base, number, phase: Phase::Reads },
+            Request::Read(number),
+        );
+    }
+
+    /// Begins a round that tries to create the next record.
+    fn write(&mut self, now: Instant, question: &Question) {
+        let Some(last) = &mut self.last else { return };
+        let record = Record {
+            stamp: Stamp::of(question),
+            members: question.members.clone(),
+            hold: question.hold,
+            earlier: last.record.hold.max(last.clear_at.since(now)),
         };
-        self.send(Round { started_at: now, base, number, phase }, request);
+        if record.sole_member() != Some(self.node) {
+            (last.is_unshared, self.is_sole) = (false, false);
+            self.outputs.extend(self.may_be_sole.then_some(Output::Share));
+        }
+        let (base, number) = (last.number, last.number.saturating_add(1));
+        let request = Request::Create(number, record.encode(&self.id, number));
+        self.send(Round { started_at: now, base, number, phase: Phase::Creates(record) }, request);
     }
 
     fn send(&mut self, round: Round, request: Request) {
@@ -274,10 +365,13 @@ impl Voter {
                 self.send(Round { phase: Phase::Reads, ..round }, Request::Read(number));
             }
             (Phase::Reads, Answer::Absent) => self.verify(now, round, None),
+            (Phase::Reads, Answer::Found(bytes)) if bytes == CLOSING_MARK => {
+                self.give_up(Standing::Closed)
+            }
             (Phase::Reads, Answer::Found(bytes)) => {
                 match Record::decode(&bytes, &self.id, number) {
                     Some(record) => self.verify(now, round, Some(record)),
-                    None => self.lose(number),
+                    None => self.give_up(Standing::Lost(number)),
                 }
             }
             (Phase::Verifies(next), Answer::Found(bytes))
@@ -286,7 +380,9 @@ impl Voter {
             {
                 self.finish(now, &round, next);
             }
-            (Phase::Verifies(_), Answer::Found(_) | Answer::Absent) => self.lose(base),
+            (Phase::Verifies(_), Answer::Found(_) | Answer::Absent) => {
+                self.give_up(Standing::Lost(base))
+            }
             (Phase::Reads | Phase::Verifies(_), Answer::Created | Answer::Failed) => {}
         }
     }
@@ -295,7 +391,7 @@ impl Voter {
     /// only if the last known record is there afterwards (W-03).
     fn verify(&mut self, now: Instant, round: Round, next: Option<Record>) {
         match (round.base, next) {
-            (0, None) => self.lose(1),
+            (0, None) => self.give_up(Standing::Lost(1)),
             (0, next) => self.finish(now, &round, next),
             (base, next) => {
                 self.send(Round { phase: Phase::Verifies(next), ..round }, Request::Read(base));
@@ -304,7 +400,7 @@ impl Voter {
     }
 
     fn finish(&mut self, now: Instant, round: &Round, next: Option<Record>) {
-        self.lost = None;
+        self.broken = None;
         let step = round.number - round.base;
         match next {
             Some(record) => self.adopt(now, round.number, record),
@@ -320,25 +416,30 @@ impl Voter {
     fn adopt(&mut self, now: Instant, number: u64, record: Record) {
         // W-06: the vote was elsewhere in between, so it must not count as uninterrupted.
         let is_followed = |last: &Last| last.was_asked && last.number + 1 == number;
-        if !self.last.as_ref().is_some_and(is_followed) || !record.members.contains(self.node) {
+        let continues =
+            self.last.as_ref().is_some_and(is_followed) && record.members.contains(self.node);
+        if self.voted.is_some() && !continues {
             self.withdraw();
         }
         if self.confirmed_at.is_none() && self.last.is_some() {
             self.stride = (self.stride * 2).min(STRIDE_MAX);
         }
         let clear_at = now + record.earlier;
-        self.last = Some(Last { number, record, clear_at, was_asked: false });
+        // With a date the record is newer than this program, so no earlier program knew it.
+        let is_unshared = self.confirmed_at.is_some();
+        self.last = Some(Last { number, record, clear_at, was_asked: false, is_unshared });
         self.rounds.clear();
         self.round_at = None;
     }
 
-    fn lose(&mut self, number: u64) {
-        (self.lost, self.confirmed_at, self.stride) = (Some(number), None, 1);
+    fn give_up(&mut self, why: Standing) {
+        (self.broken, self.confirmed_at, self.stride) = (Some(why), None, 1);
         self.withdraw();
     }
 
     fn withdraw(&mut self) {
-        if self.voted.take().is_some() {
+        let was_sole = core::mem::take(&mut self.is_sole);
+        if self.voted.take().is_some() || was_sole {
             self.outputs.push_back(Output::Withdraw);
         }
     }

@@ -1,12 +1,13 @@
-//! The log of a witness with three nodes, each with the real voter (W-03 to W-05).
+//! The log of a witness with three nodes, each with the real voter (W-03 to W-05, W-11).
 //!
 //! The nodes begin with a vote for all three, and then ask for other members. The store executes
 //! their requests in any order. A write may report an error after its success, or before it, and
-//! the store may be emptied. The model assumes what R-172 makes of a dated vote.
+//! the store may be emptied. A program or its machine may restart while its writes are on their
+//! way. The model assumes what R-172 makes of a dated vote.
 
 use crate::report::Describe;
 use cman_types::{
-    ConfigId, Epoch, Instant, NodeId, NodeSet,
+    ConfigId, Epoch, FeatureLevel, Instant, NodeId, NodeSet,
     witness::{Question, ViewName},
 };
 use cman_witness_log::{Answer, Output, Record, Request, RequestId, Voter};
@@ -26,8 +27,12 @@ const ALL: Asked = (1, &[1, 2, 3]);
 pub struct Log {
     /// The questions of each node.
     pub questions: [&'static [Asked]; 3],
+    /// How many questions of the first node are answered before the exploration begins.
+    pub settled: usize,
     /// How many faults the store has.
     pub faults: u8,
+    /// How often the first node restarts its program or its machine.
+    pub restarts: u8,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -36,6 +41,8 @@ struct Node {
     question: Question,
     /// How many of its questions it has asked.
     asked: usize,
+    /// Whether its daemon keeps the vote by itself.
+    is_sole: bool,
     requests: Vec<(RequestId, Request)>,
 }
 
@@ -50,6 +57,7 @@ pub struct Cluster {
     /// Writes that have reported an error, and are still on their way.
     late: Vec<(usize, Request)>,
     faults: u8,
+    restarts: u8,
     has_false_vote: bool,
     has_false_record: bool,
     has_moved_vote: bool,
@@ -72,6 +80,10 @@ pub enum Step {
     Land(usize),
     /// All objects are deleted.
     Empty,
+    /// The program of the first node restarts.
+    Restart,
+    /// Its daemon restarts, too.
+    Boot,
 }
 
 impl Describe for Cluster {
@@ -97,7 +109,19 @@ fn question((epoch, members): Asked) -> Option<Question> {
     })
 }
 
+fn voter(node: NodeId, is_sole: bool) -> Voter {
+    let mut voter = Voter::new(node, ID.to_owned(), is_sole);
+    voter.set_level(FeatureLevel::THIRD);
+    voter
+}
+
 impl Cluster {
+    /// Whether a daemon keeps the vote although the last record names another node.
+    fn has_false_sole_vote(&self) -> bool {
+        let named = self.history.values().last().and_then(|(record, _)| record.sole_member());
+        self.nodes.iter().zip(1..).any(|(node, id)| node.is_sole && named != NodeId::new(id))
+    }
+
     fn execute(&mut self, sender: usize, request: Request) -> Answer {
         let (number, bytes) = match request {
             Request::Read(number) => {
@@ -112,7 +136,8 @@ impl Cluster {
         let record = Record::decode(&bytes, ID, number);
         let follows = before.zip(record.as_ref()).is_some_and(|(before, record)| {
             let is_named = before.members.iter().any(|node| node.get() as usize == sender + 1);
-            is_named && before.stamp < record.stamp && record.earlier >= before.hold
+            let repeats = before.sole_member().is_some() && before.members == record.members;
+            is_named && (before.stamp < record.stamp || repeats) && record.earlier >= before.hold
         });
         self.has_false_record |= !follows;
         if let Some(record) = record {
@@ -124,13 +149,14 @@ impl Cluster {
 
     /// Runs the voter of a node, and checks its votes.
     fn advance(&mut self, index: usize) {
-        let Node { voter, question, requests, .. } = &mut self.nodes[index];
+        let Node { voter, question, requests, is_sole: keeps, .. } = &mut self.nodes[index];
         voter.advance(self.now, question);
         while let Some(output) = voter.poll_output() {
             match output {
                 Output::Request(id, request) => requests.push((id, request)),
-                Output::Withdraw => {}
-                Output::Vote { confirmed_at, .. } => {
+                Output::Withdraw | Output::Share => *keeps = false,
+                Output::Vote { confirmed_at, is_sole, .. } => {
+                    *keeps |= is_sole;
                     let number = voter.last().map_or(0, |(number, _)| number);
                     let (own, next) = (self.history.get(&number), self.history.get(&(number + 1)));
                     self.has_false_vote |= own.is_none_or(|(it, _)| it.members != question.members)
@@ -139,6 +165,19 @@ impl Cluster {
                 }
             }
         }
+    }
+
+    /// No program waits for the requests of this node any more, but its writes may still arrive.
+    fn abandon_requests(&mut self, index: usize) {
+        let sent = self.nodes[index].requests.drain(..).map(|(_, request)| (index, request));
+        self.late.extend(sent.filter(|(_, it)| matches!(it, Request::Create(..))));
+    }
+
+    fn serve_all(&mut self, index: usize, log: &Log) -> Option<()> {
+        while !self.nodes[index].requests.is_empty() {
+            self.take(Step::Serve(index, 0), log)?;
+        }
+        Some(())
     }
 
     fn take(&mut self, step: Step, log: &Log) -> Option<()> {
@@ -158,7 +197,13 @@ impl Cluster {
                     Step::FailAfter(..) => drop(self.execute(index, request)),
                     _ => answer = self.execute(index, request),
                 }
-                self.nodes[index].voter.on_answer(self.now, id, answer);
+                let voter = &mut self.nodes[index].voter;
+                let known = voter.last().map(|(number, _)| number);
+                voter.on_answer(self.now, id, answer);
+                // With a new record the voter forgets its rounds, so their order no longer matters.
+                if voter.last().map(|(number, _)| number) != known {
+                    self.abandon_requests(index);
+                }
                 self.advance(index);
             }
             Step::Land(at) => {
@@ -166,6 +211,14 @@ impl Cluster {
                 self.execute(index, request);
             }
             Step::Empty => self.objects.clear(),
+            Step::Restart | Step::Boot => {
+                self.restarts = self.restarts.checked_sub(1)?;
+                let node = &mut self.nodes[0];
+                node.is_sole &= step == Step::Restart;
+                node.voter = voter(NodeId::MIN, node.is_sole);
+                self.abandon_requests(0);
+                self.advance(0);
+            }
         }
         let is_fault = matches!(step, Step::FailAfter(..) | Step::FailBefore(..) | Step::Empty);
         self.faults = self.faults.checked_sub(is_fault.into())?;
@@ -174,12 +227,13 @@ impl Cluster {
 }
 
 impl Log {
-    /// All nodes have the vote, and no request is on its way.
+    /// No request is on its way.
     fn start(&self) -> Option<Cluster> {
         let (question, now) = (question(ALL)?, Instant::ZERO);
         let first = Record::first(question.members.clone());
         let node = |id| Node {
-            voter: Voter::new(id, ID.to_owned()),
+            voter: voter(id, false),
+            is_sole: false,
             question: question.clone(),
             asked: 0,
             requests: Vec::new(),
@@ -191,15 +245,18 @@ impl Log {
             history: [(1, (first, now))].into(),
             late: Vec::new(),
             faults: self.faults,
+            restarts: self.restarts,
             has_false_vote: false,
             has_false_record: false,
             has_moved_vote: false,
         };
         for index in 0..cluster.nodes.len() {
             cluster.advance(index);
-            while !cluster.nodes[index].requests.is_empty() {
-                cluster.take(Step::Serve(index, 0), self)?;
-            }
+            cluster.serve_all(index, self)?;
+        }
+        for _ in 0..self.settled {
+            cluster.take(Step::Ask(0), self)?;
+            cluster.serve_all(0, self)?;
         }
         Some(cluster)
     }
@@ -216,6 +273,7 @@ impl Model for Log {
     fn actions(&self, cluster: &Cluster, steps: &mut Vec<Step>) {
         steps.extend((cluster.now == Instant::ZERO).then_some(Step::Tick));
         steps.extend((cluster.faults > 0).then_some(Step::Empty));
+        steps.extend([Step::Restart, Step::Boot].into_iter().filter(|_| cluster.restarts > 0));
         steps.extend((0..cluster.late.len()).map(Step::Land));
         for (index, node) in cluster.nodes.iter().enumerate() {
             steps.extend((node.asked < self.questions[index].len()).then_some(Step::Ask(index)));
@@ -243,6 +301,10 @@ impl Model for Log {
                 "a record comes from a member of the one before, is newer, and waits for it",
                 |_, it: &Cluster| !it.has_false_record,
             ),
+            Property::always(
+                "a node keeps the vote only while the last record names no other node",
+                |_, it: &Cluster| !it.has_false_sole_vote(),
+            ),
             Property::sometimes("the vote moves", |_, it: &Cluster| it.has_moved_vote),
         ]
     }
@@ -253,8 +315,10 @@ mod tests {
     use super::*;
     use crate::report::explore;
 
-    fn check(questions: [&'static [Asked]; 3], faults: u8) {
-        let report = explore(Log { questions, faults }, None);
+    const CALM: Log = Log { questions: [&[]; 3], settled: 0, faults: 0, restarts: 0 };
+
+    fn check(log: Log) {
+        let report = explore(log, None);
         println!("{report}");
         assert!(report.complete && report.broken.is_empty(), "{report}");
     }
@@ -262,12 +326,24 @@ mod tests {
     /// W-03, W-04, W-05.
     #[test]
     fn of_two_parts_only_one_gets_the_vote() {
-        check([&[(2, &[1, 2])], &[(2, &[1, 2])], &[(2, &[3])]], 1);
+        check(Log {
+            questions: [&[(2, &[1, 2])], &[(2, &[1, 2])], &[(2, &[3])]],
+            faults: 1,
+            ..CALM
+        });
     }
 
     /// W-04, W-05.
     #[test]
     fn the_vote_follows_a_node_from_one_part_to_the_other() {
-        check([&[(2, &[1, 2])], &[(3, &[2, 3])], &[(3, &[2, 3])]], 0);
+        check(Log { questions: [&[(2, &[1, 2])], &[(3, &[2, 3])], &[(3, &[2, 3])]], ..CALM });
+    }
+
+    /// W-11: the partner is lost, returns, and is lost again.
+    #[test]
+    fn a_sole_vote_outlasts_no_record_for_another_node() {
+        let questions: [&[Asked]; 3] = [&[(2, &[1]), (3, &[1, 2]), (4, &[1])], &[], &[]];
+        check(Log { questions, settled: 1, faults: 1, ..CALM });
+        check(Log { questions, settled: 1, restarts: 1, ..CALM });
     }
 }

@@ -39,6 +39,8 @@ pub struct Way {
     pub failing: u64,
     /// If it is not zero, each write reports an error, and is executed up to this much later.
     pub late_writes: Duration,
+    /// Each write reports an error, and waits until a scenario lets it arrive.
+    pub holds_writes: bool,
     /// No request arrives.
     pub is_away: bool,
     /// The host sees an empty directory in place of the store.
@@ -87,6 +89,7 @@ pub struct Witness {
     pub records: BTreeMap<u64, Vec<u8>>,
     /// The way of each host.
     pub ways: Vec<Way>,
+    held_writes: Vec<Request>,
     programs: BTreeMap<usize, Program>,
     /// The next planned wake of each host. Others that are in the queue are skipped.
     wake_at: Vec<Real>,
@@ -108,6 +111,7 @@ pub fn add(world: &mut World) {
         prng: Prng::new(world.options.seed ^ 0x0077_6974_6e65_7373),
         records: [(1, Record::first(nodes).encode(ID, 1))].into(),
         ways: vec![Way::default(); world.hosts.len()],
+        held_writes: Vec::new(),
         programs: BTreeMap::new(),
         wake_at: vec![Real::MAX; world.hosts.len()],
         starts: 0,
@@ -184,6 +188,7 @@ fn run_program(world: &mut World, index: usize) -> Option<Real> {
         if let Some((request, answer)) = program.answers.pop_front() {
             voter.on_answer(local, request, answer);
         }
+        voter.set_level(host.in_force().feature_level);
         voter.advance(local, &host.running.as_ref()?.node.witness_question()?);
         program.outputs.extend(core::iter::from_fn(|| voter.poll_output()));
         if program.outputs.iter().any(|it| matches!(it, Output::Vote { .. })) {
@@ -201,11 +206,15 @@ fn run_program(world: &mut World, index: usize) -> Option<Real> {
             Output::Request(request, what) => {
                 send(world, Sender { host: index, start, request }, what)
             }
-            Output::Vote { ring, confirmed_at } => {
-                if world.command(index, Command::WitnessVote { ring, confirmed_at }).is_ok() {
+            Output::Vote { ring, confirmed_at, is_sole } => {
+                if world
+                    .command(index, Command::WitnessVote { ring, confirmed_at, is_sole })
+                    .is_ok()
+                {
                     world.coverage.count_one(CoveragePoint::DeviceVotes);
                 }
             }
+            Output::Share => _ = world.command(index, Command::WitnessShare),
             Output::Withdraw => withdraw(world, index),
         }
     }
@@ -224,9 +233,12 @@ fn connect(world: &mut World, index: usize) -> Option<()> {
     if witness.programs.get(&index).is_some_and(|program| program.daemon == daemon) {
         return Some(());
     }
+    _ = world.command(index, Command::WitnessDetach);
+    let is_sole = status(world, index)?.device.is_some_and(|it| it.alive);
+    let witness = world.witness.as_mut()?;
     witness.starts += 1;
     let program = Program {
-        voter: Voter::new(daemon.node, ID.to_owned()),
+        voter: Voter::new(daemon.node, ID.to_owned(), is_sole),
         start: witness.starts,
         daemon,
         answers: VecDeque::new(),
@@ -235,8 +247,6 @@ fn connect(world: &mut World, index: usize) -> Option<()> {
         hangs_before_vote: Duration::ZERO,
     };
     witness.programs.insert(index, program);
-    withdraw(world, index);
-    _ = world.command(index, Command::DeviceUnregister);
     world.command(index, Command::WitnessRegister).ok()
 }
 
@@ -248,6 +258,9 @@ fn send(world: &mut World, sender: Sender, request: Request) {
     if way.is_unmounted {
         let answer = if is_write { Answer::Failed } else { Answer::Absent };
         world.plan_witness(at, WitnessEvent::Answer(sender, answer));
+    } else if is_write && way.holds_writes {
+        witness.held_writes.push(request);
+        world.plan_witness(at, WitnessEvent::Answer(sender, Answer::Failed));
     } else if is_write && !way.late_writes.is_zero() && !way.is_away {
         let late = at + witness.delay(Duration::ZERO, way.late_writes);
         world.plan_witness(late, WitnessEvent::Execute(request, None));
@@ -278,6 +291,12 @@ fn execute(world: &mut World, request: Request, sender: Option<Sender>) {
     if let Some(sender) = sender.filter(|_| !is_lost) {
         world.plan_witness(at, WitnessEvent::Answer(sender, answer));
     }
+}
+
+/// The writes that were held back arrive, in their order.
+pub(crate) fn execute_held_writes(world: &mut World) {
+    let held = world.witness.as_mut().map(|it| core::mem::take(&mut it.held_writes));
+    held.into_iter().flatten().for_each(|request| execute(world, request, None));
 }
 
 /// Changes the way of a host.

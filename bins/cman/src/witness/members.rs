@@ -28,7 +28,7 @@ impl Member {
     /// What is wrong there, as a clause.
     pub(super) fn problem(&self) -> Option<&str> {
         match &self.report {
-            Some(report) => report.problem.as_deref(),
+            Some(report) => report.problem.as_ref().map(|it| &*it.text),
             None => Some("it does not ask the witness: start cman-witness.service there"),
         }
     }

@@ -11,7 +11,10 @@ use crate::{
     handlers::{device_state, kill, quorum_device, witness},
     key_map::SharedKeyMap,
 };
-use cman_ipc::{CorosyncRequest, ErrorCode, Message, Reply, Request, corosync::device_key};
+use cman_ipc::{
+    CorosyncRequest, ErrorCode, Message, Reply, Request,
+    corosync::{KeyValue, device_key},
+};
 use cman_keymap::KeyError;
 use cman_node::Command;
 use cman_types::{Instant, VoteChange};
@@ -65,24 +68,16 @@ pub(crate) async fn handle(
             return quorum_device::poll_for_ring(context, events, &ring, poll).await;
         }
         CorosyncRequest::WitnessAsk => return witness::question(context).await,
-        CorosyncRequest::WitnessRegister => {
-            return quorum_device::run(context, Command::WitnessRegister).await;
-        }
+        CorosyncRequest::WitnessRegister => return witness::register(context).await,
         CorosyncRequest::WitnessVote { ring, confirmed_at_ns } => {
-            return witness::vote(context, ring.into(), confirmed_at_ns).await;
+            return witness::vote(context, ring.into(), confirmed_at_ns, false).await;
         }
+        CorosyncRequest::WitnessSoleVote { ring, confirmed_at_ns } => {
+            return witness::vote(context, ring.into(), confirmed_at_ns, true).await;
+        }
+        CorosyncRequest::WitnessShare => return witness::share(context).await,
         CorosyncRequest::KeyGet { key } => keys.get(&key).map(Reply::Key),
-        CorosyncRequest::KeySet { key, value } => {
-            let result = keys.set(&key, value);
-            if result.is_ok() && key == EXPECTED_VOTES {
-                change_expected_votes(context);
-            } else if result.is_ok() && key == CANCEL_WAIT_FOR_ALL {
-                end_wait_for_all(context);
-            } else if result.is_ok() && key.starts_with(device_key::EXTRA_INFO) {
-                device_state::refresh(context).await;
-            }
-            done(result)
-        }
+        CorosyncRequest::KeySet { key, value } => done(set_key(context, &key, value).await),
         CorosyncRequest::KeyDelete { key } => done(keys.delete(&key)),
         CorosyncRequest::KeyAdd { key, number } => done(keys.add(&key, number)),
         CorosyncRequest::KeyNext { prefix, after } => {
@@ -96,6 +91,19 @@ pub(crate) async fn handle(
         other => Ok(unsupported_request(Message::Request(Request::Corosync(other)).kind())),
     };
     Ok(result.unwrap_or_else(key_error_reply))
+}
+
+/// Some keys are commands.
+async fn set_key(context: &Context, key: &str, value: KeyValue) -> Result<(), KeyError> {
+    context.key_map.set(key, value)?;
+    if key == EXPECTED_VOTES {
+        change_expected_votes(context);
+    } else if key == CANCEL_WAIT_FOR_ALL {
+        end_wait_for_all(context);
+    } else if key.starts_with(device_key::EXTRA_INFO) {
+        device_state::refresh(context).await;
+    }
+    Ok(())
 }
 
 /// Requests the expected votes that a client has written. If the cluster refuses them, the key gets

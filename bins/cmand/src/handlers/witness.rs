@@ -5,11 +5,12 @@ use crate::{client_queue::error_replies::error_reply, context::Context, engine::
 use cman_config::Config;
 use cman_ipc::{
     ErrorCode, Reply,
+    corosync::device_key,
     problems::{Problem, ProblemCode},
 };
 use cman_node::{Command, Status};
 use cman_types::{Instant, NodeId, witness::ViewName};
-use cman_witness_log::Report;
+use cman_witness_log::{ProblemKind, Report};
 
 /// A fault of the store concerns all members. Only the first ones are named.
 const MEMBER_ALARMS_MAX: usize = 4;
@@ -24,19 +25,29 @@ pub(super) async fn question(context: &Context) -> Result<Reply, EngineError> {
     ))
 }
 
+pub(super) async fn register(context: &Context) -> Result<Reply, EngineError> {
+    quorum_device::run(context, Command::WitnessRegister).await
+}
+
+pub(super) async fn share(context: &Context) -> Result<Reply, EngineError> {
+    quorum_device::run(context, Command::WitnessShare).await
+}
+
 pub(super) async fn vote(
     context: &Context,
     ring: ViewName,
     confirmed_at_ns: u64,
+    is_sole: bool,
 ) -> Result<Reply, EngineError> {
     let confirmed_at = Instant::from_nanos(confirmed_at_ns);
-    quorum_device::run(context, Command::WitnessVote { ring, confirmed_at }).await
+    quorum_device::run(context, Command::WitnessVote { ring, confirmed_at, is_sole }).await
 }
 
 /// The program has ended, so no client receives the replies.
 pub(crate) async fn unregister(context: &Context) {
-    quorum_device::withdraw_votes(context).await;
-    let _reply = quorum_device::run(context, Command::DeviceUnregister).await;
+    // A sole vote outlasts the program (W-11), but its report must not.
+    let _had_none = context.key_map.delete(&device_key::extra_info(context.startup.own_node.id));
+    let _reply = quorum_device::run(context, Command::WitnessDetach).await;
 }
 
 /// An alarm for each member that could not continue by the witness.
@@ -51,8 +62,9 @@ pub(super) fn alarms(context: &Context, status: &Status, config: &Config) -> Vec
         let name = name(node, config);
         let problem = match Report::decode(&context.key_map.device_extra_info(node), &witness.id) {
             Some(report) => {
-                let text = format!("witness of {name}: {}", report.problem?);
-                Problem::new(ProblemCode::WitnessFailing, text).with_command("cman witness status")
+                let problem = report.problem?;
+                let text = format!("witness of {name}: {problem}");
+                Problem::new(code(problem.kind), text).with_command("cman witness status")
             }
             None => {
                 let text =
@@ -73,4 +85,14 @@ pub(super) fn alarms(context: &Context, status: &Status, config: &Config) -> Vec
     let others = status.nodes.iter().filter(|node| node.member.is_some() && node.id != own);
     let others = others.filter_map(|node| of_member(node.id));
     own_alarm.into_iter().chain(others).take(MEMBER_ALARMS_MAX).collect()
+}
+
+const fn code(kind: ProblemKind) -> ProblemCode {
+    match kind {
+        ProblemKind::Unreachable => ProblemCode::WitnessUnreachable,
+        ProblemKind::Denied => ProblemCode::WitnessDenied,
+        ProblemKind::Behind => ProblemCode::WitnessBehind,
+        _ if kind.prevents_takeover() => ProblemCode::WitnessFailing,
+        _ => ProblemCode::WitnessAtRisk,
+    }
 }

@@ -31,8 +31,14 @@ struct Bench {
 impl Bench {
     fn new() -> Self {
         let log = vec![Record::first(ids_of("1 2").unwrap()).encode("a", 1)];
-        let voter = Voter::new(NodeId::new(1).unwrap(), "a".into());
+        let voter = Voter::new(NodeId::new(1).unwrap(), "a".into(), false);
         Self { voter, log, now: Instant::ZERO, requests: 0 }
+    }
+
+    /// Starts a program at the level that has sole votes.
+    fn restart(&mut self, is_sole: bool) {
+        self.voter = Voter::new(NodeId::MIN, "a".into(), is_sole);
+        self.voter.set_level(FeatureLevel::THIRD);
     }
 
     /// Another node, or a late request, writes a record.
@@ -57,7 +63,8 @@ impl Bench {
         }
     }
 
-    /// Lets half a period pass. Returns `v` for each vote, and `w` for each withdrawal.
+    /// Lets half a period pass. Returns `v` for each vote, `w` for each withdrawal, and `s` when
+    /// the vote is shared.
     fn run(&mut self, question: &Question) -> String {
         self.now += POLL / 2;
         self.voter.advance(self.now, question);
@@ -71,6 +78,7 @@ impl Bench {
                 }
                 Output::Vote { .. } if told.ends_with('v') => {}
                 Output::Vote { .. } => told.push('v'),
+                Output::Share => told.push('s'),
                 Output::Withdraw => told.push('w'),
             }
         }
@@ -154,4 +162,53 @@ fn shorter_times_wait_for_the_longer_ones() {
     bench.run(&Question { hold: POLL * 10, ..question(5, "1 2") });
     let silent = (0..30).take_while(|_| bench.run(&question(6, "1")).is_empty()).count();
     assert_eq!(silent, 13, "10 s, of which the node itself waits 3.5 s");
+}
+
+/// W-11
+#[test]
+fn a_vote_is_sole_from_level_3_on_until_it_is_shared() {
+    let mut bench = Bench::new();
+    assert_eq!((&*bench.run(&question(5, "1")), bench.voter.is_sole()), ("v", false));
+    bench.voter.set_level(FeatureLevel::THIRD);
+    assert_eq!((&*bench.run(&question(5, "1")), bench.voter.is_sole()), ("v", true));
+    assert_eq!((&*bench.run(&question(6, "1 2")), bench.voter.is_sole()), ("sv", false));
+}
+
+/// W-11
+#[test]
+fn a_new_program_keeps_a_sole_vote_unless_the_log_contradicts_it() {
+    let (mut bench, alone) = (Bench::new(), question(5, "1"));
+    bench.append(&question(4, "2"));
+    bench.append(&alone);
+    bench.restart(true);
+    assert_eq!((&*bench.run(&alone), bench.voter.is_sole()), ("v", true));
+    bench.append(&question(6, "2"));
+    bench.restart(true);
+    assert_eq!(bench.run(&alone), "w");
+    bench.log.clear();
+    bench.restart(true);
+    assert_eq!(bench.run(&alone), "w");
+}
+
+/// W-08
+#[test]
+fn a_declaration_does_not_cover_a_node_that_has_returned() {
+    let mut bench = Bench::new();
+    bench.append(&question(4, "2"));
+    bench.restart(false);
+    bench.voter.take();
+    assert_eq!(bench.run(&question(5, "1 2")), "");
+    assert_eq!((&*bench.run(&question(6, "1")), bench.log.len()), ("", 2));
+}
+
+/// W-12
+#[test]
+fn a_closed_log_cannot_be_taken() {
+    let (mut bench, alone) = (Bench::new(), question(5, "1"));
+    bench.run(&alone);
+    bench.log.push(CLOSING_MARK.to_vec());
+    assert_eq!(bench.run(&alone), "w");
+    bench.restart(false);
+    bench.voter.take();
+    assert_eq!((&*bench.run(&alone), bench.voter.standing(bench.now)), ("", Standing::Closed));
 }

@@ -1,4 +1,4 @@
-//! The witness, with its real state machine and a faulty store (W-02 to W-08).
+//! The witness, with its real state machine and a faulty store (W-02 to W-08, W-11).
 
 use super::{
     Scenario,
@@ -15,6 +15,7 @@ use crate::{
     witness::{self, Way, all_have_votes, set_way, standing, withhold_installs},
     world::World,
 };
+use cman_types::FeatureLevel;
 use cman_witness_log::Standing;
 use core::time::Duration;
 use std::rc::Rc;
@@ -68,7 +69,93 @@ pub(super) fn all() -> Vec<Scenario> {
     let halves = [4, 6].map(|nodes| {
         scenario(&format!("halves-of-{nodes}"), text, witness::cluster(nodes, TOKEN, POLL), halves)
     });
-    tables.into_iter().chain(halves).chain(with_faults()).chain(with_other_times()).collect()
+    let others = [with_faults(), with_other_times(), with_sole_votes()];
+    tables.into_iter().chain(halves).chain(others.into_iter().flatten()).collect()
+}
+
+/// W-11.
+fn with_sole_votes() -> Vec<Scenario> {
+    let pair = || Cluster { feature_level: FeatureLevel::THIRD, ..pair() };
+    vec![
+        scenario(
+            "sole-takeovers",
+            "one of two nodes fails in each way, with sole votes",
+            pair(),
+            |world| each_failure(world, Way::default()),
+        ),
+        scenario(
+            "sole-survivor",
+            "without the store, a survivor keeps its vote over restarts, switches and visits",
+            pair(),
+            sole_survivor,
+        ),
+        scenario(
+            "sole-vote-shared",
+            "the partner has returned and wins the next split: the former survivor stops",
+            pair(),
+            |world| {
+                first_wins(world)?;
+                heal(world)?;
+                until(world, LONG, "the vote counts on all nodes", all_have_votes)?;
+                second_wins(world)
+            },
+        ),
+        scenario(
+            "sole-late-write",
+            "a record for both nodes is on its way while the program restarts: no sole vote",
+            pair(),
+            late_shared_record,
+        ),
+        scenario(
+            "sole-taken",
+            "a survivor that reaches the store stops after a false declaration",
+            pair(),
+            was_away,
+        ),
+    ]
+}
+
+fn sole_survivor(world: &mut World) -> Check {
+    world.configurations_change = true;
+    world.crash(1);
+    until(world, LONG, "one node acts", |world| acts_alone(world, &[0]))?;
+    set_way(world, 0, away());
+    world.run_for(LONG)?;
+    witness::restart(world, 0);
+    world.run_for(LONG)?;
+    world.start(1);
+    until(world, LONG, "the partner joins", |world| acts_alone(world, &[0, 1]))?;
+    world.run_for(LONG / 4)?;
+    let next = Cluster { config_version: 2, ..(*world.cluster()).clone() };
+    propose(world, 0, &Rc::new(next))?;
+    until(world, LONG, "both switch", |world| (0..2).all(|it| version(world, it) == Some(2)))?;
+    world.run_for(LONG / 4)?;
+    split(world, &[0]);
+    until(world, LONG, "it acts alone again", |world| acts_alone(world, &[0]))?;
+    set_way(world, 0, Way::default());
+    world.run_for(LONG)?;
+    kept_quorum(world, &[0])
+}
+
+fn late_shared_record(world: &mut World) -> Check {
+    first_wins(world)?;
+    set_way(world, 0, Way { holds_writes: true, ..Way::default() });
+    heal(world)?;
+    until(world, LONG, "the partner joins", |world| acts_alone(world, &[0, 1]))?;
+    split(world, &[0]);
+    until(world, LONG, "it acts alone again", |world| acts_alone(world, &[0]))?;
+    witness::restart(world, 0);
+    world.run_for(LONG / 4)?;
+    expect(world, acts_alone(world, &[0]), "reads alone give an ordinary vote")?;
+    witness::execute_held_writes(world);
+    second_wins(world)
+}
+
+/// Only host 1 reaches the store during a split. The checkers notice if both act.
+fn second_wins(world: &mut World) -> Check {
+    set_way(world, 0, away());
+    split(world, &[0]);
+    until(world, LONG, "the node with the store acts", |world| acts_alone(world, &[1]))
 }
 
 fn with_faults() -> Vec<Scenario> {

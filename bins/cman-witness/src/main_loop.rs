@@ -10,8 +10,8 @@ use crate::{
 };
 use cman_client::{Error, ipc::ErrorCode};
 use cman_config::WitnessConfig;
-use cman_types::{ConfigId, witness::Question};
-use cman_witness_log::Report;
+use cman_types::{ConfigId, FeatureLevel, witness::Question};
+use cman_witness_log::{ProblemKind, Report};
 use std::{path::Path, thread, time::Duration};
 
 /// The pause before the next attempt to reach the daemon.
@@ -25,19 +25,25 @@ pub(crate) struct InForce {
     id: Option<ConfigId>,
     pub(crate) witness: Option<WitnessConfig>,
     pub(crate) names: Names,
+    pub(crate) level: Option<FeatureLevel>,
 }
 
 impl InForce {
     /// The question of the node. With one, `witness` is that of its configuration.
     pub(crate) fn ask(&mut self, daemon: &Daemon) -> Result<Option<Question>> {
-        let Some(question) = daemon.question()? else { return Ok(None) };
+        let Some(question) = daemon.requests.witness_question()? else { return Ok(None) };
         if self.id != Some(question.config) {
             let config = daemon.configuration()?;
             if config.config_version != question.config.version {
                 return Ok(None);
             }
             let names = config.nodes.into_iter().map(|node| (node.id, node.name)).collect();
-            *self = Self { id: Some(question.config), witness: config.witness, names };
+            *self = Self {
+                id: Some(question.config),
+                witness: config.witness,
+                names,
+                level: Some(config.feature_level),
+            };
         }
         Ok(Some(question))
     }
@@ -52,7 +58,7 @@ impl InForce {
     }
 }
 
-/// Runs until a signal ends the process. The daemon then withdraws the vote.
+/// Runs until a signal ends the process.
 pub(crate) fn run(run_dir: &Path) -> ! {
     let mut logged = String::new();
     loop {
@@ -78,7 +84,7 @@ fn serve(run_dir: &Path) -> Result<()> {
     let (daemon, mut in_force) = (Daemon::connect(run_dir)?, InForce::default());
     in_force.wait_for_change(&daemon)?;
     let Some(witness) = in_force.witness.clone() else { return Ok(()) };
-    daemon.register()?;
+    daemon.requests.register_witness()?;
     let problem = match &witness.trial {
         Some(nodes) if !nodes.contains(daemon.node) => None,
         Some(nodes) => {
@@ -87,11 +93,12 @@ fn serve(run_dir: &Path) -> Result<()> {
         }
         None => match Session::new(&daemon, &witness) {
             Ok(session) => return session.run(&mut in_force),
-            Err(problem) => Some(problem),
+            Err(problem) => Some(problem.to_string()),
         },
     };
     if let Some(text) = &problem {
         log(text);
+        let problem = Some(ProblemKind::Unusable.with(text));
         daemon.report(&Report { id: witness.id, problem, ..Report::default() })?;
     }
     in_force.wait_for_change(&daemon)

@@ -1,0 +1,111 @@
+//! The requests about the witness. The protocol has them among those of the corosync interface and
+//! the classic one, because the witness is a quorum device.
+
+use super::RequestConnection;
+use crate::error::Error;
+use cman_ipc::{
+    ClassicRequest, CorosyncRequest, ErrorCode, Reply, Request,
+    corosync::{device_flag, device_key},
+};
+use cman_types::{
+    Instant, NodeId,
+    witness::{Question, ViewName},
+};
+
+/// What a member has announced about its quorum device or witness.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct MemberDevice {
+    /// Whether the device votes for that member.
+    pub has_vote: bool,
+    /// What its program reports; empty if it reports nothing.
+    pub extra_info: Vec<u8>,
+}
+
+impl RequestConnection {
+    /// The device of a member. A member without one has no vote.
+    ///
+    /// # Errors
+    /// As [`request`](Self::request).
+    pub fn device_of(&self, node: NodeId) -> Result<MemberDevice, Error> {
+        let bytes = |key| match self
+            .request_unless(CorosyncRequest::KeyGet { key }, ErrorCode::NotFound)?
+        {
+            Some(Reply::Key(value)) => Ok(value.bytes),
+            Some(_) => Err(Error::Unexpected),
+            None => Ok(Vec::new()),
+        };
+        let flags = bytes(device_key::flags(node))?.try_into().map_or(0, u32::from_ne_bytes);
+        let extra_info = bytes(device_key::extra_info(node))?;
+        Ok(MemberDevice { has_vote: flags & device_flag::CAST_VOTE != 0, extra_info })
+    }
+
+    /// What the node asks its witness. `None` while it has no view, or is about to switch its
+    /// configuration.
+    ///
+    /// # Errors
+    /// As [`request`](Self::request).
+    pub fn witness_question(&self) -> Result<Option<Question>, Error> {
+        match self.request_unless(CorosyncRequest::WitnessAsk, ErrorCode::Busy)? {
+            Some(Reply::WitnessQuestion(question)) => Ok(Some((*question).into())),
+            Some(_) => Err(Error::Unexpected),
+            None => Ok(None),
+        }
+    }
+
+    /// Makes this connection the one that reports the votes of the witness.
+    ///
+    /// # Errors
+    /// As [`request`](Self::request).
+    pub fn register_witness(&self) -> Result<(), Error> {
+        self.request(Request::Corosync(CorosyncRequest::WitnessRegister)).map(drop)
+    }
+
+    /// Reports a vote. One that comes too late has no effect. The node keeps a sole vote until it
+    /// is shared or withdrawn.
+    ///
+    /// # Errors
+    /// As [`request`](Self::request).
+    pub fn cast_witness_vote(
+        &self,
+        ring: ViewName,
+        confirmed_at: Instant,
+        is_sole: bool,
+    ) -> Result<(), Error> {
+        let (ring, confirmed_at_ns) = (ring.into(), confirmed_at.as_nanos());
+        let vote = if is_sole {
+            CorosyncRequest::WitnessSoleVote { ring, confirmed_at_ns }
+        } else {
+            CorosyncRequest::WitnessVote { ring, confirmed_at_ns }
+        };
+        self.request_unless(vote, ErrorCode::TimedOut).map(drop)
+    }
+
+    /// Turns a sole vote into one that ends without further reports.
+    ///
+    /// # Errors
+    /// As [`request`](Self::request).
+    pub fn share_witness_vote(&self) -> Result<(), Error> {
+        self.request(Request::Corosync(CorosyncRequest::WitnessShare)).map(drop)
+    }
+
+    /// Ends the vote at once.
+    ///
+    /// # Errors
+    /// As [`request`](Self::request).
+    pub fn withdraw_witness_vote(&self) -> Result<(), Error> {
+        self.request(Request::Classic(ClassicRequest::DevicePoll { available: false })).map(drop)
+    }
+
+    /// `None` if the daemon refuses with this code.
+    fn request_unless(
+        &self,
+        request: CorosyncRequest,
+        code: ErrorCode,
+    ) -> Result<Option<Reply>, Error> {
+        match self.request(Request::Corosync(request)) {
+            Err(error) if error.code() == Some(code) => Ok(None),
+            reply => reply.map(Some),
+        }
+    }
+}
