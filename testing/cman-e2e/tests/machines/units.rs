@@ -147,7 +147,7 @@ fn a_guarded_service_restarts_and_lets_its_node_stop() -> Result<()> {
 
     machines
         .run(1, "cman report --output r.tar.gz && tar xzOf r.tar.gz >all && ! grep hush all")?;
-    machines.run(1, "grep -aq 'cman-guard.[0-9]' all && grep -aq 'fenced automatically' all")?;
+    machines.run(1, "grep -aq 'Started cman-guard' all && grep -aq 'fenced automatically' all")?;
     machines.run(1, "useradd --groups cman monitor")?;
     let read = "runuser -u monitor -- env PATH=/usr/bin \
                 sh -c 'cman service show db && cman config explain && cman config show' 2>&1";
