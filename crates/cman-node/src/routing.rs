@@ -68,6 +68,10 @@ impl Node {
                 for address in self.setup.config.addresses_of(node) {
                     let route = (lane, Destination::Unicast(address), receiver, version);
                     batches.put_once(route, &frame);
+                    if self.session_layer.may_need_earlier_key(node) {
+                        let route = (lane, Destination::Unicast(address), Some(node), version);
+                        batches.put_once(route, &frame);
+                    }
                 }
             }
         }

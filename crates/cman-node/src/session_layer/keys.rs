@@ -58,6 +58,12 @@ impl Keys {
         self.others.get(*turn).copied().unwrap_or(self.current)
     }
 
+    /// Never if that could mean plain text, which the node has not asked for.
+    pub(super) fn may_need_earlier(&self, node: NodeId, is_silent: bool) -> bool {
+        let has_earlier = self.others.len() > self.next.len() && !self.others.contains(&None);
+        has_earlier && (is_silent || self.behind.contains_key(&node))
+    }
+
     /// Returns whether the key may have replaced another one with its id.
     pub(super) fn accept(&mut self, key: Option<u8>) -> bool {
         let is_other = key != self.current;
@@ -75,9 +81,14 @@ impl Keys {
         self.behind.retain(|_, key| !next.contains(key));
     }
 
-    pub(super) fn switch_to(&mut self, key: Option<u8>) {
+    /// `known`: the nodes that have sent something.
+    pub(super) fn switch_to(&mut self, key: Option<u8>, known: impl Iterator<Item = NodeId>) {
         self.next.clear();
         if key != self.current {
+            for node in known.filter(|node| self.current.is_some() && !self.members.contains(node))
+            {
+                self.behind.entry(node).or_insert(self.current);
+            }
             self.others.retain(|other| *other != key);
             self.others.push(core::mem::replace(&mut self.current, key));
             self.behind.retain(|_, other| *other != key);

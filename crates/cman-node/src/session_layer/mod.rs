@@ -285,7 +285,15 @@ impl SessionLayer {
 
     /// This node seals with this key of the cluster from now on.
     pub fn set_key(&mut self, key: Option<u8>) {
-        self.keys.switch_to(key);
+        let known = self.nodes.iter().filter(|(_, sessions)| !sessions.is_silent());
+        self.keys.switch_to(key, known.map(|(node, _)| *node));
+    }
+
+    /// Whether a datagram for this node alone may reach it while those for all do not. If both
+    /// sides of a split have rotated, only an earlier key is common to them.
+    #[must_use]
+    pub fn may_need_earlier_key(&self, node: NodeId) -> bool {
+        self.keys.may_need_earlier(node, self.nodes.get(&node).is_none_or(NodeSessions::is_silent))
     }
 
     /// Only datagrams that were sealed with the present key are accepted from now on.
