@@ -6,13 +6,14 @@
 use super::{
     envelope,
     key_file::{self, KeyFileError, find_key, path_of},
+    lineage::Lineage,
 };
 use cman_config::{Config, Parsed};
 use cman_crypto::{ClusterCipher, ClusterKey, KeyFile};
 use cman_io::lock::Lock;
 use cman_node::ConfigFile;
 use cman_settings::identity;
-use cman_types::ConfigId;
+use cman_types::{ConfigId, NodeId};
 use std::{
     fs, io,
     path::{Path, PathBuf},
@@ -20,6 +21,9 @@ use std::{
 
 /// The first word of a line that identifies a key without containing it.
 const CHECK: &[u8] = b"cman-key-check ";
+
+/// So many nodes have ids of their own for new keys.
+const ID_SHARES_MAX: usize = 16;
 
 /// A warning at the start, and an alarm.
 pub(crate) const ENCRYPTION_IS_OFF: &str =
@@ -178,8 +182,11 @@ impl ClusterKeys {
         &self,
         parsed: &Parsed,
         content: &[u8],
+        lineage: &Lineage,
+        by: NodeId,
     ) -> Result<ConfigFile, String> {
-        let key = self.key_to_propose(&parsed.config, content)?;
+        let key = self.key_to_propose(&parsed.config, content, by)?;
+        let content = &lineage.attached_to(content, parsed.config.feature_level);
         let state = self.state.lock();
         let sealed = self.seal_for(&state.keys(), key.as_ref(), content);
         let sealed = sealed.map_err(|error| format!("no random numbers: {error}"))?;
@@ -193,6 +200,7 @@ impl ClusterKeys {
         &self,
         config: &Config,
         content: &[u8],
+        by: NodeId,
     ) -> Result<Option<ClusterKey>, String> {
         if !config.encryption {
             return Ok(None);
@@ -212,7 +220,8 @@ impl ClusterKeys {
         };
         let Some(present) = present else { return Ok(Some(key)) };
         let key = key.with_id(present.id());
-        let id = if key == *present { present.id() } else { present.id().wrapping_add(1) };
+        let id =
+            if key == *present { present.id() } else { new_id(present, &state.keys(), config, by) };
         Ok(Some(key.with_id(id)))
     }
 
@@ -388,6 +397,16 @@ impl ClusterKeys {
         self.cipher.set_keys(&needed);
         file.as_ref().map_or(Ok(()), |file| key_file::write(path, file))
     }
+}
+
+/// The id of a new key. Each node takes it from a share of its own, so that parts of the cluster
+/// that rotate apart can accept each other's keys later.
+fn new_id(present: &ClusterKey, known: &[ClusterKey], config: &Config, by: NodeId) -> u8 {
+    let shares = config.nodes.len().clamp(1, ID_SHARES_MAX);
+    let share = config.nodes.iter().filter(|node| node.id <= by).count() % shares;
+    let following = (1..=u8::MAX).map(|step| present.id().wrapping_add(step));
+    let is_used = |id: u8| known.iter().any(|key| key.id() == id);
+    following.min_by_key(|&id| (is_used(id), usize::from(id) % shares != share)).unwrap_or_default()
 }
 
 /// The keys that a newer file needs. Without them the node reaches only members without encryption.

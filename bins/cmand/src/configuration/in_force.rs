@@ -1,6 +1,6 @@
 //! The configuration in force, and the one that this node may switch to.
 
-use super::restart_reasons::differences;
+use super::{lineage::Lineage, restart_reasons::differences};
 use cman_config::{Config, Fencing, Parsed, mark};
 use cman_ipc::problems::{Problem, ProblemCode};
 use cman_types::{ConfigId, NodeId};
@@ -18,6 +18,7 @@ pub(crate) struct ConfigState {
     content_hash: u64,
     fencing: Fencing,
     content: Vec<u8>,
+    lineage: Lineage,
     /// Whether the cluster agreed on it.
     agreed: bool,
     /// Stored, and not in force.
@@ -36,6 +37,7 @@ pub(crate) struct StoredConfig {
     pub(crate) id: ConfigId,
     pub(crate) parsed: Parsed,
     pub(crate) content: Vec<u8>,
+    pub(crate) lineage: Lineage,
 }
 
 /// A version that came into force.
@@ -48,6 +50,8 @@ pub(crate) struct ActiveConfig {
     /// The text before, and whether the cluster had agreed on it.
     pub(crate) earlier_content: Vec<u8>,
     pub(crate) earlier_agreed: bool,
+    /// Whether it does not descend from the version before (CF-15).
+    pub(crate) overrules: bool,
     /// One sentence for the log and for clients.
     pub(crate) text: String,
 }
@@ -59,6 +63,7 @@ impl ConfigState {
         started_with: Config,
         in_force: &Parsed,
         content: Vec<u8>,
+        lineage: Lineage,
     ) -> Self {
         Self {
             file,
@@ -68,6 +73,7 @@ impl ConfigState {
             content_hash: in_force.content_hash,
             fencing: in_force.fencing.clone(),
             content,
+            lineage,
             agreed: false,
             next: None,
             restart_reasons: Vec::new(),
@@ -94,6 +100,10 @@ impl ConfigState {
     ///
     pub(crate) fn file_content(&self) -> Vec<u8> {
         if self.agreed { mark::marked(&self.content) } else { self.content.clone() }
+    }
+
+    pub(crate) const fn lineage(&self) -> &Lineage {
+        &self.lineage
     }
 
     pub(crate) const fn fencing(&self) -> &Fencing {
@@ -160,13 +170,16 @@ impl ConfigState {
 
     /// The node switched to this configuration, which it has stored.
     pub(crate) fn switch(&mut self, id: ConfigId, agreed: bool) -> Option<ActiveConfig> {
-        let StoredConfig { parsed, content, .. } = self.next.take_if(|next| next.id == id)?;
+        let StoredConfig { parsed, content, lineage, .. } =
+            self.next.take_if(|next| next.id == id)?;
         let version = id.version;
         let earlier = self.config.config_version;
         self.restart_reasons = differences(self.own_node, &self.started_with, &parsed.config);
         self.config = Arc::new(parsed.config);
         self.content_hash = parsed.content_hash;
         self.fencing = parsed.fencing;
+        let overrules = lineage.overrules(&self.lineage);
+        self.lineage = lineage;
         let earlier_content = std::mem::replace(&mut self.content, content);
         let earlier_agreed = std::mem::replace(&mut self.agreed, agreed);
         let restart_free = self.restart_reasons.is_empty();
@@ -175,7 +188,15 @@ impl ConfigState {
         } else {
             self.needs_restart()
         };
-        Some(ActiveConfig { version, earlier, restart_free, earlier_content, earlier_agreed, text })
+        Some(ActiveConfig {
+            version,
+            earlier,
+            restart_free,
+            earlier_content,
+            earlier_agreed,
+            overrules,
+            text,
+        })
     }
 
     fn needs_restart(&self) -> String {
@@ -209,6 +230,7 @@ mod tests {
             in_force.config.clone(),
             &in_force,
             Vec::new(),
+            Lineage::of(&in_force, b""),
         )
     }
 
@@ -218,7 +240,12 @@ mod tests {
 
     fn stored(version: u64, inside: &str) -> StoredConfig {
         let parsed = config(version, inside);
-        StoredConfig { id: id(version), parsed, content: b"x".to_vec() }
+        StoredConfig {
+            id: id(version),
+            lineage: Lineage::of(&parsed, b""),
+            parsed,
+            content: b"x".to_vec(),
+        }
     }
 
     /// CF-04

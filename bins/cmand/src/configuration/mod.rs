@@ -8,6 +8,7 @@
 //! | [`difference_text`] | what is different in two configurations, for the log |
 //! | [`cluster_keys`], [`key_file`] | the cluster's keys on this node, and their file |
 //! | [`envelope`] | the sealed form in which a configuration travels |
+//! | [`lineage`] | the versions from which a configuration descends |
 //! | [`selection`] | the configuration with which a node starts |
 //! | [`own_proposal`] | the configuration that this node proposes |
 //! | [`longest_token`] | the longest token by which a promise may still hold |
@@ -21,6 +22,7 @@ mod envelope;
 pub(crate) mod for_sockets;
 mod in_force;
 pub(crate) mod key_file;
+pub(crate) mod lineage;
 pub(crate) mod longest_token;
 mod own_proposal;
 mod restart_reasons;
@@ -33,7 +35,7 @@ pub(crate) use in_force::{ActiveConfig, StoredConfig};
 use crate::blocking::in_thread;
 use cman_config::Config;
 use cman_io::lock::{Guard, Lock};
-use cman_ipc::problems::Problem;
+use cman_ipc::problems::{Problem, ProblemCode};
 use cman_node::ConfigFile;
 use cman_types::{ConfigId, NodeId};
 use in_force::ConfigState;
@@ -56,6 +58,8 @@ pub(crate) struct Configuration {
     next_tasks: tokio::sync::Mutex<mpsc::UnboundedReceiver<ConfigTask>>,
     /// The operator's file at the start, until the node proposes it.
     started_file: Lock<Option<ReadFile>>,
+    /// Whether the state directory has an overruled configuration (CF-15).
+    pub(crate) has_overruled: Lock<bool>,
     pub(crate) own_proposal: OwnProposal,
 }
 
@@ -86,10 +90,21 @@ impl Configuration {
     ) -> Self {
         let (tasks, next_tasks) = mpsc::unbounded_channel();
         let name = path.display().to_string();
+        let storage = ConfigStorage::new(state_dir);
+        let lineage = storage.lineage(&config);
         Self {
             path: path.to_owned(),
-            storage: ConfigStorage::new(state_dir),
-            state: ConfigState::new(name, own_node, started_with.clone(), &config, content).into(),
+            has_overruled: storage.overruled().is_some().into(),
+            storage,
+            state: ConfigState::new(
+                name,
+                own_node,
+                started_with.clone(),
+                &config,
+                content,
+                lineage,
+            )
+            .into(),
             tasks,
             next_tasks: next_tasks.into(),
             started_file: Some(file).into(),
@@ -129,6 +144,20 @@ impl Configuration {
     /// A problem that needs an operator.
     pub(crate) fn alarm(&self) -> Option<Problem> {
         self.state().alarm()
+    }
+
+    /// CF-15
+    pub(crate) fn overruled_alarm(&self) -> Option<Problem> {
+        let has_overruled = *self.has_overruled.lock();
+        has_overruled.then(|| {
+            let path = self.storage.overruled_path().display().to_string();
+            let text = format!(
+                "two parts of the cluster had different configurations, and that of this node was \
+                 overruled: repeat the changes that you need, and delete {path}"
+            );
+            Problem::new(ProblemCode::ConfigOverruled, text)
+                .advising("; see", format!("cman config diff {path}"))
+        })
     }
 
     /// Adds a task. The service thread runs one after the other.

@@ -5,9 +5,13 @@
 //! | `cluster.conf` | the configuration with which this node last had quorum |
 //! | `cluster.conf.next` | a configuration that this node may switch to |
 //! | `cluster.conf.N` | version N, which was in force before |
+//! | `cluster.conf.overruled` | a configuration that another part of the cluster has replaced |
+//! | `lineage` | the [lineage](super::lineage) of `cluster.conf` |
 //! | `token` | the [longest token](super::longest_token), in milliseconds |
 
+use super::lineage::Lineage;
 use crate::file_format::FileFormat;
+use cman_config::Parsed;
 use cman_io::{regular_file, replace_file};
 use std::{
     fs, io,
@@ -17,6 +21,8 @@ use std::{
 
 const AGREED: &str = "cluster.conf";
 const NEXT: &str = "cluster.conf.next";
+const OVERRULED: &str = "cluster.conf.overruled";
+const LINEAGE: &str = "lineage";
 pub(crate) const TOKEN_FILE: &str = "token";
 const TOKEN_FORMAT: FileFormat = FileFormat { head: "cman-token-", version: 2 };
 /// Configurations may hold passwords of fence devices.
@@ -54,6 +60,27 @@ impl ConfigStorage {
     /// Stores a configuration before this node may switch to it.
     pub(crate) fn store_next(&self, content: &[u8]) -> io::Result<()> {
         replace_file::write(&self.0.join(NEXT), content, MODE)
+    }
+
+    pub(crate) fn overruled_path(&self) -> PathBuf {
+        self.0.join(OVERRULED)
+    }
+
+    pub(crate) fn overruled(&self) -> Option<Vec<u8>> {
+        self.read(OVERRULED)
+    }
+
+    pub(crate) fn store_overruled(&self, content: &[u8]) -> io::Result<()> {
+        replace_file::write(&self.overruled_path(), content, MODE)
+    }
+
+    /// The lineage of a configuration, as far as it is stored.
+    pub(crate) fn lineage(&self, of: &Parsed) -> Lineage {
+        Lineage::of(of, &self.read(LINEAGE).unwrap_or_default())
+    }
+
+    pub(crate) fn store_lineage(&self, lineage: &Lineage) -> io::Result<()> {
+        replace_file::write(&self.0.join(LINEAGE), lineage.to_string().as_bytes(), MODE)
     }
 
     /// The longest token by which a promise of this node may hold, if it is known.

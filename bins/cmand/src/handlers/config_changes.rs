@@ -6,11 +6,13 @@
 //! | [`acceptance`] | this node checks and stores what a member proposes |
 //! | [`node_addresses`] | the addresses that no service may get |
 //! | [`key_rotation`] | the steps by which a new key replaces the present one |
+//! | [`overruled`] | keeps a configuration that another part of the cluster has replaced |
 //! | [`written_files`] | writes the configuration in force to disk |
 
 mod acceptance;
 mod key_rotation;
 mod node_addresses;
+mod overruled;
 mod proposal;
 mod written_files;
 
@@ -59,6 +61,7 @@ pub(crate) async fn run(context: Arc<Context>) {
             Err(_) => {
                 key_rotation::retire_earlier_keys(&context, &mut complete_since).await;
                 lower_longest_token(&context, &mut longest_token).await;
+                overruled::check_deleted(&context).await;
                 let is_missing = context.configuration.state().is_missing_on_disk();
                 if is_missing && written_at.elapsed() >= WRITE_RETRY_INTERVAL {
                     written_at = Instant::now();
@@ -98,6 +101,9 @@ async fn on_switched(context: &Arc<Context>, id: ConfigId, agreed: bool) {
         tracing::warn!("{text}{changes}");
     }
     let key = if key_rotation::switch_to_key(context, id).await { ", with a new key" } else { "" };
+    if active.overrules {
+        overruled::keep(context, earlier_content.clone()).await;
+    }
     write_files(context, Some(&active)).await;
     let config = context.configuration.config();
     context.key_map.on_configuration(&config, context.startup.own_node.id);

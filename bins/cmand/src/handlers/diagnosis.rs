@@ -68,6 +68,7 @@ pub(super) fn alarms(context: &Context, snapshot: &Snapshot) -> Vec<Problem> {
 fn of_machine(context: &Context, snapshot: &Snapshot) -> Vec<Problem> {
     let mut problems = context.health.machine_alarms(snapshot.at);
     problems.extend(context.configuration.alarm());
+    problems.extend(context.configuration.overruled_alarm());
     problems.extend(quorum_device::alarm(&snapshot.status, &context.configuration.config()));
     problems
 }

@@ -1,6 +1,7 @@
 //! Builds the setup of the node.
 
 use crate::{
+    configuration::storage::ConfigStorage,
     context::StartupInfo,
     events::history::History,
     start::{earlier_promises::FormerIncarnations, prepare::Prepared},
@@ -42,6 +43,8 @@ pub(crate) fn setup(
     let keys = prepared.keys.ids();
     let parsed = Parsed { config: config.clone(), ..selection.config.clone() };
     let id = prepared.keys.identify(&parsed);
+    let lineage = ConfigStorage::new(state_dir).lineage(&parsed);
+    let content = lineage.attached_to(&selection.content, config.feature_level);
     Ok(Setup {
         me: own_node.id,
         incarnation: *incarnation,
@@ -58,7 +61,7 @@ pub(crate) fn setup(
         promised_until: former.promised_until(clock::now(), Timing::new(*longest_token).lease),
         vote_state: state.vote_state.clone(),
         abstains: state.abstains,
-        config_content: prepared.keys.seal(&selection.content).map_err(StartError::Random)?.into(),
+        config_content: prepared.keys.seal(&content).map_err(StartError::Random)?.into(),
         config_agreed: selection.agreed,
         inherited_locks: inherited_locks(run_dir),
         sightings: sightings.into_iter().filter(|it| config.node(it.node).is_some()).collect(),

@@ -2,6 +2,7 @@
 
 mod azurite;
 mod minio;
+mod survivor;
 
 use anyhow::{Result, ensure};
 use cman_e2e::{

@@ -35,6 +35,10 @@ impl Machine {
 
 const CONTENT: &[u8] = b"<cluster/>";
 
+fn propose(keys: &ClusterKeys, parsed: &Parsed) -> ConfigFile {
+    keys.seal_proposal(parsed, CONTENT, &Lineage::of(parsed, b""), NodeId::MIN).unwrap()
+}
+
 #[test]
 fn a_key_is_distributed_activated_and_retired() {
     let dir = tempfile::tempdir().unwrap();
@@ -42,7 +46,7 @@ fn a_key_is_distributed_activated_and_retired() {
     let next = KeyFile::next_path(&a.path, CONTENT);
     key_file::write(&next, &KeyFile::new(ClusterKey::from_random([8; 32]))).unwrap();
     let config = config(2, "");
-    let proposal = a.keys.seal_proposal(&config, CONTENT).unwrap();
+    let proposal = propose(&a.keys, &config);
     for node in [&a, &b] {
         assert_eq!(node.store(&config, &proposal.content), Ok(Some(1)));
         assert_eq!(node.keys.ids(), [Some(0), Some(1)], "it seals with the old key");
@@ -73,7 +77,7 @@ fn encryption_starts_only_with_the_same_key_everywhere() {
         assert_eq!(node.keys.ids(), [None]);
     }
     let on = config(2, "");
-    let proposal = a.keys.seal_proposal(&on, CONTENT).unwrap();
+    let proposal = propose(&a.keys, &on);
     let secret = ClusterKey::from_random([7; 32]).to_file_text();
     let secret = secret.trim_end().as_bytes();
     assert!(
@@ -92,7 +96,7 @@ fn encryption_ends_and_nodes_that_were_absent_follow() {
     let dir = tempfile::tempdir().unwrap();
     let [a, absent] = ["a", "absent"].map(|name| Machine::new(dir.path(), name));
     let off = config(2, "encryption=\"off\"");
-    let proposal = a.keys.seal_proposal(&off, CONTENT).unwrap();
+    let proposal = propose(&a.keys, &off);
     assert_eq!(a.store(&off, &proposal.content), Ok(None));
     a.keys.switch(proposal.id).unwrap();
     assert_eq!(a.keys.ids(), [None]);
@@ -107,7 +111,7 @@ fn the_key_moves_to_another_file() {
     let config = |version, path: &Path| config(version, &format!("keyfile=\"{}\"", path.display()));
     let keys = ClusterKeys::read(None, &config(1, &old).config, None, &[]).unwrap();
     let moved = config(2, &new);
-    let proposal = keys.seal_proposal(&moved, CONTENT).unwrap();
+    let proposal = propose(&keys, &moved);
     let (key, _) = keys.open(&proposal.content).unwrap();
     assert_eq!(keys.prepare(&moved.config, proposal.id, key.clone()), Ok(Some(0)));
     keys.switch(proposal.id).unwrap();
@@ -136,14 +140,14 @@ fn a_refused_key_does_not_hinder_the_next_one() {
     let dir = tempfile::tempdir().unwrap();
     let [a, b] = ["a", "b"].map(|name| Machine::new(dir.path(), name));
     let next = KeyFile::next_path(&a.path, CONTENT);
-    for (version, key) in [(2, 8), (3, 9)] {
+    for (version, key, id) in [(2, 8, 1), (3, 9, 2)] {
         key_file::write(&next, &KeyFile::new(ClusterKey::from_random([key; 32]))).unwrap();
         let config = config(version, "");
-        let proposal = a.keys.seal_proposal(&config, CONTENT).unwrap();
-        assert_eq!(a.store(&config, &proposal.content), Ok(Some(1)));
+        let proposal = propose(&a.keys, &config);
+        assert_eq!(a.store(&config, &proposal.content), Ok(Some(id)));
         // The other node cannot store the first key, so none switches.
         if version == 3 {
-            assert_eq!(b.store(&config, &proposal.content), Ok(Some(1)));
+            assert_eq!(b.store(&config, &proposal.content), Ok(Some(id)));
         }
     }
 }
@@ -155,7 +159,7 @@ fn a_key_waits_for_its_own_configuration() {
     let next = KeyFile::next_path(&a.path, b"a rotation that was interrupted");
     key_file::write(&next, &KeyFile::new(ClusterKey::from_random([8; 32]))).unwrap();
     let config = config(2, "");
-    let proposal = a.keys.seal_proposal(&config, CONTENT).unwrap();
+    let proposal = propose(&a.keys, &config);
     assert_eq!(a.store(&config, &proposal.content), Ok(Some(0)));
     assert!(!a.keys.switch(proposal.id).unwrap(), "the key stays");
 }
@@ -165,7 +169,7 @@ fn store_new_key(nodes: &[&Machine], version: u8) -> ConfigId {
     let key = KeyFile::new(ClusterKey::from_random([100 + version; 32]));
     key_file::write(&KeyFile::next_path(&nodes[0].path, CONTENT), &key).unwrap();
     let config = config(version.into(), "");
-    let proposal = nodes[0].keys.seal_proposal(&config, CONTENT).unwrap();
+    let proposal = propose(&nodes[0].keys, &config);
     for node in nodes {
         assert_eq!(node.store(&config, &proposal.content), Ok(Some(version - 1)));
     }
@@ -230,7 +234,7 @@ fn what_a_refused_configuration_needed_is_retired_after_the_next_one() {
     let dir = tempfile::tempdir().unwrap();
     let a = Machine::new(dir.path(), "a");
     let store = |config: Parsed| {
-        a.store(&config, &a.keys.seal_proposal(&config, CONTENT).unwrap().content).unwrap();
+        a.store(&config, &propose(&a.keys, &config).content).unwrap();
     };
     store(config(2, ""));
     store(config(2, "encryption=\"off\""));
@@ -246,7 +250,7 @@ fn a_key_file_that_another_program_puts_back_is_noticed() {
     let earlier = fs::read(&node.path).unwrap();
     let next = KeyFile::next_path(&node.path, CONTENT);
     key_file::write(&next, &KeyFile::new(ClusterKey::from_random([8; 32]))).unwrap();
-    let proposal = node.keys.seal_proposal(&config(2, ""), CONTENT).unwrap();
+    let proposal = propose(&node.keys, &config(2, ""));
     node.store(&config(2, ""), &proposal.content).unwrap();
     assert_eq!(node.keys.file_problem(), None, "during a rotation");
     node.keys.switch(proposal.id).unwrap();

@@ -4,7 +4,11 @@ use super::{key_rotation::accept_key, node_addresses, overridden};
 use crate::{
     blocking::in_thread,
     configuration::{
-        StoredConfig, for_sockets::udp_config, longest_token::LongestToken, parse_content,
+        StoredConfig,
+        for_sockets::udp_config,
+        lineage::{self, Lineage},
+        longest_token::LongestToken,
+        parse_content,
     },
     context::Context,
     engine::{EngineCommand, EngineError},
@@ -46,7 +50,9 @@ async fn try_store(
     is_voter: bool,
 ) -> Result<NodeConfig, String> {
     let ConfigFile { id, content } = file;
-    let (key, content) = context.keys.open(&content).ok_or("it is sealed with another key")?;
+    let (key, opened) = context.keys.open(&content).ok_or("it is sealed with another key")?;
+    let (content, lineage) = lineage::detach(&opened);
+    let content = content.to_vec();
     let path = context.configuration.path().to_owned();
     let parsed = in_thread(move || parse_content(&path, content)).await;
     let (mut parsed, content) = parsed.map_err(|error| error.refusal())?;
@@ -80,7 +86,8 @@ async fn try_store(
         // The node continues with what the cluster agreed on.
         tracing::warn!("version {} of the configuration is taken over, but {reason}", id.version);
     }
-    context.configuration.state().store(StoredConfig { id, parsed, content });
+    let lineage = Lineage::of(&parsed, lineage);
+    context.configuration.state().store(StoredConfig { id, parsed, content, lineage });
     Ok(config)
 }
 

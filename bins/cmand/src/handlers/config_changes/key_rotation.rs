@@ -64,7 +64,10 @@ pub(super) async fn retire_earlier_keys(context: &Context, since: &mut Option<In
     if since.get_or_insert_with(Instant::now).elapsed() < status.timing.earlier_keys_kept() {
         return;
     }
-    let content = context.configuration.state().content().to_vec();
+    let content = {
+        let state = context.configuration.state();
+        state.lineage().attached_to(state.content(), config.feature_level)
+    };
     let Ok(sealed) = context.keys.seal_for_present_key(&content) else { return };
     let retire =
         Command::RetireKeys { version: config.config_version, config_content: sealed.into() };

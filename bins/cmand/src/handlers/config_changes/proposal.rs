@@ -93,7 +93,9 @@ async fn propose(context: &Context, mut parsed: Parsed, content: Vec<u8>) -> Res
     let failed = |why| error_reply(ErrorCode::Failed, why, "");
     parsed.config = overridden(context, parsed.config).map_err(failed)?;
     let _others_wait = context.configuration.own_proposal.wait_for_turn().await;
-    let file = context.keys.seal_proposal(&parsed, &content).map_err(failed)?;
+    let lineage = context.configuration.state().lineage().followed_by(&parsed);
+    let by = context.startup.own_node.id;
+    let file = context.keys.seal_proposal(&parsed, &content, &lineage, by).map_err(failed)?;
     let decision = context.configuration.own_proposal.next_decision(file.id);
     run_command(context, Command::ProposeConfig(file)).await?;
     let Ok(Ok(decision)) = timeout(PROPOSAL_TIMEOUT, decision).await else {

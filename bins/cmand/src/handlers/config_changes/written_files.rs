@@ -40,9 +40,10 @@ pub(super) async fn lower_longest_token(context: &Context, longest_token: &mut L
 async fn store_agreed(context: &Context, earlier: Option<u64>) {
     let storage = context.configuration.storage().clone();
     let content = context.configuration.state().file_content();
+    let lineage = context.configuration.state().lineage().clone();
     let stored = in_thread(move || match earlier {
         None if storage.agreed().as_ref() == Some(&content) => Ok(()),
-        _ => storage.store_agreed(&content, earlier),
+        _ => storage.store_agreed(&content, earlier).and_then(|()| storage.store_lineage(&lineage)),
     });
     let problem = stored.await.err().map(|error| {
         let version = context.configuration.version();
@@ -62,8 +63,16 @@ async fn write_operators_file(context: &Context, earlier: Option<Vec<u8>>) {
     let version = context.configuration.version();
     let content = context.configuration.state().file_content();
     let written = in_thread({
-        let path = path.clone();
-        move || write_unless_newer(&path, version, &content, earlier.as_deref())
+        let (path, storage) = (path.clone(), context.configuration.storage().clone());
+        move || {
+            write_unless_newer(
+                &path,
+                version,
+                &content,
+                earlier.as_deref(),
+                storage.overruled().as_deref(),
+            )
+        }
     });
     let problem = written.await.err().map(|error| {
         format!(
@@ -81,6 +90,7 @@ fn write_unless_newer(
     version: u64,
     content: &[u8],
     earlier: Option<&[u8]>,
+    overruled: Option<&[u8]>,
 ) -> io::Result<()> {
     let Some(found) = regular_file::if_exists(regular_file::read(path, u64::MAX))? else {
         return replace_file::replace(path, None, content);
@@ -96,10 +106,11 @@ fn write_unless_newer(
         return Ok(());
     }
     let found_version = cman_config::parse("", &found).map(|found| found.config.config_version);
-    if found_version.as_ref().is_ok_and(|found| *found > version) {
+    let is_found = |file: Option<&[u8]>| file.is_some_and(|it| mark::is_same_file(it, &found));
+    if found_version.as_ref().is_ok_and(|found| *found > version) && !is_found(overruled) {
         return Ok(());
     }
-    if !earlier.is_some_and(|earlier| mark::is_same_file(earlier, &found)) {
+    if !is_found(earlier) {
         keep_replaced(path, version, &found, content)?;
     }
     replace_file::replace_config(path, Some(&found), content, cman_config::has_secrets(content))
@@ -134,7 +145,7 @@ mod tests {
         fs::set_permissions(&path, fs::Permissions::from_mode(0o644)).unwrap();
         for (attribute, mode) in [("login", 0o644), ("passwd", 0o640), ("login", 0o640)] {
             let content = format!("<cluster><fencedevice {attribute}=\"a\"/></cluster>");
-            write_unless_newer(&path, 2, content.as_bytes(), None).unwrap();
+            write_unless_newer(&path, 2, content.as_bytes(), None, None).unwrap();
             assert_eq!(fs::read_to_string(&path).unwrap(), content);
             assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, mode);
         }
