@@ -43,14 +43,13 @@ impl Deployment<'_> {
         for node in self.awaited_nodes(host) {
             self.confirm(host, node, false);
         }
-        for _ in 0..self.prng.below(4) {
-            let (on, about) = (self.draw_host(), self.draw_host());
-            let on = if self.once_in(2) { host } else { on };
-            if self.once_in(2) {
-                self.rotate_key(on)?
-            } else {
-                self.drain(on, about, true)?
-            };
+        for on in self.hosts() {
+            let about = self.draw_host();
+            match self.prng.below(4) {
+                0 => {}
+                1 => _ = self.drain(on, about, true)?,
+                _ => _ = self.rotate_key(on)?,
+            }
         }
         self.pass_up_to(BREACH_MAX)
     }

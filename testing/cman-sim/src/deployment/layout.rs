@@ -1,9 +1,12 @@
 //! Draws a `cluster.conf` from the table of combinations.
 
-use cman_config::combinations::{Arbiter, FenceKind, SIMULATED};
-use cman_types::Prng;
+use cman_config::{
+    Diagnostics,
+    combinations::{Arbiter, FenceKind, SIMULATED},
+};
+use cman_types::{NodeId, Prng};
 
-use crate::cluster::address;
+use crate::cluster::{Cluster, address};
 
 pub(super) const TOKENS_MS: [u64; 6] = [600, 1000, 1800, 1800, 1800, 4000];
 pub(super) const POLLS_MS: [u64; 4] = [500, 1000, 1000, 3000];
@@ -44,8 +47,14 @@ impl Layout {
         matches!(self.fencing, FenceKind::Guard | FenceKind::PowerThenGuard)
     }
 
+    /// The cluster of a drawn file, and one spare host that may replace a node.
+    pub(crate) fn cluster(self, prng: &mut Prng) -> Result<Cluster, Diagnostics> {
+        let hosts = Some((1..).filter_map(NodeId::new).take(self.nodes + 1).collect());
+        Ok(Cluster { hosts, ..Cluster::of_conf(self.text(prng))? })
+    }
+
     /// A file without services.
-    pub(crate) fn text(self, prng: &mut Prng) -> String {
+    fn text(self, prng: &mut Prng) -> String {
         let nodes: String = (0..self.nodes).map(|host| self.node(host, prng)).collect();
         let (token, poll) = (one_of(prng, &TOKENS_MS), one_of(prng, &POLLS_MS));
         let (fail_delay, join_delay) = (one_of(prng, &[0, 0, 0, 3, 10]), one_of(prng, &[6, 6, 15]));

@@ -49,6 +49,7 @@ const GLANCE: Duration = Duration::from_millis(250);
 pub(crate) struct Deployment<'a> {
     world: &'a mut World,
     keepers: Keepers,
+    /// Its nodes include the spare host once that is in use.
     layout: Layout,
     prng: Prng,
     faults: Faults,
@@ -64,7 +65,7 @@ pub(crate) struct Deployment<'a> {
 pub(crate) fn run(order: &RunOptions) -> Outcome {
     let mut prng = Prng::new(order.seed ^ 0x6465_706c_6f79);
     let layout = Layout::draw(&mut prng, order.nodes);
-    let cluster = Cluster::of_conf(layout.text(&mut prng));
+    let cluster = layout.cluster(&mut prng);
     let RunOptions { log, live, frames, .. } = *order;
     let drift = prng.below(2) == 0;
     // The status is slow to build. A quorum device is polled together with it.
@@ -90,6 +91,7 @@ impl<'a> Deployment<'a> {
         let mut keepers = Keepers::new(world, &[LockKind::Process], prng.next_u64());
         keepers.chance.is_worst_case = false;
         keepers.machines.boots_within = Some(Duration::from_secs(8));
+        keepers.machines.power_off(world, layout.nodes);
         let faults = Faults::new(prng.next_u64(), token(world));
         let (known_off, declared_off) = (BTreeSet::new(), BTreeSet::new());
         Self { world, keepers, layout, prng, faults, known_off, declared_off, names: 0 }

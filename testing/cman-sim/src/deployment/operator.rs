@@ -236,8 +236,8 @@ impl Deployment<'_> {
         self.world.client_request(on, OPERATOR, FenceRequest { node, step });
     }
 
-    /// Declares all nodes off that are no members: by `cman witness take` for a half with a
-    /// witness, and otherwise by `cman quorum expect`.
+    /// Declares all nodes off that are no members: by `cman witness take` for a half that lacks only
+    /// the witness, and otherwise by `cman quorum expect`.
     pub(super) fn declare(&mut self, on: usize) {
         let Some(status) = observe(self.world, on) else { return };
         let cluster = self.world.hosts[on].in_force();
@@ -246,7 +246,7 @@ impl Deployment<'_> {
         self.declared_off.extend(absent.filter_map(|it| self.world.host_of(it.node)));
         self.known_off.clear();
         match &mut self.world.witness {
-            Some(witness) if votes * 2 == status.expected_votes => {
+            Some(witness) if votes * 2 == status.expected_votes && !status.quorate => {
                 witness.take(on);
                 self.world.log(on, || "runs `cman witness take`".to_owned());
             }

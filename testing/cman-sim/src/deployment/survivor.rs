@@ -6,7 +6,10 @@ use cman_edit::{EditError, EditableFile, Edited, NewService};
 use core::time::Duration;
 use std::rc::Rc;
 
-use super::{Deployment, EVENTS_MAX, layout::one_of};
+use super::{
+    Deployment, EVENTS_MAX,
+    layout::{node_name, one_of},
+};
 use crate::{
     scenarios::helpers::token,
     violation::{Check, Violation},
@@ -160,19 +163,20 @@ impl<'a> Deployment<'a> {
         self.pass(span)
     }
 
-    /// Fresh machines get the ids of the dead ones, and an invitation. Then a survivor dies.
+    /// Fresh machines take the places of the dead ones. Then a survivor dies.
     fn replace_and_fail_over(&mut self) -> Check {
         let survivor = self.draw_host();
         let mut dead = self.keepers.machines.dead.clone();
         dead.retain(|host| self.is_wanted(*host));
-        for &host in &dead {
+        for (number, &host) in (1..).zip(&dead) {
             self.confirm_off(survivor);
             self.pass(ATTEMPT_PAUSE)?;
+            let new = if number == dead.len() { self.give_place(survivor, host)? } else { host };
             let file = Rc::clone(self.world.hosts[survivor].in_force());
-            self.install_anew(host, &file);
-            self.world.copy_marked_config(host, &file);
-            self.world.hosts[host].keys = vec![self.world.hosts[survivor].keys[0]];
-            self.revive(host);
+            self.install_anew(new, &file);
+            self.world.copy_marked_config(new, &file);
+            self.world.hosts[new].keys = vec![self.world.hosts[survivor].keys[0]];
+            self.revive(new);
             self.recover()?;
         }
         if !dead.is_empty() {
@@ -180,5 +184,34 @@ impl<'a> Deployment<'a> {
             self.bury(survivor);
         }
         Ok(())
+    }
+
+    /// Gives the place of a dead node to the spare host, which has another id. Returns the host to
+    /// invite: that of the dead node if there is no spare, or if a quorum device forbids the change.
+    fn give_place(&mut self, on: usize, dead: usize) -> Result<usize, Violation> {
+        let spare = self.layout.nodes;
+        let replace = |file: &EditableFile| {
+            cman_edit::replace_node(file, &node_name(dead), &node_name(spare))
+        };
+        let id = self.world.hosts.get(spare).map(|host| host.node);
+        let has_id = self.changed(on, replace).and_then(|next| next.position(id?)).is_some();
+        if !has_id || self.layout.arbiter == Arbiter::Device {
+            return Ok(dead);
+        }
+        self.insist(on, "node replace", |it| {
+            let is_done = it.edit(on, "node replace", replace)?;
+            if !is_done {
+                it.declare(on);
+            }
+            Ok(is_done)
+        })?;
+        self.pass(ATTEMPT_PAUSE)?;
+        self.layout.nodes += 1;
+        self.bury(spare);
+        if self.once_in(3) {
+            self.reboot_survivor(on)?;
+            self.recover()?;
+        }
+        Ok(spare)
     }
 }

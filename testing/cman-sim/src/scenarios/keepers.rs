@@ -13,7 +13,6 @@ use super::{
     locks::{PATIENCE, first_holder},
 };
 use crate::{
-    cluster::Cluster,
     deployment::{Deployment, layout::Layout},
     locks::{Keepers, cluster},
     violation::Check,
@@ -31,7 +30,7 @@ pub(super) fn all() -> Vec<Scenario> {
         Scenario::new(name, text, cluster(3), move |world, _| play(world))
     };
     let layout = Layout { nodes: 3, arbiter: Arbiter::Majority, fencing: FenceKind::Unfenced };
-    let hand_made = Cluster::of_conf(layout.text(&mut Prng::new(1))).map(|cluster| {
+    let hand_made = layout.cluster(&mut Prng::new(1)).map(|cluster| {
         let text = "KP-11: a reinstalled node adopts a lower version than its own";
         Scenario::new("keeper-hand-made-file", text, cluster, move |world, prng| {
             let mut deployment = Deployment::new(world, layout, Prng::new(prng.next_u64()));

@@ -36,7 +36,7 @@ pub(super) fn all() -> Vec<Scenario> {
         ("half-follows", "CF-13: two of four nodes have missed a switch", half(4), follows),
         ("removes", "R-157: it removes its partner only after a declaration", half(2), removes),
         ("declared", "CF-13: its changes prolong no declaration", Cluster::plain(3), declared),
-        ("rivals", "R-193: both sides of a false declaration switch", Cluster::plain(3), rivals),
+        ("rivals", "R-198: both sides of a false declaration rotate", Cluster::plain(3), rivals),
     ];
     let cases = cases.map(|(name, text, cluster, play)| {
         let has_witness = cluster.device_votes > 0;
@@ -61,7 +61,7 @@ pub(super) fn all() -> Vec<Scenario> {
 
 fn week((name, arbiter, fencing): (&str, Arbiter, FenceKind)) -> Option<Scenario> {
     let layout = Layout { nodes: 2, arbiter, fencing };
-    let cluster = Cluster::of_conf(layout.text(&mut Prng::new(1))).ok()?;
+    let cluster = layout.cluster(&mut Prng::new(1)).ok()?;
     let text = "CF-13: a drained survivor makes each kind of change, and replaces its partner";
     Some(Scenario::new(format!("survivor-by-{name}"), text, cluster, move |world, prng| {
         let mut deployment = Deployment::new(world, layout, Prng::new(prng.next_u64()));
@@ -157,8 +157,11 @@ fn rivals(world: &mut World) -> Check {
     world.votes.administrator_overrode = true;
     let paths = split(world, &[0]);
     declare_alone(world, 0)?;
-    switch(world, 1, &with_version(world, 2))?;
-    switch(world, 0, &with_version(world, 3))?;
+    for (host, key) in [(1, 2), (0, 3)] {
+        let file = world.config_file(&with_version(world, key.into()), Some(key));
+        let _judged_below = world.command(host, Command::ProposeConfig(file));
+        until(world, LONG, "it rotates", |it| it.hosts[host].keys[0] == Some(key))?;
+    }
     world.mend(&paths);
     all_act_by(world, 3)
 }

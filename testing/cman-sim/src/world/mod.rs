@@ -251,7 +251,8 @@ impl World {
     pub fn new(cluster: Cluster, options: Options) -> Self {
         let mut prng = Prng::new(options.seed);
         let cluster = Rc::new(cluster);
-        let nodes: Vec<NodeId> = cluster.votes.iter().map(|(node, _)| *node).collect();
+        let configured = || cluster.votes.iter().map(|(node, _)| *node).collect();
+        let nodes = cluster.hosts.clone().unwrap_or_else(configured);
         let hosts = nodes.into_iter().enumerate().map(|(index, node)| {
             let clock = draw_clock(&mut prng, options.drift);
             Host::new(node, Rc::clone(&cluster), address(index), clock)
