@@ -86,3 +86,38 @@ fn safeguards(Parsed { config, fencing, .. }: &Parsed) -> Safeguards {
         takeover: digest(&(services, nodes, &config.guard)),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PAIR: &str = r#"<cluster name="a" config_version="1" feature_level="3">
+<totem token="1800"/><witness url="s3://b/a" id="w" credentials="old"/>
+<clusternodes><clusternode name="n1" nodeid="1"/><clusternode name="n2" nodeid="2"/></clusternodes>
+<services><service name="web" unit="a.service" fencing="off"/></services></cluster>"#;
+
+    fn config(text: &str) -> ClusterConfig {
+        let parsed = cman_config::parse("cluster.conf", text.as_bytes()).unwrap();
+        cluster_config(&parsed, ConfigId { version: 1, hash: 0 }, None)
+    }
+
+    /// CF-13: without a quorum device, and with one.
+    #[test]
+    fn absent_nodes_need_not_know_of_a_change_that_keeps_their_safeguards() {
+        for (old, new, expected) in [
+            ("\"old\"", "\"new\"", [true, true]),
+            ("\"n2\"", "\"m2\" drained=\"1\"", [true, true]),
+            ("1800", "900", [true, false]),
+            ("a.service", "b.service", [true, false]),
+            ("\"off\"", "\"off\" stop_time=\"9\"", [true, false]),
+            ("\"n2\"", "\"n2\" votes_only=\"1\"", [true, false]),
+            ("\"n2\"", "\"n2\" votes=\"2\"", [false, false]),
+            ("nodeid=\"2\"", "nodeid=\"3\"", [false, false]),
+            ("\"w\"", "\"w\" trial=\"1\"", [false, false]),
+        ] {
+            let next = config(&PAIR.replace(old, new));
+            let found = [false, true].map(|device| config(PAIR).may_coexist_with(&next, device));
+            assert_eq!(found, expected, "{new}");
+        }
+    }
+}

@@ -11,7 +11,7 @@ use super::{
     layout::{node_name, one_of},
 };
 use crate::{
-    scenarios::helpers::token,
+    scenarios::helpers::{kept_quorum, split},
     violation::{Check, Violation},
     witness::{self, Way, set_way},
 };
@@ -20,6 +20,8 @@ use crate::{
 const ATTEMPTS_MAX: usize = 60;
 const ATTEMPT_PAUSE: Duration = Duration::from_secs(1);
 const STORE_OUTAGE_MAX: Duration = Duration::from_secs(60);
+/// After so many periods a node that is alone has the sole vote.
+const SOLE_VOTE_POLLS: u32 = 12;
 const PAUSE_SECONDS_MAX: u64 = 5;
 
 impl<'a> Deployment<'a> {
@@ -136,19 +138,22 @@ impl<'a> Deployment<'a> {
             .try_for_each(|_| self.insist(on, "key rotate", |it| it.rotate_key(on)))
     }
 
-    /// The store of the witness is away, and its program may restart meanwhile.
+    /// The store of the witness is away, and its program may restart meanwhile. A sole survivor
+    /// needs neither (W-11).
     fn lose_store(&mut self, host: usize) -> Check {
         if self.layout.arbiter != Arbiter::Witness {
             return Ok(());
         }
-        self.pass(token(self.world) * 2)?;
+        self.pass(self.world.hosts[host].in_force().device_poll * SOLE_VOTE_POLLS)?;
+        self.world.lost_quorum.clear();
         set_way(self.world, host, Way { is_away: true, ..Way::default() });
         self.pass_up_to(STORE_OUTAGE_MAX / 2)?;
         if self.once_in(2) {
             witness::restart(self.world, host);
         }
         self.rotate_key(host)?;
-        self.pass_up_to(STORE_OUTAGE_MAX / 2)
+        self.pass_up_to(STORE_OUTAGE_MAX / 2)?;
+        if self.hosts() == [host] { kept_quorum(self.world, &[host]) } else { Ok(()) }
     }
 
     fn pause_shortly(&mut self, host: usize) -> Check {
@@ -178,12 +183,29 @@ impl<'a> Deployment<'a> {
             self.world.hosts[new].keys = vec![self.world.hosts[survivor].keys[0]];
             self.revive(new);
             self.recover()?;
+            if new != host {
+                self.boot_replaced(host)?;
+            }
         }
         if !dead.is_empty() {
             self.pass_up_to(Duration::from_secs(15))?;
             self.bury(survivor);
         }
         Ok(())
+    }
+
+    /// The former partner of a pair is repaired, and runs for a while without contact. As the
+    /// preferred node it would have quorum, against the declaration.
+    fn boot_replaced(&mut self, host: usize) -> Check {
+        let old = self.world.hosts[host].in_force();
+        if old.votes.iter().map(|it| it.1).ne([1, 1]) || old.vote_options != Default::default() {
+            return Ok(());
+        }
+        split(self.world, &[host]);
+        self.revive(host);
+        self.pass_up_to(Duration::from_secs(20))?;
+        self.bury(host);
+        self.recover()
     }
 
     /// Gives the place of a dead node to the spare host, which has another id. Returns the host to

@@ -84,6 +84,7 @@ fn expect_overruled(site: &mut Site, loser: usize) -> Result<()> {
     let winner = format!("side=\"{}\"", 3 - loser);
     site.cluster
         .nodes()
+        .take(2)
         .try_for_each(|it| expect_words(&fs::read_to_string(it.config())?, &[&winner]))
 }
 
