@@ -15,6 +15,7 @@ Summary: Cluster manager: membership, quorum and services
 License: MIT OR Apache-2.0
 Group: System Environment/Daemons
 Packager: %{cman_maintainer}
+Recommends: ca-certificates
 Requires(post): coreutils, systemd
 Requires(preun): findutils, grep, systemd
 
