@@ -23,7 +23,7 @@ const PROGRAM: &str = "cman-witness";
 /// A connection to one daemon. Only a sole vote outlasts it.
 pub(crate) struct Daemon {
     pub(crate) requests: RequestConnection,
-    run_dir: PathBuf,
+    pub(crate) run_dir: PathBuf,
     pub(crate) node: NodeId,
 }
 

@@ -1,9 +1,11 @@
 //! What is wrong, in words for the operator.
 
-use crate::{log, store::StoreError};
+use crate::{log, probe::Probes};
 use cman_config::WitnessConfig;
 use cman_types::{Instant, NodeId, NodeSet};
-use cman_witness_log::{ProblemKind, Record, Report, Standing, Voter, trial::leaves_no_gap};
+use cman_witness_log::{
+    Problem, ProblemKind, Record, Report, Standing, Voter, trial::leaves_no_gap,
+};
 use std::{
     collections::{BTreeMap, VecDeque},
     time::Duration,
@@ -23,9 +25,10 @@ pub(crate) struct Health {
     poll: Duration,
     delays: VecDeque<Duration>,
     /// The last error, and how many requests have succeeded since. It is forgotten after some.
-    error: Option<(StoreError, usize)>,
-    /// Why the store takes no records, and how many probes in a row have shown that.
-    unfit: Option<(String, u32)>,
+    error: Option<(Problem, usize)>,
+    pub(crate) probes: Probes,
+    /// Whether this node uses other keys than those of the configuration.
+    pub(crate) has_local_keys: bool,
     /// When this node last had the vote, or began to ask for it.
     voted_at: Instant,
     reported: Report,
@@ -39,7 +42,8 @@ impl Health {
             poll: witness.poll,
             delays: VecDeque::new(),
             error: None,
-            unfit: None,
+            probes: Probes::default(),
+            has_local_keys: false,
             voted_at: now,
             reported: Report { id: witness.id.clone(), ..Report::default() },
             reported_at: None,
@@ -47,7 +51,7 @@ impl Health {
     }
 
     /// A request took this long, or has failed.
-    pub(crate) fn on_answer(&mut self, answer: Result<Duration, &StoreError>) {
+    pub(crate) fn on_answer(&mut self, answer: Result<Duration, &Problem>) {
         match answer {
             Ok(took) => {
                 self.delays.push_front(took);
@@ -61,21 +65,10 @@ impl Health {
         }
     }
 
-    /// The result of an attempt to create an object that exists.
-    pub(crate) fn on_probe(&mut self, created: Result<bool, StoreError>) {
-        let why = match created {
-            Ok(false) => return self.unfit = None,
-            Ok(true) => "has created an object that exists, so two nodes could both win; run \
-                         `cman witness remove`"
-                .to_owned(),
-            Err(error) => format!("takes no records, so no node could take over: {error}"),
-        };
-        self.unfit = Some((why, self.unfit.as_ref().map_or(1, |(_, count)| count + 1)));
-    }
-
-    /// Whether the last probe went well.
-    pub(crate) const fn takes_records(&self) -> bool {
-        self.unfit.is_none()
+    /// The witness has other keys or times, so earlier errors say nothing.
+    pub(crate) fn on_new_settings(&mut self, now: Instant, witness: &WitnessConfig) {
+        (self.poll, self.error, self.probes) = (witness.poll, None, Probes::default());
+        self.voted_at = now;
     }
 
     fn delay(&self) -> Option<Duration> {
@@ -83,35 +76,64 @@ impl Health {
     }
 
     /// What is wrong, and what to do.
-    pub(crate) fn explain(&self, standing: &Standing, names: &Names) -> Option<String> {
+    pub(crate) fn explain(
+        &self,
+        now: Instant,
+        standing: &Standing,
+        names: &Names,
+    ) -> Option<Problem> {
         let url = &self.url;
-        let error = self.error.as_ref().map(|(error, _)| format!(": {error}")).unwrap_or_default();
         Some(match standing {
-            Standing::Unconfirmed => format!("{url} does not answer in time{error}"),
-            Standing::Writes => format!("{url} takes no record{error}"),
-            Standing::Lost(number) => format!(
+            Standing::Unconfirmed => {
+                self.failure(ProblemKind::Unreachable, "does not answer in time")
+            }
+            Standing::Writes => self.failure(ProblemKind::NoWrites, "takes no record"),
+            Standing::Lost(number) => ProblemKind::Lost.with(format!(
                 "{url} has lost {}; if it does not return, run `cman witness remove` and `cman \
                  witness add` while all nodes run",
                 Record::name(*number)
-            ),
-            Standing::Closed => format!("{url} was removed as the witness"),
-            Standing::TooFew => "these members are no majority, even with its vote".to_owned(),
-            Standing::Behind(members) => format!(
+            )),
+            Standing::Closed => ProblemKind::Closed.with(format!(
+                "{url} was removed as the witness, so this configuration is outdated; let this \
+                 node join the others, or run `cman witness remove` while all nodes run"
+            )),
+            Standing::TooFew => {
+                ProblemKind::TooFew.with("these members are no majority, even with its vote")
+            }
+            Standing::Behind(members) => ProblemKind::Behind.with(format!(
                 "the cluster went on with {}, so this node may have missed changes, and waits. If \
-                 the absent nodes are certainly off, `cman witness take` declares that",
+                 the absent nodes are certainly off, `cman node confirm-off` declares that",
                 listed(members, names)
-            ),
+            )),
             Standing::Waits => return None,
-            // One failed probe may be a lost answer, or follow a deletion.
-            Standing::Votes => match (&self.unfit, self.delay()) {
-                (Some((why, 3..)), _) => format!("{url} {why}"),
-                (_, Some(delay)) if !leaves_no_gap(self.poll, delay) => format!(
-                    "{url} is slow, so a takeover may interrupt quorum; repeat `cman witness add` \
-                     to choose longer times"
-                ),
-                _ => return None,
-            },
+            Standing::Votes => self.risk(now).map(|it| it.kind.with(format!("{url} {it}")))?,
         })
+    }
+
+    /// Requests have no success. The last error may show a more exact reason than `what`.
+    fn failure(&self, kind: ProblemKind, what: &str) -> Problem {
+        let url = &self.url;
+        let Some((error, _)) = &self.error else { return kind.with(format!("{url} {what}")) };
+        let what = match error.kind {
+            ProblemKind::Denied => "refuses the keys",
+            ProblemKind::Untrusted => "is not trusted",
+            ProblemKind::Unusable => "has wrong settings",
+            _ => return kind.with(format!("{url} {what}: {error}")),
+        };
+        error.kind.with(format!("{url} {what}: {error}; see `cman help witness keys`"))
+    }
+
+    /// What threatens the next takeover. The text lacks its subject, which is the store.
+    fn risk(&self, now: Instant) -> Option<Problem> {
+        let is_slow = self.delay().is_some_and(|delay| !leaves_no_gap(self.poll, delay));
+        let slow = "is slow, so a takeover may interrupt quorum; repeat `cman witness add` to \
+                    choose longer times";
+        let local = "has new keys that are not in the configuration yet; run `cman witness keys` \
+                     on that node";
+        self.probes
+            .problem(now, self.poll)
+            .or_else(|| self.has_local_keys.then(|| ProblemKind::LocalKeys.with(local)))
+            .or_else(|| is_slow.then(|| ProblemKind::Slow.with(slow)))
     }
 
     /// The report for all nodes, if they should get a new one. Changes also go to the log.
@@ -129,16 +151,15 @@ impl Health {
         let lasts = now >= self.voted_at + self.poll;
         let is_settled = lasts || matches!(standing, Standing::Votes | Standing::Lost(_));
         let before = &self.reported;
-        let problem = if is_settled {
-            self.explain(&standing, names).map(|it| ProblemKind::Other.with(it))
-        } else {
-            before.problem.clone()
-        };
+        let problem =
+            if is_settled { self.explain(now, &standing, names) } else { before.problem.clone() };
         // The search for the end of the log passes through old records.
         let record = voter.last().filter(|_| standing != Standing::Unconfirmed);
         let record =
             record.map(|(number, it)| (number, it.members.clone())).or(before.record.clone());
-        let is_same = (&problem, &record) == (&before.problem, &before.record);
+        let is_sole = voter.is_sole();
+        let is_same =
+            (&problem, &record, is_sole) == (&before.problem, &before.record, before.is_sole);
         if is_same && self.reported_at.is_some_and(|at| now < at + DELAY_INTERVAL) {
             return None;
         }
@@ -148,7 +169,10 @@ impl Health {
         if problem != before.problem {
             log(problem.as_ref().map_or("the problem has ended", |it| &it.text));
         }
-        self.reported = Report { problem, record, delay: self.delay(), ..before.clone() };
+        if is_sole && !before.is_sole {
+            log("no other node can get the vote, so this one keeps it without the store");
+        }
+        self.reported = Report { problem, is_sole, record, delay: self.delay(), ..before.clone() };
         self.reported_at = Some(now);
         Some(self.reported.clone())
     }

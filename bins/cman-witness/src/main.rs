@@ -7,33 +7,31 @@
 //! | [`main_loop`] | follows the configuration of each daemon that runs |
 //! | [`session`] | connects `cman_witness_log::Voter` with the store and the daemon |
 //! | [`health`] | what is wrong, in words for the operator |
+//! | [`probe`] | writes as a takeover would, once a minute |
+//! | [`prepare`] | makes the settings of a witness from options and files |
+//! | [`close`] | ends the log of a witness that was removed |
 //! | [`trial`] | races for objects, before the witness gets a vote |
 //! | [`daemon`] | the requests to the daemon |
 //! | [`store`] | directories and buckets |
 //! | [`credentials`] | the keys of a bucket |
 #![forbid(unsafe_code)]
 
+mod close;
 mod credentials;
 mod daemon;
 mod health;
 mod main_loop;
+mod prepare;
+mod probe;
 mod session;
 mod store;
 mod trial;
 
-use clap::{Args, Parser, Subcommand};
-use cman_cli::{background_log, message, print};
+use clap::{Parser, Subcommand};
+use cman_cli::{background_log, message};
 use cman_client::ipc::paths;
-use cman_config::{Location, WitnessConfig};
-use cman_witness_log::trial::poll_for;
-use daemon::Daemon;
-use serde_json::json;
-use std::{
-    error::Error,
-    path::{Path, PathBuf},
-    process::ExitCode,
-    time::Duration,
-};
+use prepare::Prepare;
+use std::{error::Error, path::PathBuf, process::ExitCode};
 
 /// Gives this node the deciding vote while a log on shared storage names its members.
 #[derive(Parser, Debug)]
@@ -57,18 +55,9 @@ enum Job {
     /// Write a record for the members of this node
     #[command(hide = true)]
     Take,
-}
-
-#[derive(Args, Debug)]
-struct Prepare {
-    url: String,
-    #[arg(long)]
-    endpoint: Option<String>,
-    #[arg(long)]
-    credentials: Option<PathBuf>,
-    /// Continue the log of this witness
-    #[arg(long)]
-    id: Option<String>,
+    /// Close the log of the witness in the configuration on standard input
+    #[command(hide = true)]
+    Close,
 }
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
@@ -77,33 +66,12 @@ fn main() -> ExitCode {
     let cli = Cli::parse();
     let result = match cli.job {
         None => main_loop::run(&cli.run_dir),
-        Some(Job::Prepare(args)) => prepare(&cli.run_dir, args),
+        Some(Job::Prepare(args)) => prepare::run(&cli.run_dir, &args),
+        Some(Job::Close) => close::run(),
         Some(Job::Take) => session::take(&cli.run_dir),
     };
     let result = result.inspect_err(|error| message(&error.to_string()));
     if result.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
-}
-
-fn prepare(run_dir: &Path, args: Prepare) -> Result<()> {
-    let location = Location::parse(&args.url)?;
-    let credentials = args.credentials.map(|file| credentials::from_file(location.kind, &file));
-    let is_new = args.id.is_none();
-    let witness = WitnessConfig {
-        location,
-        endpoint: args.endpoint,
-        id: args.id.map_or_else(store::random_name, Ok)?,
-        credentials: credentials.transpose()?,
-        poll: poll_for(Duration::ZERO),
-        trial: None,
-    };
-    let daemon = Daemon::connect(run_dir)?;
-    let nodes = daemon.configuration()?.nodes.iter().map(|node| node.id).collect();
-    let delay = trial::alone(&witness, is_new.then_some(nodes))?;
-    let credentials = witness.credentials.map(|it| it.0);
-    let delay_us = u64::try_from(delay.as_micros())?;
-    Ok(print(
-        json!({ "id": witness.id, "credentials": credentials, "delay_us": delay_us }).to_string(),
-    )?)
 }
 
 /// Never waits: a log that is stuck must not cost the vote.

@@ -85,21 +85,16 @@ fn serve(run_dir: &Path) -> Result<()> {
     in_force.wait_for_change(&daemon)?;
     let Some(witness) = in_force.witness.clone() else { return Ok(()) };
     daemon.requests.register_witness()?;
-    let problem = match &witness.trial {
-        Some(nodes) if !nodes.contains(daemon.node) => None,
-        Some(nodes) => {
-            let error = trial::together(&daemon, &witness, nodes).err();
-            error.filter(|it| !it.is::<Abandoned>()).map(|it| it.to_string())
-        }
-        None => match Session::new(&daemon, &witness) {
-            Ok(session) => return session.run(&mut in_force),
-            Err(problem) => Some(problem.to_string()),
-        },
+    let Some(nodes) = &witness.trial else {
+        // W-11: only a sole vote is there before this program has reported one.
+        let is_sole = daemon.requests.device_of(daemon.node)?.has_vote;
+        return Session::new(&daemon, witness, is_sole).run(&mut in_force);
     };
-    if let Some(text) = &problem {
-        log(text);
-        let problem = Some(ProblemKind::Unusable.with(text));
-        daemon.report(&Report { id: witness.id, problem, ..Report::default() })?;
+    let tried = nodes.contains(daemon.node).then(|| trial::together(&daemon, &witness, nodes));
+    if let Some(error) = tried.and_then(Result::err).filter(|it| !it.is::<Abandoned>()) {
+        let problem = ProblemKind::Unusable.with(error.to_string());
+        log(&problem.text);
+        daemon.report(&Report { id: witness.id, problem: Some(problem), ..Report::default() })?;
     }
     in_force.wait_for_change(&daemon)
 }

@@ -3,15 +3,17 @@
 
 use crate::{
     Result,
+    credentials::local,
     daemon::Daemon,
     health::Health,
     main_loop::InForce,
-    store::{self, Store, StoreError},
+    probe::{self, Outcome},
+    store::{self, Store},
 };
 use cman_config::WitnessConfig;
 use cman_io::clock;
 use cman_types::{Instant, witness::Question};
-use cman_witness_log::{Answer, Output, Record, Request, RequestId, Standing, Voter};
+use cman_witness_log::{Answer, Output, Problem, Record, Request, RequestId, Standing, Voter};
 use std::{
     path::Path,
     sync::{
@@ -27,10 +29,6 @@ use std::{
 const REQUESTS_MAX: usize = 32;
 /// The pause while the daemon has no question.
 const QUESTION_PAUSE: Duration = Duration::from_millis(50);
-/// Records are rare, so a store that takes none would go unnoticed until one is needed.
-const PROBE_INTERVAL: Duration = Duration::from_secs(60);
-/// The object that each probe tries to create again.
-pub(crate) const PROBE: &str = "probe";
 /// `take` gives up after so many periods.
 const TAKE_POLLS_MAX: u32 = 15;
 
@@ -42,37 +40,37 @@ enum Input {
     Wake,
     Answer {
         request: RequestId,
-        answer: std::result::Result<Answer, StoreError>,
+        answer: std::result::Result<Answer, Problem>,
         took: Duration,
     },
-    /// Whether the store has created the probe again.
-    Probed(std::result::Result<bool, StoreError>),
+    /// A probe has ended, which used the settings with this number.
+    Probed(u64, Outcome),
 }
 
-/// One witness with one set of settings, on one daemon.
+/// One log, on one daemon. New keys or times do not interrupt the vote.
 pub(crate) struct Session<'a> {
     daemon: &'a Daemon,
-    witness: &'a WitnessConfig,
-    store: Arc<dyn Store>,
+    /// The settings in use, and how often they have changed.
+    witness: WitnessConfig,
+    changes: u64,
+    store: std::result::Result<Arc<dyn Store>, Problem>,
     voter: Voter,
     health: Health,
     inputs: (Sender<Input>, Receiver<Input>),
 }
 
 impl<'a> Session<'a> {
-    pub(crate) fn new(daemon: &'a Daemon, witness: &'a WitnessConfig) -> Result<Self> {
-        let store = store::open(witness, witness.poll * 3)?;
-        let is_sole = daemon.requests.device_of(daemon.node)?.has_vote;
+    pub(crate) fn new(daemon: &'a Daemon, witness: WitnessConfig, is_sole: bool) -> Self {
+        let store = store::open(&witness, witness.poll * 3);
         let voter = Voter::new(daemon.node, witness.id.clone(), is_sole);
-        let health = Health::new(clock::now(), witness);
-        Ok(Self { daemon, witness, store, voter, health, inputs: channel() })
+        let health = Health::new(clock::now(), &witness);
+        Self { daemon, witness, changes: 0, store, voter, health, inputs: channel() }
     }
 
     /// Votes until the configuration has another witness.
     pub(crate) fn run(mut self, in_force: &mut InForce) -> Result<()> {
         let wake = self.inputs.0.clone();
         self.daemon.watch(move || drop(wake.send(Input::Wake)))?;
-        let mut probed_at = None::<Instant>;
         loop {
             // W-07: the time comes before the question.
             let now = clock::now();
@@ -80,17 +78,11 @@ impl<'a> Session<'a> {
                 self.receive(now + QUESTION_PAUSE);
                 continue;
             };
-            if in_force.witness.as_ref() != Some(self.witness) {
+            if !self.follow(in_force) {
                 return Ok(());
             }
-            in_force.level.into_iter().for_each(|level| self.voter.set_level(level));
             self.advance(now, &question, true)?;
-            let interval = if self.health.takes_records() { PROBE_INTERVAL } else { question.poll };
-            let is_due = probed_at.is_none_or(|at| now >= at + interval);
-            if is_due && self.voter.standing(now) == Standing::Votes {
-                probed_at = Some(now);
-                self.spawn(|store| Input::Probed(store.create(PROBE, b"")));
-            }
+            self.probe(now);
             if let Some(report) = self.health.new_report(now, &self.voter, &in_force.names) {
                 self.daemon.report(&report)?;
             }
@@ -98,11 +90,43 @@ impl<'a> Session<'a> {
         }
     }
 
+    /// Takes over the settings in force. Returns whether they are still those of this log.
+    fn follow(&mut self, in_force: &InForce) -> bool {
+        let (Some(configured), Some(level)) = (&in_force.witness, in_force.level) else {
+            return false;
+        };
+        let WitnessConfig { id, location, endpoint, trial, .. } = configured;
+        let own = &self.witness;
+        if trial.is_some() || (id, location, endpoint) != (&own.id, &own.location, &own.endpoint) {
+            return false;
+        }
+        self.voter.set_level(level);
+        let witness = local::apply(&self.daemon.run_dir, configured);
+        self.health.has_local_keys = witness != *configured;
+        if witness != self.witness {
+            self.store = store::open(&witness, witness.poll * 3);
+            self.health.on_new_settings(clock::now(), &witness);
+            (self.witness, self.changes) = (witness, self.changes + 1);
+        }
+        true
+    }
+
+    fn probe(&mut self, now: Instant) {
+        let (poll, changes) = (self.witness.poll, self.changes);
+        let is_due =
+            self.health.probes.is_due(now, poll) && self.voter.standing(now) == Standing::Votes;
+        if is_due && self.spawn(move |store| Input::Probed(changes, probe::run(store, poll))) {
+            self.health.probes.on_start(now);
+        }
+    }
+
     fn advance(&mut self, now: Instant, question: &Question, votes: bool) -> Result<()> {
         self.voter.advance(now, question);
         while let Some(output) = self.voter.poll_output() {
             match output {
-                Output::Request(id, request) => self.spawn(move |store| ask(store, id, &request)),
+                Output::Request(id, request) => {
+                    _ = self.spawn(move |store| ask(store, id, &request))
+                }
                 Output::Vote { .. } | Output::Share | Output::Withdraw if !votes => {}
                 Output::Vote { ring, confirmed_at, is_sole } => {
                     self.daemon.requests.cast_witness_vote(ring, confirmed_at, is_sole)?
@@ -114,17 +138,21 @@ impl<'a> Session<'a> {
         Ok(())
     }
 
-    /// A request that cannot be sent is like one without an answer.
-    fn spawn(&self, request: impl FnOnce(&dyn Store) -> Input + Send + 'static) {
-        let (store, inputs) = (Arc::clone(&self.store), self.inputs.0.clone());
+    /// Returns whether the request was sent. Otherwise it is like one without an answer.
+    fn spawn(&mut self, request: impl FnOnce(&dyn Store) -> Input + Send + 'static) -> bool {
+        let store = self.store.as_ref().inspect_err(|error| self.health.on_answer(Err(error)));
+        let Ok(store) = store else { return false };
+        let (store, inputs) = (Arc::clone(store), self.inputs.0.clone());
         let run = move || {
             let _ended = inputs.send(request(&*store));
             WAITING.fetch_sub(1, Ordering::Relaxed);
         };
         let has_room = WAITING.fetch_add(1, Ordering::Relaxed) < REQUESTS_MAX;
-        if !has_room || thread::Builder::new().spawn(run).is_err() {
+        let is_sent = has_room && thread::Builder::new().spawn(run).is_ok();
+        if !is_sent {
             WAITING.fetch_sub(1, Ordering::Relaxed);
         }
+        is_sent
     }
 
     /// Handles the next input, if one comes until then.
@@ -134,8 +162,10 @@ impl<'a> Session<'a> {
                 self.health.on_answer(answer.as_ref().map(|_| took));
                 self.voter.on_answer(clock::now(), request, answer.unwrap_or(Answer::Failed));
             }
-            Ok(Input::Probed(created)) => self.health.on_probe(created),
-            Ok(Input::Wake) | Err(_) => {}
+            Ok(Input::Probed(changes, outcome)) if changes == self.changes => {
+                self.health.probes.on_outcome(clock::now(), outcome);
+            }
+            Ok(Input::Wake | Input::Probed(..)) | Err(_) => {}
         }
     }
 }
@@ -158,7 +188,8 @@ pub(crate) fn take(run_dir: &Path) -> Result<()> {
     let (daemon, mut in_force) = (Daemon::connect(run_dir)?, InForce::default());
     let question = in_force.ask(&daemon)?.ok_or("this node has no view yet; try again")?;
     let witness = in_force.witness.clone().ok_or("the cluster has no witness")?;
-    let mut session = Session::new(&daemon, &witness)?;
+    let mut session = Session::new(&daemon, witness.clone(), false);
+    session.follow(&in_force);
     session.voter.take();
     let end = clock::now() + witness.poll * TAKE_POLLS_MAX;
     loop {
@@ -175,8 +206,8 @@ pub(crate) fn take(run_dir: &Path) -> Result<()> {
             Standing::Votes | Standing::Waits => return Ok(()),
             Standing::Unconfirmed | Standing::Writes if now < end => {}
             standing => {
-                let problem = session.health.explain(&standing, &in_force.names);
-                return Err(problem.unwrap_or_default().into());
+                let problem = session.health.explain(now, &standing, &in_force.names);
+                return Err(problem.map(|it| it.text).unwrap_or_default().into());
             }
         }
         session.receive(session.voter.due());

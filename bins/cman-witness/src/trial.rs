@@ -5,13 +5,13 @@ use crate::{
     Result,
     daemon::Daemon,
     health::median,
-    session::PROBE,
-    store::{self, Store, StoreError, random_name},
+    probe,
+    store::{self, Store, random_name, repeat},
 };
 use cman_config::WitnessConfig;
 use cman_types::NodeSet;
 use cman_witness_log::{
-    Record, Report,
+    Problem, Record, Report,
     trial::{DELAY_MAX, RACES, judge},
 };
 use std::{
@@ -24,8 +24,6 @@ use std::{
 
 /// The requests of one node in one race.
 const RACERS: usize = 4;
-/// How often a request that fails is sent in all.
-const ATTEMPTS_MAX: usize = 5;
 /// How long a node waits for the others before each race.
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often it looks for them. The requests of a race begin within about this time.
@@ -88,16 +86,12 @@ impl Tried {
     }
 }
 
-/// Returns the first success, or the last error.
-fn repeat<T>(
-    mut request: impl FnMut() -> std::result::Result<T, StoreError>,
-) -> std::result::Result<T, StoreError> {
-    (1..ATTEMPTS_MAX).find_map(|_| request().ok()).map_or_else(request, Ok)
-}
-
-/// Tests the store from this node, and returns its delay. With `first`, it begins a log that names
-/// these nodes; otherwise the log must be there.
-pub(crate) fn alone(witness: &WitnessConfig, first: Option<NodeSet>) -> Result<Duration> {
+/// Tests the store from this node, and returns its delay and its warning. With `first`, it begins a
+/// log that names these nodes; otherwise the log must be there.
+pub(crate) fn alone(
+    witness: &WitnessConfig,
+    first: Option<NodeSet>,
+) -> Result<(Duration, Option<Problem>)> {
     let mut tried = Tried::new(witness)?;
     if first.is_some() {
         tried.store.begin()?;
@@ -106,8 +100,11 @@ pub(crate) fn alone(witness: &WitnessConfig, first: Option<NodeSet>) -> Result<D
                     first, to begin a new one"
             .into());
     }
-    tried.put(PROBE, b"")?;
     let run = random_name()?;
+    // A race would not show why a write fails.
+    let single = format!("trial-{run}");
+    tried.put(&single, probe::CONTENT)?;
+    tried.discard(&[single]);
     let names: Vec<String> = (0..RACES).map(|race| format!("trial-{run}-{race}")).collect();
     let mut wins = Vec::new();
     for name in &names {
@@ -119,7 +116,7 @@ pub(crate) fn alone(witness: &WitnessConfig, first: Option<NodeSet>) -> Result<D
     if let Some(nodes) = first {
         tried.put(&Record::name(1), &Record::first(nodes).encode(&witness.id, 1))?;
     }
-    Ok(median(tried.delays).unwrap_or_default())
+    Ok((median(tried.delays).unwrap_or_default(), tried.store.warning()))
 }
 
 /// Races against the other `nodes`, and reports the wins. In each step one node also creates a

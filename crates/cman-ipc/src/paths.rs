@@ -16,6 +16,8 @@ pub const USERS_SOCKET: &str = "users.sock";
 /// The socket for queries about the state of the cluster, in the run directory; mode 0660. The
 /// package gives it to a group for monitoring.
 pub const STATUS_SOCKET: &str = "status.sock";
+/// New keys of the witness that are not in the configuration yet, in the run directory.
+pub const WITNESS_KEYS: &str = "witness-keys";
 /// The socket of the original C library for queries, messages and events, in the run directory;
 /// mode 0660.
 pub const OLD_CLIENT_SOCKET: &str = "cman_client";

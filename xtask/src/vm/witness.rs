@@ -18,8 +18,10 @@ const SERVE: &str = "mkdir -p /srv/nas
     echo '/srv/nas n1(rw,sync,no_root_squash,no_subtree_check) \
         n2(rw,sync,no_root_squash,no_subtree_check)' >/etc/exports
     systemctl start nfs-server";
-const MOUNT: &str =
-    "mkdir -p /mnt/nas; mountpoint -q /mnt/nas || mount -t nfs4 n3:/srv/nas /mnt/nas";
+/// A dead node with a delegation of the directory would block the other one.
+const MOUNT: &str = "modprobe nfsv4; option=/sys/module/nfsv4/parameters/directory_delegations
+    test ! -e $option || echo N >$option
+    mkdir -p /mnt/nas; mountpoint -q /mnt/nas || mount -t nfs4 n3:/srv/nas /mnt/nas";
 
 /// An emulated processor is slow, and other programs of this machine stop it for seconds.
 const LONG_TOKEN: &str =

@@ -1,9 +1,9 @@
 //! A directory that all nodes have mounted. A record is written under another name, and `link`
 //! makes it visible: that fails if the name exists, also on NFS.
 
-use super::{Store, StoreError, random_name};
+use super::{Store, mount, random_name};
 use cman_config::WitnessConfig;
-use cman_witness_log::RECORD_BYTES_MAX;
+use cman_witness_log::{Problem, ProblemKind, RECORD_BYTES_MAX};
 use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
 use std::{
     fs::{self, File},
@@ -56,40 +56,48 @@ impl Directory {
         }
     }
 
-    fn explain(&self, error: &io::Error) -> StoreError {
-        if error.kind() == ErrorKind::NotFound && !self.own.exists() {
-            return format!("there is no {}; is the file system mounted?", self.own.display());
-        }
-        format!("{}: {error}", self.own.display())
+    fn explain(&self, error: &io::Error) -> Problem {
+        let own = self.own.display();
+        let is_missing = error.kind() == ErrorKind::NotFound && !self.own.exists();
+        ProblemKind::Unreachable.with(if is_missing {
+            format!("there is no {own}; is the file system mounted?")
+        } else {
+            format!("{own}: {error}")
+        })
     }
 }
 
 impl Store for Directory {
     /// The directory above the named one must exist: it is probably a mount point.
-    fn begin(&self) -> Result<(), StoreError> {
+    fn begin(&self) -> Result<(), Problem> {
         [&self.named, &self.own, &self.own.join(DRAFTS)].into_iter().try_for_each(|path| {
             match fs::create_dir(path) {
                 Err(error) if error.kind() != ErrorKind::AlreadyExists => {
-                    Err(format!("cannot create {}: {error}", path.display()))
+                    Err(ProblemKind::NoWrites
+                        .with(format!("cannot create {}: {error}", path.display())))
                 }
                 _ => Ok(()),
             }
         })
     }
 
-    fn read(&self, name: &str) -> Result<Option<Vec<u8>>, StoreError> {
+    fn read(&self, name: &str) -> Result<Option<Vec<u8>>, Problem> {
         self.look_up(name).map_err(|error| self.explain(&error))
     }
 
-    fn create(&self, name: &str, content: &[u8]) -> Result<bool, StoreError> {
+    fn create(&self, name: &str, content: &[u8]) -> Result<bool, Problem> {
         let draft = self.own.join(DRAFTS).join(random_name()?);
         let linked = self.link(&draft, name, content);
         let _left_behind = fs::remove_file(&draft);
         linked.map_err(|error| self.explain(&error))
     }
 
-    fn discard(&self, name: &str) {
-        let _left_behind = fs::remove_file(self.own.join(name));
+    fn discard(&self, name: &str) -> bool {
+        fs::remove_file(self.own.join(name)).is_ok()
+    }
+
+    fn warning(&self) -> Option<Problem> {
+        mount::warning(&self.own)
     }
 }
 
@@ -102,9 +110,9 @@ mod tests {
         let top = tempfile::tempdir().unwrap();
         let named = top.path().join("mount/alpha");
         let store = Directory { own: named.join("a1"), named };
-        assert!(store.begin().unwrap_err().contains("cannot create"));
-        assert!(store.read("x").unwrap_err().contains("mounted"));
-        assert!(store.create("x", b"1").unwrap_err().contains("mounted"));
+        assert!(store.begin().unwrap_err().text.contains("cannot create"));
+        assert!(store.read("x").unwrap_err().text.contains("mounted"));
+        assert!(store.create("x", b"1").unwrap_err().text.contains("mounted"));
         fs::create_dir(top.path().join("mount")).unwrap();
         store.begin().unwrap();
         assert_eq!(store.read("x"), Ok(None));

@@ -1,0 +1,105 @@
+//! The keys of a bucket: from the operator's file into the configuration, and from there to the
+//! store. No message repeats a line of the file.
+//!
+//! | module | content |
+//! |---|---|
+//! | [`syntax`] | finds names and values in JSON, CSV and lines |
+//! | [`key_file`] | what those names mean for each kind of store |
+//! | [`local`] | new keys that one node uses before it has quorum |
+
+pub(crate) mod key_file;
+pub(crate) mod local;
+mod syntax;
+
+use cman_config::{Credentials, StoreKind};
+use data_encoding::BASE64;
+use jiff::Timestamp;
+use std::collections::BTreeMap;
+
+pub(crate) const KEY_ID: &str = "access_key_id";
+pub(crate) const SECRET_KEY: &str = "secret_access_key";
+pub(crate) const REGION: &str = "region";
+pub(crate) const ACCOUNT: &str = "account_name";
+pub(crate) const ACCOUNT_KEY: &str = "account_key";
+pub(crate) const SAS: &str = "sas_token";
+pub(crate) const SERVICE_ACCOUNT: &str = "service_account";
+/// When the keys expire, if their file has that apart from a token.
+const EXPIRATION: &str = "expiration";
+/// The certificates of `--ca` in base64, separated by commas.
+pub(crate) const CERTIFICATES: &str = "certificates";
+pub(crate) const PROXY: &str = "proxy";
+
+/// Values by the names above.
+pub(crate) type Settings = BTreeMap<String, String>;
+
+/// Complete settings for one kind of bucket. Without them the library would ask the metadata
+/// service of a cloud for the identity of the machine.
+pub(crate) struct Keys(Settings);
+
+impl Keys {
+    pub(crate) fn new(kind: StoreKind, mut all: Settings) -> Result<Self, String> {
+        let needed: &[&[&str]] = match kind {
+            StoreKind::Directory => return Err("a directory needs no credentials".into()),
+            StoreKind::S3 => &[&[KEY_ID], &[SECRET_KEY]],
+            StoreKind::Azure => &[&[ACCOUNT], &[ACCOUNT_KEY, SAS]],
+            StoreKind::Google => &[&[SERVICE_ACCOUNT]],
+        };
+        all.retain(|_, value| !value.is_empty());
+        if let Some(any) = needed.iter().find(|any| !any.iter().any(|it| all.contains_key(*it))) {
+            return Err(format!("they have no line `{} = ...`", any.join(" = ...` or `")));
+        }
+        // These become parts of host names and headers.
+        let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+        let is_unfit = |(name, value): &(&String, &String)| match name.as_str() {
+            REGION | ACCOUNT => !value.chars().all(is_plain),
+            SERVICE_ACCOUNT | EXPIRATION => false,
+            _ => !value.chars().all(|c| c.is_ascii_graphic()),
+        };
+        match all.iter().find(is_unfit) {
+            Some((name, _)) => Err(format!("`{name}` contains a character that it cannot have")),
+            None => Ok(Self(all)),
+        }
+    }
+
+    /// The keys in a configuration.
+    pub(crate) fn decode(kind: StoreKind, credentials: &Credentials) -> Result<Self, String> {
+        let json = BASE64.decode(credentials.0.as_bytes()).ok();
+        let all = json.and_then(|json| serde_json::from_slice(&json).ok());
+        Self::new(kind, all.ok_or("they are not as `cman witness add` writes them")?)
+    }
+
+    pub(crate) fn encode(&self) -> Result<Credentials, serde_json::Error> {
+        Ok(Credentials(BASE64.encode(&serde_json::to_vec(&self.0)?)))
+    }
+
+    /// The settings that stay when new keys come: those about the way to the store, which most
+    /// files of keys lack. Without new keys all stay.
+    pub(crate) fn kept(mut self, has_new_keys: bool) -> Settings {
+        let stays = [REGION, ACCOUNT, CERTIFICATES, PROXY];
+        self.0.retain(|name, _| !has_new_keys || stays.contains(&name.as_str()));
+        self.0
+    }
+
+    /// When the keys expire, as far as they show it.
+    pub(crate) fn expires_at(&self) -> Option<Timestamp> {
+        let token = self.get(SAS).filter(|_| self.get(ACCOUNT_KEY).is_none()).unwrap_or_default();
+        let of_token = token.split(['?', '&']).find_map(|it| it.strip_prefix("se="));
+        let text = of_token.or(self.get(EXPIRATION))?.to_ascii_uppercase().replace("%3A", ":");
+        let time = text.parse().or_else(|_| format!("{text}T00:00Z").parse()).ok();
+        // MinIO writes the year 1970 for keys that last.
+        time.filter(|&time| time > Timestamp::UNIX_EPOCH)
+    }
+
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
+        self.0.get(name).map(String::as_str)
+    }
+
+    /// The values that no message may contain.
+    pub(crate) fn secrets(&self) -> Vec<String> {
+        let secrets = self.0.iter().filter(|(name, _)| ![REGION, ACCOUNT].contains(&name.as_str()));
+        secrets.map(|(_, value)| value.clone()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,120 @@
+//! Checks the certificate of a server by those of `--ca` and those of the system.
+
+use data_encoding::BASE64;
+use rustls::{
+    ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
+    client::{
+        danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
+        verify_server_cert_signed_by_trust_anchor, verify_server_name,
+    },
+    crypto::{self, WebPkiSupportedAlgorithms, aws_lc_rs},
+    pki_types::{CertificateDer, ServerName, UnixTime, pem::PemObject},
+    server::ParsedCertificate,
+};
+use std::{
+    sync::{Arc, Mutex, PoisonError},
+    time::{Duration, Instant},
+};
+
+/// A new connection reads the certificates of the system again if they are older than this.
+const SYSTEM_AGE_MAX: Duration = Duration::from_secs(10);
+
+/// The certificates in a file, as the credentials hold them. A private key stays behind. `None` if
+/// the file has none, or a damaged one.
+pub(crate) fn encode(file: &[u8]) -> Option<String> {
+    let (text, ..) = encoding_rs::UTF_8.decode(file);
+    let text = text.lines().map(str::trim).collect::<Vec<_>>().join("\n");
+    let mut all: Vec<_> =
+        CertificateDer::pem_slice_iter(text.as_bytes()).map(Result::ok).collect::<Option<_>>()?;
+    if all.is_empty() {
+        all.push(file.into());
+    }
+    let (_, damaged) = RootCertStore::empty().add_parsable_certificates(all.clone());
+    (damaged == 0).then(|| all.iter().map(|it| BASE64.encode(it)).collect::<Vec<_>>().join(","))
+}
+
+/// Trusts the system, and the certificates that [`encode`] has returned.
+pub(super) fn tls_config(encoded: &str) -> Result<ClientConfig, Error> {
+    let given = encoded.split_terminator(',').filter_map(|it| BASE64.decode(it.as_bytes()).ok());
+    let provider = aws_lc_rs::default_provider();
+    let verifier = Verifier {
+        given: given.map(CertificateDer::from).collect(),
+        trusted: Mutex::default(),
+        algorithms: provider.signature_verification_algorithms,
+    };
+    Ok(ClientConfig::builder_with_provider(provider.into())
+        .with_safe_default_protocol_versions()?
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(verifier))
+        .with_no_client_auth())
+}
+
+#[derive(Debug)]
+struct Verifier {
+    given: Vec<CertificateDer<'static>>,
+    trusted: Mutex<Option<Trusted>>,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+#[derive(Debug)]
+struct Trusted {
+    certificates: Vec<CertificateDer<'static>>,
+    roots: RootCertStore,
+    read_at: Instant,
+}
+
+impl Trusted {
+    fn read(given: &[CertificateDer<'static>]) -> Self {
+        let certificates = [given, &rustls_native_certs::load_native_certs().certs].concat();
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(certificates.iter().cloned());
+        Self { certificates, roots, read_at: Instant::now() }
+    }
+}
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        chain: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        _ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let mut trusted = self.trusted.lock().unwrap_or_else(PoisonError::into_inner);
+        trusted.take_if(|it| it.read_at.elapsed() > SYSTEM_AGE_MAX);
+        let Trusted { certificates, roots, .. } =
+            trusted.get_or_insert_with(|| Trusted::read(&self.given));
+        // A self-signed certificate often calls itself an authority, or lacks the name. If it is
+        // trusted, its key could sign one with any name and date, so those prove nothing.
+        if !certificates.iter().any(|it| it == certificate) {
+            let (parsed, algorithms) =
+                (ParsedCertificate::try_from(certificate)?, self.algorithms.all);
+            verify_server_cert_signed_by_trust_anchor(&parsed, roots, chain, now, algorithms)?;
+            verify_server_name(&parsed, name)?;
+        }
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        crypto::verify_tls12_signature(message, certificate, signature, &self.algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        crypto::verify_tls13_signature(message, certificate, signature, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}

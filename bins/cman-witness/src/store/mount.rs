@@ -1,0 +1,58 @@
+//! Whether a dead node can block a shared directory. A server that has let a client cache the
+//! directory recalls that right before the next change, and waits long for a client that is dead.
+
+use cman_witness_log::{Problem, ProblemKind};
+use rustix::fs::{major, minor};
+use std::{fs, os::unix::fs::MetadataExt, path::Path};
+
+/// Kernels without this file ask for no delegations of directories.
+const NFS_DELEGATIONS: &str = "/sys/module/nfsv4/parameters/directory_delegations";
+
+pub(super) fn warning(directory: &Path) -> Option<Problem> {
+    let device = fs::metadata(directory).ok()?.dev();
+    let device = format!("{}:{}", major(device), minor(device));
+    let mounts = fs::read("/proc/self/mountinfo").ok()?;
+    let nfs_delegates = fs::read(NFS_DELEGATIONS).is_ok_and(|it| it.starts_with(b"Y"));
+    let remedy = remedy(&String::from_utf8_lossy(&mounts), &device, nfs_delegates)?;
+    Some(ProblemKind::MayBlock.with(format!(
+        "is on a mount on which a dead node can block the takeover for minutes; on all nodes, \
+         {remedy}"
+    )))
+}
+
+fn remedy(mounts: &str, device: &str, nfs_delegates: bool) -> Option<&'static str> {
+    let line = mounts.lines().find(|line| line.split(' ').nth(2) == Some(device))?;
+    let mut fields = line.split_once(" - ")?.1.split(' ');
+    let (kind, options) = (fields.next()?, fields.next_back()?);
+    let has = |option| options.split(',').any(|it| it == option);
+    match kind {
+        "nfs" | "nfs4" if nfs_delegates && (has("vers=4.1") || has("vers=4.2")) => {
+            Some("boot with `nfsv4.directory_delegations=N`, or mount it with `vers=4.0`")
+        }
+        "cifs" | "smb3" if !has("nolease") => Some("mount it with `nolease`"),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MOUNTS: &str = "\
+        22 1 8:1 / / rw shared:1 - ext4 /dev/sda1 rw\n\
+        40 22 0:51 / /mnt/a\\040b rw shared:9 - nfs4 nas:/a rw,vers=4.2,hard\n\
+        41 22 0:52 / /mnt/c rw - nfs4 nas:/c rw,vers=4.0,hard\n\
+        42 22 0:53 / /mnt/d rw - nfs nas:/d rw,vers=3\n\
+        43 22 0:54 / /mnt/e rw - cifs //nas/e rw,vers=3.1.1\n\
+        44 22 0:55 / /mnt/f rw - cifs //nas/f rw,vers=3.1.1,nolease\n";
+
+    #[test]
+    fn only_mounts_that_cache_directories_get_a_remedy() {
+        assert!(remedy(MOUNTS, "0:51", true).unwrap().contains("directory_delegations=N"));
+        assert_eq!(remedy(MOUNTS, "0:51", false), None);
+        assert!(remedy(MOUNTS, "0:54", false).unwrap().contains("nolease"));
+        for device in ["8:1", "0:52", "0:53", "0:55", "0:5"] {
+            assert_eq!(remedy(MOUNTS, device, true), None, "{device}");
+        }
+    }
+}
