@@ -3,13 +3,13 @@
 use super::cli::Global;
 use crate::{
     cluster::commands::wait,
-    config::{change, options::Files},
-    ui::Answer,
-    witness::{add, members::Members, status, take},
+    config::change,
+    ui::{Answer, json::Schema},
+    witness::{add, keys, members::Members, remove, status, take},
 };
 use clap::Subcommand;
 use cman_cli::Failure;
-use serde_json::json;
+use serde::Serialize;
 
 #[derive(Subcommand, Debug)]
 pub(super) enum WitnessVerb {
@@ -22,6 +22,11 @@ pub(super) enum WitnessVerb {
     /// Show what each member knows of the witness
     #[command(after_help = "Exit: 0 it votes for all members; 1 it does not, or there is none.")]
     Status,
+    /// Replace the keys or the trusted certificates of the bucket, also without quorum
+    #[command(after_help = "Examples:\n  \
+        cman witness keys new-keys.csv\n  \
+        cman witness keys --ca nas.crt")]
+    Keys(keys::Keys),
     /// Remove the witness
     Remove,
     /// Declare that the absent nodes are off, so that the witness votes for the members
@@ -33,6 +38,7 @@ impl WitnessVerb {
         match self {
             Self::Add(args) => global.print(add::run(&global.common, &global.cluster(), &args)?),
             Self::Status => global.print(status::run(&global.common)?),
+            Self::Keys(args) => global.print(keys::run(&global.common, &global.cluster(), &args)?),
             Self::Remove => remove(global),
             Self::Take => take(global),
         }
@@ -48,14 +54,14 @@ fn remove(global: &Global) -> Result<(), Failure> {
         "Without the witness, half of the nodes has no quorum: the failure of one of two nodes \
          stops the other one.",
     )?;
-    let mut answer = change::run(&cluster, &Files::default(), cman_edit::remove_witness)?;
-    let (url, id) = (&witness.location, &witness.id);
-    answer.messages.push(format!("Its records stay in {url}/{id}, and may be deleted."));
-    if witness.credentials.is_some() {
-        let advice = "Revoke its keys: earlier versions of the configuration still contain them.";
-        answer.messages.push(advice.to_owned());
-    }
-    global.print(answer)
+    global.print(remove::run(&global.common, &cluster, &file, &witness)?)
+}
+
+#[derive(Serialize)]
+struct Taken {
+    schema: Schema,
+    changed: bool,
+    declared_off: Vec<String>,
 }
 
 fn take(global: &Global) -> Result<(), Failure> {
@@ -72,11 +78,12 @@ fn take(global: &Global) -> Result<(), Failure> {
     let absent = wait::missing(&mut daemon, status.node);
     global.confirm(&format!(
         "You declare that these nodes are off: {}. What they did last may be missing here. If one \
-         of them runs, it loses its quorum, but nothing fences it.",
+         of them runs, nothing fences it; and if it runs alone without the store, it keeps its \
+         quorum, so both sides act.",
         absent.join(", ")
     ))?;
     take::run(&global.common, &witness)?;
     take::confirm_off(&global.common, &members.configuration()?, &absent)?;
-    let json = json!({ "schema": 1, "changed": true, "declared_off": absent });
+    let json = Taken { schema: Schema, changed: true, declared_off: absent };
     global.print(Answer::new("The witness votes for this node, which has quorum.\n", json))
 }

@@ -6,21 +6,21 @@
 
 use super::{
     members::{Member, Members},
-    program,
+    prepare::{self, Access, Purpose},
     take::vote_deadline,
 };
 use crate::{
     config::{change, check, explain, options::Files},
-    ui::{Answer, Common, deadline::Deadline},
+    ui::{Answer, Common, deadline::Deadline, json::Schema},
 };
 use clap::Args;
 use cman_cli::Failure;
 use cman_config::{Config, Credentials, Location, Severity, StoreKind, WitnessConfig};
 use cman_submit::Cluster;
+use cman_types::FeatureLevel;
 use cman_witness_log::{Report, trial};
-use serde_json::{Value, json};
+use serde::Serialize;
 use std::{
-    ffi::OsStr,
     path::PathBuf,
     thread,
     time::{Duration, Instant},
@@ -31,9 +31,12 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(50);
 /// A trial ends if no node completes a step for this long.
 const STEP_TIMEOUT_S: u64 = 30;
 
+const LEVEL_NOTE: &str =
+    "After `cman config level 3`, a node that runs alone no longer depends on the store.";
+
 #[derive(Args, Debug)]
 pub(crate) struct Add {
-    /// s3://BUCKET/NAME, az://CONTAINER/NAME, gs://BUCKET/NAME or file:///DIRECTORY
+    /// s3://BUCKET/NAME, az://CONTAINER/NAME, gs://BUCKET/NAME or a shared /DIRECTORY
     url: String,
     /// The file with the keys of the bucket; see cman-witness(8)
     #[arg(long, value_name = "FILE")]
@@ -41,16 +44,32 @@ pub(crate) struct Add {
     /// The server of the bucket, if it is not that of the cloud
     #[arg(long, value_name = "URL")]
     endpoint: Option<String>,
+    #[command(flatten)]
+    access: Access,
+}
+
+#[derive(Serialize)]
+struct Added {
+    schema: Schema,
+    changed: bool,
+    config_version: u64,
+    url: String,
+    id: String,
+    delay_ms: f64,
+    poll_ms: u128,
+    reads_per_month_per_node: u64,
 }
 
 pub(crate) fn run(common: &Common, cluster: &Cluster, args: &Add) -> Result<Answer, Failure> {
-    let mut witness = args.witness()?;
+    let asked = args.witness()?;
     let mut members = Members::connect(common)?;
     let config = members.configuration()?.config;
-    let present = check_cluster(&mut members, cluster, &config, &witness)?;
-    common.tell(&format!("Testing {} from this node.", witness.location));
-    let mut delay =
-        prepare(common, args, present, &mut witness).map_err(|it| refused(&witness, it))?;
+    let present = check_cluster(&mut members, cluster, &config, &asked)?;
+    let purpose = if present.is_some() { Purpose::PresentLog } else { Purpose::NewLog };
+    let mut witness = present.cloned().unwrap_or(asked);
+    let prepared =
+        prepare::run(common, args.credentials.as_deref(), &args.access, purpose, &mut witness);
+    let mut delay = prepared.map_err(|it| refused(&witness, it))?;
     if present.is_none() {
         witness.trial = Some(members.of(&witness.id)?.iter().map(|it| it.id).collect());
         set(common, cluster, &witness)?;
@@ -66,24 +85,26 @@ pub(crate) fn run(common: &Common, cluster: &Cluster, args: &Add) -> Result<Answ
     let parsed = members.configuration()?;
     let reads = trial::reads_per_month(witness.poll, delay);
     let text = format!(
-        "The witness {} votes for all members.\n{}Requests:   {:.1} million reads and 43,000 \
+        "The witness {} votes for all members.\n{}Requests:   {:.1} million reads and 86,000 \
          writes per month from each node; the store answers in {:.1} ms\n",
         witness.location,
         explain::survival(&parsed, cluster.membership().as_ref()),
         reads as f64 / 1e6,
         delay.as_secs_f64() * 1e3,
     );
-    let json = json!({
-        "schema": 1,
-        "changed": changed,
-        "config_version": parsed.config.config_version,
-        "url": witness.location.to_string(),
-        "id": witness.id,
-        "delay_ms": delay.as_secs_f64() * 1e3,
-        "poll_ms": witness.poll.as_millis(),
-        "reads_per_month_per_node": reads,
-    });
-    Ok(Answer::new(text, json))
+    let added = Added {
+        schema: Schema,
+        changed,
+        config_version: parsed.config.config_version,
+        url: witness.location.to_string(),
+        id: witness.id,
+        delay_ms: delay.as_secs_f64() * 1e3,
+        poll_ms: witness.poll.as_millis(),
+        reads_per_month_per_node: reads,
+    };
+    let lacks_level = parsed.config.feature_level < FeatureLevel::THIRD;
+    let messages = lacks_level.then(|| LEVEL_NOTE.to_owned()).into_iter().collect();
+    Ok(Answer { messages, ..Answer::new(text, added) })
 }
 
 impl Add {
@@ -93,12 +114,17 @@ impl Add {
             let examples = "`cman help witness add` has examples.";
             Failure::new(format!("The {what} cannot be used: {why}."), examples)
         };
-        let location = Location::parse(&self.url).map_err(|why| wrong("URL", why))?;
+        let scheme = if self.url.starts_with('/') { "file://" } else { "" };
+        let url = format!("{scheme}{}", self.url);
+        let location = Location::parse(&url).map_err(|why| wrong("URL", why))?;
         if let Some(endpoint) = &self.endpoint {
             location.check_endpoint(endpoint).map_err(|why| wrong("endpoint", why))?;
         }
         match (location.kind, &self.credentials) {
             (StoreKind::Directory, Some(_)) => Err(wrong("file of keys", "a directory needs none")),
+            (StoreKind::Directory, None) if self.access != Access::default() => {
+                Err(wrong("options --ca, --region and --proxy", "they are for a bucket"))
+            }
             (StoreKind::Directory, None) | (_, Some(_)) => Ok(WitnessConfig {
                 location,
                 endpoint: self.endpoint.clone(),
@@ -124,7 +150,9 @@ fn check_cluster<'c>(
     new: &WitnessConfig,
 ) -> Result<Option<&'c WitnessConfig>, Failure> {
     let present = config.voting_witness();
-    let is_other = |it: &&WitnessConfig| it.location != new.location || it.endpoint != new.endpoint;
+    let is_other = |it: &&WitnessConfig| {
+        it.location != new.location || (new.endpoint.is_some() && it.endpoint != new.endpoint)
+    };
     if let Some(other) = present.filter(is_other) {
         let server = other.endpoint.as_ref().map(|it| format!(" at {it}")).unwrap_or_default();
         let text = format!("The cluster has a witness already: {}{server}.", other.location);
@@ -147,31 +175,6 @@ fn check_cluster<'c>(
         return Err(Failure::new("A single node needs no witness.", advice));
     }
     Ok(present)
-}
-
-/// Tests the store from this node, completes the witness, and returns the delay.
-fn prepare(
-    common: &Common,
-    args: &Add,
-    present: Option<&WitnessConfig>,
-    witness: &mut WitnessConfig,
-) -> Result<Duration, Failure> {
-    let options = [
-        ("--endpoint", args.endpoint.as_deref().map(OsStr::new)),
-        ("--credentials", args.credentials.as_deref().map(AsRef::as_ref)),
-        ("--id", present.map(|it| it.id.as_ref())),
-    ];
-    let options = options.into_iter().filter_map(|(name, value)| Some([name.as_ref(), value?]));
-    let mut arguments = vec![OsStr::new("prepare"), args.url.as_ref()];
-    arguments.extend(options.flatten());
-    let result: Value =
-        serde_json::from_slice(&program::run(common, &arguments)?).unwrap_or_default();
-    let (Some(id), Some(delay_us)) = (result["id"].as_str(), result["delay_us"].as_u64()) else {
-        return Err(Failure::of("cman-witness is of another release than this program"));
-    };
-    witness.id = id.to_owned();
-    witness.credentials = result["credentials"].as_str().map(|it| Credentials(it.to_owned()));
-    Ok(Duration::from_micros(delay_us))
 }
 
 fn refused(witness: &WitnessConfig, why: Failure) -> Failure {
@@ -239,7 +242,7 @@ fn wait_for_votes(members: &mut Members, witness: &WitnessConfig) -> Result<(), 
     let mut since = Instant::now();
     loop {
         let all = members.of(&witness.id)?;
-        match all.iter().find(|it| !it.has_vote || it.problem().is_some()) {
+        match all.iter().find(|it| !it.could_take_over()) {
             None if since.elapsed() >= counts_after => return Ok(()),
             None => {}
             Some(member) if deadline.has_passed() => {

@@ -3,16 +3,11 @@
 use crate::ui::{Common, output};
 use cman_cli::Failure;
 use cman_client::{
-    Connection, RequestConnection, Socket,
-    ipc::{
-        CorosyncRequest, ErrorCode, Reply, Request,
-        corosync::{device_flag, device_key},
-        nodes::NodeState,
-    },
+    Connection, Error, RequestConnection, Socket, connection::REPLY_TIMEOUT, ipc::nodes::NodeState,
 };
 use cman_config::{Parsed, WitnessConfig};
 use cman_types::NodeId;
-use cman_witness_log::Report;
+use cman_witness_log::{ProblemKind, Report};
 
 /// What one member reports.
 pub(super) struct Member {
@@ -25,6 +20,22 @@ pub(super) struct Member {
 }
 
 impl Member {
+    pub(super) fn could_take_over(&self) -> bool {
+        self.has_vote
+            && self.report.is_some()
+            && !self.kind().is_some_and(ProblemKind::prevents_takeover)
+    }
+
+    /// The kind of the problem that its program reports.
+    pub(super) fn kind(&self) -> Option<ProblemKind> {
+        Some(self.report.as_ref()?.problem.as_ref()?.kind)
+    }
+
+    /// Whether its vote needs no store (W-11).
+    pub(super) fn is_sole(&self) -> bool {
+        self.has_vote && self.report.as_ref().is_some_and(|report| report.is_sole)
+    }
+
     /// What is wrong there, as a clause.
     pub(super) fn problem(&self) -> Option<&str> {
         match &self.report {
@@ -37,21 +48,36 @@ impl Member {
 /// The connections to the daemon.
 pub(crate) struct Members {
     pub(super) daemon: Connection,
-    keys: RequestConnection,
+    devices: RequestConnection,
+    socket: Socket,
 }
 
 impl Members {
     pub(crate) fn connect(common: &Common) -> Result<Self, Failure> {
-        let daemon = common.connect_admin()?;
-        Ok(Self {
-            daemon,
-            keys: RequestConnection::open(&common.run_dir, Socket::Admin, output::program())?,
-        })
+        Ok(Self::open(common, Socket::Admin)?)
+    }
+
+    /// Also works for the group `cman`, which gets the configuration without its secrets.
+    pub(super) fn connect_to_read(common: &Common) -> Result<Self, Error> {
+        match Self::open(common, Socket::Admin) {
+            Err(Error::Forbidden { .. }) => Self::open(common, Socket::Public),
+            opened => opened,
+        }
+    }
+
+    fn open(common: &Common, socket: Socket) -> Result<Self, Error> {
+        let daemon = common.open(socket, REPLY_TIMEOUT)?;
+        let devices = RequestConnection::open(&common.run_dir, socket, output::program())?;
+        Ok(Self { daemon, devices, socket })
     }
 
     /// The configuration in force.
     pub(crate) fn configuration(&mut self) -> Result<Parsed, Failure> {
-        Ok(cman_config::parse("cluster.conf", &self.daemon.configuration()?)?)
+        let content = match self.socket {
+            Socket::Admin => self.daemon.configuration()?,
+            _ => self.daemon.redacted_configuration()?,
+        };
+        Ok(cman_config::parse("cluster.conf", &content)?)
     }
 
     pub(crate) fn voting_witness(&mut self) -> Result<WitnessConfig, Failure> {
@@ -68,20 +94,10 @@ impl Members {
     pub(super) fn of(&mut self, id: &str) -> Result<Vec<Member>, Failure> {
         let nodes = self.daemon.nodes()?.nodes.into_iter();
         let members = nodes.filter(|node| node.state == NodeState::Member).map(|node| {
-            let flags = self.key(device_key::flags(node.id))?.try_into().map(u32::from_ne_bytes);
-            let has_vote = flags.is_ok_and(|flags| flags & device_flag::CAST_VOTE != 0);
-            let report = Report::decode(&self.key(device_key::extra_info(node.id))?, id);
-            Ok(Member { id: node.id, name: node.name, has_vote, report })
+            let device = self.devices.device_of(node.id)?;
+            let report = Report::decode(&device.extra_info, id);
+            Ok(Member { id: node.id, name: node.name, has_vote: device.has_vote, report })
         });
         members.collect()
-    }
-
-    /// A missing key is empty.
-    fn key(&self, key: String) -> Result<Vec<u8>, Failure> {
-        match self.keys.request(Request::Corosync(CorosyncRequest::KeyGet { key })) {
-            Ok(Reply::Key(value)) => Ok(value.bytes),
-            Err(error) if error.code() != Some(ErrorCode::NotFound) => Err(error.into()),
-            _ => Ok(Vec::new()),
-        }
     }
 }

@@ -7,7 +7,7 @@ use crate::{
 use cman_cli::Failure;
 use std::{
     ffi::OsStr,
-    io,
+    io::{self, Write},
     process::{Command, Stdio},
     time::Duration,
 };
@@ -17,15 +17,24 @@ const NAME: &str = "cman-witness";
 const TIMEOUT_S: u64 = 180;
 const EXIT_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Returns its standard output. It inherits standard input, which may be the file of credentials.
-pub(super) fn run(common: &Common, arguments: &[&OsStr]) -> Result<Vec<u8>, Failure> {
+/// Returns its standard output. Without `input` it inherits standard input, which may be the file
+/// of credentials.
+pub(super) fn run(
+    common: &Common,
+    arguments: &[&OsStr],
+    input: Option<&[u8]>,
+) -> Result<Vec<u8>, Failure> {
     let cannot_run = |error: io::Error| {
         Failure::new(format!("Cannot run {NAME}: {error}."), "It is a part of the package of cman.")
     };
     let mut command = Command::new(start::beside_this_tool(NAME));
     command.arg("--run-dir").arg(&common.run_dir).args(arguments);
+    command.stdin(if input.is_some() { Stdio::piped() } else { Stdio::inherit() });
     let output = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
     let (mut child, deadline) = (output.map_err(cannot_run)?, Deadline::in_seconds(TIMEOUT_S));
+    if let Some((mut stdin, input)) = child.stdin.take().zip(input) {
+        stdin.write_all(input).map_err(cannot_run)?;
+    }
     // Its output is shorter than a pipe, so it does not wait for a reader.
     while child.try_wait().map_err(cannot_run)?.is_none() {
         if deadline.has_passed() {

@@ -1,15 +1,45 @@
 //! `cman witness status`: what each member knows of the witness.
 
 use super::members::{Member, Members};
-use crate::ui::{Answer, Common};
+use crate::ui::{Answer, Common, json::Schema};
 use cman_cli::Failure;
 use cman_config::{Config, shown};
 use cman_types::{NodeId, NodeSet};
-use serde_json::{Value, json};
+use cman_witness_log::ProblemKind;
+use serde::Serialize;
+
+#[derive(Serialize)]
+struct StatusJson<'a> {
+    schema: Schema,
+    url: String,
+    endpoint: Option<String>,
+    id: String,
+    poll_ms: u128,
+    record: Option<RecordJson>,
+    healthy: bool,
+    members: Vec<MemberJson<'a>>,
+}
+
+#[derive(Serialize)]
+struct RecordJson {
+    number: u64,
+    members: Vec<u32>,
+}
+
+#[derive(Serialize)]
+struct MemberJson<'a> {
+    id: u32,
+    name: &'a str,
+    vote: bool,
+    delay_ms: Option<f64>,
+    problem: Option<&'a str>,
+    code: Option<&'static str>,
+    sole: bool,
+}
 
 /// The exit status is 0 if the witness votes for all members without a problem.
 pub(crate) fn run(common: &Common) -> Result<Answer, Failure> {
-    let mut daemon = Members::connect(common)?;
+    let mut daemon = Members::connect_to_read(common)?;
     let witness = daemon.voting_witness()?;
     let (config, members) = (daemon.configuration()?.config, daemon.of(&witness.id)?);
     let last = members.iter().filter_map(|it| it.report.as_ref()?.record.as_ref());
@@ -21,17 +51,20 @@ pub(crate) fn run(common: &Common) -> Result<Answer, Failure> {
     );
     text.extend(members.iter().map(line));
     let is_healthy = members.iter().all(|it| it.has_vote && it.problem().is_none());
-    let ids = |nodes: &NodeSet| nodes.iter().map(NodeId::get).collect::<Value>();
-    let json = json!({
-        "schema": 1,
-        "url": witness.location.to_string(),
-        "endpoint": witness.endpoint,
-        "id": witness.id,
-        "poll_ms": witness.poll.as_millis(),
-        "record": last.map(|(number, nodes)| json!({ "number": number, "members": ids(nodes) })),
-        "healthy": is_healthy,
-        "members": members.iter().map(as_json).collect::<Value>(),
+    let record = last.map(|(number, nodes)| RecordJson {
+        number: *number,
+        members: nodes.iter().map(NodeId::get).collect(),
     });
+    let json = StatusJson {
+        schema: Schema,
+        url: witness.location.to_string(),
+        endpoint: witness.endpoint,
+        id: witness.id,
+        poll_ms: witness.poll.as_millis(),
+        record,
+        healthy: is_healthy,
+        members: members.iter().map(as_json).collect(),
+    };
     Ok(Answer::new(text, json).with_verdict(is_healthy))
 }
 
@@ -46,20 +79,23 @@ fn delay_ms(member: &Member) -> Option<f64> {
 
 fn line(member: &Member) -> String {
     let vote = if member.has_vote { "has the vote" } else { "has no vote" };
+    let sole = if member.is_sole() { ", and keeps it without the store" } else { "" };
     let detail = match (member.problem(), delay_ms(member)) {
         (Some(problem), _) => format!("; {problem}"),
         (None, Some(delay)) => format!("; the store answers in {delay:.1} ms"),
         (None, None) => String::new(),
     };
-    format!("{} {vote}{detail}\n", shown(&member.name))
+    format!("{} {vote}{sole}{detail}\n", shown(&member.name))
 }
 
-fn as_json(member: &Member) -> Value {
-    json!({
-        "id": member.id.get(),
-        "name": member.name,
-        "vote": member.has_vote,
-        "delay_ms": delay_ms(member),
-        "problem": member.problem(),
-    })
+fn as_json(member: &Member) -> MemberJson<'_> {
+    MemberJson {
+        id: member.id.get(),
+        name: &member.name,
+        vote: member.has_vote,
+        delay_ms: delay_ms(member),
+        problem: member.problem(),
+        code: member.kind().map(ProblemKind::code),
+        sole: member.is_sole(),
+    }
 }

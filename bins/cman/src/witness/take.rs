@@ -17,18 +17,26 @@ const QUORUM_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Returns when this node has quorum.
 pub(crate) fn run(common: &Common, witness: &WitnessConfig) -> Result<(), Failure> {
-    program::run(common, &["take".as_ref()])?;
+    program::run(common, &["take".as_ref()], None)?;
     common.tell("Waiting until no other node can act by the witness.");
+    if wait_for_quorum(common, witness)? {
+        return Ok(());
+    }
+    let text = "The witness names this node, but it has no quorum yet.";
+    Err(timed_out(text, "`cman status` shows why."))
+}
+
+/// Returns whether this node gets quorum in the time that a new vote needs.
+pub(super) fn wait_for_quorum(common: &Common, witness: &WitnessConfig) -> Result<bool, Failure> {
     let mut daemon = common.connect_admin()?;
     let deadline = vote_deadline(witness, daemon.status()?.promise.token_ms);
     while !daemon.status()?.quorum.quorate {
         if deadline.has_passed() {
-            let text = "The witness names this node, but it has no quorum yet.";
-            return Err(timed_out(text, "`cman status` shows why."));
+            return Ok(false);
         }
         deadline.sleep(QUORUM_INTERVAL);
     }
-    Ok(())
+    Ok(true)
 }
 
 /// Records that these nodes are off, as `cman fence confirm` does, so that nothing waits for their

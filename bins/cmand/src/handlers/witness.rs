@@ -77,7 +77,10 @@ pub(super) fn alarms(context: &Context, status: &Status, config: &Config) -> Vec
     };
     let own = status.me.node;
     let is_counting = status.device.as_ref().is_some_and(|it| it.alive && !it.waiting);
-    let own_alarm = of_member(own).or_else(|| {
+    // A mere risk must not hide that the vote does not count.
+    let own_alarm =
+        of_member(own).filter(|it| is_counting || it.code != ProblemCode::WitnessAtRisk);
+    let own_alarm = own_alarm.or_else(|| {
         let text = "the vote of the witness does not count yet; stop no other node before this \
                     alarm has ended";
         (!is_counting).then(|| Problem::new(ProblemCode::WitnessVoteNew, text).on(own))

@@ -76,7 +76,7 @@ pub struct Site {
     programs: BTreeMap<usize, Process>,
     /// The way to the server of a bucket.
     pub relay: Option<Relay>,
-    _server: Option<Process>,
+    server: Option<Process>,
     /// The arguments of `cman witness add`.
     pub arguments: String,
     /// The nodes. The machine of the store comes after them.
@@ -99,7 +99,7 @@ impl Site {
             }
         };
         let programs = BTreeMap::new();
-        let mut site = Self { programs, relay, _server: server, arguments, nodes, cluster };
+        let mut site = Self { programs, relay, server, arguments, nodes, cluster };
         site.nodes.clone().into_iter().try_for_each(|node| site.start(node))?;
         site.cluster.wait_formed(&site.nodes, BOUND)?;
         Ok(site)
@@ -115,6 +115,14 @@ impl Site {
     /// Runs `cman witness add`, and returns all that it prints.
     pub fn add(&self) -> Result<String> {
         self.run(1, &format!("witness add {}", self.arguments))
+    }
+
+    /// Starts MinIO again with another secret key. Returns the file with the new keys.
+    pub fn replace_keys(&mut self, secret: &str) -> Result<PathBuf> {
+        let (lab, host) = (self.cluster.lab(), self.nodes.len() + 1);
+        drop(self.server.take());
+        self.server = Some(servers::start_with_secret(lab, host, Kind::Minio, secret)?.0);
+        Ok(lab.directory().join("keys.txt"))
     }
 
     /// The directory of a witness of the kind [`Kind::Directory`].

@@ -41,6 +41,8 @@ pub enum Fault {
     IgnoresCondition,
     /// It refuses each write.
     ReadOnly,
+    /// Its disk is full: it takes only empty objects.
+    Full,
 }
 
 #[derive(Debug, Default)]
@@ -102,6 +104,9 @@ fn serve(mut client: &TcpStream, state: &Weak<State>) -> io::Result<()> {
     let answer = match fault {
         Fault::Away => return io::copy(&mut client, &mut io::sink()).map(drop),
         Fault::ReadOnly if is_write => return client.write_all(&empty_answer("403 Forbidden")),
+        Fault::Full if is_write && !request.ends_with(b"\r\n\r\n") => {
+            return client.write_all(&empty_answer("507 Insufficient Storage"));
+        }
         Fault::Slow(delay) => {
             thread::sleep(delay / 2);
             let answer = forward(&request)?;

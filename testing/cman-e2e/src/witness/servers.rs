@@ -1,5 +1,5 @@
-//! MinIO and Azurite on a machine of a lab, with keys that are valid nowhere else. They listen on
-//! its loopback address, behind the [`relay`].
+//! MinIO and Azurite on a machine of a lab, with keys that are valid nowhere else. Without HTTPS
+//! they listen on its loopback address, behind the [`relay`].
 
 use super::{BOUND, Kind, Process, relay, urgent_command};
 use crate::lab::Lab;
@@ -19,6 +19,9 @@ pub const KEY_ID: &str = "labaccount";
 /// The secret key. Azure needs it in base64, which it is.
 pub const SECRET: &str = "bGFiLXNlY3JldC1ub3QtcmVhbA==";
 
+/// Prints the request that MinIO answers with 200 when it is ready.
+const ASK_HEALTH: &str = r"printf 'GET /minio/health/cluster HTTP/1.0\r\nHost: localhost\r\n\r\n'";
+
 /// Creates the container, with a request that is signed as Azure specifies it.
 const CREATE_CONTAINER: &str = r#"
 const [account, key, port] = process.argv.slice(1);
@@ -34,6 +37,16 @@ fetch(`http://127.0.0.1:${port}/${account}/bucket?restype=container`, { method: 
 /// Starts a server with an empty bucket, and writes its keys to `keys.txt` in the directory of the
 /// lab. Returns it with the arguments of `cman witness add`.
 pub fn start(lab: &Lab, host: usize, kind: Kind) -> Result<(Process, String)> {
+    start_with_secret(lab, host, kind, SECRET)
+}
+
+/// The same with another secret key. MinIO keeps the objects of an earlier start.
+pub fn start_with_secret(
+    lab: &Lab,
+    host: usize,
+    kind: Kind,
+    secret: &str,
+) -> Result<(Process, String)> {
     let port = PORT.to_string();
     let (data, keys) = (lab.directory().join("store"), lab.directory().join("keys.txt"));
     let endpoint = format!("http://{}:{}", Lab::address(host), relay::PORT);
@@ -43,38 +56,55 @@ pub fn start(lab: &Lab, host: usize, kind: Kind) -> Result<(Process, String)> {
         server = urgent_command(lab, host, "azurite-blob");
         server.args(["--disableTelemetry", "--skipApiVersionCheck", "--inMemoryPersistence"]);
         server.args(["--silent", "--blobHost", "127.0.0.1", "--blobPort", &port]);
-        server.env("AZURITE_ACCOUNTS", format!("{KEY_ID}:{SECRET}")).current_dir(&data);
+        server.env("AZURITE_ACCOUNTS", format!("{KEY_ID}:{secret}")).current_dir(&data);
         ready = lab.command(host, "node");
-        ready.args(["--eval", CREATE_CONTAINER, KEY_ID, SECRET, &port]);
-        let text = format!("account_name = {KEY_ID}\naccount_key = {SECRET}\n");
+        ready.args(["--eval", CREATE_CONTAINER, KEY_ID, secret, &port]);
+        let text = format!("account_name = {KEY_ID}\naccount_key = {secret}\n");
         (text, "az://bucket/alpha", format!("{endpoint}/{KEY_ID}"))
     } else {
-        server = urgent_command(lab, host, "minio");
-        server.args(["server", "--quiet", "--address", &format!("127.0.0.1:{port}")]).arg(&data);
-        server.envs([("MINIO_ROOT_USER", KEY_ID), ("MINIO_ROOT_PASSWORD", SECRET)]);
-        server
-            .envs([("MINIO_UPDATE", "off"), ("MINIO_BROWSER", "off")])
-            .env("HOME", lab.directory());
+        server = minio(lab, host, &format!("127.0.0.1:{port}"), secret);
         ready = lab.command(host, "bash");
         ready.args(["-c", &minio_is_ready(PORT)]);
-        let text = format!("aws_access_key_id = {KEY_ID}\naws_secret_access_key = {SECRET}\n");
+        let text = format!("aws_access_key_id = {KEY_ID}\naws_secret_access_key = {secret}\n");
         (text, "s3://bucket/alpha", endpoint)
     };
     fs::write(&keys, text)?;
-    let server = Process::start(lab, "store.log", &mut server)?;
+    let server = run_until_ready(lab, &mut server, &mut ready)?;
+    Ok((server, format!("{url} --endpoint {endpoint} --credentials {}", keys.display())))
+}
+
+/// Starts MinIO with `public.crt` and `private.key` in the directory of the lab. Returns it with
+/// the arguments of `cman witness add`; only the file of keys names the server.
+pub fn start_with_https(lab: &Lab, host: usize) -> Result<(Process, String)> {
+    let (address, keys) = (format!("{}:{PORT}", Lab::address(host)), lab.directory().join("keys"));
+    fs::create_dir_all(lab.directory().join("store/bucket"))?;
+    fs::write(&keys, format!("access_key={KEY_ID}\nsecret_key={SECRET}\nhost_base={address}\n"))?;
+    let (mut server, mut ready) = (minio(lab, host, &address, SECRET), lab.command(host, "sh"));
+    server.arg("--certs-dir").arg(lab.directory());
+    let ask = format!("{ASK_HEALTH} | openssl s_client -quiet {address} | grep -q '^HTTP.* 200'");
+    let server = run_until_ready(lab, &mut server, ready.args(["-c", &ask]))?;
+    Ok((server, format!("s3://bucket/alpha --credentials {}", keys.display())))
+}
+
+fn minio(lab: &Lab, host: usize, address: &str, secret: &str) -> Command {
+    let mut server = urgent_command(lab, host, "minio");
+    server.args(["server", "--quiet", "--address", address]).arg(lab.directory().join("store"));
+    server.envs([("MINIO_ROOT_USER", KEY_ID), ("MINIO_ROOT_PASSWORD", secret)]);
+    server.envs([("MINIO_UPDATE", "off"), ("MINIO_BROWSER", "off")]).env("HOME", lab.directory());
+    server
+}
+
+fn run_until_ready(lab: &Lab, server: &mut Command, ready: &mut Command) -> Result<Process> {
+    let server = Process::start(lab, "store.log", server)?;
     let end = Instant::now() + BOUND;
     while !ready.output()?.status.success() {
-        ensure!(Instant::now() < end, "{kind:?} does not answer after {BOUND:?}");
+        ensure!(Instant::now() < end, "the store does not answer after {BOUND:?}");
         sleep(Duration::from_millis(200));
     }
-    Ok((server, format!("{url} --endpoint {endpoint} --credentials {}", keys.display())))
+    Ok(server)
 }
 
 /// A command for bash that succeeds when the MinIO on this port of its machine takes requests.
 fn minio_is_ready(port: u16) -> String {
-    format!(
-        "exec 3<>/dev/tcp/127.0.0.1/{port} && \
-         printf 'GET /minio/health/cluster HTTP/1.0\\r\\nHost: localhost\\r\\n\\r\\n' >&3 && \
-         head -n 1 <&3 | grep -q 200"
-    )
+    format!("exec 3<>/dev/tcp/127.0.0.1/{port} && {ASK_HEALTH} >&3 && head -n 1 <&3 | grep -q 200")
 }

@@ -59,11 +59,14 @@ fn the_daemon_starts_after_the_service_that_brings_its_configuration() -> Result
 #[test]
 fn needrestart_leaves_the_node_in_the_cluster() -> Result<()> {
     let machines = cluster(1)?;
+    let witness = || machines.run(1, "systemctl show --property=MainPID cman-witness");
+    let witness_before = witness()?;
     let before = daemon(&machines, 1)?;
     // An update replaces libraries that the daemon uses.
     machines.run(1, "cd /lib/x86_64-linux-gnu && cp -a libc.so.6 new && mv new libc.so.6")?;
     let printed = machines.run(1, "needrestart -r a -v 2>&1 || true")?;
     ensure!(daemon(&machines, 1)? == before, "needrestart restarted cman: {printed}");
+    ensure!(witness()? == witness_before, "needrestart restarted cman-witness: {printed}");
     ensure!(printed.contains("cman.service"), "needrestart did not look at cman: {printed}");
     Ok(())
 }

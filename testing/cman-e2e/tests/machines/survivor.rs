@@ -40,6 +40,16 @@ fn the_service_returns_after_a_power_failure_and_after_a_boot_of_the_survivor() 
     machines.run_on(&PAIR, &format!("{FAKE_WATCHDOG}\n{PREPARE}"))?;
     wait_for_members(&machines, 2)?;
     machines.run(1, SET_UP)?;
+    // Each start waits for the vote, so the stop of the other node costs no quorum.
+    for (node, other) in [(2, 1), (1, 2)] {
+        machines.run(node, "systemctl stop cman")?;
+        machines.run(other, "cman wait --quorum --timeout 1")?;
+        machines.run(
+            node,
+            "cman start --quorum --timeout 60 && ! cman status | grep 'not count yet'",
+        )?;
+    }
+    machines.run(1, "setpriv --reuid=65534 --regid=cman --clear-groups cman witness status")?;
     // Each grant waits for the disk of the other node.
     for node in [2, 1] {
         machines.repeat(1, &format!("cman service move db n{node}"), SOON)?;

@@ -2,12 +2,14 @@
 
 mod azurite;
 mod minio;
+mod minio_https;
 mod survivor;
 
 use anyhow::{Result, ensure};
 use cman_e2e::{
     attempt::{expect_words, refused},
     cluster::now_ns,
+    command::run,
     conf::Conf,
     witness::{BOUND, Kind, Site},
 };
@@ -130,9 +132,9 @@ fn adding_and_removing_costs_no_quorum() -> Result<()> {
 #[test]
 fn a_directory_that_the_nodes_do_not_share_is_refused() -> Result<()> {
     let mut site = Site::new(&Conf::new(2), Kind::Directory)?;
-    refused(&mut site.cman(1, "witness add /mnt/a")?, 1, &["does not begin with"])?;
+    refused(&mut site.cman(1, "witness add mnt/a")?, 1, &["does not begin with"])?;
     refused(&mut site.cman(1, "witness add s3://bucket/a")?, 1, &["--credentials"])?;
-    refused(&mut site.cman(1, "witness add file:///no/such/mount")?, 1, &["cannot create"])?;
+    refused(&mut site.cman(1, "witness add /no/such/mount")?, 1, &["cannot create"])?;
     ensure!(!site.run(1, "config show")?.contains("feature_level"), "nothing has changed");
     fs::create_dir(site.directory())?;
     site.start_program(2, &format!("mount -t tmpfs tmpfs {}", site.directory().display()))?;
@@ -182,7 +184,7 @@ fn a_node_that_was_away_waits_for_the_operator() -> Result<()> {
     site.power_off(1)?;
     site.start(2)?;
     site.wait_for_alarm(2, "went on with n1")?;
-    expect_words(&site.alarms(2)?, &["`cman witness take`"])?;
+    expect_words(&site.alarms(2)?, &["`cman node confirm-off`"])?;
     sleep(WITH_WAIT);
     ensure!(!site.acts(2)?, "it has taken over by itself");
     refused(&mut site.cman(2, "witness take")?, 1, &["these nodes are off: n1"])?;
@@ -205,4 +207,25 @@ fn no_change_replaces_one_witness_with_another() -> Result<()> {
     fs::write(&file, present.replace(" id=\"", " id=\"other"))?;
     let mut apply = site.cman(1, &format!("config apply {}", file.display()))?;
     refused(&mut apply, 1, &["a change of its own"]).map(drop)
+}
+
+/// W-12
+#[test]
+fn a_node_from_an_old_backup_gets_no_vote_from_a_removed_witness() -> Result<()> {
+    let mut site = Site::with_witness(&Conf::new(2), Kind::Directory)?;
+    let (state, config) = (site.cluster.node(2)?.state_dir(), site.cluster.node(2)?.config());
+    let (backup, old_config) = (state.with_extension("old"), fs::read(&config)?);
+    run("cp", &["-a", &state.to_string_lossy(), &backup.to_string_lossy()])?;
+    expect_words(&site.run(1, "witness remove --yes")?, &["log is closed"])?;
+    site.add()?;
+    site.survive(&[&[1]], |site| site.power_off(2))?;
+    fs::remove_dir_all(&state)?;
+    fs::rename(&backup, &state)?;
+    fs::write(&config, old_config)?;
+    site.cluster.lab_mut().cut(1, 2)?;
+    site.start(2)?;
+    site.wait_for_alarm(2, "was removed as the witness")?;
+    refused(&mut site.cman(2, "witness take --yes")?, 1, &["was removed as the witness"])?;
+    ensure!(site.acts(1)? && !site.acts(2)?, "not only n1 acts\n{}", site.logs());
+    Ok(())
 }

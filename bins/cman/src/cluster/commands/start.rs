@@ -13,6 +13,7 @@ use crate::{
         output,
         progress::Progress,
     },
+    witness::new_vote,
 };
 use cman_cli::Failure;
 use cman_client::Error;
@@ -48,7 +49,12 @@ pub(super) fn start_and_wait(common: &Common, args: &Start) -> Result<(), Failur
     progress.set_message("Waiting for the cluster daemon to start");
     let exit_reason = ExitReason::watch(common);
     start(common, args, deadline, &progress, &exit_reason)?;
-    args.goal.map_or(Ok(()), |goal| wait::until(common, goal, deadline, &progress, &exit_reason))
+    let Some(goal) = args.goal else { return Ok(()) };
+    wait::until(common, goal, deadline, &progress, &exit_reason)?;
+    if goal == Goal::Quorum && !common.dialect.is_classic() {
+        new_vote::wait(common, deadline, &progress)?;
+    }
+    Ok(())
 }
 
 /// Only one daemon can use a run directory.

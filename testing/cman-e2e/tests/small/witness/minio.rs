@@ -4,15 +4,16 @@ use super::{FAILURES, Failure, survives_each_failure, without_events};
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     attempt::{expect_words, refused},
+    cluster::now_ns,
     command::run,
     conf::Conf,
     witness::{
-        Kind, Site,
+        BOUND, Kind, Site,
         relay::Fault,
         servers::{KEY_ID, SECRET},
     },
 };
-use std::{fs, os::unix::fs::PermissionsExt, time::Duration};
+use std::{fs, os::unix::fs::PermissionsExt, thread::sleep, time::Duration};
 
 /// The others differ from these only in what the daemons see.
 const SOME_FAILURES: [Failure; 3] = [Failure::Dies, Failure::CableIsCut, Failure::DaemonIsKilled];
@@ -56,6 +57,7 @@ fn a_faulty_store_is_only_an_alarm() -> Result<()> {
             (Fault::Away, "does not answer"),
             (Fault::Slow(Duration::from_millis(500)), "is slow"),
             (Fault::ReadOnly, "takes no records"),
+            (Fault::Full, "no node could take over: the server answers 507"),
             (Fault::IgnoresCondition, "two nodes could both win"),
         ] {
             set(site, fault)?;
@@ -119,5 +121,55 @@ fn the_credentials_reach_the_other_node_and_no_output() -> Result<()> {
     for secret in [SECRET, KEY_ID, encoded] {
         ensure!(!texts.contains(secret), "{secret} is shown");
     }
+    Ok(())
+}
+
+/// W-11, W-13
+#[test]
+fn a_survivor_needs_neither_the_store_nor_the_program_nor_its_old_keys() -> Result<()> {
+    // Twice as long as an ordinary vote lasts.
+    let outlast_the_vote = || sleep(Duration::from_secs(4));
+    let mut site = Site::with_witness(&Conf::new(2), Kind::Minio)?;
+    site.run(1, "config level 3 --yes")?;
+    site.recover()?;
+    let (events, since) = (site.cluster.node(1)?.events()?, now_ns());
+    site.survive(&[&[1]], |site| site.power_off(2))?;
+    set(&site, Fault::Away)?;
+    site.wait_for_alarm(1, "does not answer")?;
+    site.end_program(1);
+    site.wait_for_alarm(1, "does not ask the witness")?;
+    outlast_the_vote();
+    site.start(1)?;
+    site.wait_for_alarm(1, "does not answer")?;
+    refused(&mut site.cman(1, "witness status")?, 1, &["keeps it without the store"])?;
+    site.start(2)?;
+    site.cluster.wait_formed(&[1, 2], BOUND)?;
+    site.survive(&[&[1]], |site| site.power_off(2))?;
+    site.run(1, "key rotate")?;
+    outlast_the_vote();
+    let keys = site.replace_keys("second-secret")?;
+    set(&site, Fault::None)?;
+    site.wait_for_alarm(1, "refuses the keys")?;
+    site.run(1, &format!("witness keys {}", keys.display()))?;
+    outlast_the_vote();
+    site.run(1, "witness status")?;
+    let quorum = events.of_kind_since("quorum", since)?;
+    ensure!(quorum.iter().all(|it| it.quorate() == Some(true)), "{quorum:?}\n{}", site.logs());
+    Ok(())
+}
+
+/// W-13
+#[test]
+fn keys_are_replaced_without_quorum() -> Result<()> {
+    let mut site = Site::with_witness(&Conf::new(2), Kind::Minio)?;
+    let keys = site.replace_keys("second-secret")?;
+    site.power_off(2)?;
+    site.wait_for_alarm(1, "refuses the keys")?;
+    site.cluster.wait_until("n1 stops", BOUND, |_| Ok(!site.acts(1)?))?;
+    refused(&mut site.cman(1, "witness keys")?, 1, &["were not replaced", "403"])?;
+    site.run(1, &format!("witness keys {}", keys.display()))?;
+    ensure!(site.acts(1)?, "the command ends with quorum");
+    site.recover()?;
+    ensure!(!site.cluster.node(1)?.run_dir().join("witness-keys").exists(), "the copy remains");
     Ok(())
 }

@@ -8,7 +8,7 @@ use crate::{
     ui::Common,
 };
 use cman_cli::Failure;
-use cman_client::ipc::paths::REMOVED_FILE;
+use cman_client::ipc::paths::{REMOVED_FILE, WITNESS_KEYS};
 use cman_io::regular_file;
 use std::{
     fs,
@@ -52,7 +52,7 @@ impl Leftovers {
             all.extend(link.read_link().is_ok_and(|target| target == key).then_some(link));
         }
         all.extend(STATE_FILES.map(|name| state_dir.join(name)));
-        all.extend([REMOVED_FILE, "witness-keys"].map(|name| common.run_dir.join(name)));
+        all.extend([REMOVED_FILE, WITNESS_KEYS].map(|name| common.run_dir.join(name)));
         Self(all)
     }
 

@@ -1,0 +1,51 @@
+//! `cman witness keys`: replaces the keys of a bucket, also without quorum (W-13).
+
+use super::{
+    members::Members,
+    prepare::{self, Access, Purpose},
+    take::wait_for_quorum,
+};
+use crate::{
+    config::{change, options::Files},
+    ui::{Answer, Common, deadline::timed_out},
+};
+use clap::Args;
+use cman_cli::Failure;
+use cman_config::StoreKind;
+use cman_submit::Cluster;
+use std::path::PathBuf;
+
+#[derive(Args, Debug)]
+pub(crate) struct Keys {
+    /// The file with the new keys; without it, those that this node uses stay
+    file: Option<PathBuf>,
+    #[command(flatten)]
+    access: Access,
+}
+
+pub(crate) fn run(common: &Common, cluster: &Cluster, args: &Keys) -> Result<Answer, Failure> {
+    let mut members = Members::connect(common)?;
+    let mut witness = members.voting_witness()?;
+    if witness.location.kind == StoreKind::Directory {
+        return Err(Failure::new("The witness is a directory, which has no keys.", ""));
+    }
+    let has_quorum = members.daemon.status()?.quorum.quorate;
+    let purpose = if has_quorum { Purpose::PresentLog } else { Purpose::LocalUse };
+    prepare::run(common, args.file.as_deref(), &args.access, purpose, &mut witness).map_err(
+        |it| Failure { sentence: format!("The keys were not replaced: {}", it.sentence), ..it },
+    )?;
+    if !has_quorum {
+        common
+            .tell("This node uses the new keys. Waiting for quorum, to change the configuration.");
+        if !wait_for_quorum(common, &witness)? {
+            return Err(timed_out(
+                "This node has no quorum yet, so the configuration still has the old keys.",
+                "Give the keys to the other members too, and see `cman status`. When there is \
+                 quorum, run `cman witness keys` here.",
+            ));
+        }
+    }
+    let answer =
+        change::run(cluster, &Files::default(), |it| cman_edit::set_witness(it, &witness))?;
+    Ok(Answer { text: "The witness uses the new keys.\n".into(), ..answer })
+}

@@ -1,0 +1,90 @@
+//! Lets `cman-witness` read and test new settings.
+
+use super::program;
+use crate::ui::Common;
+use clap::Args;
+use cman_cli::Failure;
+use cman_config::{Credentials, WitnessConfig};
+use serde::Deserialize;
+use std::{
+    env,
+    ffi::OsStr,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+/// The way to a bucket. All nodes receive it together with the keys.
+#[derive(Args, Default, PartialEq, Eq, Debug)]
+pub(super) struct Access {
+    /// Trust the certificates in this file: a private authority, or that of the server itself
+    #[arg(long, value_name = "FILE")]
+    ca: Option<PathBuf>,
+    /// The region of S3, if the file of keys names none
+    #[arg(long, value_name = "NAME")]
+    region: Option<String>,
+    /// The proxy through which all nodes reach the bucket; '' removes it
+    #[arg(long, value_name = "URL")]
+    proxy: Option<String>,
+}
+
+/// What the settings are for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Purpose {
+    NewLog,
+    PresentLog,
+    /// The same, and this node uses them before they are in the configuration (W-13).
+    LocalUse,
+}
+
+/// The answer of `cman-witness`.
+#[derive(Deserialize)]
+struct Prepared {
+    id: String,
+    endpoint: Option<String>,
+    credentials: Option<String>,
+    delay_us: u64,
+    warning: Option<String>,
+}
+
+/// Tests the store from this node, completes the witness, and returns the delay.
+pub(super) fn run(
+    common: &Common,
+    keys: Option<&Path>,
+    access: &Access,
+    purpose: Purpose,
+    witness: &mut WitnessConfig,
+) -> Result<Duration, Failure> {
+    let url = witness.location.to_string();
+    common.tell(&format!("Testing {url} from this node."));
+    if purpose == Purpose::NewLog && keys.is_some() && access.proxy.is_none() && has_proxy() {
+        common.tell(
+            "The proxy of this shell does not apply to cman-witness.service. If the nodes need \
+             it, add --proxy URL.",
+        );
+    }
+    let options = [
+        ("--endpoint", witness.endpoint.as_deref().map(OsStr::new)),
+        ("--credentials", keys.map(Path::as_os_str)),
+        ("--ca", access.ca.as_deref().map(Path::as_os_str)),
+        ("--region", access.region.as_deref().map(OsStr::new)),
+        ("--proxy", access.proxy.as_deref().map(OsStr::new)),
+        ("--id", (purpose != Purpose::NewLog).then(|| witness.id.as_ref())),
+    ];
+    let options = options.into_iter().filter_map(|(name, value)| Some([name.as_ref(), value?]));
+    let mut arguments = vec![OsStr::new("prepare"), url.as_ref()];
+    arguments.extend(options.flatten());
+    arguments.extend((purpose == Purpose::LocalUse).then_some(OsStr::new("--use-now")));
+    let prepared: Prepared = serde_json::from_slice(&program::run(common, &arguments, None)?)
+        .map_err(|_| Failure::of("cman-witness is of another release than this program"))?;
+    prepared.warning.iter().for_each(|warning| common.tell(&format!("Warning: {url} {warning}.")));
+    (witness.id, witness.endpoint) = (prepared.id, prepared.endpoint);
+    witness.credentials = prepared.credentials.map(Credentials);
+    Ok(Duration::from_micros(prepared.delay_us))
+}
+
+fn has_proxy() -> bool {
+    let names = ["https_proxy", "http_proxy", "all_proxy"];
+    env::vars_os().any(|(name, value)| {
+        !value.is_empty() && names.iter().any(|it| name.eq_ignore_ascii_case(it))
+    })
+}

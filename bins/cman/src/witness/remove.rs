@@ -1,0 +1,42 @@
+//! `cman witness remove`: removes the witness, and closes its log (W-12).
+
+use super::program;
+use crate::{
+    config::{change, options::Files},
+    ui::{Answer, Common},
+};
+use cman_cli::Failure;
+use cman_config::{EditableFile, WitnessConfig};
+use cman_submit::Cluster;
+use serde::Serialize;
+
+#[derive(Serialize)]
+struct Removed {
+    log_closed: bool,
+}
+
+/// `file` is the configuration that has this witness. A store that is gone must not prevent the
+/// removal, so the log is closed afterwards.
+pub(crate) fn run(
+    common: &Common,
+    cluster: &Cluster,
+    file: &EditableFile,
+    witness: &WitnessConfig,
+) -> Result<Answer, Failure> {
+    let mut answer = change::run(cluster, &Files::default(), cman_edit::remove_witness)?;
+    let closed = program::run(common, &["close".as_ref()], Some(file.bytes()));
+    let (url, id) = (&witness.location, &witness.id);
+    answer.messages.push(match &closed {
+        Ok(_) => format!("Its log is closed. Its records stay in {url}/{id}, and may be deleted."),
+        Err(failure) => format!(
+            "Warning: its log could not be closed: {}\nIf the store returns, delete {url}/{id}: a \
+             node with an older configuration could still get its vote.",
+            failure.sentence
+        ),
+    });
+    if witness.credentials.is_some() {
+        let advice = "Revoke its keys: earlier versions of the configuration still contain them.";
+        answer.messages.push(advice.to_owned());
+    }
+    Ok(answer.with_fields(Removed { log_closed: closed.is_ok() }))
+}
