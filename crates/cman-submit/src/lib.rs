@@ -148,9 +148,11 @@ impl Cluster {
         let (bytes, notice) = match self.in_force() {
             Ok(bytes) => {
                 let (bytes, is_file) = self.compared_with_file(bytes);
+                let diff =
+                    if self.program == "cman" { "cman config diff" } else { "ccs_tool diff" };
                 let notice = format!(
                     "{name} on this node is not the configuration in force, which is used here: \
-                     see `cman config diff {name}`."
+                     see `{diff} {name}`."
                 );
                 (bytes, (!is_file).then_some(notice))
             }
