@@ -2,7 +2,7 @@
 
 use crate::{
     engine::Snapshot, local_guard::LocalGuard, lock_conflicts::LockConflicts,
-    managed_services::missing_requests::MissingRequests, state_dir::StateDirStatus,
+    missing_requests::MissingRequests, state_dir::StateDirStatus,
 };
 use cman_io::{
     interface::{Interface, interface_of},

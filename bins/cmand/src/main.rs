@@ -28,6 +28,7 @@
 //! | [`key_map`] | the key map of this node |
 //! | [`health`] | problems of the network and the state directory, and alarms |
 //! | [`lock_conflicts`] | the alarm after two nodes have held one lock |
+//! | [`missing_requests`] | the members whose keeper does not request a service |
 //! | [`removal_mark`] | tells the keeper of services that this node was removed |
 //! | [`corosync_file`] | the `corosync.conf` that other tools show and change |
 //! | [`dirty_flag`] | whether clients of this node carry state that must not be merged |
@@ -69,6 +70,7 @@ mod lock_conflicts;
 mod locked_directory;
 mod log;
 mod managed_services;
+mod missing_requests;
 mod removal_mark;
 mod service;
 mod start;

@@ -86,7 +86,9 @@ pub(super) fn alarms(context: &Context, status: &Status, config: &Config) -> Vec
         (!is_counting).then(|| Problem::new(ProblemCode::WitnessVoteNew, text).on(own))
     });
     let others = status.nodes.iter().filter(|node| node.member.is_some() && node.id != own);
-    let others = others.filter_map(|node| of_member(node.id));
+    let mut others: Vec<_> = others.filter_map(|node| of_member(node.id)).collect();
+    // The verdict depends on these, so the limit must not drop all of them.
+    others.sort_by_key(|problem| !problem.code.concerns_arbiter());
     own_alarm.into_iter().chain(others).take(MEMBER_ALARMS_MAX).collect()
 }
 

@@ -1,7 +1,8 @@
 //! Derives the state of each service from the configuration and the requests for its lock.
 
-use super::missing_requests::Place;
-use crate::{configuration::node_name as name, context::Context, engine::Snapshot};
+use crate::{
+    configuration::node_name as name, context::Context, engine::Snapshot, missing_requests::Place,
+};
 use cman_config::{Config, NodeConfig, ServiceConfig};
 use cman_ipc::{
     locks::{Hindrance, ListedLock},

@@ -16,7 +16,7 @@ use std::{
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(3);
 
 /// A service, and a member that is meant to run it.
-pub(super) type Place = (String, NodeId);
+pub(crate) type Place = (String, NodeId);
 
 /// Since when each request is missing, and whether it is overdue.
 #[derive(Debug, Default)]
@@ -47,7 +47,7 @@ impl MissingRequests {
     }
 
     /// The missing requests that may still come.
-    pub(super) fn expected(&self) -> BTreeSet<Place> {
+    pub(crate) fn expected(&self) -> BTreeSet<Place> {
         let known = self.0.lock();
         let recent = known.iter().filter(|(_, (_, is_overdue))| !is_overdue);
         recent.map(|(place, _)| place.clone()).collect()
