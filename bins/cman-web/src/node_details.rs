@@ -35,6 +35,8 @@ pub(crate) fn read(daemon: &mut Connection, overview: &Overview) -> BTreeMap<u32
         let fencing = status.as_ref().and_then(|status| status.of(node.id));
         let words = |it: &NodeFencing| match it.standing {
             Standing::Member if it.is_fenced_member => Some("fenced, but runs"),
+            // A node that is alone cannot tell whether others could fence it.
+            Standing::Member if overview.diagnosis.redundancy.members.len() < 2 => None,
             Standing::Member => {
                 overview.has_codes.then(|| readiness(&overview.diagnosis.redundancy, node.id))
             }

@@ -119,7 +119,12 @@ fn of_service(facts: &Facts<'_>, service: &ServiceStatus) -> Vec<Problem> {
     let own = match service.state {
         ServiceState::Unknown | ServiceState::Stopped => None,
         ServiceState::Down | ServiceState::Waiting => {
-            Some(of_holder(ProblemCode::ServiceDown, "down"))
+            let down = of_holder(ProblemCode::ServiceDown, "down");
+            let lacks_node = service.node.is_none() && service.standby.is_empty();
+            Some(match drained(facts, service).filter(|_| lacks_node) {
+                Some(node) => down.advising("; run", format!("cman node resume {node}")),
+                None => down,
+            })
         }
         ServiceState::Starting | ServiceState::Stopping => {
             Some(of_holder(ProblemCode::ServiceChanging, service.state.name()))
@@ -143,15 +148,19 @@ pub fn is_unhealthy(service: &ServiceStatus) -> bool {
     service.state == ServiceState::Running && !service.reason.is_empty()
 }
 
+/// The name of a member that is meant to run a service, and is drained.
+fn drained(facts: &Facts<'_>, service: &ServiceStatus) -> Option<String> {
+    let mut hindered = service.obstacles.iter().map(|it| it.node);
+    hindered.find(|node| facts.diagnosis.drained.contains(node)).map(|node| facts.name(node))
+}
+
 fn no_standby(facts: &Facts<'_>, service: &ServiceStatus) -> Option<Problem> {
     let ServiceStatus { name, state, .. } = service;
     let places = facts.diagnosis.redundancy.services.iter().find(|it| it.name == *name)?;
     if *state != ServiceState::Running || places.candidates.len() > 1 {
         return None;
     }
-    let mut hindered = service.obstacles.iter().map(|it| it.node);
-    let drained = hindered.find(|node| facts.diagnosis.drained.contains(node));
-    let (lead, command) = match drained.map(|node| facts.name(node)) {
+    let (lead, command) = match drained(facts, service) {
         Some(node) => (
             format!("{node} is drained; when it is ready, run"),
             format!("cman node resume {node}"),

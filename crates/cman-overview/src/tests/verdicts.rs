@@ -66,7 +66,7 @@ fn no_node_may_fail_while_a_service_has_no_standby() {
         healthy().verdict().summary(),
         "HEALTHY: alpha: All 3 nodes are up. One node may fail."
     );
-    for overview in [drained(), with_web("n1", &format!(">{METHOD}")), with_web("n1,n2", ">")] {
+    for overview in [drained(), with_web("n1", &format!(">{METHOD}")), with_web("n1,*", ">")] {
         let verdict = overview.verdict();
         assert_eq!((verdict.health, verdict.may_fail), (Health::Warning, 0));
         assert!(verdict.summary().ends_with("A failure of n1 stops web."), "{}", verdict.summary());
@@ -111,6 +111,14 @@ fn a_service_that_should_run_and_does_not_is_critical() {
             assert!(verdict.line().ends_with("no more node may fail; service web runs nowhere"));
         }
     }
+}
+
+#[test]
+fn a_service_whose_last_node_is_drained_names_the_command() {
+    let mut overview = drained();
+    let web = &mut overview.managed_services[0];
+    (web.state, web.node) = (ServiceState::Down, None);
+    assert_eq!(overview.verdict().problems[0].command.as_deref(), Some("cman node resume n2"));
 }
 
 #[test]
