@@ -6,8 +6,8 @@ mod quorum_device;
 
 use crate::{error::Error, events::Events, wire::Wire};
 use cman_ipc::{
-    Channel, ClassicRequest, ErrorCode, EventMessage, ListedGroup, Message, NetworkPathsReply,
-    NodesReply, Reply, Request, StatusReply, Welcome,
+    Channel, ClassicRequest, ErrorCode, Event, EventMessage, ListedGroup, Message,
+    NetworkPathsReply, NodesReply, Reply, Request, StatusReply, Welcome,
     classic::DeviceStatus,
     nodes::NodeRelease,
     paths,
@@ -460,6 +460,8 @@ impl Connection {
     fn receive_reply(&mut self, limit: Option<Duration>) -> Result<Reply, Error> {
         match self.wire.receive_answer(limit)? {
             Message::Reply(reply) => Ok(reply),
+            // A client that has used the replicated state gets this event without a subscription.
+            Message::Event(EventMessage { event: Event::Shutdown(_), .. }) => Err(Error::Closed),
             _ => Err(Error::Unexpected),
         }
     }

@@ -226,6 +226,12 @@ fn another_answer_than_asked_for_is_refused() {
 }
 
 #[test]
+fn a_daemon_that_ends_in_place_of_a_reply_has_closed_the_connection() {
+    let (mut connection, _daemon, _dir) = connected(|_| vec![Message::Event(shutdown())]);
+    assert!(matches!(connection.status(), Err(Error::Closed)));
+}
+
+#[test]
 fn chunks_are_put_together() {
     let (mut connection, _daemon, _dir) = connected(|request| match request {
         Request::Logs => [("one", false), ("two", true)]
