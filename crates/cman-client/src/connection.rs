@@ -290,6 +290,20 @@ impl Connection {
         self.execute(Request::Kill { node })
     }
 
+    /// A node that would have no quorum without its silent members keeps them in its view for up to
+    /// 30 s. This ends that wait, if there is one, and returns after the next view. Admin socket
+    /// only.
+    ///
+    /// # Errors
+    /// When there is no such answer.
+    pub fn remove_silent_members(&mut self) -> Result<(), Error> {
+        match self.execute_within(Request::RemoveSilent, None) {
+            // An older daemon does not wait.
+            Err(error) if error.code() == Some(ErrorCode::Unsupported) => Ok(()),
+            result => result,
+        }
+    }
+
     /// Changes the votes of a node, or of this node if `node` is `None`. Returns when the new votes
     /// count on this node. Admin socket only.
     ///

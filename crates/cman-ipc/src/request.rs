@@ -96,6 +96,9 @@ messages! {
         RedactedConfiguration = 0x001f => REDACTED_CONFIGURATION,
         /// The releases of the members -> `Releases`.
         Releases = 0x001b => RELEASES,
+        /// Remove the silent members that a node without quorum still waits for -> `Done`, after
+        /// the view without them. Admin socket only.
+        RemoveSilent = 0x0022 => REMOVE_SILENT,
         /// The services of the configuration -> `Services`.
         Services = 0x00a6 => SERVICES,
         /// The state of this node and its cluster -> `Status`.

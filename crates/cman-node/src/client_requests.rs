@@ -64,6 +64,7 @@ impl Node {
         request: ClientRequest,
     ) -> Result<(), Refused> {
         self.report_quorum(now);
+        self.cancel_wait_for_victim(now, &request);
         // During a sync all members would have to hold back the message.
         if request.is_message() && self.services.is_syncing() {
             debug!("holds back the message of a client: the members still exchange their state");

@@ -63,6 +63,8 @@ pub struct NodeConfig {
     pub names: NodeNames,
     /// The nodes that run no programs.
     pub votes_only: NodeSet,
+    /// Whether a side without quorum removes silent members at once, to fence them.
+    pub needs_quick_views: bool,
     /// The nodes that can be fenced.
     pub fenceable: NodeSet,
     /// The nodes that get their storage by unfencing themselves.
@@ -88,6 +90,7 @@ impl NodeConfig {
             multicast: true,
             addresses,
             votes_only: NodeSet::default(),
+            needs_quick_views: false,
             fenceable: NodeSet::default(),
             unfencing: NodeSet::default(),
             names: NodeNames::default(),
@@ -312,6 +315,8 @@ pub enum Command {
     },
     /// Measure the paths of the only link for a while.
     MeasurePaths,
+    /// Wait no longer for silent members.
+    RemoveSilent,
     /// The wall clock was set (LK-14).
     SetWallClock {
         /// Its seconds since 1970.

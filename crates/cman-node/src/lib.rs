@@ -22,6 +22,7 @@ mod reconfiguration;
 mod recorded;
 mod routing;
 pub mod session_layer;
+mod silence_wait;
 mod status;
 mod views;
 mod witness;

@@ -67,6 +67,8 @@ pub struct Node {
     /// Whether the device is a witness.
     pub(crate) has_witness: bool,
     pub(crate) sole_vote: Option<SoleVote>,
+    /// It is about to leave, and waits until its locks are released (LK-09).
+    pub(crate) is_handing_over: bool,
     /// The ballot for which the device was asked since the last install, with its members.
     pub(crate) asked_ballot: Option<(ViewId, NodeSet)>,
     /// When this node last switched its configuration.
@@ -115,6 +117,7 @@ impl Node {
             device_expectation: DeviceExpectation::default(),
             has_witness: false,
             sole_vote: None,
+            is_handing_over: false,
             asked_ballot: None,
             config_entered_at: Instant::ZERO,
             votes_kept: None,
@@ -173,6 +176,7 @@ impl Node {
     pub fn handle_timeout(&mut self, now: Instant) {
         self.begin_input(now);
         self.session_layer.handle_timeout(now);
+        self.engine.set_view_demand(self.view_demand());
         self.engine.handle_timeout(now);
         self.probe_paths(now);
         if self.services.due() <= now {
@@ -198,6 +202,7 @@ impl Node {
         let answer = match command {
             Command::Leave { remove } => self.leave(now, remove),
             Command::HandOverLocks => {
+                self.is_handing_over = true;
                 self.services.hand_over_locks();
                 Ok(())
             }
@@ -248,6 +253,10 @@ impl Node {
             }
             Command::SetWallClock { seconds } => {
                 self.services.set_wall_clock(now, seconds);
+                Ok(())
+            }
+            Command::RemoveSilent => {
+                self.engine.cancel_silence_wait(now);
                 Ok(())
             }
             Command::MeasurePaths => {

@@ -94,8 +94,8 @@ impl Node {
 /// The last event of a node that has to end.
 pub(crate) fn fatal_event(fatal: Fatal, me: NodeId, names: &NodeNames) -> Event {
     match fatal {
-        Fatal::Killed { by } => Event::Fatal {
-            text: format!("killed by an administrator on {}", names.of(by)),
+        Fatal::Killed { by, because } => Event::Fatal {
+            text: format!("killed {}", operator_text::killer(&names.of(by), &because)),
             rejection: None,
         },
         Fatal::Rejected(rejection) => Event::Fatal {

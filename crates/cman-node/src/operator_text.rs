@@ -29,7 +29,7 @@ pub(crate) fn evidence(change: &Change, names: &NodeNames) -> String {
         }
         MembershipReason::Left => "at its own request".to_owned(),
         MembershipReason::Removed => "at its own request, and gave up its votes".to_owned(),
-        MembershipReason::Killed => format!("by an administrator on {reporter}"),
+        MembershipReason::Killed => killer(&reporter, &change.because),
         MembershipReason::Restarted => {
             format!("a restarted daemon of {node} answers at the same address")
         }
@@ -43,6 +43,15 @@ pub(crate) fn evidence(change: &Change, names: &NodeNames) -> String {
         MembershipReason::Lagging => format!(
             "did not keep up with the messages, or its own did not arrive, detected by {reporter}"
         ),
+    }
+}
+
+/// Who has killed a node from the node `on`. Only programs give a reason, often their name.
+pub(crate) fn killer(on: &str, because: &str) -> String {
+    if because.is_empty() {
+        format!("by an administrator on {on}")
+    } else {
+        format!("by a program on {on}: {}", one_line(because))
     }
 }
 
@@ -143,6 +152,8 @@ pub(crate) struct QuorumStatus<'a> {
     pub(crate) rejoin_delayed: bool,
     /// The votes of its view.
     pub(crate) votes: &'a ViewVotes,
+    /// Those of them that are here: without the silent members that it waits for (R-260).
+    pub(crate) present: u32,
     /// A member that this node monitors and has not received for a while.
     pub(crate) silent: Option<NodeId>,
     /// Its latest view.
@@ -154,8 +165,8 @@ pub(crate) struct QuorumStatus<'a> {
 
 /// The votes that are here, and those that are needed.
 fn count(quorum_status: &QuorumStatus<'_>) -> String {
-    let QuorumStatus { votes, view, has_witness, names, .. } = *quorum_status;
-    let &ViewVotes { present, expected, needed, device, .. } = votes;
+    let QuorumStatus { votes, present, view, has_witness, names, .. } = *quorum_status;
+    let &ViewVotes { expected, needed, device, .. } = votes;
     let are = |votes: u32| if votes == 1 { "is" } else { "are" };
     let counted = votes.majorities.first().map_or(0, |majority| majority.device_votes(device));
     let here = if counted > 0 {
@@ -182,12 +193,14 @@ fn count(quorum_status: &QuorumStatus<'_>) -> String {
 
 /// Why a node may act or not, as a clause.
 pub(crate) fn why(quorum_status: &QuorumStatus<'_>) -> String {
-    let ViewVotes { present, needed, .. } = quorum_status.votes;
+    let (present, needed) = (quorum_status.present, quorum_status.votes.needed);
     let count = count(quorum_status);
     if quorum_status.quorate {
         count
     } else if quorum_status.leaves {
         "this node leaves the cluster".to_owned()
+    } else if present < quorum_status.votes.present.min(needed) {
+        count
     } else if !quorum_status.in_view {
         "this node is in no working view and is looking for the other nodes".to_owned()
     } else if quorum_status.rejoin_delayed {
@@ -350,6 +363,12 @@ pub(crate) fn notice(
         Notice::CoordinatorLost(node) => {
             format!("lost contact with coordinator {}; looking for another view", names.bare(*node))
         }
+        Notice::AwaitingSilent(nodes, limit) => format!(
+            "there is no quorum without the silent members ({}), so they stay in the view for up \
+             to {}",
+            names.list(nodes),
+            Span(*limit)
+        ),
         Notice::ActingAsHub(node) => {
             let node = names.bare(*node);
             let text = "sends no heartbeats; this node gives leases in its place";
@@ -444,11 +463,18 @@ mod tests {
             leaves: false,
             rejoin_delayed: false,
             votes,
+            present: votes.present,
             silent: None,
             view: None,
             has_witness: false,
             names: &NAMES,
         }
+    }
+
+    #[test]
+    fn a_kill_with_a_reason_is_that_of_a_program() {
+        assert_eq!(killer("n2", ""), "by an administrator on n2");
+        assert_eq!(killer("n2", "dlm_controld"), "by a program on n2: dlm_controld");
     }
 
     #[test]

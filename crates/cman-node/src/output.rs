@@ -378,6 +378,8 @@ pub struct Status {
     pub abstains: bool,
     /// Whether the view rests on a declaration that the other nodes are off.
     pub has_declaration: bool,
+    /// Silent members that stay in the view, because there is no quorum without them.
+    pub awaited: Vec<NodeId>,
     /// Whether clients of this node carry state that must not be merged.
     pub dirty: bool,
     /// Why the node may act or not, as a clause.

@@ -46,7 +46,8 @@ impl Node {
             installed_at: self.shown.last.map(|(_, at)| at),
             quorate,
             lease_end: quorate.then(|| engine.lease_end()),
-            votes: votes.present,
+            votes: self.present_votes(now),
+            awaited: engine.awaited_members(now).iter().collect(),
             expected_votes: votes.expected,
             needed: votes.needed,
             view_votes: votes.clone(),
@@ -89,6 +90,12 @@ impl Node {
         self.engine.is_working()
     }
 
+    /// Whether the node has waited for silent members since its last view. For checkers.
+    #[must_use]
+    pub fn has_waited(&self) -> bool {
+        self.engine.has_waited()
+    }
+
     /// Whether the node has no vote, because it may have lost its state. For checkers.
     #[must_use]
     pub fn abstains(&self) -> bool {
@@ -124,11 +131,19 @@ impl Node {
             leaves: engine.is_leaving() || engine.has_ended(),
             rejoin_delayed: engine.own_rejoin_delayed_until().is_some(),
             votes: engine.votes(),
+            present: self.present_votes(now),
             view: engine.view(),
             has_witness: self.device_status().is_some_and(|it| it.name == DEVICE_NAME),
             names: &self.setup.config.names,
             silent: if quorate { None } else { self.silent_member(now) },
         }
+    }
+
+    /// The votes of the view, without those of the members that this node waits for.
+    fn present_votes(&self, now: Instant) -> u32 {
+        let votes = self.engine.votes();
+        let silent = self.engine.awaited_members(now).without(&votes.abstaining);
+        votes.present.saturating_sub(self.engine.rules().sum(silent.iter()))
     }
 
     /// The first member whose heartbeats have been missing for half of a lease.

@@ -157,10 +157,12 @@ impl ViewChange {
 /// Why a node must stop.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Fatal {
-    /// An administrator evicted it.
+    /// An administrator or a program evicted it.
     Killed {
-        /// The node on which the administrator did that.
+        /// The node on which that was requested.
         by: NodeId,
+        /// The reason that a program gave, or nothing.
+        because: String,
     },
     /// It was rejected for good.
     Rejected(Rejection),
@@ -194,6 +196,8 @@ pub enum Notice {
     Stalled(Duration),
     /// This node lost contact with the coordinator.
     CoordinatorLost(NodeId),
+    /// This node has no quorum without these silent members, and waits so long for them.
+    AwaitingSilent(NodeSet, Duration),
     /// The coordinator is silent, and this node acts as hub for it.
     ActingAsHub(NodeId),
     /// Unicast passes between this node and that one, multicast does not.

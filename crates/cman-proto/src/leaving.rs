@@ -210,7 +210,9 @@ impl Engine {
     /// (R-40m).
     pub(crate) fn depart(&mut self) {
         match self.departure_of(self.me()).and_then(|departure| departure.kill.as_ref()) {
-            Some(kill) => self.end_fatally(Fatal::Killed { by: kill.by }),
+            Some(kill) => {
+                self.end_fatally(Fatal::Killed { by: kill.by, because: kill.because.clone() })
+            }
             None => {
                 self.phase = Phase::Ended;
                 self.emit(Event::Left);

@@ -56,4 +56,4 @@ pub use config::Config;
 pub use engine::Engine;
 pub use event::{Event, To, Via};
 pub use report::PeerReport;
-pub use state::device_vote::DeviceScope;
+pub use state::{device_vote::DeviceScope, silence_wait::ViewDemand};

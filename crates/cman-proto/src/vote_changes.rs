@@ -19,7 +19,11 @@ impl Engine {
     /// Requests a change of votes. [`Event::VoteChangeDone`] with this ticket reports the outcome,
     /// at the latest when no vote change was installed for eight tokens.
     pub fn request_vote_change(&mut self, now: Instant, ticket: u64, change: VoteChange) {
-        let (views_before, eligible) = (self.installed.count, self.is_eligible_without_witness());
+        let views_before = self.installed.count;
+        let eligible = self.is_eligible_without_witness() && self.awaited_members(now).is_empty();
+        if !eligible && matches!(change, VoteChange::Expected { .. }) {
+            self.cancel_silence_wait(now);
+        }
         let wanted = Wanted::Votes(WantedVotes { ticket, change, views_before, eligible });
         self.request(now, wanted, now + self.vote_change_timeout());
         self.handle_timeout(now);
@@ -62,6 +66,13 @@ impl Engine {
         request: &WantedVotes,
         is_late: bool,
     ) -> Option<Result<(), VoteChangeError>> {
+        if !self.awaited_members(now).is_empty() {
+            return match request.change {
+                _ if request.eligible => Some(Err(VoteChangeError::QuorumLost)),
+                VoteChange::Votes { .. } => Some(Err(VoteChangeError::NotQuorate)),
+                VoteChange::Expected { .. } => None,
+            };
+        }
         let Some(agreement) = self.current_agreement() else {
             return self.view.is_none().then_some(Err(VoteChangeError::NoView));
         };

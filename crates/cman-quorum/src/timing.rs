@@ -144,6 +144,8 @@ timers! {
     suspicion_pause = heartbeat_interval * 2;
     /// The most that own stalls add to the silence after which a node is dead.
     stall_delay_max = token / 4;
+    /// How long a side that would have no quorum waits for silent members.
+    silence_wait = token * 16, at most 30_000 ms;
     /// How long a heartbeat shows that multicast, or unicast, passes.
     multicast_window = heartbeat_interval * 4;
 

@@ -304,6 +304,7 @@ pub(crate) mod tests {
             multicast: true,
             addresses,
             votes_only: Default::default(),
+            needs_quick_views: true,
             fenceable: Default::default(),
             unfencing: Default::default(),
             names: [(NodeId::MIN, "n1".to_owned())].into_iter().collect(),
@@ -395,6 +396,7 @@ pub(crate) mod tests {
             Command::SetLinks(Links { numbers: vec![0, 2], passive: true }),
             Command::Announce { value: "abc".into() },
             Command::MeasurePaths,
+            Command::RemoveSilent,
             Command::Remembered { number: 3 },
         ];
         commands.map(Record::Command).into()

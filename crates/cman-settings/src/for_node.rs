@@ -33,6 +33,7 @@ pub fn node_config(
     NodeConfig {
         names: nodes().map(|node| (node.id, node.name.clone())).collect(),
         votes_only: nodes().filter(|node| node.votes_only).map(|node| node.id).collect(),
+        needs_quick_views: config.survivor_acts,
         fenceable: nodes()
             .map(|node| node.id)
             .filter(|id| !fencing.methods(*id).is_empty())

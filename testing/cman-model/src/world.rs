@@ -1,7 +1,7 @@
 //! Three engines, a network and a clock.
 
 use bytes::Bytes;
-use cman_proto::{Config, Engine, Event, To, Via};
+use cman_proto::{Config, Engine, Event, To, Via, ViewDemand};
 use cman_quorum::ClusterConfig;
 use cman_types::{Incarnation, Instant, Member, MemberId, NodeId, Salt};
 use cman_wire::Frame;
@@ -144,7 +144,10 @@ impl World {
     }
 
     fn start_with(&mut self, index: NodeIndex, arrival: Arrival) {
-        self.nodes[index].engine = Some(Arc::new(Engine::new(self.now, config(index))));
+        let mut engine = Engine::new(self.now, config(index));
+        // The wait of R-260 would put the views of single nodes beyond the explored time.
+        engine.set_view_demand(ViewDemand { is_urgent: true, ..ViewDemand::default() });
+        self.nodes[index].engine = Some(Arc::new(engine));
         self.settle(index, arrival);
         self.arrive_all(arrival);
     }

@@ -217,6 +217,8 @@ impl Cluster {
             stop_times: self.stop_times.clone(),
             works: BTreeMap::new(),
             votes_only: Default::default(),
+            // The simulated fence services of two nodes need no quorum.
+            needs_quick_views: self.len() == 2,
             unfencing: self.votes.iter().filter(|_| self.unfences).map(|(node, _)| *node).collect(),
             fenceable: self.votes.iter().map(|(node, _)| *node).collect(),
         }

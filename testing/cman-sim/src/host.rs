@@ -291,6 +291,11 @@ pub struct Host {
 }
 
 impl Host {
+    /// Whether its node has waited for silent members since its last view.
+    pub(crate) fn has_waited(&self) -> bool {
+        self.running.as_ref().is_some_and(|running| running.node.has_waited())
+    }
+
     /// A machine that is switched on, with nothing running on it.
     #[must_use]
     pub fn new(node: NodeId, cluster: Rc<Cluster>, address: SocketAddr, clock: Clock) -> Self {

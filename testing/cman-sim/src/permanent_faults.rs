@@ -14,7 +14,7 @@ use crate::{
     random_run::{self, Outcome, RunOptions},
     violation::{Check, Violation},
     world::{
-        Options, World,
+        Options, QuickViews, World,
         action::{Action, Paths},
         message_load::MessageLoad,
     },
@@ -91,6 +91,7 @@ pub fn run(order: &RunOptions) -> Outcome {
     let mut prng = Prng::new(order.seed.wrapping_mul(64) + nodes as u64);
     let mut options = Options::quiet(prng.next_u64());
     options.drift = prng.below(2) == 0;
+    options.quick_views = QuickViews::of_seed(order.seed);
     options.log = order.log;
     options.live = order.live;
     options.frames = order.frames;

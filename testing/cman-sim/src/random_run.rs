@@ -11,6 +11,7 @@
 //! 6. Nodes crash in the quiet cluster: the survivors detect it within token + 300 ms (several:
 //!    500 ms), and a majority never loses quorum.
 
+use cman_node::Timing;
 use cman_types::{Instant, MemberId, NodeId, Prng, View, VoteOptions};
 use core::time::Duration;
 
@@ -29,7 +30,7 @@ use crate::{
     schedules::{self, Schedule},
     violation::{Check, Violation},
     world::{
-        Options, World,
+        Options, QuickViews, World,
         action::Action,
         message_load::{BURST_MEAN, MessageLoad},
     },
@@ -212,6 +213,7 @@ fn draw_options(prng: &mut Prng, order: &RunOptions, cluster: &Cluster) -> Optio
         log: order.log,
         live: order.live,
         frames: order.frames,
+        quick_views: QuickViews::of_seed(order.seed),
         load: Some(draw_load(prng, nodes)).filter(|_| !order.silent),
     }
 }
@@ -613,6 +615,11 @@ pub fn crash_and_time(world: &mut World, victims: &[usize]) -> Check {
         // The view waits for the vote of the device.
         world.run_for(cluster.token * 3 / 2 + quorum_device::PERIOD * 5 / 2)?;
     }
+    let majority = world.is_majority(&cluster, &survivors_of(world, &survivors));
+    if !majority && survivors.iter().any(|&host| world.hosts[host].has_waited()) {
+        // The best candidate may have begun its wait up to a token after the first.
+        world.run_for(Timing::new(cluster.token).silence_wait() * 101 / 100 + cluster.token * 2)?;
+    }
     let nodes: Vec<NodeId> = survivors.iter().map(|&host| world.hosts[host].node).collect();
     let together = survivors.iter().all(|&host| {
         world.hosts[host].view().is_some_and(|view| view.nodes().eq(nodes.iter().copied()))
@@ -626,7 +633,6 @@ pub fn crash_and_time(world: &mut World, victims: &[usize]) -> Check {
         let what = format!("{} views for {} survivors", world.installed.len(), survivors.len());
         world.fail(Violation::new("one view for a crash", &nodes, what));
     }
-    let majority = world.is_majority(&cluster, &survivors_of(world, &survivors));
     let majority = majority && !cluster.two_node;
     if majority && claimed && !world.lost_quorum.is_empty() {
         let what = format!("quorum lost at {:?}", world.lost_quorum);

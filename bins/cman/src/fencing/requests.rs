@@ -83,7 +83,9 @@ impl Work<'_> {
     /// Records that an administrator has switched the node off.
     pub(crate) fn acknowledge(&mut self) -> Result<(), Failure> {
         let (node, run_dir) = (&self.target.node, &self.request.run_dir);
-        let status = claim::connect(run_dir)?.fencing_status()?;
+        let mut daemon = claim::connect(run_dir)?;
+        daemon.remove_silent_members()?;
+        let status = daemon.fencing_status()?;
         let state = status.of(node.id);
         if node.id == status.node || state.is_some_and(|state| state.standing == Standing::Member) {
             return Err(Failure::new(

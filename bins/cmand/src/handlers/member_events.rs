@@ -9,7 +9,9 @@ use std::sync::Arc;
 /// members that do not answer in time.
 pub(crate) async fn collect(context: &Context) -> Vec<(NodeId, Option<Vec<Bytes>>)> {
     let own_node = context.startup.own_node.id;
-    let view = context.engine.status().await.ok().and_then(|snapshot| snapshot.status.view);
+    let status = context.engine.status().await.ok().map(|snapshot| snapshot.status);
+    // No message passes while the node waits for silent members.
+    let view = status.filter(|status| status.awaited.is_empty()).and_then(|status| status.view);
     let others = view.iter().flat_map(|view| view.nodes()).filter(|node| *node != own_node);
     let others = context.clients.member_events.request(others.collect()).await;
     let own = context.events.history.latest();

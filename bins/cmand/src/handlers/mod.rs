@@ -92,6 +92,7 @@ async fn replies(context: &Context, request: Request) -> Result<Vec<Reply>, Engi
             Reply::NetworkPaths(status::network_paths(&measured_paths(context).await?))
         }
         Request::Releases => Reply::Releases(context.announcements.releases()),
+        Request::RemoveSilent => voting::remove_silent(context).await?,
         Request::Services => {
             Reply::Services(managed_services::status::all(context, &engine.status().await?))
         }

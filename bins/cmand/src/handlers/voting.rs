@@ -1,13 +1,18 @@
 //! Requests that change the votes of nodes, or the expected votes.
 
-use crate::{client_queue::error_replies::error_reply, context::Context, engine::EngineError};
+use crate::{
+    client_queue::error_replies::error_reply,
+    configuration::node_name,
+    context::Context,
+    engine::{EngineError, Snapshot},
+};
 use cman_config::Config;
 use cman_ipc::{
     ErrorCode, Reply,
     problems::{Problem, ProblemCode, confirm_off},
 };
-use cman_node::{Status, VoteChangeError};
-use cman_types::{Instant, VoteChange};
+use cman_node::{Command, Status, VoteChangeError};
+use cman_types::{Instant, Span, VoteChange};
 use std::{sync::Arc, time::Duration};
 use tokio::time::sleep;
 
@@ -22,7 +27,21 @@ pub(super) fn alarms(
 ) -> impl Iterator<Item = Problem> + use<> {
     let alarms =
         [abstention(status, config), declaration(status, config), incomplete_change(now, status)];
-    alarms.into_iter().flatten()
+    silent_members(status, config).into_iter().chain(alarms.into_iter().flatten())
+}
+
+/// R-260.
+fn silent_members(status: &Status, config: &Config) -> Vec<Problem> {
+    let limit = Span(status.timing.silence_wait());
+    let problem = |&node| {
+        let name = node_name(node, config);
+        let text = format!(
+            "{name} is silent; it stays a member for up to {limit}, because there is no quorum \
+             without it"
+        );
+        Problem::new(ProblemCode::NodeSilent, text).on(node)
+    };
+    status.awaited.iter().map(problem).collect()
 }
 
 /// The names of the other nodes that are no members.
@@ -80,6 +99,23 @@ pub(super) async fn change_votes(
     }
     tracing::info!("votes changed on request of a client: {}", describe(context, change));
     Ok(Reply::Done)
+}
+
+/// Ends the wait for silent members, and replies after the next view (R-260).
+pub(super) async fn remove_silent(context: &Context) -> Result<Reply, EngineError> {
+    let began = context.engine.status().await?.at;
+    loop {
+        let Snapshot { at, status, .. } = context.engine.status().await?;
+        // The lease ends a little before the node gives up its view.
+        let is_settled = status.quorate || (status.working && !status.view_votes.eligible);
+        let is_late = at.since(began) > status.timing.vote_change_timeout();
+        if is_settled || is_late || status.view.is_none() {
+            return Ok(Reply::Done);
+        }
+        // It is possible in every state.
+        let _never = context.engine.run_command(Command::RemoveSilent).await?;
+        sleep(status.timing.resend()).await;
+    }
 }
 
 /// Requests the changes of votes from the command line, until each is done or refused permanently.

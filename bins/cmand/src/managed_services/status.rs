@@ -37,7 +37,8 @@ pub(crate) fn all(context: &Context, snapshot: &Snapshot) -> Vec<ServiceStatus> 
     let is_claimed = |id: &NodeId| status.fencing.of(*id).is_some_and(|it| it.is_claimed);
     let facts = Facts {
         config,
-        locks: &snapshot.service_holders.listed,
+        // A node that waits for silent members does not learn that holders have stopped.
+        locks: if status.awaited.is_empty() { &snapshot.service_holders.listed } else { &[] },
         members: &status.view.iter().flat_map(|view| view.nodes()).collect(),
         is_quorate: status.quorate,
         leaving: &status.nodes.iter().filter(|it| it.leaving).map(|it| it.id).collect(),

@@ -76,6 +76,7 @@ fn requests() -> Vec<Request> {
         Request::MemberEvents,
         Request::DaemonMetrics,
         Request::Releases,
+        Request::RemoveSilent,
         Request::Nodes,
         Request::PastEvents,
         Request::Recorder,

@@ -114,6 +114,7 @@ impl Engine {
         let mine = preference(&self.me(), own_hello);
         let better = others.values().filter(|theirs| **theirs > mine).count();
         let is_complete = others.len() + 1 == self.cfg.rules.votes.len();
+        let side: Vec<MemberId> = others.into_keys().chain([self.me()]).collect();
         let Phase::Candidate(candidate) = &mut self.phase else { return false };
         if is_complete {
             candidate.complete_since.get_or_insert(now);
@@ -127,10 +128,17 @@ impl Engine {
             now.since(candidate.since) >= candidate.listen
         };
         let turn = timing.candidate_turn() * u32::try_from(better).unwrap_or(u32::MAX).min(64);
-        let alone = if others.is_empty() { timing.token } else { Duration::ZERO };
+        let alone = if side.len() == 1 { timing.token } else { Duration::ZERO };
         let first = if is_complete { timing.listen_when_complete() } else { candidate.listen };
+        let is_due = now.since(candidate.since) >= first + turn + alone;
+        // With quorum it also probes members that send no hellos, so its side is not known yet.
+        let may_wait = (listened || self.detection.silence_wait.is_some()) && !self.is_quorate(now);
+        if may_wait && self.waits_for_silent(now, &side, &[]) {
+            return false;
+        }
         listened
-            && now.since(candidate.since) >= first + turn + alone
+            && is_due
+            && self.first_turn_after_wait(now, &side).is_none_or(|first| now >= first + turn)
             && now >= self.admission.listens_until
     }
 
@@ -255,10 +263,16 @@ impl Engine {
         let old = self.view.iter().flat_map(|view| view.ids());
         for id in old.filter(|id| id.node != me && !others.contains(id)) {
             let restarted = others.iter().any(|other| other.node == id.node);
-            let reason =
-                if restarted { MembershipReason::Restarted } else { MembershipReason::Parted };
+            let (reason, silence) = match self.awaited_silence(now, &id) {
+                _ if restarted => (MembershipReason::Restarted, Duration::ZERO),
+                _ if self.detection.ended.contains(&id) => {
+                    (MembershipReason::Ended, Duration::ZERO)
+                }
+                Some(silence) => (MembershipReason::Silent, silence),
+                None => (MembershipReason::Parted, Duration::ZERO),
+            };
             changes.0.retain(|change| change.node != id.node);
-            changes.add(id.node, reason, me, Duration::ZERO);
+            changes.add(id.node, reason, me, silence);
         }
         let members = others.iter().map(|&id| self.member(id)).collect();
         self.start_ballot(now, ProposalDraft { members, changes, ..ProposalDraft::default() });

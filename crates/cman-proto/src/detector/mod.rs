@@ -20,6 +20,7 @@
 //! | `lease` | when this node grants, and counts the grants of others |
 //! | `relay` | frames between nodes that cannot reach each other directly |
 //! | `ended` | members whose daemon has ended while their machine runs on |
+//! | `silence_wait` | a side that would have no quorum keeps its silent members for a while |
 //!
 //! # Invariants
 //!
@@ -36,3 +37,4 @@ mod hub;
 mod lease;
 mod member;
 mod relay;
+mod silence_wait;

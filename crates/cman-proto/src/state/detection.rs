@@ -4,7 +4,11 @@ use cman_types::{Instant, MemberId, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    hub::Hub, monitor::CoordinatorMonitor, relay_routes::RelayRoutes, stall::StallDetector,
+    hub::Hub,
+    monitor::CoordinatorMonitor,
+    relay_routes::RelayRoutes,
+    silence_wait::{SilenceWait, ViewDemand},
+    stall::StallDetector,
 };
 
 /// The state of failure detection.
@@ -18,12 +22,18 @@ pub(crate) struct DetectionState {
     pub silent_hubs: BTreeMap<NodeId, Instant>,
     /// Members of the last view whose daemon has certainly ended.
     pub ended: BTreeSet<MemberId>,
+    pub silence_wait: Option<SilenceWait>,
+    pub view_demand: ViewDemand,
 }
 
 impl DetectionState {
     /// This node did not run. `shift` moves a time from which it measures silence.
     pub(crate) fn after_stall(&mut self, now: Instant, shift: impl Fn(&mut Instant)) {
         self.silent_hubs.clear();
+        if let Some(wait) = &mut self.silence_wait {
+            shift(&mut wait.since);
+            shift(&mut wait.held_at);
+        }
         let Some(Heartbeats { hub, monitor }) = &mut self.heartbeats else { return };
         shift(&mut monitor.last_received);
         shift(&mut monitor.contact);

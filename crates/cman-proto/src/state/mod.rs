@@ -35,6 +35,7 @@ pub(crate) mod phase;
 pub(crate) mod rejoin_backoff;
 pub(crate) mod relay_routes;
 pub(crate) mod requests;
+pub(crate) mod silence_wait;
 pub(crate) mod stall;
 pub(crate) mod throttle;
 pub(crate) mod votes;

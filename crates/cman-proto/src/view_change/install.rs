@@ -55,7 +55,9 @@ impl Engine {
         }
         self.installed.count += 1;
 
-        let lost = lost_members(&event, old.as_ref());
+        // A node that has waited was in the smaller part, however large the view is that it joins.
+        let has_waited = self.detection.silence_wait.take().is_some();
+        let lost = lost_members(&event, old.as_ref().filter(|_| !has_waited));
         self.admission.enter_view(now, &event, old.is_none(), &lost, self.cfg.timing.lost_soon());
         let was_coordinator = old.map(|view| view.id.coordinator);
         self.start_heartbeats(now, &view, was_coordinator.filter(|id| lost.contains(id)));

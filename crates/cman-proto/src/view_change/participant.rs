@@ -90,7 +90,10 @@ impl Engine {
                 let has_other = hellos.any(|h| h.from != proposer && h.at >= limit);
                 // The members that still wait follow a coordinator that receives them again, so
                 // a refusal would evict this node.
-                is_recent && has_other && !self.shares_quorum_with(now, &proposer)
+                is_recent
+                    && has_other
+                    && !self.shares_quorum_with(now, &proposer)
+                    && !self.welcomes_back(now, proposer)
             }
             Phase::Frozen(_) | Phase::Ended => false,
         }

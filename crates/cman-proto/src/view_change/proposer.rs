@@ -41,7 +41,7 @@ impl Engine {
         self.start_ballot(now, ProposalDraft { members, changes, ..ProposalDraft::default() });
     }
 
-    /// Starts a view change: with a new epoch, a promise to itself, and a proposal to all.
+    /// Starts a view change, unless this node waits for silent members instead.
     pub(crate) fn start_ballot(&mut self, now: Instant, mut draft: ProposalDraft) {
         let me = self.cfg.me;
         if !draft.members.iter().any(|member| member.id == me.id) {
@@ -54,6 +54,14 @@ impl Engine {
         let known = |id: &&MemberId| !draft.stopped.contains(id);
         let ended: Vec<MemberId> = self.detection.ended.iter().filter(known).copied().collect();
         draft.stopped.extend(ended);
+        if !self.holds_back_ballot(now, &draft) {
+            self.propose(now, draft);
+        }
+    }
+
+    /// a new epoch, a promise to itself, and a proposal to all.
+    fn propose(&mut self, now: Instant, draft: ProposalDraft) {
+        let me = self.cfg.me;
         let ballot = ViewId { epoch: self.durable.epoch_seen.next(), coordinator: me.id };
         self.observe_epoch(ballot.epoch);
         debug_assert!(

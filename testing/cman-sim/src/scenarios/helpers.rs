@@ -1,6 +1,6 @@
 //! Common steps of scenarios: waiting, checking, and choosing hosts.
 
-use cman_node::{Command, Status};
+use cman_node::{Command, Status, Timing};
 use core::time::Duration;
 use std::rc::Rc;
 
@@ -13,6 +13,8 @@ use crate::{
     violation::{Check, Violation},
     world::{World, script::Loss},
 };
+
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Checks something; the scenario fails with this sentence if it does not hold.
 pub(crate) fn expect(world: &mut World, holds: bool, what: impl Into<String>) -> Check {
@@ -35,7 +37,7 @@ pub(crate) fn until(
         if holds(world) {
             return Ok(());
         }
-        world.run_for(Duration::from_millis(5))?;
+        world.run_for(POLL_INTERVAL)?;
     }
     let done = holds(world);
     expect(world, done, format!("not within {} ms: {what}", within.as_millis()))
@@ -170,11 +172,29 @@ pub(crate) fn together(world: &World, hosts: &[usize]) -> bool {
     })
 }
 
-/// Waits until these hosts are in a view of exactly themselves.
+/// Waits until these hosts are in a view of exactly themselves. If they have too few votes, they
+/// may first wait for their silent members.
 pub(crate) fn wait_together(world: &mut World, within: Duration, hosts: &[usize]) -> Check {
     let numbers: Vec<_> = hosts.iter().map(|host| host + 1).collect();
     let what = format!("hosts {numbers:?} in a view of their own");
-    until(world, within, &what, |world| together(world, hosts))
+    let end = world.now + nanos(within);
+    while world.now < end && !together(world, hosts) {
+        world.run_for(POLL_INTERVAL)?;
+    }
+    if together(world, hosts) {
+        return Ok(());
+    }
+    let waits = hosts.iter().any(|&host| world.hosts[host].has_waited());
+    expect(world, waits, format!("not within {} ms: {what}", within.as_millis()))?;
+    let wait = Timing::new(token(world)).silence_wait() + token(world);
+    until(world, wait, &what, |world| together(world, hosts))?;
+    let suffice =
+        hosts.iter().filter_map(|&host| status(world, host)).any(|it| it.view_votes.eligible);
+    expect(
+        world,
+        !suffice,
+        format!("hosts {numbers:?} have waited although they have enough votes"),
+    )
 }
 
 /// Whether all of these claim quorum.

@@ -30,6 +30,7 @@ mod no_data;
 mod overtaken;
 mod passed_work;
 mod paths;
+mod pauses;
 mod ports;
 pub(crate) mod proposers;
 mod quorum;
@@ -54,13 +55,27 @@ use crate::{
     cluster::Cluster,
     schedules,
     violation::Check,
-    world::{Options, World},
+    world::{Options, QuickViews, World},
 };
 
 type Play = Box<dyn Fn(&mut World, &mut Prng) -> Check + Send + Sync>;
 
 /// A play that leaves nothing to chance.
 type PlainPlay = fn(&mut World) -> Check;
+
+/// The scenarios that depend on the time at which a side without quorum changes its view.
+const NEED_QUICK_VIEWS: &[&str] = &[
+    "carried-lease",
+    "lone-install-without-all",
+    "schedule-declared-off",
+    "schedule-forgotten-promise",
+    "schedule-heavy-sleeper",
+    "skip-then-meet",
+    "stalling-heavy-coordinator",
+    "thousand-nodes-heal-500-500",
+    "undecided-twice",
+    "votes-changed-and-missed",
+];
 
 /// A scenario.
 pub struct Scenario {
@@ -71,6 +86,8 @@ pub struct Scenario {
     cluster: Cluster,
     /// Whether states are looked at all the time; too slow for a thousand nodes.
     look: bool,
+    /// Whether it tests the wait for silent members.
+    needs_wait: bool,
     play: Play,
 }
 
@@ -95,7 +112,7 @@ impl Scenario {
         play: impl Fn(&mut World, &mut Prng) -> Check + Send + Sync + 'static,
     ) -> Self {
         let look = cluster.len() <= 64;
-        Self { name: name.into(), text, cluster, look, play: Box::new(play) }
+        Self { name: name.into(), text, cluster, look, needs_wait: false, play: Box::new(play) }
     }
 }
 
@@ -106,6 +123,7 @@ pub struct ScenarioOutcome {
     pub check: Check,
     /// The end of the column log.
     pub tail: Vec<String>,
+    has_waited: bool,
 }
 
 /// All scenarios.
@@ -129,6 +147,7 @@ pub fn all() -> Vec<Scenario> {
         links::all(),
         multicast::all(),
         stalls::all(),
+        pauses::all(),
         restarts::all(),
         carried_lease::all(),
         lost_knowledge::all(),
@@ -168,14 +187,27 @@ pub fn named(name: &str) -> Option<Scenario> {
 }
 
 /// Runs a scenario. `live`: the column log goes to standard output.
+///
+/// If a side has waited for silent members, the scenario runs again without that wait, so that it
+/// also covers the views of minorities and their merges.
 #[must_use]
 pub fn run(scenario: &Scenario, seed: u64, live: bool) -> ScenarioOutcome {
-    // The log takes most of the time, so only a scenario that failed is played again with it.
-    let outcome = play(scenario, Options { live, ..Options::quiet(seed) });
-    if outcome.check.is_ok() || live || !scenario.look {
-        return outcome;
+    let run_with = |quick_views| {
+        let options = Options { quick_views, live, ..Options::quiet(seed) };
+        // The log takes most of the time, so only a scenario that failed is played again with it.
+        let outcome = play(scenario, options.clone());
+        if outcome.check.is_ok() || live || !scenario.look {
+            return outcome;
+        }
+        play(scenario, Options { log: true, ..options })
+    };
+    if !NEED_QUICK_VIEWS.contains(&scenario.name.as_str()) {
+        let outcome = run_with(QuickViews::Nowhere);
+        if outcome.check.is_err() || !outcome.has_waited || scenario.needs_wait {
+            return outcome;
+        }
     }
-    play(scenario, Options { log: true, ..Options::quiet(seed) })
+    run_with(QuickViews::Everywhere)
 }
 
 fn play(scenario: &Scenario, mut options: Options) -> ScenarioOutcome {
@@ -183,7 +215,7 @@ fn play(scenario: &Scenario, mut options: Options) -> ScenarioOutcome {
     options.check_states = scenario.look;
     let mut world = World::new(scenario.cluster.clone(), options);
     let check = (scenario.play)(&mut world, &mut prng);
-    ScenarioOutcome { check, tail: world.columns.tail() }
+    ScenarioOutcome { check, tail: world.columns.tail(), has_waited: world.has_waited }
 }
 
 #[cfg(test)]
@@ -194,6 +226,7 @@ mod tests {
     fn names_are_unique() {
         let names: std::collections::BTreeSet<_> = all().into_iter().map(|it| it.name).collect();
         assert_eq!(names.len(), all().len());
+        assert!(NEED_QUICK_VIEWS.iter().all(|name| names.contains(*name)));
         assert!(named("no such scenario").is_none());
     }
 }

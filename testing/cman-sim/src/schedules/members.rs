@@ -8,7 +8,7 @@ use crate::{
     coverage::CoveragePoint,
     faults,
     scenarios::helpers::{few_views, heal, token},
-    world::World,
+    world::{QuickViews, World},
 };
 
 /// a coordinator that stalls repeatedly, and without which no quorum exists.
@@ -44,7 +44,9 @@ fn heavy_sleeper(world: &mut World, prng: &mut Prng) -> Applicable {
         without < cluster.needed(0)
     };
     let has_full_delay = cluster.token * 5 <= REJOIN_DELAY_MAX;
-    if cluster.two_node || cluster.len() < 3 || !has_full_delay {
+    // Nodes that wait do not lose it, so no delay applies.
+    let is_lost = world.options.quick_views == QuickViews::Everywhere;
+    if cluster.two_node || cluster.len() < 3 || !has_full_delay || !is_lost {
         return Ok(false);
     }
     let Some(heavy) = (0..cluster.len()).find(needed) else { return Ok(false) };

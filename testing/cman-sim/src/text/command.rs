@@ -12,6 +12,7 @@ use crate::{
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Command {
     Begin { count: usize, started: bool, seed: u64 },
+    QuickViews,
     Newer(usize),
     Config { host: usize, version: u64 },
     Start(Vec<usize>),
@@ -43,6 +44,7 @@ impl Command {
         let words: Vec<&str> = line.split_whitespace().collect();
         match words.as_slice() {
             [word @ ("nodes" | "hosts"), count, seed @ ..] => begin(*word == "nodes", count, seed),
+            ["quick", "views"] => Ok(Self::QuickViews),
             ["newer", node] => host(node).map(Self::Newer),
             ["config", node, version] => {
                 Ok(Self::Config { host: host(node)?, version: count_of(version)? })

@@ -6,6 +6,7 @@
 //!
 //! | command | what it does |
 //! |---|---|
+//! | `quick views` | before `nodes`: no side waits for silent members, as with Pacemaker (R-260) |
 //! | `nodes N [seed S]` | a cluster of N nodes, started, whole and quiet; the seed decides chance |
 //! | `hosts N` | the same, with no node started |
 //! | `newer N` | from its next start on, the node also supports the next wire version |

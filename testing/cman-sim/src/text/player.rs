@@ -13,7 +13,7 @@ use crate::{
     releases::Release,
     scenarios::helpers,
     violation::Check,
-    world::{Options, World, script::Script},
+    world::{Options, QuickViews, World, script::Script},
 };
 
 /// Frames that are written down from the start: those of view changes.
@@ -41,6 +41,7 @@ const WHOLE_WITHIN: Duration = Duration::from_secs(30);
 #[derive(Debug, Default)]
 pub(super) struct Player {
     world: Option<World>,
+    quick_views: QuickViews,
 }
 
 impl Player {
@@ -51,6 +52,10 @@ impl Player {
     pub(super) fn play(&mut self, command: &Command) -> Result<Vec<String>, String> {
         if let Command::Begin { count, started, seed } = command {
             return self.begin(*count, *started, *seed);
+        }
+        if *command == Command::QuickViews {
+            self.quick_views = QuickViews::Everywhere;
+            return Ok(Vec::new());
         }
         let world = self.world.as_mut().ok_or("`nodes N` or `hosts N` comes first")?;
         let count = world.hosts.len();
@@ -74,7 +79,8 @@ impl Player {
         if !(1..=NODES_MAX).contains(&count) {
             return Err(format!("1 to {NODES_MAX} nodes are possible"));
         }
-        let mut world = World::new(Cluster::plain(count), Options::quiet(seed));
+        let options = Options { quick_views: self.quick_views, ..Options::quiet(seed) };
+        let mut world = World::new(Cluster::plain(count), options);
         world.script = Some(Script::default());
         if started {
             form(&mut world).map_err(|violation| format!("broken: {violation}"))?;

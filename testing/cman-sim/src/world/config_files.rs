@@ -191,7 +191,8 @@ impl World {
         let command = match task {
             ConfigTask::Store(next) => {
                 let host = &mut self.hosts[index];
-                let config = next.cluster.node_config(host.node, next.key);
+                let mut config = next.cluster.node_config(host.node, next.key);
+                config.needs_quick_views |= self.options.quick_views.includes(index);
                 if !host.keys.contains(&next.key) {
                     host.keys.push(next.key);
                 }

@@ -21,6 +21,7 @@ mod config_files;
 pub mod delivery_log;
 pub mod message_load;
 mod observe;
+mod options;
 pub(crate) mod port_clients;
 pub mod script;
 mod starts;
@@ -28,6 +29,8 @@ mod storage;
 #[cfg(test)]
 mod tests;
 mod traffic;
+
+pub use options::{Options, QuickViews};
 
 use cman_node::{Command, FenceEvent, Session};
 use cman_replicated::LockEvent;
@@ -54,7 +57,7 @@ use crate::{
     disk::{DiskMode, USUAL_LATENCY},
     history::History,
     host::{Datagram, Host, LeasePage, ProposalStage, StopReason},
-    network::{Network, Quality},
+    network::Network,
     queue::{Due, Queue},
     quorum_device::{self, QuorumDevice},
     releases::Releases,
@@ -119,55 +122,13 @@ impl ScheduledEvent {
     }
 }
 
-/// How a world is set up.
-#[derive(Clone, Debug)]
-pub struct Options {
-    /// Decides everything.
-    pub seed: u64,
-    /// The network when no fault disturbs it.
-    pub quality: Quality,
-    /// Whether clocks run at different rates.
-    pub drift: bool,
-    /// How much later than it should a timer fires at most.
-    pub timer_lateness: Duration,
-    /// Whether a host receives its own multicasts.
-    pub loopback: bool,
-    /// Whether the status of nodes is checked regularly.
-    pub check_states: bool,
-    /// Whether every event is written to the column log.
-    pub log: bool,
-    /// Whether the column log goes to standard output at once.
-    pub live: bool,
-    /// Whether the log includes all frames, also heartbeats.
-    pub frames: bool,
-    /// The messages that nodes send, if any.
-    pub load: Option<MessageLoad>,
-}
-
-impl Options {
-    /// Perfect clocks, a quiet network.
-    #[must_use]
-    pub const fn quiet(seed: u64) -> Self {
-        Self {
-            seed,
-            quality: Quality::QUIET,
-            drift: false,
-            timer_lateness: Duration::from_micros(50),
-            loopback: false,
-            check_states: true,
-            log: false,
-            live: false,
-            frames: false,
-            load: None,
-        }
-    }
-}
-
 /// Hosts, network and time.
 #[derive(Debug)]
 pub struct World {
     /// Simulated real time.
     pub now: Real,
+    /// Whether a node has waited for silent members.
+    pub has_waited: bool,
     /// All machines.
     pub hosts: Vec<Host>,
     /// The network between them.
@@ -270,6 +231,7 @@ impl World {
         let network = Network::new(count, options.quality, Prng::new(prng.next_u64()));
         let mut world = Self {
             now: 0,
+            has_waited: false,
             network,
             prng,
             history: History::default(),

@@ -90,6 +90,7 @@ impl World {
             }
         }
         if any {
+            self.has_waited |= self.hosts[index].has_waited();
             self.check_services(index);
         }
     }

@@ -49,7 +49,7 @@ impl World {
         };
         let (release, is_other_release) = self.releases.start(index, me);
         self.coverage.add(CoveragePoint::OtherReleases, is_other_release.into());
-        let setup = Setup {
+        let mut setup = Setup {
             wire_versions: release.wire_versions(),
             config_content,
             config_agreed: host.config_agreed,
@@ -64,6 +64,7 @@ impl World {
             inherited_locks: host.unit_files.iter().cloned().collect(),
             ..host.cluster.setup(host.node, index, keys, &birth)
         };
+        setup.config.needs_quick_views |= self.options.quick_views.includes(index);
         let cipher = SimCipher { key: host.cluster.key, ledger: Arc::clone(&self.ledger) };
         let local = host.clock.local(self.now);
         let mut node = Node::new(local, setup, Box::new(cipher));

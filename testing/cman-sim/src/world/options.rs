@@ -1,0 +1,85 @@
+//! How a world is set up.
+
+use core::time::Duration;
+
+use super::MessageLoad;
+use crate::network::Quality;
+
+/// How a world is set up.
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// Decides everything.
+    pub seed: u64,
+    /// The network when no fault disturbs it.
+    pub quality: Quality,
+    /// Whether clocks run at different rates.
+    pub drift: bool,
+    /// How much later than it should a timer fires at most.
+    pub timer_lateness: Duration,
+    /// Whether a host receives its own multicasts.
+    pub loopback: bool,
+    /// Whether the status of nodes is checked regularly.
+    pub check_states: bool,
+    /// Whether every event is written to the column log.
+    pub log: bool,
+    /// Whether the column log goes to standard output at once.
+    pub live: bool,
+    /// Whether the log includes all frames, also heartbeats.
+    pub frames: bool,
+    /// The messages that nodes send, if any.
+    pub load: Option<MessageLoad>,
+    /// The nodes that do not wait for silent members.
+    pub quick_views: QuickViews,
+}
+
+impl Options {
+    /// Perfect clocks, a quiet network.
+    #[must_use]
+    pub const fn quiet(seed: u64) -> Self {
+        Self {
+            seed,
+            quality: Quality::QUIET,
+            drift: false,
+            timer_lateness: Duration::from_micros(50),
+            loopback: false,
+            check_states: true,
+            log: false,
+            live: false,
+            frames: false,
+            load: None,
+            quick_views: QuickViews::Nowhere,
+        }
+    }
+}
+
+/// Where a side without quorum removes silent members at once, as it does with Pacemaker and in
+/// earlier releases.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum QuickViews {
+    /// Only where the configuration asks for it.
+    #[default]
+    Nowhere,
+    /// On every other host, as during an upgrade.
+    Mixed,
+    /// On all hosts.
+    Everywhere,
+}
+
+impl QuickViews {
+    /// For a random run. Small views lead to most merges, so they are frequent.
+    pub(crate) const fn of_seed(seed: u64) -> Self {
+        match seed % 5 {
+            0 | 1 => Self::Nowhere,
+            2 => Self::Mixed,
+            _ => Self::Everywhere,
+        }
+    }
+
+    pub(crate) const fn includes(self, host: usize) -> bool {
+        match self {
+            Self::Nowhere => false,
+            Self::Mixed => host % 2 == 1,
+            Self::Everywhere => true,
+        }
+    }
+}
