@@ -10,6 +10,7 @@ mod peer;
 pub(super) mod random;
 mod restart;
 mod service;
+mod silence;
 pub(super) mod volumes;
 
 use super::cluster::Cluster;
@@ -49,6 +50,16 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         name: "disconnected",
         about: "two guests are separated from one, which stops before they recover its journal",
         run: |cluster| death::run(cluster, "disconnected", 3, Way::Disconnected),
+    },
+    Scenario {
+        name: "outage",
+        about: "no guest has a network for 5 s: all go on",
+        run: silence::without_network,
+    },
+    Scenario {
+        name: "survivors",
+        about: "a guest is killed; the others are paused and cut apart for 5 s each, and go on",
+        run: silence::among_survivors,
     },
     Scenario {
         name: "guard",
