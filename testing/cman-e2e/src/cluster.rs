@@ -7,6 +7,7 @@ use crate::{
     report::Status,
 };
 use anyhow::{Context, Result, bail};
+use cman_client::{Connection, Socket};
 use std::{
     fmt,
     thread::sleep,
@@ -163,6 +164,18 @@ impl Cluster {
             }
             Ok(true)
         })
+    }
+
+    /// Waits until a side without quorum is in a view of its own, and cuts its wait for the silent
+    /// members short.
+    pub fn remove_silent(&self, side: &[usize], bound: Duration) -> Result<()> {
+        let first = self.node(*side.first().context("the side is empty")?)?;
+        let is_apart = |status: Status| status.view.is_some_and(|view| view.members == ids(side));
+        let waited = self.wait_until(&format!("a view of {side:?}"), bound, |cluster| {
+            Connection::open(&first.run_dir(), Socket::Admin, "test")?.remove_silent_members()?;
+            Ok(cluster.statuses(side).into_iter().all(|status| status.is_ok_and(is_apart)))
+        });
+        waited.map(drop)
     }
 
     /// The last log lines of every node.

@@ -40,7 +40,8 @@ pub const REQUIREMENTS: [Requirement; 27] = [
     Requirement {
         name: "failure",
         promise: "dead machines: one new view within token + 300 ms (+ 500 ms for several), no \
-                  quorum event where a majority stays, the same at 3 and 16 nodes",
+                  quorum event where a majority stays; otherwise no quorum within a token; the \
+                  same at 3 and 16 nodes",
         run: failure_row,
         timed: true,
     },

@@ -56,6 +56,17 @@ fn kill(stage: &mut Stage, scale: &Scale, victims: &[usize]) -> Result<Vec<Figur
     let since = now_ns();
     stage.cluster.kill_together(victims)?;
     let bound = scale.tokens(5.0) + Duration::from_secs(10);
+    if survivors.len() * 2 <= stage.all.len() {
+        let lost = ms_between(since, stage.watch.wait_inquorate(&survivors, since, bound)?);
+        stage.cluster.remove_silent(&survivors, bound)?;
+        let views = stage.watch.most_changes(&survivors, since)?.views as f64;
+        let expected = ["quorum lost", "silent members", "lost contact", "was evicted", "parted"];
+        warnings::expect_only(&stage.cluster, &survivors, &expected)?;
+        return Ok(vec![
+            Figure::amount("quorum lost at all survivors", lost, "ms", scale.token() as f64),
+            Figure::strict("views at a survivor", views, "views", 1.0),
+        ]);
+    }
     let seen = stage.watch.wait_view(&survivors, &survivors, since, bound)?;
     // Later effects of the new view need time to appear.
     std::thread::sleep(scale.tokens(1.5));
@@ -63,20 +74,14 @@ fn kill(stage: &mut Stage, scale: &Scale, victims: &[usize]) -> Result<Vec<Figur
 
     let more = if victims.len() == 1 { AFTER_ONE_MS } else { AFTER_SEVERAL_MS };
     let limit = scale.token().saturating_add(more) as f64;
-    let mut figures = vec![
+    let lease_end = stage.lease_end_ms(victims, &survivors, since)?;
+    warnings::expect_only(&stage.cluster, &survivors, &["was evicted"])?;
+    Ok(vec![
         Figure::amount("new view at all survivors", ms_between(since, seen), "ms", limit),
         Figure::strict("views at a survivor", changes.views as f64, "views", 1.0),
-    ];
-    if survivors.len() * 2 > stage.all.len() {
-        let changed = changes.quorum as f64;
-        figures.push(Figure::strict("quorum changes at a survivor", changed, "changes", 0.0));
-        let lease_end = stage.lease_end_ms(victims, &survivors, since)?;
-        figures.push(Figure::strict("lease of the dead ends after the view", lease_end, "ms", 0.0));
-        warnings::expect_only(&stage.cluster, &survivors, &["was evicted"])?;
-    } else {
-        warnings::expect_only(&stage.cluster, &survivors, &["was evicted", "quorum lost"])?;
-    }
-    Ok(figures)
+        Figure::strict("quorum changes at a survivor", changes.quorum as f64, "changes", 0.0),
+        Figure::strict("lease of the dead ends after the view", lease_end, "ms", 0.0),
+    ])
 }
 
 /// Kills nodes once, in a fresh cluster.

@@ -54,7 +54,6 @@ fn part_and_heal(
     let alone = stage.watch.wait_inquorate(minority, since, WAIT_MAX)?;
     let acting = first_to_act(stage, majority, since)?;
     stage.watch.wait_formed(majority, majority, since, WAIT_MAX)?;
-    stage.watch.wait_view(minority, minority, since, WAIT_MAX)?;
     sleep(scale.tokens(1.5));
     let majority_changes = stage.watch.most_changes(majority, since)?;
     for status in stage.cluster.statuses(majority) {

@@ -175,12 +175,12 @@ fn cluster_of_release(package: &Path) -> Result<Machines> {
 /// Separates a machine from the others until both sides have noticed it.
 fn cut_off_for_a_while(machines: &mut Machines, lost: usize) -> Result<()> {
     let others: Vec<_> = machines.all().into_iter().filter(|other| *other != lost).collect();
-    let has_members = |count| format!("test $(cman_tool nodes | grep -c ' M ') = {count}");
+    let are_two = "test $(cman_tool nodes | grep -c ' M ') = 2";
     unnoticed(machines, lost, |machines| {
         machines.lab_mut().partition(&[&[lost], &others])?;
-        machines.wait("both sides have a view of their own", SOON, || {
-            let is_alone = machines.run(lost, &has_members(1)).is_ok();
-            Ok(is_alone && machines.run_on(&others, &has_members(2)).is_ok())
+        machines.wait("both sides have noticed the cut", SOON, || {
+            let is_alone = machines.run(lost, "cman_tool status | grep 'Activity blocked'").is_ok();
+            Ok(is_alone && machines.run_on(&others, are_two).is_ok())
         })?;
         machines.lab_mut().heal()
     })

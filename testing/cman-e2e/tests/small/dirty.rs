@@ -50,7 +50,7 @@ fn a_side_with_state_ends_when_it_meets_the_quorum() -> Result<()> {
     let since = now_ns();
     stage.cluster.lab_mut().partition(&[&others, &[away]])?;
     stage.watch.wait_formed(&others, &others, since, SOON)?;
-    stage.watch.wait_view(&[away], &[away], since, SOON)?;
+    stage.watch.wait_inquorate(&[away], since, SOON)?;
     sleep(Duration::from_millis(TOKEN_MS));
 
     let healed = now_ns();
@@ -81,10 +81,9 @@ fn a_side_with_state_ends_when_it_meets_the_quorum() -> Result<()> {
 fn halves_with_state_stay_apart_until_one_is_restarted() -> Result<()> {
     let mut stage = Stage::of(&Conf::new(4).token(TOKEN_MS))?;
     mark(&stage.cluster, &[1, 2, 3, 4])?;
-    let since = now_ns();
     stage.cluster.lab_mut().partition(&[&[1, 2], &[3, 4]])?;
-    stage.watch.wait_view(&[1, 2], &[1, 2], since, SOON)?;
-    stage.watch.wait_view(&[3, 4], &[3, 4], since, SOON)?;
+    stage.cluster.remove_silent(&[1, 2], SOON)?;
+    stage.cluster.remove_silent(&[3, 4], SOON)?;
     sleep(Duration::from_millis(TOKEN_MS));
     let run_dir = stage.cluster.node(1)?.run_dir();
     let calls = RequestConnection::open(&run_dir, Socket::Public, "watcher")?;

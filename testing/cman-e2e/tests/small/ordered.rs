@@ -65,6 +65,7 @@ fn both_sides_of_a_partition_merge_their_groups() -> Result<()> {
     let mut cluster = formed(3)?;
     let members = Members::start(&cluster, LOAD, 0, WHOLE_MAX)?;
     cluster.lab_mut().partition(&[&[1], &[2, 3]])?;
+    cluster.remove_silent(&[1], WHOLE_MAX)?;
     cluster.wait_until("two groups", WHOLE_MAX, |_| {
         Ok(members.on(1)?.group_size() == 1 && members.on(2)?.group_size() == 2)
     })?;

@@ -214,7 +214,7 @@ fn half_of_four_is_not_enough_for_either_side() -> Result<()> {
     stage.cluster.lab_mut().partition(&[&[1, 2], &[3, 4]])?;
     stage.watch.wait_inquorate(&stage.all, since, SOON)?;
     for side in [[1, 2], [3, 4]] {
-        stage.watch.wait_view(&side, &side, since, SOON)?;
+        stage.cluster.remove_silent(&side, SOON)?;
     }
     sleep(LONG_ENOUGH);
     for number in 1..=4 {

@@ -31,14 +31,9 @@ fn disallowed_nodes_are_listed() -> Result<()> {
         let reply = admin.request(Request::Classic(ClassicRequest::SetDirty))?;
         ensure!(reply == Reply::Done, "{reply:?}");
     }
-    let is_in_view_of = |cluster: &Cluster, members: &[u32]| -> Result<bool> {
-        Ok(cluster.node(1)?.status()?.view.is_some_and(|view| view.members == members))
-    };
     cluster.lab_mut().partition(&[&[1, 2], &[3, 4]])?;
-    cluster.wait_until("half", SOON, |cluster| is_in_view_of(cluster, &[1, 2]))?;
-    cluster.wait_until("the other half", SOON, |cluster| {
-        Ok(cluster.node(3)?.status()?.view.is_some_and(|view| view.members == [3, 4]))
-    })?;
+    cluster.remove_silent(&[1, 2], SOON)?;
+    cluster.remove_silent(&[3, 4], SOON)?;
     cluster.lab_mut().heal()?;
     cluster.wait_until("disallowed nodes", SOON, |cluster| {
         let nodes = cluster.node(1)?.nodes()?;
