@@ -42,7 +42,7 @@ pub(crate) struct Declaration<'a> {
 }
 
 impl<'a> Declaration<'a> {
-    /// Plans it for the nodes with these configured names, and changes nothing.
+    /// Plans it for the nodes with these configured names. It only ends the wait for silent members.
     pub(crate) fn prepare(
         common: &'a Common,
         named: &'a [String],
@@ -58,7 +58,9 @@ impl<'a> Declaration<'a> {
                 && (it.quorate || !it.has_majority())
         };
         Deadline::after(Some(view_timeout)).wait_until(INTERVAL, || {
-            holds(common, |it| it.epoch > 0) && situation::read(common).is_ok_and(is_settled)
+            common.connect_admin().and_then(|mut daemon| daemon.remove_silent_members()).is_ok()
+                && holds(common, |it| it.epoch > 0)
+                && situation::read(common).is_ok_and(is_settled)
         });
         let plan = situation::read(common)?.plan(named, purpose)?;
         Ok(Self { common, named, purpose, plan, view_timeout })
