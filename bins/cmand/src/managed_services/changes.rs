@@ -37,7 +37,12 @@ pub(crate) async fn run(context: Arc<Context>) {
         let Ok(snapshot) = context.engine.status().await else { continue };
         let is_member =
             |node| snapshot.status.view.iter().any(|it| it.member_of_node(node).is_some());
-        let services = status::all(&context, &snapshot);
+        let mut services = status::all(&context, &snapshot);
+        // A request that is missing for a moment does not explain a move.
+        let expected = context.health.missing_requests.expected();
+        for ServiceStatus { name, obstacles, .. } in &mut services {
+            obstacles.retain(|it| !expected.contains(&(name.clone(), it.node)));
+        }
         is_waiting = services.iter().any(|service| service.state == ServiceState::Waiting);
         for event in reported.update(clock::now(), &services, &config, is_member) {
             if event.state == ServiceState::Down {

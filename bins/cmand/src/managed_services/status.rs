@@ -113,15 +113,21 @@ impl Facts<'_> {
     ) -> Option<ServiceObstacle> {
         service.rank(node).filter(|_| self.members.contains(node.id))?;
         let is_leaving = self.leaving.contains(node.id);
+        // That is no problem, but commands wait until this obstacle has gone.
+        let is_expected = self.expected.contains(&(service.name.clone(), node.id));
         let text = match requests.iter().find(|it| it.node == node.id) {
             Some(it) if it.token.is_some() || it.terms.is_candidate => return None,
             Some(it) if it.terms.is_occupied => HolderState::from_note(&it.terms.note).reason(),
             Some(it) => text::one_line(&it.terms.note),
             None if is_leaving => "it shuts down".to_owned(),
-            None if self.expected.contains(&(service.name.clone(), node.id)) => return None,
+            None if is_expected => "it is not ready at the moment".to_owned(),
             None => NO_KEEPER.to_owned(),
         };
-        Some(ServiceObstacle { node: node.id, text, is_intended: node.drained || is_leaving })
+        Some(ServiceObstacle {
+            node: node.id,
+            text,
+            is_intended: node.drained || is_leaving || is_expected,
+        })
     }
 
     /// The state of a service whose lock waits until these nodes count as off.
