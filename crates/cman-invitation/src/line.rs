@@ -9,20 +9,17 @@ use std::{fmt, net::SocketAddr, sync::LazyLock};
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
 /// The beginning of every version.
-const WORD: &str = "cman-invite-";
+pub const WORD: &str = "cman-invite-";
 /// The version of the format, with the dash that follows.
 const VERSION: &str = "1-";
 /// The most characters that are decoded.
 pub const LINE_BYTES_MAX: usize = 1024;
 
-/// Why there is no invitation. The advice follows in the second line.
+/// Why there is no invitation. Advice may follow in the second line.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum LineError {
     /// It is another text.
-    #[error(
-        "This is not an invitation.\nGive the line that `cman invite` printed on a member: it \
-         begins with {WORD}."
-    )]
+    #[error("This is not an invitation.")]
     OtherText,
     /// A character is missing, or another one.
     #[error("This invitation is incomplete or has a typing error.\nCopy the line again, whole.")]

@@ -34,6 +34,14 @@ impl Dialect {
         if self.is_classic() { failure.into_classic() } else { failure }
     }
 
+    /// The command that invites a machine.
+    pub(crate) const fn invite_command(self) -> &'static str {
+        match self {
+            Self::Cman => "cman invite",
+            Self::Classic => "cman_tool invite",
+        }
+    }
+
     /// The command that declares a lost node off.
     pub(crate) const fn confirm_command(self) -> &'static str {
         match self {

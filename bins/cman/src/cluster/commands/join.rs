@@ -11,12 +11,12 @@ use crate::{
         invitation::{ClusterFiles, client},
         options::{DaemonFiles, Goal, Join, Start},
     },
-    ui::{Common, deadline::Deadline, progress::Progress},
+    ui::{Common, Dialect, deadline::Deadline, progress::Progress},
 };
 use cman_cli::Failure;
 use cman_client::ipc::{StatusReply, nodes::NodeState};
 use cman_config::{Config, Parsed, first_label, mark};
-use cman_invitation::line::{Invitation, LINE_BYTES_MAX};
+use cman_invitation::line::{Invitation, LINE_BYTES_MAX, LineError, WORD};
 use cman_io::{
     regular_file, replace_file,
     resolve::{ResolveError, own_interface},
@@ -40,7 +40,7 @@ const KEY_MODE: u32 = 0o600;
 
 /// Fetches the files of the cluster from the member that sent the invitation, and joins.
 pub(crate) fn run(common: &Common, args: &Join) -> Result<(), Failure> {
-    let invitation = Invitation::parse(&read_line(&args.line)?).map_err(Failure::of)?;
+    let invitation = parse(&read_line(&args.line)?, common.dialect)?;
     // Everything that can fail here comes first, because the invitation works only once.
     start::refuse_second(common)?;
     let config = args.start.files.config();
@@ -49,7 +49,7 @@ pub(crate) fn run(common: &Common, args: &Join) -> Result<(), Failure> {
     progress.set_message(format!("Looking for the address of {} on this machine", invitation.node));
     check_machine(&invitation.node)?;
     progress.set_message(format!("Fetching the configuration from {}", invitation.address.ip()));
-    let files = client::fetch(&invitation)?;
+    let files = client::fetch(&invitation, common.dialect)?;
     drop(progress);
     let parsed = cman_config::parse(&config.to_string_lossy(), &files.config)?;
     let stored = refuse_namesake(&args.start.files, &parsed, &files)
@@ -63,6 +63,16 @@ pub(crate) fn run(common: &Common, args: &Join) -> Result<(), Failure> {
     unit::enable(common, &start);
     start::start_and_wait(common, &start)?;
     common.announce(&arrival(common, start.goal)?)
+}
+
+fn parse(line: &str, dialect: Dialect) -> Result<Invitation, Failure> {
+    Invitation::parse(line).map_err(|error| match error {
+        LineError::OtherText => Failure::of(error).with_advice(format!(
+            "Give the line that `{}` printed on a member: it begins with {WORD}.",
+            dialect.invite_command()
+        )),
+        _ => Failure::of(error),
+    })
 }
 
 /// Says whether this node has joined the others.

@@ -1,6 +1,7 @@
 //! The side of the new machine: fetches the files from the member.
 
 use super::{ClusterFiles, KEY_BYTES_MAX, stream::TimedStream};
+use crate::ui::Dialect;
 use cman_cli::Failure;
 use cman_invitation::{Channel, Invitation, channel::HANDSHAKE_TIMEOUT};
 use cman_io::{clock, interface::interfaces};
@@ -17,15 +18,16 @@ use std::{
 ///
 /// # Errors
 /// The member cannot be reached, or does not accept the invitation.
-pub(crate) fn fetch(invitation: &Invitation) -> Result<ClusterFiles, Failure> {
-    let stream = connect(invitation.address).map_err(|error| not_connected(invitation, &error))?;
+pub(crate) fn fetch(invitation: &Invitation, dialect: Dialect) -> Result<ClusterFiles, Failure> {
+    let stream =
+        connect(invitation.address).map_err(|error| not_connected(invitation, dialect, &error))?;
     let receive = |mut member: Channel<TimedStream>| {
         let key = member.receive(KEY_BYTES_MAX)?;
         Ok(ClusterFiles { key, config: member.receive(cman_config::FILE_SIZE_MAX)? })
     };
     let member = Channel::to_member(TimedStream::new(stream), invitation)
-        .map_err(|_| refused(invitation))?;
-    receive(member).map_err(|error| interrupted(invitation, &error))
+        .map_err(|_| refused(invitation, dialect))?;
+    receive(member).map_err(|error| interrupted(invitation, dialect, &error))
 }
 
 /// Connects with the member. An invitation does not name the interface that a link-local address
@@ -56,27 +58,31 @@ fn connect(address: SocketAddr) -> io::Result<TcpStream> {
 }
 
 /// What to do if an invitation does not work.
-fn another(invitation: &Invitation) -> String {
-    format!("Make a new one on a member: cman invite {}", invitation.node)
+fn another(invitation: &Invitation, dialect: Dialect) -> String {
+    format!("Make a new one on a member: {} {}", dialect.invite_command(), invitation.node)
 }
 
 /// What to do if an invitation may be used up.
-fn join_or_another(invitation: &Invitation) -> String {
-    format!("If this machine has used it, run `cman start`. {}", another(invitation))
+fn join_or_another(invitation: &Invitation, dialect: Dialect) -> String {
+    format!("If this machine has used it, run `cman start`. {}", another(invitation, dialect))
 }
 
 /// The failure for an invitation whose time is over.
-fn expired(invitation: &Invitation) -> Option<Failure> {
+fn expired(invitation: &Invitation, dialect: Dialect) -> Option<Failure> {
     let Invitation { node, expires, .. } = invitation;
     let end = time::local(expires.saturating_mul(1_000_000_000));
-    let failure =
-        || Failure::new(format!("The invitation of {node} expired at {end}."), another(invitation));
+    let failure = || {
+        Failure::new(
+            format!("The invitation of {node} expired at {end}."),
+            another(invitation, dialect),
+        )
+    };
     (*expires <= clock::wall().as_secs()).then(failure)
 }
 
-fn not_connected(invitation: &Invitation, error: &io::Error) -> Failure {
+fn not_connected(invitation: &Invitation, dialect: Dialect, error: &io::Error) -> Failure {
     let Invitation { address, node, .. } = invitation;
-    if let Some(expired) = expired(invitation) {
+    if let Some(expired) = expired(invitation, dialect) {
         return expired;
     }
     let (ip, port) = (address.ip(), address.port());
@@ -85,7 +91,7 @@ fn not_connected(invitation: &Invitation, error: &io::Error) -> Failure {
             format!("The invitation of {node} was used already, or {ip} has restarted since."),
             format!(
                 "{}\nIf that does not help, open the TCP port {port} in the firewall of {ip}.",
-                join_or_another(invitation)
+                join_or_another(invitation, dialect)
             ),
         );
     }
@@ -98,9 +104,9 @@ fn not_connected(invitation: &Invitation, error: &io::Error) -> Failure {
     )
 }
 
-fn refused(invitation: &Invitation) -> Failure {
+fn refused(invitation: &Invitation, dialect: Dialect) -> Failure {
     // Another invitation may have the port now.
-    if let Some(expired) = expired(invitation) {
+    if let Some(expired) = expired(invitation, dialect) {
         return expired;
     }
     Failure::new(
@@ -108,17 +114,17 @@ fn refused(invitation: &Invitation) -> Failure {
             "{} does not accept this invitation: it was used already, or changed.",
             invitation.address.ip()
         ),
-        join_or_another(invitation),
+        join_or_another(invitation, dialect),
     )
 }
 
-fn interrupted(invitation: &Invitation, error: &io::Error) -> Failure {
+fn interrupted(invitation: &Invitation, dialect: Dialect, error: &io::Error) -> Failure {
     // Another machine was faster by a moment, and the member closed this connection.
     if error.kind() == ErrorKind::UnexpectedEof {
-        return refused(invitation);
+        return refused(invitation, dialect);
     }
     Failure::new(
         format!("The connection to {} was interrupted: {error}.", invitation.address.ip()),
-        another(invitation),
+        another(invitation, dialect),
     )
 }

@@ -5,6 +5,7 @@ use super::{
     client::fetch,
     server::{listen, serve},
 };
+use crate::ui::Dialect;
 use cman_invitation::{Invitation, Secret};
 use cman_io::clock;
 use std::{
@@ -37,7 +38,7 @@ fn invite(valid_for: Duration) -> (TcpListener, Invitation) {
 }
 
 fn refusal(invitation: &Invitation) -> String {
-    fetch(invitation).map(drop).unwrap_err().to_string()
+    fetch(invitation, Dialect::Cman).map(drop).unwrap_err().to_string()
 }
 
 #[test]
@@ -45,7 +46,7 @@ fn an_invitation_works_once() {
     let (listener, invitation) = invite(LONG);
     thread::scope(|scope| {
         let server = scope.spawn(|| serve(&listener, &invitation, &|| Some(files()), LONG));
-        assert!(fetch(&invitation).unwrap() == files());
+        assert!(fetch(&invitation, Dialect::Cman).unwrap() == files());
         server.join().unwrap();
     });
     drop(listener);
@@ -60,7 +61,7 @@ fn of_many_machines_one_receives_the_files() {
     let received = thread::scope(|scope| {
         scope.spawn(|| serve(&listener, &invitation, &|| Some(files()), LONG));
         let machines: Vec<_> =
-            (0..20).map(|_| scope.spawn(|| fetch(&invitation).is_ok())).collect();
+            (0..20).map(|_| scope.spawn(|| fetch(&invitation, Dialect::Cman).is_ok())).collect();
         machines.into_iter().filter_map(|machine| machine.join().ok()).filter(|ok| *ok).count()
     });
     assert_eq!(received, 1);
@@ -80,7 +81,7 @@ fn other_secrets_and_changed_lines_are_refused_and_use_nothing_up() {
         for wrong in &wrong {
             assert!(refusal(wrong).contains("does not accept this invitation"));
         }
-        assert!(fetch(&invitation).is_ok());
+        assert!(fetch(&invitation, Dialect::Cman).is_ok());
     });
 }
 
@@ -108,7 +109,7 @@ fn strange_connections_are_closed_and_do_not_disturb() {
             let _ = stream.shutdown(std::net::Shutdown::Write);
             assert!(!matches!(stream.read(&mut [0; 1]), Ok(1)), "{bytes:?}");
         }
-        assert!(fetch(&invitation).is_ok());
+        assert!(fetch(&invitation, Dialect::Cman).is_ok());
         drop(silent);
     });
 }
