@@ -52,6 +52,17 @@ fn a_reset_deletes_each_copy_of_a_secret_and_nothing_else() {
 }
 
 #[test]
+fn a_reset_deletes_the_passwords_of_fence_devices() {
+    let machine = Machine::new().configured();
+    let passwords = file(&machine, "passwords");
+    machine.write("passwords", "password=secret\n");
+    // The method stays, although this is no agent that passes its test.
+    machine.cman(&format!("fence add n1 /bin/false options_file={}", passwords.display()));
+    machine.cman("reset --keyfile key -y").done();
+    assert!(!passwords.exists());
+}
+
+#[test]
 fn only_a_stopped_member_is_told_to_start() {
     assert!(Machine::new().cman("status").failed(1).contains("`cman init` creates"));
     let member = Machine::new().configured();

@@ -52,7 +52,7 @@ pub(crate) fn run(
     archive::pack(DIRECTORY, clock::wall().as_secs(), &files)
         .and_then(|packed| replace_file::write(path, &packed, MODE))
         .map_err(|error| Failure::new(format!("Cannot write {shown}: {error}."), ""))?;
-    let advice = "It contains the key and all passwords. Keep it safe, on another machine.";
+    let advice = "It contains the key, and perhaps passwords. Keep it safe, on another machine.";
     Ok(answer(&format!("{shown} has"), &config, advice))
 }
 

@@ -9,8 +9,10 @@ use crate::{
 };
 use cman_cli::Failure;
 use cman_client::ipc::paths::{REMOVED_FILE, WITNESS_KEYS};
+use cman_config::Parsed;
 use cman_io::regular_file;
 use std::{
+    collections::BTreeSet,
     fs,
     path::{Path, PathBuf},
 };
@@ -41,7 +43,8 @@ impl Leftovers {
         let parse = |path: &Path| cman_config::parse("", &cman_submit::read(path).ok()?).ok();
         let parsed = parse(config).or_else(|| parse(&state_dir.join("cluster.conf")));
         let key = files.key(parsed.as_ref().map(|it| &it.config));
-        let mut all = vec![key.to_owned(), config.to_owned()];
+        let mut all = Vec::from_iter(parsed.iter().flat_map(password_files));
+        all.extend([key.to_owned(), config.to_owned()]);
         if has_units {
             all.push(BLOCK_LIST.into());
             // The daemon would make a cluster of it again.
@@ -81,6 +84,12 @@ impl Leftovers {
         }
         Ok(found)
     }
+}
+
+/// The files with further options of fence devices.
+fn password_files(parsed: &Parsed) -> BTreeSet<PathBuf> {
+    let devices = parsed.config.nodes.iter().flat_map(|node| parsed.fencing.devices(node.id));
+    devices.filter_map(|device| device.options_file()).map(PathBuf::from).collect()
 }
 
 /// Whether a file is the original, or is named like `NAME.old`, `NAME-12.rec` or `.NAME.12.new`.
