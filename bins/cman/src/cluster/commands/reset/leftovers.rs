@@ -18,12 +18,13 @@ use std::{
 };
 
 /// What the daemon and the guard keep in the state directory.
-const STATE_FILES: [&str; 8] = [
+const STATE_FILES: [&str; 9] = [
     "cluster.conf",
     "corosync.conf",
     "state",
     "token",
     "fencing",
+    "lineage",
     "history",
     "panic",
     "watchdog-test",
