@@ -117,6 +117,24 @@ fn restored_nodes_are_no_second_side() -> Result<()> {
     cluster.wait_formed(&[1, 2, 3], SOON).map(drop)
 }
 
+/// R-208, W-05. The last record of the witness names the restored node.
+#[test]
+fn a_restored_half_acts_only_after_a_confirmation() -> Result<()> {
+    let mut site = Site::with_witness(&Conf::new(2), Kind::Directory)?;
+    let file = site.cluster.lab().directory().join("backup").display().to_string();
+    site.run(1, "config level 3")?;
+    site.run(1, &format!("backup {file}"))?;
+    site.cluster.kill_together(&[1, 2])?;
+    for node in [1, 2] {
+        site.run(node, "reset -y")?;
+    }
+    site.run(2, &format!("restore {file} -y"))?;
+    gets_no_quorum(&site.cluster, 2)?;
+    site.run(1, &join_line(&site.cluster, 2, "node replace n1 -y")?)?;
+    let votes = |_: &Cluster| Ok(site.run(1, "witness status").is_ok());
+    site.cluster.wait_until("the witness votes for both", SOON, votes).map(drop)
+}
+
 #[test]
 fn the_messages_lead_to_a_new_cluster_of_the_same_name() -> Result<()> {
     let cluster = fresh_machines(2)?;
