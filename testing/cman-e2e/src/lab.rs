@@ -11,16 +11,20 @@ use crate::{
     faults::Faults,
 };
 use anyhow::{Context, Result, bail, ensure};
-use rustix::process::{Pid, Signal, kill_process, test_kill_process};
+use rustix::{
+    process::{Pid, Signal, kill_process, test_kill_process},
+    thread::{LinkNameSpaceType, move_into_link_name_space},
+};
 use std::{
     ffi::OsStr,
     fmt::Write,
     fs,
     io::{self, ErrorKind},
+    os::fd::AsFd,
     path::{Path, PathBuf},
     process::Command,
     sync::atomic::{AtomicU32, Ordering},
-    thread::sleep,
+    thread::{scope, sleep},
     time::{Duration, Instant},
 };
 
@@ -215,6 +219,20 @@ impl Lab {
     #[must_use]
     pub fn command(&self, node: usize, program: impl AsRef<OsStr>) -> Command {
         command_in(&self.namespace(node), program)
+    }
+
+    /// Runs a function in the network of a node. Its sockets and threads stay there.
+    pub fn within<T: Send>(
+        &self,
+        node: usize,
+        run: impl FnOnce() -> Result<T> + Send,
+    ) -> Result<T> {
+        let namespace = fs::File::open(format!("/run/netns/{}", self.namespace(node)))?;
+        let enter = || {
+            move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?;
+            run()
+        };
+        scope(|scope| scope.spawn(enter).join()).unwrap_or_else(|_| bail!("a thread panicked"))
     }
 
     fn build(&self, go_on: impl Fn() -> Result<()>) -> Result<()> {

@@ -6,6 +6,7 @@
 pub mod many_units;
 pub mod overlaps;
 pub mod shared_disk;
+pub mod web_client;
 
 use crate::{
     command::system_command,

@@ -2,14 +2,12 @@
 
 use super::{PRIORITY, servers};
 use crate::lab::Lab;
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result};
 use rustix::process::setpriority_process;
-use rustix::thread::{LinkNameSpaceType, gettid, move_into_link_name_space};
+use rustix::thread::gettid;
 use std::{
-    fs::File,
     io::{self, BufRead, BufReader, Read, Write},
     net::{TcpListener, TcpStream},
-    os::fd::AsFd,
     sync::{
         Arc, Mutex, PoisonError, Weak,
         atomic::{AtomicU32, Ordering},
@@ -58,12 +56,9 @@ pub struct Relay(Arc<State>);
 impl Relay {
     /// Listens on a machine of the lab.
     pub fn start(lab: &Lab, host: usize) -> Result<Self> {
-        let namespace = File::open(format!("/run/netns/{}", lab.namespace(host)))?;
         let state = Arc::<State>::default();
         let shared = Arc::downgrade(&state);
-        // A thread has the namespace of the one that starts it.
-        let enter = move || -> Result<()> {
-            move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?;
+        let listen = move || {
             // The load of other tests must not make the store slow. Only root may do this.
             let _refused = setpriority_process(Some(gettid()), PRIORITY);
             let listener = TcpListener::bind((Lab::address(host), PORT))?;
@@ -71,8 +66,7 @@ impl Relay {
             thread::spawn(move || accept(&listener, &shared));
             Ok(())
         };
-        let entered = thread::spawn(enter).join().map_err(|_| anyhow!("the relay panicked"))?;
-        entered.context("cannot start the relay").map(|()| Self(state))
+        lab.within(host, listen).context("cannot start the relay").map(|()| Self(state))
     }
 
     /// Replaces the fault for all further requests.

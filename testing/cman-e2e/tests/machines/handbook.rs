@@ -41,7 +41,7 @@ END
 chmod +x /usr/sbin/fence_ipmilan"#;
 
 /// No file and no unit of a cluster is left, and the advice is that for a new machine.
-const IS_RESET: &str = "! find /etc/cluster /var/lib/cman ! -type d | grep . &&
+pub(crate) const IS_RESET: &str = "! find /etc/cluster /var/lib/cman ! -type d | grep . &&
 ! systemctl list-units --no-legend --type service,timer,socket 'cman*' | grep . &&
 cman status 2>&1 | grep 'cman init'";
 

@@ -1,5 +1,6 @@
 //! The package on machines with systemd. `cargo xtask machines test` builds it and runs these.
 
+mod bad_week;
 mod documents;
 mod exactly_one;
 mod formats;
