@@ -306,6 +306,15 @@ impl Locks {
         };
         let release = |name| LockOperation::Release { name, number, held_in };
         self.send(number, Phase::Releasing, out, release);
+        if self.gate.quorate_since.is_none() {
+            self.confirm_release(number, out);
+        }
+    }
+
+    /// Without quorum this comes before the delivery, which may wait for silent members (LK-07).
+    fn confirm_release(&mut self, number: u64, out: &mut Outbox) {
+        self.notify(number, LockOutcome::Released, out);
+        self.detach(number);
     }
 
     fn update(&mut self, number: u64, out: &mut Outbox, change: impl FnOnce(&mut LockTerms)) {
@@ -422,8 +431,7 @@ impl Locks {
             }
             LockOperation::Yield { number, .. } => self.wait_again(number, Phase::Yielding),
             LockOperation::Release { number, .. } => {
-                self.notify(number, LockOutcome::Released, out);
-                self.detach(number);
+                self.confirm_release(number, out);
                 self.own.remove(&number);
             }
             _ => {}
@@ -464,6 +472,9 @@ impl Locks {
             // A lease that was given up early stays on the page until the daemon has written that.
             self.begin_end(number, now.max(self.gate.leased_until));
             self.notify(number, LockOutcome::Lost, out);
+        }
+        for number in self.select(|own| !is_quorate && own.phase == Phase::Releasing) {
+            self.confirm_release(number, out);
         }
     }
 
