@@ -262,7 +262,17 @@ impl Story<'_> {
         let begin = begin.min().map(time::local);
         let begin = begin.map(|begin| format!(", which begin at {begin},")).unwrap_or_default();
         let none = format!("The records{begin} have no departure of {name}.");
-        [none].into_iter().chain(own).collect()
+        [none].into_iter().chain(own.or_else(|| self.missing_quorum())).collect()
+    }
+
+    /// A node that still waits for its silent members has recorded no view without them.
+    fn missing_quorum(&self) -> Option<String> {
+        let (at, last) =
+            self.own_events().iter().rev().find_map(|message| match &message.event {
+                Event::Quorum(quorum) => Some((time::local(message.at), quorum)),
+                _ => None,
+            })?;
+        (!last.quorate).then(|| format!("{} was without quorum from {at} on.", self.node.name))
     }
 
     /// Whether the node became a member.
