@@ -18,6 +18,11 @@ impl Node {
         self.services.needed_epoch().is_some_and(|lowest| self.engine.renew_view(now, lowest))
     }
 
+    pub(crate) fn hand_over_locks(&mut self) {
+        self.is_handing_over = true;
+        self.services.hand_over_locks();
+    }
+
     /// Nobody fences a node that has left in order, so no unit may run on it (LK-09).
     pub(crate) fn leave(&mut self, now: Instant, remove: bool) -> Result<(), CommandError> {
         if let Some(unit) = self.held_locks().find(|terms| terms.kind.is_unit()) {

@@ -202,14 +202,10 @@ impl Node {
         let answer = match command {
             Command::Leave { remove } => self.leave(now, remove),
             Command::HandOverLocks => {
-                self.is_handing_over = true;
-                self.services.hand_over_locks();
+                self.hand_over_locks();
                 Ok(())
             }
-            Command::Kill { node, because } => {
-                let because = because.chars().take(KILL_REASON_MAX).collect();
-                self.engine.kill(now, node, because).map_err(CommandError::Refused)
-            }
+            Command::Kill { node, because } => self.kill(now, node, &because),
             Command::ChangeVotes { ticket, change } => {
                 self.engine.request_vote_change(now, ticket, change);
                 Ok(())
@@ -277,6 +273,11 @@ impl Node {
         let size = value.len();
         let refusal = || format!("{size} bytes are too many for an announcement");
         self.services.announce(value).ok_or_else(refusal).map_err(CommandError::Refused)
+    }
+
+    fn kill(&mut self, now: Instant, node: NodeId, because: &str) -> Result<(), CommandError> {
+        let because = because.chars().take(KILL_REASON_MAX).collect();
+        self.engine.kill(now, node, because).map_err(CommandError::Refused)
     }
 
     /// The next datagram to send.

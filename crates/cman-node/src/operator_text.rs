@@ -363,12 +363,7 @@ pub(crate) fn notice(
         Notice::CoordinatorLost(node) => {
             format!("lost contact with coordinator {}; looking for another view", names.bare(*node))
         }
-        Notice::AwaitingSilent(nodes, limit) => format!(
-            "there is no quorum without the silent members ({}), so they stay in the view for up \
-             to {}",
-            names.list(nodes),
-            Span(*limit)
-        ),
+        Notice::AwaitingSilent(nodes, limit) => awaiting_silent(&names.list(nodes), *limit),
         Notice::ActingAsHub(node) => {
             let node = names.bare(*node);
             let text = "sends no heartbeats; this node gives leases in its place";
@@ -443,6 +438,14 @@ pub(crate) fn datagrams_lost(node: &str, SizeLimit { bytes, outbound }: SizeLimi
     format!(
         "datagrams above {bytes} bytes {direction}, so that node cannot join: look for a smaller \
          MTU on the path (a tunnel or VPN), or a firewall that drops large packets"
+    )
+}
+
+fn awaiting_silent(nodes: &str, limit: Duration) -> String {
+    format!(
+        "there is no quorum without the silent members ({nodes}), so they stay in the view for up \
+         to {}",
+        Span(limit)
     )
 }
 
