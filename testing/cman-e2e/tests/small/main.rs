@@ -56,6 +56,7 @@ mod run;
 mod service_addresses;
 mod services;
 mod shutdown;
+mod silence;
 mod stalls;
 mod start;
 mod tool;

@@ -123,6 +123,9 @@ fn faults_have_the_same_words_everywhere_and_every_member_explains_them() -> Res
     wait_visible(&stage, minority, &alone, "NO QUORUM", "cman_quorate 0.0\n")?;
     let name = format!("n{minority}");
     let why = stage.cluster.node(minority)?.tool_prints(&["why", &name])?;
+    expect_words(&why, &[&format!("{name} was without")])?;
+    stage.cluster.remove_silent(&[minority], SOON)?;
+    let why = stage.cluster.node(minority)?.tool_prints(&["why", &name])?;
     let missing = format!("n{witness} (no member)");
     expect_words(&why, &[&format!("{name} was without"), "cannot tell", &missing])?;
 

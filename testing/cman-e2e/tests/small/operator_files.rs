@@ -304,7 +304,7 @@ fn a_second_network_replaces_a_dead_one() -> Result<()> {
     let since = now_ns();
     stage.cluster.lab_mut().partition(&[&[1], &[2], &[3]])?;
     for number in ALL {
-        stage.watch.wait_view(&[number], &[number], since, SOON)?;
+        stage.watch.wait_inquorate(&[number], since, SOON)?;
     }
     let text = links::with_links(&conf(2, ""), 2);
     for number in ALL {

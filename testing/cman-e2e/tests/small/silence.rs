@@ -1,0 +1,101 @@
+//! One of three nodes is dead, and a second one falls silent: the last one waits for it.
+
+use crate::run::{succeeds, with_locks};
+use anyhow::{Result, bail, ensure};
+use cman_client::{
+    groups::{GroupName, Groups, Incoming},
+    ipc::GroupEvent,
+    locks::{Lock, LockName},
+};
+use cman_e2e::{attempt::expect_words, cases::Stage, cluster::now_ns, conf::Conf};
+use std::time::{Duration, Instant};
+
+const SOON: Duration = Duration::from_secs(30);
+
+/// Well below the wait of 29 s.
+const WITHOUT_WAIT: Duration = Duration::from_secs(20);
+
+fn two_of_three() -> Result<Stage> {
+    let mut stage = Stage::of(&Conf::new(3))?;
+    stage.cluster.node_mut(3)?.kill()?;
+    stage.cluster.wait_formed(&[1, 2], SOON)?;
+    Ok(stage)
+}
+
+fn join(stage: &Stage, node: usize, group: &GroupName) -> Result<Groups> {
+    let mut member = Groups::open(&stage.cluster.node(node)?.run_dir(), "member")?;
+    member.join(group)?;
+    Ok(member)
+}
+
+fn pause_second(stage: &Stage) -> Result<()> {
+    stage.cluster.node(2)?.pause()?;
+    let shown = stage.cluster.wait_until("n2 is shown as silent", SOON, |cluster| {
+        let status = cluster.node(1)?.cman_command().arg("status").output()?;
+        let words = ["n2 is silent", "1 of 3 expected votes"];
+        expect_words(&String::from_utf8(status.stdout)?, &words).map(|()| true)
+    });
+    shown.map(drop)
+}
+
+/// Reads the events of a member up to the next message, and counts the changes of its group.
+fn changes_before_message(member: &mut Groups) -> Result<usize> {
+    let mut changes = 0;
+    loop {
+        match member.receive(Some(SOON))? {
+            Some(Incoming::Group(GroupEvent::Message(_))) => return Ok(changes),
+            Some(_) => changes += 1,
+            None => bail!("no message has come"),
+        }
+    }
+}
+
+#[test]
+fn programs_lose_quorum_but_no_member_and_no_message() -> Result<()> {
+    let (stage, group) = (two_of_three()?, GroupName::new(b"dlm:controld")?);
+    let mut members = [join(&stage, 1, &group)?, join(&stage, 2, &group)?];
+    members[0].send(&group, b"before", false)?;
+    members.iter_mut().try_for_each(|member| changes_before_message(member).map(drop))?;
+    let since = now_ns();
+    pause_second(&stage)?;
+    stage.watch.wait_inquorate(&[1], since, SOON)?;
+    members[0].send(&group, b"meanwhile", false)?;
+    members[0].flush()?;
+    stage.cluster.node(2)?.resume()?;
+    for member in &mut members {
+        ensure!(changes_before_message(member)? == 0, "the group has changed");
+    }
+    stage.cluster.wait_formed(&[1, 2], SOON).map(drop)
+}
+
+#[test]
+fn commands_of_the_operator_do_not_wait() -> Result<()> {
+    for command in ["node confirm-off n2 n3", "quorum expect 1", "fence confirm --force n2", "stop"]
+    {
+        let stage = two_of_three()?;
+        pause_second(&stage)?;
+        let began = Instant::now();
+        succeeds(stage.cluster.node(1)?.cman_command().arg("--yes").args(command.split(' ')))?;
+        ensure!(began.elapsed() < WITHOUT_WAIT, "`{command}` has waited");
+    }
+    Ok(())
+}
+
+#[test]
+fn pacemaker_gets_its_view_at_once() -> Result<()> {
+    let stage = two_of_three()?;
+    let _controller = join(&stage, 1, &GroupName::new(b"crmd\0")?)?;
+    let since = now_ns();
+    stage.cluster.node(2)?.pause()?;
+    stage.watch.wait_view(&[1], &[1], since, WITHOUT_WAIT).map(drop)
+}
+
+/// LK-07
+#[test]
+fn the_release_of_a_lost_lock_does_not_wait() -> Result<()> {
+    let mut cluster = with_locks(3)?;
+    let lock = Lock::acquire(&cluster.node(1)?.run_dir(), &LockName::new("job")?)?;
+    cluster.lab_mut().partition(&[&[1], &[2, 3]])?;
+    cluster.wait_formed(&[2, 3], SOON)?;
+    Ok(lock.release()?)
+}
