@@ -1,10 +1,8 @@
 //! Reads from the daemon what the members report about the witness.
 
-use crate::ui::{Common, output};
+use crate::ui::Common;
 use cman_cli::Failure;
-use cman_client::{
-    Connection, Error, RequestConnection, Socket, connection::REPLY_TIMEOUT, ipc::nodes::NodeState,
-};
+use cman_client::{Connection, Error, ipc::nodes::NodeState};
 use cman_config::{Parsed, WitnessConfig};
 use cman_types::NodeId;
 use cman_witness_log::{ProblemKind, Report};
@@ -45,37 +43,32 @@ impl Member {
     }
 }
 
-/// The connections to the daemon.
+/// The connection to the daemon.
 pub(crate) struct Members {
     pub(super) daemon: Connection,
-    devices: RequestConnection,
-    socket: Socket,
+    is_admin: bool,
 }
 
 impl Members {
-    pub(crate) fn connect(common: &Common) -> Result<Self, Failure> {
-        Ok(Self::open(common, Socket::Admin)?)
+    pub(crate) fn connect(common: &Common) -> Result<Self, Error> {
+        Ok(Self { daemon: common.connect_admin()?, is_admin: true })
     }
 
     /// Also works for the group `cman`, which gets the configuration without its secrets.
     pub(super) fn connect_to_read(common: &Common) -> Result<Self, Error> {
-        match Self::open(common, Socket::Admin) {
-            Err(Error::Forbidden { .. }) => Self::open(common, Socket::Public),
+        match Self::connect(common) {
+            Err(Error::Forbidden { .. }) => Ok(Self { daemon: common.connect()?, is_admin: false }),
             opened => opened,
         }
     }
 
-    fn open(common: &Common, socket: Socket) -> Result<Self, Error> {
-        let daemon = common.open(socket, REPLY_TIMEOUT)?;
-        let devices = RequestConnection::open(&common.run_dir, socket, output::program())?;
-        Ok(Self { daemon, devices, socket })
-    }
-
     /// The configuration in force.
     pub(crate) fn configuration(&mut self) -> Result<Parsed, Failure> {
-        let content = match self.socket {
-            Socket::Admin => self.daemon.configuration()?,
-            _ => self.daemon.redacted_configuration()?,
+        let daemon = &mut self.daemon;
+        let content = if self.is_admin {
+            daemon.configuration()?
+        } else {
+            daemon.redacted_configuration()?
         };
         Ok(cman_config::parse("cluster.conf", &content)?)
     }
@@ -94,7 +87,7 @@ impl Members {
     pub(super) fn of(&mut self, id: &str) -> Result<Vec<Member>, Failure> {
         let nodes = self.daemon.nodes()?.nodes.into_iter();
         let members = nodes.filter(|node| node.state == NodeState::Member).map(|node| {
-            let device = self.devices.device_of(node.id)?;
+            let device = self.daemon.device_of(node.id)?;
             let report = Report::decode(&device.extra_info, id);
             Ok(Member { id: node.id, name: node.name, has_vote: device.has_vote, report })
         });

@@ -21,7 +21,7 @@ pub(crate) fn wait(
     deadline: Deadline,
     progress: &Progress,
 ) -> Result<(), Failure> {
-    let Ok(witness) = Members::connect(common).and_then(|mut it| it.voting_witness()) else {
+    let Ok(witness) = Members::connect_to_read(common)?.voting_witness() else {
         return Ok(());
     };
     let mut daemon = common.connect()?;

@@ -1,7 +1,7 @@
 //! The sockets for clients, and what each of them permits.
 
 use cman_ipc::{
-    Request,
+    CorosyncRequest, Request,
     paths::{
         ADMIN_SOCKET, OLD_ADMIN_SOCKET, OLD_CLIENT_SOCKET, PUBLIC_SOCKET, STATUS_SOCKET,
         USERS_SOCKET,
@@ -50,9 +50,16 @@ impl Access {
         match self {
             Self::Admin | Self::User => true,
             Self::Public => !request.needs_admin(),
-            Self::Monitor => request.monitors(),
+            Self::Monitor => request.monitors() || reads_device(request),
         }
     }
+}
+
+/// Whether the request reads what a member announces about its quorum device or witness. Other keys
+/// may hold data of programs.
+fn reads_device(request: &Request) -> bool {
+    let Request::Corosync(CorosyncRequest::KeyGet { key }) = request else { return false };
+    key.starts_with("runtime.votequorum.qdevice")
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -1,13 +1,21 @@
-//! The polls of a quorum device that votes for rings.
+//! The state and the polls of a quorum device that votes for rings.
 
 use super::Connection;
-use crate::Error;
+use crate::{Error, split_connection::MemberDevice};
 #[cfg(doc)]
 use cman_ipc::ErrorCode;
 use cman_ipc::{CorosyncRequest, Request, corosync::Ring};
-use cman_types::Instant;
+use cman_types::{Instant, NodeId};
 
 impl Connection {
+    /// The quorum device or the witness of a member, on any socket.
+    ///
+    /// # Errors
+    /// When there is no such answer.
+    pub fn device_of(&mut self, node: NodeId) -> Result<MemberDevice, Error> {
+        MemberDevice::read(node, |request| self.request(request))
+    }
+
     /// Reports that the registered quorum device votes for this ring. The vote ends twice
     /// `quorum_dev_poll` after `confirmed_at`, or with this connection. Take that time from
     /// [`boot_time`](crate::boot_time) *before* asking the server or the storage: then no delay of

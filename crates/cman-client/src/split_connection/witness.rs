@@ -22,22 +22,30 @@ pub struct MemberDevice {
     pub extra_info: Vec<u8>,
 }
 
+impl MemberDevice {
+    pub(crate) fn read(
+        node: NodeId,
+        mut request: impl FnMut(Request) -> Result<Reply, Error>,
+    ) -> Result<Self, Error> {
+        let mut bytes = |key| match request(Request::Corosync(CorosyncRequest::KeyGet { key })) {
+            Ok(Reply::Key(value)) => Ok(value.bytes),
+            Ok(_) => Err(Error::Unexpected),
+            Err(error) if error.code() == Some(ErrorCode::NotFound) => Ok(Vec::new()),
+            Err(error) => Err(error),
+        };
+        let flags = bytes(device_key::flags(node))?.try_into().map_or(0, u32::from_ne_bytes);
+        let extra_info = bytes(device_key::extra_info(node))?;
+        Ok(Self { has_vote: flags & device_flag::CAST_VOTE != 0, extra_info })
+    }
+}
+
 impl RequestConnection {
     /// The device of a member. A member without one has no vote.
     ///
     /// # Errors
     /// As [`request`](Self::request).
     pub fn device_of(&self, node: NodeId) -> Result<MemberDevice, Error> {
-        let bytes = |key| match self
-            .request_unless(CorosyncRequest::KeyGet { key }, ErrorCode::NotFound)?
-        {
-            Some(Reply::Key(value)) => Ok(value.bytes),
-            Some(_) => Err(Error::Unexpected),
-            None => Ok(Vec::new()),
-        };
-        let flags = bytes(device_key::flags(node))?.try_into().map_or(0, u32::from_ne_bytes);
-        let extra_info = bytes(device_key::extra_info(node))?;
-        Ok(MemberDevice { has_vote: flags & device_flag::CAST_VOTE != 0, extra_info })
+        MemberDevice::read(node, |request| self.request(request))
     }
 
     /// What the node asks its witness. `None` while it has no view, or is about to switch its

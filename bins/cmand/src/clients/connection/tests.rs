@@ -407,6 +407,7 @@ async fn a_monitor_reads_the_state_and_nothing_else() {
         Request::Logs,
         Request::GroupList,
         Request::Leave { remove: false, force: true },
+        Request::Corosync(CorosyncRequest::KeyGet { key: "totem.token".to_owned() }),
         Request::Corosync(CorosyncRequest::ShareMemory),
         Request::Classic(ClassicRequest::SetDirty),
     ];
