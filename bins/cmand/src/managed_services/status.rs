@@ -99,7 +99,7 @@ impl Facts<'_> {
             state,
             node: holder.map(|holder| holder.node),
             reason,
-            standby: waiting.map(|it| it.node).collect(),
+            standby: waiting.filter(|_| self.is_quorate).map(|it| it.node).collect(),
             obstacles,
         }
     }
