@@ -521,7 +521,7 @@ fn the_votes_of_a_device_are_expected_by_all() {
     bus.run(Duration::from_secs(5));
     bus.assert_whole(&[1]);
     let why = bus.nodes[&1].status(bus.now).why_quorate;
-    assert!(why.contains("2 of the quorum device"), "{why}");
+    assert!(why.contains("the quorum device vote: 3 votes are here"), "{why}");
     bus.run(Duration::from_secs(20));
     assert!(!bus.nodes[&1].status(bus.now).quorate, "it was not polled");
     bus.send_command(1, Command::DeviceUnregister).unwrap();
