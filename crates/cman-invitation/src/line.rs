@@ -86,8 +86,8 @@ impl Invitation {
         line
     }
 
-    /// Reads a line as an operator pastes it: perhaps behind its command, in quotes, or wrapped by a
-    /// terminal or a mail program.
+    /// Reads a line as an operator pastes it: perhaps behind its command, in quotes, or wrapped by
+    /// a terminal or a mail program.
     ///
     /// # Errors
     /// It is no invitation, or was not copied correctly.

@@ -58,9 +58,7 @@ impl<'a> Declaration<'a> {
                 && (it.quorate || !it.has_majority())
         };
         Deadline::after(Some(view_timeout)).wait_until(INTERVAL, || {
-            common.connect_admin().and_then(|mut daemon| daemon.remove_silent_members()).is_ok()
-                && holds(common, |it| it.epoch > 0)
-                && situation::read(common).is_ok_and(is_settled)
+            holds(common, |it| it.epoch > 0) && situation::read(common).is_ok_and(is_settled)
         });
         let plan = situation::read(common)?.plan(named, purpose)?;
         Ok(Self { common, named, purpose, plan, view_timeout })
@@ -86,6 +84,8 @@ impl<'a> Declaration<'a> {
     }
 
     pub(crate) fn carry_out(&self) -> Result<Answer, Failure> {
+        // Only now: if the operator says no, silent members can still return unharmed.
+        self.common.connect_admin()?.remove_silent_members()?;
         self.regain_quorum()?;
         for &step in &self.plan.with_quorum {
             self.take(step, &self.recheck()?)?;

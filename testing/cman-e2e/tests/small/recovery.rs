@@ -31,6 +31,7 @@ fn one_command_gives_the_last_node_quorum_and_ends_the_fencings() -> Result<()> 
     cluster.kill_together(&[2, 3])?;
     refused(&mut cman(&cluster, 1, "node confirm-off n2 -y")?, 1, &["confirm-off n2 n3`"])?;
     refused(&mut cman(&cluster, 1, "node confirm-off n2 n3")?, 1, &["off: n2, n3", "--yes"])?;
+    expect_words(&done(&cluster, 1, "status")?, &["silent"])?;
     expect_words(&done(&cluster, 1, "node confirm-off N2 3 -y")?, &["has quorum"])?;
     done(&cluster, 1, "wait --fenced --timeout 30")?;
     expect_words(&done(&cluster, 1, "node confirm-off n2 --json")?, &["\"changed\":false"])?;
