@@ -166,6 +166,8 @@ impl Announcements {
             }
         }
         let member = |id| status.nodes.iter().find(|node| node.id == id && node.member.is_some());
+        // No member relays for one that is silent.
+        let member = |id| member(id).filter(|_| !status.awaited.contains(&id));
         links.retain(|&(one, other), links| {
             let Some((one, other)) = member(one).zip(member(other)) else { return false };
             let is_own = [one.id, other.id].contains(&status.me.node);

@@ -488,7 +488,7 @@ fn votes_that_make_no_sense_are_refused_at_once() {
     let away = VoteChange::Votes { node: node_id(3), votes: 2 };
     assert_eq!(bus.change_votes(1, away), Some(Err(VoteChangeError::NotMember(node_id(3)))));
     bus.nodes.remove(&2);
-    bus.run(Duration::from_secs(4));
+    bus.run(Duration::from_secs(6));
     let own = VoteChange::Votes { node: node_id(1), votes: 5 };
     assert_eq!(bus.change_votes(1, own), Some(Err(VoteChangeError::NotQuorate)));
     // An administrator declares the others dead.
