@@ -42,7 +42,7 @@ pub(crate) struct Declaration<'a> {
 }
 
 impl<'a> Declaration<'a> {
-    /// Plans it for the nodes with these configured names. It only ends the wait for silent members.
+    /// Plans it for the nodes with these configured names. Ends the wait for silent members.
     pub(crate) fn prepare(
         common: &'a Common,
         named: &'a [String],

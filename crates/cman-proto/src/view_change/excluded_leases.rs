@@ -275,6 +275,7 @@ mod tests {
     fn a_retry_asks_released_members_again() {
         let now = Instant::ZERO + TOKEN;
         let mut engine = in_view(now, 1, 4, 4);
+        engine.detection.view_demand.device_votes = 1;
         let stopped = |engine: &Engine| match &engine.phase {
             Phase::Frozen(frozen) => frozen.propose.stopped.clone(),
             _ => panic!("the node proposes"),
