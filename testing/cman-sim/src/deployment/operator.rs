@@ -236,7 +236,7 @@ impl Deployment<'_> {
         self.world.client_request(on, OPERATOR, FenceRequest { node, step });
     }
 
-    /// Declares all nodes off that are no members: by `cman witness take` for a half that lacks only
+    /// Declares all nodes off that are no members: by `cman witness take` for a half that lacks
     /// the witness, and otherwise by `cman quorum expect`.
     pub(super) fn declare(&mut self, on: usize) {
         let Some(status) = observe(self.world, on) else { return };

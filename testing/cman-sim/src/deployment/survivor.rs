@@ -11,7 +11,7 @@ use super::{
     layout::{node_name, one_of},
 };
 use crate::{
-    scenarios::helpers::{kept_quorum, split},
+    scenarios::helpers::{expect, kept_quorum, split, status},
     violation::{Check, Violation},
     witness::{self, Way, set_way},
 };
@@ -24,9 +24,9 @@ const STORE_OUTAGE_MAX: Duration = Duration::from_secs(60);
 const SOLE_VOTE_POLLS: u32 = 12;
 const PAUSE_SECONDS_MAX: u64 = 5;
 
-impl<'a> Deployment<'a> {
+impl Deployment<'_> {
     /// What may happen to a survivor.
-    const EPISODES: [fn(&mut Deployment<'a>, usize) -> Check; 6] = [
+    const EPISODES: [fn(&mut Self, usize) -> Check; 6] = [
         Self::redefine_service,
         Self::rotate_keys,
         Self::lose_store,
@@ -156,10 +156,24 @@ impl<'a> Deployment<'a> {
         if self.hosts() == [host] { kept_quorum(self.world, &[host]) } else { Ok(()) }
     }
 
+    /// If the others have no majority without the paused node, they keep it in their view.
     fn pause_shortly(&mut self, host: usize) -> Check {
         let span = self.seconds_up_to(PAUSE_SECONDS_MAX);
+        let (node, starts) = (self.world.hosts[host].node, self.world.hosts[host].starts);
         self.world.stall(host, span);
-        self.pass(span)
+        self.pass(span)?;
+        let paused = &self.world.hosts[host];
+        let must_stay = self.layout.arbiter == Arbiter::Majority
+            && paused.is_alive()
+            && paused.starts == starts;
+        let has_dropped_it =
+            self.hosts().into_iter().filter_map(|it| status(self.world, it)).any(|it| {
+                let Some(view) = it.view else { return false };
+                let votes: u32 =
+                    view.nodes().map(|member| paused.in_force().votes_of(member)).sum();
+                view.member_of_node(node).is_none() && votes * 2 <= it.expected_votes
+            });
+        expect(self.world, !(must_stay && has_dropped_it), "a minority waits for a paused node")
     }
 
     fn reboot_survivor(&mut self, host: usize) -> Check {
@@ -209,7 +223,7 @@ impl<'a> Deployment<'a> {
     }
 
     /// Gives the place of a dead node to the spare host, which has another id. Returns the host to
-    /// invite: that of the dead node if there is no spare, or if a quorum device forbids the change.
+    /// invite: that of the dead node if there is no spare, or if a quorum device forbids it.
     fn give_place(&mut self, on: usize, dead: usize) -> Result<usize, Violation> {
         let spare = self.layout.nodes;
         let replace = |file: &EditableFile| {
