@@ -116,7 +116,7 @@ fn a_unit_gets_another_lock_only_when_no_absent_node_can_run_it() {
         assert_eq!(refusal(old, new, &lost()), "");
     }
     let replaced = ServiceHolders { replaced: lost().unfenced, ..lost() };
-    assert!(refusal(&empty, &unfenced, &replaced).contains("confirm --former 2"));
+    assert!(refusal(&empty, &unfenced, &replaced).contains("confirm-off --former 2"));
     let without_methods = ServiceHolders { possible_writers: Default::default(), ..lost() };
     assert_eq!(refusal(&empty, &unfenced, &without_methods), "");
 }
