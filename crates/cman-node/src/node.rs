@@ -1,14 +1,5 @@
 //! The whole node.
 
-use cman_crypto::Cipher;
-use cman_proto::{Config, Engine, Via, event::Event as EngineEvent};
-use cman_quorum::{DeviceWatch, ViewVotes};
-use cman_replicated::Services;
-use cman_types::{Epoch, Instant, Member, MemberId, NodeId, NodeSet, Prng, ViewId, VoteVersion};
-use cman_wire::Frame;
-use core::net::SocketAddr;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-
 use crate::{
     input::{Command, CommandError, NodeConfig, Setup},
     notices::fatal_event,
@@ -21,6 +12,14 @@ use crate::{
     status::ShownViews,
     witness::SoleVote,
 };
+use cman_crypto::Cipher;
+use cman_proto::{Config, Engine, Via, event::Event as EngineEvent};
+use cman_quorum::{DeviceWatch, ViewVotes};
+use cman_replicated::Services;
+use cman_types::{Epoch, Instant, Member, MemberId, NodeId, NodeSet, Prng, ViewId, VoteVersion};
+use cman_wire::Frame;
+use core::net::SocketAddr;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The longest reason for killing a node, in characters. Longer ones are cut.
 const KILL_REASON_MAX: usize = 1024;
@@ -67,6 +66,8 @@ pub struct Node {
     /// Whether the device is a witness.
     pub(crate) has_witness: bool,
     pub(crate) sole_vote: Option<SoleVote>,
+    /// The nodes that were members since a declaration in which this one took part (W-08).
+    pub(crate) declarers: Option<NodeSet>,
     /// It is about to leave, and waits until its locks are released (LK-09).
     pub(crate) is_handing_over: bool,
     /// The ballot for which the device was asked since the last install, with its members.
@@ -117,6 +118,7 @@ impl Node {
             device_expectation: DeviceExpectation::default(),
             has_witness: false,
             sole_vote: None,
+            declarers: None,
             is_handing_over: false,
             asked_ballot: None,
             config_entered_at: Instant::ZERO,

@@ -24,6 +24,7 @@ impl Node {
         let switched = change.configuration;
         let ring = self.update_ring(&change);
         self.asked_ballot = None;
+        self.update_declarers(&change.view);
         if !change.is_same_ring() {
             self.end_device_vote(now);
         }

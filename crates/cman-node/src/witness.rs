@@ -1,13 +1,12 @@
 //! The witness as the quorum device of this node: the question to it, and its vote (W-02, W-07,
 //! W-11).
 
+use crate::{input::NodeConfig, node::Node};
 use cman_quorum::DeviceError;
 use cman_types::{
-    Instant, NodeSet, ViewId,
+    Instant, NodeSet, View, ViewId,
     witness::{DEVICE_NAME, Question, ViewName},
 };
-
-use crate::{input::NodeConfig, node::Node};
 
 /// A vote that no other node can get, and that this node renews by itself (W-11).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -29,13 +28,26 @@ impl Node {
             newest: newest.into(),
             // A record may name a node that has lost its state since, which must not write (W-05).
             suffices: votes.is_majority(&members, 1) && !votes.waiting_for_all && !self.abstains(),
-            is_declared: self.engine.has_declaration(),
+            is_declared: self.declarers.as_ref().is_some_and(|it| it.without(&members).is_empty()),
             members,
             config: config.id,
             poll: config.device_poll,
             hold: config.timing.lengthened(config.device_poll * 2 + config.timing.lease),
             wait: self.engine.ring_vote_wait(),
         })
+    }
+
+    /// W-08: a declaration says nothing about a node that leaves later. A node that joins later
+    /// cannot know which have left.
+    pub(crate) fn update_declarers(&mut self, view: &View) {
+        let declared_in = self.engine.declared_in();
+        if declared_in.is_none() {
+            self.declarers = None;
+        } else if declared_in == Some(view.id.into()) {
+            self.declarers = Some(view.nodes().collect());
+        } else if let Some(declarers) = &mut self.declarers {
+            *declarers = declarers.iter().chain(view.nodes()).collect();
+        }
     }
 
     /// The ring that was proposed or installed last, its newest view, and its members.

@@ -1,12 +1,11 @@
 //! The vote state that this node stores, and when a change of it is complete,
 //! and whether this node abstains for lack of it.
 
+use crate::{engine::Engine, state::phase::Phase};
 use cman_quorum::VoteAgreement;
-use cman_types::{Instant, NodeId, NodeSet, View, VoteState};
+use cman_types::{Instant, NodeId, NodeSet, View, VoteState, VoteVersion};
 use cman_wire::frame::{Plan, Propose};
 use tracing::debug;
-
-use crate::{engine::Engine, state::phase::Phase};
 
 impl Engine {
     /// Nodes that are not configured any more, but whose votes an incomplete change may need.
@@ -25,6 +24,12 @@ impl Engine {
     #[must_use]
     pub const fn has_declaration(&self) -> bool {
         self.votes.agreement.vote_state.declaration.is_some()
+    }
+
+    /// The ballot that made that declaration.
+    #[must_use]
+    pub fn declared_in(&self) -> Option<VoteVersion> {
+        self.votes.agreement.vote_state.declared_in()
     }
 
     /// Stores whether this node may have lost a vote state.

@@ -15,7 +15,8 @@ use crate::{
     witness::{self, Way, all_have_votes, set_way, standing, withhold_installs},
     world::World,
 };
-use cman_types::FeatureLevel;
+use cman_node::Command;
+use cman_types::{FeatureLevel, VoteChange};
 use cman_witness_log::Standing;
 use core::time::Duration;
 use std::rc::Rc;
@@ -107,6 +108,12 @@ fn with_sole_votes() -> Vec<Scenario> {
             late_shared_record,
         ),
         scenario(
+            "declared-then-split",
+            "two nodes declare the others off, and lose each other: the loser takes no sole vote",
+            Cluster { feature_level: FeatureLevel::THIRD, ..witness::cluster(5, TOKEN, POLL) },
+            split_after_declaration,
+        ),
+        scenario(
             "sole-taken",
             "a survivor that reaches the store stops after a false declaration",
             pair(),
@@ -135,6 +142,21 @@ fn sole_survivor(world: &mut World) -> Check {
     set_way(world, 0, Way::default());
     world.run_for(LONG)?;
     kept_quorum(world, &[0])
+}
+
+/// W-08, R-209.
+fn split_after_declaration(world: &mut World) -> Check {
+    world.crash_together(&[2, 3, 4]);
+    until(world, LONG, "two nodes are left", |world| together(world, &[0, 1]))?;
+    let change = VoteChange::Expected { votes: 2 };
+    let is_requested = world.command(0, Command::ChangeVotes { ticket: 1, change }).is_ok();
+    expect(world, is_requested, "the others are declared off")?;
+    world.run_for(LONG)?;
+    second_wins(world)?;
+    set_way(world, 1, away());
+    set_way(world, 0, Way::default());
+    world.run_for(LONG)?;
+    expect(world, acts_alone(world, &[1]) && !all_claim(world, &[0]), "only the winner acts")
 }
 
 fn late_shared_record(world: &mut World) -> Check {
