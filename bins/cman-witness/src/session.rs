@@ -81,6 +81,9 @@ impl<'a> Session<'a> {
             if !self.follow(in_force) {
                 return Ok(());
             }
+            if self.voter.is_sole() {
+                self.read_reports(&question)?;
+            }
             self.advance(now, &question, true)?;
             self.probe(now);
             if let Some(report) = self.health.new_report(now, &self.voter, &in_force.names) {
@@ -109,6 +112,17 @@ impl<'a> Session<'a> {
             (self.witness, self.changes) = (witness, self.changes + 1);
         }
         true
+    }
+
+    /// Without the store, a node learns only from the other members that the log has grown.
+    fn read_reports(&mut self, question: &Question) -> Result<()> {
+        for member in question.members.iter().filter(|node| *node != self.daemon.node) {
+            let report = self.daemon.report_of(member, &self.witness.id)?;
+            if let Some((number, _)) = report.and_then(|report| report.record) {
+                self.voter.on_record_of_member(number);
+            }
+        }
+        Ok(())
     }
 
     fn probe(&mut self, now: Instant) {

@@ -193,6 +193,17 @@ impl Voter {
         self.is_sole
     }
 
+    /// Another member has read the record with this number. If that is newer than the end of the
+    /// log that this node has confirmed, a false declaration may have taken its sole vote (W-11).
+    pub fn on_record_of_member(&mut self, number: u64) {
+        let is_comparable = self.is_sole && self.confirmed_at.is_some();
+        if let Some(last) = self.last.as_mut().filter(|last| is_comparable && last.number < number)
+        {
+            last.is_unshared = false;
+            self.withdraw();
+        }
+    }
+
     /// The next thing to do.
     pub fn poll_output(&mut self) -> Option<Output> {
         self.outputs.pop_front()

@@ -201,6 +201,18 @@ fn a_declaration_does_not_cover_a_node_that_has_returned() {
     assert_eq!((&*bench.run(&question(6, "1")), bench.log.len()), ("", 2));
 }
 
+/// W-11
+#[test]
+fn a_sole_vote_ends_when_a_member_knows_a_newer_record() {
+    let mut bench = Bench::new();
+    bench.restart(false);
+    bench.run(&question(5, "1"));
+    bench.voter.on_record_of_member(2);
+    assert_eq!((bench.voter.poll_output(), bench.voter.is_sole()), (None, true));
+    bench.voter.on_record_of_member(3);
+    assert_eq!((bench.voter.poll_output(), bench.voter.is_sole()), (Some(Output::Withdraw), false));
+}
+
 /// W-12
 #[test]
 fn a_closed_log_cannot_be_taken() {
