@@ -2,7 +2,7 @@
 
 pub(crate) use super::plan::Purpose;
 use super::{
-    plan::{Plan, Situation, Step},
+    plan::{Plan, Situation, Step, TieBreaker},
     situation,
 };
 use crate::{
@@ -42,7 +42,7 @@ pub(crate) struct Declaration<'a> {
 }
 
 impl<'a> Declaration<'a> {
-    /// Plans it for the nodes with these configured names. Ends the wait for silent members.
+    /// Plans it for the nodes with these configured names, and changes nothing.
     pub(crate) fn prepare(
         common: &'a Common,
         named: &'a [String],
@@ -90,6 +90,9 @@ impl<'a> Declaration<'a> {
         for &step in &self.plan.with_quorum {
             self.take(step, &self.recheck()?)?;
         }
+        if self.purpose == Purpose::Retire && !self.recheck()?.has_majority() {
+            take::wait_for_record(self.common)?;
+        }
         let text = format!("Confirmed as off: {}. This node has quorum.\n", self.named.join(", "));
         let json =
             Confirmed { schema: Schema, changed: self.is_needed(), declared_off: self.named };
@@ -123,6 +126,8 @@ impl<'a> Declaration<'a> {
         let common = self.common;
         match step {
             Step::TakeWitness => take::run(common, &Members::connect(common)?.voting_witness()?)?,
+            Step::LowerVotes
+                if situation.quorate && situation.votes == situation.expected_votes => {}
             Step::LowerVotes => {
                 voting::connect(common)?.set_expected_votes(situation.votes)?;
                 common.tell("The cluster expects only the votes of its members.");
@@ -148,7 +153,10 @@ fn holds(common: &Common, condition: impl FnOnce(FencingStatus) -> bool) -> bool
 /// Whether the removal of this node needs a declaration, and that would concern no other node.
 pub(crate) fn is_needed_to_remove(common: &Common, name: &str) -> bool {
     let is_needed = |it: Situation| {
-        it.quorate && it.needs_witness() && matches!(&*it.absent, [only] if only.name == name)
+        it.quorate
+            && it.tie_breaker == Some(TieBreaker::Witness)
+            && !it.has_majority()
+            && matches!(&*it.absent, [only] if only.name == name)
     };
     situation::read(common).is_ok_and(is_needed)
 }

@@ -1,6 +1,6 @@
 //! `cman witness take`: makes the witness vote for the members of this node (W-08).
 
-use super::program;
+use super::{members::Members, program};
 use crate::{
     fencing::record,
     ui::{
@@ -37,6 +37,26 @@ pub(super) fn wait_for_quorum(common: &Common, witness: &WitnessConfig) -> Resul
         deadline.sleep(QUORUM_INTERVAL);
     }
     Ok(true)
+}
+
+/// Waits until the witness, if there is one, votes for the members. Until then its log may name an
+/// absent node, which could act by it also after its id has left the configuration (W-05).
+pub(crate) fn wait_for_record(common: &Common) -> Result<(), Failure> {
+    let mut members = Members::connect(common)?;
+    let config = members.configuration()?.config;
+    let Some(witness) = config.voting_witness() else { return Ok(()) };
+    let deadline = vote_deadline(witness, members.daemon.status()?.promise.token_ms);
+    while !members.of(&witness.id)?.iter().any(|member| member.has_vote) {
+        if deadline.has_passed() {
+            return Err(Failure::new(
+                "The node stays in the configuration, because the witness could still vote for it.",
+                "Repeat the command when `cman witness status` succeeds. If the store is gone for \
+                 good, run `cman witness remove` first.",
+            ));
+        }
+        deadline.sleep(QUORUM_INTERVAL);
+    }
+    Ok(())
 }
 
 /// Records that these nodes are off, as `cman fence confirm` does, so that nothing waits for their
