@@ -17,7 +17,7 @@ use crate::{
 use cman_config::Config;
 use cman_node::{Command, ConfigFile, NodeConfig};
 use cman_settings::{Arrival, check_change, node_config};
-use cman_types::ConfigId;
+use cman_types::{ConfigId, FeatureLevel};
 
 /// CF-03: checks and stores a configuration.
 pub(super) async fn store(
@@ -58,6 +58,12 @@ async fn try_store(
     let (mut parsed, content) = parsed.map_err(|error| error.refusal())?;
     parsed.config = overridden(context, parsed.config)?;
     check(context, &parsed.config, adopts).await?;
+    let lineage = Lineage::of(&parsed, lineage);
+    // CF-15: the side that acts keeps its changes. Only from this level on all nodes have CF-14.
+    let is_rival = lineage.overrules(context.configuration.state().lineage());
+    if is_rival && !adopts && context.configuration.config().feature_level >= FeatureLevel::THIRD {
+        return Err("it lacks changes that are in force here".to_owned());
+    }
     if key.identify(&parsed) != id {
         return Err(format!(
             "its sender derives other votes or times from the same text: give `cmand` the same \
@@ -86,7 +92,6 @@ async fn try_store(
         // The node continues with what the cluster agreed on.
         tracing::warn!("version {} of the configuration is taken over, but {reason}", id.version);
     }
-    let lineage = Lineage::of(&parsed, lineage);
     context.configuration.state().store(StoredConfig { id, parsed, content, lineage });
     Ok(config)
 }

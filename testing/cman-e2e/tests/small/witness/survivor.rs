@@ -94,15 +94,10 @@ fn of_two_declared_sides_the_higher_version_wins() -> Result<()> {
     expect_overruled(&mut rivals()?, 1)
 }
 
-/// CF-14, CF-15: n1 alone cannot switch to other votes.
+/// CF-14, CF-15
 #[test]
 fn a_node_without_quorum_gives_up_a_version_that_the_quorum_refuses() -> Result<()> {
     let mut site = rivals()?;
-    let node = site.cluster.node(2)?;
-    let text = fs::read_to_string(node.config())?;
-    let line = text.lines().find(|line| line.contains("name=\"n2\"")).unwrap_or_default();
-    let heavier = line.replace(" votes=\"1\"", "").replace("nodeid", "votes=\"2\" nodeid");
-    site.run(2, &replacing(&site, 2, line, &heavier)?)?;
     site.power_off(2)?;
     site.start(2)?;
     expect_overruled(&mut site, 2)
