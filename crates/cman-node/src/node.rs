@@ -201,7 +201,13 @@ impl Node {
     /// sender.
     pub fn handle_command(&mut self, now: Instant, command: Command) -> Result<(), CommandError> {
         self.begin_input(now);
-        let answer = match command {
+        let answer = self.run_command(now, command);
+        self.collect(now);
+        answer
+    }
+
+    fn run_command(&mut self, now: Instant, command: Command) -> Result<(), CommandError> {
+        match command {
             Command::Leave { remove } => self.leave(now, remove),
             Command::HandOverLocks => {
                 self.hand_over_locks();
@@ -266,9 +272,7 @@ impl Node {
                 self.setup.config.addresses.insert((node, address));
                 Ok(())
             }
-        };
-        self.collect(now);
-        answer
+        }
     }
 
     fn announce(&mut self, value: bytes::Bytes) -> Result<(), CommandError> {

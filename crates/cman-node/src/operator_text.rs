@@ -403,20 +403,24 @@ pub(crate) fn notice(
             let (node, by) = (names.of(*node), names.of(*by));
             format!("a program on {by} kills {node}: {}", one_line(because))
         }
-        Notice::VotesKept(why) => format!(
-            "this node leaves, but its votes may stay expected: {}, start the node and run \
-             `cman stop --remove` again",
-            match why {
-                VotesKeptReason::NotInTime =>
-                    "it was not confirmed in time; check the disk of the state directory",
-                VotesKeptReason::NoQuorum =>
-                    "there is no quorum that could reduce the expected votes; once there is",
-                VotesKeptReason::NoView =>
-                    "it has lost contact with the other members; once it can reach them",
-            }
-        ),
+        Notice::VotesKept(why) => votes_kept(*why),
     };
     (true, text)
+}
+
+fn votes_kept(why: VotesKeptReason) -> String {
+    format!(
+        "this node leaves, but its votes may stay expected: {}, start the node and run \
+         `cman stop --remove` again",
+        match why {
+            VotesKeptReason::NotInTime =>
+                "it was not confirmed in time; check the disk of the state directory",
+            VotesKeptReason::NoQuorum =>
+                "there is no quorum that could reduce the expected votes; once there is",
+            VotesKeptReason::NoView =>
+                "it has lost contact with the other members; once it can reach them",
+        }
+    )
 }
 
 /// The operator must give both nodes the same file.

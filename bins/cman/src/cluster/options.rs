@@ -133,7 +133,8 @@ pub(crate) struct Invite {
 #[derive(Args, Clone, Copy, Debug)]
 pub(crate) struct InviteOptions {
     /// How long the line is valid: 90s, 30m or 24h, for example
-    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = duration::up_to_hours::<168>)]
+    #[arg(long, value_name = "TIME", default_value = "1h")]
+    #[arg(value_parser = duration::up_to_hours::<168>)]
     pub(crate) valid_for: Duration,
     /// The address of this machine that listens; that of the cluster by default
     #[arg(long, value_name = "ADDRESS")]
