@@ -108,12 +108,32 @@ pub fn replace_node(file: &EditableFile, name: &str, new_name: &str) -> Result<E
         refuse_used_name(file, &nodes_of(root), new_name)?;
         draft.set(node, "name", new_name);
         services::follow_nodes(&mut draft, root, &[(name, Some(new_name))])?;
+        rename_own_devices(&mut draft, root, name, new_name);
     }
     if let Some(old_id) = find::number(node, "nodeid") {
         votes::follow_replaced(&mut draft, root, old_id, id);
     }
     draft.nodes.push(NumberedNode { id, name: new_name.to_owned() });
     draft.finish(root)
+}
+
+/// `cman fence add` names a device and its method after the node. With the old names, it would add
+/// a second method for the new machine, and the first one would still switch the old machine off.
+fn rename_own_devices(draft: &mut Draft<'_>, root: Node<'_, '_>, node: &str, new_node: &str) {
+    let is_of_fencing =
+        |it: &Node<'_, '_>| ["fencedevice", "method", "device"].contains(&it.tag_name().name());
+    let named = || {
+        root.descendants()
+            .filter(is_of_fencing)
+            .filter_map(|it| Some((it, find::value(it, "name")?)))
+    };
+    for (element, name) in named() {
+        let Some(agent) = name.strip_suffix(&format!("-{node}")) else { continue };
+        let new_name = format!("{agent}-{new_node}");
+        if named().all(|(_, used)| used != new_name) {
+            draft.set(element, "name", new_name);
+        }
+    }
 }
 
 fn fence_element(
@@ -263,4 +283,20 @@ pub(crate) fn unknown(
 fn free_id(ids: &[u32], first: u32) -> Result<u32, EditError> {
     let free = (first..=NODE_ID_MAX).find(|id| !ids.contains(id));
     free.ok_or(EditError::NoFreeId(first))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_device_of_a_replaced_node_follows_its_name() {
+        let text = "<cluster name='a' config_version='1'><clusternodes><clusternode name='n1' \
+                    nodeid='1'><fence><method name='bmc-n1'><device name='bmc-n1'/></method>\
+                    </fence></clusternode></clusternodes><fencedevices><fencedevice \
+                    name='bmc-n1' agent='fence_bmc'/></fencedevices></cluster>";
+        let file = EditableFile::read("a", text.as_bytes()).unwrap();
+        let new = String::from_utf8(replace_node(&file, "n1", "n3").unwrap().bytes).unwrap();
+        assert_eq!([new.matches("bmc-n3").count(), new.matches("n1").count()], [3, 0], "{new}");
+    }
 }

@@ -3,7 +3,7 @@
 use super::{request::Request, target};
 use crate::ui::{Answer, json::Schema};
 use cman_cli::Failure;
-use cman_config::{FenceDevice, FenceMethod, NodeConfig, Parsed};
+use cman_config::{FenceDevice, FenceMethod, GUARD_AGENT, NodeConfig, Parsed};
 use cman_overview::events::one_line;
 use serde::Serialize;
 use serde_json::{Map, Value};
@@ -46,6 +46,20 @@ pub(crate) fn run(request: &Request) -> Result<Answer, Failure> {
     let nodes = config.nodes.iter().map(node_json).collect();
     let text: String = lines.iter().map(|line| one_line(line) + "\n").collect();
     Ok(Answer::new(text, Listing { schema: Schema, automatic: is_automatic, nodes }))
+}
+
+/// Names the method that is tried before the one with this device. If it is left from another
+/// machine, it reports a fencing that has not happened.
+pub(crate) fn earlier_method(parsed: &Parsed, node: &str, device: &str) -> Option<String> {
+    let id = parsed.config.nodes.iter().find(|it| it.name == node)?.id;
+    let FenceMethod { name, devices } = parsed.fencing.methods(id).first()?;
+    let is_other = |it: &FenceDevice| it.name() != device && it.agent() != GUARD_AGENT;
+    devices.iter().flatten().all(is_other).then(|| {
+        format!(
+            "The method {name} is tried first. If it no longer belongs to this machine, run `cman \
+             fence remove {node} {name}`."
+        )
+    })
 }
 
 fn node_lines(node: &NodeConfig, methods: &[FenceMethod]) -> Vec<String> {

@@ -242,7 +242,9 @@ impl Add {
         let new = NewMethod { node: &node, method, device: &device, agent, options };
         let add = |file: &_| cman_edit::add_fence_method(file, &new);
         let mut change = change::run(&cluster, &Files::default(), add)?;
-        if present(&cluster)?.fencing.automatic.is_none() {
+        let parsed = present(&cluster)?;
+        change.messages.extend(listing::earlier_method(&parsed, &node, &device));
+        if parsed.fencing.automatic.is_none() {
             let off = "Automatic fencing is off: see `fence_daemon` in cluster.conf(5).";
             change.messages.push(off.to_owned());
         }
