@@ -158,6 +158,17 @@ fn the_messages_lead_to_a_new_cluster_of_the_same_name() -> Result<()> {
 }
 
 #[test]
+fn a_reset_ends_the_invitations() -> Result<()> {
+    let cluster = fresh_machines(2)?;
+    let init = "init alpha n1 n2 --valid-for 1m";
+    let old = join_line(&cluster, 1, init)?;
+    done(&cluster, 1, "reset -y")?;
+    let new = join_line(&cluster, 1, init)?;
+    refused(&mut cman(&cluster, 2, &old)?, 1, &["cman invite n2"])?;
+    done(&cluster, 2, &new).map(drop)
+}
+
+#[test]
 fn rotations_of_the_key_at_the_same_time_all_succeed() -> Result<()> {
     let cluster = Stage::new(&Scale::short(), 3)?.cluster;
     let start = |node| Ok(cman(&cluster, node, "key rotate")?.stderr(Stdio::piped()).spawn()?);

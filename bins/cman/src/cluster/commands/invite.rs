@@ -9,6 +9,7 @@ use crate::{
         invitation::{ClusterFiles, KEY_BYTES_MAX, server},
         options::Invite,
     },
+    config::files,
     ui::{Common, output},
 };
 use cman_cli::Failure;
@@ -23,15 +24,18 @@ use cman_submit::Cluster;
 use serde::Serialize;
 use serde_json::Value;
 use std::{
-    env,
+    env, fs,
     io::{self, BufRead, BufReader, ErrorKind, Read},
     os::unix::process::CommandExt,
     path::{Path, absolute},
-    process::{Child, Command, Stdio},
+    process::{self, Child, Command, Stdio},
     time::Duration,
 };
 use zeroize::Zeroizing;
 
+/// An invitation is valid while the run directory has a file of this name and its process id.
+/// `cman reset` deletes those, so that no old line fetches the key of the next cluster.
+pub(super) const OPEN_MARK: &str = "invitation";
 /// More than the process in the background prints.
 const OFFER_BYTES_MAX: u64 = 64 << 10;
 /// The time limit for the name service.
@@ -264,13 +268,17 @@ pub(crate) fn wait_for_machine(common: &Common, args: &Invite) -> Result<(), Fai
         secret: Secret::random().map_err(Failure::of)?,
     };
     let expires_at = time::rfc3339_ms(invitation.expires.saturating_mul(1_000_000_000));
+    let mark = common.run_dir.join(format!("{OPEN_MARK}.{}", process::id()));
+    fs::write(&mark, "").map_err(|error| files::cannot_write(&mark, &error))?;
     output::json_line(&Offer { line: invitation.to_line(), expires_at })?;
     // A node that was removed meanwhile must not get the key.
     let is_named = |files: &ClusterFiles| {
         let parsed = cman_config::parse("", &files.config);
         parsed.is_ok_and(|it| matches!(it.config.node_of_host(&args.node), OwnNode::Is(_)))
     };
-    server::serve(&listener, &invitation, &|| read().ok().filter(is_named), args.options.valid_for);
+    let permitted = || read().ok().filter(|files| is_named(files) && mark.exists());
+    server::serve(&listener, &invitation, &permitted, args.options.valid_for);
+    let _gone = fs::remove_file(mark);
     Ok(())
 }
 

@@ -4,7 +4,10 @@
 //! files, too. The mark of programs that carry state is not among them: only a boot ends that.
 
 use crate::{
-    cluster::{commands::keygen::directory_of, options::DaemonFiles},
+    cluster::{
+        commands::{invite::OPEN_MARK, keygen::directory_of},
+        options::DaemonFiles,
+    },
     ui::Common,
 };
 use cman_cli::Failure;
@@ -56,7 +59,7 @@ impl Leftovers {
             all.extend(link.read_link().is_ok_and(|target| target == key).then_some(link));
         }
         all.extend(STATE_FILES.map(|name| state_dir.join(name)));
-        all.extend([REMOVED_FILE, WITNESS_KEYS].map(|name| common.run_dir.join(name)));
+        all.extend([REMOVED_FILE, WITNESS_KEYS, OPEN_MARK].map(|name| common.run_dir.join(name)));
         Self(all)
     }
 
