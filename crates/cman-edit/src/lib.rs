@@ -20,6 +20,7 @@
 //! | [`find`] | elements and attributes by name |
 //! | `path` | names elements in the notation of XPath |
 //! | `compare` | lists the differences between two files |
+//! | `masks` | refuses the mask of a secret as a new value |
 //! | `summary` | the same in a few words, for events |
 //! | `corosync` | converts from and to `corosync.conf` |
 //! | `error` | why a change is impossible |
@@ -49,6 +50,7 @@ mod fence_devices;
 mod fence_methods;
 pub mod find;
 mod layout;
+mod masks;
 mod nodes;
 mod path;
 mod replacement;
@@ -70,6 +72,7 @@ pub use fence_devices::{AUTOMATIC_FENCING, NEW_JOIN_DELAY, add_fence_device, rem
 pub use fence_methods::{
     NewGuard, NewMethod, add_fence_method, add_guard, remove_fence_methods, remove_guard,
 };
+pub use masks::{MaskedValue, refuse_masks};
 pub use nodes::{
     FenceUse, NewNode, add_node, add_node_ids, keep_removed_ids, remove_node, replace_node,
 };

@@ -226,6 +226,7 @@ impl Cluster {
     /// It was refused, or the present configuration is not `old` any more. The cluster and the file
     /// are as before.
     pub fn submit(&self, old: Option<&[u8]>, new: &[u8]) -> Result<Submitted, SubmitError> {
+        cman_edit::refuse_masks(old.unwrap_or_default(), new).map_err(SubmitError::new)?;
         let _lock = self.lock(SUBMIT_LOCK)?;
         self.submit_locked(old, new).map_err(|error| {
             let is_overtaken = self.in_force().is_ok_and(|present| !is_same(Some(&present), old));

@@ -30,6 +30,7 @@ pub(crate) fn run(
             Err(_) if !cluster.file().exists() => return first(cluster, new, is_dry_run),
             present => present?.config,
         };
+        cman_edit::refuse_masks(present.bytes(), new.bytes()).map_err(Failure::of)?;
         let (new, kept) = &cman_edit::keep_maintenance(&present, new)?;
         let differences = cman_edit::changed_settings(&present, new)?;
         let successor = cman_edit::succeed(&present, new)?;

@@ -82,6 +82,7 @@ pub(crate) fn finish(
     if files.output.is_none() && edited.bytes == old.bytes() {
         return Ok(unchanged());
     }
+    cman_edit::refuse_masks(old.bytes(), &edited.bytes).map_err(Failure::of)?;
     let before = cman_config::parse(old.name(), old.bytes());
     let after = cman_config::parse(old.name(), &edited.bytes);
     if let (Ok(_), Err(problems)) = (&before, &after) {

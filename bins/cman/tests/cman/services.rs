@@ -77,3 +77,20 @@ fn choices_and_nodes_have_any_case() {
     machine.start_daemon(crate::replies::daemon(crate::replies::healthy()));
     assert_eq!(machine.cman("why N2").done(), machine.cman("why n2").done());
 }
+
+#[test]
+fn the_mask_of_a_secret_is_no_new_value() {
+    let machine = machine();
+    assert_eq!(machine.cman("service set web --check hush").code, Some(0));
+    let before = machine.config();
+    let masked = before.replace("hush", "***");
+    machine.write("copy", &masked);
+    for line in
+        ["config apply copy --yes", "config apply copy --dry-run", "service set web --check ***"]
+    {
+        assert!(machine.cman(line).failed(1).contains("`check` of `<service>`"), "{line}");
+        assert_eq!(machine.config(), before);
+    }
+    machine.write("cluster.conf", &masked);
+    assert_eq!(machine.cman("service set web --nodes n1").code, Some(0));
+}

@@ -64,6 +64,12 @@ async fn try_store(
     if is_rival && !adopts && context.configuration.config().feature_level >= FeatureLevel::THIRD {
         return Err("it lacks changes that are in force here".to_owned());
     }
+    if !adopts {
+        let (old, new) = (context.configuration.state().content().to_vec(), content.clone());
+        in_thread(move || cman_edit::refuse_masks(&old, &new))
+            .await
+            .map_err(|it| it.to_string())?;
+    }
     if key.identify(&parsed) != id {
         return Err(format!(
             "its sender derives other votes or times from the same text: give `cmand` the same \
