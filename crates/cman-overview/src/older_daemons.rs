@@ -41,6 +41,8 @@ pub(crate) fn adapt(
         holder: service.node,
         candidates: service.node.iter().chain(&service.standby).copied().collect(),
         needs_fencing: false,
+        // Each other member that is meant to run it is a standby or has an obstacle.
+        is_pinned: service.standby.is_empty() && service.obstacles.is_empty(),
     };
     let services =
         services.iter().filter(|it| it.state != ServiceState::Stopped).map(places).collect();

@@ -122,7 +122,13 @@ mod tests {
             need_fencing: most(),
             fenceable: most(),
             fencers: most(),
-            services: vec![ServicePlaces { name, holder, candidates: most(), needs_fencing }],
+            services: vec![ServicePlaces {
+                name,
+                holder,
+                candidates: most(),
+                needs_fencing,
+                is_pinned: false,
+            }],
         }
     }
 

@@ -27,6 +27,7 @@ pub fn redundancy(
         }),
         // LK-05
         needs_fencing: service.fencing || config.two_node,
+        is_pinned: service.nodes.len() == 1 && !service.admits_others,
     };
     let services: Vec<_> = config.services.iter().filter(|it| it.enabled).map(places).collect();
     let count = |majority: &Majority| VoteCount {

@@ -157,7 +157,7 @@ fn drained(facts: &Facts<'_>, service: &ServiceStatus) -> Option<String> {
 fn no_standby(facts: &Facts<'_>, service: &ServiceStatus) -> Option<Problem> {
     let ServiceStatus { name, state, .. } = service;
     let places = facts.diagnosis.redundancy.services.iter().find(|it| it.name == *name)?;
-    if *state != ServiceState::Running || places.candidates.len() > 1 {
+    if *state != ServiceState::Running || places.is_pinned || places.candidates.len() > 1 {
         return None;
     }
     let (lead, command) = match drained(facts, service) {

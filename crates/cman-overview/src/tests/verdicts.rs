@@ -66,12 +66,19 @@ fn no_node_may_fail_while_a_service_has_no_standby() {
         healthy().verdict().summary(),
         "HEALTHY: alpha: All 3 nodes are up. One node may fail."
     );
-    for overview in [drained(), with_web("n1", &format!(">{METHOD}")), with_web("n1,*", ">")] {
+    for overview in [drained(), with_web("n1,*", ">")] {
         let verdict = overview.verdict();
         assert_eq!((verdict.health, verdict.may_fail), (Health::Warning, 0));
         assert!(verdict.summary().ends_with("A failure of n1 stops web."), "{}", verdict.summary());
         assert!(verdict.problems.iter().any(|it| it.code == ProblemCode::NoStandby));
     }
+}
+
+#[test]
+fn a_service_that_names_one_node_is_no_problem() {
+    let overview = with_web("n1", &format!(">{METHOD}"));
+    let summary = "HEALTHY: alpha: All 3 nodes are up. A failure of n1 stops web.";
+    assert_eq!(overview.verdict().summary(), summary);
 }
 
 #[test]
