@@ -116,6 +116,8 @@ fn of_service(facts: &Facts<'_>, service: &ServiceStatus) -> Vec<Problem> {
             &service.reason,
         )
     };
+    // The reason of a service without a holder has the obstacles that matter.
+    let unwanted = service.obstacles.iter().filter(|it| !it.is_intended && service.node.is_some());
     let own = match service.state {
         ServiceState::Unknown | ServiceState::Stopped => None,
         ServiceState::Down | ServiceState::Waiting => {
@@ -126,15 +128,20 @@ fn of_service(facts: &Facts<'_>, service: &ServiceStatus) -> Vec<Problem> {
                 None => down,
             })
         }
-        ServiceState::Starting | ServiceState::Stopping => {
-            Some(of_holder(ProblemCode::ServiceChanging, service.state.name()))
-        }
+        // A service that fails on one node after the other is starting for most of the time.
+        ServiceState::Starting => Some(match unwanted.clone().next() {
+            Some(failed) => {
+                let what =
+                    format!("has not started yet, and cannot run on {}", facts.name(failed.node));
+                problem(ProblemCode::ServiceDown, service.node, what, &failed.text)
+            }
+            None => of_holder(ProblemCode::ServiceChanging, "starting"),
+        }),
+        ServiceState::Stopping => Some(of_holder(ProblemCode::ServiceChanging, "stopping")),
         ServiceState::Running => {
             is_unhealthy(service).then(|| of_holder(ProblemCode::ServiceUnhealthy, "unhealthy"))
         }
     };
-    // The reason of a service without a holder has the obstacles that matter.
-    let unwanted = service.obstacles.iter().filter(|it| !it.is_intended && service.node.is_some());
     let obstacles = unwanted.map(|it| {
         let what = format!("cannot run on {}", facts.name(it.node));
         problem(ProblemCode::ServiceObstacle, Some(it.node), what, &it.text)

@@ -121,6 +121,17 @@ fn a_service_that_should_run_and_does_not_is_critical() {
 }
 
 #[test]
+fn a_start_after_a_failure_is_critical_and_names_it() {
+    let mut overview = drained();
+    overview.managed_services[0].state = ServiceState::Starting;
+    assert_eq!(overview.verdict().health, Health::Warning);
+    overview.managed_services[0].obstacles =
+        vec![ServiceObstacle { node: id(2), text: "the check failed".into(), is_intended: false }];
+    let line = overview.verdict().line();
+    assert!(line.starts_with("CRITICAL") && line.ends_with("on n2: the check failed"), "{line}");
+}
+
+#[test]
 fn a_service_whose_last_node_is_drained_names_the_command() {
     let mut overview = drained();
     let web = &mut overview.managed_services[0];
