@@ -40,8 +40,11 @@ pub(crate) struct Outcome {
 pub(crate) fn run(check: &ServiceCheck, variables: &[(&str, String)], cancel: &Waker) -> Outcome {
     let mut output = Vec::new();
     let result = execute(check, variables, cancel, &mut output);
-    let text = String::from_utf8_lossy(&output).into_owned();
-    let text = secrets_within(&check.command).fold(text, |text, it| text.replace(it, HIDDEN));
+    let text = String::from_utf8_lossy(&output);
+    let mut secrets: Vec<_> = secrets_within(&check.command).chain(secrets_within(&text)).collect();
+    // One secret may be a part of another one.
+    secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
+    let text = secrets.iter().fold(text.to_string(), |text, it| text.replace(it, HIDDEN));
     let mut words: Vec<_> = text.split_whitespace().collect();
     // A word that was cut may be the beginning of a secret.
     if let Some(last) = words.last_mut().filter(|_| output.len() == OUTPUT_BYTES_MAX) {
@@ -148,6 +151,7 @@ mod tests {
     fn the_output_is_one_short_line_without_the_password() {
         let output = |command| outcome(command, &Waker::new().unwrap()).output;
         assert_eq!(output("PASS=hush; printf 'no\\n%s\\n' $PASS >&2"), "no ***");
+        assert_eq!(output(r#"printf '%s="x y"' PGPASSWORD >&2"#), r#"PGPASSWORD="***""#);
         assert!(!output("printf '\\033[2J' >&2").contains('\x1b'));
         let flood = output("yes word >&2");
         assert!(flood.ends_with("word ...") && flood.len() < 2 * OUTPUT_BYTES_MAX);

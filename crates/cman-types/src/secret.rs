@@ -23,22 +23,34 @@ pub fn is_secret(name: &str, value: &str) -> bool {
 
 fn is_named_secret(name: &str, value: &str) -> bool {
     let name = name.to_ascii_lowercase();
-    let by_name = SECRET.iter().any(|part| name.contains(part));
-    let is_timeout = value.bytes().all(|byte| byte.is_ascii_digit())
-        || name.starts_with("token") && value.len() < TOKEN_BYTES_MIN;
-    (by_name && !NO_SECRET.contains(&name.as_str())) || (name.contains("token") && !is_timeout)
+    let is_timeout = is_number(value) || name.starts_with("token") && value.len() < TOKEN_BYTES_MIN;
+    has_secret_name(&name) || (name.contains("token") && !is_timeout)
+}
+
+fn has_secret_name(name: &str) -> bool {
+    let name = name.to_ascii_lowercase();
+    SECRET.iter().any(|part| name.contains(part)) && !NO_SECRET.contains(&name.as_str())
+}
+
+fn is_number(value: &str) -> bool {
+    value.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 /// The secrets that can be recognized in a text: `PASSWORD=x`, and the password of a URL.
 pub fn secrets_within(text: &str) -> impl Iterator<Item = &str> {
-    let pieces = || text.split('=');
-    let assigned = pieces().zip(pieces().skip(1)).filter_map(|(before, after)| {
+    let pieces = text.split('=').zip(text.match_indices('='));
+    let assigned = pieces.filter_map(|(before, (at, _))| {
         let name = before.rsplit(|c: char| !c.is_alphanumeric() && !"-_".contains(c)).next()?;
+        if !has_secret_name(name) && !name.to_ascii_lowercase().contains("token") {
+            return None;
+        }
+        // Within a quoted word of the shell, the quotes of the value are escaped.
+        let after = text.get(at + 1..)?.trim_start_matches('\\');
         let value = match after.chars().next()? {
-            quote @ ('"' | '\'') => after.split(quote).nth(1)?,
-            _ => after.split([' ', '"', '\'', '&', ';']).next()?,
+            quote @ ('"' | '\'') => after.split(quote).nth(1)?.trim_end_matches('\\'),
+            _ => after.split([' ', '\t', '\n', '"', '\'', '&', ';']).next()?,
         };
-        is_named_secret(name, value).then_some(value)
+        (has_secret_name(name) || !is_number(value)).then_some(value)
     });
     let in_urls = text.split("://").skip(1).filter_map(|rest| {
         let (user, _host) = rest.split([' ', '/']).next()?.rsplit_once('@')?;
@@ -67,6 +79,8 @@ mod tests {
     fn secrets_are_recognized_within_values() {
         let text = "PGPASSWORD='a b' psql --port=1 db://me:c@host:5/x?api_token=d&e=f";
         assert_eq!(secrets_within(text).collect::<Vec<_>>(), ["a b", "d", "c"]);
+        let text = r#"PASS="a=b c" sh -c "KEY=\"d\"" TOKEN=e token=2000"#;
+        assert_eq!(secrets_within(text).collect::<Vec<_>>(), ["a=b c", "d", "e"]);
         assert!(is_secret("proxy", "http://me:c@host") && !is_secret("proxy", "http://me@host:1"));
         assert!(is_secret("check", "mysqladmin -phush ping") && !is_secret("check_grace", "5"));
     }
