@@ -243,7 +243,8 @@ fn nodes(
         };
         let message = format!("\"{}\" in `nodes` {problem}", shown(name));
         findings.report(Code::ServiceNodeUnusable, given.range_value(), message, help);
-        break;
+        // A list that is cut short would cause false errors about fencing.
+        return (nodes, true);
     }
     (nodes, admits_others)
 }
