@@ -2,10 +2,52 @@
 
 use crate::ids;
 use cman_types::NodeId;
+use core::fmt;
 use serde::{Deserialize, Serialize};
 
-/// The fence service reports a problem that begins with this until its node is unfenced.
-pub const NOT_UNFENCED: &str = "it is not unfenced yet";
+const NOT_UNFENCED: &str = "it is not unfenced yet";
+
+/// What the fence service reports about its node (FR-12). It travels as the text that `Display`
+/// writes, which earlier releases read too.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum CheckResult {
+    /// Nothing is wrong.
+    Ready,
+    /// The node is not unfenced yet, with the reason if an attempt has failed.
+    NotUnfenced(Option<String>),
+    /// Why it could not fence another node.
+    Problem(String),
+}
+
+impl CheckResult {
+    /// The result that a report encodes.
+    #[must_use]
+    pub fn from_report(report: &[u8]) -> Self {
+        let text = String::from_utf8_lossy(report);
+        match text.strip_prefix(NOT_UNFENCED) {
+            Some(rest) => Self::NotUnfenced(rest.strip_prefix(": ").map(str::to_owned)),
+            None if text.is_empty() => Self::Ready,
+            None => Self::Problem(text.into_owned()),
+        }
+    }
+
+    /// Whether the node still lacks its storage.
+    #[must_use]
+    pub const fn needs_unfencing(&self) -> bool {
+        matches!(self, Self::NotUnfenced(_))
+    }
+}
+
+impl fmt::Display for CheckResult {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Ready => Ok(()),
+            Self::NotUnfenced(None) => f.write_str(NOT_UNFENCED),
+            Self::NotUnfenced(Some(why)) => write!(f, "{NOT_UNFENCED}: {why}"),
+            Self::Problem(text) => f.write_str(text),
+        }
+    }
+}
 
 /// As the period of a report: the machine that had this node id before it was replaced, or removed
 /// from the configuration (FR-16).

@@ -1,6 +1,10 @@
 //! Events as text, one line each.
 
-use crate::{history::name, older_daemons::with_names, time};
+use crate::{
+    history::name,
+    older_daemons::{names_link, with_names},
+    time,
+};
 use cman_client::ipc::{
     Event, EventMessage, NodeStatus,
     event::{ChangeReason, ShutdownEvent, ViewEvent},
@@ -90,7 +94,7 @@ fn what(event: &Event, nodes: &[NodeStatus]) -> String {
         ),
         Event::Link(event) => {
             let state = if event.up { "up" } else { "down" };
-            if event.text.starts_with(&format!("link {} is {state}", event.link)) {
+            if names_link(event, state) {
                 return event.text.clone();
             }
             let path = event

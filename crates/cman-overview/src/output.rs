@@ -1,9 +1,7 @@
 //! The overview as text for people.
 
-use crate::{Health, Overview, json::ArbiterRow, services, time};
-use cman_client::ipc::{
-    NodeStatus, nodes::NodeState, problems::Severity, services::ServiceState, status::LEVEL_NOTE,
-};
+use crate::{Health, Overview, json::ArbiterRow, older_daemons, services, time};
+use cman_client::ipc::{NodeStatus, nodes::NodeState, problems::Severity, services::ServiceState};
 use rustix::termios::tcgetwinsize;
 use std::{io::stdout, iter::repeat};
 
@@ -70,9 +68,9 @@ pub fn text(overview: &Overview, terminal: Option<Terminal>) -> String {
         lines.push(String::new());
         lines.extend(service_table(overview, terminal, paint));
     }
-    if overview.status.daemon.notes.iter().any(|note| note == LEVEL_NOTE) {
+    if let Some(note) = older_daemons::level_note(&overview.status) {
         let columns = terminal.map_or(usize::MAX, |it| it.columns);
-        lines.extend([String::new(), shorten(&format!("Note: {LEVEL_NOTE}"), columns)]);
+        lines.extend([String::new(), shorten(&format!("Note: {note}"), columns)]);
     }
     // The cursor is below the text.
     let used = lines.len() + terminal.map_or(0, |it| it.height(&summary) + it.height(&reason) - 1);

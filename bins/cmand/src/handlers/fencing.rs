@@ -7,7 +7,7 @@ use cman_ipc::{
     ErrorCode, Reply,
     classic::{FenceStatus, FencingState, OpenFencing},
     event::{FencingChange, FencingEvent},
-    fencing::{FencingStatus, NOT_UNFENCED, Standing},
+    fencing::{CheckResult, FencingStatus, Standing},
     nodes::Fenced,
 };
 use cman_node::{FenceRecord, FenceWork, NodeStatus, Status};
@@ -51,7 +51,7 @@ pub(super) fn state(context: &Context, status: Status) -> FencingStatus {
             Standing::Member if id == state.node && fencing.is_unfenced_at_start(id) => {
                 let service = details.presence.service.as_ref();
                 node.is_awaited
-                    || service.is_none_or(|problem| problem.starts_with(NOT_UNFENCED.as_bytes()))
+                    || service.is_none_or(|it| CheckResult::from_report(it).needs_unfencing())
             }
             _ => node.is_awaited,
         };

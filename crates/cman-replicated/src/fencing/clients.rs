@@ -10,7 +10,7 @@ use crate::{
     output::{Outbox, Session, ViewInfo},
 };
 use bytes::Bytes;
-use cman_ipc::fencing::NOT_UNFENCED;
+use cman_ipc::fencing::CheckResult;
 use cman_types::{Instant, MemberId, NodeId};
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -239,7 +239,7 @@ impl Fencing {
 /// Whether the node of this step has its storage.
 fn reports_access(step: &FenceStep) -> bool {
     match step {
-        FenceStep::Checked { service: Some(it) } => !it.starts_with(NOT_UNFENCED.as_bytes()),
+        FenceStep::Checked { service: Some(it) } => !CheckResult::from_report(it).needs_unfencing(),
         step => *step == FenceStep::Unfenced,
     }
 }

@@ -1,7 +1,7 @@
 //! The fence service of a machine and its agents, as in `fence_node`.
 
 use cman_config::GUARD_AGENT;
-use cman_ipc::fencing::NOT_UNFENCED;
+use cman_ipc::fencing::CheckResult;
 use cman_node::{ClientRequest, Command, FenceRequest, FenceStep, Session};
 use cman_quorum::guard::{Guard, Reset, ResetWait};
 use cman_replicated::fencing::{
@@ -176,13 +176,17 @@ impl Machines {
         }
         if world.now >= service.reports_at {
             service.reports_at = world.now + nanos(REPORT_INTERVAL);
-            let problem = if service.needs_unfencing { NOT_UNFENCED } else { "" };
+            let result = if service.needs_unfencing {
+                CheckResult::NotUnfenced(None)
+            } else {
+                CheckResult::Ready
+            };
             send(
                 world,
                 on,
                 SESSION,
                 status.node,
-                FenceStep::Checked { service: Some(problem.into()) },
+                FenceStep::Checked { service: Some(result.to_string().into()) },
             );
         }
     }

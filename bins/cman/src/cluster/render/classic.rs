@@ -7,9 +7,9 @@ use cman_client::ipc::{
     classic::{DeviceStatus, FenceStatus},
     nodes::{Fenced, NodeState},
     reply::VersionReply,
-    status::{FENCES_ON_REQUEST, Flag, GUARD_NOTE, State},
+    status::{Flag, State},
 };
-use cman_overview::time;
+use cman_overview::{older_daemons::is_about_fencing, time};
 use cman_types::NodeId;
 use std::{
     collections::BTreeMap,
@@ -49,11 +49,6 @@ pub(crate) fn status(status: &StatusReply) -> String {
         lines.add("Fencing", note);
     }
     lines.0
-}
-
-/// Whether the short status shows this note already.
-pub(super) fn is_about_fencing(note: &str) -> bool {
-    note == FENCES_ON_REQUEST || note.starts_with(GUARD_NOTE)
 }
 
 fn identity(status: &StatusReply, lines: &mut Lines) {

@@ -4,7 +4,7 @@ use cman_client::ipc::{
     NetworkPath, StatusReply,
     status::{DaemonStatus, LeasePromise, LinkStatus},
 };
-use cman_overview::{time, troubles::troubles};
+use cman_overview::{older_daemons::is_about_fencing, time, troubles::troubles};
 
 /// The additional lines of `cman_tool status --long`.
 pub(crate) fn status(status: &StatusReply) -> String {
@@ -135,7 +135,8 @@ fn daemon(daemon: &DaemonStatus) -> Vec<String> {
         format!("Configuration file: {}", daemon.config_file),
         format!("State directory: {}", daemon.state_dir),
     ];
-    let notes = daemon.notes.iter().filter(|note| !super::classic::is_about_fencing(note));
+    // The short status shows the others already.
+    let notes = daemon.notes.iter().filter(|note| !is_about_fencing(note));
     lines.extend(notes.map(|note| format!("Note: {note}")));
     lines
 }

@@ -21,9 +21,6 @@ const SAME_CAUSE_NS: u64 = 60 * 1_000_000_000;
 /// The latest problems that are shown.
 const CAUSES_MAX: usize = 3;
 
-/// How the event of a node begins that leaves in order. No other node is the cause of that.
-const GIVEN_UP: &str = "quorum given up";
-
 const NO_QUORUM: &str = "This node has no quorum, so it cannot tell what the others have done \
                          since it lost them. Ask one of them, too.";
 
@@ -365,7 +362,7 @@ fn lost_quorum(departure: &Departure<'_>) -> Option<String> {
     let during = after.iter().take_while(|it| it.at < next_at);
     let during = during.filter(|it| it.at - left_at < next_at - it.at);
     let changes = before.iter().chain(during).filter_map(|message| match &message.event {
-        Event::Quorum(quorum) if !quorum.text.starts_with(GIVEN_UP) => Some((message.at, quorum)),
+        Event::Quorum(quorum) if !older_daemons::is_given_up(quorum) => Some((message.at, quorum)),
         _ => None,
     });
     let (at, quorum) = changes
@@ -375,9 +372,7 @@ fn lost_quorum(departure: &Departure<'_>) -> Option<String> {
 }
 
 fn quorum_sentence(node: &str, at: u64, lost: &QuorumEvent) -> String {
-    // The text also stands alone.
-    let why = lost.text.trim_start_matches("quorum lost: ");
-    let why = why.trim_end_matches("; services here must not act");
+    let why = older_daemons::cause_of_loss(lost);
     format!("{node} lost its quorum at {}: {why}.", time::local(at))
 }
 

@@ -13,6 +13,7 @@ use crate::{
     },
     ui::messages::Messages,
 };
+use cman_client::ipc::fencing::CheckResult;
 use cman_config::{FenceMethod, GUARD_AGENT, Parsed};
 use cman_replicated::fencing::{Decision, FencingStatus, Standing};
 use cman_types::NodeId;
@@ -141,9 +142,9 @@ impl Jobs<'_> {
 
     /// Why this node could not fence one of the others; empty if it could fence all (FR-12).
     /// `None` if a fencing needed the devices meanwhile.
-    pub(super) fn check_devices(&self) -> Option<String> {
+    pub(super) fn check_devices(&self) -> Option<CheckResult> {
         if self.parsed.config.node(self.own).is_some_and(|it| !self.parsed.fencing.is_done_by(it)) {
-            return Some(String::new());
+            return Some(CheckResult::Ready);
         }
         let mut is_calm = self.as_long_as(|status| !status.nodes.iter().any(|it| it.is_claimed));
         let others = self.parsed.config.nodes.iter().filter(|node| node.id != self.own);
@@ -161,11 +162,14 @@ impl Jobs<'_> {
                 let first = ask().filter(|_| !self.signals.interrupt(pause).unwrap_or_default());
                 if let Some(problem) = first.and_then(|_| ask()) {
                     is_calm.check(Moment::During).ok()?;
-                    return Some(format!("it cannot fence {}: {problem}", target.node.name));
+                    return Some(CheckResult::Problem(format!(
+                        "it cannot fence {}: {problem}",
+                        target.node.name
+                    )));
                 }
             }
         }
-        Some(String::new())
+        Some(CheckResult::Ready)
     }
 
     /// Gives this node access to its storage. The error is the reason for a failure.

@@ -164,7 +164,7 @@ impl<'scope, 'env> Watch<'scope, 'env> {
             actions.into_iter().try_for_each(|action| may_be_refused(self.execute(action)))?;
         }
         if status.is_synced {
-            may_be_refused(self.daemon.report_fence_check(status.node, self.readiness.problem()))?;
+            may_be_refused(self.daemon.report_fence_check(status.node, &self.readiness.report()))?;
         }
         Ok(is_busy || !status.is_synced)
     }

@@ -2,7 +2,7 @@
 //! (FR-12).
 
 use super::jobs::Jobs;
-use cman_client::ipc::fencing::NOT_UNFENCED;
+use cman_client::ipc::fencing::CheckResult;
 use cman_replicated::fencing::FencingStatus;
 use std::{
     thread::{Scope, ScopedJoinHandle},
@@ -18,31 +18,27 @@ const RETRY_PAUSE: Duration = Duration::from_secs(10);
 /// The last result, and the next check.
 #[derive(Debug)]
 pub(super) struct Readiness<'scope> {
-    problem: String,
+    result: CheckResult,
     /// `None` while a check runs that sets the next time.
     due: Option<Instant>,
-    job: Option<ScopedJoinHandle<'scope, Option<String>>>,
+    job: Option<ScopedJoinHandle<'scope, Option<CheckResult>>>,
 }
 
 impl<'scope> Readiness<'scope> {
     pub(super) fn new(jobs: &Jobs<'_>) -> Self {
         let is_fenced = jobs.parsed.fencing.is_unfenced_at_start(jobs.own);
-        let problem = if is_fenced { NOT_UNFENCED } else { "" }.to_owned();
-        Self { problem, due: Some(Instant::now()), job: None }
+        let result = if is_fenced { CheckResult::NotUnfenced(None) } else { CheckResult::Ready };
+        Self { result, due: Some(Instant::now()), job: None }
     }
 
     /// What the members are told; empty if nothing is wrong.
-    pub(super) fn problem(&self) -> &str {
-        &self.problem
+    pub(super) fn report(&self) -> String {
+        self.result.to_string()
     }
 
     /// The devices may have changed.
     pub(super) fn check_soon(&mut self) {
         self.due = Some(Instant::now());
-    }
-
-    fn needs_unfencing(&self) -> bool {
-        self.problem.starts_with(NOT_UNFENCED)
     }
 
     /// Takes the result of a job, and starts the next one if it is due. Returns whether one runs.
@@ -54,19 +50,25 @@ impl<'scope> Readiness<'scope> {
     ) -> bool {
         if let Some(job) = self.job.take_if(|job| job.is_finished()) {
             let found = job.join().ok().flatten();
-            let pause = match found.as_deref() {
-                Some("") if self.needs_unfencing() => Duration::ZERO,
-                Some("") => INTERVAL_PER_NODE * u32::try_from(status.nodes.len()).unwrap_or(1),
+            let pause = match found {
+                Some(CheckResult::Ready) if self.result.needs_unfencing() => Duration::ZERO,
+                Some(CheckResult::Ready) => {
+                    INTERVAL_PER_NODE * u32::try_from(status.nodes.len()).unwrap_or(1)
+                }
                 _ => RETRY_PAUSE,
             };
             self.due.get_or_insert(Instant::now() + pause);
-            if let Some(problem) = found.filter(|problem| *problem != self.problem) {
-                let text = if problem.is_empty() { "no problem is left" } else { &problem };
+            if let Some(result) = found.filter(|result| *result != self.result) {
+                let text = if result == CheckResult::Ready {
+                    "no problem is left"
+                } else {
+                    &result.to_string()
+                };
                 jobs.messages.write(&format!("Check of this node: {text}."));
-                self.problem = problem;
+                self.result = result;
             }
         }
-        let unfences = self.needs_unfencing();
+        let unfences = self.result.needs_unfencing();
         let may_start = self.job.is_none() && (!unfences || status.may_unfence());
         if self.due.take_if(|due| may_start && *due <= Instant::now()).is_some() {
             let jobs = jobs.clone();
@@ -74,12 +76,30 @@ impl<'scope> Readiness<'scope> {
                 if !unfences {
                     return jobs.check_devices();
                 }
-                Some(
-                    jobs.unfence()
-                        .map_or_else(|why| format!("{NOT_UNFENCED}: {why}"), |()| String::new()),
-                )
+                Some(jobs.unfence().map_or_else(
+                    |why| CheckResult::NotUnfenced(Some(why)),
+                    |()| CheckResult::Ready,
+                ))
             }));
         }
         self.job.is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::CheckResult::{self, *};
+
+    #[test]
+    fn the_reports_are_those_of_release_0_3_0() {
+        for (text, result) in [
+            ("", Ready),
+            ("it is not unfenced yet", NotUnfenced(None)),
+            ("it is not unfenced yet: no disk", NotUnfenced(Some("no disk".into()))),
+            ("it cannot fence n2", Problem("it cannot fence n2".into())),
+        ] {
+            assert_eq!(result.to_string(), text);
+            assert_eq!(CheckResult::from_report(text.as_bytes()), result);
+        }
     }
 }
