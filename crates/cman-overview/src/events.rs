@@ -32,9 +32,6 @@ pub(crate) fn line_by(message: &EventMessage, by: &str, nodes: &[NodeStatus]) ->
 pub(crate) fn short(message: &EventMessage, own: &str, nodes: &[NodeStatus]) -> String {
     let what = match &message.event {
         Event::Quorum(event) if !event.text.is_empty() => with_names(&event.text, nodes),
-        Event::Config(event) if event.other.is_none() && !event.text.is_empty() => {
-            event.text.clone()
-        }
         Event::Fencing(event) if !event.text.is_empty() => event.text.clone(),
         Event::Shutdown(event) => crash(message).map_or_else(
             || format!("the daemon of {own} ended: {}", event.text),
