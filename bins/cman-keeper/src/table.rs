@@ -4,6 +4,7 @@
 use crate::{
     PROGRAM, Result, daemon,
     inbox::{Message, Outbox},
+    network::Network,
     units::{Command, Units},
 };
 use cman_client::{
@@ -131,6 +132,12 @@ impl Reader {
         let (reply, lines) = channel();
         match question {
             Question::Describe(unit) => self.units.send(Command::Describe { unit, reply }),
+            Question::Address(address, interface) => {
+                let mut network = Network::open()?;
+                network.survey()?;
+                let problem = network.problem(address, interface.as_deref());
+                reply.send(Vec::from_iter(problem.map(Line::Obstacle)))?;
+            }
             Question::Retry(service) => {
                 self.outbox.send(Message::Requested { service, input: Input::Retry, reply })
             }

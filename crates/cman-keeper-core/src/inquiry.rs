@@ -4,7 +4,7 @@
 //! and vanish with their connections.
 
 use cman_types::lock::{BadLockName, LockName, LockTerms};
-use core::time::Duration;
+use core::{net::IpAddr, time::Duration};
 
 /// The names of all these requests have this beginning, which the lock of no service has.
 pub const PREFIX: &str = "service/?/";
@@ -22,6 +22,8 @@ pub enum Question {
     Retry(String),
     /// The keeper that runs the service with this name is to stop and start it.
     Restart(String),
+    /// Could the node have this address, on this interface or on that of its subnet?
+    Address(IpAddr, Option<String>),
 }
 
 /// One line of an answer.
@@ -64,6 +66,10 @@ impl Question {
             Self::Describe(unit) => terms(name, 1, unit),
             Self::Retry(service) => terms(name, 2, service),
             Self::Restart(service) => terms(name, 3, service),
+            Self::Address(address, None) => terms(name, 4, &address.to_string()),
+            Self::Address(address, Some(interface)) => {
+                terms(name, 4, &format!("{address} {interface}"))
+            }
         }
     }
 
@@ -73,6 +79,10 @@ impl Question {
             1 => Some(Self::Describe(terms.note.clone())),
             2 => Some(Self::Retry(terms.note.clone())),
             3 => Some(Self::Restart(terms.note.clone())),
+            4 => {
+                let mut words = terms.note.split(' ');
+                Some(Self::Address(words.next()?.parse().ok()?, words.next().map(str::to_owned)))
+            }
             _ => None,
         }
     }

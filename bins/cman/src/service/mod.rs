@@ -10,6 +10,8 @@ mod moving;
 mod restart;
 mod settings;
 mod show;
+mod trial;
+mod undo;
 mod waiting;
 
 use crate::{

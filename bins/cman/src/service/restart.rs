@@ -24,6 +24,12 @@ impl Services<'_> {
                 format!("Run `cman service stop {name}` and `cman service start {name}`."),
             ));
         }
-        self.conclude(empty_answer(), &[name], Goal::Runs)
+        let after = self.wait(&mut daemon, &[name], Goal::Runs)?;
+        if after.status(name).node != Some(holder) {
+            let (node, row) = (before.name(holder), after.row(name));
+            let sentence = format!("The restart on {node} has failed. {}.", row.sentence());
+            return Err(Failure::new(sentence, row.obstacles.join("\n")));
+        }
+        Ok(after.report(empty_answer(), &[name]))
     }
 }

@@ -112,8 +112,8 @@ struct Settings {
     #[arg(long, value_name = "NODE,...", value_delimiter = ',')]
     nodes: Vec<String>,
     /// Return to a better node when that has been ready for a minute
-    #[arg(long)]
-    failback: bool,
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "on")]
+    failback: Option<Switch>,
     /// A command line for the shell; after three failures in a row the service moves
     #[arg(long, value_name = "COMMAND")]
     check: Option<String>,
@@ -192,6 +192,9 @@ impl Add {
 impl Set {
     fn run(mut self, global: &Global) -> Result<Answer, Failure> {
         let Named { name, patience } = &self.service;
+        if self.settings.failback == Some(Switch::Off) {
+            self.unset.push("failback".to_owned());
+        }
         let given = self.settings.resolve(name, global);
         if given.attributes().next().is_none() && self.unset.is_empty() {
             return Err(Failure::new("No setting is given.", "See `cman help service set`."));
@@ -220,7 +223,7 @@ impl Settings {
             check_grace: self.check_grace,
             stop_time: self.stop_time,
             fencing: self.fencing.map(|switch| switch == Switch::On),
-            failback: self.failback,
+            failback: self.failback == Some(Switch::On),
         }
     }
 }

@@ -12,9 +12,13 @@ fn machine() -> Machine {
 #[test]
 fn a_wrong_option_is_named_without_xml() {
     let machine = machine();
+    assert_eq!(machine.cman("service add ip --address 10.0.0.7").code, Some(0));
     let before = machine.config();
     for (line, words) in [
         ("service set web", "No setting is given"),
+        ("service set web --address 10.0.0.7", "belongs to the service ip"),
+        ("service set web --check=", "`--unset check`"),
+        ("service set web --nodes=", "`--unset nodes`"),
         ("service set wbe --failback", "There is no service wbe"),
         ("service set web --failback", "without `--nodes`"),
         ("service set web --check a --unset check", "both given and unset"),

@@ -10,7 +10,8 @@ use serde_json::Value;
 fn a_service_restarts_only_for_the_settings_that_need_it() -> Result<()> {
     let site = Site::with_web(V4)?;
     let starts = || site.cluster.nodes().map(|it| it.log().matches("web: starts").count());
-    let set = site.done(3, "service set web --nodes N2,n1 --check true --check-interval 1m")?;
+    let set = site
+        .done(3, "service set web --nodes N2,n1 --failback=off --check true --check-interval 1m")?;
     expect_words(&set, &["running on n1"])?;
     ensure!(starts().eq([1, 0, 0]));
     expect_words(&site.done(3, "service restart web")?, &["running on n1"])?;
@@ -42,4 +43,39 @@ fn a_failing_check_is_corrected_and_its_password_is_in_no_log() -> Result<()> {
     ensure!(logs.matches("web: the check wrote: denied: ***").count() == 1, "{logs}");
     ensure!(![logs, added, site.done(1, "log")?].concat().contains("hush"));
     Ok(())
+}
+
+#[test]
+fn a_wrong_setting_stops_nothing_or_can_be_undone() -> Result<()> {
+    let site = Site::with_web(V4)?;
+    for (option, why) in
+        [("--interface eht0", "eht0 does not exist"), ("--address 10.78.0.9", "no interface")]
+    {
+        let refused = site.cman(2, &format!("service set web {option}"), 1)?;
+        expect_words(&refused, &[why, "Nothing was changed"])?;
+        ensure!(site.has(1, V4)?);
+    }
+    let failed = site.cman(2, "service set web --nodes n2 --check false", 1)?;
+    expect_words(&failed, &["the change: cman service set web --nodes 'n1,n2,*' --unset check"])?;
+    expect_words(&site.done(2, "service set web --nodes n1,n2,* --unset check")?, &["is running"])
+}
+
+#[test]
+fn a_restart_that_ends_on_another_node_has_failed() -> Result<()> {
+    let site = Site::with_web(V4)?;
+    site.ip(1, "link set eth0 alias broken")?;
+    site.done(2, "service set web --check !~ip~link|grep~broken")?;
+    let failed = site.cman(2, "service restart web", 1)?;
+    expect_words(&failed, &["The restart on n1 has failed", "running on n2"])
+}
+
+/// CF-12
+#[test]
+fn the_members_refuse_a_file_with_the_mask_of_a_secret() -> Result<()> {
+    let site = Site::with_web(V4)?;
+    let text = site.done(1, "config show")?.replace("<service ", "<service check='***' ");
+    let node = site.cluster.node(1)?;
+    node.configure_text(&text.replace("config_version=\"2\"", "config_version=\"3\""))?;
+    let refusal = node.admin()?.set_config_version(3).err().map(|it| it.to_string());
+    expect_words(&refusal.unwrap_or_default(), &["stands for a hidden secret"])
 }
