@@ -157,7 +157,11 @@ impl Cluster {
                 (bytes, (!is_file).then_some(notice))
             }
             Err(error) if error.is_not_running() => (read(&self.file)?, None),
-            Err(error) if matches!(error, Error::Forbidden { .. }) || is_unsupported(&error) => {
+            Err(Error::Forbidden { .. }) => {
+                let (bytes, notice) = self.substitute()?;
+                (bytes, Some(format!("You are not root, so this uses {notice}.")))
+            }
+            Err(error) if is_unsupported(&error) => {
                 let (bytes, notice) = self.substitute()?;
                 (bytes, Some(format!("{error}\nSo this is {notice}.")))
             }
@@ -188,6 +192,17 @@ impl Cluster {
         match Connection::open(&self.run_dir, Socket::Admin, self.program) {
             Err(error) if error.is_not_running() => Ok(None),
             opened => opened.map(Some),
+        }
+    }
+
+    /// Lets a command fail before an operator has put work into a change.
+    ///
+    /// # Errors
+    /// This user may not change the configuration.
+    pub fn check_permission(&self) -> Result<(), SubmitError> {
+        match self.daemon() {
+            Err(error @ Error::Forbidden { .. }) => Err(error.into()),
+            _ => Ok(()),
         }
     }
 

@@ -1,10 +1,11 @@
 //! `ccs_tool edit` and `ccs_tool update`: a configuration that an operator wrote.
 
 use crate::{
-    config::{apply::confirm_dangers, change, files, options::Files},
+    config::{apply::confirm_dangers, change, check, files, options::Files},
     ui::{Answer, json::Schema},
 };
 use cman_cli::Failure;
+use cman_config::Code;
 use cman_edit::{EditableFile, Edited};
 use cman_io::replace_file;
 use cman_submit::Cluster;
@@ -25,6 +26,10 @@ pub(crate) fn edit(
     files: &Files,
     confirm: impl Fn(&str) -> Result<(), Failure>,
 ) -> Result<Answer, Failure> {
+    let is_for_cluster = files.input.is_none() && files.output.is_none() && !files.quietly;
+    if is_for_cluster {
+        cluster.check_permission()?;
+    }
     let old = change::read(cluster, files)?;
     // The operator may want to correct a file that is no XML.
     let raised = cman_edit::raise_version(&old).map(|edited| edited.bytes);
@@ -45,6 +50,7 @@ pub(crate) fn edit(
         if config_version > 0 && bytes != old.bytes() {
             check_version(&new, config_version, version_of(old.bytes()))?;
         }
+        confirm_unknown_names(old.bytes(), &bytes, &confirm)?;
         confirm_dangers(old.bytes(), &bytes, confirm)?;
         let edited = Edited { bytes, config_version, nodes: Vec::new(), notes: Vec::new() };
         change::finish(cluster, files, &old, &edited)
@@ -56,8 +62,13 @@ pub(crate) fn edit(
     }
     result.map_err(|failure| {
         let draft = draft.display();
-        let Files { input, output, quietly, .. } = files;
-        let is_for_cluster = input.is_none() && output.is_none() && !quietly;
+        let is_newer = |present: &[u8]| version_of(present) > version_of(old.bytes());
+        if is_for_cluster && cluster.configuration().is_ok_and(|it| is_newer(it.config.bytes())) {
+            return Failure::of(format!(
+                "{failure}\nYour text is in {draft}. It lacks a change that was made in the \
+                 meantime, so edit the configuration again, and copy your part from there."
+            ));
+        }
         let advising = |command: &str| {
             let advice = format!(": correct it, and run `{command} {draft}`");
             let advice = if is_for_cluster { advice } else { String::new() };
@@ -65,6 +76,22 @@ pub(crate) fn edit(
         };
         advising("cman config apply").with_classic_advice(advising("ccs_tool update").advice)
     })
+}
+
+/// A mistyped name removes its setting, and causes only a warning.
+fn confirm_unknown_names(
+    old: &[u8],
+    new: &[u8],
+    confirm: impl Fn(&str) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let [Ok(before), Ok(after)] = [old, new].map(|it| cman_config::parse("", it)) else {
+        return Ok(());
+    };
+    let warnings = cman_submit::new_problems(&before.warnings, &after.warnings).into_iter();
+    let unknown =
+        warnings.filter(|it| matches!(it.code, Code::UnknownAttribute | Code::UnknownElement));
+    let lines: Vec<_> = unknown.map(check::problem_text).collect();
+    if lines.is_empty() { Ok(()) } else { confirm(&lines.join("\n")) }
 }
 
 /// The version of a file; 0 if it cannot be used.

@@ -98,3 +98,19 @@ fn the_mask_of_a_secret_is_no_new_value() {
     machine.write("cluster.conf", &masked);
     assert_eq!(machine.cman("service set web --nodes n1").code, Some(0));
 }
+
+#[test]
+fn an_edit_loses_no_setting_by_a_typo_or_by_another_change() {
+    let machine = machine();
+    assert_eq!(machine.cman("service set web --check true").code, Some(0));
+    let before = machine.config();
+    let edit = |editor| {
+        let mut command = machine.cman_command("config edit");
+        let ran = command.env("VISUAL", editor).env("TMPDIR", machine.dir.path()).output().unwrap();
+        String::from_utf8(ran.stderr).unwrap()
+    };
+    assert!(edit("sed -i s/check=/chek=/").contains("chek"));
+    assert_eq!(machine.config(), before);
+    let late = edit("cp \"$1\" cluster.conf; sed -i s/true/false/");
+    assert!(late.contains("It lacks a change") && !late.contains("config apply"), "{late}");
+}
