@@ -67,5 +67,5 @@ fn only_a_stopped_member_is_told_to_start() {
     assert!(Machine::new().cman("status").failed(1).contains("`cman init` creates"));
     let member = Machine::new().configured();
     assert!(member.cman("status").failed(1).contains("`cman start`"));
-    assert!(member.cman("stop").failed(1).contains("stopped already"));
+    assert!(member.cman("stop").failed(1).contains("stopped already, unless"));
 }

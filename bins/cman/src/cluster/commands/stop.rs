@@ -60,7 +60,8 @@ fn request_shutdown(
         Ok(daemon) => daemon,
         Err(Error::NotListening { pid, .. }) if has_ended(pid) => return Ok(None),
         Err(error) if error.is_not_running() => {
-            let advice = "This node is stopped already.".to_owned();
+            let advice =
+                "This node is stopped already, unless its daemon has another --run-dir.".to_owned();
             return Err(Failure { advice, ..error.into() });
         }
         Err(error) => return Err(reply_failure(error, deadline)),
