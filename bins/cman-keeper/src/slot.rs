@@ -15,7 +15,7 @@ use cman_client::{
 use cman_config::ServiceCheck;
 use cman_io::{clock, control_group::ControlGroup, waker::Waker};
 use cman_keeper_core::{Action, Input, Service};
-use cman_types::{Instant, holder_state::HolderState};
+use cman_types::Instant;
 use rustix::process::Signal;
 use std::{io, path::PathBuf, thread};
 
@@ -215,8 +215,7 @@ impl Slot {
         match (action, self.request) {
             (Action::Request { rank, obstacle }, _) => {
                 let (kind, is_candidate) = (self.service.work().kind(), obstacle.is_none());
-                // A new holder must not seem to run before it does.
-                let note = obstacle.unwrap_or_else(|| HolderState::Starting.to_string());
+                let note = obstacle.unwrap_or_else(|| self.service.waiting_state().to_string());
                 let terms = LockTerms { kind, rank, is_candidate, note, ..LockTerms::new(lock) };
                 self.request = session.request(terms).ok();
             }

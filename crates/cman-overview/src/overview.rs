@@ -69,11 +69,17 @@ impl Overview {
         let paths = daemon.network_paths().unwrap_or_default().paths;
         let groups = daemon.groups().ok();
         let releases = daemon.releases().unwrap_or_default();
-        let managed_services = daemon.services().unwrap_or_default();
+        let mut managed_services = daemon.services()?;
         let diagnosis = daemon.diagnosis()?;
         let has_codes = diagnosis.is_some();
         let diagnosis = diagnosis
             .unwrap_or_else(|| older_daemons::adapt(&mut status, &nodes, &managed_services));
+        // A node may wait for the lock of a service that it could not start.
+        for places in diagnosis.redundancy.services.iter().filter(|it| it.holder.is_some()) {
+            if let Some(service) = managed_services.iter_mut().find(|it| it.name == places.name) {
+                service.standby.retain(|node| places.candidates.contains(node));
+            }
+        }
         Ok(Self {
             status,
             nodes,

@@ -7,7 +7,7 @@ use cman_ipc::{
     locks::ListedLock,
 };
 use cman_node::{NodeStatus, Status};
-use cman_types::{NodeId, NodeSet};
+use cman_types::{NodeId, NodeSet, holder_state::HolderState};
 use cman_verdict::planned;
 
 /// `locks` are the requests for services. `arbiter_works`: whether no member has a problem with the
@@ -44,10 +44,15 @@ pub fn redundancy(
     for service in &mut facts.services {
         let requests = locks.iter().filter(|it| it.terms.name.service() == Some(&service.name));
         let requests = requests.filter(|it| it.terms.is_candidate);
-        service.holder = requests.clone().find(|it| it.token.is_some()).map(|it| it.node);
+        let state = |it: &ListedLock| HolderState::from_note(&it.terms.note);
+        let holder = requests.clone().find(|it| it.token.is_some());
+        service.holder = holder.map(|it| it.node);
+        // Such a holder neither runs the service, nor lets another node do so.
+        let is_blocked = holder.is_some_and(|it| state(it).is_down());
         let may_start = |node| !service.needs_fencing || !is_held_back && !lacks_storage(node);
         let ready: NodeSet = requests
             .filter(|it| it.token.is_some() || may_start(it.node))
+            .filter(|it| !is_blocked && !matches!(state(it), HolderState::StartFailed(_)))
             .map(|it| it.node)
             .collect();
         service.candidates.retain(|node| ready.contains(*node));

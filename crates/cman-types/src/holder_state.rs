@@ -10,6 +10,8 @@ use core::fmt;
 pub enum HolderState {
     /// It has not started, or its check has not passed yet.
     Starting,
+    /// The node waits for the lock, and its last start has failed for this reason.
+    StartFailed(String),
     /// It has not come up in time, or does not stay up.
     NotUp(String),
     /// It has started, and stays up.
@@ -25,6 +27,7 @@ pub enum HolderState {
 }
 
 const STARTING: &str = "starting";
+const START_FAILED: &str = "starting: failed before: ";
 const NOT_UP: &str = "starting: not up: ";
 const UNHEALTHY: &str = "starting: unhealthy: ";
 const STOPPING: &str = "stopping: ";
@@ -37,6 +40,7 @@ impl HolderState {
     pub fn from_note(note: &str) -> Self {
         let after = |prefix| note.strip_prefix(prefix).map(crate::text::one_line);
         (note.is_empty().then_some(Self::Running))
+            .or_else(|| after(START_FAILED).map(Self::StartFailed))
             .or_else(|| after(NOT_UP).map(Self::NotUp))
             .or_else(|| after(UNHEALTHY).map(Self::Unhealthy))
             .or_else(|| after(STARTING).map(|_| Self::Starting))
@@ -44,6 +48,12 @@ impl HolderState {
             .or_else(|| after(STOPPING).map(Self::Stopping))
             .or_else(|| after(STUCK).map(Self::Stuck))
             .unwrap_or_else(|| Self::Stopping(crate::text::one_line(note)))
+    }
+
+    /// Whether a start or a stop does not end by itself at a known time.
+    #[must_use]
+    pub const fn is_down(&self) -> bool {
+        matches!(self, Self::NotUp(_) | Self::StopDelayed(_) | Self::Stuck(_))
     }
 
     /// Whether the holder ends its work.
@@ -56,7 +66,7 @@ impl HolderState {
     #[must_use]
     pub fn reason(&self) -> String {
         match self {
-            Self::Starting | Self::Running => String::new(),
+            Self::Starting | Self::StartFailed(_) | Self::Running => String::new(),
             Self::NotUp(text) | Self::Unhealthy(text) | Self::Stopping(text) => text.clone(),
             Self::StopDelayed(text) => format!("its stop takes long: {text}"),
             Self::Stuck(_) => self.to_string(),
@@ -70,6 +80,7 @@ impl fmt::Display for HolderState {
         match self {
             Self::Starting => f.write_str(STARTING),
             Self::NotUp(text) => write!(f, "{NOT_UP}{text}"),
+            Self::StartFailed(text) => write!(f, "{START_FAILED}{text}"),
             Self::Running => Ok(()),
             Self::Unhealthy(text) => write!(f, "{UNHEALTHY}{text}"),
             Self::Stopping(text) => write!(f, "{STOPPING}{text}"),
@@ -91,6 +102,7 @@ mod tests {
             ("starting", Starting),
             ("stopping: drained", Stopping("drained".into())),
             ("cannot stop: busy", Stuck("busy".into())),
+            ("starting: failed before: bad", StartFailed("bad".into())),
             ("starting: not up: slow", NotUp("slow".into())),
             ("starting: unhealthy: no carrier", Unhealthy("no carrier".into())),
             ("stopping: delayed: busy", StopDelayed("busy".into())),

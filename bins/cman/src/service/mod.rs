@@ -70,7 +70,11 @@ impl<'a> Services<'a> {
         let Some(mut daemon) = self.daemon()? else { return Ok(()) };
         let now = Snapshot::read(&mut daemon)?;
         let is_troubled = now.holder_state(name).is_some_and(|it| it != HolderState::Running);
-        let failing = now.requests(name).filter(|it| is_troubled || !it.terms.is_candidate);
+        let failing = now.requests(name).filter(|it| {
+            is_troubled
+                || !it.terms.is_candidate
+                || matches!(HolderState::from_note(&it.terms.note), HolderState::StartFailed(_))
+        });
         let nodes: Vec<_> = failing.map(|request| request.node).collect();
         inquiry::ask(self.common, &nodes, &Question::Retry(name.to_owned())).map(drop)
     }

@@ -9,9 +9,11 @@ use cman_config::Config;
 use cman_ipc::{
     diagnosis::{Arbiter, Diagnosis},
     fencing::Standing,
+    locks::ListedLock,
     problems::{Problem, ProblemCode},
 };
 use cman_node::Status;
+use cman_types::holder_state::HolderState;
 
 /// A fault of a large cluster may concern all members. Only the first problems are listed.
 const ANNOUNCED_MAX: usize = 16;
@@ -23,6 +25,7 @@ pub(super) fn diagnosis(context: &Context, snapshot: &Snapshot) -> Diagnosis {
     let arbiter_works = !problems.iter().chain(&announced).any(|it| it.code.concerns_arbiter());
     problems.extend(announced.into_iter().take(ANNOUNCED_MAX));
     let (in_force, locks) = (context.configuration.state(), &snapshot.service_holders.listed);
+    problems.extend(locks.iter().filter_map(|it| failed_start(it, &config)).take(ANNOUNCED_MAX));
     Diagnosis {
         problems,
         redundancy: cman_settings::redundancy(
@@ -36,6 +39,17 @@ pub(super) fn diagnosis(context: &Context, snapshot: &Snapshot) -> Diagnosis {
         fenced: status.fencing.with(Standing::Fenced).map(|it| it.node).collect(),
         drained: config.nodes.iter().filter(|node| node.drained).map(|node| node.id).collect(),
     }
+}
+
+/// KP-17
+fn failed_start(request: &ListedLock, config: &Config) -> Option<Problem> {
+    let HolderState::StartFailed(why) = HolderState::from_note(&request.terms.note) else {
+        return None;
+    };
+    let (name, node) = (request.terms.name.service()?, config.node(request.node)?);
+    let text = format!("the last start of service {name} on {} has failed: {why}", node.name);
+    let problem = Problem::new(ProblemCode::ServiceObstacle, text).on(node.id).of_service(name);
+    Some(problem.advising("; after the repair, run", format!("cman service start {name}")))
 }
 
 fn arbiter(status: &Status, config: &Config, works: bool) -> Option<Arbiter> {

@@ -167,7 +167,7 @@ impl Facts<'_> {
 fn of_holder(note: &str) -> (ServiceState, String) {
     let holder = HolderState::from_note(note);
     let state = match holder {
-        HolderState::Starting => ServiceState::Starting,
+        HolderState::Starting | HolderState::StartFailed(_) => ServiceState::Starting,
         HolderState::Running | HolderState::Unhealthy(_) => ServiceState::Running,
         HolderState::Stopping(_) => ServiceState::Stopping,
         HolderState::NotUp(_) | HolderState::StopDelayed(_) | HolderState::Stuck(_) => {

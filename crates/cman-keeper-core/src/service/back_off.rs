@@ -22,6 +22,8 @@ pub(super) struct Failure {
 pub(super) struct BackOff {
     last_pause: Duration,
     current: Option<Pause>,
+    /// Why the last start has failed. It outlasts the pause.
+    pub(super) failed_start: Option<String>,
 }
 
 #[derive(Debug)]

@@ -63,6 +63,8 @@ pub struct Service {
     /// When the units are killed next, unless the lock is seen to be held before.
     kill_at: Instant,
     has_killed: bool,
+    /// Whether it has come up since its last start.
+    has_run: bool,
     address: Option<Address>,
     /// Why the address cannot be here, and for how many surveys in a row.
     network_problem: Option<(String, u64)>,
@@ -90,6 +92,7 @@ impl Service {
             is_responsible: false,
             kill_at: Instant::ZERO,
             has_killed: false,
+            has_run: false,
             address: None,
             network_problem: None,
             units: KnownUnits::default(),
@@ -395,7 +398,9 @@ impl Service {
             self.actions.push(Action::ForgetUnits);
         }
         self.phase = Phase::Idle;
+        let has_run = std::mem::take(&mut self.has_run);
         if let Some(failure) = self.failure.take() {
+            self.back_off.failed_start = (!has_run).then(|| failure.problem.clone());
             self.back_off.begin(now, failure);
             self.actions.extend(self.back_off.note().map(|note| Action::Log(note.to_owned())));
         }

@@ -37,6 +37,11 @@ impl Service {
         of_plan.or(of_units).or(of_network).or(self.back_off.note()).map(str::to_owned)
     }
 
+    /// What the request of a candidate reports. A new holder must not seem to run before it does.
+    pub fn waiting_state(&self) -> HolderState {
+        self.back_off.failed_start.clone().map_or(HolderState::Starting, HolderState::StartFailed)
+    }
+
     pub(super) fn advance_request(&mut self, now: Instant) {
         let plan = self.plan.as_ref().filter(|plan| plan.is_enabled);
         let wants_failback = plan.is_some_and(|plan| plan.failback);
@@ -47,6 +52,7 @@ impl Service {
             Claim::None => false,
             Claim::Waiting { rank, obstacle, .. } => {
                 wanted.as_ref().is_none_or(|wanted| (&wanted.0, &wanted.1) != (rank, obstacle))
+                    || obstacle.is_none() && self.reported != self.waiting_state()
             }
             Claim::Held { .. } if self.awaits_systemd() && self.reason_to_stop().is_none() => false,
             // KP-04: a holder that is idle here has stopped, or could not start.
@@ -64,7 +70,7 @@ impl Service {
         }
         match (&mut self.request, wanted) {
             (Claim::None, Some((rank, obstacle))) if is_ready && now >= self.request_from => {
-                self.reported = HolderState::Starting;
+                self.reported = self.waiting_state();
                 self.actions.push(Action::Request { rank, obstacle: obstacle.clone() });
                 self.request = Claim::Waiting { rank, obstacle, failback_at: now + FAILBACK_AFTER };
             }
@@ -92,7 +98,10 @@ impl Service {
             return;
         }
         match &state {
-            HolderState::Running => self.log("runs"),
+            HolderState::Running => {
+                (self.has_run, self.back_off.failed_start) = (true, None);
+                self.log("runs");
+            }
             HolderState::Starting | HolderState::Stopping(_) => {}
             alarm => self.log(alarm.reason()),
         }

@@ -60,13 +60,21 @@ fn a_wrong_setting_stops_nothing_or_can_be_undone() -> Result<()> {
     expect_words(&site.done(2, "service set web --nodes n1,n2,* --unset check")?, &["is running"])
 }
 
+/// KP-17, KP-18
 #[test]
-fn a_restart_that_ends_on_another_node_has_failed() -> Result<()> {
+fn a_node_whose_restart_has_failed_is_no_standby() -> Result<()> {
     let site = Site::with_web(V4)?;
     site.ip(1, "link set eth0 alias broken")?;
     site.done(2, "service set web --check !~ip~link|grep~broken")?;
     let failed = site.cman(2, "service restart web", 1)?;
-    expect_words(&failed, &["The restart on n1 has failed", "running on n2"])
+    expect_words(&failed, &["The restart on n1 has failed", "running on n2"])?;
+
+    site.wait_for_list(2, r#""standby":["n1","n3"]"#)?;
+    let words = ["DEGRADED", "the last start of service web on n1 has failed", "standby: n3"];
+    expect_words(&site.done(2, "status")?, &words)?;
+    site.done(2, "service start web")?;
+    let is_ready = |_: &_| Ok(site.done(2, "status")?.contains("standby: n1 n3"));
+    site.cluster.wait_until("n1 counts again", SOON, is_ready).map(drop)
 }
 
 /// CF-12
