@@ -44,7 +44,7 @@ groups:
       - alert: ClusterServiceDown
         expr: >
           max by (cluster, service)
-          (cman_service_down * on (job, instance) group_left (cluster) cman:node) == 1
+          (cman_problem{code="service-down"} * on (job, instance) group_left (cluster) cman:node) == 1
         for: 1m
         annotations: { summary: "{{ $labels.service }} of {{ $labels.cluster }} runs nowhere: see cman why" }
       - alert: ClusterProblem

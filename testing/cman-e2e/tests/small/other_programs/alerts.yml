@@ -14,7 +14,7 @@ tests:
       - { series: 'cman_member{job="degraded", instance="n1", node="n2"}', values: 0x40 }
       - { series: 'cman_reserve_nodes{job="degraded", instance="n1"}', values: 0x40 }
       - { series: 'cman_fencing_failed{job="degraded", instance="n1", node="n2"}', values: 1x40 }
-      - { series: 'cman_service_down{job="degraded", instance="n1", service="web"}', values: 1x40 }
+      - { series: 'cman_problem{code="service-down", job="degraded", instance="n1", service="web"}', values: 1x40 }
       - { series: 'cman_problems{job="degraded", instance="n1"}', values: 1x40 }
       - { series: 'cman_path_loss_ratio{job="degraded", instance="n1", node="n3"}', values: 0.5x40 }
       - { series: 'cman_view_changes_total{job="degraded", instance="n1"}', values: 0+1x40 }
