@@ -3,6 +3,7 @@
 use super::{request::Request, target};
 use crate::ui::{Answer, json::Schema};
 use cman_cli::Failure;
+use cman_client::{Connection, connection::REPLY_TIMEOUT};
 use cman_config::{FenceDevice, FenceMethod, GUARD_AGENT, NodeConfig, Parsed};
 use cman_overview::events::one_line;
 use serde::Serialize;
@@ -22,12 +23,22 @@ struct Listing<'a> {
     nodes: Vec<NodeJson<'a>>,
 }
 
+/// What the group `cman` may read of the configuration in force.
+fn without_secrets(request: &Request) -> Option<Parsed> {
+    if request.config.is_some() {
+        return None;
+    }
+    let mut daemon = Connection::open_to_read(&request.run_dir, "cman", REPLY_TIMEOUT).ok()?;
+    cman_config::parse("cluster.conf", &daemon.redacted_configuration().ok()?).ok()
+}
+
 /// Lists the methods of each node in their order, without secrets.
 ///
 /// # Errors
 /// The configuration cannot be used.
 pub(crate) fn run(request: &Request) -> Result<Answer, Failure> {
-    let Parsed { config, fencing, .. } = target::read(request)?;
+    let Parsed { config, fencing, .. } =
+        target::read(request).or_else(|failure| without_secrets(request).ok_or(failure))?;
     let is_automatic = fencing.automatic.is_some();
     let mut lines =
         vec![format!("Automatic fencing is {}.", if is_automatic { "on" } else { "off" })];
