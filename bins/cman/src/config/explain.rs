@@ -38,6 +38,11 @@ pub(crate) fn run(cluster: &Cluster, args: &Explain, json: bool) -> Result<Answe
     let electorate = Electorate::new(&parsed, running.as_ref());
     let config = &parsed.config;
     let facts = running.as_ref().and_then(|_| cluster.redundancy());
+    if facts.is_none() && running.is_some() && !config.services.is_empty() {
+        crate::ui::output::message(
+            "The daemon has not said what works now, so this follows the configuration.",
+        );
+    }
     let facts = facts.unwrap_or_else(|| electorate.planned(&parsed));
     let question = Question::new(&parsed, args, &electorate, &facts)?;
     // Measuring takes a moment, and no question depends on it.
