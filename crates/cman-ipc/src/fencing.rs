@@ -6,6 +6,7 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 
 const NOT_UNFENCED: &str = "it is not unfenced yet";
+const STILL_FENCES: &str = "it can fence each member, but ";
 
 /// What the fence service reports about its node (FR-12). It travels as the text that `Display`
 /// writes, which earlier releases read too.
@@ -17,6 +18,8 @@ pub enum CheckResult {
     NotUnfenced(Option<String>),
     /// Why it could not fence another node.
     Problem(String),
+    /// What fails, although each member has a method that works.
+    Impaired(String),
 }
 
 impl CheckResult {
@@ -24,11 +27,20 @@ impl CheckResult {
     #[must_use]
     pub fn from_report(report: &[u8]) -> Self {
         let text = String::from_utf8_lossy(report);
+        if let Some(rest) = text.strip_prefix(STILL_FENCES) {
+            return Self::Impaired(rest.to_owned());
+        }
         match text.strip_prefix(NOT_UNFENCED) {
             Some(rest) => Self::NotUnfenced(rest.strip_prefix(": ").map(str::to_owned)),
             None if text.is_empty() => Self::Ready,
             None => Self::Problem(text.into_owned()),
         }
+    }
+
+    /// Whether the node could fence each member.
+    #[must_use]
+    pub const fn can_fence(&self) -> bool {
+        matches!(self, Self::Ready | Self::Impaired(_))
     }
 
     /// Whether the node still lacks its storage.
@@ -45,6 +57,7 @@ impl fmt::Display for CheckResult {
             Self::NotUnfenced(None) => f.write_str(NOT_UNFENCED),
             Self::NotUnfenced(Some(why)) => write!(f, "{NOT_UNFENCED}: {why}"),
             Self::Problem(text) => f.write_str(text),
+            Self::Impaired(text) => write!(f, "{STILL_FENCES}{text}"),
         }
     }
 }

@@ -1,12 +1,13 @@
 //! The part of the configured redundancy that works now, as one node sees it.
 
-use cman_config::{Config, Fencing, GuardConfig};
+use cman_config::{Config, Fencing, GUARD_AGENT, GuardConfig};
 use cman_ipc::{
     diagnosis::Redundancy,
-    fencing::{NodeFencing, Standing},
+    fencing::{CheckResult, NodeFencing, Standing},
     locks::ListedLock,
 };
 use cman_node::{NodeStatus, Status};
+use cman_replicated::fencing::Mark;
 use cman_types::{NodeId, NodeSet, holder_state::HolderState};
 use cman_verdict::planned;
 
@@ -30,10 +31,13 @@ pub fn redundancy(
     voters.filter(|(node, _)| votes.abstaining.contains(*node)).for_each(|(_, votes)| *votes = 0);
     let is_fenceable = |it: &&NodeStatus| {
         planned::is_fenceable(config, fencing, it.id, guard_ms(it, config).is_some())
+            && !has_useless_device(it, fencing)
     };
     facts.fenceable = staying().filter(is_fenceable).map(|node| node.id).collect();
     // FR-12
-    let fences = |it: &&NodeStatus| it.presence.service.as_ref().is_some_and(|it| it.is_empty());
+    let fences = |it: &&NodeStatus| {
+        it.presence.service.as_ref().is_some_and(|it| CheckResult::from_report(it).can_fence())
+    };
     facts.fencers = staying().filter(fences).map(|node| node.id).collect();
     let is_held_back = holds_fenced_work_back(config, status);
     // FR-15
@@ -58,6 +62,19 @@ pub fn redundancy(
         service.candidates.retain(|node| ready.contains(*node));
     }
     facts
+}
+
+/// Whether a member runs on although one of its devices has reported that it is off. A guard and
+/// the fencing of storage leave the machine running.
+#[must_use]
+pub fn has_useless_device(node: &NodeStatus, fencing: &Fencing) -> bool {
+    let survived = node.fenced.as_ref().filter(|_| node.presence.mark == Some(Mark::Survived));
+    survived.is_some_and(|record| {
+        let agent = String::from_utf8_lossy(&record.agent);
+        agent != GUARD_AGENT
+            && !fencing.is_unfenced_at_start(node.id)
+            && fencing.devices(node.id).any(|device| device.agent() == agent)
+    })
 }
 
 /// Whether fenced work could not start elsewhere, even if its holder were fenced (LK-05, FR-16,

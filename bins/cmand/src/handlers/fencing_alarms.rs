@@ -37,7 +37,7 @@ pub(super) fn all(context: &Context, status: &Status, config: &Config) -> Vec<Pr
     let of_member = |node: &NodeStatus| {
         let needs_service = needs_service || fencing.is_unfenced_at_start(node.id);
         [
-            survived(node, config),
+            survived(node, config, fencing),
             unguarded(node, status, config, fencing),
             service(node, config, needs_service),
         ]
@@ -103,9 +103,15 @@ fn held_back(status: &Status, config: &Config) -> impl Iterator<Item = Problem> 
 }
 
 /// A guard that has stopped the programs leaves the machine running, which is no fault.
-fn survived(node: &NodeStatus, config: &Config) -> Option<Problem> {
+fn survived(node: &NodeStatus, config: &Config, fencing: &Fencing) -> Option<Problem> {
     let record = node.fenced.as_ref().filter(|_| node.presence.mark == Some(Mark::Survived))?;
     let (name, agent) = (name(node.id, config), String::from_utf8_lossy(&record.agent));
+    if cman_settings::has_useless_device(node, fencing) {
+        let text =
+            format!("{name} was fenced by {agent}, but still runs: its fence device does not work");
+        let problem = Problem::new(ProblemCode::FencingSurvived, text);
+        return Some(problem.advising(". Repair it, and try", format!("cman fence now {name}")));
+    }
     (agent != GUARD_AGENT).then(|| {
         let text = format!(
             "{name} was fenced by {agent}, but still runs: it has no storage, or its fence device \

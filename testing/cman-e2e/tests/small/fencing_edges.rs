@@ -73,6 +73,7 @@ fn a_member_that_survives_its_fencing_is_an_alarm_and_is_fenced_again() -> Resul
     fs::write(fenced.switch.path("n3"), "")?;
     fenced.fence_node(1, &["n3"])?;
     fenced.wait_shown(&[1, 2, 3], &["n3 was fenced by switch, but still runs"])?;
+    refused(fenced.cluster.node(1)?.tool_command().arg("check"), 1, &["no more node may fail"])?;
     fenced.cut_off()?;
     fenced.wait_fenced(&["n3", "n3"])
 }
@@ -107,6 +108,19 @@ fn all_members_warn_of_a_missing_agent_and_of_a_silent_device() -> Result<()> {
     )?;
     refused(fenced.cluster.node(2)?.tool_command().arg("check"), 1, &["warning"])?;
     fenced.wait_fenced(&[])
+}
+
+/// FR-12.
+#[test]
+fn a_spare_method_that_fails_leaves_the_reserve() -> Result<()> {
+    let method = "<method name='spare'><device name='gone'/></method></fence>";
+    let device = "<fencedevice name='gone' agent='/none/agent'/></fencedevices>";
+    let fenced =
+        three(0.1, |text| text.replace("</fence>", method).replace("</fencedevices>", device))?;
+    let reports = [1, 2, 3].map(|it| format!("n{it} reports that it can fence each member, but"));
+    fenced.wait_shown(&[1], &reports.each_ref().map(String::as_str))?;
+    refused(fenced.cluster.node(1)?.tool_command().arg("check"), 1, &["one more node may fail"])?;
+    Ok(())
 }
 
 #[test]

@@ -140,7 +140,7 @@ impl Jobs<'_> {
         })
     }
 
-    /// Why this node could not fence one of the others; empty if it could fence all (FR-12).
+    /// Whether this node could fence the others (FR-12).
     /// `None` if a fencing needed the devices meanwhile.
     pub(super) fn check_devices(&self) -> Option<CheckResult> {
         if self.parsed.config.node(self.own).is_some_and(|it| !self.parsed.fencing.is_done_by(it)) {
@@ -148,28 +148,39 @@ impl Jobs<'_> {
         }
         let mut is_calm = self.as_long_as(|status| !status.nodes.iter().any(|it| it.is_claimed));
         let others = self.parsed.config.nodes.iter().filter(|node| node.id != self.own);
+        let mut impairment = None;
         for target in others.filter_map(|node| self.target(node.id)) {
+            let (id, name) = (target.node.id, &target.node.name);
+            let member = || {
+                claim::status(&self.request.run_dir)?
+                    .of(id)
+                    .copied()
+                    .filter(|it| it.standing == Standing::Member)
+            };
             // A node is off at its storage from its start until it has unfenced itself.
             let must_be_on = || {
-                let id = target.node.id;
-                let node = claim::status(&self.request.run_dir).and_then(|it| it.of(id).copied());
-                node.is_some_and(|it| it.standing == Standing::Member && !it.is_fenced_member)
+                member().is_some_and(|it| !it.is_fenced_member)
                     && !self.parsed.fencing.is_unfenced_at_start(id)
             };
+            let (mut failure, mut has_method) = (None, false);
             for method in target.methods().unwrap_or_default() {
                 let mut ask = || self.problem_of(&target, method, &mut is_calm, must_be_on);
                 let pause = SECOND_TRY_PAUSE * (1 + self.own.get() % 3);
                 let first = ask().filter(|_| !self.signals.interrupt(pause).unwrap_or_default());
                 if let Some(problem) = first.and_then(|_| ask()) {
                     is_calm.check(Moment::During).ok()?;
-                    return Some(CheckResult::Problem(format!(
-                        "it cannot fence {}: {problem}",
-                        target.node.name
-                    )));
+                    failure.get_or_insert(problem);
+                } else {
+                    has_method = true;
                 }
             }
+            let Some(problem) = failure else { continue };
+            if !has_method && member().is_some() {
+                return Some(CheckResult::Problem(format!("it cannot fence {name}: {problem}")));
+            }
+            impairment.get_or_insert(format!("a method for {name} fails: {problem}"));
         }
-        Some(CheckResult::Ready)
+        Some(impairment.map_or(CheckResult::Ready, CheckResult::Impaired))
     }
 
     /// Gives this node access to its storage. The error is the reason for a failure.

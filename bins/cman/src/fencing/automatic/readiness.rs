@@ -91,9 +91,10 @@ mod tests {
     use super::CheckResult::{self, *};
 
     #[test]
-    fn the_reports_are_those_of_release_0_3_0() {
+    fn each_result_has_its_report() {
         for (text, result) in [
             ("", Ready),
+            ("it can fence each member, but x", Impaired("x".into())),
             ("it is not unfenced yet", NotUnfenced(None)),
             ("it is not unfenced yet: no disk", NotUnfenced(Some("no disk".into()))),
             ("it cannot fence n2", Problem("it cannot fence n2".into())),

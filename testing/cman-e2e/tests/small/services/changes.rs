@@ -2,7 +2,7 @@
 
 use super::{SOON, Site, V4, V6};
 use anyhow::{Result, ensure};
-use cman_e2e::attempt::expect_words;
+use cman_e2e::attempt::{expect_words, refused};
 use serde_json::Value;
 
 /// KP-11, KP-18
@@ -84,6 +84,6 @@ fn the_members_refuse_a_file_with_the_mask_of_a_secret() -> Result<()> {
     let text = site.done(1, "config show")?.replace("<service ", "<service check='***' ");
     let node = site.cluster.node(1)?;
     node.configure_text(&text.replace("config_version=\"2\"", "config_version=\"3\""))?;
-    let refusal = node.admin()?.set_config_version(3).err().map(|it| it.to_string());
-    expect_words(&refusal.unwrap_or_default(), &["stands for a hidden secret"])
+    refused(node.tool_command().args(["version", "-r"]), 1, &["stands for a hidden secret"])
+        .map(drop)
 }
