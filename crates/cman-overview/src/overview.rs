@@ -69,9 +69,12 @@ impl Overview {
         let paths = daemon.network_paths().unwrap_or_default().paths;
         let groups = daemon.groups().ok();
         let releases = daemon.releases().unwrap_or_default();
-        let mut managed_services = daemon.services()?;
         let diagnosis = daemon.diagnosis()?;
         let has_codes = diagnosis.is_some();
+        let mut managed_services = match daemon.services() {
+            Err(Error::Unexpected) if !has_codes => Vec::new(),
+            services => services?,
+        };
         let diagnosis = diagnosis
             .unwrap_or_else(|| older_daemons::adapt(&mut status, &nodes, &managed_services));
         // A node may wait for the lock of a service that it could not start.

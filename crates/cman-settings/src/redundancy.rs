@@ -73,7 +73,9 @@ pub fn has_useless_device(node: &NodeStatus, fencing: &Fencing) -> bool {
         let agent = String::from_utf8_lossy(&record.agent);
         agent != GUARD_AGENT
             && !fencing.is_unfenced_at_start(node.id)
-            && fencing.devices(node.id).any(|device| device.agent() == agent)
+            && fencing
+                .devices(node.id)
+                .any(|device| device.agent().rsplit('/').next() == Some(&agent))
     })
 }
 

@@ -64,8 +64,8 @@ fn a_wrong_setting_stops_nothing_or_can_be_undone() -> Result<()> {
 #[test]
 fn a_node_whose_restart_has_failed_is_no_standby() -> Result<()> {
     let site = Site::with_web(V4)?;
-    site.ip(1, "link set eth0 alias broken")?;
     site.done(2, "service set web --check !~ip~link|grep~broken")?;
+    site.ip(1, "link set eth0 alias broken")?;
     let failed = site.cman(2, "service restart web", 1)?;
     expect_words(&failed, &["The restart on n1 has failed", "running on n2"])?;
 
