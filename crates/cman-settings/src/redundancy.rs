@@ -69,14 +69,12 @@ pub fn redundancy(
 #[must_use]
 pub fn has_useless_device(node: &NodeStatus, fencing: &Fencing) -> bool {
     let survived = node.fenced.as_ref().filter(|_| node.presence.mark == Some(Mark::Survived));
-    survived.is_some_and(|record| {
-        let agent = String::from_utf8_lossy(&record.agent);
-        agent != GUARD_AGENT
-            && !fencing.is_unfenced_at_start(node.id)
-            && fencing
-                .devices(node.id)
-                .any(|device| device.agent().rsplit('/').next() == Some(&agent))
-    })
+    let Some(record) = survived else { return false };
+    // The record lists the agents of a method without their directories.
+    let used = String::from_utf8_lossy(&record.agent);
+    let mut agents = fencing.devices(node.id).filter_map(|it| it.agent().rsplit('/').next());
+    !fencing.is_unfenced_at_start(node.id)
+        && agents.any(|agent| agent != GUARD_AGENT && used.split(", ").any(|it| it == agent))
 }
 
 /// Whether fenced work could not start elsewhere, even if its holder were fenced (LK-05, FR-16,
