@@ -92,8 +92,8 @@ impl fmt::Display for VoteChangeError {
             Self::NeedsWitness { present } => write!(
                 f,
                 "quorum rests on the witness, so the nodes, their votes and the witness must stay: \
-                 start the absent nodes, or use `cman node replace` or `cman node remove`; if they \
-                 are off, `cman quorum expect {present}` makes the witness unnecessary"
+                 start the absent nodes, or use `cman node replace` or `cman node remove`; to \
+                 remove several that are off for good, run `cman quorum expect {present}` first"
             ),
             Self::WitnessTimes => f.write_str(
                 "quorum rests on the witness, and another token or poll would interrupt its vote: \

@@ -90,13 +90,19 @@ impl<'a> Declaration<'a> {
         for &step in &self.plan.with_quorum {
             self.take(step, &self.recheck()?)?;
         }
-        if self.purpose == Purpose::Retire && !self.recheck()?.has_majority() {
-            take::wait_for_record(self.common)?;
-        }
         let text = format!("Confirmed as off: {}. This node has quorum.\n", self.named.join(", "));
         let json =
             Confirmed { schema: Schema, changed: self.is_needed(), declared_off: self.named };
         Ok(Answer::new(text, json))
+    }
+
+    /// The same before ids leave the configuration. With `force`, the witness may still name them.
+    pub(crate) fn retire(&self, force: bool) -> Result<(), Failure> {
+        self.carry_out()?;
+        if force || self.recheck()?.has_majority() {
+            return Ok(());
+        }
+        take::wait_for_record(self.common)
     }
 
     /// A node may have joined or failed during the question, or during an earlier step.

@@ -16,6 +16,7 @@ pub(crate) fn run(
     cluster: &Cluster,
     old: &str,
     new: &Invite,
+    force: bool,
     confirm: impl FnOnce(&str) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let replace = |file: &_| cman_edit::replace_node(file, old, &new.node);
@@ -25,7 +26,7 @@ pub(crate) fn run(
     let named = [old.to_owned()];
     let declaration = Declaration::prepare(common, &named, Purpose::Retire)?;
     confirm(&format!("The old machine can never join again. {}", declaration.danger()))?;
-    declaration.carry_out()?;
+    declaration.retire(force)?;
     let changed = change::run(cluster, &Files::default(), replace)?;
     changed.messages.iter().for_each(|message| common.tell(message));
     common.tell(&format!(

@@ -51,6 +51,9 @@ pub(super) enum NodeVerb {
         node: String,
         /// The host name or the address of the new machine; by default that of the old one
         new_name: Option<String>,
+        /// Do not wait until the witness has recorded the loss; the old disk must never boot again
+        #[arg(long)]
+        force: bool,
         #[command(flatten)]
         options: InviteOptions,
         /// The cluster key file
@@ -109,12 +112,12 @@ impl NodeVerb {
                 let add = |file: &_| cman_edit::add_node(file, &node);
                 global.print(change::run(&global.cluster(), &Files::default(), add)?)
             }
-            Self::Replace { node, new_name, options, keyfile } => {
+            Self::Replace { node, new_name, force, options, keyfile } => {
                 let cluster = global.cluster();
                 let old = configured_name(&cluster, &node)?;
                 let node = new_name.unwrap_or_else(|| old.clone());
                 let new = Invite { node, votes_only: false, options, keyfile };
-                replace::run(common, &cluster, &old, &new, |danger| global.confirm(danger))
+                replace::run(common, &cluster, &old, &new, force, |danger| global.confirm(danger))
             }
             Self::Remove { node, force } => remove(global, &node, force),
             Self::Drain { node, patience } => {
@@ -149,7 +152,7 @@ fn remove(global: &Global, node: &str, force: bool) -> Result<(), Failure> {
         let declaration =
             Declaration::prepare(&global.common, slice::from_ref(&name), Purpose::Retire)?;
         global.confirm(&format!("{removal} {}", declaration.danger()))?;
-        declaration.carry_out()?;
+        declaration.retire(force)?;
     } else {
         global.confirm(&format!("{removal} Make sure that it uses no shared data."))?;
     }

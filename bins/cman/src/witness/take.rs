@@ -51,7 +51,7 @@ pub(crate) fn wait_for_record(common: &Common) -> Result<(), Failure> {
             return Err(Failure::new(
                 "The node stays in the configuration, because the witness could still vote for it.",
                 "Repeat the command when `cman witness status` succeeds. If the store is gone for \
-                 good, run `cman witness remove` first.",
+                 good, add --force, and set up a new witness afterwards.",
             ));
         }
         deadline.sleep(QUORUM_INTERVAL);

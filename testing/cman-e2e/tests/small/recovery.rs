@@ -57,9 +57,9 @@ fn a_half_takes_the_witness_and_continues_without_it_if_the_store_is_gone() -> R
     site.run(2, "node confirm-off n1 -y")?;
     ensure!(site.acts(2)?, "the command ends with quorum");
     expect_words(&site.run(2, "status")?, &["declaration"])?;
-    refused(&mut site.cman(2, "node remove n1 -y")?, 1, &["could still vote", "witness remove"])?;
-    site.run(2, "witness remove -y")?;
-    site.run(2, "node remove n1 -y").map(drop)
+    refused(&mut site.cman(2, "node remove n1 -y")?, 1, &["could still vote", "--force"])?;
+    site.run(2, "node remove n1 --force -y")?;
+    site.run(2, "witness remove -y").map(drop)
 }
 
 /// W-05. The third machine takes the place of n1, which returns with a key that no member accepts.
