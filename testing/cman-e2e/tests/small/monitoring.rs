@@ -63,6 +63,17 @@ fn wait_visible(stage: &Stage, on: usize, page: &WebPage, text: &str, metric: &s
     visible.map(drop)
 }
 
+/// A node that is cut off explains that, while it waits for the others and afterwards.
+fn expect_own_story(stage: &Stage, minority: usize, witness: usize) -> Result<()> {
+    let name = format!("n{minority}");
+    let why = stage.cluster.node(minority)?.tool_prints(&["why", &name])?;
+    expect_words(&why, &[&format!("{name} was without")])?;
+    stage.cluster.remove_silent(&[minority], SOON)?;
+    let why = stage.cluster.node(minority)?.tool_prints(&["why", &name])?;
+    let missing = format!("n{witness} (no member)");
+    expect_words(&why, &[&format!("{name} was without"), "cannot tell", &missing])
+}
+
 #[test]
 fn faults_have_the_same_words_everywhere_and_every_member_explains_them() -> Result<()> {
     let mut stage = Stage::started(cluster_with_broken_switch()?, &[1, 2, 3, 4, 5])?;
@@ -121,13 +132,8 @@ fn faults_have_the_same_words_everywhere_and_every_member_explains_them() -> Res
     stage.watch.wait_formed(&majority, &majority, since, SOON)?;
     let alone = WebPage::open(stage.cluster.node(minority)?)?;
     wait_visible(&stage, minority, &alone, "NO QUORUM", "cman_quorate 0.0\n")?;
+    expect_own_story(&stage, minority, witness)?;
     let name = format!("n{minority}");
-    let why = stage.cluster.node(minority)?.tool_prints(&["why", &name])?;
-    expect_words(&why, &[&format!("{name} was without")])?;
-    stage.cluster.remove_silent(&[minority], SOON)?;
-    let why = stage.cluster.node(minority)?.tool_prints(&["why", &name])?;
-    let missing = format!("n{witness} (no member)");
-    expect_words(&why, &[&format!("{name} was without"), "cannot tell", &missing])?;
 
     stage.cluster.lab_mut().heal()?;
     stage.cluster.wait_formed(&stayers, SOON)?;
