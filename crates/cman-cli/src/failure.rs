@@ -4,7 +4,6 @@ use cman_client::{Error, ipc::paths};
 use cman_config::Diagnostics;
 use cman_edit::EditError;
 use cman_submit::SubmitError;
-use serde_json::{Value, json};
 use std::fmt;
 
 /// The exit status of a tool that was refused, failed, or was used wrongly.
@@ -79,16 +78,6 @@ impl Failure {
     #[must_use]
     pub const fn is_silent(&self) -> bool {
         self.sentence.is_empty()
-    }
-
-    /// The object that `--json` prints.
-    #[must_use]
-    pub fn json(&self) -> Value {
-        let error = &self.sentence;
-        match self.advice.as_str() {
-            "" => json!({ "error": error }),
-            advice => json!({ "error": error, "advice": advice }),
-        }
     }
 }
 

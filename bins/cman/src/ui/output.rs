@@ -56,6 +56,13 @@ pub(crate) fn json_line(object: &impl Serialize) -> Result<(), Failure> {
     text(&format!("{}\n", json::value(object)))
 }
 
+#[derive(Serialize)]
+struct ErrorJson<'a> {
+    error: &'a str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    advice: &'a str,
+}
+
 /// Reports an error: as JSON on standard output, otherwise as text on standard error.
 pub(crate) fn failure(failure: &Failure, json: bool) {
     if failure.is_silent() {
@@ -63,7 +70,7 @@ pub(crate) fn failure(failure: &Failure, json: bool) {
     }
     if json {
         // If standard output is closed, the exit code must be enough.
-        let _written = json_line(&failure.json());
+        let _written = json_line(&ErrorJson { error: &failure.sentence, advice: &failure.advice });
     } else {
         remark(&failure.to_string());
     }
