@@ -7,7 +7,7 @@ use crate::vm::{
 };
 use anyhow::{Result, ensure};
 use cman_e2e::page::Section;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// Fencing waits for 30 s after a node has joined, because others may follow when a cluster starts.
 /// On a busy machine that is too short for the lock managers of all guests to start.
@@ -21,8 +21,7 @@ pub(super) const SHORT_DELAY: &str = "echo post_join_delay=2 >>/etc/dlm/dlm.conf
 
 /// An emulated processor is slow, and other programs of this machine stop it for seconds. Only
 /// measurements need the usual time until a guest counts as dead.
-const PATIENCE: &str =
-    "sed -i 's|  <clusternodes>|  <totem token=\"10000\"/>\\n&|' /etc/cluster/cluster.conf";
+pub(super) const PATIENT_TOKEN: Duration = Duration::from_secs(10);
 
 pub(super) fn run(cluster: &mut Cluster<'_>, sections: &[Section]) -> Outcome {
     let start = Instant::now();
@@ -31,7 +30,9 @@ pub(super) fn run(cluster: &mut Cluster<'_>, sections: &[Section]) -> Outcome {
         let before = Instant::now();
         cluster.follow(section)?;
         if section.title.starts_with("2.") && !cluster.is_optimized {
-            cluster.run_on(1, PATIENCE)?;
+            let totem = format!("<totem token=\"{}\"/>", PATIENT_TOKEN.as_millis());
+            let edit = format!("s|  <clusternodes>|  {totem}\\n&|");
+            cluster.run_on(1, &format!("sed -i '{edit}' /etc/cluster/cluster.conf"))?;
         }
         println!("  {}: {}", section.title, seconds(before.elapsed()));
     }

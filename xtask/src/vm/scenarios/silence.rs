@@ -3,6 +3,7 @@
 use super::{
     Outcome,
     death::{self, Way},
+    formation::PATIENT_TOKEN,
 };
 use crate::vm::{
     cluster::{ALL, Cluster},
@@ -15,6 +16,7 @@ use rustix::process::Signal;
 use std::time::{Duration, Instant};
 
 const SILENCE: Duration = Duration::from_secs(5);
+const DEFAULT_TOKEN: Duration = Duration::from_millis(1800);
 
 const DEAD: usize = 3;
 const SURVIVORS: [usize; 2] = [1, 2];
@@ -35,10 +37,8 @@ enum Silence {
 pub(super) fn among_survivors(cluster: &mut Cluster<'_>) -> Outcome {
     let load = Load::start(cluster, "survivors")?;
     death::lose(cluster, &load, DEAD, Way::Killed)?;
-    let mut longest = Duration::ZERO;
-    for silence in SURVIVORS.map(Silence::Pause).into_iter().chain([Silence::NoNetwork]) {
-        longest = longest.max(outlast(cluster, &load, &SURVIVORS, silence)?);
-    }
+    let silences = [&SURVIVORS.map(Silence::Pause)[..], &[Silence::NoNetwork]].concat();
+    let longest = outlast_all(cluster, &load, &SURVIVORS, &silences)?;
     let count = load.check(cluster, &SURVIVORS)?;
     death::come_back(cluster, "after-survivors", &[DEAD])?;
     Ok(format!("writing resumed within {}; {count} numbers are there", seconds(longest)))
@@ -47,9 +47,33 @@ pub(super) fn among_survivors(cluster: &mut Cluster<'_>) -> Outcome {
 /// No guest reaches another one.
 pub(super) fn without_network(cluster: &mut Cluster<'_>) -> Outcome {
     let load = Load::start(cluster, "outage")?;
-    let resumed = outlast(cluster, &load, &ALL, Silence::NoNetwork)?;
+    let resumed = outlast_all(cluster, &load, &ALL, &[Silence::NoNetwork])?;
     let count = load.check(cluster, &ALL)?;
     Ok(format!("writing resumed after {}; {count} numbers are there", seconds(resumed)))
+}
+
+/// Causes the silences with the default token timeout, because the long one of slow guests would
+/// hide them. Returns the longest time until writing resumed.
+fn outlast_all(
+    cluster: &mut Cluster<'_>,
+    load: &Load,
+    guests: &[usize],
+    silences: &[Silence],
+) -> Result<Duration> {
+    set_token(cluster, DEFAULT_TOKEN)?;
+    // The leases of the earlier token timeout run on.
+    cluster.pass(PATIENT_TOKEN)?;
+    let mut longest = Duration::ZERO;
+    for &silence in silences {
+        longest = longest.max(outlast(cluster, load, guests, silence)?);
+    }
+    set_token(cluster, PATIENT_TOKEN).map(|()| longest)
+}
+
+/// Changes nothing with optimized programs, whose configuration has no `token`.
+fn set_token(cluster: &mut Cluster<'_>, token: Duration) -> Result<()> {
+    let editor = format!("sed -i '/<totem token=/s/[0-9][0-9]*/{}/'", token.as_millis());
+    cluster.run_on(1, &format!("EDITOR=\"{editor}\" cman config edit")).map(drop)
 }
 
 /// Causes the silence. Returns the time from its end until all of these guests write again.
