@@ -1,5 +1,18 @@
 //! The commands of the operator. The cluster may refuse each of them.
 
+use super::{
+    Deployment,
+    layout::{POLLS_MS, TOKENS_MS, node_name, one_of},
+};
+use crate::{
+    cluster::Cluster,
+    conf::{Conf, FILE_NAME},
+    fencing::observe,
+    locks::system::{UNITS, address, index_of},
+    scenarios::helpers::{split, status},
+    violation::{Check, Violation},
+    witness::withhold_installs,
+};
 use cman_config::{ServiceConfig, combinations::FenceKind};
 use cman_edit::{EditError, EditableFile, Edited, NewService};
 use cman_keeper_core::Work;
@@ -14,20 +27,6 @@ use cman_types::{
 };
 use core::time::Duration;
 use std::{rc::Rc, sync::Arc};
-
-use super::{
-    Deployment,
-    layout::{POLLS_MS, TOKENS_MS, node_name, one_of},
-};
-use crate::{
-    cluster::Cluster,
-    conf::{Conf, FILE_NAME},
-    fencing::observe,
-    locks::system::{UNITS, address, index_of},
-    scenarios::helpers::split,
-    violation::{Check, Violation},
-    witness::withhold_installs,
-};
 
 const OPERATOR: Session = Session(1 << 31);
 /// For how long the operator waits for a change.
@@ -236,9 +235,10 @@ impl Deployment<'_> {
         self.world.client_request(on, OPERATOR, FenceRequest { node, step });
     }
 
-    /// Declares all nodes off that are no members: by `cman witness take` for a half that lacks
-    /// the witness, and otherwise by `cman quorum expect`.
+    /// Declares all nodes off that are no members, as `cman node confirm-off` does: a half that
+    /// has its votes takes the witness, and others lower the expected votes.
     pub(super) fn declare(&mut self, on: usize) {
+        let has_vote = status(self.world, on).is_some_and(|it| !it.abstains);
         let Some(status) = observe(self.world, on) else { return };
         let cluster = self.world.hosts[on].in_force();
         let votes: u32 = status.with(Standing::Member).map(|it| cluster.votes_of(it.node)).sum();
@@ -246,7 +246,7 @@ impl Deployment<'_> {
         self.declared_off.extend(absent.filter_map(|it| self.world.host_of(it.node)));
         self.known_off.clear();
         match &mut self.world.witness {
-            Some(witness) if votes * 2 == status.expected_votes && !status.quorate => {
+            Some(witness) if has_vote && votes * 2 == status.expected_votes && !status.quorate => {
                 witness.take(on);
                 self.world.log(on, || "runs `cman witness take`".to_owned());
             }

@@ -87,7 +87,7 @@ impl Deployment<'_> {
         self.fail("a quorum can operate", format!("host {on} refuses `cman {command}`"))
     }
 
-    /// The same for a change of the file, unless the file does not permit it.
+    /// The same for a change of the file, unless the file does not permit it, or has it already.
     fn insist_on_edit(
         &mut self,
         on: usize,
@@ -95,7 +95,8 @@ impl Deployment<'_> {
         change: impl Fn(&EditableFile) -> Result<Edited, EditError>,
     ) -> Check {
         self.insist(on, command, |it| {
-            Ok(it.changed(on, &change).is_none() || it.edit(on, command, &change)?)
+            let next = it.changed(on, &change).filter(|next| next != it.world.hosts[on].in_force());
+            Ok(next.is_none() || it.edit(on, command, &change)?)
         })
     }
 
@@ -159,13 +160,14 @@ impl Deployment<'_> {
     /// If the others have no majority without the paused node, they keep it in their view.
     fn pause_shortly(&mut self, host: usize) -> Check {
         let span = self.seconds_up_to(PAUSE_SECONDS_MAX);
-        let (node, starts) = (self.world.hosts[host].node, self.world.hosts[host].starts);
+        // A machine that a pending fencing restarts has no view to keep.
+        let starts = |it: &Self| it.world.hosts.iter().map(|host| host.starts).collect::<Vec<_>>();
+        let (node, before) = (self.world.hosts[host].node, starts(self));
         self.world.stall(host, span);
         self.pass(span)?;
         let paused = &self.world.hosts[host];
-        let must_stay = self.layout.arbiter == Arbiter::Majority
-            && paused.is_alive()
-            && paused.starts == starts;
+        let must_stay =
+            self.layout.arbiter == Arbiter::Majority && paused.is_alive() && starts(self) == before;
         let has_dropped_it =
             self.hosts().into_iter().filter_map(|it| status(self.world, it)).any(|it| {
                 let Some(view) = it.view else { return false };
