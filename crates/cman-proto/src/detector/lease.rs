@@ -93,9 +93,14 @@ impl Engine {
     /// because it would cost quorum for a moment. It does not wait if quorum is lost in any
     /// case.
     pub(crate) fn keeps_quorum(&self, now: Instant, draft: &ProposalDraft) -> bool {
-        let nodes = draft.members.iter().map(|member| member.id.node).collect();
+        let nodes: NodeSet = draft.members.iter().map(|member| member.id.node).collect();
         let all_here = self.cfg.rules.covers_all_leases(&self.votes.agreement.vote_state, &nodes);
         if all_here && draft.departing.is_empty() || !self.is_quorate(now) {
+            return true;
+        }
+        // A member that abstains never grants before the declaration that admits it.
+        let has_abstainer = nodes.iter().any(|node| self.votes.agreement.abstaining.contains(node));
+        if has_abstainer && draft.vote_change.is_some() && self.rests_on_witness() {
             return true;
         }
         let changes = self.vote_changes_of(
