@@ -236,9 +236,10 @@ impl Deployment<'_> {
     }
 
     /// Declares all nodes off that are no members, as `cman node confirm-off` does: a half that
-    /// has its votes takes the witness, and others lower the expected votes.
+    /// lacks only the witness takes it, and others lower the expected votes.
     pub(super) fn declare(&mut self, on: usize) {
-        let has_vote = status(self.world, on).is_some_and(|it| !it.abstains);
+        let take_may_help =
+            status(self.world, on).is_some_and(|it| !it.abstains && it.view_votes.device == 0);
         let Some(status) = observe(self.world, on) else { return };
         let cluster = self.world.hosts[on].in_force();
         let votes: u32 = status.with(Standing::Member).map(|it| cluster.votes_of(it.node)).sum();
@@ -246,7 +247,9 @@ impl Deployment<'_> {
         self.declared_off.extend(absent.filter_map(|it| self.world.host_of(it.node)));
         self.known_off.clear();
         match &mut self.world.witness {
-            Some(witness) if has_vote && votes * 2 == status.expected_votes && !status.quorate => {
+            Some(witness)
+                if take_may_help && votes * 2 == status.expected_votes && !status.quorate =>
+            {
                 witness.take(on);
                 self.world.log(on, || "runs `cman witness take`".to_owned());
             }
