@@ -1,6 +1,6 @@
 //! Reads the sentences of daemons up to release 0.3.0, which have no codes, and call nodes by their
 //! ids. Their events stay in the history after an upgrade. Present daemons write the same sentences
-//! where a message of those releases has no field for a fact: in events, and in the notes.
+//! where a message of those releases has no field for a fact: in events, notes and refusals.
 
 use cman_client::ipc::{
     NodeStatus, StatusReply,
@@ -40,6 +40,12 @@ pub(crate) fn names_link(event: &LinkEvent, state: &str) -> bool {
 #[must_use]
 pub fn is_about_fencing(note: &str) -> bool {
     note == FENCES_ON_REQUEST || note.starts_with(GUARD_NOTE)
+}
+
+/// Whether the member with this name has refused a configuration.
+#[must_use]
+pub fn is_refusal_by(refusal: &str, name: &str) -> bool {
+    refusal.contains(&format!(": {name}: "))
 }
 
 /// The note that advises a higher feature level.

@@ -6,6 +6,7 @@ use crate::{
 };
 use cman_cli::Failure;
 use cman_edit::{EditError, EditableFile, Edited};
+use cman_overview::older_daemons::is_refusal_by;
 use cman_submit::{Cluster, Submitted};
 use serde::Serialize;
 
@@ -18,9 +19,8 @@ pub(crate) fn remove_node(
 ) -> Result<Answer, Failure> {
     let remove = || run(cluster, files, |file| cman_edit::remove_node(file, name));
     // The node itself refuses if programs there need the cluster, or if it does not answer.
-    let refused_there = format!(": {name}: ");
     match remove() {
-        Err(refusal) if force && refusal.to_string().contains(&refused_there) => {
+        Err(refusal) if force && is_refusal_by(&refusal.to_string(), name) => {
             cluster.end_node(name)?;
             remove()
         }
