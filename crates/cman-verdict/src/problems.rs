@@ -30,7 +30,8 @@ pub(crate) fn all(facts: &Facts<'_>) -> Vec<Problem> {
     }
     // Programs may choose a part of a text.
     problems.iter_mut().for_each(|problem| problem.text = one_line(&problem.text));
-    problems.sort_by_key(|problem| Reverse(problem.severity));
+    // `check` shows only the first. Of all warnings, clients notice only an unhealthy service.
+    problems.sort_by_key(|it| (Reverse(it.severity), it.code != ProblemCode::ServiceUnhealthy));
     problems
 }
 
