@@ -60,7 +60,7 @@ fn kill(stage: &mut Stage, scale: &Scale, victims: &[usize]) -> Result<Vec<Figur
         let lost = ms_between(since, stage.watch.wait_inquorate(&survivors, since, bound)?);
         stage.cluster.remove_silent(&survivors, bound)?;
         let views = stage.watch.most_changes(&survivors, since)?.views as f64;
-        let expected = ["quorum lost", "silent members", "lost contact", "was evicted", "parted"];
+        let expected = ["quorum lost", "silent members", "lost contact", "was evicted", "was lost"];
         warnings::expect_only(&stage.cluster, &survivors, &expected)?;
         return Ok(vec![
             Figure::amount("quorum lost at all survivors", lost, "ms", scale.token() as f64),
