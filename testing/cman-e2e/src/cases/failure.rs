@@ -58,6 +58,8 @@ fn kill(stage: &mut Stage, scale: &Scale, victims: &[usize]) -> Result<Vec<Figur
     let bound = scale.tokens(5.0) + Duration::from_secs(10);
     if survivors.len() * 2 <= stage.all.len() {
         let lost = ms_between(since, stage.watch.wait_inquorate(&survivors, since, bound)?);
+        // As an operator would, the test ends the wait when the survivors have found each other.
+        std::thread::sleep(scale.tokens(3.0));
         stage.cluster.remove_silent(&survivors, bound)?;
         let views = stage.watch.most_changes(&survivors, since)?.views as f64;
         let expected = ["quorum lost", "silent members", "lost contact", "was evicted", "was lost"];
