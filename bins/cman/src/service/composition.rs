@@ -20,8 +20,12 @@ pub(super) fn real_name(unit: &str) -> Option<String> {
     let mut names = names.split_whitespace();
     // A name with a backslash is printed in quotes.
     let real = names.next().filter(|name| !name.starts_with('"'))?;
-    let is_given = |name: &str| name == unit || name.strip_suffix(".service") == Some(unit);
-    names.any(is_given).then(|| real.to_owned())
+    names.any(|name| names_unit(unit, name)).then(|| real.to_owned())
+}
+
+/// Whether an operator means this unit. As with `systemctl`, `.service` may be left out.
+pub(super) fn names_unit(given: &str, unit: &str) -> bool {
+    unit == given || unit.strip_suffix(".service") == Some(given)
 }
 
 /// Whether a line is no advice that the service follows already.

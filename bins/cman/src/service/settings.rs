@@ -44,8 +44,7 @@ impl Services<'_> {
         }
         self.follow_change(self.change(edit)?, name, &config, &before).map_err(|failure| {
             let Some(command) = undo::command(name, &file, &next_file) else { return failure };
-            let advice = format!("{}\nTo undo the change: {command}", failure.advice);
-            failure.with_advice(advice.trim_start())
+            failure.then(&format!("To undo the change: {command}"))
         })
     }
 
@@ -102,9 +101,7 @@ fn refuse_empty(given: &NewService<'_>) -> Result<(), Failure> {
 /// The check of the file would name the first of both services as the owner.
 fn refuse_taken(given: &NewService<'_>, config: &Config) -> Result<(), Failure> {
     let address = given.address.and_then(|it| it.trim().parse().ok());
-    let is_given = |unit: &str| {
-        given.unit.is_some_and(|it| it == unit || unit.strip_suffix(".service") == Some(it))
-    };
+    let is_given = |unit: &str| given.unit.is_some_and(|it| composition::names_unit(it, unit));
     for other in config.services.iter().filter(|it| it.name != given.name) {
         let address = other.address.filter(|it| Some(*it) == address).map(|it| it.to_string());
         if let Some(taken) = address.or_else(|| other.unit.clone().filter(|it| is_given(it))) {
