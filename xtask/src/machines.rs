@@ -33,7 +33,7 @@ pub(crate) const NEEDS: &[packages::Need] = &[
 /// The packages of each machine besides the essential ones. The tests need corosync and needrestart
 /// because they look after services too, and pcs because it manages clusters. The quorum device of
 /// corosync is set up by `ssh`. The guide for a service uses nginx and curl. `rpm` installs
-/// the package for other distributions. The databases become services.
+/// the package for other distributions. HAProxy and the databases become services.
 const PACKAGES: &[&str] = &[
     "apt",
     "corosync",
@@ -42,6 +42,8 @@ const PACKAGES: &[&str] = &[
     "cron",
     "curl",
     "dbus",
+    "e2fsprogs",
+    "haproxy",
     "iproute2",
     "iputils-ping",
     "mariadb-server",
@@ -56,6 +58,7 @@ const PACKAGES: &[&str] = &[
     "postgresql",
     "procps",
     "redis-server",
+    "resource-agents",
     "rpm",
     "strace",
     "systemd-sysv",
@@ -67,7 +70,7 @@ const OPTIONS: &[&str] = &[
     "--dpkgopt=force-unsafe-io",
     "--dpkgopt=path-exclude=/usr/share/locale/*",
     "--customize-hook=cd \"$1/root\" && \
-     APT_CONFIG=$MMDEBSTRAP_APT_CONFIG apt-get download corosync redis-server",
+     APT_CONFIG=$MMDEBSTRAP_APT_CONFIG apt-get download corosync postgresql-15 redis-server",
     // Only the tests of pcs and of the quorum device start these.
     "--customize-hook=systemctl --root=\"$1\" mask \
      corosync-qnetd pacemaker pcsd pcsd-ruby ssh",
@@ -76,7 +79,7 @@ const OPTIONS: &[&str] = &[
     "--customize-hook=mkdir -p \"$1/etc/systemd/system-preset\" && \
      echo disable corosync-qdevice.service >\"$1/etc/systemd/system-preset/50-tests.preset\"",
     // Only the tests of services start these. The pattern covers sockets. MariaDB brings rsync.
-    "--customize-hook=for name in mariadb nginx postgresql redis-server rsync; do \
+    "--customize-hook=for name in haproxy mariadb nginx postgresql redis-server rsync; do \
      systemctl --root=\"$1\" disable $name && \
      echo \"disable $name*\" >>\"$1/etc/systemd/system-preset/50-tests.preset\"; done",
     "--customize-hook=rm -f \"$1/etc/apt/sources.list\" \"$1/etc/resolv.conf\"",
