@@ -114,11 +114,12 @@ codes! {
     FenceOptionMisleads "CM0506" Warning "An option of a fence agent that may fence wrongly.",
     FencingUnfit "CM0507" Warning "A way of fencing that cannot protect this cluster.",
     BadService "CM0601" Error "A value of a service that cannot be used, or too many services.",
-    ServiceConflict "CM0602" Error "A name, address or unit of a service that is in use.",
+    ServiceConflict "CM0602" Error "A name, address or step of a service that is in use.",
     ServiceNodeUnusable "CM0603" Error "An entry in the nodes of a service that cannot be used.",
     ServiceUnfenced "CM0604" Error "A service that needs fencing, in a cluster that lacks it.",
     ServiceOptionUnused "CM0605" Warning "An attribute of a service that needs another one.",
     OwnUnit "CM0606" Warning "A service with a unit of cman itself.",
+    BadMaintenance "CM0701" Error "A value of a maintenance that cannot be used.",
 }
 
 impl fmt::Display for Code {

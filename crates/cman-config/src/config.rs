@@ -8,8 +8,9 @@ use core::{
 use std::path::PathBuf;
 
 use crate::{
-    further_links::LinkConfig, guard::GuardConfig, quorum_device::QuorumDevice,
-    quorum_options::TieBreaker, services::ServiceConfig, witness::WitnessConfig,
+    further_links::LinkConfig, guard::GuardConfig, maintenance::Maintenance,
+    quorum_device::QuorumDevice, quorum_options::TieBreaker, services::ServiceConfig,
+    witness::WitnessConfig,
 };
 
 /// The configuration of a node, unless another file is named.
@@ -120,6 +121,8 @@ pub struct Config {
     pub services: Vec<ServiceConfig>,
     /// What resets machines that have lost their quorum, if anything does.
     pub guard: Option<GuardConfig>,
+    /// The maintenance that is in progress.
+    pub maintenance: Option<Maintenance>,
 }
 
 /// How messages travel if there are several links.
@@ -160,6 +163,12 @@ impl NodeConfig {
 }
 
 impl Config {
+    /// The configured token time, or that of a maintenance if it is longer.
+    #[must_use]
+    pub fn token_in_force(&self) -> Duration {
+        self.token.max(self.maintenance.as_ref().and_then(|it| it.token).unwrap_or_default())
+    }
+
     /// The nodes that run programs of corosync, or may.
     pub fn working_nodes(&self) -> impl Iterator<Item = &NodeConfig> + Clone {
         self.nodes.iter().filter(|node| !node.votes_only)

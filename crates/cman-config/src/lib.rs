@@ -33,7 +33,8 @@
 //! | `quorum_device` | the quorum device on another machine: [`QuorumDevice`] |
 //! | `witness` | the deciding vote on storage: [`WitnessConfig`] |
 //! | `quorum_options` | options for quorum: [`TieBreaker`] |
-//! | `services`, `read_services` | what runs on one node at a time: [`ServiceConfig`] |
+//! | `services`, `steps`, `read_services` | what runs on one node at a time: [`ServiceConfig`] |
+//! | `maintenance` | a planned outage, or work on a service: [`Maintenance`] |
 //! | `own_units` | the units of cman, which no service can have |
 //! | [`combinations`] | the tie-breakers and kinds of fencing with which services are simulated |
 //! | `suggest` | finds the nearest known name for a misspelt one |
@@ -69,6 +70,7 @@ mod fencing;
 mod further_links;
 mod guard;
 mod lookalikes;
+mod maintenance;
 pub mod mark;
 mod overrides;
 mod own_node;
@@ -85,6 +87,7 @@ mod schema;
 mod secrets;
 mod services;
 mod source;
+mod steps;
 mod suggest;
 mod template;
 mod text;
@@ -109,6 +112,7 @@ pub use fencing::{
 };
 pub use further_links::LinkConfig;
 pub use guard::GuardConfig;
+pub use maintenance::{Covered, MAINTENANCE_TOKEN_MAX, Maintenance};
 pub use overrides::{OverrideError, Overrides};
 pub use own_node::{Family, OwnNode, first_label};
 pub use own_units::is_own_unit;
@@ -118,8 +122,10 @@ pub use read_services::node_names;
 pub use redact::redact;
 pub use secrets::has_secrets;
 pub use services::{
-    OTHER_NODES, SERVICE_NAME_MAX, SERVICE_NEEDS, SERVICES_MAX, ServiceCheck, ServiceConfig,
+    ADDRESSES_MAX, GENERATED_PREFIX, OTHER_NODES, ReadyCheck, SERVICE_NAME_MAX, SERVICE_NEEDS,
+    SERVICES_MAX, ServiceAddress, ServiceCheck, ServiceConfig,
 };
+pub use steps::{Agent, Mount, STEPS_MAX, Step};
 pub use template::{escape, template};
 pub use text::shown;
 pub use value::{attribute, written_name};

@@ -1,5 +1,7 @@
 //! The units of the package. Each belongs to its own node, so no service can have it.
 
+use crate::services::GENERATED_PREFIX;
+
 /// Their names without suffix and instance.
 const OWN_UNITS: [&str; 10] = [
     "cman",
@@ -22,6 +24,7 @@ const REFUSED_IN_FILES: usize = 5;
 pub fn is_own_unit(unit: &str) -> bool {
     let stem = [".service", ".socket", ".timer"].iter().find_map(|it| unit.strip_suffix(it));
     stem.and_then(|stem| stem.split('@').next()).is_some_and(|name| OWN_UNITS.contains(&name))
+        || unit.starts_with(GENERATED_PREFIX)
 }
 
 pub(crate) fn is_refused_in_files(unit: &str) -> bool {

@@ -15,7 +15,7 @@ use crate::{
     fencing::Fencing,
     further_links, guard,
     lookalikes::describe,
-    quorum_device,
+    maintenance, quorum_device,
     quorum_options::{Others, QuorumOptions},
     read_fencing, read_services, rules,
     text::shown,
@@ -101,6 +101,7 @@ pub(crate) fn config(
         witness,
         device_poll: witness_poll.or(cman.device_poll).unwrap_or(default_poll),
         guard: guard::read(root, findings),
+        maintenance: maintenance::read(root, findings),
     };
     witness::check(root, &config, findings);
     Some((config, fencing, quorum.disk_votes))

@@ -85,6 +85,7 @@ use Fate::{NoEffect, NotUsedYet, Read, Unless};
 /// What most elements have in common: no options, no elements within, at most once.
 const PLAIN: Element =
     Element { name: "", attributes: &[], takes_options: false, children: &[], once: true };
+const REPEATED: Element = Element { once: false, ..PLAIN };
 
 const NO_LOCKS: Fate = NotUsedYet("locks are not managed by this version; it may stay in the file");
 const NO_DAEMON: Fate = NoEffect("remove it; cman has no other daemon beneath it");
@@ -119,6 +120,7 @@ pub(crate) static CLUSTER: Element = Element {
         Known(&GUARD),
         Known(&SERVICES),
         Known(&WITNESS),
+        Known(&MAINTENANCE),
         Closed(
             "fence_xvmd",
             NotUsedYet("it concerns the program fence_xvmd, not this version; it may stay"),
@@ -198,8 +200,41 @@ static SERVICE: Element = Element {
         ("stop_time", Read),
         ("failback", Read),
         ("enabled", Read),
+        ("address_last", Read),
+        ("ready", Read),
+        ("ready_interval", Read),
+        ("ready_timeout", Read),
+        ("if_none_ready", Read),
     ],
-    once: false,
+    children: &[Known(&ADDRESS), Known(&MOUNT), Known(&UNIT), Known(&AGENT)],
+    ..REPEATED
+};
+
+static ADDRESS: Element =
+    Element { name: "address", attributes: &[("ip", Read), ("interface", Read)], ..REPEATED };
+
+static MOUNT: Element = Element {
+    name: "mount",
+    attributes: &[("device", Read), ("directory", Read), ("type", Read), ("options", Read)],
+    ..REPEATED
+};
+
+static UNIT: Element = Element { name: "unit", attributes: &[("name", Read)], ..REPEATED };
+
+static AGENT: Element = Element {
+    name: "agent",
+    attributes: &[("name", Read)],
+    children: &[Known(&PARAM)],
+    ..REPEATED
+};
+
+static PARAM: Element =
+    Element { name: "param", attributes: &[("name", Read), ("value", Read)], ..REPEATED };
+
+/// A planned outage, or work on a service.
+static MAINTENANCE: Element = Element {
+    name: "maintenance",
+    attributes: &[("token", Read), ("until", Read), ("services", Read), ("reason", Read)],
     ..PLAIN
 };
 

@@ -1,8 +1,8 @@
-//! Services: an address, a systemd unit or both, which run on one node at a time.
+//! Services: addresses and steps that run on one node at a time.
 
-use crate::{config::NodeConfig, fencing::Fencing};
+use crate::{config::NodeConfig, fencing::Fencing, steps::Step};
 use cman_types::NodeId;
-use core::{net::IpAddr, time::Duration};
+use core::{fmt, net::IpAddr, time::Duration};
 
 /// The most services of a cluster.
 pub const SERVICES_MAX: usize = 256;
@@ -11,8 +11,14 @@ pub const SERVICE_NAME_MAX: usize = 64;
 /// The last entry of `nodes` that admits all other nodes.
 pub const OTHER_NODES: &str = "*";
 
-/// Attributes of a service, each with the one without which it has no effect.
-pub const SERVICE_NEEDS: [(&str, &str); 7] = [
+/// The most addresses of one service.
+pub const ADDRESSES_MAX: usize = 32;
+/// The names of the units that the keeper generates begin with this.
+pub const GENERATED_PREFIX: &str = "cman-service-";
+
+/// Attributes of a service, each with the one without which it has no effect. Any step counts as
+/// `unit`.
+pub const SERVICE_NEEDS: [(&str, &str); 12] = [
     ("interface", "address"),
     ("fencing", "unit"),
     ("failback", "nodes"),
@@ -20,26 +26,33 @@ pub const SERVICE_NEEDS: [(&str, &str); 7] = [
     ("check_timeout", "check"),
     ("check_grace", "check"),
     ("stop_time", "unit"),
+    ("address_last", "address"),
+    ("address_last", "unit"),
+    ("ready_interval", "ready"),
+    ("ready_timeout", "ready"),
+    ("if_none_ready", "ready"),
 ];
 
-/// One service. It has an address or a unit, or both.
+/// One service. It has at least one address or step.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ServiceConfig {
     /// Its name, which is also usable as the name of a file.
     pub name: String,
-    /// The address that moves with it.
-    pub address: Option<IpAddr>,
-    /// The interface for the address; by default the one with an address of the same subnet.
-    pub interface: Option<String>,
-    /// The systemd unit, with its suffix.
-    pub unit: Option<String>,
+    /// The addresses that move with it.
+    pub addresses: Vec<ServiceAddress>,
+    /// Whether the addresses come after the steps, and go before them.
+    pub address_last: bool,
+    /// They start in this order, and stop in reverse.
+    pub steps: Vec<Step>,
     /// The nodes that are named for it, the best one first.
     pub nodes: Vec<NodeId>,
     /// Whether nodes that are not named may run it.
     pub admits_others: bool,
     /// How its health is checked.
     pub check: Option<ServiceCheck>,
-    /// Whether a successor waits until a lost node is fenced. Only a service with a unit does.
+    /// What makes a node a candidate.
+    pub ready: Option<ReadyCheck>,
+    /// Whether a successor waits until a lost node is fenced. Only a service with steps does.
     pub fencing: bool,
     /// Its unit has ended this long after its node has lost the lock, and a successor waits for
     /// that (LK-12). Only a unit without fencing has more than [`cman_types::lock::STOP_TIME`].
@@ -63,12 +76,59 @@ pub struct ServiceCheck {
     pub grace: Duration,
 }
 
+/// A check that each node runs, whether it has the service or not.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ReadyCheck {
+    /// A command line for `/bin/sh`. The status 0 means ready.
+    pub command: String,
+    /// The time between the end of one run and the next one.
+    pub interval: Duration,
+    /// A run that takes longer has failed.
+    pub timeout: Duration,
+    /// Whether the service stops when no node is ready.
+    pub is_required: bool,
+}
+
+/// An address of a service. It is displayed as `IP[/PREFIX][@INTERFACE]`.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct ServiceAddress {
+    /// The address itself.
+    pub ip: IpAddr,
+    /// The length of the prefix of its subnet.
+    pub prefix: Option<u8>,
+    /// By default the interface with an address of the same subnet.
+    pub interface: Option<String>,
+}
+
+impl fmt::Display for ServiceAddress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.ip)?;
+        self.prefix.map_or(Ok(()), |prefix| write!(f, "/{prefix}"))?;
+        self.interface.as_ref().map_or(Ok(()), |interface| write!(f, "@{interface}"))
+    }
+}
+
 impl ServiceConfig {
-    /// Whether two services have the same address or the same unit.
+    /// Its addresses, without prefixes and interfaces.
+    pub fn ips(&self) -> impl Iterator<Item = IpAddr> {
+        self.addresses.iter().map(|address| address.ip)
+    }
+
+    /// The unit that stands for all steps: the only one, or a generated target.
+    #[must_use]
+    pub fn unit(&self) -> Option<String> {
+        match self.steps.as_slice() {
+            [] => None,
+            [Step::Unit(unit)] => Some(unit.clone()),
+            _ => Some(format!("{GENERATED_PREFIX}{}.target", self.name)),
+        }
+    }
+
+    /// Whether two services have an address or a step in common.
     #[must_use]
     pub fn shares_work_with(&self, other: &Self) -> bool {
-        self.address.is_some() && self.address == other.address
-            || self.unit.is_some() && self.unit == other.unit
+        self.ips().any(|ip| other.ips().any(|it| it == ip))
+            || self.steps.iter().any(|step| other.steps.iter().any(|it| it.overlaps(step)))
     }
 
     /// The place of a node in the order of preference, from 0. `None` if the service is not meant

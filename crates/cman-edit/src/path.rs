@@ -11,6 +11,12 @@ const ORDERED: [&str; 2] = ["method", "device"];
 /// else by its position.
 pub(crate) fn steps<'a, 'input>(parent: Node<'a, 'input>) -> Vec<(Node<'a, 'input>, String)> {
     let elements = || parent.children().filter(Node::is_element);
+    let list = parent.parent_element().filter(|it| it.tag_name().name() == "services");
+    if list.is_some() {
+        // The order within a service counts across the kinds of elements.
+        let step = |it: Node<'_, '_>, at: usize| format!("*[{at}][self::{}]", it.tag_name().name());
+        return elements().zip(1..).map(|(element, at)| (element, step(element, at))).collect();
+    }
     let key = |element: Node<'a, 'input>| {
         // A file has one outermost element, which is the same also with another name.
         let name = find::value(element, "name").filter(|name| !name.contains('"'));

@@ -6,10 +6,10 @@ use crate::{
     error::EditError,
     find, nodes,
 };
-use cman_config::{EditableFile, SERVICE_NEEDS, node_names, shown};
+use cman_config::{EditableFile, SERVICE_NEEDS, Step, node_names, shown};
 use cman_types::FeatureLevel;
 use roxmltree::Node;
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, net::Ipv6Addr};
 
 const LIST: &str = "services";
 
@@ -18,12 +18,14 @@ const LIST: &str = "services";
 pub struct NewService<'a> {
     /// Its name.
     pub name: &'a str,
-    /// Its address.
-    pub address: Option<&'a str>,
-    /// The interface for the address.
+    /// All its addresses, each as `IP[/PREFIX][@INTERFACE]`.
+    pub addresses: &'a [String],
+    /// Whether they come after the steps.
+    pub address_last: bool,
+    /// The interface for the addresses that name none.
     pub interface: Option<&'a str>,
-    /// Its systemd unit.
-    pub unit: Option<&'a str>,
+    /// All its steps.
+    pub steps: &'a [Step],
     /// The nodes that may run it, the best one first; empty for all.
     pub nodes: &'a [String],
     /// The command line that checks its health.
@@ -34,6 +36,14 @@ pub struct NewService<'a> {
     pub check_timeout: Option<u32>,
     /// The seconds after a start in which failed checks do not count.
     pub check_grace: Option<u32>,
+    /// The command line that makes a node a candidate.
+    pub ready: Option<&'a str>,
+    /// The seconds between two runs of it.
+    pub ready_interval: Option<u32>,
+    /// The seconds that a run may take.
+    pub ready_timeout: Option<u32>,
+    /// `stay` or `stop`.
+    pub if_none_ready: Option<&'a str>,
     /// The seconds in which its unit ends after a lost lock.
     pub stop_time: Option<u32>,
     /// Whether a successor waits for fencing, if that is to be written.
@@ -48,14 +58,19 @@ impl NewService<'_> {
         let text = |value: Option<&str>| value.map(str::to_owned);
         let number = |value: Option<u32>| value.map(|it| it.to_string());
         let all = [
-            ("address", text(self.address)),
+            ("address", text(self.short_address())),
             ("interface", text(self.interface)),
-            ("unit", text(self.unit)),
+            ("unit", text(self.short_step())),
             ("nodes", (!self.nodes.is_empty()).then(|| self.nodes.join(","))),
             ("check", text(self.check)),
             ("check_interval", number(self.check_interval)),
             ("check_timeout", number(self.check_timeout)),
             ("check_grace", number(self.check_grace)),
+            ("address_last", number(self.address_last.then_some(1))),
+            ("ready", text(self.ready)),
+            ("ready_interval", number(self.ready_interval)),
+            ("ready_timeout", number(self.ready_timeout)),
+            ("if_none_ready", text(self.if_none_ready)),
             ("fencing", text(self.fencing.map(|is_on| if is_on { "on" } else { "off" }))),
             ("stop_time", number(self.stop_time)),
             ("failback", number(self.failback.then_some(1))),
@@ -63,9 +78,60 @@ impl NewService<'_> {
         all.into_iter().filter_map(|(name, value)| Some((name, value?)))
     }
 
+    /// Whether a setting of [`SERVICE_NEEDS`] or another attribute is given.
+    #[must_use]
+    pub fn has(&self, setting: &str) -> bool {
+        match setting {
+            "address" => !self.addresses.is_empty(),
+            "unit" => !self.steps.is_empty(),
+            _ => self.attributes().any(|(name, _)| name == setting),
+        }
+    }
+
+    /// What release 0.3.0 can run is written as an attribute, which it reads.
+    fn short_address(&self) -> Option<&str> {
+        let [only] = self.addresses else { return None };
+        let is_link_local = only.parse().is_ok_and(|ip: Ipv6Addr| ip.is_unicast_link_local());
+        (!only.contains(['/', '@']) && !is_link_local).then_some(only)
+    }
+
+    fn short_step(&self) -> Option<&str> {
+        if let [only] = self.steps { only.unit() } else { None }
+    }
+
+    fn children(&self) -> Vec<Element> {
+        let addresses = self.addresses.iter().filter(|_| self.short_address().is_none());
+        let steps = self.steps.iter().filter(|_| self.short_step().is_none());
+        addresses.map(|text| address_element(text)).chain(steps.map(step_element)).collect()
+    }
+
     fn level(&self) -> FeatureLevel {
-        let has_times = self.check_grace.or(self.stop_time).is_some();
-        if has_times { FeatureLevel::THIRD } else { FeatureLevel::SECOND }
+        let later = ["check_grace", "stop_time", "address_last", "ready"];
+        let is_later = later.iter().any(|it| self.has(it)) || !self.children().is_empty();
+        if is_later { FeatureLevel::THIRD } else { FeatureLevel::SECOND }
+    }
+}
+
+fn address_element(text: &str) -> Element {
+    let (ip, interface) = text.split_once('@').map_or((text, None), |(ip, it)| (ip, Some(it)));
+    Element::new("address").with("ip", ip).with_some("interface", interface)
+}
+
+fn step_element(step: &Step) -> Element {
+    let element = Element::new(step.kind());
+    match step {
+        Step::Unit(unit) => element.with("name", unit),
+        Step::Mount(mount) => element
+            .with("device", &mount.device)
+            .with("directory", &mount.directory)
+            .with_some("type", mount.file_system.as_ref())
+            .with_some("options", mount.options.as_ref()),
+        Step::Agent(agent) => {
+            let parameters = agent.parameters.iter();
+            parameters.fold(element.with("name", agent.full_name()), |element, (name, value)| {
+                element.containing(Element::new("param").with("name", name).with("value", value))
+            })
+        }
     }
 }
 
@@ -80,7 +146,8 @@ pub fn add_service(file: &EditableFile, service: &NewService<'_>) -> Result<Edit
         let (name, file) = (shown(service.name), file.name().to_owned());
         return Err(EditError::Exists { what: "service", name, file });
     }
-    let named = Element::new("service").with("name", service.name);
+    let named = Element { children: service.children(), ..Element::new("service") }
+        .with("name", service.name);
     let element = service.attributes().fold(named, |it, (name, value)| it.with(name, value));
     let mut draft = Draft::new(file);
     draft.insert_into_list(root, LIST, element);
@@ -88,8 +155,8 @@ pub fn add_service(file: &EditableFile, service: &NewService<'_>) -> Result<Edit
     draft.finish(root)
 }
 
-/// Gives a service these settings, and removes the attributes in `unset` with those that need them.
-/// The others stay.
+/// Gives a service these settings, and removes those in `unset` with those that need them. The
+/// others stay. `address` stands for all addresses, and `unit` for all steps.
 ///
 /// # Errors
 /// There is no such service.
@@ -107,11 +174,19 @@ pub fn change_service(
         gone.insert("stop_time");
     }
     let mut draft = Draft::new(file);
+    for (list, kinds) in [("address", &["address"][..]), ("unit", &Step::KINDS)] {
+        if service.has(list) || gone.contains(list) {
+            gone.insert(list);
+            let old = element.children().filter(|it| kinds.contains(&it.tag_name().name()));
+            old.for_each(|child| draft.remove(child));
+        }
+    }
     for (name, value) in service.attributes() {
         gone.remove(name);
         draft.set(element, name, value);
     }
     gone.into_iter().for_each(|name| draft.unset(element, name));
+    draft.insert_all(element, &service.children());
     draft.require_level(root, service.level());
     draft.finish(root)
 }
@@ -226,9 +301,9 @@ mod tests {
         let all = [(1, "n1"), (2, "n2"), (3, "n3"), (4, "n4")];
         let text = cman_config::template("alpha", &all, None);
         let nodes: Vec<_> = nodes.iter().map(ToString::to_string).collect();
-        let (address, check) = (Some("10.0.0.9"), Some("test \"$a\" < b && c"));
+        let (addresses, check) = (&["10.0.0.9".to_owned()], Some("test \"$a\" < b && c"));
         let service =
-            NewService { name: "web", address, nodes: &nodes, check, ..NewService::default() };
+            NewService { name: "web", addresses, nodes: &nodes, check, ..NewService::default() };
         add_service(&file(text.as_bytes()), &service).unwrap()
     }
 
@@ -265,11 +340,43 @@ mod tests {
         assert_eq!(change(&plain, web, &["check"]).unwrap().bytes, plain.bytes);
     }
 
+    #[test]
+    fn lists_replace_the_short_forms_and_their_order_is_a_difference() {
+        let change = |old: &Edited, addresses: &[&str], units: &[&str]| {
+            let addresses = &addresses.iter().map(ToString::to_string).collect::<Vec<_>>();
+            let steps =
+                &units.iter().map(|it| Step::Unit(format!("{it}.service"))).collect::<Vec<_>>();
+            let new = NewService {
+                name: "web",
+                addresses,
+                steps,
+                fencing: Some(false),
+                ..NewService::default()
+            };
+            let edited = change_service(&file(&old.bytes), &new, &[]).unwrap();
+            let service = config(&edited).services.remove(0);
+            assert_eq!(&service.steps, steps);
+            assert!(service.addresses.iter().map(ToString::to_string).eq(addresses.clone()));
+            edited
+        };
+        let short = change(&with_web(&[]), &["10.0.0.8"], &["a"]);
+        assert_eq!(config(&short).feature_level, FeatureLevel::SECOND);
+        let both = ["10.0.0.8/24", "fe80::1@eth1"];
+        let long = change(&short, &both, &["a", "b"]);
+        let turned = change(&long, &both, &["b", "a"]);
+        let found = crate::differences(&file(&long.bytes), &file(&turned.bytes)).unwrap();
+        assert_eq!(found.iter().filter(|it| it.path.contains("self::unit")).count(), 2);
+        assert_eq!(
+            config(&change(&turned, &["10.0.0.8"], &["a"])).services,
+            config(&short).services
+        );
+    }
+
     /// CF-10
     #[test]
     fn only_its_times_need_the_third_level() {
-        let (unit, fencing, check) = (Some("app"), Some(false), Some("true"));
-        let app = NewService { name: "app", unit, fencing, check, ..NewService::default() };
+        let (steps, fencing, check) = (&[Step::Unit("app".to_owned())], Some(false), Some("true"));
+        let app = NewService { name: "app", steps, fencing, check, ..NewService::default() };
         let added = |service| {
             let config = config(&add_service(&file(&with_web(&[]).bytes), &service).unwrap());
             let app = &config.services[1];

@@ -78,9 +78,9 @@ fn attributes<'a>(element: Node<'a, 'a>) -> Settings<'a> {
 /// An element within, such as `fence`, counts as one setting.
 fn settings<'a>(element: Node<'a, 'a>) -> Settings<'a> {
     let mut settings = attributes(element);
-    for child in element.children().filter(Node::is_element) {
+    for (child, step) in steps(element) {
         let inner = child.descendants().filter(Node::is_element);
-        let content = inner.map(|it| format!("{}{:?}", it.tag_name().name(), attributes(it)));
+        let content = inner.map(|it| format!("{step}{}{:?}", it.tag_name().name(), attributes(it)));
         settings.entry(child.tag_name().name()).or_default().extend(content);
     }
     settings

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 pub struct ServiceStatus {
     /// Its name.
     pub name: String,
-    /// Its address and its unit, as far as it has them.
+    /// Its addresses and its steps.
     pub resources: Vec<String>,
     /// Whether it runs.
     pub state: ServiceState,

@@ -19,8 +19,10 @@ pub struct Work {
 impl Work {
     /// The work of a configured service.
     pub fn of(config: &ServiceConfig) -> Self {
-        let ServiceConfig { name, address, interface, unit, fencing, stop_time, .. } =
-            config.clone();
+        let ServiceConfig { name, fencing, stop_time, .. } = config.clone();
+        let (first, unit) = (config.addresses.first(), config.unit());
+        let (address, interface) =
+            (first.map(|it| it.ip), first.and_then(|it| it.interface.clone()));
         Self { name, address, interface, unit, fencing, stop_time }
     }
 

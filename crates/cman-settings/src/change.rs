@@ -11,7 +11,7 @@ use cman_config::Config;
 use cman_replicated::locks::{ListedLock, ServiceHolders};
 use cman_types::{FeatureLevel, NodeId};
 use core::net::IpAddr;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub use refusal::{Obstacle, Refusal};
 
@@ -58,14 +58,20 @@ pub fn check_change(old: &Config, new: &Config, arrival: Arrival<'_>) -> Result<
 
 /// Leaves out a unit that is in force already, so that it blocks no other change.
 fn check_units(old: &Config, new: &Config) -> Result<(), Refusal> {
-    let added = new.services.iter().filter(|it| old.services.iter().all(|old| old.unit != it.unit));
-    let own = added.filter_map(|it| it.unit.clone()).find(|unit| cman_config::is_own_unit(unit));
+    let units = |config: &Config| -> BTreeSet<String> {
+        let steps = config.services.iter().flat_map(|service| &service.steps);
+        steps.filter_map(|step| step.unit().map(str::to_owned)).collect()
+    };
+    let own = (&units(new) - &units(old)).into_iter().find(|unit| cman_config::is_own_unit(unit));
     own.map_or(Ok(()), |unit| Err(Refusal::OwnUnit(unit)))
 }
 
 /// The other nodes would send to the holder of the service, so the owner would drop out.
 fn check_addresses(new: &Config, owners: &NodeAddresses) -> Result<(), Refusal> {
-    let taken = new.services.iter().find_map(|it| Some((it, owners.get_key_value(&it.address?)?)));
+    let taken = new
+        .services
+        .iter()
+        .find_map(|it| Some((it, it.ips().find_map(|ip| owners.get_key_value(&ip))?)));
     let Some((service, (&address, node))) = taken else { return Ok(()) };
     Err(Refusal::AddressOfNode { service: service.name.clone(), address, node: node.clone() })
 }

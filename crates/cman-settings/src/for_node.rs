@@ -54,7 +54,7 @@ pub fn node_config(
 }
 
 fn work(service: &ServiceConfig) -> Option<(LockName, WorkId)> {
-    let text = format!("{:?} {:?}", service.address, service.unit);
+    let text = format!("{:?} {:?}", service.ips().collect::<Vec<_>>(), service.steps);
     Some((LockName::of_service(&service.name).ok()?, WorkId(fnv_1a(text.as_bytes()))))
 }
 

@@ -12,12 +12,18 @@ pub enum HolderState {
     Starting,
     /// The node waits for the lock, and its last start has failed for this reason.
     StartFailed(String),
+    /// The node is no candidate, because its readiness check has failed in this way (KP-21).
+    NotReady(String),
     /// It has not come up in time, or does not stay up.
     NotUp(String),
     /// It has started, and stays up.
     Running,
     /// It runs although its check fails or its interface has a problem.
     Unhealthy(String),
+    /// It has this problem during a maintenance, so the keeper does nothing about it (KP-24).
+    Unattended(String),
+    /// These units have ended during a maintenance. The keeper starts them at its end (KP-25).
+    Paused(Vec<String>),
     /// It stops for this reason, and the release follows.
     Stopping(String),
     /// Its stop takes long, because this is in the way.
@@ -30,6 +36,9 @@ const STARTING: &str = "starting";
 const START_FAILED: &str = "starting: failed before: ";
 const NOT_UP: &str = "starting: not up: ";
 const UNHEALTHY: &str = "starting: unhealthy: ";
+const NOT_READY: &str = "not ready: ";
+const UNATTENDED: &str = "starting: maintenance: ";
+const PAUSED: &str = "starting: paused: ";
 const STOPPING: &str = "stopping: ";
 const STOP_DELAYED: &str = "stopping: delayed: ";
 const STUCK: &str = "cannot stop: ";
@@ -39,10 +48,14 @@ impl HolderState {
     #[must_use]
     pub fn from_note(note: &str) -> Self {
         let after = |prefix| note.strip_prefix(prefix).map(crate::text::one_line);
+        let words = |text: String| text.split(' ').map(str::to_owned).collect();
         (note.is_empty().then_some(Self::Running))
             .or_else(|| after(START_FAILED).map(Self::StartFailed))
             .or_else(|| after(NOT_UP).map(Self::NotUp))
             .or_else(|| after(UNHEALTHY).map(Self::Unhealthy))
+            .or_else(|| after(NOT_READY).map(Self::NotReady))
+            .or_else(|| after(UNATTENDED).map(Self::Unattended))
+            .or_else(|| after(PAUSED).map(words).map(Self::Paused))
             .or_else(|| after(STARTING).map(|_| Self::Starting))
             .or_else(|| after(STOP_DELAYED).map(Self::StopDelayed))
             .or_else(|| after(STOPPING).map(Self::Stopping))
@@ -67,9 +80,16 @@ impl HolderState {
     pub fn reason(&self) -> String {
         match self {
             Self::Starting | Self::StartFailed(_) | Self::Running => String::new(),
-            Self::NotUp(text) | Self::Unhealthy(text) | Self::Stopping(text) => text.clone(),
+            Self::NotUp(text)
+            | Self::Unhealthy(text)
+            | Self::Unattended(text)
+            | Self::Stopping(text) => text.clone(),
+            Self::Paused(units) => {
+                let verb = if units.len() == 1 { "is" } else { "are" };
+                format!("{} {verb} stopped", units.join(", "))
+            }
             Self::StopDelayed(text) => format!("its stop takes long: {text}"),
-            Self::Stuck(_) => self.to_string(),
+            Self::NotReady(_) | Self::Stuck(_) => self.to_string(),
         }
     }
 }
@@ -83,6 +103,9 @@ impl fmt::Display for HolderState {
             Self::StartFailed(text) => write!(f, "{START_FAILED}{text}"),
             Self::Running => Ok(()),
             Self::Unhealthy(text) => write!(f, "{UNHEALTHY}{text}"),
+            Self::NotReady(text) => write!(f, "{NOT_READY}{text}"),
+            Self::Unattended(text) => write!(f, "{UNATTENDED}{text}"),
+            Self::Paused(units) => write!(f, "{PAUSED}{}", units.join(" ")),
             Self::Stopping(text) => write!(f, "{STOPPING}{text}"),
             Self::StopDelayed(text) => write!(f, "{STOP_DELAYED}{text}"),
             Self::Stuck(text) => write!(f, "{STUCK}{text}"),
@@ -106,6 +129,9 @@ mod tests {
             ("starting: not up: slow", NotUp("slow".into())),
             ("starting: unhealthy: no carrier", Unhealthy("no carrier".into())),
             ("stopping: delayed: busy", StopDelayed("busy".into())),
+            ("not ready: status 1", NotReady("status 1".into())),
+            ("starting: maintenance: no carrier", Unattended("no carrier".into())),
+            ("starting: paused: a.mount b.path", Paused(vec!["a.mount".into(), "b.path".into()])),
         ] {
             assert_eq!((state.to_string().as_str(), &HolderState::from_note(note)), (note, &state));
         }

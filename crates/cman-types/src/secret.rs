@@ -8,8 +8,8 @@ const SECRET: [&str; 7] = ["auth", "community", "credential", "key", "pass", "pw
 /// Names that contain such a part, but whose values are only paths or switches.
 const NO_SECRET: [&str; 3] = ["keyfile", "key_file", "secauth"];
 
-/// The check of a service is a command line, which can contain a password in any notation.
-const COMMAND_LINE: &str = "check";
+/// The checks of a service and the parameters of its agents can contain a password in any notation.
+const FREE_TEXT: [&str; 3] = ["check", "ready", "value"];
 
 /// The shortest `token` that is a secret. A shorter one, or a number, is the token timeout of the
 /// cluster.
@@ -18,7 +18,9 @@ const TOKEN_BYTES_MIN: usize = 20;
 /// Returns whether an attribute or option of this name, with this value, may hold a secret.
 #[must_use]
 pub fn is_secret(name: &str, value: &str) -> bool {
-    name == COMMAND_LINE || is_named_secret(name, value) || secrets_within(value).next().is_some()
+    FREE_TEXT.contains(&name)
+        || is_named_secret(name, value)
+        || secrets_within(value).next().is_some()
 }
 
 fn is_named_secret(name: &str, value: &str) -> bool {

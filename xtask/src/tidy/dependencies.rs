@@ -41,7 +41,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
         &["cman-types", "cman-wire", "cman-crypto", "cman-node", "bytes", "crc32fast", "thiserror"],
     ),
     ("cman-replicated", &["cman-types", "cman-ipc", "cman-wire", "bytes", "thiserror"]),
-    ("cman-config", &["cman-types", "encoding_rs", "roxmltree", "thiserror"]),
+    ("cman-config", &["cman-types", "encoding_rs", "jiff", "roxmltree", "thiserror"]),
     ("cman-edit", &["cman-types", "cman-config", "roxmltree", "thiserror"]),
     (
         "cman-settings",

@@ -1,23 +1,26 @@
-//! Checks that the address of a new service is free.
+//! Checks that the new addresses of a service are free.
 
 mod probe;
 mod subnets;
 
 use cman_cli::Failure;
 use cman_client::Connection;
-use cman_edit::NewService;
+use cman_config::ServiceConfig;
 use std::net::IpAddr;
 
 const ADVICE: &str = "Choose a free address of the network in which clients reach the nodes.";
 
 /// Refuses the address of a node, of a local subnet itself, or of a machine that answers for it.
 /// The check of the configuration explains all other problems.
-pub(super) fn check(daemon: Option<Connection>, service: &NewService<'_>) -> Result<(), Failure> {
-    let address = service.address.and_then(|text| text.trim().parse::<IpAddr>().ok());
-    // Without a daemon, the file may be meant for another network.
-    let Some((address, mut daemon)) = address.map(|it| it.to_canonical()).zip(daemon) else {
-        return Ok(());
-    };
+pub(super) fn check(daemon: &mut Connection, service: &ServiceConfig) -> Result<(), Failure> {
+    service.addresses.iter().try_for_each(|it| check_one(daemon, it.ip, it.interface.as_deref()))
+}
+
+fn check_one(
+    daemon: &mut Connection,
+    address: IpAddr,
+    interface: Option<&str>,
+) -> Result<(), Failure> {
     if let Some(node) = daemon.nodes()?.nodes.iter().find(|it| it.addresses.contains(&address)) {
         return Err(Failure::new(format!("{address} is the address of {}.", node.name), ADVICE));
     }
@@ -26,7 +29,7 @@ pub(super) fn check(daemon: Option<Connection>, service: &NewService<'_>) -> Res
     let is_removed = |name: &str| config.services.iter().all(|other| other.name != name);
     let mut holders = daemon.service_locks()?.into_iter().filter(|it| it.token.is_some());
     if holders.any(|holder| holder.terms.name.service().is_some_and(is_removed))
-        || config.services.iter().any(|other| other.address == Some(address))
+        || config.services.iter().any(|other| other.ips().any(|ip| ip == address))
     {
         return Ok(());
     }
@@ -35,7 +38,7 @@ pub(super) fn check(daemon: Option<Connection>, service: &NewService<'_>) -> Res
         return Err(Failure::new(format!("{address} is {role}."), ADVICE));
     }
     let of_subnet = subnet.as_ref().map(|subnet| subnet.interface.as_str());
-    let Some(interface) = service.interface.or(of_subnet) else { return Ok(()) };
+    let Some(interface) = interface.or(of_subnet) else { return Ok(()) };
     // The probe needs an Ethernet interface on this node, and CAP_NET_RAW. The service does not.
     let Ok(Some(owner)) = probe::owner(interface, address) else { return Ok(()) };
     let owner = owner.map(|byte| format!("{byte:02x}")).join(":");

@@ -8,8 +8,10 @@ mod inquiry;
 pub(crate) mod listing;
 mod moving;
 mod restart;
+mod round_trip;
 mod settings;
 mod show;
+pub(crate) mod step_options;
 mod trial;
 mod undo;
 mod waiting;
@@ -82,7 +84,7 @@ impl<'a> Services<'a> {
     /// Asks the nodes of a service about its unit.
     fn describe(&self, config: &Config, name: &str) -> Result<Description, Failure> {
         let service = config.services.iter().find(|it| it.name == name);
-        let unit = service.and_then(|it| it.unit.clone());
+        let unit = service.and_then(ServiceConfig::unit);
         let (Some(service), Some(unit), Some(mut daemon)) = (service, unit, self.daemon()?) else {
             return Ok(Description::default());
         };

@@ -6,10 +6,14 @@ use super::{
 };
 use crate::{config::explain, ui::Answer};
 use cman_cli::Failure;
-use cman_client::locks::{LockName, MoveTarget};
+use cman_client::{
+    Connection,
+    locks::{LockName, MoveTarget},
+};
 use cman_config::{Config, ServiceConfig};
 use cman_keeper_core::inquiry::Question;
 use cman_types::NodeId;
+use std::time::{Duration, Instant};
 
 impl Services<'_> {
     pub(crate) fn move_to(&self, name: &str, node: Option<&str>) -> Result<Answer, Failure> {
@@ -24,24 +28,38 @@ impl Services<'_> {
         if target == Some(holder) {
             return self.conclude(answer, &[name], Goal::Runs);
         }
-        if let Some(why) = refusal(&before, &config, service, target) {
-            return Err(cannot_move(name, &why));
-        }
-        let lock = LockName::of_service(name).map_err(Failure::of)?;
-        let nodes = target.map_or_else(|| before.status(name).standby, |target| vec![target]);
-        daemon.move_lock(&lock, MoveTarget::Node(self.first_ready(service, &nodes, &before)?))?;
-        let after = self.wait(&mut daemon, &[name], Goal::RunsAnew(&before))?;
-        let node = after.status(name).node;
-        if target.map_or(node == Some(holder), |target| node != Some(target)) {
-            let row = after.row(name);
-            let sentence = format!("The move has failed. {}.", row.sentence());
-            return Err(Failure::new(sentence, row.obstacles.join("\n")));
-        }
+        let (after, _) = self.hand_over(&mut daemon, &config, service, target)?;
         let mut answer = after.report(answer, &[name]);
         if service.failback {
             answer.messages.push("With `failback` it returns to a better node in a minute.".into());
         }
         Ok(answer)
+    }
+
+    /// Moves a service. Returns the new state, and the time from the order until it ran again.
+    pub(super) fn hand_over(
+        &self,
+        daemon: &mut Connection,
+        config: &Config,
+        service: &ServiceConfig,
+        target: Option<NodeId>,
+    ) -> Result<(Snapshot, Duration), Failure> {
+        let (name, before) = (service.name.as_str(), Snapshot::read(daemon)?);
+        if let Some(why) = refusal(&before, config, service, target) {
+            return Err(cannot_move(name, &why));
+        }
+        let lock = LockName::of_service(name).map_err(Failure::of)?;
+        let nodes = target.map_or_else(|| before.status(name).standby, |target| vec![target]);
+        let (ready, began) = (self.first_ready(service, &nodes, &before)?, Instant::now());
+        daemon.move_lock(&lock, MoveTarget::Node(ready))?;
+        let after = self.wait(daemon, &[name], Goal::RunsAnew(&before))?;
+        let node = after.status(name).node;
+        if target.map_or(node == before.status(name).node, |target| node != Some(target)) {
+            let row = after.row(name);
+            let sentence = format!("The move has failed. {}.", row.sentence());
+            return Err(Failure::new(sentence, row.obstacles.join("\n")));
+        }
+        Ok((after, began.elapsed()))
     }
 
     /// The first of these nodes that could start the service at this moment.
@@ -52,7 +70,7 @@ impl Services<'_> {
         now: &Snapshot,
     ) -> Result<NodeId, Failure> {
         let ask = |unit| inquiry::ask(self.common, nodes, &Question::Describe(unit));
-        let answers = service.unit.clone().map(ask).transpose()?.unwrap_or_default();
+        let answers = service.unit().map(ask).transpose()?.unwrap_or_default();
         let mut obstacles = Vec::new();
         for &node in nodes {
             let Some(obstacle) = inquiry::obstacle(&answers, node) else { return Ok(node) };
@@ -67,7 +85,7 @@ fn cannot_move(name: &str, why: &str) -> Failure {
 }
 
 /// Why a service cannot move to this node, or to any other one.
-fn refusal(
+pub(super) fn refusal(
     now: &Snapshot,
     config: &Config,
     service: &ServiceConfig,

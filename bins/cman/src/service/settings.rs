@@ -1,22 +1,31 @@
 //! `cman service add` and `cman service set`.
 
-use super::{Goal, Services, composition, find, free_address, listing::Snapshot, undo};
+use super::{
+    Goal, Services, composition, find, free_address, listing::Snapshot, step_options, undo,
+};
 use crate::{
     config::wrong_options::{self, service_option},
     ui::Answer,
 };
 use cman_cli::Failure;
-use cman_config::{Config, SERVICE_NEEDS, ServiceConfig};
-use cman_edit::{EditableFile, NewService};
+use cman_config::{Config, SERVICE_NEEDS, ServiceConfig, Step};
+use cman_edit::{EditableFile, Edited, NewService};
 use cman_keeper_core::Work;
+use std::net::IpAddr;
 
 impl Services<'_> {
     pub(crate) fn add(&self, service: &NewService<'_>) -> Result<Answer, Failure> {
         refuse_unused(service, None, &[])?;
-        free_address::check(self.daemon()?, service)?;
-        let real_name = service.unit.and_then(composition::real_name);
-        let service = NewService { unit: real_name.as_deref().or(service.unit), ..*service };
-        let answer = self.change(|file| cman_edit::add_service(file, &service))?;
+        let steps = with_real_names(service.steps);
+        let service = NewService { steps: &steps, ..*service };
+        let edit = |file: &EditableFile| cman_edit::add_service(file, &service);
+        // Without a daemon, the file may be meant for another network.
+        if let Some(mut daemon) = self.daemon()? {
+            let file = self.cluster.configuration()?.config;
+            let (_, next) = preview(&file, &edit(&file)?)?;
+            free_address::check(&mut daemon, find(&next, service.name)?)?;
+        }
+        let answer = self.change(edit)?;
         self.conclude(self.tell_units(answer, service.name)?, &[service.name], Goal::Runs)
     }
 
@@ -26,24 +35,27 @@ impl Services<'_> {
         let config = cman_config::parse(file.name(), file.bytes())?.config;
         let old = find(&config, name)?;
         refuse_empty(given)?;
-        refuse_unused(given, Some(old), unset)?;
-        refuse_taken(given, &config)?;
-        let interface = given.interface.or(old.interface.as_deref());
-        free_address::check(self.daemon()?, &NewService { interface, ..*given })?;
-        let real_name = given.unit.and_then(composition::real_name);
-        let given = NewService { unit: real_name.as_deref().or(given.unit), ..*given };
+        refuse_contradiction(given, unset)?;
+        let steps = step_options::merge(&old.steps, &with_real_names(given.steps), unset)?;
+        let others = unset.iter().copied().filter(|name| !Step::KINDS.contains(name));
+        let loses_steps = steps.is_empty() && !old.steps.is_empty();
+        let unset = &others.chain(loses_steps.then_some("unit")).collect::<Vec<_>>();
+        let given = NewService { steps: if steps == old.steps { &[] } else { &steps }, ..*given };
+        refuse_unused(&given, Some(old), unset)?;
+        refuse_taken(&given, &config)?;
         let edit = |file: &EditableFile| cman_edit::change_service(file, &given, unset);
         let Some(mut daemon) = self.daemon()? else { return self.change(edit) };
 
-        let next_file = EditableFile::read(file.name(), &edit(&file)?.bytes)?;
-        wrong_options::refuse(&file, next_file.bytes())?;
-        let next = cman_config::parse(file.name(), next_file.bytes())?.config;
+        let (next_file, next) = preview(&file, &edit(&file)?)?;
         let (new, before) = (find(&next, name)?, Snapshot::read(&mut daemon)?);
+        free_address::check(&mut daemon, new)?;
         if before.holder(name).is_some() && starts_anew(old, new, &next, &before) {
             self.try_out(new, &next, &before)?;
         }
         self.follow_change(self.change(edit)?, name, &config, &before).map_err(|failure| {
-            let Some(command) = undo::command(name, &file, &next_file) else { return failure };
+            let Some(command) = undo::command((&file, old), (&next_file, new)) else {
+                return failure;
+            };
             failure.then(&format!("To undo the change: {command}"))
         })
     }
@@ -58,7 +70,7 @@ impl Services<'_> {
     ) -> Result<Answer, Failure> {
         let changed = self.configuration()?;
         let (old, new) = (find(config, name)?, find(&changed, name)?);
-        if old.unit != new.unit {
+        if old.unit() != new.unit() {
             self.tell(self.describe(config, name)?.after_removing());
         }
         let has_other_work = Work::of(old) != Work::of(new);
@@ -83,6 +95,18 @@ impl Services<'_> {
     }
 }
 
+/// The file and the configuration after a change that is not made yet.
+fn preview(file: &EditableFile, edited: &Edited) -> Result<(EditableFile, Config), Failure> {
+    wrong_options::refuse(file, &edited.bytes)?;
+    let config = cman_config::parse(file.name(), &edited.bytes)?.config;
+    Ok((EditableFile::read(file.name(), &edited.bytes)?, config))
+}
+
+fn with_real_names(steps: &[Step]) -> Vec<Step> {
+    let real = |step: &Step| step.unit().and_then(composition::real_name).map(Step::Unit);
+    steps.iter().map(|step| real(step).unwrap_or_else(|| step.clone())).collect()
+}
+
 /// Whether a change stops the service where it runs.
 fn starts_anew(old: &ServiceConfig, new: &ServiceConfig, config: &Config, now: &Snapshot) -> bool {
     let holder = now.holder(&old.name).and_then(|it| config.node(it.node));
@@ -98,15 +122,33 @@ fn refuse_empty(given: &NewService<'_>) -> Result<(), Failure> {
     })
 }
 
+fn refuse_contradiction(given: &NewService<'_>, unset: &[&str]) -> Result<(), Failure> {
+    let is_step = |name: &str| given.steps.iter().any(|step| step.kind() == name);
+    let both = unset.iter().find(|&&name| is_step(name) || name != "unit" && given.has(name));
+    both.map_or(Ok(()), |name| {
+        let sentence = format!("`{}` is both given and unset.", service_option(name));
+        Err(Failure::new(sentence, "Leave one of them out."))
+    })
+}
+
 /// The check of the file would name the first of both services as the owner.
 fn refuse_taken(given: &NewService<'_>, config: &Config) -> Result<(), Failure> {
-    let address = given.address.and_then(|it| it.trim().parse().ok());
-    let is_given = |unit: &str| given.unit.is_some_and(|it| composition::names_unit(it, unit));
+    let ips =
+        given.addresses.iter().filter_map(|it| it.split(['/', '@']).next()?.trim().parse().ok());
+    let ips: Vec<IpAddr> = ips.collect();
+    let is_given = |step: &&Step| {
+        given.steps.iter().any(|it| match it.unit().zip(step.unit()) {
+            Some((given, unit)) => composition::names_unit(given, unit),
+            None => it.overlaps(step),
+        })
+    };
     for other in config.services.iter().filter(|it| it.name != given.name) {
-        let address = other.address.filter(|it| Some(*it) == address).map(|it| it.to_string());
-        if let Some(taken) = address.or_else(|| other.unit.clone().filter(|it| is_given(it))) {
+        let address = other.ips().find(|ip| ips.contains(ip)).map(|ip| ip.to_string());
+        if let Some(taken) =
+            address.or_else(|| other.steps.iter().find(is_given).map(Step::to_string))
+        {
             let sentence = format!("{taken} belongs to the service {}.", other.name);
-            return Err(Failure::new(sentence, "Give each service its own address and unit."));
+            return Err(Failure::new(sentence, "Give each service its own addresses and steps."));
         }
     }
     Ok(())
@@ -118,19 +160,14 @@ fn refuse_unused(
     old: Option<&ServiceConfig>,
     unset: &[&str],
 ) -> Result<(), Failure> {
-    let is_given = |name: &str| given.attributes().any(|(it, _)| it == name);
-    if let Some(name) = unset.iter().find(|name| is_given(name)) {
-        let sentence = format!("`{}` is both given and unset.", service_option(name));
-        return Err(Failure::new(sentence, "Leave one of them out."));
-    }
     let kept = |name: &str| old.filter(|_| !unset.contains(&name));
-    let lacks = |name| !is_given(name) && !kept(name).is_some_and(|old| has(old, name));
-    if let Some((name, needed)) = SERVICE_NEEDS.iter().find(|it| is_given(it.0) && lacks(it.1)) {
+    let lacks = |name| !given.has(name) && !kept(name).is_some_and(|old| has(old, name));
+    if let Some((name, needed)) = SERVICE_NEEDS.iter().find(|it| given.has(it.0) && lacks(it.1)) {
         let (option, needed) = (service_option(name), service_option(needed));
         let sentence = format!("`{option}` has no effect in a service without `{needed}`.");
         return Err(Failure::new(sentence, format!("Leave it out, or add `{needed}`.")));
     }
-    let old_fencing = kept("fencing").filter(|old| old.unit.is_some()).map(|old| old.fencing);
+    let old_fencing = kept("fencing").filter(|old| !old.steps.is_empty()).map(|old| old.fencing);
     if given.stop_time.is_some() && given.fencing.or(old_fencing) != Some(false) {
         return Err(Failure::new(
             "`--stop-time` has no effect in a service whose successor waits for fencing.",
@@ -143,8 +180,9 @@ fn refuse_unused(
 /// Whether a service has one of the attributes that others need.
 fn has(service: &ServiceConfig, attribute: &str) -> bool {
     match attribute {
-        "address" => service.address.is_some(),
-        "unit" => service.unit.is_some(),
+        "address" => !service.addresses.is_empty(),
+        "unit" => !service.steps.is_empty(),
+        "ready" => service.ready.is_some(),
         "nodes" => !service.nodes.is_empty(),
         "check" => service.check.is_some(),
         _ => false,

@@ -19,8 +19,9 @@ impl Services<'_> {
         if ready.is_empty() {
             obstacles.push("all its nodes are absent or drained".to_owned());
         }
-        let address = service.address.map(|it| Question::Address(it, service.interface.clone()));
-        for question in address.into_iter().chain(service.unit.clone().map(Question::Describe)) {
+        let addresses =
+            service.addresses.iter().map(|it| Question::Address(it.ip, it.interface.clone()));
+        for question in addresses.chain(service.unit().map(Question::Describe)) {
             let answers = inquiry::ask(self.common, &ready, &question)?;
             ready.clear();
             for &node in answers.keys() {

@@ -15,6 +15,7 @@ mod help;
 mod lock;
 mod node;
 mod service;
+mod service_steps;
 mod setup;
 mod witness;
 

@@ -1,12 +1,13 @@
 //! `cman service`.
 
-use super::{cli::Global, node::configured_name};
+use super::{cli::Global, node::configured_name, service_steps::StepOptions};
 use crate::{
     service::{Services, listing},
     ui::{Answer, duration},
 };
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use cman_cli::Failure;
+use cman_config::Step;
 use cman_edit::NewService;
 use cman_types::lock::STOP_TIME;
 use std::time::Duration;
@@ -21,9 +22,10 @@ pub(super) enum ServiceVerb {
         /// The name of the service
         name: String,
     },
-    /// Keep an address, a systemd unit or both on one node
+    /// Keep addresses, mounts, systemd units and OCF agents on one node
     #[command(after_help = "Examples:\n  cman service add ip --address 192.0.2.10\n  \
-                            cman service add web --address 192.0.2.10 --unit nginx --nodes n1,n2")]
+                            cman service add web --address 192.0.2.10 --unit nginx --nodes n1,n2\n  \
+                            cman service add db --mount LABEL=db:/srv/db --unit postgresql@15-main")]
     Add(Box<Add>),
     /// Change settings of a service, and keep its others
     #[command(after_help = "Examples:\n  cman service set web --nodes n2,n1 --failback\n  \
@@ -39,6 +41,8 @@ pub(super) enum ServiceVerb {
         /// Name or id of the node; by default the best other one
         node: Option<String>,
     },
+    /// Move a service to each of its nodes and back, and print the times
+    Test(Named),
     /// Stop a service on all nodes, until `start`
     Stop(Named),
     /// Start a service that was stopped
@@ -63,7 +67,7 @@ pub(super) struct Patience {
 }
 
 #[derive(Args, Debug)]
-#[command(group = ArgGroup::new("work").args(["address", "unit"]).required(true).multiple(true))]
+#[command(group = ArgGroup::new("work").arg("address").args(Step::KINDS).required(true).multiple(true))]
 pub(super) struct Add {
     #[command(flatten)]
     settings: Settings,
@@ -72,16 +76,23 @@ pub(super) struct Add {
 }
 
 /// What `--unset` accepts: the options of [`Settings`].
-const OPTIONS: [&str; 11] = [
+const OPTIONS: [&str; 18] = [
     "address",
     "interface",
+    "address-last",
+    "mount",
     "unit",
+    "agent",
     "nodes",
     "failback",
     "check",
     "check-interval",
     "check-timeout",
     "check-grace",
+    "ready",
+    "ready-interval",
+    "ready-timeout",
+    "if-none-ready",
     "fencing",
     "stop-time",
 ];
@@ -99,15 +110,17 @@ pub(super) struct Set {
 
 #[derive(Args, Debug)]
 struct Settings {
-    /// An IPv4 or IPv6 address that moves with the service
+    /// An address that moves with the service, as `IP[/PREFIX][@INTERFACE]`; may be repeated
     #[arg(long)]
-    address: Option<String>,
-    /// The interface for the address; by default the one in its subnet
+    address: Vec<String>,
+    /// The interface for the addresses; by default the one in the subnet of each
     #[arg(long, value_name = "NAME")]
     interface: Option<String>,
-    /// A systemd unit that runs on one node
+    /// Add the addresses after the steps, and remove them first
     #[arg(long)]
-    unit: Option<String>,
+    address_last: bool,
+    #[command(flatten)]
+    steps: StepOptions,
     /// Only these nodes, the best one first; a last `*` admits all others
     #[arg(long, value_name = "NODE,...", value_delimiter = ',')]
     nodes: Vec<String>,
@@ -126,6 +139,18 @@ struct Settings {
     /// The time after a start in which failed checks do not count; by default 30s with a unit
     #[arg(long, value_name = "TIME", value_parser = duration::seconds)]
     check_grace: Option<u32>,
+    /// A command line that each node runs; the service goes to a node where it succeeds
+    #[arg(long, value_name = "COMMAND")]
+    ready: Option<String>,
+    /// The time between two runs of `--ready`; by default 1s
+    #[arg(long, value_name = "TIME", value_parser = duration::seconds)]
+    ready_interval: Option<u32>,
+    /// The time that a run of `--ready` may take; by default 5s
+    #[arg(long, value_name = "TIME", value_parser = duration::seconds)]
+    ready_timeout: Option<u32>,
+    /// What the service does while no node is ready; by default it stays
+    #[arg(long, value_name = "ACTION", value_parser = ["stay", "stop"])]
+    if_none_ready: Option<String>,
     /// Whether the unit waits until a lost node is fenced; by default on
     #[arg(long)]
     fencing: Option<Switch>,
@@ -159,6 +184,9 @@ impl ServiceVerb {
             Self::Move { service: Named { name, patience }, node } => {
                 patience.services(global).move_to(&name, node.as_deref())
             }
+            Self::Test(Named { name, patience }) => {
+                patience.services(global).test(&name, patience.timeout, |it| global.confirm(it))
+            }
             Self::Stop(Named { name, patience }) => patience.services(global).stop(&name),
             Self::Start(Named { name, patience }) => patience.services(global).start(&name),
             Self::Remove(Named { name, patience }) => {
@@ -185,7 +213,8 @@ fn must_stop_first(global: &Global, name: &str) -> bool {
 impl Add {
     fn run(mut self, global: &Global) -> Result<Answer, Failure> {
         let Named { name, patience } = &self.service;
-        patience.services(global).add(&self.settings.resolve(name, global))
+        let steps = self.settings.steps.parse()?;
+        patience.services(global).add(&self.settings.resolve(name, &steps, global))
     }
 }
 
@@ -195,8 +224,10 @@ impl Set {
         if self.settings.failback == Some(Switch::Off) {
             self.unset.push("failback".to_owned());
         }
-        let given = self.settings.resolve(name, global);
-        if given.attributes().next().is_none() && self.unset.is_empty() {
+        let steps = self.settings.steps.parse()?;
+        let given = self.settings.resolve(name, &steps, global);
+        let has_list = given.has("address") || given.has("unit");
+        if !has_list && given.attributes().next().is_none() && self.unset.is_empty() {
             return Err(Failure::new("No setting is given.", "See `cman help service set`."));
         }
         let attribute = |option: &String| option.to_lowercase().replace('-', "_");
@@ -207,20 +238,30 @@ impl Set {
 
 impl Settings {
     /// Replaces ids of nodes by their names. The check of the configuration explains other words.
-    fn resolve<'a>(&'a mut self, name: &'a str, global: &Global) -> NewService<'a> {
+    fn resolve<'a>(
+        &'a mut self,
+        name: &'a str,
+        steps: &'a [Step],
+        global: &Global,
+    ) -> NewService<'a> {
         let cluster = global.cluster();
         let configured = |node: String| configured_name(&cluster, &node).unwrap_or(node);
         self.nodes = self.nodes.drain(..).map(configured).collect();
         NewService {
             name,
-            address: self.address.as_deref(),
+            addresses: &self.address,
+            address_last: self.address_last,
             interface: self.interface.as_deref(),
-            unit: self.unit.as_deref(),
+            steps,
             nodes: &self.nodes,
             check: self.check.as_deref(),
             check_interval: self.check_interval,
             check_timeout: self.check_timeout,
             check_grace: self.check_grace,
+            ready: self.ready.as_deref(),
+            ready_interval: self.ready_interval,
+            ready_timeout: self.ready_timeout,
+            if_none_ready: self.if_none_ready.as_deref(),
             stop_time: self.stop_time,
             fencing: self.fencing.map(|switch| switch == Switch::On),
             failback: self.failback == Some(Switch::On),

@@ -92,10 +92,10 @@ impl Facts<'_> {
             }
             (None, None) => (ServiceState::Down, self.no_candidate(&obstacles)),
         };
-        let address = service.address.map(|address| address.to_string());
+        let addresses = service.ips().map(|ip| ip.to_string());
         ServiceStatus {
             name: service.name.clone(),
-            resources: address.into_iter().chain(service.unit.clone()).collect(),
+            resources: addresses.chain(service.steps.iter().map(ToString::to_string)).collect(),
             state,
             node: holder.map(|holder| holder.node),
             reason,
@@ -167,8 +167,13 @@ impl Facts<'_> {
 fn of_holder(note: &str) -> (ServiceState, String) {
     let holder = HolderState::from_note(note);
     let state = match holder {
-        HolderState::Starting | HolderState::StartFailed(_) => ServiceState::Starting,
-        HolderState::Running | HolderState::Unhealthy(_) => ServiceState::Running,
+        HolderState::Starting | HolderState::StartFailed(_) | HolderState::NotReady(_) => {
+            ServiceState::Starting
+        }
+        HolderState::Running | HolderState::Unhealthy(_) | HolderState::Unattended(_) => {
+            ServiceState::Running
+        }
+        HolderState::Paused(_) => ServiceState::Stopped,
         HolderState::Stopping(_) => ServiceState::Stopping,
         HolderState::NotUp(_) | HolderState::StopDelayed(_) | HolderState::Stuck(_) => {
             ServiceState::Down

@@ -6,7 +6,7 @@ use cman_replicated::locks::{LockKind, ServiceHolders};
 
 pub(super) fn check(old: &Config, new: &Config, holders: &ServiceHolders) -> Result<(), Refusal> {
     let working = old.nodes.iter().filter(|node| !node.votes_only);
-    let fenced = old.services.iter().find(|it| it.unit.is_some() && it.fencing);
+    let fenced = old.services.iter().find(|it| it.fencing);
     for dropped in working.filter(|node| new.node(node.id).is_none_or(|it| it.votes_only)) {
         let node = dropped.name.clone();
         let mut own = held(holders).filter(|(_, it)| it.node == dropped.id);

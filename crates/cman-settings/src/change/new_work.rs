@@ -1,4 +1,4 @@
-//! An address or a unit comes under a lock only when it runs under no other one (LK-15).
+//! An address or a step comes under a lock only when it runs under no other one (LK-15).
 
 use super::{Refusal, held, node_name};
 use cman_config::{Config, ServiceConfig};
@@ -7,14 +7,14 @@ use cman_types::holder_state::HolderState;
 
 pub(super) fn check(old: &Config, new: &Config, holders: &ServiceHolders) -> Result<(), Refusal> {
     let is_known = |service: &ServiceConfig| {
-        let work = (&service.name, service.address, &service.unit);
-        let known = old.services.iter().find(|it| (&it.name, it.address, &it.unit) == work);
+        let known = old.services.iter().find(|it| it.name == service.name);
+        let known = known.filter(|it| it.ips().eq(service.ips()) && it.steps == service.steps);
         known.is_some_and(|known| service.fencing || !known.fencing)
     };
     for service in new.services.iter().filter(|service| !is_known(service)) {
         // The other refusal advises a removal, which this one would keep from being undone.
         check_absent(service, old, holders)?;
-        check_members(service, old, holders)?;
+        check_members(service, old, new, holders)?;
     }
     Ok(())
 }
@@ -22,11 +22,13 @@ pub(super) fn check(old: &Config, new: &Config, holders: &ServiceHolders) -> Res
 fn check_members(
     service: &ServiceConfig,
     old: &Config,
+    new: &Config,
     holders: &ServiceHolders,
 ) -> Result<(), Refusal> {
     let to = service.name.clone();
+    let may_share = |other: &ServiceConfig| may_pass(other, service, new);
     let mut others = old.services.iter().filter(|it| it.name != to && it.enabled);
-    if let Some(other) = others.find(|it| it.shares_work_with(service)) {
+    if let Some(other) = others.find(|it| may_share(it)) {
         return Err(Refusal::WorkPasses { from: other.name.clone(), to });
     }
     if holders.is_syncing {
@@ -34,7 +36,7 @@ fn check_members(
     }
     let may_have_it = |(name, holder): &(&str, &ListedLock)| {
         let defined = old.services.iter().find(|it| it.name == *name);
-        defined.is_none_or(|it| it.shares_work_with(service))
+        defined.is_none_or(may_share)
             || holder.token.is_some_and(|token| holders.redefined.contains(&token))
             // After a restart only the note shows that the definition may be an earlier one.
             || HolderState::from_note(&holder.terms.note).is_ending()
@@ -44,6 +46,17 @@ fn check_members(
     Err(Refusal::WorkStops { from: from.to_owned(), to, node: node_name(holder.node, old) })
 }
 
+/// Whether `to` may get work that `from` has before the change. A disk has many names, and so has
+/// what an agent starts: a unit, a mount and an agent can all mount it.
+fn may_pass(from: &ServiceConfig, to: &ServiceConfig, new: &Config) -> bool {
+    let later = new.services.iter().find(|it| it.name == from.name);
+    let mut given_up =
+        from.steps.iter().filter(|step| later.is_none_or(|it| !it.steps.contains(step)));
+    from.shares_work_with(to)
+        || given_up
+            .any(|old| to.steps.iter().any(|new| old.unit().is_none() || new.unit().is_none()))
+}
+
 /// Work that ends by itself needs no check, because each lock waits for that (LK-04, LK-13).
 fn check_absent(
     service: &ServiceConfig,
@@ -51,7 +64,7 @@ fn check_absent(
     holders: &ServiceHolders,
 ) -> Result<(), Refusal> {
     let (_, is_pair) = old.quorum_rule();
-    let nodes = match service.unit {
+    let nodes = match service.steps.first() {
         Some(_) if service.fencing => &holders.unfenced,
         None if !is_pair => return Ok(()),
         _ => &holders.possible_writers,

@@ -16,7 +16,7 @@ pub enum Refusal {
     #[error("{address} is the address of {node}; give the service {service} a free one")]
     AddressOfNode { service: String, address: IpAddr, node: String },
     #[error(
-        "an address or a unit cannot pass from the service {from} to {to} at once; first run \
+        "an address or a step cannot pass from the service {from} to {to} at once; first run \
          `cman service remove {from}`, which waits until it has stopped"
     )]
     WorkPasses { from: String, to: String },

@@ -8,9 +8,11 @@ fn n2() -> NodeId {
     NodeId::new(2).unwrap()
 }
 
-/// Three nodes. The arguments are attributes.
+/// Three nodes. The arguments are attributes; the steps of a service follow after `|`.
 fn config(second_node: &str, services: &[&str]) -> Config {
-    let services: Vec<_> = services.iter().map(|it| format!("<service {it}/>")).collect();
+    let parts = services.iter().map(|it| it.split_once('|').unwrap_or((it, "")));
+    let services: Vec<_> =
+        parts.map(|(it, steps)| format!("<service {it}>{steps}</service>")).collect();
     let node = |(id, more): (u32, &str)| {
         format!(
             "<clusternode name='n{id}' nodeid='{id}' {more}><fence><method name='1'>\
@@ -141,4 +143,15 @@ fn no_change_adds_a_unit_of_cman() {
     let (own, holders) = (config("", &["name='a' unit='cman-witness'"]), ServiceHolders::default());
     assert!(refusal(&config("", &[]), &own, &holders).contains("a part of the cluster itself"));
     assert_eq!(refusal(&own, &own, &holders), "");
+}
+
+/// LK-15
+#[test]
+fn a_disk_does_not_pass_to_another_service_under_another_name() {
+    let app = "name='app'|<mount device='LABEL=a' directory='/a'/><unit name='app'/>";
+    let other = "name='new'|<mount device='/dev/sdb' directory='/b'/>";
+    let (old, held) = (config("", &[app]), held_with(""));
+    assert!(refusal(&old, &config("", &[APP, other]), &held).contains("cannot pass"));
+    assert_eq!(refusal(&old, &config("", &[app, other]), &held), "");
+    assert!(refusal(&config("", &[APP]), &old, &lost()).contains("n2"));
 }

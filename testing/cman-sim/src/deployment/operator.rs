@@ -13,7 +13,7 @@ use crate::{
     violation::{Check, Violation},
     witness::withhold_installs,
 };
-use cman_config::{ServiceConfig, combinations::FenceKind};
+use cman_config::{ServiceConfig, Step, combinations::FenceKind};
 use cman_edit::{EditError, EditableFile, Edited, NewService};
 use cman_keeper_core::Work;
 use cman_node::{Command, FenceRequest, FenceStep, Session};
@@ -128,10 +128,12 @@ impl Deployment<'_> {
         let (name, address) = (format!("s{}", self.names), address(index).to_string());
         let preferred = [node_name(self.prng.index(self.layout.nodes.min(2))), "*".to_owned()];
         let nodes: &[String] = if self.once_in(3) { &preferred } else { &[] };
+        let address = (fencing.is_none() || !self.once_in(3)).then_some(address);
+        let unit = fencing.map(|_| Step::Unit(UNITS[index].to_owned()));
         let service = NewService {
             name: &name,
-            address: (fencing.is_none() || !self.once_in(3)).then_some(address.as_str()),
-            unit: fencing.map(|_| UNITS[index]),
+            addresses: address.as_slice(),
+            steps: unit.as_slice(),
             stop_time: (fencing == Some(false) && self.once_in(3)).then_some(8),
             failback: !nodes.is_empty() && self.once_in(2),
             fencing,
@@ -196,7 +198,7 @@ impl Deployment<'_> {
                 let command = format!("service remove {name}");
                 if self.edit(on, &command, |it| cman_edit::remove_service(it, name))? {
                     self.pass_up_to(CHANGE_TIME)?;
-                    let fencing = service.unit.as_ref().map(|_| service.fencing != self.once_in(5));
+                    let fencing = service.steps.first().map(|_| service.fencing != self.once_in(5));
                     self.add_service(on, index_of(&Work::of(service)), fencing)?;
                 }
             }

@@ -121,8 +121,10 @@ impl Deployment<'_> {
 
     pub(super) fn runs(&self, service: &ServiceConfig) -> bool {
         let index = index_of(&Work::of(service));
-        let parts =
-            [service.address.map(|_| Part::Address), service.unit.as_ref().map(|_| Part::Unit)];
+        let parts = [
+            service.addresses.first().map(|_| Part::Address),
+            service.steps.first().map(|_| Part::Unit),
+        ];
         let mut holders =
             self.hosts().into_iter().filter(|it| self.keepers.holds(self.world, *it, index));
         holders.any(|host| {

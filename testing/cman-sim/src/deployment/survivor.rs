@@ -113,7 +113,7 @@ impl Deployment<'_> {
         let services =
             self.conf(on).map(|it| it.parsed.config.services.clone()).unwrap_or_default();
         let service = services.get(self.prng.index(services.len().max(1)));
-        let Some(ServiceConfig { name, address, unit, fencing, .. }) = service else {
+        let Some(ServiceConfig { name, addresses, steps, fencing, .. }) = service else {
             return Ok(());
         };
         self.insist_on_edit(on, "service stop", |it| cman_edit::enable_service(it, name, false))?;
@@ -123,12 +123,13 @@ impl Deployment<'_> {
             });
         }
         self.insist_on_edit(on, "service remove", |it| cman_edit::remove_service(it, name))?;
-        let (name, address) = (format!("{name}y"), address.map(|it| it.to_string()));
+        let name = format!("{name}y");
+        let addresses: Vec<_> = addresses.iter().map(ToString::to_string).collect();
         let service = NewService {
             name: &name,
-            address: address.as_deref(),
-            unit: unit.as_deref(),
-            fencing: unit.as_ref().map(|_| *fencing),
+            addresses: &addresses,
+            steps,
+            fencing: steps.first().map(|_| *fencing),
             ..NewService::default()
         };
         self.insist_on_edit(on, "service add", |it| cman_edit::add_service(it, &service))

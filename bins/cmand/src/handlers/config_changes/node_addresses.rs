@@ -13,11 +13,11 @@ pub(super) async fn find(
     old: &Config,
     new: &Config,
 ) -> NodeAddresses {
-    if new.services.iter().all(|service| service.address.is_none()) {
+    if new.services.iter().all(|service| service.addresses.is_empty()) {
         return NodeAddresses::new();
     }
     let mut owners = in_use(context, now);
-    owners.retain(|address, _| old.services.iter().all(|it| it.address != Some(*address)));
+    owners.retain(|address, _| old.services.iter().all(|it| it.ips().all(|ip| ip != *address)));
     owners.extend(of_new_hosts(old, new).await);
     owners
 }

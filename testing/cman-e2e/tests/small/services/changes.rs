@@ -87,3 +87,22 @@ fn the_members_refuse_a_file_with_the_mask_of_a_secret() -> Result<()> {
     refused(node.tool_command().args(["version", "-r"]), 1, &["stands for a hidden secret"])
         .map(drop)
 }
+
+#[test]
+fn a_test_visits_each_standby_and_ends_at_a_broken_one() -> Result<()> {
+    let site = Site::with_web(V4)?;
+    site.done(2, "service set web --check !~ip~link|grep~broken --check-interval 1")?;
+    expect_words(&site.cman(2, "service test web", 1)?, &["to n2, n3, and back to n1", "--yes"])?;
+    let tested = site.done(2, "service test web --yes")?;
+    expect_words(&tested, &["n1 to n2: ", "n2 to n3: ", "n3 to n1: "])?;
+    ensure!(site.has(1, V4)? && site.cluster.nodes().all(|it| it.log().contains("web: starts")));
+
+    site.done(2, "node drain n2")?;
+    let tested: Value = serde_json::from_str(&site.done(2, "service test web --yes --json")?)?;
+    ensure!(tested["moves"][0]["to"] == "n3" && tested["skipped"][0] == "n2: drained", "{tested}");
+
+    site.ip(3, "link set eth0 alias broken")?;
+    expect_words(&site.cman(2, "service test web --yes", 1)?, &["ended at the move to n3"])?;
+    ensure!(site.has(1, V4)? && !site.has(3, V4)?);
+    Ok(())
+}

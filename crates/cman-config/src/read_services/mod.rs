@@ -1,14 +1,20 @@
 //! From the element `services` to a list of [`ServiceConfig`].
 
+mod addresses;
+mod mounts;
+mod owners;
+mod steps;
+
 use crate::{
     code::Code,
     config::{NodeConfig, comparable},
     diagnostic::Findings,
     fencing::Fencing,
-    own_units::{is_own_unit, is_refused_in_files},
     services::{
-        OTHER_NODES, SERVICE_NAME_MAX, SERVICE_NEEDS, SERVICES_MAX, ServiceCheck, ServiceConfig,
+        OTHER_NODES, ReadyCheck, SERVICE_NAME_MAX, SERVICE_NEEDS, SERVICES_MAX, ServiceCheck,
+        ServiceConfig,
     },
+    steps::Step,
     suggest::nearest,
     text::shown,
     value::{
@@ -16,17 +22,10 @@ use crate::{
     },
 };
 use cman_types::{NodeId, lock::STOP_TIME};
-use core::{net::IpAddr, time::Duration};
+use core::{ops::Range, time::Duration};
+use owners::Owners;
 use roxmltree::Node;
 use std::collections::{BTreeMap, BTreeSet};
-
-/// The limits of systemd and of Linux, in bytes.
-const UNIT_NAME_MAX: usize = 255;
-const INTERFACE_NAME_MAX: usize = 15;
-
-/// The kinds of units that can be started and stopped.
-const UNIT_SUFFIXES: [&str; 8] =
-    ["service", "target", "mount", "automount", "socket", "timer", "path", "swap"];
 
 /// The longest of all times of a service, in seconds.
 const SECONDS_MAX: u64 = 3600;
@@ -34,6 +33,9 @@ const SECONDS_MAX: u64 = 3600;
 const UNIT_GRACE_SECONDS: u64 = 30;
 
 const SWITCH: [(&str, bool); 2] = [("1", true), ("0", false)];
+
+/// A value, and where the file has it.
+type Placed<T> = (T, Range<usize>);
 
 /// What a service is checked against.
 #[derive(Debug)]
@@ -62,8 +64,7 @@ pub(crate) fn read(
     let mut owners = Owners::of_nodes(cluster.nodes);
     let mut services = Vec::new();
     for element in children(list, "service") {
-        let Some(service) = service(element, &by_name, findings) else { continue };
-        owners.claim(element, &service, findings);
+        let Some(service) = service(element, &by_name, &mut owners, findings) else { continue };
         check_fencing(element, &service, cluster, findings);
         services.push(service);
     }
@@ -73,10 +74,11 @@ pub(crate) fn read(
 fn service(
     element: Node<'_, '_>,
     by_name: &BTreeMap<String, &NodeConfig>,
+    owners: &mut Owners,
     findings: &mut Findings<'_>,
 ) -> Option<ServiceConfig> {
     let name = name(element, findings);
-    let has = |name| attribute(element, name).is_some_and(|it| !it.value().trim().is_empty());
+    let has = |name| has(element, name);
     if !has("address") && !has("unit") {
         let message = "the service has neither `address` nor `unit`";
         let help = "give it an address, a systemd unit such as nginx.service, or both";
@@ -95,10 +97,22 @@ fn service(
         findings.report(Code::ServiceOptionUnused, span_of(element, "stop_time"), message, help);
     }
     let stop_time = stop_time(element, findings).filter(|_| has("unit") && !fencing);
+    let (addresses, steps) = (addresses::read(element, findings), steps::read(element, findings));
+    if let Some(name) = &name {
+        let line = findings.line_of(element.range().start);
+        owners.claimant = format!("the service {name} on line {line}");
+        owners.claim("name", name, &span_of(element, "name"), findings);
+        addresses
+            .iter()
+            .for_each(|(it, at)| owners.claim("address", &it.ip.to_string(), at, findings));
+        steps.iter().for_each(|(step, at)| owners.claim_step(step, at, findings));
+    }
+    let address_last = choice(element, "address_last", &SWITCH, findings).unwrap_or(false);
     Some(ServiceConfig {
-        address: address(element, findings),
-        interface: interface(element, findings),
-        unit: unit(element, findings),
+        addresses: addresses.into_iter().map(|(address, _)| address).collect(),
+        address_last: address_last && has("address") && has("unit"),
+        steps: steps.into_iter().map(|(step, _)| step).collect(),
+        ready: ready(element, findings),
         nodes,
         admits_others,
         check: check(element, has("unit"), findings),
@@ -108,6 +122,29 @@ fn service(
         enabled: choice(element, "enabled", &SWITCH, findings).unwrap_or(true),
         name: name?,
     })
+}
+
+/// Whether a service has a setting of [`SERVICE_NEEDS`].
+fn has(service: Node<'_, '_>, name: &str) -> bool {
+    attribute(service, name).is_some_and(|it| !it.value().trim().is_empty())
+        || name == "address" && child(service, name).is_some()
+        || name == "unit" && steps::elements(service).next().is_some()
+}
+
+/// The first `limit` elements. Further ones are an error.
+fn within_limit<'a, 'input>(
+    mut elements: impl Iterator<Item = Node<'a, 'input>>,
+    limit: usize,
+    what: &str,
+    findings: &mut Findings<'_>,
+) -> Vec<Node<'a, 'input>> {
+    let first = elements.by_ref().take(limit).collect();
+    if let Some(surplus) = elements.next() {
+        let count = limit + 1 + elements.count();
+        let message = format!("there are {count} {what}, expected at most {limit}");
+        findings.report(Code::BadService, tag_span(surplus), message, "remove some of them");
+    }
+    first
 }
 
 fn name(element: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<String> {
@@ -127,72 +164,6 @@ fn name(element: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<String> {
     let help = "choose a name such as \"web\", which begins with a letter or a digit";
     findings.report(Code::BadService, given.range_value(), message, help);
     None
-}
-
-fn address(element: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<IpAddr> {
-    let given = optional(element, "address", findings)?;
-    let text = given.value().trim();
-    let Ok(address) = text.parse().map(|address: IpAddr| address.to_canonical()) else {
-        let message = format!("`address` is \"{}\", expected an IPv4 or IPv6 address", shown(text));
-        let help =
-            "write one address, without the length of its prefix; a host name cannot be used";
-        findings.report(Code::BadAddress, given.range_value(), message, help);
-        return None;
-    };
-    let is_special = match address {
-        IpAddr::V4(v4) => v4.is_broadcast(),
-        IpAddr::V6(v6) => v6.is_unicast_link_local(),
-    };
-    if is_special || address.is_loopback() || address.is_multicast() || address.is_unspecified() {
-        let message = format!("{address} cannot move between machines, expected a unicast address");
-        let help = "write a free address of the network in which clients reach the nodes";
-        findings.report(Code::BadService, given.range_value(), message, help);
-        return None;
-    }
-    Some(address)
-}
-
-fn interface(element: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<String> {
-    let given = optional(element, "interface", findings)?;
-    let name = given.value().trim();
-    if name.len() <= INTERFACE_NAME_MAX
-        && name.chars().all(|c| c.is_ascii_graphic() && !"/:".contains(c))
-    {
-        return Some(name.to_owned());
-    }
-    let message = format!("`interface` is \"{}\", expected the name of an interface", shown(name));
-    let help = "write the name as `ip link` shows it, or leave it out: the subnet then decides";
-    findings.report(Code::BadService, given.range_value(), message, help);
-    None
-}
-
-/// The name of the unit. As for `systemctl`, one without a suffix is a service.
-fn unit(element: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<String> {
-    let given = optional(element, "unit", findings)?;
-    let text = given.value().trim();
-    let split = text.rsplit_once('.').filter(|(_, suffix)| UNIT_SUFFIXES.contains(suffix));
-    let (stem, suffix) = split.unwrap_or((text, "service"));
-    let unit = format!("{stem}.{suffix}");
-    let is_name = unit.len() <= UNIT_NAME_MAX
-        && !unit.starts_with(['-', '.', '@'])
-        && stem.chars().all(|c| c.is_ascii_alphanumeric() || ":-_.\\@".contains(c));
-    let (problem, help) = if !is_name {
-        (
-            "is no name of a unit",
-            "write one name, such as nginx.service; a target can combine units",
-        )
-    } else if stem.ends_with('@') {
-        ("is a template", "write the name of an instance, such as postgresql@15-main.service")
-    } else if is_own_unit(&unit) {
-        ("is a part of the cluster itself", "write a unit that must run on one node only")
-    } else {
-        return Some(unit);
-    };
-    let message = format!("the unit \"{}\" {problem}", shown(text));
-    let is_usable = is_name && !stem.ends_with('@') && !is_refused_in_files(&unit);
-    let code = if is_usable { Code::OwnUnit } else { Code::BadService };
-    findings.report(code, given.range_value(), message, help);
-    is_usable.then_some(unit)
 }
 
 fn stop_time(element: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<Duration> {
@@ -218,6 +189,17 @@ fn check(
     let grace = time("check_grace", 0, if has_unit { UNIT_GRACE_SECONDS } else { 0 }, help);
     let command = optional(element, "check", findings)?.value().to_owned();
     Some(ServiceCheck { command, interval, timeout, grace })
+}
+
+fn ready(element: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<ReadyCheck> {
+    let mut time = |name, default, help| {
+        Duration::from_secs(seconds(1, help).of(element, name, findings).unwrap_or(default))
+    };
+    let interval = time("ready_interval", 1, "write the seconds between two runs, such as 1");
+    let timeout = time("ready_timeout", 5, "write the seconds that a run may take, such as 5");
+    let stops = choice(element, "if_none_ready", &[("stay", false), ("stop", true)], findings);
+    let command = optional(element, "ready", findings)?.value().to_owned();
+    Some(ReadyCheck { command, interval, timeout, is_required: stops.unwrap_or(false) })
 }
 
 /// The named nodes, and whether the others are admitted.
@@ -261,45 +243,6 @@ fn help_for_node(name: &str, by_name: &BTreeMap<String, &NodeConfig>) -> String 
     }
 }
 
-/// What has each name, address and unit, by attribute and value.
-struct Owners(BTreeMap<(&'static str, String), String>);
-
-impl Owners {
-    fn of_nodes(nodes: &[NodeConfig]) -> Self {
-        let mut owners = BTreeMap::new();
-        for node in nodes {
-            let further = node.further_names.iter().flatten().map(String::as_str);
-            for host in further.chain([node.name.as_str(), node.host()]) {
-                owners.insert(("address", comparable(host)), format!("the node {}", node.name));
-            }
-        }
-        Self(owners)
-    }
-
-    fn claim(
-        &mut self,
-        element: Node<'_, '_>,
-        service: &ServiceConfig,
-        findings: &mut Findings<'_>,
-    ) {
-        let line = findings.line_of(element.range().start);
-        let claims = [
-            ("name", Some(service.name.clone())),
-            ("address", service.address.map(|address| address.to_string())),
-            ("unit", service.unit.clone()),
-        ];
-        for (what, value) in claims {
-            let Some(value) = value else { continue };
-            let own = format!("the service {} on line {line}", service.name);
-            if let Some(owner) = self.0.insert((what, value.clone()), own) {
-                let message = format!("the {what} \"{}\" belongs to {owner}", shown(&value));
-                let help = format!("give each service its own {what}");
-                findings.report(Code::ServiceConflict, span_of(element, what), message, help);
-            }
-        }
-    }
-}
-
 /// A node that is admitted without being named may lack a fence method, as each new node does at
 /// first. It does not run the service until it has one.
 fn check_fencing(
@@ -319,7 +262,16 @@ fn check_fencing(
             "give both nodes a power switch, or add a third vote; see cman-two-nodes(7)",
         );
     }
+    let lasting = service.steps.iter().find(|step| !matches!(step, Step::Unit(_)));
     if !service.fencing {
+        if let Some(step) = lasting {
+            report(
+                format!(
+                    "the service {name} has fencing off, but only fencing ends its {step} on a lost node"
+                ),
+                "leave fencing on, and set it up, for example with `cman fence watchdog`",
+            );
+        }
         return;
     }
     let is_fenced = |node: &&NodeConfig| fencing.devices(node.id).next().is_some();
@@ -333,9 +285,11 @@ fn check_fencing(
     } else {
         return;
     };
+    let help = "set up fencing, for example with `cman fence watchdog`";
+    let other_way = "; or, if the unit writes no shared data, write fencing=\"off\" (`cman service add \
+                     --fencing off`)";
     report(
         format!("the service {name} waits until a lost node is fenced, but {problem}"),
-        "set up fencing, for example with `cman fence watchdog`; or, if the unit writes no shared \
-         data, write fencing=\"off\" (`cman service add --fencing off`)",
+        &format!("{help}{}", if lasting.is_some() { "" } else { other_way }),
     );
 }

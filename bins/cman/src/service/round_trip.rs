@@ -1,0 +1,109 @@
+//! `cman service test`: moves a service to each of its other nodes, and back.
+
+use super::{
+    Services, find,
+    listing::{Snapshot, empty_answer},
+    moving::refusal,
+};
+use crate::ui::Answer;
+use cman_cli::Failure;
+use cman_config::{Config, ServiceConfig};
+use cman_types::{NodeId, holder_state::HolderState};
+use serde::Serialize;
+use std::time::Duration;
+
+#[derive(Serialize)]
+struct Move {
+    from: String,
+    to: String,
+    duration_ms: u128,
+}
+
+#[derive(Serialize)]
+struct Tested {
+    moves: Vec<Move>,
+    skipped: Vec<String>,
+}
+
+/// The other nodes of a service.
+#[derive(Default)]
+struct Route {
+    standbys: Vec<NodeId>,
+    /// Why nodes are left out on purpose, such as drained ones.
+    skipped: Vec<String>,
+    /// Why nodes cannot take it, although they should.
+    unable: Vec<String>,
+}
+
+impl Route {
+    fn new(service: &ServiceConfig, home: NodeId, config: &Config, now: &Snapshot) -> Self {
+        let mut nodes: Vec<_> =
+            config.nodes.iter().filter(|it| it.id != home && service.rank(it).is_some()).collect();
+        nodes.sort_by_key(|node| service.rank(node));
+        let (mut route, obstacles) = (Self::default(), now.status(&service.name).obstacles);
+        for node in nodes {
+            let is_intended = obstacles.iter().any(|it| it.node == node.id && it.is_intended);
+            match refusal(now, config, service, Some(node.id)) {
+                None => route.standbys.push(node.id),
+                Some(why) if is_intended || node.drained => route.skipped.push(why),
+                Some(why) => route.unable.push(why),
+            }
+        }
+        route
+    }
+}
+
+impl Services<'_> {
+    /// Each move has the whole `timeout`.
+    pub(crate) fn test(
+        &self,
+        name: &str,
+        timeout: Duration,
+        confirm: impl FnOnce(&str) -> Result<(), Failure>,
+    ) -> Result<Answer, Failure> {
+        let (mut daemon, config) = (self.common.connect_admin()?, self.configuration()?);
+        let (service, mut now) = (find(&config, name)?, Snapshot::read(&mut daemon)?);
+        let home = healthy_holder(name, &config, &now)?;
+        let Route { standbys, skipped, unable } = Route::new(service, home, &config, &now);
+        if standbys.is_empty() {
+            let sentence = format!("No other node could take {name} over.");
+            return Err(Failure::new(sentence, [unable, skipped].concat().join("\n")));
+        }
+        let names = standbys.iter().map(|&node| now.name(node)).collect::<Vec<_>>().join(", ");
+        let back = now.name(home);
+        confirm(&format!(
+            "This moves {name} to {names}, and back to {back}. Each move interrupts its clients."
+        ))?;
+
+        let (mut moves, mut from) = (Vec::new(), back);
+        for node in standbys.into_iter().chain([home]) {
+            let (to, mover) =
+                (now.name(node), Self::new(self.common, self.cluster.clone(), timeout));
+            let moved = mover.hand_over(&mut daemon, &config, service, Some(node));
+            let (after, time) =
+                moved.map_err(|it| it.then(&format!("The test has ended at the move to {to}.")))?;
+            self.tell([format!("{from} to {to}: {:.1} s", time.as_secs_f64())]);
+            moves.push(Move { from, to: to.clone(), duration_ms: time.as_millis() });
+            (now, from) = (after, to);
+        }
+        self.tell(skipped.iter().map(|why| format!("Not tested: {why}.")));
+        if !unable.is_empty() {
+            let sentence =
+                format!("Service {name} has run on {names}, but cannot run on all its nodes.");
+            return Err(Failure::new(sentence, unable.join("\n")));
+        }
+        Ok(now.report(empty_answer(), &[name]).with_fields(Tested { moves, skipped }))
+    }
+}
+
+fn healthy_holder(name: &str, config: &Config, now: &Snapshot) -> Result<NodeId, Failure> {
+    // A half-done upgrade must not reach the other nodes.
+    if config.maintenance.as_ref().is_some_and(|it| it.covers(name)) {
+        let sentence = format!("Service {name} is under maintenance.");
+        return Err(Failure::new(sentence, "Run `cman maintenance end` first."));
+    }
+    let runs = now.holder_state(name) == Some(HolderState::Running);
+    now.status(name).node.filter(|_| runs).ok_or_else(|| {
+        Failure::new(now.row(name).sentence() + ".", "Only a service that runs well is tested.")
+    })
+}

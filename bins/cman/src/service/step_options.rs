@@ -1,0 +1,135 @@
+//! Steps as the options `--mount`, `--unit` and `--agent`.
+
+use super::undo::quoted;
+use cman_cli::Failure;
+use cman_config::{Agent, Mount, Step, shown};
+
+/// The step of an option in [`Step::KINDS`]. The check of the configuration judges its values.
+pub(crate) fn parse(kind: &str, text: &str) -> Result<Step, Failure> {
+    match kind {
+        "mount" => mount(text).map(Step::Mount),
+        "agent" => agent(text).map(Step::Agent),
+        _ => Ok(Step::Unit(text.to_owned())),
+    }
+}
+
+/// The names of devices have colons, but not before a slash.
+fn mount(text: &str) -> Result<Mount, Failure> {
+    let Some((device, rest)) = text.split_once(":/") else {
+        return Err(Failure::new(
+            format!(
+                "`--mount` is \"{}\", expected DEVICE:DIRECTORY[:TYPE[:OPTIONS]].",
+                shown(text)
+            ),
+            "Write absolute paths, such as /dev/disk/by-label/db:/srv/db.",
+        ));
+    };
+    let mut parts = rest.splitn(3, ':');
+    let directory = format!("/{}", parts.next().unwrap_or_default());
+    let mut next = || parts.next().filter(|part| !part.is_empty()).map(str::to_owned);
+    Ok(Mount { device: device.to_owned(), directory, file_system: next(), options: next() })
+}
+
+/// The messages repeat no word, because it may be a part of a password.
+fn agent(text: &str) -> Result<Agent, Failure> {
+    let wrong = |problem: &str| {
+        Failure::new(
+            format!("`--agent` {problem}, expected 'NAME PARAMETER=VALUE...'."),
+            "Put a value with blanks in quotes, as for the shell: 'exportfs directory=\"/srv/a b\"'.",
+        )
+    };
+    let words = shlex::split(text).ok_or_else(|| wrong("has a quote that is not closed"))?;
+    let named = words.split_first().filter(|(name, _)| !name.contains('='));
+    let (name, words) = named.ok_or_else(|| wrong("has no name"))?;
+    let parameters = words.iter().zip(2..).map(|(word, place): (_, usize)| {
+        let pair = word.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned()));
+        pair.ok_or_else(|| wrong(&format!("has no `=` in word {place}")))
+    });
+    Ok(Agent::new(name, parameters.collect::<Result<_, _>>()?))
+}
+
+/// The value of the option that gives this step.
+pub(super) fn text(step: &Step) -> String {
+    match step {
+        Step::Unit(unit) => unit.clone(),
+        Step::Mount(Mount { device, directory, file_system, options }) => {
+            let [kind, options] =
+                [file_system, options].map(|it| it.as_deref().unwrap_or_default());
+            format!("{device}:{directory}:{kind}:{options}").trim_end_matches(':').to_owned()
+        }
+        Step::Agent(agent) => {
+            let words =
+                agent.parameters.iter().map(|(name, value)| format!(" {name}={}", quoted(value)));
+            agent.full_name() + &words.collect::<String>()
+        }
+    }
+}
+
+/// All steps after `cman service set`. Those of a kind that is neither given nor unset stay, so
+/// that another `--unit` does not start without its mount.
+pub(super) fn merge(old: &[Step], given: &[Step], unset: &[&str]) -> Result<Vec<Step>, Failure> {
+    let mut steps: Vec<_> = old.iter().filter(|it| !unset.contains(&it.kind())).cloned().collect();
+    let is_replaced = |step: &Step| given.iter().any(|it| it.kind() == step.kind());
+    if steps.iter().all(is_replaced) {
+        return Ok(given.to_vec());
+    }
+    if !steps.iter().filter(|it| is_replaced(it)).map(Step::kind).eq(given.iter().map(Step::kind)) {
+        let present: Vec<_> = steps.iter().map(Step::to_string).collect();
+        return Err(Failure::new(
+            format!(
+                "The place of these steps among the present ones is unknown: {}.",
+                present.join(", ")
+            ),
+            "Give all steps in their order; `cman service show` prints the present ones.",
+        ));
+    }
+    steps
+        .iter_mut()
+        .filter(|it| is_replaced(it))
+        .zip(given)
+        .for_each(|(old, new)| old.clone_from(new));
+    Ok(steps)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn colons_belong_to_the_device_and_to_the_options() {
+        let given = "/dev/disk/by-path/pci-0000:00:1f.2:/srv/a b::context=u:r";
+        let Mount { device, directory, file_system, options } = mount(given).unwrap();
+        assert_eq!([device, directory], ["/dev/disk/by-path/pci-0000:00:1f.2", "/srv/a b"]);
+        assert_eq!((file_system, options.as_deref()), (None, Some("context=u:r")));
+        assert_eq!(text(&parse("mount", given).unwrap()), given);
+        assert!(mount("/dev/sdb").is_err() && mount("/dev/sdb:srv").is_err());
+    }
+
+    #[test]
+    fn values_of_an_agent_stay_text() {
+        let found = agent("ocf:my:app b=\"it's $HOME\n%i\" a=x=y#z c=").unwrap();
+        let values: Vec<_> = found.parameters.iter().map(|(_, value)| value.as_str()).collect();
+        assert_eq!(
+            (found.full_name().as_str(), values),
+            ("my:app", vec!["x=y#z", "it's $HOME\n%i", ""])
+        );
+        assert_eq!(agent(&text(&Step::Agent(found.clone()))).unwrap(), found);
+        for wrong in ["", "password=hush", "app password=a hush", "app password='hush"] {
+            assert!(!format!("{:?}", agent(wrong).unwrap_err()).contains("hush"));
+        }
+    }
+
+    #[test]
+    fn a_change_drops_no_step_of_another_kind() {
+        let steps = |list: &str| -> Vec<_> {
+            let kind = |word: &str| if word.contains(':') { "mount" } else { "unit" };
+            list.split_whitespace().map(|word| parse(kind(word), word).unwrap()).collect()
+        };
+        let merged = |given, unset| merge(&steps("/d:/m a"), &steps(given), unset).ok();
+        assert_eq!(merged("b", &[]), Some(steps("/d:/m b")));
+        assert_eq!(merged("b /e:/m c", &[]), Some(steps("b /e:/m c")));
+        assert_eq!(merged("b c", &[]), None);
+        assert_eq!(merged("b c", &["mount"]), Some(steps("b c")));
+        assert_eq!(merged("", &["unit"]), Some(steps("/d:/m")));
+    }
+}

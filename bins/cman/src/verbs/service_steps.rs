@@ -1,0 +1,56 @@
+//! The options for steps. Their order counts across the three names, which clap's derive ignores.
+
+use crate::service::step_options;
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
+use cman_cli::Failure;
+use cman_config::Step;
+use std::collections::BTreeMap;
+
+/// The name and the value of each option, by its place in the command line.
+#[derive(Debug, Default)]
+pub(super) struct StepOptions(BTreeMap<usize, (&'static str, String)>);
+
+impl StepOptions {
+    /// clap would repeat a wrong value in its message, with the secrets in it.
+    pub(super) fn parse(&self) -> Result<Vec<Step>, Failure> {
+        self.0.values().map(|(kind, text)| step_options::parse(kind, text)).collect()
+    }
+}
+
+impl Args for StepOptions {
+    fn augment_args(command: Command) -> Command {
+        let option = |name: &'static str, value: &'static str, help: &'static str| {
+            Arg::new(name).long(name).value_name(value).help(help).action(ArgAction::Append)
+        };
+        command.args([
+            option(
+                "mount",
+                "DEVICE:DIRECTORY",
+                "A step: a file system; `:TYPE:OPTIONS` may follow",
+            ),
+            option("unit", "UNIT", "A step: a systemd unit. Steps start in the given order"),
+            option("agent", "AGENT", "A step: an OCF agent, as 'NAME PARAMETER=VALUE...'"),
+        ])
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Self::augment_args(command)
+    }
+}
+
+impl FromArgMatches for StepOptions {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let mut options = Self::default();
+        options.update_from_arg_matches(matches)?;
+        Ok(options)
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        for kind in Step::KINDS {
+            let values = matches.get_many::<String>(kind).into_iter().flatten();
+            let places = matches.indices_of(kind).into_iter().flatten();
+            self.0.extend(places.zip(values.map(|value| (kind, value.clone()))));
+        }
+        Ok(())
+    }
+}

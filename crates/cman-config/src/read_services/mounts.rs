@@ -1,0 +1,121 @@
+//! The element `mount`. The keepers check what only a node can know.
+
+use super::steps::is_name;
+use crate::{
+    code::Code,
+    diagnostic::Findings,
+    steps::Mount,
+    text::shown,
+    value::{optional, required},
+};
+use roxmltree::{Attribute, Node};
+use std::path::Path;
+
+/// The longest value of each attribute, in bytes.
+const VALUE_MAX: usize = 1024;
+
+/// The tags of `fstab` for which udev has a directory `/dev/disk/by-TAG`.
+const TAGS: [&str; 4] = ["LABEL", "UUID", "PARTLABEL", "PARTUUID"];
+
+/// A mount on one of these or above it would hide what the node needs, and its stop would end the
+/// programs of the node.
+const NEEDED: [&str; 18] = [
+    "/bin",
+    "/boot",
+    "/dev",
+    "/etc/cluster",
+    "/etc/systemd",
+    "/lib",
+    "/proc",
+    "/run/cman",
+    "/run/systemd",
+    "/sbin",
+    "/sys",
+    "/tmp",
+    "/usr/bin",
+    "/usr/lib",
+    "/usr/sbin",
+    "/var/lib/cman",
+    "/var/log",
+    "/var/run",
+];
+
+/// What is wrong with a value, and what to do.
+type Problem = (&'static str, &'static str);
+
+pub(super) fn read(element: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<Mount> {
+    let given = required(element, "device", "device=\"/dev/disk/by-label/...\"", findings);
+    let device = checked(given, device, findings);
+    let given = required(element, "directory", "directory=\"/srv/...\"", findings);
+    let directory = checked(given, directory, findings);
+    let file_system = checked(optional(element, "type", findings), file_system, findings);
+    let options = checked(optional(element, "options", findings), options, findings);
+    Some(Mount { device: device?, directory: directory?, file_system, options })
+}
+
+fn checked(
+    given: Option<Attribute<'_, '_>>,
+    check: fn(&str) -> Result<String, Problem>,
+    findings: &mut Findings<'_>,
+) -> Option<String> {
+    let given = given?;
+    let (name, value) = (given.name(), given.value());
+    let (message, help) = match check(value) {
+        Ok(_) if value.len() > VALUE_MAX => (
+            format!("`{name}` has {} bytes, expected at most {VALUE_MAX}", value.len()),
+            "shorten it",
+        ),
+        Ok(value) => return Some(value),
+        // Options may have a password.
+        Err((problem, help)) if name == "options" => (format!("the options {problem}"), help),
+        Err((problem, help)) => (format!("the {name} \"{}\" {problem}", shown(value)), help),
+    };
+    findings.report(Code::BadService, given.range_value(), message, help);
+    None
+}
+
+fn device(text: &str) -> Result<String, Problem> {
+    let tagged = text.split_once('=').filter(|(tag, _)| TAGS.contains(tag));
+    let link = tagged.map(|(tag, name)| format!("/dev/disk/by-{}/{name}", tag.to_lowercase()));
+    let help = "write a path that is the same on all nodes, such as /dev/disk/by-label/db";
+    let path = normal_path(link.as_deref().unwrap_or(text));
+    let path = path.ok_or(("is no absolute path of a block device", help))?;
+    if path.starts_with("/dev/drbd") {
+        let help = "a lock cannot tell which copy is up to date; use drbd-reactor or Pacemaker";
+        return Err(("belongs to DRBD", help));
+    }
+    Ok(path)
+}
+
+fn directory(text: &str) -> Result<String, Problem> {
+    let help = "write a directory that only this service uses, such as /srv/db";
+    let path = normal_path(text).ok_or(("is no absolute path without `..`", help))?;
+    if NEEDED.iter().any(|needed| Path::new(needed).starts_with(&path)) {
+        return Err(("has files that the node itself needs", help));
+    }
+    Ok(path)
+}
+
+fn normal_path(text: &str) -> Option<String> {
+    let parts = text.strip_prefix('/')?.split('/').filter(|part| !["", "."].contains(part));
+    let parts: Vec<_> = parts.collect();
+    (!parts.contains(&"..")).then(|| format!("/{}", parts.join("/")))
+}
+
+fn file_system(text: &str) -> Result<String, Problem> {
+    let problem = ("is no type of a file system", "write one such as ext4, or leave it out");
+    is_name(text, "-_.").then(|| text.to_owned()).ok_or(problem)
+}
+
+fn options(text: &str) -> Result<String, Problem> {
+    let has = |any: &[&str]| text.split(',').any(|option| any.contains(&option.trim()));
+    if has(&["bind", "rbind", "move", "remount", "loop"]) {
+        let help =
+            "mount a block device directly: only its release proves that the mount has ended";
+        return Err(("ask for a mount of a directory or a file", help));
+    }
+    if has(&["nofail"]) {
+        return Err(("let the service start without its disk", "remove `nofail`"));
+    }
+    Ok(text.to_owned())
+}

@@ -1,0 +1,130 @@
+//! The steps of a service: the attribute `unit`, or the elements `mount`, `unit` and `agent`.
+
+use super::{Placed, mounts, within_limit};
+use crate::{
+    code::Code,
+    diagnostic::Findings,
+    own_units::{is_own_unit, is_refused_in_files},
+    steps::{Agent, STEPS_MAX, Step},
+    text::shown,
+    value::{children, is_named, optional, required, span_of, tag_span},
+};
+use roxmltree::{Attribute, Node};
+
+/// The limit of systemd, in bytes.
+const UNIT_NAME_MAX: usize = 255;
+/// The longest name of a provider, an agent or a parameter, in bytes.
+const NAME_MAX: usize = 64;
+/// Together these stay far below the limit of Linux for an environment.
+const PARAMETERS_MAX: usize = 64;
+const VALUE_MAX: usize = 4096;
+
+/// The kinds of units that can be started and stopped.
+const UNIT_SUFFIXES: [&str; 8] =
+    ["service", "target", "mount", "automount", "socket", "timer", "path", "swap"];
+
+pub(super) fn elements<'a, 'input>(
+    service: Node<'a, 'input>,
+) -> impl Iterator<Item = Node<'a, 'input>> {
+    service.children().filter(|&child| Step::KINDS.iter().any(|kind| is_named(child, kind)))
+}
+
+pub(super) fn read(service: Node<'_, '_>, findings: &mut Findings<'_>) -> Vec<Placed<Step>> {
+    let elements = within_limit(elements(service), STEPS_MAX, "steps", findings);
+    let Some(given) = optional(service, "unit", findings) else {
+        return elements.into_iter().filter_map(|element| step(element, findings)).collect();
+    };
+    if !elements.is_empty() {
+        let message = "the service has both `unit` and steps, so their order is unknown";
+        let help = "write `<unit name=\"...\"/>` at its place among the steps";
+        findings.report(Code::BadService, given.range_value(), message, help);
+    }
+    Vec::from_iter(unit(&given, findings).map(|unit| (Step::Unit(unit), given.range_value())))
+}
+
+fn step(element: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<Placed<Step>> {
+    if is_named(element, "mount") {
+        return Some((Step::Mount(mounts::read(element, findings)?), span_of(element, "device")));
+    }
+    let name = required(element, "name", "name=\"...\"", findings)?;
+    let step = if is_named(element, "unit") {
+        Step::Unit(unit(&name, findings)?)
+    } else {
+        Step::Agent(agent(element, &name, findings)?)
+    };
+    Some((step, name.range_value()))
+}
+
+/// The name of the unit. As for `systemctl`, one without a suffix is a service.
+fn unit(given: &Attribute<'_, '_>, findings: &mut Findings<'_>) -> Option<String> {
+    let text = given.value().trim();
+    let split = text.rsplit_once('.').filter(|(_, suffix)| UNIT_SUFFIXES.contains(suffix));
+    let (stem, suffix) = split.unwrap_or((text, "service"));
+    let unit = format!("{stem}.{suffix}");
+    let is_name = unit.len() <= UNIT_NAME_MAX
+        && !unit.starts_with(['-', '.', '@'])
+        && stem.chars().all(|c| c.is_ascii_alphanumeric() || ":-_.\\@".contains(c));
+    let (problem, help) = if !is_name {
+        (
+            "is no name of a unit",
+            "write one name, such as nginx.service; each further unit is a step of its own",
+        )
+    } else if stem.ends_with('@') {
+        ("is a template", "write the name of an instance, such as postgresql@15-main.service")
+    } else if is_own_unit(&unit) {
+        ("is a part of the cluster itself", "write a unit that must run on one node only")
+    } else {
+        return Some(unit);
+    };
+    let message = format!("the unit \"{}\" {problem}", shown(text));
+    let is_usable = is_name && !stem.ends_with('@') && !is_refused_in_files(&unit);
+    let code = if is_usable { Code::OwnUnit } else { Code::BadService };
+    findings.report(code, given.range_value(), message, help);
+    is_usable.then_some(unit)
+}
+
+fn agent(
+    element: Node<'_, '_>,
+    name: &Attribute<'_, '_>,
+    findings: &mut Findings<'_>,
+) -> Option<Agent> {
+    let agent = Agent::new(name.value().trim(), parameters(element, findings));
+    if is_name(&agent.provider, "-_.") && is_name(&agent.name, "-_.") {
+        return Some(agent);
+    }
+    let message =
+        format!("the agent is \"{}\", expected NAME or PROVIDER:NAME", shown(name.value()));
+    let help = "write the name of a file in /usr/lib/ocf/resource.d/heartbeat, such as exportfs";
+    findings.report(Code::BadService, name.range_value(), message, help);
+    None
+}
+
+fn parameters(agent: Node<'_, '_>, findings: &mut Findings<'_>) -> Vec<(String, String)> {
+    let mut found: Vec<(String, String)> = Vec::new();
+    for element in within_limit(children(agent, "param"), PARAMETERS_MAX, "parameters", findings) {
+        let name = required(element, "name", "name=\"...\"", findings);
+        let value = required(element, "value", "value=\"...\"", findings);
+        let Some((name, value)) = name.zip(value) else { continue };
+        let (name, value) = (name.value(), value.value());
+        let (problem, help) = if !is_name(name, "_") {
+            ("is no name of letters, digits and `_`".to_owned(), "see the manual page of the agent")
+        } else if found.iter().any(|(earlier, _)| earlier == name) {
+            ("is given twice".to_owned(), "give it once")
+        } else if value.len() > VALUE_MAX {
+            (format!("has {} bytes, expected at most {VALUE_MAX}", value.len()), "shorten it")
+        } else {
+            found.push((name.to_owned(), value.to_owned()));
+            continue;
+        };
+        let message = format!("the parameter \"{}\" {problem}", shown(name));
+        findings.report(Code::BadService, tag_span(element), message, help);
+    }
+    found
+}
+
+/// Whether a text begins with a letter or a digit, and has only those and these other characters.
+pub(super) fn is_name(text: &str, others: &str) -> bool {
+    text.len() <= NAME_MAX
+        && text.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && text.chars().all(|c| c.is_ascii_alphanumeric() || others.contains(c))
+}

@@ -1,0 +1,101 @@
+//! The steps of a service: mounts, systemd units and OCF agents.
+
+use cman_types::text::one_line;
+use core::fmt;
+
+/// The most steps of one service.
+pub const STEPS_MAX: usize = 32;
+/// The provider of the agents of the package `resource-agents`.
+const DEFAULT_PROVIDER: &str = "heartbeat";
+
+/// One step. It is displayed without its secrets.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Step {
+    /// A file system that one node mounts at a time.
+    Mount(Mount),
+    /// A systemd unit, with its suffix.
+    Unit(String),
+    /// An OCF resource agent.
+    Agent(Agent),
+}
+
+/// A file system on a block device.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Mount {
+    /// An absolute path without `.`, `..` or needless slashes.
+    pub device: String,
+    /// A path of the same form.
+    pub directory: String,
+    /// Its type; by default the one that the device has.
+    pub file_system: Option<String>,
+    /// The options for `mount -o`.
+    pub options: Option<String>,
+}
+
+/// An OCF resource agent with its parameters.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Agent {
+    /// Its directory below `resource.d`.
+    pub provider: String,
+    /// Its file in that directory.
+    pub name: String,
+    /// Names and values, sorted by name. Any value may be a secret.
+    pub parameters: Vec<(String, String)>,
+}
+
+impl Step {
+    /// The names of the elements and options for steps.
+    pub const KINDS: [&str; 3] = ["mount", "unit", "agent"];
+
+    /// Its entry in [`Self::KINDS`].
+    #[must_use]
+    pub const fn kind(&self) -> &'static str {
+        match self {
+            Self::Mount(_) => "mount",
+            Self::Unit(_) => "unit",
+            Self::Agent(_) => "agent",
+        }
+    }
+
+    /// Its name, if it is a unit.
+    #[must_use]
+    pub fn unit(&self) -> Option<&str> {
+        if let Self::Unit(unit) = self { Some(unit) } else { None }
+    }
+
+    /// Whether both use the same thing, as far as their names tell.
+    #[must_use]
+    pub fn overlaps(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Mount(a), Self::Mount(b)) => a.device == b.device || a.directory == b.directory,
+            _ => self == other,
+        }
+    }
+}
+
+impl Agent {
+    /// `name` has the form `[[ocf:]PROVIDER:]NAME`.
+    #[must_use]
+    pub fn new(name: &str, mut parameters: Vec<(String, String)>) -> Self {
+        let name = name.strip_prefix("ocf:").filter(|rest| rest.contains(':')).unwrap_or(name);
+        let (provider, name) = name.split_once(':').unwrap_or((DEFAULT_PROVIDER, name));
+        parameters.sort();
+        Self { provider: provider.to_owned(), name: name.to_owned(), parameters }
+    }
+
+    /// `PROVIDER:NAME`.
+    #[must_use]
+    pub fn full_name(&self) -> String {
+        format!("{}:{}", self.provider, self.name)
+    }
+}
+
+impl fmt::Display for Step {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Mount(mount) => write!(f, "mount {}", one_line(&mount.directory)),
+            Self::Unit(unit) => f.write_str(unit),
+            Self::Agent(agent) => write!(f, "agent {}", agent.name),
+        }
+    }
+}
