@@ -1,6 +1,6 @@
-//! Runs the health check of a service.
+//! Runs the health check and the readiness check of a service.
 
-use cman_config::ServiceCheck;
+use crate::inbox::{Message, Outbox};
 use cman_io::{clock, waker::Waker};
 use cman_types::{
     secret::{HIDDEN, secrets_within},
@@ -35,11 +35,51 @@ pub(crate) struct Outcome {
     pub(crate) output: String,
 }
 
+/// A command line for the shell, which may contain a password.
+pub(crate) struct Check {
+    pub(crate) command: String,
+    pub(crate) timeout: Duration,
+    pub(crate) variables: Vec<(&'static str, String)>,
+}
+
+/// The runs of one check, one after the other.
+#[derive(Debug, Default)]
+pub(crate) struct Runs {
+    /// The number of the present run, and what cancels it.
+    present: Option<(u64, Waker)>,
+    /// What the check has written since it passed last.
+    output: String,
+}
+
+impl Runs {
+    /// [`Message::Checked`] follows, with this number.
+    pub(crate) fn start(&mut self, check: Check, number: u64, outbox: &Outbox) -> io::Result<()> {
+        let (cancel, outbox) = (Waker::new()?, outbox.clone());
+        self.present = Some((number, cancel.clone()));
+        let report =
+            move || outbox.send(Message::Checked { number, outcome: run(&check, &cancel) });
+        std::thread::Builder::new().spawn(report).map(drop)
+    }
+
+    pub(crate) fn cancel(&mut self) {
+        self.present.take().iter().for_each(|(_, cancel)| cancel.wake());
+    }
+
+    /// The outcome if it is that of the present run. It has only output that is news for the log.
+    pub(crate) fn finish(&mut self, number: u64, outcome: &Outcome) -> Option<Outcome> {
+        self.present.take_if(|(own, _)| *own == number)?;
+        let output = if outcome.result.is_ok() { "" } else { &outcome.output };
+        let news = if output == self.output { "" } else { output };
+        output.clone_into(&mut self.output);
+        Some(Outcome { result: outcome.result.clone(), output: news.to_owned() })
+    }
+}
+
 /// Waits until the check ends, its time is over, or `cancel` is woken. Nothing of its process
 /// group remains, because that could keep a file system busy.
-pub(crate) fn run(check: &ServiceCheck, variables: &[(&str, String)], cancel: &Waker) -> Outcome {
+fn run(check: &Check, cancel: &Waker) -> Outcome {
     let mut output = Vec::new();
-    let result = execute(check, variables, cancel, &mut output);
+    let result = execute(check, cancel, &mut output);
     let text = String::from_utf8_lossy(&output);
     let mut secrets: Vec<_> = secrets_within(&check.command).chain(secrets_within(&text)).collect();
     // One secret may be a part of another one.
@@ -53,17 +93,12 @@ pub(crate) fn run(check: &ServiceCheck, variables: &[(&str, String)], cancel: &W
     Outcome { result, output: one_line(&words.join(" ")) }
 }
 
-fn execute(
-    check: &ServiceCheck,
-    variables: &[(&str, String)],
-    cancel: &Waker,
-    output: &mut Vec<u8>,
-) -> Result<(), String> {
+fn execute(check: &Check, cancel: &Waker, output: &mut Vec<u8>) -> Result<(), String> {
     let failed = |error: io::Error| format!("it cannot be run: {error}");
     // `shell` keeps the pipe open, so that it is readable only when it has bytes.
     let (errors, writer) = io::pipe().map_err(failed)?;
     let mut shell = Command::new("/bin/sh");
-    shell.args(["-c", SCRIPT]).env("CMAN_CHECK", &check.command).envs(variables.iter().cloned());
+    shell.args(["-c", SCRIPT]).env("CMAN_CHECK", &check.command).envs(check.variables.clone());
     shell.current_dir("/").stdin(Stdio::null()).stdout(Stdio::null()).stderr(writer);
     let mut shell = shell.process_group(0).spawn().map_err(failed)?;
     let pid = Pid::from_child(&shell);
@@ -122,9 +157,9 @@ mod tests {
     }
 
     fn outcome(command: &str, cancel: &Waker) -> Outcome {
-        let (command, time) = (command.to_owned(), Duration::from_secs(1));
-        let check = ServiceCheck { command, interval: time, timeout: time, grace: time };
-        run(&check, &[("CMAN_SERVICE", "web".to_owned())], cancel)
+        let (command, timeout) = (command.to_owned(), Duration::from_secs(1));
+        let variables = vec![("CMAN_SERVICE", "web".to_owned())];
+        run(&Check { command, timeout, variables }, cancel)
     }
 
     #[test]

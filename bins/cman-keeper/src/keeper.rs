@@ -116,6 +116,7 @@ impl Keeper {
         }
         self.survey()?;
         self.sweep();
+        self.table.set_version(self.agenda.version());
         if self.slots.iter().any(|slot| slot.service.needs_peers()) {
             self.table.set_interest(Interest::QuestionsAndPeers);
         } else if self.has_had_service {
@@ -254,12 +255,12 @@ impl Keeper {
             let refusals = [sched::lock_memory(), sched::make_thread_realtime()];
             refusals.iter().filter_map(|it| it.as_ref().err()).for_each(|it| log(&it.to_string()));
         }
-        if let Work { address: Some(address), interface, .. } = service.work().clone() {
-            let failed = |error| format!("cannot remove {address}: {error}");
-            self.tools.network.remove_left_over(address).map_err(failed)?;
-            let problem = self.tools.network.problem(address, interface.as_deref());
-            service.handle(clock::now(), Input::Network(problem));
+        let (addresses, network) = (&service.work().addresses, &mut self.tools.network);
+        for address in addresses {
+            let failed = |error| format!("cannot remove {}: {error}", address.ip);
+            network.remove_left_over(address.ip).map_err(failed)?;
         }
+        service.handle(clock::now(), Input::Network(network.problem(addresses)));
         self.slots.push(Slot::new(self.tools.next_number(), service, left_over)?);
         self.tools.outbox.waker.wake();
         Ok(())
@@ -267,7 +268,7 @@ impl Keeper {
 
     fn survey(&mut self) -> Result<()> {
         let now = clock::now();
-        let has_address = |slot: &Slot| slot.service.work().address.is_some();
+        let has_address = |slot: &Slot| !slot.service.work().addresses.is_empty();
         if now < self.survey_at || !self.slots.iter().any(has_address) {
             return Ok(());
         }
@@ -275,19 +276,17 @@ impl Keeper {
         let network = &mut self.tools.network;
         network.survey().map_err(|error| format!("cannot list the addresses: {error}"))?;
         for Slot { service, .. } in &mut self.slots {
-            if let Work { address: Some(address), interface, .. } = service.work() {
-                let has_changed = network.take_change(*address);
-                let problem = network.problem(*address, interface.as_deref());
-                service.handle(now, Input::Network(problem));
-                if has_changed {
-                    service.handle(now, Input::InterfaceChanged);
-                }
+            if network.take_change(&service.work().addresses) {
+                service.handle(now, Input::InterfaceChanged);
             }
+            service.handle(now, Input::Network(network.problem(&service.work().addresses)));
         }
         Ok(())
     }
 
     fn act(&mut self) -> Result<()> {
+        let wall_seconds = clock::wall().as_secs();
+        self.tell_all(|_| Some(Input::WallClock(wall_seconds)));
         let (mut actions, mut lease) = (Vec::new(), None);
         for (index, slot) in self.slots.iter_mut().enumerate() {
             slot.read_lease(&self.tools, &mut lease);

@@ -2,6 +2,7 @@
 //! daemon, but not the machine.
 
 use cman_client::ipc::paths::{GUARDED_SERVICE_PREFIX, PERMITS_DIR, SERVICES_DIR};
+use cman_config::ServiceAddress;
 use cman_keeper_core::{Service, Work};
 use cman_types::lock::STOP_TIME;
 use std::{
@@ -9,6 +10,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+const ADDRESS: &str = "CMAN_ADDRESS";
+const ADDRESSES: &str = "CMAN_ADDRESSES";
 const UNIT: &str = "CMAN_UNIT";
 const FENCING: &str = "CMAN_FENCING";
 /// These lines of a record are comments, so they reach the environment of no unit.
@@ -55,7 +58,10 @@ pub(crate) fn variables(work: &Work, token: u64) -> Vec<(&'static str, String)> 
         ("CMAN_LOCK_TOKEN", token.to_string()),
         (FENCING, fencing.to_owned()),
     ];
-    variables.extend(work.address.map(|address| ("CMAN_ADDRESS", address.to_string())));
+    let addresses: Vec<_> = work.addresses.iter().map(|it| it.ip.to_string()).collect();
+    if let Some(first) = addresses.first() {
+        variables.extend([(ADDRESS, first.clone()), (ADDRESSES, addresses.join(" "))]);
+    }
     variables.extend(work.unit.clone().map(|unit| (UNIT, unit)));
     variables
 }
@@ -112,10 +118,12 @@ impl Records {
                     .map(str::to_owned)
                     .collect()
             };
+            let ips = value(ADDRESSES).or(value(ADDRESS)).unwrap_or_default().split(' ');
             let work = Work {
                 name: entry.file_name().to_string_lossy().into_owned(),
-                address: value("CMAN_ADDRESS").and_then(|text| text.parse().ok()),
-                interface: None,
+                addresses: ips.filter_map(address).collect(),
+                address_last: false,
+                steps: Vec::new(),
                 unit: value(UNIT).map(str::to_owned),
                 fencing: value(FENCING) != Some("off"),
                 stop_time: STOP_TIME,
@@ -124,6 +132,10 @@ impl Records {
         };
         entries.map(read).collect()
     }
+}
+
+fn address(ip: &str) -> Option<ServiceAddress> {
+    Some(ServiceAddress { ip: ip.parse().ok()?, prefix: None, interface: None })
 }
 
 /// Removes a file if it exists.
@@ -159,11 +171,12 @@ mod tests {
         let records = Records::new(directory.path(), &directory.path().join("guard"));
         assert_eq!(records.left_over().unwrap(), []);
         for fencing in [true, false] {
-            let (address, unit) = (Some([10, 0, 0, 9].into()), Some("a\\x2db.mount".to_owned()));
+            let unit = Some("a\\x2db.mount".to_owned());
             let work = Work {
                 name: "db".to_owned(),
-                address,
-                interface: None,
+                addresses: ["10.0.0.9", "fd00::9"].into_iter().filter_map(address).collect(),
+                address_last: false,
+                steps: Vec::new(),
                 unit,
                 fencing,
                 stop_time: STOP_TIME,

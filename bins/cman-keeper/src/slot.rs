@@ -1,8 +1,10 @@
-//! One service with its request, its record and its check: carries out what [`Service`] decides.
+//! One service with its request, its record and its checks: carries out what [`Service`] decides.
 
 use crate::{
-    Result, check, daemon,
-    inbox::{Message, Outbox},
+    Result,
+    check::{Check, Outcome, Runs},
+    daemon,
+    inbox::Outbox,
     log,
     network::Network,
     records::{self, Extent, Records},
@@ -12,12 +14,12 @@ use cman_client::{
     LockSession,
     locks::{Grant, LockChange, LockName, LockTerms, RequestId},
 };
-use cman_config::ServiceCheck;
-use cman_io::{clock, control_group::ControlGroup, waker::Waker};
+use cman_config::{ReadyCheck, ServiceCheck};
+use cman_io::{clock, control_group::ControlGroup};
 use cman_keeper_core::{Action, Input, Service};
 use cman_types::Instant;
 use rustix::process::Signal;
-use std::{io, path::PathBuf, thread};
+use std::{io, path::PathBuf, thread, time::Duration};
 
 /// What all services use.
 #[derive(Debug)]
@@ -55,10 +57,8 @@ pub(crate) struct Slot {
     permitted: Option<Extent>,
     /// How many orders it has given for its units.
     orders: u64,
-    /// The number of the check that runs, and what cancels it.
-    check: Option<(u64, Waker)>,
-    /// What the check has written since it passed last. The log has it once.
-    check_output: String,
+    check: Runs,
+    ready_check: Runs,
 }
 
 impl Slot {
@@ -73,8 +73,8 @@ impl Slot {
             left_over: left_over.as_ref().map(|extent| extent.members.clone()),
             permitted: left_over,
             orders: 0,
-            check: None,
-            check_output: String::new(),
+            check: Runs::default(),
+            ready_check: Runs::default(),
         })
     }
 
@@ -116,16 +116,18 @@ impl Slot {
     }
 
     /// Passes on the result of a check, if that is the present one of this service.
-    pub(crate) fn on_checked(&mut self, number: u64, outcome: &check::Outcome) {
-        if self.check.take_if(|(own, _)| *own == number).is_none() {
+    pub(crate) fn on_checked(&mut self, number: u64, outcome: &Outcome) {
+        let (name, output, input) = if let Some(it) = self.check.finish(number, outcome) {
+            ("check", it.output, Input::Checked(it.result))
+        } else if let Some(it) = self.ready_check.finish(number, outcome) {
+            ("readiness check", it.output, Input::ReadyChecked(it.result))
+        } else {
             return;
+        };
+        if !output.is_empty() {
+            self.log(&format!("the {name} wrote: {output}"));
         }
-        let output = if outcome.result.is_ok() { "" } else { &outcome.output };
-        if !output.is_empty() && output != self.check_output {
-            self.log(&format!("the check wrote: {output}"));
-        }
-        output.clone_into(&mut self.check_output);
-        self.service.handle(clock::now(), Input::Checked(outcome.result.clone()));
+        self.service.handle(clock::now(), input);
     }
 
     /// Passes on what the units report, unless a later order has outdated it.
@@ -161,22 +163,16 @@ impl Slot {
     /// An error ends the keeper, without a release. The next one cleans up.
     pub(crate) fn perform(&mut self, action: Action, tools: &mut Tools) -> Result<()> {
         let work = self.service.work();
-        match (action, work.address) {
-            (Action::PutAddress, Some(address)) if self.held_at(tools).is_some() => {
-                if let Err(problem) = tools.network.put(address, work.interface.as_deref()) {
-                    self.service.handle(clock::now(), Input::Failed(problem));
+        match action {
+            Action::PutAddress => self.put_addresses(tools),
+            Action::Announce => self.announce(tools),
+            Action::RemoveAddress => {
+                for address in &work.addresses {
+                    let failed = |error| format!("cannot remove {}: {error}", address.ip);
+                    tools.network.remove(address).map_err(failed)?;
                 }
             }
-            (Action::Announce, Some(address)) if self.held_at(tools).is_some() => {
-                if let Err(error) = tools.network.announce(address) {
-                    self.log(&format!("cannot announce {address}: {error}"));
-                }
-            }
-            (Action::RemoveAddress, Some(address)) => {
-                let failed = |error| format!("cannot remove {address}: {error}");
-                tools.network.remove(address).map_err(failed)?;
-            }
-            (Action::StartUnits, _) => match self.permit(tools) {
+            Action::StartUnits => match self.permit(tools) {
                 Ok(true) => self.order(Order::Start, tools),
                 Ok(false) => {}
                 Err(error) => {
@@ -184,28 +180,53 @@ impl Slot {
                     self.service.handle(clock::now(), Input::Failed(problem));
                 }
             },
-            (Action::WithdrawPermits, _) => {
+            Action::WithdrawPermits => {
                 Extent::default().permit(&self.permitted.take().unwrap_or_default())?;
             }
-            (Action::StopUnits(units), _) => self.order(Order::Stop(units), tools),
-            (Action::Terminate(groups), _) => {
-                self.signal(&groups, tools, |it| it.signal(Signal::TERM))
-            }
-            (Action::Kill(groups), _) => self.signal(&groups, tools, ControlGroup::kill),
-            (Action::KillUsers, _) => self.order(Order::KillUsers, tools),
-            (Action::ForgetUnits, _) => {
+            Action::StopUnits(units) => self.order(Order::Stop(units), tools),
+            Action::Terminate(groups) => self.signal(&groups, tools, |it| it.signal(Signal::TERM)),
+            Action::Kill(groups) => self.signal(&groups, tools, ControlGroup::kill),
+            Action::KillUsers => self.order(Order::KillUsers, tools),
+            Action::ForgetUnits => {
                 let failed = |error| format!("cannot remove the record of {}: {error}", work.name);
                 tools.records.remove(&work.name).map_err(failed)?;
                 self.order(Order::Forget, tools);
             }
-            (Action::RunCheck(check), _) => self.run_check(check, tools)?,
-            (Action::CancelCheck, _) => {
-                self.check.take().iter().for_each(|(_, cancel)| cancel.wake())
+            Action::RunCheck(ServiceCheck { command, timeout, .. }) => {
+                let check = self.check_of(command, timeout);
+                self.check.start(check, tools.next_number(), &tools.outbox)?;
             }
-            (Action::Log(text), _) => self.log(&text),
-            (action, _) => self.tell_daemon(action, tools)?,
+            Action::CancelCheck => self.check.cancel(),
+            Action::RunReadyCheck(ReadyCheck { command, timeout, .. }) => {
+                let check = self.check_of(command, timeout);
+                self.ready_check.start(check, tools.next_number(), &tools.outbox)?;
+            }
+            Action::CancelReadyCheck => self.ready_check.cancel(),
+            Action::Log(text) => self.log(&text),
+            action => self.tell_daemon(action, tools)?,
         }
         Ok(())
+    }
+
+    /// An address that fails does not keep the others from being renewed.
+    fn put_addresses(&mut self, tools: &mut Tools) {
+        for address in self.service.work().addresses.clone() {
+            if self.held_at(tools).is_some()
+                && let Err(problem) = tools.network.put(&address)
+            {
+                self.service.handle(clock::now(), Input::Failed(problem));
+            }
+        }
+    }
+
+    fn announce(&self, tools: &mut Tools) {
+        for address in &self.service.work().addresses {
+            if self.held_at(tools).is_some()
+                && let Err(error) = tools.network.announce(address)
+            {
+                self.log(&format!("cannot announce {}: {error}", address.ip));
+            }
+        }
     }
 
     /// A session that fails here shows that again with its next event.
@@ -278,16 +299,8 @@ impl Slot {
         }
     }
 
-    fn run_check(&mut self, check: ServiceCheck, tools: &mut Tools) -> io::Result<()> {
-        let variables = records::variables(self.service.work(), self.token);
-        let (number, cancel, outbox) = (tools.next_number(), Waker::new()?, tools.outbox.clone());
-        self.check = Some((number, cancel.clone()));
-        thread::Builder::new().spawn(move || {
-            outbox.send(Message::Checked {
-                number,
-                outcome: check::run(&check, &variables, &cancel),
-            });
-        })?;
-        Ok(())
+    fn check_of(&self, command: String, timeout: Duration) -> Check {
+        let token = self.grant.map_or(0, |grant| grant.token);
+        Check { command, timeout, variables: records::variables(self.service.work(), token) }
     }
 }

@@ -11,12 +11,13 @@ use cman_client::{
     LockSession, Socket,
     locks::{ListedLock, LockName},
 };
+use cman_config::ServiceAddress;
 use cman_io::{clock, lease_page::LeaseReader, lock::Lock};
 use cman_keeper_core::{
     Input, Peers,
     inquiry::{self, Line, Question},
 };
-use cman_types::{Instant, NodeId, holder_state::HolderState, lock::STOP_TIME};
+use cman_types::{Instant, NodeId, lock::STOP_TIME};
 use std::{
     collections::BTreeMap,
     io,
@@ -50,12 +51,15 @@ pub(crate) enum Interest {
 #[derive(Debug)]
 pub(crate) struct Table {
     interest: Arc<Lock<Interest>>,
+    /// The version of the configuration on which the main thread has acted.
+    version: Arc<Lock<Option<u64>>>,
     thread: thread::Thread,
 }
 
 struct Reader {
     run_dir: PathBuf,
     interest: Arc<Lock<Interest>>,
+    version: Arc<Lock<Option<u64>>>,
     units: Units,
     outbox: Outbox,
 }
@@ -63,15 +67,28 @@ struct Reader {
 /// An answer stands in the table until this is dropped.
 struct Answer {
     session: LockSession,
+    /// The version of the configuration for which it waits.
+    version: Option<u64>,
     awaited: Option<(Receiver<Vec<Line>>, Instant)>,
 }
 
 impl Table {
     pub(crate) fn start(run_dir: PathBuf, units: Units, outbox: Outbox) -> io::Result<Self> {
         let interest = Arc::new(Lock::from(Interest::Nothing));
-        let reader = Reader { run_dir, interest: Arc::clone(&interest), units, outbox };
+        let version = Arc::new(Lock::from(None));
+        let reader = Reader {
+            run_dir,
+            interest: Arc::clone(&interest),
+            version: Arc::clone(&version),
+            units,
+            outbox,
+        };
         let thread = thread::Builder::new().spawn(move || reader.run())?.thread().clone();
-        Ok(Self { interest, thread })
+        Ok(Self { interest, version, thread })
+    }
+
+    pub(crate) fn set_version(&self, version: Option<u64>) {
+        *self.version.lock() = version;
     }
 
     pub(crate) fn set_interest(&self, interest: Interest) {
@@ -117,9 +134,9 @@ impl Reader {
             }
             let tenure = lease.quorate_since().map(|since| clock::now().since(since));
             if tenure.is_none_or(|tenure| tenure >= TENURE_MIN) {
-                answers
-                    .iter_mut()
-                    .try_for_each(|(name, it)| it.complete(name, tenure.is_some()))?;
+                let version = *self.version.lock();
+                let mut due = answers.iter_mut().filter(|(_, answer)| answer.version <= version);
+                due.try_for_each(|(name, it)| it.complete(name, tenure.is_some()))?;
             }
             let is_busy = answers.values().any(|answer| answer.awaited.is_some());
             thread::park_timeout(if is_busy { SHORT_INTERVAL } else { INTERVAL });
@@ -130,12 +147,17 @@ impl Reader {
         let mut session = LockSession::open(&self.run_dir, Socket::Admin, PROGRAM)?;
         session.request(Line::Begun.to_terms(name))?;
         let (reply, lines) = channel();
+        let mut version = None;
         match question {
+            Question::Version(awaited) => {
+                version = Some(awaited);
+                reply.send(Vec::new())?;
+            }
             Question::Describe(unit) => self.units.send(Command::Describe { unit, reply }),
-            Question::Address(address, interface) => {
+            Question::Address(ip, interface) => {
                 let mut network = Network::open()?;
                 network.survey()?;
-                let problem = network.problem(address, interface.as_deref());
+                let problem = network.problem(&[ServiceAddress { ip, prefix: None, interface }]);
                 reply.send(Vec::from_iter(problem.map(Line::Obstacle)))?;
             }
             Question::Retry(service) => {
@@ -145,7 +167,11 @@ impl Reader {
                 self.outbox.send(Message::Requested { service, input: Input::Restart, reply })
             }
         }
-        Ok(Answer { session, awaited: Some((lines, clock::now() + inquiry::ANSWER_TIME_MAX)) })
+        Ok(Answer {
+            session,
+            version,
+            awaited: Some((lines, clock::now() + inquiry::ANSWER_TIME_MAX)),
+        })
     }
 }
 
@@ -171,13 +197,7 @@ impl Answer {
 /// The requests for each lock follow each other.
 fn peers(requests: &[ListedLock], own: NodeId) -> BTreeMap<LockName, Peers> {
     let of_lock = |requests: &[ListedLock]| {
-        let holder = requests.iter().find(|it| it.token.is_some());
-        let peers = Peers {
-            holder: holder.map(|it| HolderState::from_note(&it.terms.note)),
-            has_candidate: requests.iter().any(|it| it.node != own && it.hindrance.is_some())
-                && !requests.iter().any(|it| it.terms.is_occupied),
-        };
-        Some((requests.first()?.terms.name.clone(), peers))
+        Some((requests.first()?.terms.name.clone(), Peers::of(requests, own)))
     };
     requests.chunk_by(|a, b| a.terms.name == b.terms.name).filter_map(of_lock).collect()
 }

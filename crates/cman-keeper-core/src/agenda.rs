@@ -19,7 +19,7 @@ pub struct Reading {
     pub version: u64,
     /// Its feature level.
     pub level: FeatureLevel,
-    /// Its token.
+    /// Its token, which a maintenance may lengthen.
     pub token: Duration,
     /// The services that are meant for this node.
     pub services: Vec<(Work, Plan)>,
@@ -35,7 +35,7 @@ impl Reading {
         Self {
             version: config.config_version,
             level: config.feature_level,
-            token: config.token,
+            token: config.token_in_force(),
             services: config.services.iter().filter_map(planned).collect(),
             had_quorum,
         }
@@ -88,6 +88,11 @@ impl Agenda {
         self.is_ending
     }
 
+    /// The version of the configuration that it follows, if that is one of the cluster.
+    pub fn version(&self) -> Option<u64> {
+        self.reading.as_ref().filter(|_| self.is_agreed).map(|it| it.version)
+    }
+
     fn wanted(&self) -> &[(Work, Plan)] {
         self.reading.as_ref().map_or(&[], |it| &it.services)
     }
@@ -133,7 +138,7 @@ impl Agenda {
         queue: &mut Vec<E>,
         describe: impl Fn(&E) -> (u64, Option<u64>),
     ) -> Vec<E> {
-        let known = self.reading.as_ref().filter(|_| self.is_agreed).map(|it| it.version);
+        let known = self.version();
         let mut waiting = Vec::new();
         let is_due = |event: &mut E| {
             let (request, version) = describe(event);

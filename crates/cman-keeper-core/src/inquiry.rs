@@ -22,6 +22,8 @@ pub enum Question {
     Retry(String),
     /// The keeper that runs the service with this name is to stop and start it.
     Restart(String),
+    /// The keeper answers when it acts on this version of the configuration, or on a later one.
+    Version(u64),
     /// Could the node have this address, on this interface or on that of its subnet?
     Address(IpAddr, Option<String>),
 }
@@ -66,6 +68,7 @@ impl Question {
             Self::Describe(unit) => terms(name, 1, unit),
             Self::Retry(service) => terms(name, 2, service),
             Self::Restart(service) => terms(name, 3, service),
+            Self::Version(version) => terms(name, 9, &version.to_string()),
             Self::Address(address, None) => terms(name, 4, &address.to_string()),
             Self::Address(address, Some(interface)) => {
                 terms(name, 4, &format!("{address} {interface}"))
@@ -83,6 +86,7 @@ impl Question {
                 let mut words = terms.note.split(' ');
                 Some(Self::Address(words.next()?.parse().ok()?, words.next().map(str::to_owned)))
             }
+            9 => terms.note.parse().ok().map(Self::Version),
             _ => None,
         }
     }
@@ -137,6 +141,7 @@ mod tests {
         {
             assert_eq!(read(question.to_terms(&name)), (Some(question), None));
         }
+        assert_eq!(read(Question::Version(7).to_terms(&name)), (Some(Question::Version(7)), None));
         let lines = [
             Line::Member,
             Line::Enabled,

@@ -1,14 +1,17 @@
 //! What passes between the shell and the decisions.
 
 use crate::{Plan, units::Observation};
-use cman_config::ServiceCheck;
-use cman_types::holder_state::HolderState;
+use cman_config::{ReadyCheck, ServiceCheck};
+use cman_ipc::locks::ListedLock;
+use cman_types::{NodeId, holder_state::HolderState};
 
 /// What has happened.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Input {
     /// A configuration is in force. `None` if it does not have this work for this node.
     Planned(Option<Plan>),
+    /// The wall clock shows these seconds since 1970. It decides only when a maintenance ends.
+    WallClock(u64),
     /// The keeper is to hand its services over, and to end.
     KeeperEnds,
     /// A daemon accepts requests.
@@ -33,16 +36,18 @@ pub enum Input {
     Retry,
     /// An operator restarts the service on its holder.
     Restart,
-    /// Why the address cannot be on this node, if it cannot.
+    /// Why one of the addresses cannot be on this node, if one cannot.
     Network(Option<String>),
-    /// The interface of the address has changed, or has lost the address.
+    /// The interface of an address has changed, or has lost the address.
     InterfaceChanged,
     /// The state of the units, read after systemd has received all earlier actions.
     Observed(Observation),
-    /// The address could not be added, or the start of the units was refused.
+    /// An address could not be added, or the start of the units was refused.
     Failed(String),
     /// The result of the check.
     Checked(Result<(), String>),
+    /// The result of the readiness check.
+    ReadyChecked(Result<(), String>),
 }
 
 /// What the table of locks shows about a service.
@@ -52,6 +57,18 @@ pub struct Peers {
     pub holder: Option<HolderState>,
     /// Whether another node would get the lock if it were free.
     pub has_candidate: bool,
+}
+
+impl Peers {
+    /// What the requests for one lock mean for the node `own`.
+    pub fn of(requests: &[ListedLock], own: NodeId) -> Self {
+        let holder = requests.iter().find(|it| it.token.is_some());
+        Self {
+            holder: holder.map(|it| HolderState::from_note(&it.terms.note)),
+            has_candidate: requests.iter().any(|it| it.node != own && it.hindrance.is_some())
+                && !requests.iter().any(|it| it.terms.is_occupied),
+        }
+    }
 }
 
 /// What the shell does.
@@ -72,13 +89,14 @@ pub enum Action {
     Release,
     /// Moves the lock here if its holder is a worse node.
     Failback,
-    /// Adds the address, or renews its lifetime.
+    /// Adds the addresses, or renews their lifetime.
     PutAddress,
-    /// Tells the neighbours where the address is.
+    /// Tells the neighbours where the addresses are.
     Announce,
-    /// Removes the address.
+    /// Removes the addresses.
     RemoveAddress,
-    /// Records and permits the units, and starts them. [`Input::Observed`] follows.
+    /// Records and permits the units, and starts those that do not run. [`Input::Observed`]
+    /// follows.
     StartUnits,
     /// Lets systemd refuse each further start of the units.
     WithdrawPermits,
@@ -96,6 +114,10 @@ pub enum Action {
     RunCheck(ServiceCheck),
     /// Ends the check that runs.
     CancelCheck,
+    /// [`Input::ReadyChecked`] follows, unless the check is cancelled.
+    RunReadyCheck(ReadyCheck),
+    /// Ends the readiness check that runs.
+    CancelReadyCheck,
     /// Ends the daemon, so that the other nodes fence this one.
     EndMembership,
     /// Writes a line about the service.

@@ -1,16 +1,17 @@
 //! What the configuration says about one service on one node.
 
-use cman_config::{Parsed, ServiceCheck, ServiceConfig};
+use cman_config::{Parsed, ReadyCheck, ServiceAddress, ServiceCheck, ServiceConfig, Step};
 use cman_types::{NodeId, lock::LockKind};
-use core::{net::IpAddr, time::Duration};
+use core::time::Duration;
 
 /// What a service does on its node. A service whose work changes ends, and a new one begins.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[expect(missing_docs, reason = "the fields are those of `ServiceConfig`")]
 pub struct Work {
     pub name: String,
-    pub address: Option<IpAddr>,
-    pub interface: Option<String>,
+    pub addresses: Vec<ServiceAddress>,
+    pub address_last: bool,
+    pub steps: Vec<Step>,
     pub unit: Option<String>,
     pub fencing: bool,
     pub stop_time: Duration,
@@ -19,11 +20,9 @@ pub struct Work {
 impl Work {
     /// The work of a configured service.
     pub fn of(config: &ServiceConfig) -> Self {
-        let ServiceConfig { name, fencing, stop_time, .. } = config.clone();
-        let (first, unit) = (config.addresses.first(), config.unit());
-        let (address, interface) =
-            (first.map(|it| it.ip), first.and_then(|it| it.interface.clone()));
-        Self { name, address, interface, unit, fencing, stop_time }
+        let ServiceConfig { name, addresses, address_last, steps, fencing, stop_time, .. } =
+            config.clone();
+        Self { name, addresses, address_last, steps, unit: config.unit(), fencing, stop_time }
     }
 
     /// The kind of its lock.
@@ -38,13 +37,14 @@ impl Work {
     /// Whether the two cannot exist on a node at the same time.
     pub fn overlaps(&self, other: &Self) -> bool {
         self.name == other.name
-            || self.address.is_some() && self.address == other.address
+            || self.addresses.iter().any(|own| other.addresses.iter().any(|it| it.ip == own.ip))
+            || self.steps.iter().any(|own| other.steps.iter().any(|it| it.overlaps(own)))
             || self.unit.is_some() && self.unit == other.unit
     }
 }
 
 /// The settings that can change while a service runs.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Plan {
     /// Whether the service is to run.
     pub is_enabled: bool,
@@ -56,18 +56,25 @@ pub struct Plan {
     pub check: Option<ServiceCheck>,
     /// Whether the service returns to this node from a worse one.
     pub failback: bool,
+    /// The check that makes this node a candidate.
+    pub ready: Option<ReadyCheck>,
+    /// The end of the maintenance that covers the service, in seconds since 1970.
+    pub maintenance_until: Option<u64>,
 }
 
 impl Plan {
     /// `None` if the service is not meant for this node.
     pub fn of(service: &ServiceConfig, parsed: &Parsed, own: NodeId) -> Option<Self> {
         let node = parsed.config.node(own)?;
+        let maintenance = parsed.config.maintenance.as_ref().filter(|it| it.covers(&service.name));
         Some(Self {
             is_enabled: service.enabled,
             rank: u32::try_from(service.rank(node)?).unwrap_or(u32::MAX),
             obstacle: service.obstacle(node, &parsed.fencing),
             check: service.check.clone(),
             failback: service.failback && service.nodes.contains(&own),
+            ready: service.ready.clone(),
+            maintenance_until: maintenance.map(|it| it.until),
         })
     }
 }

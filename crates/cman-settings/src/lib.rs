@@ -11,4 +11,4 @@ mod redundancy;
 pub use change::{Arrival, NodeAddresses, Obstacle, Refusal, check_change};
 pub use for_node::{cluster_config, node_config};
 pub use identity::identity;
-pub use redundancy::{guard_ms, has_useless_device, redundancy};
+pub use redundancy::{guard_ms, has_useless_device, is_replica, redundancy};

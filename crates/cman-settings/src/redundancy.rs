@@ -1,6 +1,6 @@
 //! The part of the configured redundancy that works now, as one node sees it.
 
-use cman_config::{Config, Fencing, GUARD_AGENT, GuardConfig};
+use cman_config::{Config, Fencing, GUARD_AGENT, GuardConfig, ServiceConfig};
 use cman_ipc::{
     diagnosis::Redundancy,
     fencing::{CheckResult, NodeFencing, Standing},
@@ -8,7 +8,7 @@ use cman_ipc::{
 };
 use cman_node::{NodeStatus, Status};
 use cman_replicated::fencing::Mark;
-use cman_types::{NodeId, NodeSet, holder_state::HolderState};
+use cman_types::{NodeId, NodeSet, holder_state::HolderState, lock::LockTerms};
 use cman_verdict::planned;
 
 /// `locks` are the requests for services. `arbiter_works`: whether no member has a problem with the
@@ -47,6 +47,10 @@ pub fn redundancy(
     };
     for service in &mut facts.services {
         let requests = locks.iter().filter(|it| it.terms.name.service() == Some(&service.name));
+        // Another program decides whether a replica takes over, so nothing is promised or missed.
+        let mut configured = config.services.iter().filter(|it| it.name == service.name);
+        service.is_pinned |=
+            configured.any(|own| requests.clone().any(|it| is_replica(own, &it.terms)));
         let requests = requests.filter(|it| it.terms.is_candidate);
         let state = |it: &ListedLock| HolderState::from_note(&it.terms.note);
         let holder = requests.clone().find(|it| it.token.is_some());
@@ -62,6 +66,13 @@ pub fn redundancy(
         service.candidates.retain(|node| ready.contains(*node));
     }
     facts
+}
+
+/// KP-23: whether a request is that of a node that is not ready, and need not be.
+#[must_use]
+pub fn is_replica(service: &ServiceConfig, terms: &LockTerms) -> bool {
+    service.ready.as_ref().is_some_and(|check| check.is_required)
+        && matches!(HolderState::from_note(&terms.note), HolderState::NotReady(_))
 }
 
 /// Whether a member runs on although one of its devices has reported that it is off. A guard and

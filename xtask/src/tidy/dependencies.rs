@@ -71,7 +71,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "zeroize",
         ],
     ),
-    ("cman-keeper-core", &["cman-types", "cman-config"]),
+    ("cman-keeper-core", &["cman-types", "cman-config", "cman-ipc"]),
     ("cman-keymap", &["thiserror"]),
     ("cman-witness-log", &["cman-types"]),
     ("cman-classic", &["cman-types", "cman-ipc", "bytes", "thiserror"]),

@@ -1,12 +1,14 @@
-//! The addresses of services: their interface, their lifetime, and their announcement.
+//! The addresses of services: their interface, their lifetime, their route, and their announcement.
 
 mod announcement;
 mod netlink;
+mod reply_route;
 
+use cman_config::ServiceAddress;
 use cman_io::ethernet::EthernetSender;
-use netlink::{Assigned, Link, LinkChanges, LinkKey, Netlink};
+use netlink::{Assigned, Link, LinkChanges, LinkKey, Netlink, full_prefix};
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
     io,
     net::IpAddr,
 };
@@ -20,9 +22,9 @@ pub(crate) struct Network {
     addresses: Vec<Assigned>,
     links: BTreeMap<LinkKey, Option<Link>>,
     /// The addresses that this keeper has added.
-    placed: BTreeMap<IpAddr, Link>,
+    placed: BTreeMap<ServiceAddress, Link>,
     /// Those of them that have to be announced again.
-    changed: BTreeSet<IpAddr>,
+    changed: BTreeSet<ServiceAddress>,
 }
 
 impl Network {
@@ -44,99 +46,143 @@ impl Network {
         self.addresses = self.netlink.addresses()?;
         self.links.clear();
         let links = self.changes.take();
-        for (&address, link) in &self.placed {
-            let is_there = self.addresses.iter().any(|it| it.address == address);
+        for (address, link) in &self.placed {
+            let is_there = self.addresses.iter().any(|it| it.address == address.ip);
             if !is_there || links.as_ref().is_none_or(|links| links.contains(&link.index)) {
-                self.changed.insert(address);
+                self.changed.insert(address.clone());
             }
         }
         Ok(())
     }
 
-    /// KP-03: whether the interface of this address has changed since the last call.
-    pub(crate) fn take_change(&mut self, address: IpAddr) -> bool {
-        self.changed.remove(&address)
+    /// KP-03: whether the interface of one of these addresses has changed since the last call.
+    pub(crate) fn take_change(&mut self, addresses: &[ServiceAddress]) -> bool {
+        addresses.iter().filter(|address| self.changed.remove(address)).count() > 0
     }
 
-    /// Why this address cannot be used here, by the last survey.
-    pub(crate) fn problem(&mut self, address: IpAddr, interface: Option<&str>) -> Option<String> {
-        match self.link_for(address, interface) {
-            Ok(link) => (!link.has_carrier).then(|| format!("{} has no carrier", link.name)),
-            Err(problem) => Some(problem),
-        }
+    /// Why one of these addresses cannot be used here, by the last survey.
+    pub(crate) fn problem(&mut self, addresses: &[ServiceAddress]) -> Option<String> {
+        let no_carrier =
+            |link: Link| (!link.has_carrier).then(|| format!("{} has no carrier", link.name));
+        addresses.iter().find_map(|address| match self.link_for(address) {
+            Ok(link) => no_carrier(link),
+            Err(problem) => self.former_link(address).and_then(no_carrier).or(Some(problem)),
+        })
     }
 
-    fn link_for(&mut self, address: IpAddr, interface: Option<&str>) -> Result<Link, String> {
-        if self.addresses.iter().any(|it| it.address == address && !it.is_of_keeper) {
-            return Err(format!("{address} is a permanent address of the node"));
-        }
-        let no_subnet = || format!("no interface is in the subnet of {address}; set `interface`");
+    fn link_for(&mut self, address: &ServiceAddress) -> Result<Link, String> {
+        let ServiceAddress { ip, interface, .. } = address;
+        let no_subnet = || format!("no interface is in the subnet of {ip}; set `interface`");
         let key = match interface {
-            Some(name) => LinkKey::Name(name.to_owned()),
-            None => LinkKey::Index(by_subnet(&self.addresses, address).ok_or_else(no_subnet)?),
+            Some(name) => LinkKey::Name(name.clone()),
+            None => LinkKey::Index(by_subnet(&self.addresses, *ip).ok_or_else(no_subnet)?),
         };
-        if !self.links.contains_key(&key) {
-            let link = self.netlink.link(&key);
-            let link = link.map_err(|error| format!("cannot read the interface: {error}"))?;
-            self.links.insert(key.clone(), link);
-        }
         let missing = |name| format!("the interface {name} does not exist");
-        let link = self.links.get(&key).cloned().flatten();
-        link.ok_or_else(|| interface.map_or_else(no_subnet, missing))
+        let link = self.link(key).map_err(|error| format!("cannot read the interface: {error}"))?;
+        let link = link.ok_or_else(|| interface.as_ref().map_or_else(no_subnet, missing))?;
+        if self.is_permanent(*ip, link.index) {
+            return Err(format!("{ip} is a permanent address of the node"));
+        }
+        Ok(link)
+    }
+
+    /// KP-02: a network manager may remove the address of the node together with the carrier.
+    fn former_link(&mut self, address: &ServiceAddress) -> Option<Link> {
+        let index = self.placed.get(address)?.index;
+        self.link(LinkKey::Index(index)).ok()?.filter(|_| !self.is_permanent(address.ip, index))
+    }
+
+    fn link(&mut self, key: LinkKey) -> io::Result<Option<Link>> {
+        Ok(match self.links.entry(key) {
+            Entry::Occupied(known) => known.get().clone(),
+            Entry::Vacant(new) => {
+                let link = self.netlink.link(new.key())?;
+                new.insert(link).clone()
+            }
+        })
+    }
+
+    fn is_permanent(&self, ip: IpAddr, index: u32) -> bool {
+        let mut own = self.addresses.iter().filter(|it| it.address == ip && !it.is_of_keeper);
+        own.any(|it| it.index == index || !is_link_local(ip))
+    }
+
+    /// KP-19: whether the address comes before those that the node has on its interface. The
+    /// kernel takes the first IPv4 address as the source where no subnet decides.
+    fn is_ahead(&self, ip: IpAddr, index: u32) -> bool {
+        let all = || self.addresses.iter().filter(|it| it.index == index && it.address.is_ipv4());
+        let first_own = all().position(|it| !it.is_of_keeper);
+        all().take(first_own.unwrap_or(0)).any(|it| it.address == ip)
+    }
+
+    /// KP-19: the prefix of an address whose subnet the interface does not have.
+    fn foreign_prefix(&self, address: &ServiceAddress, index: u32) -> Option<u8> {
+        let prefix = address.prefix.filter(|prefix| *prefix < full_prefix(address.ip))?;
+        let mut own = self.addresses.iter().filter(|it| it.index == index && it.prefix <= prefix);
+        (!is_link_local(address.ip) && !own.any(|it| it.covers(address.ip))).then_some(prefix)
     }
 
     /// Adds the address or renews it, which also restores one that another program has removed.
-    pub(crate) fn put(&mut self, address: IpAddr, interface: Option<&str>) -> Result<(), String> {
-        let link = match self.link_for(address, interface) {
+    pub(crate) fn put(&mut self, address: &ServiceAddress) -> Result<(), String> {
+        let link = match self.link_for(address).or_else(|it| self.former_link(address).ok_or(it)) {
             Ok(link) => link,
             // The surveys decide whether the problem lasts.
-            Err(_) if self.placed.contains_key(&address) => return Ok(()),
+            Err(_) if self.placed.contains_key(address) => return Ok(()),
             Err(problem) => return Err(problem),
         };
-        let failed = |error| format!("cannot add {address} to {}: {error}", link.name);
-        if self.placed.get(&address).is_some_and(|old| old.index != link.index) {
+        let (ip, index) = (address.ip, link.index);
+        let failed = |error| format!("cannot add {ip} to {}: {error}", link.name);
+        if self
+            .placed
+            .get(address)
+            .is_some_and(|old| old.index != index || self.is_ahead(ip, index))
+        {
             self.remove(address).map_err(failed)?;
-            self.changed.insert(address);
+            self.changed.insert(address.clone());
         }
-        self.netlink.put(link.index, address).map_err(failed)?;
-        self.placed.insert(address, link);
+        self.netlink.put(index, ip).map_err(failed)?;
+        self.placed.insert(address.clone(), link);
+        let Some(prefix) = self.foreign_prefix(address, index) else { return Ok(()) };
+        reply_route::put(&mut self.netlink, index, ip, prefix)
+            .map_err(|error| format!("cannot add the route of {ip}/{prefix}: {error}"))
+    }
+
+    pub(crate) fn remove(&mut self, address: &ServiceAddress) -> io::Result<()> {
+        let Some(link) = self.placed.remove(address) else { return Ok(()) };
+        self.netlink.remove(link.index, address.ip)?;
+        if address.prefix.is_some() {
+            reply_route::remove(&mut self.netlink, address.ip);
+        }
         Ok(())
     }
 
-    pub(crate) fn remove(&mut self, address: IpAddr) -> io::Result<()> {
-        self.placed.remove(&address).map_or(Ok(()), |link| self.netlink.remove(link.index, address))
-    }
-
-    /// KP-09: removes this address if it is there as a keeper leaves it.
-    pub(crate) fn remove_left_over(&mut self, address: IpAddr) -> io::Result<()> {
+    /// KP-09: removes this address and its route where a former keeper has left them.
+    pub(crate) fn remove_left_over(&mut self, ip: IpAddr) -> io::Result<()> {
         self.survey()?;
-        let mut found = self.addresses.iter().filter(|it| it.address == address && it.is_of_keeper);
-        found.try_for_each(|it| self.netlink.remove(it.index, address))
+        reply_route::remove(&mut self.netlink, ip);
+        let mut found = self.addresses.iter().filter(|it| it.address == ip && it.is_of_keeper);
+        found.try_for_each(|it| self.netlink.remove(it.index, ip))
     }
 
-    pub(crate) fn announce(&mut self, address: IpAddr) -> io::Result<()> {
-        let Some(&Link { index, mac: Some(mac), has_carrier: true, .. }) =
-            self.placed.get(&address)
+    pub(crate) fn announce(&mut self, address: &ServiceAddress) -> io::Result<()> {
+        let Some(&Link { index, mac: Some(mac), has_carrier: true, .. }) = self.placed.get(address)
         else {
             return Ok(());
         };
         let sender = self.sender.take().map_or_else(EthernetSender::open, Ok)?;
-        let frame = announcement::frame(mac, address);
+        let frame = announcement::frame(mac, address.ip);
         self.sender.insert(sender).send(index, frame.to, frame.ether_type, &frame.payload)
     }
 }
 
+/// Such an address is unique only on its link, and each interface has the route for it.
+const fn is_link_local(ip: IpAddr) -> bool {
+    matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local())
+}
+
 /// The interface with the smallest subnet that contains the address.
-fn by_subnet(addresses: &[Assigned], address: IpAddr) -> Option<u32> {
-    let contains = |it: &&Assigned| {
-        let common = match (it.address, address) {
-            (IpAddr::V4(a), IpAddr::V4(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
-            (IpAddr::V6(a), IpAddr::V6(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
-            _ => return false,
-        };
-        !it.is_of_keeper && common >= it.prefix.into()
-    };
-    addresses.iter().filter(contains).max_by_key(|it| it.prefix).map(|it| it.index)
+fn by_subnet(addresses: &[Assigned], ip: IpAddr) -> Option<u32> {
+    addresses.iter().filter(|it| it.covers(ip)).max_by_key(|it| it.prefix).map(|it| it.index)
 }
 
 #[cfg(test)]

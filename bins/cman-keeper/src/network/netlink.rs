@@ -35,6 +35,18 @@ pub(crate) struct Assigned {
     pub(crate) is_of_keeper: bool,
 }
 
+impl Assigned {
+    /// Whether this is an address of the node itself, whose subnet contains `ip`.
+    pub(super) fn covers(&self, ip: IpAddr) -> bool {
+        let common = match (self.address, ip) {
+            (IpAddr::V4(a), IpAddr::V4(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
+            (IpAddr::V6(a), IpAddr::V6(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
+            _ => return false,
+        };
+        !self.is_of_keeper && common >= self.prefix.into()
+    }
+}
+
 /// An interface.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Link {
@@ -137,7 +149,7 @@ impl Netlink {
     }
 
     /// The kernel answers within the call that sends, so this waits for no other process.
-    fn request(
+    pub(super) fn request(
         &mut self,
         request: RouteNetlinkMessage,
         flags: u16,
@@ -182,14 +194,17 @@ fn unless_absent(result: io::Result<()>) -> io::Result<()> {
     }
 }
 
-const fn full_prefix(address: IpAddr) -> u8 {
+pub(super) const fn family(address: IpAddr) -> AddressFamily {
+    if address.is_ipv4() { AddressFamily::Inet } else { AddressFamily::Inet6 }
+}
+
+pub(super) const fn full_prefix(address: IpAddr) -> u8 {
     if address.is_ipv4() { 32 } else { 128 }
 }
 
 fn address_message(index: u32, address: IpAddr) -> AddressMessage {
     let mut message = AddressMessage::default();
-    message.header.family =
-        if address.is_ipv4() { AddressFamily::Inet } else { AddressFamily::Inet6 };
+    message.header.family = family(address);
     (message.header.index, message.header.prefix_len) = (index, full_prefix(address));
     message.attributes = vec![AddressAttribute::Local(address), AddressAttribute::Address(address)];
     message

@@ -126,7 +126,9 @@ impl Tracked {
         // systemd reads the files of a unit anew if nothing has kept it loaded.
         (self.is_held, self.is_outdated, self.is_stopping) = (true, true, false);
         self.former.running = self.names().map(str::to_owned).collect();
-        (self.run.is_starting, self.run.mounts_before) = (true, Some(mounts.entries().to_vec()));
+        self.run.is_starting = true;
+        // KP-25: a second start finds the mounts of the first one.
+        self.run.mounts_before.get_or_insert_with(|| mounts.entries().to_vec());
         if let Some(obstacle) = self.obstacle() {
             return Err(Error::Refused(obstacle));
         }

@@ -115,7 +115,9 @@ impl Facts<'_> {
         let is_leaving = self.leaving.contains(node.id);
         // That is no problem, but commands wait until this obstacle has gone.
         let is_expected = self.expected.contains(&(service.name.clone(), node.id));
-        let text = match requests.iter().find(|it| it.node == node.id) {
+        let request = requests.iter().find(|it| it.node == node.id);
+        let is_replica = request.is_some_and(|it| cman_settings::is_replica(service, &it.terms));
+        let text = match request {
             Some(it) if it.token.is_some() || it.terms.is_candidate => return None,
             Some(it) if it.terms.is_occupied => HolderState::from_note(&it.terms.note).reason(),
             Some(it) => text::one_line(&it.terms.note),
@@ -126,7 +128,7 @@ impl Facts<'_> {
         Some(ServiceObstacle {
             node: node.id,
             text,
-            is_intended: node.drained || is_leaving || is_expected,
+            is_intended: node.drained || is_leaving || is_expected || is_replica,
         })
     }
 

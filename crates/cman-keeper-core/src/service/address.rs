@@ -1,4 +1,4 @@
-//! When the address of a holder is renewed and announced.
+//! When the addresses of a holder are renewed and announced.
 
 use crate::Action;
 use cman_types::Instant;
@@ -17,7 +17,7 @@ pub(super) struct Address {
 }
 
 impl Address {
-    /// An address that is to be added and announced now.
+    /// Addresses that are to be added and announced now.
     pub(super) const fn new(now: Instant) -> Self {
         Self { renew_at: now, announced_from: now, announcements: 0 }
     }

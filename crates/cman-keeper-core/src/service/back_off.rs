@@ -53,6 +53,10 @@ impl BackOff {
         self.current = Some(Pause { began: now, length, is_voluntary, note });
     }
 
+    pub(super) fn end_pause(&mut self) {
+        self.current = None;
+    }
+
     pub(super) fn needs_peers(&self) -> bool {
         self.current.as_ref().is_some_and(|pause| pause.is_voluntary)
     }

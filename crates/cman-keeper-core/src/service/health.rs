@@ -2,7 +2,7 @@
 
 use crate::{
     Action,
-    units::{Activity, Member, Observation, UnitState},
+    units::{Activity, Job, Member, Observation, UnitState},
 };
 use cman_config::ServiceCheck;
 use cman_types::{Instant, holder_state::HolderState};
@@ -32,6 +32,13 @@ pub(super) struct Health {
     has_job: bool,
     /// The last states of the wanted units. One that is added later counts when it has started.
     seen: BTreeMap<String, UnitState>,
+    /// The units that have ended, in the order in which they start. Only a maintenance lets the
+    /// service outlast that.
+    ended: Vec<String>,
+    /// The active units that have lost their processes, each with that start.
+    emptied: BTreeMap<String, u64>,
+    /// Whether a unit that must stay is being stopped.
+    has_stop_job: bool,
     crashes: u64,
     crashed_unit: String,
     checks: Checks,
@@ -55,6 +62,9 @@ impl Health {
             awaited: unit,
             has_job: false,
             seen: BTreeMap::new(),
+            ended: Vec::new(),
+            emptied: BTreeMap::new(),
+            has_stop_job: false,
             crashes: 0,
             crashed_unit: String::new(),
             checks: Checks::default(),
@@ -78,13 +88,19 @@ impl Health {
                 && has_lost_its_processes(&last, state)
                 && self.uptime(now) >= RECOVERY_TIME
             {
-                return Some(format!("the processes of {} have ended", member.name));
+                self.emptied.insert(member.name.clone(), state.start);
             }
             if state.restarts > last.restarts {
                 self.crashes += state.restarts - last.restarts;
                 self.crashed_unit.clone_from(&member.name);
             }
         }
+        self.emptied.retain(|name, start| {
+            let is_same = |it: &UnitState| it.start == *start && it.activity == Activity::Active;
+            wanted().any(|(member, state)| member.name == *name && is_same(state))
+        });
+        self.has_stop_job =
+            wanted().any(|(it, state)| it.must_stay && state.job == Some(Job::Stop));
         // After the start, a unit that may end can run again without meaning anything.
         let is_up = self.awaited.is_none();
         let mut decisive = wanted().filter(|(member, _)| member.must_stay || !is_up);
@@ -98,6 +114,8 @@ impl Health {
         } else if self.has_job {
             self.cancel_check(actions);
         }
+        let ended = observation.units.iter().filter(|(it, state)| self.end(it, state).is_some());
+        self.ended = ended.rev().map(|(member, _)| member.name.clone()).collect();
         // The unit that starts first is the likely cause for the others.
         let ends = observation.units.iter().filter_map(|(member, state)| self.end(member, state));
         ends.max_by_key(|(has_failed, _)| *has_failed).map(|(_, problem)| problem)
@@ -106,7 +124,9 @@ impl Health {
     fn end(&self, member: &Member, state: &UnitState) -> Option<(bool, String)> {
         let name = &member.name;
         let is_missed = member.must_stay && self.seen.contains_key(name);
-        if !state.is_down() || member.is_on_demand {
+        if self.emptied.contains_key(name) {
+            Some((true, format!("the processes of {name} have ended")))
+        } else if !state.is_down() || member.is_on_demand {
             None
         } else if state.activity == Activity::Failed {
             Some((true, format!("{name} has failed: {}", state.result)))
@@ -115,6 +135,25 @@ impl Health {
         } else {
             is_missed.then(|| (false, format!("{name} is not active")))
         }
+    }
+
+    /// Whether all units have started, and none has ended.
+    pub(super) const fn is_up(&self) -> bool {
+        self.awaited.is_none() && self.ended.is_empty()
+    }
+
+    pub(super) fn ended_units(&self) -> Vec<String> {
+        self.ended.clone()
+    }
+
+    pub(super) fn has_empty_unit(&self) -> bool {
+        !self.emptied.is_empty()
+    }
+
+    /// Whether a unit has ended or is about to, or systemd has never got the start.
+    pub(super) fn needs_start(&self) -> bool {
+        let is_unstarted = self.awaited.is_some() && self.seen.is_empty();
+        !self.ended.is_empty() || self.has_stop_job || is_unstarted
     }
 
     fn uptime(&self, now: Instant) -> Duration {
@@ -130,7 +169,7 @@ impl Health {
         if self.uptime(now) >= STABLE_TIME {
             self.crashes = 0;
         }
-        let rests = self.awaited.is_some() || self.has_job || self.checks.is_running;
+        let rests = !self.is_up() || self.has_job || self.checks.is_running;
         if let Some(check) = check.filter(|_| !rests && now >= self.checks.next_at) {
             self.checks.is_running = true;
             actions.push(Action::RunCheck(check.clone()));
@@ -169,6 +208,12 @@ impl Health {
     pub(super) fn forget_checks(&mut self, actions: &mut Vec<Action>) {
         self.cancel_check(actions);
         (self.checks.failures, self.checks.next_at) = (0, Instant::ZERO);
+    }
+
+    /// KP-25
+    pub(super) fn forget_failures(&mut self, actions: &mut Vec<Action>) {
+        self.forget_checks(actions);
+        self.crashes = 0;
     }
 
     /// Whether something has gone wrong that may soon count.

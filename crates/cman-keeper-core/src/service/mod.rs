@@ -8,6 +8,8 @@ mod address;
 mod back_off;
 mod health;
 mod known_units;
+mod maintenance;
+mod readiness;
 mod request;
 mod stop;
 #[cfg(test)]
@@ -20,7 +22,9 @@ use cman_types::{Instant, holder_state::HolderState, lock::STOP_TIME};
 use core::time::Duration;
 use health::{FAILURES_MAX, Health};
 use known_units::KnownUnits;
-use request::{Claim, FAILBACK_AFTER};
+use maintenance::Maintenance;
+use readiness::Readiness;
+use request::Claim;
 use stop::Stop;
 
 /// KP-05: the kill begins this long before the stop time ends.
@@ -31,6 +35,8 @@ const SUCCESSOR_AGE_MIN: Duration = Duration::from_secs(1);
 /// KP-01: the head start of each of the first nodes over the next one.
 const HEAD_START: Duration = Duration::from_millis(500);
 const HEAD_STARTS_MAX: u32 = 3;
+/// KP-22: after the head start of this node, ready nodes have this time to request a new service.
+const LAST_RESORT_DELAY: Duration = Duration::from_secs(2);
 /// KP-10: in this time the other nodes report that the unit of a new service runs there.
 const STRAY_REPORT_TIME: Duration = Duration::from_secs(1);
 const STRAY: &str = "its unit ran here without the lock, and is being stopped";
@@ -74,6 +80,10 @@ pub struct Service {
     /// Why the work is being stopped, if it has failed.
     failure: Option<Failure>,
     back_off: BackOff,
+    readiness: Readiness,
+    /// Whether the present grant ends, because only another node is ready.
+    gives_way: bool,
+    maintenance: Maintenance,
     actions: Vec<Action>,
 }
 
@@ -99,6 +109,9 @@ impl Service {
             successor_since: None,
             failure: None,
             back_off: BackOff::default(),
+            readiness: Readiness::default(),
+            gives_way: false,
+            maintenance: Maintenance::default(),
             actions: Vec::new(),
         }
     }
@@ -146,6 +159,8 @@ impl Service {
     /// Whether a decision depends on [`Input::Peers`], several times in a second.
     pub fn needs_peers(&self) -> bool {
         match &self.phase {
+            _ if self.maintenance.is_hands_off => false,
+            _ if self.readiness.needs_peers() => true,
             Phase::Active(health) => health.is_troubled() || self.network_problem.is_some(),
             _ => self.back_off.needs_peers(),
         }
@@ -160,6 +175,7 @@ impl Service {
     pub fn handle(&mut self, now: Instant, input: Input) {
         match input {
             Input::Planned(plan) => self.follow(now, plan),
+            Input::WallClock(seconds) => self.maintenance.wall_seconds = seconds,
             Input::KeeperEnds => {
                 self.is_keeper_ending = true;
                 self.follow(now, None);
@@ -168,6 +184,8 @@ impl Service {
             Input::Disconnected => (self.is_connected, self.request) = (false, Claim::None),
             Input::Granted => {
                 self.request = Claim::Held { since: now, is_revoked: false };
+                (self.gives_way, self.maintenance.is_hands_off) = (false, false);
+                self.readiness.on_grant(&mut self.actions);
                 self.handle(now, Input::Holds);
             }
             Input::Refused => {
@@ -198,6 +216,11 @@ impl Service {
             Input::InterfaceChanged => self.announce_again(now),
             Input::Observed(observation) => self.observed(now, observation),
             Input::Failed(problem) => self.fail(problem, false),
+            Input::ReadyChecked(result) => {
+                if self.readiness.checked(now, result, &mut self.actions) {
+                    self.back_off.end_pause();
+                }
+            }
             Input::Checked(result) => {
                 let check = self.plan.as_ref().and_then(|plan| plan.check.as_ref());
                 if let (Phase::Active(health), Some(check)) = (&mut self.phase, check) {
@@ -213,11 +236,17 @@ impl Service {
             // KP-04
             self.remove_address();
         }
+        self.follow_maintenance(now);
         if !self.needs_peers() {
-            self.successor_since = None;
+            (self.successor_since, self.gives_way) = (None, false);
         }
         self.back_off.advance(now);
+        self.readiness.advance(now, self.holds(), &mut self.actions);
         self.change_phase(now);
+        if matches!(&self.phase, Phase::Active(health) if health.is_up()) {
+            // KP-20: before the first check, which may use them.
+            self.add_address(now);
+        }
         let check = self.plan.as_ref().and_then(|plan| plan.check.as_ref());
         match &mut self.phase {
             Phase::Idle => {}
@@ -236,9 +265,9 @@ impl Service {
         matches!(self.request, Claim::Held { .. })
     }
 
-    /// KP-01
-    const fn awaits_systemd(&self) -> bool {
-        self.work.unit.is_some() && self.units.last().is_none()
+    /// KP-01, KP-21: whether a start waits for systemd, or for the readiness check.
+    fn awaits_facts(&self) -> bool {
+        self.work.unit.is_some() && self.units.last().is_none() || self.readiness.is_pending()
     }
 
     fn log(&mut self, text: impl Into<String>) {
@@ -260,6 +289,7 @@ impl Service {
                 health.forget_checks(&mut self.actions);
             }
         }
+        self.readiness.follow(new.and_then(|it| it.ready.as_ref()), &mut self.actions);
         self.plan = plan;
     }
 
@@ -272,18 +302,23 @@ impl Service {
 
     fn merged(&mut self, now: Instant) {
         self.announce_again(now);
-        if let Claim::Waiting { failback_at, .. } = &mut self.request {
-            *failback_at = now + FAILBACK_AFTER;
-        }
+        self.postpone_failback(now);
     }
 
     /// KP-17: an impaired service stops only for a successor.
     fn on_peers(&mut self, now: Instant, peers: &Peers) {
         self.back_off.on_peers(peers);
+        if !self.holds() && now >= self.request_from + LAST_RESORT_DELAY {
+            self.readiness.on_peers(peers);
+        }
         self.successor_since = peers.has_candidate.then(|| self.successor_since.unwrap_or(now));
-        if self.successor_since.is_some_and(|since| now >= since + SUCCESSOR_AGE_MIN)
-            && let Some(state) = self.impairment(now)
-        {
+        if self.successor_since.is_none_or(|since| now < since + SUCCESSOR_AGE_MIN) {
+            return;
+        }
+        if self.readiness.problem().is_some() {
+            // KP-21: it needs no back-off, because it is no candidate until it is ready.
+            self.gives_way = true;
+        } else if let Some(state) = self.impairment(now) {
             self.fail(state.reason(), true);
         }
     }
@@ -292,8 +327,10 @@ impl Service {
     fn impairment(&self, now: Instant) -> Option<HolderState> {
         let Phase::Active(health) = &self.phase else { return None };
         let lasting = self.network_problem.as_ref().filter(|(_, count)| *count >= FAILURES_MAX);
-        let of_network = lasting.map(|(problem, _)| HolderState::Unhealthy(problem.clone()));
-        of_network.or_else(|| health.impairment(now))
+        let unhealthy = |problem: &str| HolderState::Unhealthy(problem.to_owned());
+        (lasting.map(|(problem, _)| unhealthy(problem)))
+            .or_else(|| health.impairment(now))
+            .or_else(|| self.readiness.problem().filter(|_| health.is_up()).map(unhealthy))
     }
 
     fn observed(&mut self, now: Instant, observation: Observation) {
@@ -312,16 +349,28 @@ impl Service {
     }
 
     fn fail(&mut self, problem: String, is_voluntary: bool) {
-        if matches!(self.phase, Phase::Active(_)) && self.holds() {
+        if matches!(self.phase, Phase::Active(_)) && self.holds() && !self.maintenance.is_hands_off
+        {
             self.failure.get_or_insert(Failure { problem, is_voluntary });
         }
+    }
+
+    /// KP-22, KP-23: why the readiness check keeps the service from this node.
+    fn readiness_obstacle(&self) -> Option<&str> {
+        let counts = if self.holds() {
+            (self.readiness.is_required() || self.gives_way) && !self.maintenance.is_hands_off
+        } else {
+            !self.readiness.is_last_resort()
+        };
+        self.readiness.problem().filter(|_| counts)
     }
 
     /// Why the work must not run; `None` if it may.
     fn reason_to_stop(&self) -> Option<&str> {
         match (&self.request, &self.plan) {
             (Claim::Held { is_revoked: false, .. }, Some(plan)) if plan.is_enabled => {
-                self.failure.as_ref().map(|it| it.problem.as_str()).or(plan.obstacle)
+                let failure = self.failure.as_ref().map(|it| it.problem.as_str());
+                failure.or(plan.obstacle).or(self.readiness_obstacle())
             }
             (Claim::Held { is_revoked: true, .. }, _) => Some("it is handed over"),
             (Claim::Held { .. }, Some(_)) => Some("the operator has stopped it"),
@@ -340,7 +389,7 @@ impl Service {
                 self.log(format!("{} runs without the lock, and is stopped", stray.name));
                 self.phase = Phase::Stopping(Stop::new(now, STRAY.to_owned(), false));
             }
-            (Phase::Idle, None, None) if !self.awaits_systemd() && self.obstacle(now).is_none() => {
+            (Phase::Idle, None, None) if !self.awaits_facts() && self.obstacle(now).is_none() => {
                 self.start(now);
             }
             _ => {}
@@ -350,8 +399,8 @@ impl Service {
     fn start(&mut self, now: Instant) {
         self.log("starts");
         self.phase = Phase::Active(Health::new(now, self.work.unit.clone()));
-        if self.work.address.is_some() {
-            self.address.insert(Address::new(now)).advance(now, &mut self.actions);
+        if !self.work.address_last {
+            self.add_address(now);
         }
         if self.work.unit.is_some() {
             (self.is_responsible, self.has_killed) = (true, false);
@@ -367,6 +416,9 @@ impl Service {
         }
         if self.work.unit.is_none() {
             return self.finish(now);
+        }
+        if self.work.address_last {
+            self.remove_address();
         }
         // KP-15
         self.actions.push(Action::WithdrawPermits);
@@ -403,6 +455,12 @@ impl Service {
             self.back_off.failed_start = (!has_run).then(|| failure.problem.clone());
             self.back_off.begin(now, failure);
             self.actions.extend(self.back_off.note().map(|note| Action::Log(note.to_owned())));
+        }
+    }
+
+    fn add_address(&mut self, now: Instant) {
+        if self.address.is_none() && !self.work.addresses.is_empty() {
+            self.address.insert(Address::new(now)).advance(now, &mut self.actions);
         }
     }
 

@@ -1,12 +1,14 @@
 //! KP-01: the request of this node for the lock of a service.
 
-use super::{Phase, Service, health::START_TIME_MAX};
+use super::{Phase, Service, health::START_TIME_MAX, maintenance};
 use crate::Action;
 use cman_types::{Instant, holder_state::HolderState};
 use core::time::Duration;
 
 /// KP-08
-pub(super) const FAILBACK_AFTER: Duration = Duration::from_secs(60);
+const FAILBACK_AFTER: Duration = Duration::from_secs(60);
+/// KP-22: this is added to the rank of a node that is not ready, and exceeds each other rank.
+const LAST_RESORT_RANK: u32 = 1 << 20;
 
 /// The request on the present connection.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -34,7 +36,22 @@ impl Service {
         let of_plan = self.plan.as_ref().and_then(|plan| plan.obstacle);
         let of_units = self.units.last().and_then(|it| it.obstacle.as_deref());
         let of_network = self.network_problem.as_ref().map(|(problem, _)| problem.as_str());
-        of_plan.or(of_units).or(of_network).or(self.back_off.note()).map(str::to_owned)
+        let of_node = of_plan.or(of_units).or(of_network);
+        of_node.or(self.readiness_obstacle()).or(self.back_off.note()).map(str::to_owned)
+    }
+
+    /// The rank and the obstacle of the request that this node should have.
+    fn wanted_request(&self, now: Instant) -> Option<(u32, Option<String>)> {
+        let plan = self.plan.as_ref().filter(|plan| plan.is_enabled)?;
+        let penalty = if self.readiness.is_last_resort() { LAST_RESORT_RANK } else { 0 };
+        Some((plan.rank.saturating_add(penalty), self.obstacle(now)))
+    }
+
+    /// KP-08
+    pub(super) fn postpone_failback(&mut self, now: Instant) {
+        if let Claim::Waiting { failback_at, .. } = &mut self.request {
+            *failback_at = now + FAILBACK_AFTER;
+        }
     }
 
     /// What the request of a candidate reports. A new holder must not seem to run before it does.
@@ -43,9 +60,8 @@ impl Service {
     }
 
     pub(super) fn advance_request(&mut self, now: Instant) {
-        let plan = self.plan.as_ref().filter(|plan| plan.is_enabled);
-        let wants_failback = plan.is_some_and(|plan| plan.failback);
-        let wanted = plan.map(|plan| (plan.rank, self.obstacle(now)));
+        let wants_failback = self.plan.as_ref().is_some_and(|plan| plan.failback);
+        let wanted = self.wanted_request(now);
         // KP-10
         let has_stray = !self.is_responsible && matches!(self.phase, Phase::Stopping(_));
         let is_over = match &self.request {
@@ -54,13 +70,14 @@ impl Service {
                 wanted.as_ref().is_none_or(|wanted| (&wanted.0, &wanted.1) != (rank, obstacle))
                     || obstacle.is_none() && self.reported != self.waiting_state()
             }
-            Claim::Held { .. } if self.awaits_systemd() && self.reason_to_stop().is_none() => false,
+            Claim::Held { .. } if self.awaits_facts() && self.reason_to_stop().is_none() => false,
             // KP-04: a holder that is idle here has stopped, or could not start.
             Claim::Held { .. } | Claim::Lost => matches!(self.phase, Phase::Idle),
         };
-        let is_ready = self.is_connected && !self.is_responsible;
+        let may_request = self.is_connected && !self.is_responsible;
         let is_replaced = is_over || self.request == Claim::None;
-        if let (Some((rank, Some(note))), true) = (&wanted, is_replaced && is_ready && has_stray) {
+        if let (Some((rank, Some(note))), true) = (&wanted, is_replaced && may_request && has_stray)
+        {
             self.actions.push(Action::Occupy(note.clone()));
             let (rank, obstacle) = (*rank, Some(note.clone()));
             self.request = Claim::Waiting { rank, obstacle, failback_at: Instant::FAR };
@@ -68,8 +85,11 @@ impl Service {
             self.request = Claim::None;
             self.actions.push(Action::Release);
         }
+        let is_due = now >= self.request_from && !self.readiness.is_pending();
+        // The release may have changed it: a holder need not be ready.
+        let wanted = self.wanted_request(now);
         match (&mut self.request, wanted) {
-            (Claim::None, Some((rank, obstacle))) if is_ready && now >= self.request_from => {
+            (Claim::None, Some((rank, obstacle))) if may_request && is_due => {
                 self.reported = self.waiting_state();
                 self.actions.push(Action::Request { rank, obstacle: obstacle.clone() });
                 self.request = Claim::Waiting { rank, obstacle, failback_at: now + FAILBACK_AFTER };
@@ -87,8 +107,14 @@ impl Service {
         let state = match (&self.phase, &self.request) {
             (Phase::Stopping(stop), _) => stop.state(now),
             (Phase::Active(health), _) => {
-                self.impairment(now).unwrap_or_else(|| health.state(now, has_check))
+                let state = self.impairment(now).unwrap_or_else(|| health.state(now, has_check));
+                if self.maintenance.is_hands_off {
+                    maintenance::shown_state(health, state)
+                } else {
+                    state
+                }
             }
+            (Phase::Idle, _) if self.readiness.is_pending() => return,
             (Phase::Idle, Claim::Held { since, .. }) if now >= *since + START_TIME_MAX => {
                 HolderState::NotUp("systemd does not answer".to_owned())
             }
@@ -101,6 +127,7 @@ impl Service {
             HolderState::Running => {
                 (self.has_run, self.back_off.failed_start) = (true, None);
                 self.log("runs");
+                self.follow_maintenance(now);
             }
             HolderState::Starting | HolderState::Stopping(_) => {}
             alarm => self.log(alarm.reason()),

@@ -1,9 +1,11 @@
 mod health;
+mod maintenance;
+mod readiness;
 mod stop;
 
 use super::{Action::*, *};
 use crate::units::{Activity, Job, Member, UnitState};
-use cman_config::ServiceCheck;
+use cman_config::{ReadyCheck, ServiceAddress, ServiceCheck};
 
 const CHECK_INTERVAL_MS: u64 = 2000;
 
@@ -13,18 +15,40 @@ struct Bench {
 }
 
 fn work(has_address: bool, has_unit: bool, fencing: bool) -> Work {
-    let address = has_address.then(|| [10, 0, 0, 9].into());
+    let address = ServiceAddress { ip: [10, 0, 0, 9].into(), prefix: None, interface: None };
+    let (name, addresses) = ("db".to_owned(), Vec::from_iter(has_address.then_some(address)));
     let unit = has_unit.then(|| "db.service".to_owned());
-    Work { name: "db".to_owned(), address, interface: None, unit, fencing, stop_time: STOP_TIME }
+    Work {
+        name,
+        addresses,
+        address_last: false,
+        steps: Vec::new(),
+        unit,
+        fencing,
+        stop_time: STOP_TIME,
+    }
 }
 
 fn plan() -> Plan {
-    Plan { is_enabled: true, rank: 0, obstacle: None, check: None, failback: false }
+    Plan { is_enabled: true, ..Plan::default() }
 }
 
 fn check() -> ServiceCheck {
     let interval = Duration::from_millis(CHECK_INTERVAL_MS);
     ServiceCheck { command: "true".to_owned(), interval, timeout: interval, grace: 5 * interval }
+}
+
+fn ready(is_required: bool) -> ReadyCheck {
+    let ServiceCheck { command, interval, timeout, .. } = check();
+    ReadyCheck { command, interval, timeout, is_required }
+}
+
+/// The actions when the table has shown this for a second.
+fn peers(bench: &mut Bench, holder: Option<HolderState>, has_candidate: bool) -> Vec<Action> {
+    let peers = Input::Peers(Peers { holder, has_candidate });
+    let mut actions = [bench.on(peers.clone()), bench.after(1000), bench.on(peers)].concat();
+    actions.retain(|action| !matches!(action, PutAddress | Announce | RunReadyCheck(_)));
+    actions
 }
 
 fn candidate() -> Action {
@@ -103,6 +127,15 @@ impl Bench {
         self.on(Input::Observed(observation(state)))
     }
 
+    /// The actions when the next run of the readiness check has ended.
+    fn is_found_ready(&mut self, is_ready: bool) -> Vec<Action> {
+        self.after(CHECK_INTERVAL_MS);
+        let result = if is_ready { Ok(()) } else { Err("status 1".to_owned()) };
+        let mut actions = self.on(Input::ReadyChecked(result));
+        actions.retain(|action| *action != Announce);
+        actions
+    }
+
     /// The milliseconds within the next `ms` at which this action is taken.
     fn times_of(&mut self, action: &Action, ms: u64) -> Vec<u64> {
         (1..=ms / 100).filter(|_| self.after(100).contains(action)).map(|n| n * 100).collect()
@@ -140,6 +173,19 @@ fn a_grant_that_is_lost_on_arrival_starts_nothing() {
     let mut bench = Bench::waiting(work(true, true, true), plan());
     bench.service.handle(bench.now, Input::Granted);
     assert_eq!(bench.on(Input::Lost), [Release, candidate()]);
+}
+
+/// KP-20
+#[test]
+fn a_late_address_comes_before_the_check_and_never_after_a_failed_start() {
+    let work = Work { address_last: true, ..work(true, true, true) };
+    let mut bench = Bench::waiting(work, Plan { check: Some(check()), ..plan() });
+    assert_eq!(bench.on(Input::Granted), [StartUnits]);
+    assert_eq!(bench.sees(UnitState { job: Some(Job::Other), ..down() }), []);
+    assert_eq!(bench.sees(up()), [PutAddress, Announce, RunCheck(check())]);
+    assert_eq!(bench.on(Input::Restart), [CancelCheck, RemoveAddress, stop()]);
+    assert_eq!(bench.sees(down()), [ForgetUnits, StartUnits]);
+    assert_eq!(bench.sees(down()), [stop()]);
 }
 
 /// KP-02, KP-03

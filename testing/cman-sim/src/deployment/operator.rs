@@ -106,7 +106,7 @@ impl Deployment<'_> {
         let has_unit = index != 2;
         if has_unit && self.once_in(4) {
             self.world.log(tried_on, || format!("starts unit {index} by hand"));
-            self.keepers.system(tried_on).units[index].start_by_hand();
+            self.keepers.system(tried_on).units[index].steps[0].start_by_hand();
         }
         let fencing = has_unit.then_some(index == 1 && self.layout.fencing != FenceKind::Unfenced);
         let is_added = self.add_service(on, index, fencing)?;

@@ -129,6 +129,7 @@ impl Deployment<'_> {
             self.hosts().into_iter().filter(|it| self.keepers.holds(self.world, *it, index));
         holders.any(|host| {
             parts.iter().flatten().all(|it| self.keepers.hosts_with(*it, index).eq([host]))
+                && self.keepers.has_steps(host, index, service.steps.len())
         })
     }
 

@@ -94,7 +94,7 @@ impl Deployment<'_> {
             0 => return self.keepers.freeze(self.world, host, index, short),
             1 | 2 => return self.keepers.kill(self.world, host, index, short),
             3 => {
-                system.units[index].crash();
+                system.units[index].steps[0].crash();
                 format!("has unit {index} crashed")
             }
             4 => {
@@ -102,7 +102,8 @@ impl Deployment<'_> {
                 format!("has a systemd that hangs for {span:?}")
             }
             _ => {
-                system.units.iter_mut().for_each(|unit| unit.stubborn_until = until);
+                let units = system.units.iter_mut().flat_map(|chain| &mut chain.steps);
+                units.for_each(|unit| unit.stubborn_until = until);
                 format!("has units that do not stop for {span:?}")
             }
         };

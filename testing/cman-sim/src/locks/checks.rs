@@ -55,7 +55,7 @@ impl Keepers {
         {
             let counts = |host: &usize| {
                 let programs = &self.hosts[*host];
-                let is_mounted = part == Part::Unit && programs.system.units[index].is_mounted;
+                let is_mounted = part == Part::Unit && programs.system.units[index].is_mounted();
                 let is_left_over = programs.began[index] <= programs.lapsed_at
                     && world.now < programs.lapsed_at + nanos(ADDRESS_LIFETIME);
                 !is_left_over || part == Part::Job || is_mounted

@@ -1,10 +1,11 @@
 //! `cman-services` on a simulated machine. [`Agenda`] and [`Service`] make all decisions.
 
-use cman_keeper_core::{Action, Agenda, Input, Plan, Reading, Service, Work, units::UnitState};
+use cman_keeper_core::{
+    Action, Agenda, Input, Peers, Plan, Reading, Service, Work, units::UnitState,
+};
 use cman_replicated::{LockEvent, LockOutcome, LockRequest, locks::Grant};
 use cman_types::{
     ConfigId, Instant,
-    holder_state::HolderState,
     lock::{LockKind, LockName, LockTerms, MoveTarget},
 };
 use core::time::Duration;
@@ -12,15 +13,17 @@ use core::time::Duration;
 use super::{
     Surroundings, leave,
     process::Process,
-    system::{ADDRESS_LIFETIME, Order, RESOURCES, index_of, observation},
+    steps::{self, STEPS_MAX},
+    system::{ADDRESS_LIFETIME, RESOURCES, index_of},
 };
-use crate::world::World;
+use crate::{clock::Real, violation::Violation, world::World};
 
 const TICK: Duration = Duration::from_millis(100);
 /// The keeper runs within this time after a loss.
 const LATENESS_MAX: Duration = Duration::from_millis(50);
 /// A reading of the configuration takes at most this time. KP-10 assumes less than a second.
 const READING_TIME_MAX: Duration = Duration::from_millis(700);
+const READY_CHECK_TIME_MAX: Duration = Duration::from_millis(400);
 
 #[derive(Debug)]
 struct Slot {
@@ -29,8 +32,12 @@ struct Slot {
     lock: LockName,
     request: Option<u64>,
     grant: Option<Grant>,
-    /// What the service knows of its unit since its last order.
-    seen: Option<UnitState>,
+    /// What the service knows of its units since its last order.
+    seen: Option<[UnitState; STEPS_MAX]>,
+    granted_at: Real,
+    /// When the readiness check ends, and whether the machine was ready at its beginning.
+    ready_check: Option<(Instant, bool)>,
+    requires_readiness: bool,
 }
 
 #[derive(Debug)]
@@ -103,7 +110,7 @@ impl Keeper {
         (self.agenda, self.slots, self.events) = (Agenda::default(), Vec::new(), Vec::new());
         (self.ran_at, self.notices_loss_at) = (Instant::ZERO, None);
         for work in around.system.records.clone() {
-            let groups = work.unit.iter().cloned().collect();
+            let groups = steps::names(&work);
             self.add(Service::left_over(work, groups, around.now), around);
         }
     }
@@ -122,7 +129,8 @@ impl Keeper {
         let now = around.now;
         (self.ran_at, self.notices_loss_at) = (now, None);
         self.follow_daemon(around);
-        self.pass_on_events(now);
+        self.pass_on_events(now, around.world.now);
+        self.tell_all(now, &Input::WallClock(around.world.wall_ms(self.process.host) / 1000));
         for slot in &mut self.slots {
             slot.look(&self.process, around);
             for action in slot.service.advance(now) {
@@ -191,11 +199,21 @@ impl Keeper {
     fn add(&mut self, service: Service, around: &mut Surroundings<'_>) {
         let Ok(lock) = LockName::of_service(&service.work().name) else { return };
         let index = index_of(service.work());
-        around.system.addresses[index].take_if(|_| service.work().address.is_some());
-        self.slots.push(Slot { service, index, lock, request: None, grant: None, seen: None });
+        around.system.addresses[index].take_if(|_| !service.work().addresses.is_empty());
+        self.slots.push(Slot {
+            service,
+            index,
+            lock,
+            request: None,
+            grant: None,
+            seen: None,
+            granted_at: 0,
+            ready_check: None,
+            requires_readiness: false,
+        });
     }
 
-    fn pass_on_events(&mut self, now: Instant) {
+    fn pass_on_events(&mut self, now: Instant, real: Real) {
         self.events.append(&mut self.process.inbox);
         let describe = |event: &LockEvent| match event.outcome {
             LockOutcome::Granted(grant) => (event.id, Some(grant.config_version)),
@@ -207,7 +225,7 @@ impl Keeper {
             };
             let input = match outcome {
                 LockOutcome::Granted(grant) => {
-                    slot.grant = Some(grant);
+                    (slot.grant, slot.granted_at) = (Some(grant), real);
                     Input::Granted
                 }
                 LockOutcome::Revoked => Input::Revoked,
@@ -227,18 +245,46 @@ fn daemon_state(world: &World, host: usize) -> Option<(ConfigId, bool)> {
 }
 
 impl Slot {
-    /// Reads the state of the unit, and the lease.
+    /// Reads the states of the units, the result of the readiness check, and the lease.
     fn look(&mut self, process: &Process, around: &Surroundings<'_>) {
-        let state = around.system.state(around.now, self.index);
-        let is_news = |state: &UnitState| self.seen.as_ref() != Some(state);
-        if let Some(state) = state.filter(|it| self.service.work().unit.is_some() && is_news(it)) {
-            self.seen = Some(state.clone());
-            self.service.handle(around.now, Input::Observed(observation(self.index, state)));
+        let work = self.service.work();
+        if work.unit.is_some() && around.now >= around.system.hangs_until {
+            let states = around.system.units[self.index].states();
+            if self.seen.as_ref() != Some(&states) {
+                self.seen = Some(states.clone());
+                self.service.handle(around.now, Input::Observed(steps::observation(work, states)));
+            }
+        }
+        if let Some((_, is_ready)) = self.ready_check.take_if(|(end, _)| around.now >= *end) {
+            let result = if is_ready { Ok(()) } else { Err("status 1".to_owned()) };
+            self.service.handle(around.now, Input::ReadyChecked(result));
+        }
+        if self.service.needs_peers() && process.is_connected() {
+            let peers = self.peers(process.host, around);
+            peers.into_iter().for_each(|it| self.service.handle(around.now, Input::Peers(it)));
         }
         if self.grant.take_if(|grant| !process.holds(around.world, grant)).is_some() {
             self.service.handle(around.now, Input::Lost);
         } else if self.grant.is_some() {
             self.service.handle(around.now, Input::Holds);
+        }
+    }
+
+    /// `None` if the daemon does not answer.
+    fn peers(&self, host: usize, around: &Surroundings<'_>) -> Option<Peers> {
+        let (is_stalled, host) = (around.world.is_stalled(host), &around.world.hosts[host]);
+        let daemon = host.running.as_ref().filter(|_| !is_stalled)?;
+        let mut requests = daemon.node.locks(around.now, self.lock.as_str());
+        requests.retain(|it| it.terms.name == self.lock);
+        Some(Peers::of(&requests, host.node))
+    }
+
+    /// KP-23: a service that requires readiness never goes to a replica.
+    fn check_readiness(&self, host: usize, around: &mut Surroundings<'_>) {
+        let was_unready = around.system.unready_since.is_some_and(|since| since < self.granted_at);
+        if self.requires_readiness && was_unready {
+            let (node, what) = (around.world.hosts[host].node, format!("it runs {}", self.lock));
+            around.world.fail(Violation::new("a new holder is ready", &[node], what));
         }
     }
 
@@ -249,8 +295,11 @@ impl Slot {
         host: usize,
         around: &mut Surroundings<'_>,
     ) -> Option<Action> {
+        if matches!(action, Action::PutAddress | Action::StartUnits) {
+            self.check_readiness(host, around);
+        }
         let Surroundings { world, system, now, chance, begun } = around;
-        let (work, unit) = (self.service.work(), &mut system.units[self.index]);
+        let (work, chain) = (self.service.work(), &mut system.units[self.index]);
         match (action, self.grant) {
             (Action::PutAddress, Some(grant)) => {
                 let before = system.addresses[self.index].replace(*now + ADDRESS_LIFETIME);
@@ -260,18 +309,27 @@ impl Slot {
             }
             (Action::RemoveAddress, _) => system.addresses[self.index] = None,
             (Action::StartUnits, Some(grant)) => {
+                system.records.retain(|record| record.name != work.name);
                 system.records.push(work.clone());
                 world.hosts[host].unit_files.insert(self.lock.clone());
-                (unit.is_permitted, self.seen) = (true, None);
-                unit.orders.push(Order::Start { mounts: work.fencing });
+                (chain.is_permitted, self.seen) = (true, None);
+                chain.start(work);
                 begun.push((self.index, grant.token));
             }
-            (Action::WithdrawPermits, _) => unit.is_permitted = false,
+            (Action::WithdrawPermits, _) => chain.is_permitted = false,
             (Action::StopUnits(units), _) => {
                 self.seen = None;
-                unit.orders.extend(units.iter().map(|_| Order::Stop { stop_time: work.stop_time }));
+                steps::named(work, &units).for_each(|step| chain.stop(work, step));
             }
-            (Action::Kill(_), _) => unit.kill(*now, chance),
+            (Action::Kill(groups), _) => {
+                steps::named(work, &groups).for_each(|step| chain.kill(step, *now, chance));
+            }
+            (Action::RunReadyCheck(check), _) => {
+                let end = *now + chance.at_most(READY_CHECK_TIME_MAX);
+                self.ready_check = Some((end, system.unready_since.is_none()));
+                self.requires_readiness = check.is_required;
+            }
+            (Action::CancelReadyCheck, _) => self.ready_check = None,
             (Action::ForgetUnits, _) => {
                 system.records.retain(|record| record.name != work.name);
                 world.hosts[host].unit_files.remove(&self.lock);
@@ -288,7 +346,7 @@ impl Slot {
         match (action, self.request) {
             (Action::Request { rank, obstacle }, _) => {
                 let (kind, is_candidate) = (self.service.work().kind(), obstacle.is_none());
-                let note = obstacle.unwrap_or_else(|| HolderState::Starting.to_string());
+                let note = obstacle.unwrap_or_else(|| self.service.waiting_state().to_string());
                 let terms = LockTerms { kind, rank, is_candidate, note, ..terms };
                 process.send(LockRequest::Acquire { id: *self.request.insert(new_id), terms });
             }

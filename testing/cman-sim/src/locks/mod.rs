@@ -4,6 +4,7 @@
 //! |---|---|
 //! | this one | the programs of all hosts, and time |
 //! | `system` | the kernel and the systemd of a machine |
+//! | `steps` | the units of one service there |
 //! | `process` | a client of the daemon that can freeze, and be killed |
 //! | `keeper` | `cman-services`, with its real decisions |
 //! | `job` | a program that runs processes under a lock |
@@ -13,8 +14,10 @@ mod checks;
 mod job;
 mod keeper;
 mod process;
+pub(crate) mod steps;
 pub(crate) mod system;
 
+use cman_config::{ServiceAddress, Step};
 use cman_keeper_core::{Plan, Work};
 use cman_node::Command;
 use cman_replicated::{LockOutcome, locks::StopTime};
@@ -35,6 +38,7 @@ use crate::{
 use job::Job;
 use keeper::Keeper;
 use process::Process;
+use steps::Chain;
 use system::{Part, RESOURCES, System, UNITS};
 
 /// How often the programs and the checker look. Events of locks are handled at once.
@@ -182,16 +186,22 @@ impl Keepers {
         self.hosts[host].keeper.held_lock(world, lock).is_some()
     }
 
-    /// Whether a systemd hangs, or a unit cannot be stopped.
+    /// Whether a systemd hangs, or a unit cannot be started or stopped.
     pub(crate) fn has_stubborn_work(&self, world: &World) -> bool {
         self.hosts.iter().zip(&world.hosts).any(|(Programs { system, .. }, host)| {
-            let ends = system.units.iter().map(|unit| unit.stubborn_until);
+            let units = system.units.iter().flat_map(|chain| &chain.steps);
+            let ends = units.flat_map(|it| [it.stubborn_until, it.broken_until, it.hangs_until]);
             ends.chain([system.hangs_until]).any(|end| host.clock.local(world.now) < end)
         })
     }
 
     pub(crate) fn system(&mut self, host: usize) -> &mut System {
         &mut self.hosts[host].system
+    }
+
+    /// Whether exactly the first `count` steps of a service are active on a host, without a job.
+    pub(crate) fn has_steps(&self, host: usize, lock: usize, count: usize) -> bool {
+        self.hosts[host].system.units[lock].active_steps() == Some(count)
     }
 
     /// The next keeper on a host has only this service.
@@ -257,7 +267,8 @@ impl Keepers {
             self.machines.step(world);
         }
         for host in core::mem::take(&mut self.machines.power_cuts) {
-            self.hosts[host].system = System::default();
+            let system = self.system(host);
+            *system = System { unready_since: system.unready_since, ..System::default() };
             self.hosts[host].processes().for_each(|process| process.kill(0));
         }
         for host in 0..self.hosts.len() {
@@ -299,7 +310,7 @@ impl Keepers {
         if !begun.is_empty() {
             system.advance(now, chance);
         }
-        let is_mounted = system.units.iter().any(|unit| unit.is_mounted);
+        let is_mounted = system.units.iter().any(Chain::is_mounted);
         self.machines.set_fenced_work(host, system.records.iter().any(|it| it.fencing), is_mounted);
         for (index, token) in begun {
             self.check_start(world, host, index, token);
@@ -309,15 +320,18 @@ impl Keepers {
 }
 
 fn fixed_service(lock: usize, kind: LockKind, stop_time: Duration) -> (Work, Plan) {
+    let address = ServiceAddress { ip: system::address(lock), prefix: None, interface: None };
+    let unit = kind.is_unit().then(|| UNITS[lock].to_owned());
     let work = Work {
         name: lock.to_string(),
-        address: (kind == LockKind::Address).then(|| system::address(lock)),
-        interface: None,
-        unit: kind.is_unit().then(|| UNITS[lock].to_owned()),
+        addresses: Vec::from_iter((kind == LockKind::Address).then_some(address)),
+        address_last: false,
+        steps: Vec::from_iter(unit.clone().map(Step::Unit)),
+        unit,
         fencing: kind == LockKind::FencedUnit,
         stop_time,
     };
-    (work, Plan { is_enabled: true, rank: 0, obstacle: None, check: None, failback: false })
+    (work, Plan { is_enabled: true, ..Plan::default() })
 }
 
 /// The lock of a service in a cluster without a `cluster.conf`.

@@ -44,7 +44,7 @@ pub(super) fn all() -> Vec<Scenario> {
 fn busy_mount(world: &mut World) -> Check {
     let mut keepers = first_holder(world, FencedUnit, 1)?;
     let holder = keepers.holder(0).unwrap_or(0);
-    keepers.system(holder).units[0].stubborn_until =
+    keepers.system(holder).units[0].steps[0].stubborn_until =
         world.hosts[holder].clock.local(world.now) + PATIENCE / 2;
     keepers.end_keeper(holder);
     keepers.until(world, PATIENCE, "a second holder", |it| it.starts[0] == 2)
@@ -61,7 +61,7 @@ fn hanging_systemd(world: &mut World) -> Check {
 fn stray(world: &mut World) -> Check {
     settle(world)?;
     let mut keepers = Keepers::new(world, &[Unit], 1);
-    keepers.system(1).units[0].start_by_hand();
+    keepers.system(1).units[0].steps[0].start_by_hand();
     for host in others(world, &[1]) {
         keepers.kill(world, host, 0, Duration::from_secs(1));
     }

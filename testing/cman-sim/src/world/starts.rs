@@ -17,6 +17,11 @@ use crate::{
 };
 
 impl World {
+    /// The wall clock of a host.
+    pub(crate) fn wall_ms(&self, index: usize) -> u64 {
+        (WALL_BEGIN_MS + self.now / 1_000_000).saturating_sub(self.hosts[index].wall_behind_ms)
+    }
+
     /// Starts the node of a host, if none runs there.
     pub fn start(&mut self, index: usize) {
         if self.hosts[index].is_alive() {
@@ -26,8 +31,8 @@ impl World {
         let cluster = Rc::clone(&self.hosts[index].cluster);
         let keys = self.hosts[index].keys.clone();
         let config_content = self.config_file(&cluster, keys[0]).content;
+        let wall_ms = self.wall_ms(index);
         let host = &mut self.hosts[index];
-        let wall_ms = (WALL_BEGIN_MS + self.now / 1_000_000).saturating_sub(host.wall_behind_ms);
         let content = host.disk.content().cloned();
         let content = content.as_ref();
         let stored = content.map_or(0, |content| content.incarnation.0);

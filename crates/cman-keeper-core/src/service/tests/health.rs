@@ -17,14 +17,6 @@ fn pass_check(bench: &mut Bench) {
     bench.after(CHECK_INTERVAL_MS);
 }
 
-/// The actions when the table has shown this for a second.
-fn peers(bench: &mut Bench, holder: Option<HolderState>, has_candidate: bool) -> Vec<Action> {
-    let peers = Input::Peers(Peers { holder, has_candidate });
-    let mut actions = [bench.on(peers.clone()), bench.after(1000), bench.on(peers)].concat();
-    actions.retain(|action| !matches!(action, PutAddress | Announce));
-    actions
-}
-
 /// KP-07
 #[test]
 fn failed_checks_count_after_the_grace_time_or_the_first_pass() {

@@ -1,0 +1,213 @@
+//! The steps of one service under systemd. Each requires the one before it.
+
+use cman_config::Step;
+use cman_keeper_core::{
+    Work,
+    units::{Activity, Job, Member, Observation, UnitState},
+};
+use cman_types::Instant;
+use core::time::Duration;
+
+use super::Chance;
+
+pub(crate) const STEPS_MAX: usize = 3;
+/// The kernel ends killed processes within this time.
+const KILL_TIME: Duration = Duration::from_millis(700);
+const SLOW_START: Duration = Duration::from_secs(2);
+/// The steps of a service with a file system may take this long to stop.
+const SLOW_STOP: Duration = Duration::from_secs(30);
+
+/// What systemd is asked to do.
+#[derive(Clone, Copy, Debug)]
+enum Order {
+    Start { uses_disk: bool },
+    Stop { within: Duration },
+}
+
+/// The unit of one step.
+#[derive(Debug, Default)]
+pub(crate) struct Unit {
+    activity: Activity,
+    /// A job that waits for other steps.
+    order: Option<Order>,
+    /// When its start or its stop is complete.
+    done_at: Instant,
+    has_processes: bool,
+    killed_at: Option<Instant>,
+    /// Whether it has the shared disk mounted. No signal ends that.
+    is_mounted: bool,
+    /// Before this time its processes ignore SIGTERM, and its file system cannot be unmounted.
+    pub(crate) stubborn_until: Instant,
+    /// Before this time its start fails halfway.
+    pub(crate) broken_until: Instant,
+    /// Before this time neither its start nor its stop ends.
+    pub(crate) hangs_until: Instant,
+}
+
+impl Unit {
+    pub(crate) const fn crash(&mut self) {
+        self.has_processes = false;
+    }
+
+    /// Only a unit that belongs to no service can be started in this way.
+    pub(crate) const fn start_by_hand(&mut self) {
+        (self.activity, self.has_processes) = (Activity::Active, true);
+    }
+
+    fn obey(&mut self, now: Instant, is_permitted: bool, chance: &mut Chance) {
+        match (self.order.take(), self.activity) {
+            (Some(Order::Start { uses_disk }), Activity::Inactive | Activity::Failed)
+                if is_permitted =>
+            {
+                (self.has_processes, self.is_mounted, self.killed_at) = (true, uses_disk, None);
+                (self.activity, self.done_at) =
+                    (Activity::Activating, now + chance.pause(SLOW_START));
+            }
+            (order @ Some(Order::Start { .. }), Activity::Deactivating) => self.order = order,
+            (Some(Order::Stop { within }), Activity::Activating | Activity::Active) => {
+                (self.activity, self.done_at) =
+                    (Activity::Deactivating, now + chance.at_most(within));
+            }
+            (Some(Order::Stop { .. }), Activity::Failed) => self.complete_stop(now),
+            _ => {}
+        }
+    }
+
+    fn complete_stop(&mut self, now: Instant) {
+        if now >= self.stubborn_until {
+            (self.activity, self.has_processes, self.is_mounted) =
+                (Activity::Inactive, false, false);
+        } else {
+            // A busy mount stays active. Processes outlive their unit, as with `KillMode=process`.
+            self.activity = if self.is_mounted { Activity::Active } else { Activity::Failed };
+        }
+    }
+
+    fn advance(&mut self, now: Instant) {
+        match self.activity {
+            Activity::Inactive | Activity::Failed => {}
+            _ if !self.has_processes && !self.is_mounted => self.activity = Activity::Failed,
+            _ if now < self.done_at.max(self.hangs_until) => {}
+            Activity::Activating if now < self.broken_until => {
+                (self.activity, self.has_processes) = (Activity::Failed, false);
+            }
+            Activity::Activating | Activity::Active => self.activity = Activity::Active,
+            Activity::Deactivating => self.complete_stop(now),
+        }
+    }
+
+    const fn job(&self) -> Option<Job> {
+        match (self.order, self.activity) {
+            (Some(Order::Start { .. }), _) | (None, Activity::Activating) => Some(Job::Other),
+            (Some(Order::Stop { .. }), _) | (None, Activity::Deactivating) => Some(Job::Stop),
+            _ => None,
+        }
+    }
+
+    fn state(&self) -> UnitState {
+        let Self { activity, has_processes, is_mounted, .. } = *self;
+        UnitState { activity, job: self.job(), has_processes, is_mounted, ..UnitState::default() }
+    }
+}
+
+/// The units of one service, in the order of their start.
+#[derive(Debug, Default)]
+pub(crate) struct Chain {
+    pub(crate) steps: [Unit; STEPS_MAX],
+    pub(super) is_permitted: bool,
+}
+
+impl Chain {
+    /// `systemctl start` for all steps.
+    pub(crate) fn start(&mut self, work: &Work) {
+        for unit in &mut self.steps[..work.steps.len()] {
+            unit.order = Some(Order::Start { uses_disk: work.fencing });
+        }
+    }
+
+    /// `systemctl stop` for one step, which also stops the later ones.
+    pub(crate) fn stop(&mut self, work: &Work, step: usize) {
+        let count = u32::try_from(work.steps.len()).unwrap_or(u32::MAX);
+        for unit in self.steps.iter_mut().take(work.steps.len()).skip(step) {
+            let within = if unit.is_mounted { SLOW_STOP } else { work.stop_time } / count;
+            unit.order = Some(Order::Stop { within });
+        }
+    }
+
+    pub(super) fn kill(&mut self, step: usize, now: Instant, chance: &mut Chance) {
+        let unit = &mut self.steps[step];
+        if unit.has_processes {
+            unit.killed_at.get_or_insert(now + chance.at_most(KILL_TIME));
+        }
+    }
+
+    /// What the kernel does, even while systemd hangs.
+    pub(super) fn reap(&mut self, now: Instant) {
+        for unit in &mut self.steps {
+            unit.has_processes &= unit.killed_at.take_if(|at| *at <= now).is_none();
+        }
+    }
+
+    /// What systemd does.
+    pub(super) fn advance(&mut self, now: Instant, chance: &mut Chance) {
+        for step in 0..STEPS_MAX {
+            let (earlier, later) = (&self.steps[..step], &self.steps[step + 1..]);
+            let is_due = match self.steps[step].order {
+                Some(Order::Start { .. }) => earlier.iter().all(|it| it.job().is_none()),
+                Some(Order::Stop { .. }) => later.iter().all(|it| it.job() != Some(Job::Stop)),
+                None => false,
+            };
+            if is_due {
+                let has_basis = earlier.iter().all(|it| it.activity == Activity::Active);
+                self.steps[step].obey(now, self.is_permitted && has_basis, chance);
+            }
+            self.steps[step].advance(now);
+        }
+    }
+
+    pub(super) fn states(&self) -> [UnitState; STEPS_MAX] {
+        self.steps.each_ref().map(Unit::state)
+    }
+
+    /// How many steps from the first one on are active; `None` while one has a job.
+    pub(super) fn active_steps(&self) -> Option<usize> {
+        let active = self.steps.iter().take_while(|it| it.activity == Activity::Active);
+        self.steps.iter().all(|it| it.job().is_none()).then(|| active.count())
+    }
+
+    pub(super) fn is_mounted(&self) -> bool {
+        self.steps.iter().any(|unit| unit.is_mounted)
+    }
+
+    pub(super) fn has_processes(&self) -> bool {
+        self.steps.iter().any(|unit| unit.has_processes)
+    }
+}
+
+/// The names of the units, which are also those of their control groups.
+pub(super) fn names(work: &Work) -> Vec<String> {
+    work.steps.iter().map(Step::to_string).collect()
+}
+
+/// The steps that have one of these names.
+pub(super) fn named(work: &Work, wanted: &[String]) -> impl Iterator<Item = usize> {
+    let steps = names(work).into_iter().enumerate();
+    steps.filter_map(|(step, name)| wanted.contains(&name).then_some(step))
+}
+
+/// What a keeper learns of units in these states.
+pub(super) fn observation(work: &Work, states: [UnitState; STEPS_MAX]) -> Observation {
+    let unit = |(name, state): (String, UnitState)| {
+        let member = Member {
+            control_groups: vec![name.clone()],
+            name,
+            directory: state.is_mounted.then(|| "/data".to_owned()),
+            is_wanted: true,
+            must_stay: true,
+            ..Member::default()
+        };
+        (member, state)
+    };
+    let units = names(work).into_iter().zip(states).rev().map(unit).collect();
+    Observation { units, ..Observation::default() }
+}
