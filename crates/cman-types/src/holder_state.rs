@@ -48,14 +48,14 @@ impl HolderState {
     #[must_use]
     pub fn from_note(note: &str) -> Self {
         let after = |prefix| note.strip_prefix(prefix).map(crate::text::one_line);
-        let words = |text: String| text.split(' ').map(str::to_owned).collect();
+        let list = |text: String| text.split(", ").map(str::to_owned).collect();
         (note.is_empty().then_some(Self::Running))
             .or_else(|| after(START_FAILED).map(Self::StartFailed))
             .or_else(|| after(NOT_UP).map(Self::NotUp))
             .or_else(|| after(UNHEALTHY).map(Self::Unhealthy))
             .or_else(|| after(NOT_READY).map(Self::NotReady))
             .or_else(|| after(UNATTENDED).map(Self::Unattended))
-            .or_else(|| after(PAUSED).map(words).map(Self::Paused))
+            .or_else(|| after(PAUSED).map(list).map(Self::Paused))
             .or_else(|| after(STARTING).map(|_| Self::Starting))
             .or_else(|| after(STOP_DELAYED).map(Self::StopDelayed))
             .or_else(|| after(STOPPING).map(Self::Stopping))
@@ -105,7 +105,7 @@ impl fmt::Display for HolderState {
             Self::Unhealthy(text) => write!(f, "{UNHEALTHY}{text}"),
             Self::NotReady(text) => write!(f, "{NOT_READY}{text}"),
             Self::Unattended(text) => write!(f, "{UNATTENDED}{text}"),
-            Self::Paused(units) => write!(f, "{PAUSED}{}", units.join(" ")),
+            Self::Paused(units) => write!(f, "{PAUSED}{}", units.join(", ")),
             Self::Stopping(text) => write!(f, "{STOPPING}{text}"),
             Self::StopDelayed(text) => write!(f, "{STOP_DELAYED}{text}"),
             Self::Stuck(text) => write!(f, "{STUCK}{text}"),
@@ -131,7 +131,7 @@ mod tests {
             ("stopping: delayed: busy", StopDelayed("busy".into())),
             ("not ready: status 1", NotReady("status 1".into())),
             ("starting: maintenance: no carrier", Unattended("no carrier".into())),
-            ("starting: paused: a.mount b.path", Paused(vec!["a.mount".into(), "b.path".into()])),
+            ("starting: paused: mount a, b.path", Paused(vec!["mount a".into(), "b.path".into()])),
         ] {
             assert_eq!((state.to_string().as_str(), &HolderState::from_note(note)), (note, &state));
         }
