@@ -11,6 +11,7 @@
 //! | `feature_level` | raises the feature level |
 //! | `fence_methods` | gives nodes fence methods or the guard, and removes them |
 //! | `witness` | adds and removes the witness |
+//! | `maintenance` | begins and ends a maintenance |
 //! | `replacement` | a whole file that replaces the present one |
 //! | `services` | adds, changes and removes services, and drains nodes |
 //! | `votes` | keeps the expected votes in line with the nodes |
@@ -50,6 +51,7 @@ mod fence_devices;
 mod fence_methods;
 pub mod find;
 mod layout;
+mod maintenance;
 mod masks;
 mod nodes;
 mod path;
@@ -72,6 +74,7 @@ pub use fence_devices::{AUTOMATIC_FENCING, NEW_JOIN_DELAY, add_fence_device, rem
 pub use fence_methods::{
     NewGuard, NewMethod, add_fence_method, add_guard, remove_fence_methods, remove_guard,
 };
+pub use maintenance::{begin_maintenance, end_maintenance, without_maintenance};
 pub use masks::{MaskedValue, refuse_masks};
 pub use nodes::{
     FenceUse, NewNode, add_node, add_node_ids, keep_removed_ids, remove_node, replace_node,

@@ -5,8 +5,9 @@ use crate::{
     draft::{Draft, Edited},
     error::EditError,
     feature_level::level,
-    find,
+    find, maintenance,
     nodes::{HIGHEST_ID, highest_id},
+    services::find_service,
 };
 use cman_config::{EditableFile, LEVEL_ATTRIBUTE, NodeConfig, Parsed, mark};
 use cman_types::NodeId;
@@ -34,7 +35,8 @@ pub fn changed_settings(
 }
 
 /// Lets drained nodes and stopped services stay so, unless `new` has the attribute itself: its
-/// author cannot know of a maintenance. Returns the file, and a sentence for each of them.
+/// author cannot know of them. A maintenance always stays as it is (MT-05). Returns the file, and a
+/// sentence for each of them.
 ///
 /// # Errors
 /// A file is no XML.
@@ -63,6 +65,15 @@ pub fn keep_maintenance(
             draft.set(element, "enabled", 0);
             draft.notes.push(format!("{name} stays stopped until `cman service start {name}`."));
         }
+    }
+    let remains = |name: &str| find_service(new, root, name).is_ok();
+    let kept = config.maintenance.and_then(|present| maintenance::narrowed(present, remains));
+    draft.set_maintenance(root, kept.as_ref());
+    if kept.is_some() {
+        draft.notes.push("The maintenance stays as it is; see `cman maintenance end`.".to_owned());
+    } else if find::child(root, maintenance::ELEMENT).is_some() {
+        let note = "The maintenance in this file is left out; see `cman maintenance begin`.";
+        draft.notes.push(note.to_owned());
     }
     Ok((EditableFile::read(new.name(), &draft.content()?)?, draft.notes))
 }

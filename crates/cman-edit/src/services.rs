@@ -4,7 +4,7 @@ use crate::{
     draft::{Draft, Edited},
     element::Element,
     error::EditError,
-    find, nodes,
+    find, maintenance, nodes,
 };
 use cman_config::{EditableFile, SERVICE_NEEDS, Step, node_names, shown};
 use cman_types::FeatureLevel;
@@ -200,6 +200,10 @@ pub fn remove_service(file: &EditableFile, name: &str) -> Result<Edited, EditErr
     let root = document.root_element();
     let mut draft = Draft::new(file);
     draft.remove(find_service(file, root, name)?);
+    // MT-05: a later service of this name must not be covered.
+    if let Some(covering) = maintenance::of(file).filter(|it| it.covers(name)) {
+        draft.set_maintenance(root, maintenance::narrowed(covering, |it| it != name).as_ref());
+    }
     draft.finish(root)
 }
 
@@ -272,7 +276,7 @@ pub(crate) fn follow_nodes(
     Ok(())
 }
 
-fn find_service<'a, 'input>(
+pub(crate) fn find_service<'a, 'input>(
     file: &EditableFile,
     root: Node<'a, 'input>,
     name: &str,

@@ -1,8 +1,8 @@
 //! What a new configuration changes, in the words of the commands. Every monitor reads this, so it
-//! has the names of settings, and none of their values.
+//! has the names of settings, and no values but those of a maintenance.
 
-use crate::{find, path::steps};
-use cman_config::{Diagnostics, EditableFile, shown};
+use crate::{find, maintenance, path::steps};
+use cman_config::{Covered, Diagnostics, EditableFile, Maintenance, shown};
 use roxmltree::Node;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,6 +21,7 @@ type Settings<'a> = BTreeMap<&'a str, String>;
 /// # Errors
 /// A file is no XML.
 pub fn summary(old: &EditableFile, new: &EditableFile) -> Result<String, Diagnostics> {
+    let maintenance = of_maintenance(maintenance::of(old).as_ref(), maintenance::of(new).as_ref());
     let (old, new) = (old.document()?, new.document()?);
     let (old, new) = (subjects(old.root_element()), subjects(new.root_element()));
     let removed = old.keys().filter(|subject| !new.contains_key(*subject));
@@ -29,7 +30,23 @@ pub fn summary(old: &EditableFile, new: &EditableFile) -> Result<String, Diagnos
         None => Some(format!("{subject} is added")),
         Some(old) => Some(format!("{subject} {}", predicate(old, new)?)),
     });
-    Ok(listed(removed.chain(others), "; "))
+    Ok(listed(maintenance.into_iter().chain(removed).chain(others), "; "))
+}
+
+fn of_maintenance(old: Option<&Maintenance>, new: Option<&Maintenance>) -> Option<String> {
+    if old == new {
+        return None;
+    }
+    let Some(new) = new else { return Some("maintenance ends".to_owned()) };
+    let of = match &new.services {
+        Covered::Named(names) if new.token.is_none() => {
+            format!(" of {}", listed(names.iter().cloned(), ", "))
+        }
+        _ => String::new(),
+    };
+    let verb = if old.is_some() { "goes on" } else { "begins" };
+    let reason = if new.reason.is_empty() { String::new() } else { format!(" ({})", new.reason) };
+    Some(format!("maintenance{of} {verb}, until {}{reason}", new.until_text()))
 }
 
 fn predicate(old: &Settings<'_>, new: &Settings<'_>) -> Option<String> {
@@ -67,6 +84,7 @@ fn subjects<'a>(root: Node<'a, 'a>) -> BTreeMap<String, Settings<'a>> {
             subjects.insert(format!("{noun} {name}"), settings(entry));
         }
     }
+    subjects.remove(maintenance::ELEMENT);
     subjects
 }
 

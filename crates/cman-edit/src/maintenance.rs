@@ -1,0 +1,190 @@
+//! Begins and ends a maintenance, and keeps other changes from doing so.
+
+use crate::{
+    draft::{Draft, Edited},
+    element::Element,
+    error::EditError,
+    find,
+    services::find_service,
+};
+use cman_config::{Covered, EditableFile, Maintenance};
+use cman_types::FeatureLevel;
+use roxmltree::Node;
+
+pub(crate) const ELEMENT: &str = "maintenance";
+
+/// Adds the maintenance, or replaces the present one.
+///
+/// # Errors
+/// It names a service that does not exist.
+pub fn begin_maintenance(
+    file: &EditableFile,
+    maintenance: &Maintenance,
+) -> Result<Edited, EditError> {
+    let document = file.document()?;
+    let root = document.root_element();
+    if let Covered::Named(names) = &maintenance.services {
+        names.iter().try_for_each(|name| find_service(file, root, name).map(drop))?;
+    }
+    let mut draft = Draft::new(file);
+    draft.set_maintenance(root, Some(maintenance));
+    draft.require_level(root, FeatureLevel::THIRD);
+    draft.finish(root)
+}
+
+/// Removes the maintenance. A file without one stays as it is.
+///
+/// # Errors
+/// The file is no XML.
+pub fn end_maintenance(file: &EditableFile) -> Result<Edited, EditError> {
+    let document = file.document()?;
+    let (root, mut draft) = (document.root_element(), Draft::new(file));
+    draft.set_maintenance(root, None);
+    draft.finish(root)
+}
+
+/// The same for a backup. Its version stays, so it cannot overtake a cluster that still runs.
+///
+/// # Errors
+/// The file is no XML.
+pub fn without_maintenance(file: &EditableFile) -> Result<Vec<u8>, EditError> {
+    let document = file.document()?;
+    let mut draft = Draft::new(file);
+    draft.set_maintenance(document.root_element(), None);
+    draft.content()
+}
+
+/// What remains of a maintenance when only these services do.
+pub(crate) fn narrowed(
+    mut maintenance: Maintenance,
+    remains: impl Fn(&str) -> bool,
+) -> Option<Maintenance> {
+    let Covered::Named(names) = &mut maintenance.services else { return Some(maintenance) };
+    names.retain(|name| remains(name));
+    (!names.is_empty() || maintenance.token.is_some()).then_some(maintenance)
+}
+
+/// The maintenance of a file that can be used.
+pub(crate) fn of(file: &EditableFile) -> Option<Maintenance> {
+    cman_config::parse("", file.bytes()).ok()?.config.maintenance
+}
+
+impl Draft<'_> {
+    /// Further elements are removed too, because the next one would count in place of the first.
+    pub(crate) fn set_maintenance(&mut self, root: Node<'_, '_>, wanted: Option<&Maintenance>) {
+        let mut present = find::children(root, ELEMENT);
+        if let Some(wanted) = wanted.map(element) {
+            match present.next() {
+                Some(first) => self.exchange(first, &wanted),
+                None => self.insert(root, &wanted),
+            }
+        }
+        present.for_each(|further| self.remove(further));
+    }
+}
+
+fn element(maintenance: &Maintenance) -> Element {
+    let services = match &maintenance.services {
+        Covered::All => "*".to_owned(),
+        Covered::Named(names) => names.join(","),
+    };
+    Element::new(ELEMENT)
+        .with_some("token", maintenance.token.map(|token| token.as_millis()))
+        .with("until", maintenance.until_text())
+        .with("services", services)
+        .with_some("reason", Some(&maintenance.reason).filter(|reason| !reason.is_empty()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        apply_corosync, changed_settings, is_same_corosync, keep_maintenance, remove_service,
+        succeed, summary, to_corosync,
+    };
+    use core::time::Duration;
+
+    fn file(bytes: impl AsRef<[u8]>) -> EditableFile {
+        EditableFile::read("cluster.conf", bytes.as_ref()).unwrap()
+    }
+
+    fn plain() -> EditableFile {
+        file(
+            "<cluster name='a' config_version='1' feature_level='2'><clusternodes><clusternode \
+             name='n1' nodeid='1'/></clusternodes><services><service name='web' \
+             address='10.0.0.8'/><service name='db' address='10.0.0.9'/></services></cluster>",
+        )
+    }
+
+    fn of_all() -> Maintenance {
+        let (token, reason) = (Some(Duration::from_secs(1500)), "a <new> \"switch\"".to_owned());
+        Maintenance { token, until: 1_799_505_000, services: Covered::All, reason }
+    }
+
+    fn of_services(names: &[&str]) -> Maintenance {
+        let services = Covered::Named(names.iter().map(ToString::to_string).collect());
+        Maintenance { token: None, services, reason: String::new(), ..of_all() }
+    }
+
+    fn begun(old: &EditableFile, maintenance: &Maintenance) -> EditableFile {
+        file(begin_maintenance(old, maintenance).unwrap().bytes)
+    }
+
+    #[test]
+    fn a_maintenance_begins_is_replaced_and_ends() {
+        let first = begun(&plain(), &of_all());
+        let second = begun(&first, &of_services(&["db"]));
+        let ended = file(end_maintenance(&second).unwrap().bytes);
+        assert_eq!([of(&first), of(&second)], [of_all(), of_services(&["db"])].map(Some));
+        assert_eq!(changed_settings(&ended, &plain()).unwrap(), []);
+        assert_eq!(end_maintenance(&ended).unwrap().bytes, ended.bytes());
+        let unknown = begin_maintenance(&ended, &of_services(&["bd"])).unwrap_err().to_string();
+        assert!(unknown.ends_with("there are web, db"), "{unknown}");
+
+        let told = |old, new| summary(old, new).unwrap();
+        let begins = "maintenance begins, until 2027-01-09T14:30:00Z (a <new> \"switch\")";
+        assert_eq!(told(&ended, &first), begins);
+        assert_eq!(told(&first, &second), "maintenance of db goes on, until 2027-01-09T14:30:00Z");
+        assert_eq!(told(&second, &ended), "maintenance ends");
+    }
+
+    /// MT-05
+    #[test]
+    fn a_removed_service_leaves_the_maintenance() {
+        let without = |old: &EditableFile, name| file(remove_service(old, name).unwrap().bytes);
+        let one = without(&begun(&plain(), &of_services(&["web", "db"])), "db");
+        assert_eq!(of(&one), Some(of_services(&["web"])));
+        assert!(!without(&one, "web").text().contains(ELEMENT));
+        assert_eq!(of(&without(&begun(&plain(), &of_all()), "db")), Some(of_all()));
+    }
+
+    /// MT-05
+    #[test]
+    fn an_older_file_neither_begins_nor_ends_a_maintenance() {
+        let (all, db) = (begun(&plain(), &of_all()), begun(&plain(), &of_services(&["db"])));
+        let ended = file(end_maintenance(&all).unwrap().bytes);
+        for (present, older) in [(&all, &plain()), (&ended, &all), (&db, &all)] {
+            let (kept, notes) = keep_maintenance(present, older).unwrap();
+            assert_eq!((changed_settings(present, &kept).unwrap(), notes.len()), (vec![], 1));
+            assert_eq!(of(&file(succeed(present, &kept).unwrap().bytes)), of(present));
+        }
+        let lacks_db = file(remove_service(&plain(), "db").unwrap().bytes);
+        assert!(!keep_maintenance(&db, &lacks_db).unwrap().0.text().contains(ELEMENT));
+        let restored = cman_config::parse("", &without_maintenance(&all).unwrap()).unwrap().config;
+        assert_eq!((restored.maintenance, restored.config_version), (None, 2));
+    }
+
+    /// MT-05
+    #[test]
+    fn corosync_conf_has_the_normal_token_and_its_changes_keep_the_maintenance() {
+        let exported = |of: &EditableFile| file(to_corosync(of).unwrap().text);
+        let present = begun(&plain(), &of_all());
+        let written = exported(&present);
+        assert!(is_same_corosync(&written, &exported(&plain())), "{}", written.text());
+        let edited = file(written.text().replace("token: 1800", "token: 3000"));
+        let changed = file(apply_corosync(&present, &written, &edited).unwrap().bytes);
+        assert_eq!(of(&changed), Some(of_all()));
+        let ended = cman_config::parse("", &end_maintenance(&changed).unwrap().bytes).unwrap();
+        assert_eq!(ended.config.token, Duration::from_secs(3));
+    }
+}

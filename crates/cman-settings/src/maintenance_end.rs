@@ -1,0 +1,83 @@
+//! When a node proposes the end of a maintenance (MT-03).
+
+use cman_config::Config;
+use cman_node::Status;
+use cman_types::Instant;
+use core::time::Duration;
+
+/// The time between two proposals of the end.
+const RETRY_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Decides on the automatic end. Each node has one, and asks it about once a second.
+#[derive(Clone, Debug, Default)]
+pub struct MaintenanceEnd {
+    /// When this node proposed it last, and which version was in force then.
+    proposed: Option<(Instant, u64)>,
+}
+
+impl MaintenanceEnd {
+    /// Whether this node is to propose `config` without its maintenance now. `wall_seconds` counts
+    /// from 1970.
+    pub fn is_due(
+        &mut self,
+        now: Instant,
+        wall_seconds: u64,
+        config: &Config,
+        status: &Status,
+    ) -> bool {
+        let is_over = config.maintenance.as_ref().is_some_and(|it| it.until <= wall_seconds);
+        let coordinates = status.view.as_ref().is_some_and(|it| it.id.coordinator == status.me);
+        // The announced outage may still last.
+        let is_calm = status.working && status.quorate;
+        let has_just_tried = self.proposed.is_some_and(|(at, version)| {
+            version == config.config_version && now.since(at) < RETRY_INTERVAL
+        });
+        let is_due = is_over && coordinates && is_calm && !has_just_tried;
+        if is_due {
+            self.proposed = Some((now, config.config_version));
+        }
+        is_due
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use cman_node::{ClusterConfig, Node, NodeConfig, Setup};
+    use cman_types::{Epoch, MemberId, NodeId, View, ViewId};
+
+    fn coordinator() -> Status {
+        let config = NodeConfig::plain(ClusterConfig::plain(2, Duration::from_secs(2)));
+        let cipher = Box::new(cman_crypto::Plain::new("a"));
+        let node = Node::new(Instant::ZERO, Setup::plain(NodeId::MIN, config), cipher);
+        let status = node.status(Instant::ZERO);
+        let id = ViewId { epoch: Epoch(1), coordinator: status.me };
+        let view = Some(View { id, members: Default::default() });
+        Status { view, working: true, quorate: true, ..status }
+    }
+
+    /// The seconds at which a node proposes the end of a maintenance that lasts until second 10.
+    fn proposals(status: &Status) -> Vec<u64> {
+        let text = "<cluster name='a' config_version='1' feature_level='3'><clusternodes>\
+                    <clusternode name='n1' nodeid='1'/></clusternodes>\
+                    <maintenance until='1970-01-01T00:00:10Z' services='*'/></cluster>";
+        let config = cman_config::parse("", text.as_bytes()).unwrap().config;
+        let mut end = MaintenanceEnd::default();
+        let at = |second| Instant::ZERO + Duration::from_secs(second);
+        (0..150).filter(|&second| end.is_due(at(second), second, &config, status)).collect()
+    }
+
+    /// MT-03
+    #[test]
+    fn only_the_coordinator_of_a_calm_cluster_proposes_the_end_once_a_minute() {
+        assert_eq!(proposals(&coordinator()), [10, 70, 130]);
+        let node = NodeId::new(2).unwrap();
+        for status in [
+            Status { me: MemberId { node, ..coordinator().me }, ..coordinator() },
+            Status { quorate: false, ..coordinator() },
+            Status { working: false, ..coordinator() },
+        ] {
+            assert_eq!(proposals(&status), [0; 0]);
+        }
+    }
+}
