@@ -19,6 +19,39 @@ pub struct Diagnosis {
     /// The absent nodes that were fenced after their loss.
     #[serde(with = "ids::nodes")]
     pub fenced: Vec<NodeId>,
+    /// The maintenance in force.
+    pub maintenance: Option<MaintenanceStatus>,
+    /// For how long leases of a longer token still delay the removal of a dead node; or 0.
+    pub normal_in_ms: u64,
+    /// The last time in which this daemon received no other member, although they ran.
+    pub last_outage: Option<Outage>,
+}
+
+/// A time for which an operator has announced work.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct MaintenanceStatus {
+    /// When it ends: wall clock, nanoseconds since 1970.
+    pub until: u64,
+    /// The outage of the network that the cluster bears; `None` if it concerns only services.
+    pub outage_ms: Option<u64>,
+    /// The services that the cluster leaves alone.
+    pub services: Vec<String>,
+    /// What the operator has written. May be empty.
+    pub reason: String,
+    /// The members that have not reported a lease which outlasts that outage.
+    #[serde(with = "ids::nodes")]
+    pub unprepared: Vec<NodeId>,
+    /// Whether the members have quorum only while they reach the witness.
+    pub needs_witness: bool,
+}
+
+/// An outage of the network that is over.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Outage {
+    /// Its end: wall clock, nanoseconds since 1970.
+    pub ended_at: u64,
+    /// Its length.
+    pub length_ms: u64,
 }
 
 /// A witness, or another quorum device.

@@ -63,6 +63,8 @@ codes! {
     RejoinDelayed = "rejoin-delayed", Warning;
     NodeAbsent = "node-absent", Warning;
     NodeSilent = "node-silent", Warning;
+    NodeLate = "node-late", Warning;
+    ViewChangeWaits = "view-change-waits", Warning;
     NoQuorum = "no-quorum", Critical;
     NoVote = "no-vote", Warning;
     Declaration = "declaration", Warning;
@@ -102,10 +104,19 @@ codes! {
     ServiceObstacle = "service-obstacle", Warning;
     NoStandby = "no-standby", Warning;
     LockConflict = "lock-conflict", Warning;
+    Maintenance = "maintenance", Warning;
+    MaintenanceOverdue = "maintenance-overdue", Warning;
+    SlowTimes = "slow-times", Warning;
     Other = "other", Warning;
 }
 
 impl ProblemCode {
+    /// Whether an operator has asked for this state, which ends by itself.
+    #[must_use]
+    pub const fn is_planned(self) -> bool {
+        matches!(self, Self::Maintenance | Self::SlowTimes)
+    }
+
     /// Whether such a problem may keep the vote of the witness or the quorum device from a node.
     #[must_use]
     pub const fn concerns_arbiter(self) -> bool {

@@ -1,7 +1,11 @@
 //! The overview and its verdict as JSON. Fields are added, but never renamed or removed.
 
 use crate::{Overview, services::ServiceRow, time};
-use cman_client::ipc::{NodeStatus, diagnosis::Arbiter, problems::Problem};
+use cman_client::ipc::{
+    NodeStatus,
+    diagnosis::{Arbiter, MaintenanceStatus},
+    problems::Problem,
+};
 use cman_types::{NodeId, text::one_line};
 use cman_verdict::{losses::Loss, words::name};
 use serde::Serialize;
@@ -19,6 +23,8 @@ pub struct Json<'a> {
     weak_point: Option<LossJson>,
     nodes: Vec<NodeJson<'a>>,
     arbiter: Option<ArbiterRow>,
+    maintenance: Option<MaintenanceJson<'a>>,
+    normal_in_ms: u64,
     #[serde(rename = "services")]
     groups: Option<Vec<String>>,
     /// Only in a cluster that has some.
@@ -59,6 +65,8 @@ impl<'a> Json<'a> {
             weak_point: quorate.then(|| LossJson::new(&verdict.weak_point, |id| name(id, nodes))),
             nodes: nodes.iter().map(node).collect(),
             arbiter: overview.diagnosis.arbiter.as_ref().map(ArbiterRow::new),
+            maintenance: overview.diagnosis.maintenance.as_ref().map(MaintenanceJson::new),
+            normal_in_ms: overview.diagnosis.normal_in_ms,
             groups: overview.groups(),
             managed_services: overview.service_rows(),
             troubles: verdict.troubles().map(|problem| problem.text.clone()).collect(),
@@ -81,6 +89,28 @@ struct NodeJson<'a> {
     /// Only while the releases of the members differ.
     #[serde(skip_serializing_if = "Option::is_none")]
     release: Option<String>,
+}
+
+/// The maintenance in force.
+#[derive(Debug, Serialize)]
+pub struct MaintenanceJson<'a> {
+    until: String,
+    outage_ms: Option<u64>,
+    services: &'a [String],
+    reason: Option<&'a str>,
+}
+
+impl<'a> MaintenanceJson<'a> {
+    /// Selects what programs get.
+    #[must_use]
+    pub fn new(status: &'a MaintenanceStatus) -> Self {
+        Self {
+            until: time::rfc3339_ms(status.until),
+            outage_ms: status.outage_ms,
+            services: &status.services,
+            reason: Some(status.reason.as_str()).filter(|reason| !reason.is_empty()),
+        }
+    }
 }
 
 /// A problem with the name of its node.

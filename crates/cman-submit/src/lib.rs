@@ -310,6 +310,7 @@ impl Cluster {
             Ok(()) => {
                 let messages = replaced.notice().into_iter().chain(restart_needed(&mut daemon));
                 let messages = messages.chain(unresolved_altnames(old, new));
+                let messages = messages.chain(maintenance_changed(old, new));
                 let messages = messages.chain(encryption_ended(old, new));
                 let messages = messages.chain(secrets_at_voters(old, new));
                 Ok(Submitted { in_force: true, messages: messages.collect() })
@@ -409,6 +410,18 @@ fn encryption_ended(old: Option<&[u8]>, new: &[u8]) -> Option<String> {
         "Encryption is off: anyone who can send to this network can impersonate any node."
             .to_owned()
     })
+}
+
+/// MT-05: a file that an operator has copied or written may do this by accident.
+fn maintenance_changed(old: Option<&[u8]>, new: &[u8]) -> Option<String> {
+    let of = |bytes| cman_config::parse("", bytes).ok()?.config.maintenance;
+    let sentence = match (old.and_then(of), of(new)) {
+        (None, Some(_)) => "A maintenance has begun.",
+        (Some(_), None) => "The maintenance has ended.",
+        (old, new) if old != new => "This replaces the earlier maintenance.",
+        _ => return None,
+    };
+    Some(sentence.to_owned())
 }
 
 /// What the operator has to know if this change gives secrets to a node that only votes.

@@ -29,6 +29,11 @@ impl Facts<'_> {
         self.diagnosis.problems.iter().any(|it| (it.code, it.node) == (code, Some(node)))
     }
 
+    /// Whether a maintenance covers this service.
+    pub(crate) fn is_left_alone(&self, service: &ServiceStatus) -> bool {
+        self.diagnosis.maintenance.iter().any(|it| it.services.contains(&service.name))
+    }
+
     /// The other nodes that are no members, or that stay in the view although they are silent.
     pub(crate) fn absent(&self) -> impl Iterator<Item = &NodeStatus> {
         let others = self.nodes.iter().filter(|node| node.id != self.status.node);

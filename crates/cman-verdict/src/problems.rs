@@ -31,7 +31,9 @@ pub(crate) fn all(facts: &Facts<'_>) -> Vec<Problem> {
     // Programs may choose a part of a text.
     problems.iter_mut().for_each(|problem| problem.text = one_line(&problem.text));
     // `check` shows only the first. Of all warnings, clients notice only an unhealthy service.
-    problems.sort_by_key(|it| (Reverse(it.severity), it.code != ProblemCode::ServiceUnhealthy));
+    problems.sort_by_key(|it| {
+        (Reverse(it.severity), it.code.is_planned(), it.code != ProblemCode::ServiceUnhealthy)
+    });
     problems
 }
 
@@ -120,6 +122,9 @@ fn of_service(facts: &Facts<'_>, service: &ServiceStatus) -> Vec<Problem> {
     // The reason of a service without a holder has the obstacles that matter.
     let unwanted = service.obstacles.iter().filter(|it| !it.is_intended && service.node.is_some());
     let own = match service.state {
+        ServiceState::Running | ServiceState::Stopped if facts.is_left_alone(service) => {
+            (!service.reason.is_empty()).then(|| of_holder(ProblemCode::Maintenance, "left alone"))
+        }
         ServiceState::Unknown | ServiceState::Stopped => None,
         ServiceState::Down | ServiceState::Waiting => {
             let down = of_holder(ProblemCode::ServiceDown, "down");

@@ -84,11 +84,18 @@ impl<'a> Verdict<'a> {
         self.problems.iter().filter(move |problem| !in_headline.contains(&problem.code))
     }
 
+    /// How many of these no operator has planned.
+    #[must_use]
+    pub fn unplanned_count(&self) -> usize {
+        self.troubles().filter(|problem| !problem.code.is_planned()).count()
+    }
+
     /// How the cluster is, in a word or two.
     #[must_use]
     pub fn title(&self) -> &'static str {
         match (self.health, self.problems.first().map(|worst| worst.code)) {
             (Health::Good, _) => "HEALTHY",
+            (Health::Warning, Some(code)) if code.is_planned() => "MAINTENANCE",
             (Health::Warning, _) => "DEGRADED",
             (_, Some(ProblemCode::NoQuorum)) => "NO QUORUM",
             (_, Some(ProblemCode::Resetting)) => "RESETTING",
@@ -118,7 +125,7 @@ impl<'a> Verdict<'a> {
         if self.health == Health::Critical {
             return format!("{nodes}.");
         }
-        let problems = match self.troubles().count() {
+        let problems = match self.unplanned_count() {
             count if count == 0 || !absent.is_empty() => String::new(),
             1 => ", but there is a problem".to_owned(),
             count => format!(", but there are {count} problems"),

@@ -38,6 +38,7 @@ pub(super) fn diagnosis(context: &Context, snapshot: &Snapshot) -> Diagnosis {
         arbiter: arbiter(status, &config, arbiter_works),
         fenced: status.fencing.with(Standing::Fenced).map(|it| it.node).collect(),
         drained: config.nodes.iter().filter(|node| node.drained).map(|node| node.id).collect(),
+        ..Diagnosis::default()
     }
 }
 

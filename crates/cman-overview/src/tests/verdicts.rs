@@ -3,7 +3,7 @@
 use super::{id, overview};
 use crate::{Health, Overview, json::Json, output::text};
 use cman_client::ipc::{
-    diagnosis::Arbiter,
+    diagnosis::{Arbiter, MaintenanceStatus},
     nodes::{NodeRelease, NodeState},
     problems::{Problem, ProblemCode},
     services::{ServiceObstacle, ServiceState, ServiceStatus},
@@ -203,4 +203,25 @@ fn the_manual_has_a_heading_for_each_code() {
     listed.sort_unstable();
     codes.sort_unstable();
     assert_eq!(listed, codes);
+}
+
+/// MT-04
+#[test]
+fn a_maintenance_is_the_headline_unless_there_is_a_real_problem() {
+    let mut overview = healthy();
+    let maintenance = MaintenanceStatus { services: vec!["web".into()], ..Default::default() };
+    overview.diagnosis.maintenance = Some(maintenance);
+    overview.diagnosis.problems.push(Problem::new(ProblemCode::Maintenance, "new switch"));
+    overview.managed_services[0].reason = "no carrier".into();
+    let verdict = overview.verdict();
+    assert_eq!(verdict.summary(), "MAINTENANCE: alpha: All 3 nodes are up. One node may fail.");
+    assert!(verdict.line().starts_with("WARNING") && verdict.line().ends_with("new switch"));
+    assert!(text(&overview, None).contains("! service web is left alone on n1: no carrier"));
+    assert_eq!(json_of(&overview)["maintenance"]["services"], json!(["web"]));
+
+    overview.diagnosis.problems.push(Problem::new(ProblemCode::NoRealtime, "slow"));
+    let verdict = overview.verdict();
+    assert!(verdict.title() == "DEGRADED" && verdict.line().ends_with("slow"));
+    overview.managed_services[0].state = ServiceState::Down;
+    assert_eq!(overview.verdict().title(), "SERVICE DOWN");
 }
