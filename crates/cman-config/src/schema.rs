@@ -473,7 +473,7 @@ pub(crate) static FENCEDEVICE: Element = Element {
 };
 
 /// Every element whose content is checked.
-pub(crate) static ELEMENTS: [&Element; 17] = [
+pub(crate) static ELEMENTS: [&Element; 23] = [
     &CLUSTER,
     &CMAN,
     &MULTICAST,
@@ -491,6 +491,12 @@ pub(crate) static ELEMENTS: [&Element; 17] = [
     &SERVICES,
     &SERVICE,
     &WITNESS,
+    &ADDRESS,
+    &MOUNT,
+    &UNIT,
+    &AGENT,
+    &PARAM,
+    &MAINTENANCE,
 ];
 
 #[cfg(test)]
@@ -539,7 +545,9 @@ mod tests {
     #[test]
     fn names_are_unique() {
         for element in ELEMENTS {
-            let mut names: Vec<_> = names(element).into_iter().map(|(name, _)| name).collect();
+            let attributes = element.attributes.iter().map(|(name, _)| format!("@{name}"));
+            let children = element.children.iter().map(|child| child.name().to_owned());
+            let mut names: Vec<_> = attributes.chain(children).collect();
             names.sort_unstable();
             assert!(names.windows(2).all(|pair| pair[0] != pair[1]), "{names:?}");
         }

@@ -26,7 +26,12 @@ fn a_wrong_option_is_named_without_xml() {
         ("service set web --check a --check-interval 2h", "--check-interval: error"),
         ("service set web --unit cman-test --stop-time 9", "--fencing off"),
         ("service add b --address 10.0.0.8 --check-grace 9", "without `--check`"),
-        ("service add b --address 10.0.0.8/24", "--address: error"),
+        ("service add b --address 10.0.0.8/33", "--address: error"),
+        ("service add b --address 10.0.0.8 --address 10.0.0.8/24", "given twice"),
+        ("service add b --address 10.0.0.8 --if-none-ready stop", "without `--ready`"),
+        ("service add b --mount /dev/sdb", "expected DEVICE:DIRECTORY"),
+        ("service add b --mount /dev/sdb:/var", "--mount: error"),
+        ("service add b --mount /dev/sdb:/srv --fencing off", "only fencing ends"),
         ("node add n4 --votes 70000", "--votes"),
     ] {
         let printed = machine.cman(line).failed(1);
