@@ -310,7 +310,12 @@ impl ClientConnection {
                 Ok(kind) => {
                     let reply = self.session().request(kind);
                     match self.reader.wait(reply).await? {
-                        Reply::LockList(whole) => locks::split_list(whole),
+                        Reply::LockList(whole) if self.access.permits(&Request::Configuration) => {
+                            locks::split_list(whole)
+                        }
+                        Reply::LockList(whole) => {
+                            locks::split_list(locks::without_questions(whole))
+                        }
                         reply => group_list::split_reply(reply),
                     }
                 }

@@ -55,6 +55,12 @@ pub(crate) const fn list_reply(requests: Vec<ListedLock>) -> Reply {
     Reply::LockList(LockListChunk { requests, last: true })
 }
 
+/// KP-36: a question to the keepers may carry the parameters of agents.
+pub(crate) fn without_questions(mut whole: LockListChunk) -> LockListChunk {
+    whole.requests.retain(|it| !it.terms.name.service().is_some_and(|name| name.starts_with('?')));
+    whole
+}
+
 /// Splits a long list into several replies.
 pub(crate) fn split_list(whole: LockListChunk) -> Vec<Reply> {
     let bytes =
