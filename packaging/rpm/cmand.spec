@@ -16,6 +16,7 @@ License: MIT OR Apache-2.0
 Group: System Environment/Daemons
 Packager: %{cman_maintainer}
 Recommends: ca-certificates
+Suggests: resource-agents
 Requires(post): coreutils, systemd
 Requires(preun): findutils, grep, systemd
 

@@ -1,26 +1,15 @@
 //! Runs the health check and the readiness check of a service.
 
-use crate::inbox::{Message, Outbox};
-use cman_io::{clock, waker::Waker};
-use cman_types::{
-    secret::{HIDDEN, secrets_within},
-    text::one_line,
+use crate::{
+    child::{self, Stream, Terms},
+    inbox::{Message, Outbox},
 };
-use rustix::{
-    event::{PollFd, PollFlags, poll},
-    io::Errno,
-    process::{Pid, PidfdFlags, Signal, kill_process_group, pidfd_open},
-};
-use std::{
-    io::{self, PipeReader, Read},
-    os::fd::AsFd,
-    os::unix::process::{CommandExt, ExitStatusExt},
-    process::{Command, Stdio},
-    time::Duration,
-};
+use cman_io::waker::Waker;
+use cman_types::{secret::secrets_within, text::one_line};
+use std::{io, process::Command, time::Duration};
 
-/// The kernel spares the keeper when memory is short, which a check must not inherit. The command
-/// comes in the environment, because every user can read the arguments of a process.
+/// The command comes in the environment, because every user can read the arguments of a process.
+/// The shell gives up the keeper's protection from the OOM killer before it has any child.
 const SCRIPT: &str =
     r#"echo 0 2>/dev/null >/proc/self/oom_score_adj; eval "unset CMAN_CHECK; $CMAN_CHECK""#;
 
@@ -78,79 +67,29 @@ impl Runs {
 /// Waits until the check ends, its time is over, or `cancel` is woken. Nothing of its process
 /// group remains, because that could keep a file system busy.
 fn run(check: &Check, cancel: &Waker) -> Outcome {
-    let mut output = Vec::new();
-    let result = execute(check, cancel, &mut output);
-    let text = String::from_utf8_lossy(&output);
-    let mut secrets: Vec<_> = secrets_within(&check.command).chain(secrets_within(&text)).collect();
-    // One secret may be a part of another one.
-    secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
-    let text = secrets.iter().fold(text.to_string(), |text, it| text.replace(it, HIDDEN));
-    let mut words: Vec<_> = text.split_whitespace().collect();
-    // A word that was cut may be the beginning of a secret.
-    if let Some(last) = words.last_mut().filter(|_| output.len() == OUTPUT_BYTES_MAX) {
-        *last = "...";
-    }
-    Outcome { result, output: one_line(&words.join(" ")) }
-}
-
-fn execute(check: &Check, cancel: &Waker, output: &mut Vec<u8>) -> Result<(), String> {
-    let failed = |error: io::Error| format!("it cannot be run: {error}");
-    // `shell` keeps the pipe open, so that it is readable only when it has bytes.
-    let (errors, writer) = io::pipe().map_err(failed)?;
     let mut shell = Command::new("/bin/sh");
     shell.args(["-c", SCRIPT]).env("CMAN_CHECK", &check.command).envs(check.variables.clone());
-    shell.current_dir("/").stdin(Stdio::null()).stdout(Stdio::null()).stderr(writer);
-    let mut shell = shell.process_group(0).spawn().map_err(failed)?;
-    let pid = Pid::from_child(&shell);
-    let has_ended = wait(pid, check.timeout, cancel, &errors, output);
-    // The shell is not reaped yet, so no other group can have this number.
-    let _is_empty = kill_process_group(pid, Signal::KILL);
-    if !matches!(has_ended, Ok(true)) {
-        // A process that waits for a dead disk does not end, and must not hide the failure.
-        let _zombie = std::thread::Builder::new().spawn(move || shell.wait());
-        has_ended.map_err(failed)?;
-        return Err(format!("no result within {} s", check.timeout.as_secs()));
-    }
-    let status = shell.wait().map_err(failed)?;
-    match status.code() {
-        Some(0) => Ok(()),
-        Some(code) => Err(format!("status {code}")),
-        None => Err(format!("signal {}", status.signal().unwrap_or(0))),
-    }
-}
-
-/// Collects the output of the process. Returns whether it has ended.
-fn wait(
-    pid: Pid,
-    timeout: Duration,
-    cancel: &Waker,
-    mut errors: &PipeReader,
-    output: &mut Vec<u8>,
-) -> io::Result<bool> {
-    let (process, end) = (pidfd_open(pid, PidfdFlags::empty())?, clock::now() + timeout);
-    loop {
-        let fds = [process.as_fd(), cancel.as_fd(), errors.as_fd()];
-        let mut fds = fds.map(|fd| PollFd::from_borrowed_fd(fd, PollFlags::IN));
-        let left = end.since(clock::now()).try_into().map_err(io::Error::other)?;
-        match poll(&mut fds, Some(&left)) {
-            Err(Errno::INTR) => continue,
-            result => result?,
-        };
-        let [has_ended, is_cancelled, has_output] = fds.map(|fd| !fd.revents().is_empty());
-        if has_output {
-            let mut bytes = [0; OUTPUT_BYTES_MAX];
-            let count = errors.read(&mut bytes)?;
-            output.extend(&bytes[..count.min(OUTPUT_BYTES_MAX - output.len())]);
-        }
-        if has_ended || is_cancelled || clock::now() >= end {
-            return Ok(has_ended);
-        }
-    }
+    let terms = Terms {
+        timeout: check.timeout,
+        cancel,
+        stream: Stream::Errors,
+        output_bytes_max: OUTPUT_BYTES_MAX,
+        starts_daemons: false,
+    };
+    let (status, output) = child::run(&mut shell, terms);
+    let result = match status {
+        Ok(0) => Ok(()),
+        Ok(status) => Err(format!("status {status}")),
+        Err(error) => Err(error.to_string()),
+    };
+    let output = child::hide(&output, secrets_within(&check.command));
+    Outcome { result, output: one_line(&Vec::from_iter(output.split_whitespace()).join(" ")) }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::io::Read;
 
     fn result(command: &str, cancel: &Waker) -> Result<(), String> {
         outcome(command, cancel).result

@@ -7,6 +7,7 @@ use crate::{
     network::Network,
     records::{Extent, Records},
     slot::{Slot, Tools},
+    steps::Stores,
     table::{Interest, Table},
     units::{Command, Units},
 };
@@ -70,7 +71,8 @@ impl Keeper {
         thread::Builder::new().spawn(report)?;
         let (run_dir, its_outbox) = (cli.run_dir.clone(), outbox.clone());
         thread::Builder::new().spawn(move || daemon::follow(&run_dir, &its_outbox))?;
-        let units = Units::start(cli.block_list.clone(), outbox.clone())?;
+        let units =
+            Units::start(cli.block_list.clone(), Stores::new(&cli.run_dir)?, outbox.clone())?;
         let keeper = Self {
             inbox,
             table: Table::start(cli.run_dir.clone(), units.clone(), outbox.clone())?,
@@ -121,6 +123,8 @@ impl Keeper {
             self.table.set_interest(Interest::QuestionsAndPeers);
         } else if self.has_had_service {
             self.table.set_interest(Interest::Questions);
+        } else if self.agenda.next_sweep().is_some() {
+            self.table.set_interest(Interest::RareQuestions);
         }
         Ok(())
     }

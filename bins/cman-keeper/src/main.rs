@@ -9,20 +9,26 @@
 //! | [`network`] | addresses |
 //! | [`units`] | the thread that starts, stops, blocks and observes units |
 //! | [`systemd`] | its connection to systemd |
+//! | [`steps`] | mounts and agents, and the command `step` that their units run |
+//! | [`mounts`] | the mounts of the kernel, and their users |
 //! | [`table`] | the thread that reads the requests of other nodes, and answers commands |
 //! | [`check`] | health checks |
+//! | [`child`] | runs a program with a time limit |
 //! | [`records`] | the files that outlive a keeper |
 //! | [`daemon`] | what needs a reply of the daemon: the configuration, moves, leaving |
 //! | [`inbox`] | how other threads report to the main thread |
 #![forbid(unsafe_code)]
 
 mod check;
+mod child;
 mod daemon;
 mod inbox;
 mod keeper;
+mod mounts;
 mod network;
 mod records;
 mod slot;
+mod steps;
 mod systemd;
 mod table;
 mod units;
@@ -36,7 +42,7 @@ const PROGRAM: &str = "cman-services";
 
 /// Runs the addresses and units of the services that this node holds.
 #[derive(Parser, Debug)]
-#[command(name = PROGRAM, version)]
+#[command(name = PROGRAM, version, disable_help_subcommand = true)]
 #[command(after_help = "Exit: 0 all services were handed over; 1 error. See cman-services(8).")]
 struct Cli {
     /// The directory with the daemon's sockets and lease page
@@ -50,12 +56,26 @@ struct Cli {
     /// The file from which the generator of the package learns which units to block
     #[arg(long, value_name = "FILE", env = "CMAN_BLOCK_LIST", hide_env_values = true)]
     block_list: Option<PathBuf>,
+    #[command(subcommand)]
+    command: Option<Internal>,
+}
+
+#[derive(clap::Subcommand, Debug)]
+enum Internal {
+    /// Starts or stops a mount or an agent, for its generated unit
+    #[command(hide = true)]
+    Step(steps::StepCommand),
 }
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
 fn main() -> ExitCode {
-    let result = keeper::run(&Cli::parse()).inspect_err(|error| log(&error.to_string()));
+    let cli = Cli::parse();
+    let result = match &cli.command {
+        Some(Internal::Step(command)) => steps::run_command(command),
+        None => keeper::run(&cli),
+    };
+    let result = result.inspect_err(|error| log(&error.to_string()));
     background_log::flush();
     if result.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

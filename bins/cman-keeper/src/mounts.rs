@@ -19,7 +19,7 @@ const TABLE: &str = "/proc/self/mountinfo";
 const OF_CONTAINERS: [&str; 3] = ["overlay", "nsfs", "squashfs"];
 
 #[derive(Debug)]
-pub(super) struct Mounts {
+pub(crate) struct Mounts {
     /// The kernel reports each change once to each open file.
     for_waking: File,
     for_reading: File,
@@ -27,79 +27,97 @@ pub(super) struct Mounts {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Entry {
-    pub(super) mount: Mount,
+pub(crate) struct Entry {
+    pub(crate) mount: Mount,
     /// The number of its file system, as `MAJOR:MINOR`.
-    number: String,
+    pub(crate) number: String,
+    /// The number of the mount itself, and that of the mount on which it is.
+    pub(crate) id: u64,
+    pub(crate) parent: u64,
     /// Whether it shows the whole file system, unlike most bind mounts and subvolumes.
     is_whole: bool,
 }
 
 impl Entry {
     /// The kernel soon gives a free number to another file system.
-    pub(super) fn has_file_system_of(&self, other: &Self) -> bool {
+    pub(crate) fn has_file_system_of(&self, other: &Self) -> bool {
         (&self.number, &self.mount.device) == (&other.number, &other.mount.device)
     }
 
-    /// Whether a mount holds its disk, also a lazily unmounted one, or one in another namespace.
+    pub(crate) fn directory(&self) -> &Path {
+        Path::new(&self.mount.directory)
+    }
+
     fn is_device_busy(&self) -> bool {
-        let (device, flags) =
-            (&self.mount.device, OFlags::EXCL | OFlags::NONBLOCK | OFlags::CLOEXEC);
-        device.starts_with("/dev/")
-            && fs::metadata(device).is_ok_and(|it| it.file_type().is_block_device())
-            && open(device, flags, Mode::empty()).err() == Some(Errno::BUSY)
+        self.mount.device.starts_with("/dev/") && is_device_busy(&self.mount.device)
     }
 }
 
+/// Whether a mount holds a disk, also a lazily unmounted one, or one in another namespace.
+pub(crate) fn is_device_busy(device: &str) -> bool {
+    let flags = OFlags::EXCL | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    fs::metadata(device).is_ok_and(|it| it.file_type().is_block_device())
+        && open(device, flags, Mode::empty()).err() == Some(Errno::BUSY)
+}
+
 impl Mounts {
-    pub(super) fn open() -> io::Result<Self> {
+    pub(crate) fn open() -> io::Result<Self> {
         let (for_waking, for_reading) = (File::open(TABLE)?, File::open(TABLE)?);
-        Ok(Self { for_waking, for_reading, table: parse(&fs::read(TABLE)?) })
+        Ok(Self { for_waking, for_reading, table: own_table()? })
     }
 
-    pub(super) fn poll_fd(&self) -> PollFd<'_> {
+    pub(crate) fn poll_fd(&self) -> PollFd<'_> {
         PollFd::new(&self.for_waking, PollFlags::PRI)
     }
 
     /// Reads the table again if it has changed.
-    pub(super) fn refresh(&mut self) -> io::Result<()> {
+    pub(crate) fn refresh(&mut self) -> io::Result<()> {
         let file = PollFd::new(&self.for_reading, PollFlags::PRI);
         if poll(&mut [file], Some(&Timespec::default())) != Ok(0) {
-            self.table = parse(&fs::read(TABLE)?);
+            self.table = own_table()?;
         }
         Ok(())
     }
 
-    pub(super) fn has(&self, directory: &str) -> bool {
+    pub(crate) fn has(&self, directory: &str) -> bool {
         self.table.iter().any(|entry| entry.mount.directory == directory)
     }
 
-    pub(super) fn entries(&self) -> &[Entry] {
+    pub(crate) fn entries(&self) -> &[Entry] {
         &self.table
     }
 
     /// The mounts that a service could have made for itself since the table was `before`.
-    pub(super) fn added(&self, before: &[Entry]) -> impl Iterator<Item = &Entry> {
+    pub(crate) fn added(&self, before: &[Entry]) -> impl Iterator<Item = &Entry> {
         let own = self.table.iter().filter(|it| it.mount.can_move() && !before.contains(it));
         own.filter(|it| !OF_CONTAINERS.contains(&it.mount.file_system.as_str()))
     }
 
     /// Those of them that have brought a file system to this machine.
-    pub(super) fn new_file_systems(&self, before: &[Entry]) -> impl Iterator<Item = &Entry> {
+    pub(crate) fn new_file_systems(&self, before: &[Entry]) -> impl Iterator<Item = &Entry> {
         self.added(before)
             .filter(|it| it.is_whole && !before.iter().any(|old| old.has_file_system_of(it)))
     }
 
     /// The directories that show the file system of a former mount.
-    pub(super) fn places(&self, former: &Entry) -> impl Iterator<Item = &str> {
+    pub(crate) fn places(&self, former: &Entry) -> impl Iterator<Item = &str> {
         let same = self.table.iter().filter(|it| it.has_file_system_of(former));
         same.map(|entry| entry.mount.directory.as_str())
     }
 
     /// Whether the kernel still has the file system of a former mount.
-    pub(super) fn still_has(&self, former: &Entry) -> bool {
+    pub(crate) fn still_has(&self, former: &Entry) -> bool {
         self.places(former).next().is_some() || former.is_device_busy()
     }
+}
+
+pub(crate) fn own_table() -> io::Result<Vec<Entry>> {
+    Ok(parse(&fs::read(TABLE)?))
+}
+
+/// The mounts in the namespace of a process, by its directory in `/proc`.
+pub(crate) fn table_of(process: &Path) -> io::Result<Vec<Entry>> {
+    Ok(parse(&fs::read(process.join("mountinfo"))?))
 }
 
 /// An automount point alone is no mount.
@@ -110,24 +128,25 @@ fn parse(table: &[u8]) -> Vec<Entry> {
     };
     let entry = |line: &str| {
         let (of_mount, of_source) = line.split_once(" - ")?;
-        let mut columns = of_mount.split(' ').skip(2).take(3).chain(of_source.split(' '));
+        let mut columns = of_mount.split(' ').take(5).chain(of_source.split(' '));
         let mut next = || columns.next().map(unescaped);
+        let (id, parent) = (next()?.parse().ok()?, next()?.parse().ok()?);
         let (number, is_whole) = (next()?, next()? == "/");
         let mount = Mount { directory: next()?, file_system: next()?, device: next()? };
-        (mount.file_system != "autofs").then_some(Entry { mount, number, is_whole })
+        (mount.file_system != "autofs").then_some(Entry { mount, number, id, parent, is_whole })
     };
     String::from_utf8_lossy(table).lines().filter_map(entry).collect()
 }
 
 /// The processes that have a file or their directory in a mount, each with a text for operators.
-pub(super) fn users(directory: &str) -> Vec<(Pid, String)> {
+pub(crate) fn users(directory: &str) -> Vec<(Pid, String)> {
     processes(|process| uses(process, Path::new(directory)))
 }
 
 /// The processes of the mount namespaces that have a file system which this one no longer has.
-pub(super) fn users_elsewhere(former: &Entry) -> Vec<(Pid, String)> {
+pub(crate) fn users_elsewhere(former: &Entry) -> Vec<(Pid, String)> {
     let has_it = |process: &Path| {
-        let table = parse(&fs::read(process.join("mountinfo")).unwrap_or_default());
+        let table = table_of(process).unwrap_or_default();
         table.iter().any(|entry| entry.has_file_system_of(former))
     };
     let own = Path::new("/proc/self");
@@ -140,7 +159,8 @@ fn namespace(process: &Path) -> Option<PathBuf> {
     fs::read_link(process.join("ns/mnt")).ok()
 }
 
-fn processes(is_wanted: impl Fn(&Path) -> bool) -> Vec<(Pid, String)> {
+/// The processes with a property, but for systemd and this one.
+pub(crate) fn processes(is_wanted: impl Fn(&Path) -> bool) -> Vec<(Pid, String)> {
     let user = |entry: fs::DirEntry| {
         let pid = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?;
         if pid.is_init() || pid == getpid() || !is_wanted(&entry.path()) {
@@ -162,9 +182,14 @@ fn uses(process: &Path, directory: &Path) -> bool {
             && (namespace(process) == namespace(Path::new("/proc/self"))
                 || device(&link).is_some_and(|found| Some(found) == device(directory)))
     };
+    open_files(process).any(is_inside)
+}
+
+/// The links to the files and directories that a process has open.
+pub(crate) fn open_files(process: &Path) -> impl Iterator<Item = PathBuf> {
     let files = fs::read_dir(process.join("fd")).into_iter().flatten().flatten();
     let links = ["cwd", "root", "exe"].map(|name| process.join(name));
-    links.into_iter().chain(files.map(|entry| entry.path())).any(is_inside)
+    links.into_iter().chain(files.map(|entry| entry.path()))
 }
 
 #[cfg(test)]

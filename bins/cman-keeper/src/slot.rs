@@ -85,6 +85,7 @@ impl Slot {
             slot: self.number,
             service: work.name.clone(),
             unit: work.unit.clone()?,
+            steps: work.steps.clone(),
             left_over,
         })
     }

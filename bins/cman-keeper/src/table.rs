@@ -5,7 +5,7 @@ use crate::{
     PROGRAM, Result, daemon,
     inbox::{Message, Outbox},
     network::Network,
-    units::{Command, Units},
+    units::{Command, Subject, Units},
 };
 use cman_client::{
     LockSession, Socket,
@@ -31,6 +31,7 @@ use std::{
 };
 
 const INTERVAL: Duration = Duration::from_millis(250);
+const LONG_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval while systemd works on an answer.
 const SHORT_INTERVAL: Duration = Duration::from_millis(20);
 /// LK-04: a node with a shorter tenure would yield a lock that a move hands to it.
@@ -41,8 +42,10 @@ const QUESTIONS_MAX: usize = 8;
 /// What the main thread needs of the table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Interest {
-    /// This keeper has never had a service.
+    /// The feature level has no locks.
     Nothing,
+    /// This keeper has never had a service, so only the trial of a first one concerns it.
+    RareQuestions,
     Questions,
     QuestionsAndPeers,
 }
@@ -122,10 +125,7 @@ impl Reader {
             if self.interest() == Interest::QuestionsAndPeers {
                 self.outbox.send(Message::Peers(peers(&daemon.service_locks()?, own)));
             }
-            let question =
-                |it: ListedLock| Some((it.terms.name.clone(), Question::from_terms(&it.terms)?));
-            let open: BTreeMap<_, _> =
-                daemon.locks_below(inquiry::PREFIX)?.into_iter().filter_map(question).collect();
+            let open = questions(&daemon.locks_below(inquiry::PREFIX)?);
             answers.retain(|name, _| open.contains_key(name));
             for (name, question) in open {
                 if !answers.contains_key(&name) && answers.len() < QUESTIONS_MAX {
@@ -139,7 +139,11 @@ impl Reader {
                 due.try_for_each(|(name, it)| it.complete(name, tenure.is_some()))?;
             }
             let is_busy = answers.values().any(|answer| answer.awaited.is_some());
-            thread::park_timeout(if is_busy { SHORT_INTERVAL } else { INTERVAL });
+            thread::park_timeout(match self.interest() {
+                _ if is_busy => SHORT_INTERVAL,
+                Interest::RareQuestions => LONG_INTERVAL,
+                _ => INTERVAL,
+            });
         }
     }
 
@@ -153,7 +157,12 @@ impl Reader {
                 version = Some(awaited);
                 reply.send(Vec::new())?;
             }
-            Question::Describe(unit) => self.units.send(Command::Describe { unit, reply }),
+            Question::Describe(unit) => {
+                self.units.send(Command::Describe { subject: Subject::Unit(unit), reply })
+            }
+            Question::Steps(trial) => {
+                self.units.send(Command::Describe { subject: Subject::Steps(trial), reply })
+            }
             Question::Address(ip, interface) => {
                 let mut network = Network::open()?;
                 network.survey()?;
@@ -192,6 +201,14 @@ impl Answer {
         }
         Ok(())
     }
+}
+
+fn questions(requests: &[ListedLock]) -> BTreeMap<LockName, Question> {
+    let of_name = |requests: &[ListedLock]| {
+        let terms: Vec<_> = requests.iter().map(|it| &it.terms).collect();
+        Some((terms.first()?.name.clone(), Question::from_requests(&terms)?))
+    };
+    requests.chunk_by(|a, b| a.terms.name == b.terms.name).filter_map(of_name).collect()
 }
 
 /// The requests for each lock follow each other.

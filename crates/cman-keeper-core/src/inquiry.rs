@@ -3,7 +3,8 @@
 //! Both are requests for locks that are no candidates. So they reach each member of each release,
 //! and vanish with their connections.
 
-use cman_types::lock::{BadLockName, LockName, LockTerms};
+use crate::steps::Trial;
+use cman_types::lock::{BadLockName, LockName, LockTerms, NOTE_BYTES_MAX};
 use core::{net::IpAddr, time::Duration};
 
 /// The names of all these requests have this beginning, which the lock of no service has.
@@ -11,6 +12,9 @@ pub const PREFIX: &str = "service/?/";
 
 /// A keeper that has begun an answer completes it within this time.
 pub const ANSWER_TIME_MAX: Duration = Duration::from_secs(20);
+
+/// A question that is too long for one note has its pieces in requests from this rank on.
+const FIRST_PIECE: u32 = 1000;
 
 /// What a command asks.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -26,6 +30,8 @@ pub enum Question {
     Version(u64),
     /// Could the node have this address, on this interface or on that of its subnet?
     Address(IpAddr, Option<String>),
+    /// Could the node run these steps?
+    Steps(Trial),
 }
 
 /// One line of an answer.
@@ -61,10 +67,24 @@ fn terms(name: &LockName, rank: u32, note: &str) -> LockTerms {
     LockTerms { rank, is_candidate: false, note: note.to_owned(), ..LockTerms::new(name.clone()) }
 }
 
+fn pieces(name: &LockName, text: &str) -> Vec<LockTerms> {
+    let mut notes = Vec::<String>::new();
+    for c in text.chars() {
+        match notes.last_mut().filter(|note| note.len() + c.len_utf8() <= NOTE_BYTES_MAX) {
+            Some(note) => note.push(c),
+            None => notes.push(c.into()),
+        }
+    }
+    notes.iter().zip(FIRST_PIECE..).map(|(note, rank)| terms(name, rank, note)).collect()
+}
+
 impl Question {
-    /// The request that carries it.
-    pub fn to_terms(&self, name: &LockName) -> LockTerms {
-        match self {
+    /// The requests that carry it.
+    pub fn to_requests(&self, name: &LockName) -> Vec<LockTerms> {
+        let request = match self {
+            Self::Steps(trial) => {
+                return pieces(name, &serde_json::to_string(trial).unwrap_or_default());
+            }
             Self::Describe(unit) => terms(name, 1, unit),
             Self::Retry(service) => terms(name, 2, service),
             Self::Restart(service) => terms(name, 3, service),
@@ -73,11 +93,20 @@ impl Question {
             Self::Address(address, Some(interface)) => {
                 terms(name, 4, &format!("{address} {interface}"))
             }
-        }
+        };
+        vec![request]
     }
 
-    /// `None` for an answer, and for a question of a later release.
-    pub fn from_terms(terms: &LockTerms) -> Option<Self> {
+    /// Reads all requests of one name. `None` while pieces are missing, and for a question of a
+    /// later release.
+    pub fn from_requests(requests: &[&LockTerms]) -> Option<Self> {
+        let piece = |rank| Some(requests.iter().find(|it| it.rank == rank)?.note.as_str());
+        let text: String = (FIRST_PIECE..).map_while(piece).collect();
+        let short = requests.iter().copied().find_map(Self::from_terms);
+        short.or_else(|| serde_json::from_str(&text).ok().map(Self::Steps))
+    }
+
+    fn from_terms(terms: &LockTerms) -> Option<Self> {
         match terms.rank {
             1 => Some(Self::Describe(terms.note.clone())),
             2 => Some(Self::Retry(terms.note.clone())),
@@ -134,14 +163,17 @@ mod tests {
         let name = name("1.7").unwrap();
         let read = |terms: LockTerms| {
             assert!(!terms.is_candidate);
-            (Question::from_terms(&terms), Line::from_terms(&terms))
+            (Question::from_requests(&[&terms]), Line::from_terms(&terms))
         };
         for question in
             [Question::Describe, Question::Retry, Question::Restart].map(|it| it("a".into()))
         {
-            assert_eq!(read(question.to_terms(&name)), (Some(question), None));
+            assert_eq!(read(question.to_requests(&name).remove(0)), (Some(question), None));
         }
-        assert_eq!(read(Question::Version(7).to_terms(&name)), (Some(Question::Version(7)), None));
+        assert_eq!(
+            read(Question::Version(7).to_requests(&name).remove(0)),
+            (Some(Question::Version(7)), None)
+        );
         let lines = [
             Line::Member,
             Line::Enabled,

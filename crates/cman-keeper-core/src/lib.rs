@@ -8,6 +8,7 @@
 //! | `plan` | what the configuration says about it |
 //! | `agenda` | which services exist, which grants may begin, and the sweep: [`Agenda`] |
 //! | [`units`] | which units belong to it, and what their states mean |
+//! | [`steps`] | its mounts and agents, and the units that cman generates for them |
 //! | [`inquiry`] | questions of commands to the keepers of all nodes |
 #![forbid(unsafe_code)]
 
@@ -16,6 +17,7 @@ pub mod inquiry;
 mod interface;
 mod plan;
 mod service;
+pub mod steps;
 pub mod units;
 
 pub use agenda::{Agenda, Reading};

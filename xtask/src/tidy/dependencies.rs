@@ -71,7 +71,10 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "zeroize",
         ],
     ),
-    ("cman-keeper-core", &["cman-types", "cman-config", "cman-ipc"]),
+    (
+        "cman-keeper-core",
+        &["cman-types", "cman-config", "roxmltree", "serde", "serde_json", "cman-ipc"],
+    ),
     ("cman-keymap", &["thiserror"]),
     ("cman-witness-log", &["cman-types"]),
     ("cman-classic", &["cman-types", "cman-ipc", "bytes", "thiserror"]),

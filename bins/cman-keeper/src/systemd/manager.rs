@@ -94,6 +94,10 @@ impl Manager {
         self.call("StartUnit", &(unit, "replace")).map(drop)
     }
 
+    pub(crate) fn restart(&mut self, unit: &str) -> Result<(), Error> {
+        self.call("RestartUnit", &(unit, "replace")).map(drop)
+    }
+
     /// Only the state afterwards counts, so a refusal is no error.
     pub(crate) fn stop(&mut self, unit: &str) -> Result<(), Error> {
         unless_refused(self.call("StopUnit", &(unit, "replace"))).map(drop)

@@ -3,7 +3,6 @@
 //! `packaging/block-generator` turns the list into drop-ins. Each line has a member, and the unit
 //! that the configuration names. The first member of a service is the real name of that unit.
 
-use crate::systemd::{Error, Manager};
 use cman_io::replace_file;
 use cman_keeper_core::units::{Composition, Former};
 use std::{
@@ -21,7 +20,7 @@ pub(super) struct Blocks {
     file: Option<PathBuf>,
     lines: Vec<(String, String)>,
     /// Whether systemd has read these lines.
-    is_loaded: bool,
+    pub(super) is_loaded: bool,
 }
 
 impl Blocks {
@@ -45,13 +44,12 @@ impl Blocks {
         Former { main: members.clone().next(), members: members.collect(), ..Former::default() }
     }
 
-    /// Blocks the members of these services, and no others. Returns what has kept it from that.
+    /// Lists the members of these services, and no others.
     pub(super) fn update<'a>(
         &mut self,
-        manager: &mut Manager,
         services: impl Iterator<Item = (&'a str, &'a Composition)>,
-    ) -> Result<Option<String>, Error> {
-        let Some(file) = &self.file else { return Ok(None) };
+    ) -> Result<(), String> {
+        let Some(file) = &self.file else { return Ok(()) };
         let mut lines = Vec::new();
         for (unit, Composition { main, members, .. }) in services {
             let mut names: Vec<_> =
@@ -61,20 +59,19 @@ impl Blocks {
         }
         lines.sort_by(|a, b| a.1.cmp(&b.1));
         if lines != self.lines || !lines.is_empty() && !file.exists() {
-            if let Err(error) = write(file, &lines) {
-                return Ok(Some(format!("cannot write {}: {error}", file.display())));
-            }
+            write(file, &lines)
+                .map_err(|error| format!("cannot write {}: {error}", file.display()))?;
             (self.lines, self.is_loaded) = (lines, false);
         }
-        if !self.is_loaded {
-            match manager.reload() {
-                Err(Error::Refused(why)) => return Ok(Some(why)),
-                other => other?,
-            }
-            self.is_loaded = true;
+        Ok(())
+    }
+
+    /// Fails if a listed member has no block, although systemd has read the list.
+    pub(super) fn verify(&self) -> Result<(), String> {
+        match self.lines.iter().find(|(member, _)| !has_drop_in(member)) {
+            Some((member, _)) => Err(format!("the generator cman-block has left out {member}")),
+            None => Ok(()),
         }
-        let missed = self.lines.iter().find(|(member, _)| !has_drop_in(member));
-        Ok(missed.map(|(member, _)| format!("the generator cman-block has left out {member}")))
     }
 }
 

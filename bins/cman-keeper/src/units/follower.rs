@@ -4,20 +4,22 @@
 //! hundreds of other services have been read.
 
 use super::{
-    Command, Order, Watch,
+    Command, Order, Subject, Watch,
     blocks::Blocks,
-    mounts::Mounts,
     tracked::{self, Tracked},
 };
 use crate::{
     inbox::{Message, Outbox},
     log,
+    mounts::Mounts,
+    steps::{self, Stores, Supervisor},
     systemd::{Change, Definitions, Error, Manager, Reading},
 };
 use cman_io::{clock, waker::Waker};
 use cman_keeper_core::{
     Input,
     inquiry::Line,
+    steps::{StepList, Trial},
     units::{Boot, Composition, DAEMON_UNIT, Former, Observation},
 };
 use cman_types::Instant;
@@ -49,14 +51,15 @@ pub(super) struct Follower {
     orders: VecDeque<(u64, Order)>,
     /// The slots that are to be observed.
     due: VecDeque<u64>,
-    questions: Vec<(String, Sender<Vec<Line>>)>,
+    questions: Vec<(Subject, Sender<Vec<Line>>)>,
     /// Set while the keeper ends: whether it has a daemon.
     ending: Option<bool>,
     boot: Option<Boot>,
     definitions: Definitions,
     mounts: Mounts,
+    stores: Stores,
     blocks: Blocks,
-    are_blocks_due: bool,
+    are_files_due: bool,
     block_problem: Option<String>,
     review_at: Instant,
 }
@@ -66,6 +69,7 @@ impl Follower {
         received: Receiver<Command>,
         waker: Waker,
         blocks: Blocks,
+        stores: Stores,
         outbox: Outbox,
     ) -> io::Result<Self> {
         Ok(Self {
@@ -81,8 +85,9 @@ impl Follower {
             boot: None,
             definitions: Definitions::new(),
             mounts: Mounts::open()?,
+            stores,
             blocks,
-            are_blocks_due: false,
+            are_files_due: false,
             block_problem: None,
             review_at: Instant::ZERO,
         })
@@ -142,13 +147,16 @@ impl Follower {
             if let Some(slot) = self.due.pop_front() {
                 self.observe(slot, &mut manager)?;
             }
-            if !self.services.iter().any(|service| service.is_outdated) {
-                self.update_blocks(&mut manager)?;
+            if self.is_composed() {
+                self.update_files(&mut manager)?;
+            }
+            if self.is_composed() {
                 self.answer(&mut manager)?;
                 self.definitions.clear();
             }
             self.review(&mut manager)?;
             self.take_changes(&mut manager)?;
+            self.advance_steps();
             if self.due.is_empty() {
                 let timeout = Timespec::try_from(self.review_at.since(clock::now())).ok();
                 let waker = PollFd::new(&self.waker, PollFlags::IN);
@@ -160,18 +168,32 @@ impl Follower {
         Ok(())
     }
 
+    fn is_composed(&self) -> bool {
+        !self.services.iter().any(|service| service.is_outdated)
+    }
+
+    fn advance_steps(&mut self) {
+        for service in &mut self.services {
+            if service.steps.as_mut().is_some_and(|steps| steps.advance(&self.mounts)) {
+                enqueue(&mut self.due, service);
+            }
+        }
+    }
+
     fn receive(&mut self) {
         self.waker.clear();
         while let Ok(command) = self.received.try_recv() {
             match command {
                 Command::Watch { services, is_complete } => {
-                    (self.is_complete, self.are_blocks_due) = (is_complete, true);
+                    (self.is_complete, self.are_files_due) = (is_complete, true);
                     self.watch(services);
                 }
                 Command::Order { slot, order } => self.orders.push_back((slot, order)),
-                Command::Describe { unit, reply } => {
-                    self.outdate(|service| service.watch.unit == unit);
-                    self.questions.push((unit, reply));
+                Command::Describe { subject, reply } => {
+                    if let Subject::Unit(unit) = &subject {
+                        self.outdate(|service| service.watch.unit == *unit);
+                    }
+                    self.questions.push((subject, reply));
                 }
                 Command::End { has_daemon } => {
                     (self.ending, self.review_at) = (Some(has_daemon), Instant::ZERO);
@@ -184,12 +206,22 @@ impl Follower {
         let mut old = std::mem::take(&mut self.services);
         for watch in services {
             let known = old.iter().position(|it| it.watch.slot == watch.slot);
-            self.services.push(known.map(|index| old.swap_remove(index)).unwrap_or_else(|| {
-                let former = self.blocks.former(&watch.unit);
-                Tracked::new(watch, former)
-            }));
+            let service = known.map_or_else(|| self.track(watch), |index| old.swap_remove(index));
+            self.services.push(service);
         }
         self.outdate(|service| service.is_outdated);
+    }
+
+    fn track(&self, watch: Watch) -> Tracked {
+        let Self { stores, waker, .. } = self;
+        let steps = if watch.left_over.is_some() {
+            Supervisor::left_over(&watch.service, stores, waker)
+                .filter(|steps| steps.list.target() == watch.unit)
+        } else {
+            StepList::new(&watch.service, &watch.steps).map(|it| Supervisor::new(it, stores, waker))
+        };
+        let former = self.blocks.former(&watch.unit);
+        Tracked::new(watch, former, steps)
     }
 
     fn outdate_all(&mut self) {
@@ -213,6 +245,7 @@ impl Follower {
                     other => other.map(|()| None)?,
                 };
                 self.services[index].orders += 1;
+                self.are_files_due |= matches!(order, Order::Forget);
                 if let Some(why) = refusal {
                     self.report(&self.services[index], Input::Failed(why));
                 }
@@ -234,11 +267,16 @@ impl Follower {
     fn compose(
         &mut self,
         unit: &str,
+        steps: Option<&StepList>,
         former: &Former,
         manager: &mut Manager,
     ) -> Result<Composition, Error> {
         let boot = self.boot(manager)?;
-        Composition::read(&mut Reading(manager, &mut self.definitions), &boot, unit, former)
+        let catalog = &mut Reading(manager, &mut self.definitions);
+        match steps {
+            Some(list) => Composition::of_steps(catalog, &boot, list, former),
+            None => Composition::read(catalog, &boot, unit, former),
+        }
     }
 
     fn observe(&mut self, slot: u64, manager: &mut Manager) -> Result<(), Error> {
@@ -246,9 +284,11 @@ impl Follower {
             return Ok(());
         };
         if self.services[index].is_outdated {
-            let Tracked { watch, former, .. } = &self.services[index];
-            let composition = self.compose(&watch.unit.clone(), &former.clone(), manager)?;
-            self.are_blocks_due |= composition != self.services[index].composition;
+            let Tracked { watch, former, steps, .. } = &self.services[index];
+            let list = steps.as_ref().map(|steps| steps.list.clone());
+            let composition =
+                self.compose(&watch.unit.clone(), list.as_ref(), &former.clone(), manager)?;
+            self.are_files_due |= composition != self.services[index].composition;
             self.services[index].set_composition(composition);
             self.resolve_conflicts(index);
         }
@@ -258,12 +298,13 @@ impl Follower {
             self.outdate(|service| service.is_outdated);
             return Ok(());
         }
-        let mut observation = self.services[index].last.clone();
-        let members = || self.services.iter().flat_map(|it| &it.composition.members);
-        observation
-            .further_mounts
-            .retain(|found| !members().any(|it| it.directory.as_ref() == Some(found)));
-        self.report(&self.services[index], Input::Observed(observation));
+        if self.services[index].is_reportable() {
+            let mut observation = self.services[index].last.clone();
+            observation
+                .further_mounts
+                .retain(|found| !self.services.iter().any(|it| it.has_directory(found)));
+            self.report(&self.services[index], Input::Observed(observation));
+        }
         Ok(())
     }
 
@@ -281,33 +322,103 @@ impl Follower {
         }
     }
 
-    fn update_blocks(&mut self, manager: &mut Manager) -> Result<(), Error> {
-        if !self.are_blocks_due || !self.is_complete || self.ending.is_some() {
+    /// Writes the blocks and the generated units, and lets systemd read all of them at once.
+    fn update_files(&mut self, manager: &mut Manager) -> Result<(), Error> {
+        if !self.are_files_due || !self.is_complete || self.ending.is_some() {
             return Ok(());
         }
         let services = self.services.iter().map(|it| (it.watch.unit.as_str(), &it.composition));
-        let problem = self.blocks.update(manager, services)?;
+        let listed = self.blocks.update(services);
+        let with_steps = self.services.iter().filter(|it| it.steps.is_some());
+        match self.stores.retain(&Vec::from_iter(with_steps.map(|it| it.watch.service.as_str()))) {
+            Ok(has_removed) => self.blocks.is_loaded &= !has_removed,
+            Err(error) => log(&format!("cannot remove generated units: {error}")),
+        }
+        // KP-31: the files of steps that may run stay as they are.
+        let write = |it: &Tracked| {
+            Some(it.steps.as_ref().filter(|_| !it.is_held)?.write_files(&it.composition))
+        };
+        let written: Vec<_> = self.services.iter().map(write).collect();
+        let is_loaded = self.blocks.is_loaded && !written.contains(&Some(Ok(true)));
+        let loaded = if is_loaded { Ok(()) } else { self.reload(manager)? };
+        for (service, written) in self.services.iter_mut().zip(written) {
+            let result = written.map(|it| if it? { loaded.clone() } else { Ok(()) });
+            if service
+                .steps
+                .as_mut()
+                .zip(result)
+                .is_some_and(|(it, result)| it.set_installation(result))
+            {
+                enqueue(&mut self.due, service);
+            }
+        }
+        let problem = listed.and(loaded).and_then(|()| self.blocks.verify()).err();
         let problem = problem.map(|why| format!("units can start here without their lock: {why}"));
         if problem != self.block_problem {
             problem.iter().for_each(|problem| log(problem));
         }
-        (self.block_problem, self.are_blocks_due) = (problem, false);
+        (self.block_problem, self.are_files_due) = (problem, false);
         Ok(())
     }
 
+    /// The inner error is the refusal of systemd.
+    fn reload(&mut self, manager: &mut Manager) -> Result<Result<(), String>, Error> {
+        match manager.reload() {
+            Err(Error::Refused(why)) => return Ok(Err(why)),
+            other => other?,
+        }
+        self.blocks.is_loaded = true;
+        self.outdate(|service| service.steps.is_some());
+        Ok(Ok(()))
+    }
+
     fn answer(&mut self, manager: &mut Manager) -> Result<(), Error> {
-        while let Some((unit, reply)) = self.questions.last().cloned() {
-            let known = self.services.iter().find(|it| it.watch.unit == unit);
-            let composition = match known {
-                Some(service) => service.composition.clone(),
-                None => self.compose(&unit, &Former::default(), manager)?,
-            };
-            let mut lines = composition.describe();
-            lines.extend(self.block_problem.clone().map(Line::Remark));
-            lines.extend(tracked::obstacle(&composition).map(Line::Obstacle));
-            let _too_late = reply.send(lines);
+        while let Some((subject, reply)) = self.questions.last().cloned() {
+            match subject {
+                Subject::Unit(unit) => drop(reply.send(self.describe(&unit, manager)?)),
+                Subject::Steps(trial) => self.try_out(trial, reply, manager)?,
+            }
             self.questions.pop();
         }
+        Ok(())
+    }
+
+    fn describe(&mut self, unit: &str, manager: &mut Manager) -> Result<Vec<Line>, Error> {
+        let (mut lines, obstacle) = match self.services.iter().find(|it| it.watch.unit == unit) {
+            Some(service) => (service.composition.describe(), service.obstacle()),
+            None => {
+                let composition = self.compose(unit, None, &Former::default(), manager)?;
+                (composition.describe(), tracked::obstacle(&composition))
+            }
+        };
+        lines.extend(self.block_problem.clone().map(Line::Remark));
+        lines.extend(obstacle.map(Line::Obstacle));
+        Ok(lines)
+    }
+
+    /// KP-36
+    fn try_out(
+        &mut self,
+        trial: Trial,
+        reply: Sender<Vec<Line>>,
+        manager: &mut Manager,
+    ) -> Result<(), Error> {
+        let list = &trial.list;
+        let mut composition =
+            self.compose(&list.target(), Some(list), &Former::default(), manager)?;
+        let mut running = None;
+        for other in &self.services {
+            if other.watch.service != list.service {
+                composition.cede_to(&other.composition, &other.watch.service);
+            } else if other.is_held {
+                running = other.steps.as_ref().map(|steps| steps.list.clone());
+            }
+        }
+        thread::Builder::new().spawn(move || {
+            let obstacle = tracked::obstacle(&composition)
+                .or_else(|| steps::try_out(&trial, running.as_ref()).err());
+            let _too_late = reply.send(Vec::from_iter(obstacle.map(Line::Obstacle)));
+        })?;
         Ok(())
     }
 
@@ -318,7 +429,9 @@ impl Follower {
         }
         let Some(has_daemon) = self.ending else {
             self.review_at = now + REVIEW_INTERVAL;
-            self.are_blocks_due |= self.block_problem.is_some();
+            let has_problem = |it: &Tracked| it.steps.is_some() && it.last.obstacle.is_some();
+            self.are_files_due |=
+                self.block_problem.is_some() || self.services.iter().any(has_problem);
             if self.due.is_empty() {
                 self.outdate(|it| it.last.obstacle.is_some() || it.obstacle().is_some());
             }
@@ -343,7 +456,7 @@ impl Follower {
         loop {
             match manager.next_change()? {
                 Some(Change::Reloaded) => {
-                    self.are_blocks_due = true;
+                    self.are_files_due = true;
                     self.outdate_all();
                 }
                 Some(Change::Job(unit)) if !self.services.iter().any(|it| it.has(&unit)) => {

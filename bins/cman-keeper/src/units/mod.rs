@@ -5,16 +5,15 @@
 //! | `follower` | the loop of the thread |
 //! | `tracked` | the units of one service |
 //! | `blocks` | the list of the units that need a permit |
-//! | `mounts` | the mounts of the kernel, and their users |
 
 mod blocks;
 mod follower;
-mod mounts;
 mod tracked;
 
-use crate::inbox::Outbox;
+use crate::{inbox::Outbox, steps::Stores};
+use cman_config::Step;
 use cman_io::waker::Waker;
-use cman_keeper_core::inquiry::Line;
+use cman_keeper_core::{inquiry::Line, steps::Trial};
 use std::{
     io,
     path::PathBuf,
@@ -29,6 +28,7 @@ pub(crate) struct Watch {
     pub(crate) slot: u64,
     pub(crate) service: String,
     pub(crate) unit: String,
+    pub(crate) steps: Vec<Step>,
     /// The members in its record, if a former keeper has left one.
     pub(crate) left_over: Option<Vec<String>>,
 }
@@ -43,6 +43,13 @@ pub(crate) enum Order {
     Forget,
 }
 
+/// What a command asks about.
+#[derive(Clone, Debug)]
+pub(crate) enum Subject {
+    Unit(String),
+    Steps(Trial),
+}
+
 #[derive(Clone, Debug)]
 pub(crate) enum Command {
     /// Replaces the list of services. Only a complete list changes the blocks.
@@ -55,7 +62,7 @@ pub(crate) enum Command {
         order: Order,
     },
     Describe {
-        unit: String,
+        subject: Subject,
         reply: Sender<Vec<Line>>,
     },
     /// KP-12: the keeper ends, so other jobs may wait for it.
@@ -73,10 +80,14 @@ pub(crate) struct Units {
 }
 
 impl Units {
-    pub(crate) fn start(block_list: Option<PathBuf>, outbox: Outbox) -> io::Result<Self> {
+    pub(crate) fn start(
+        block_list: Option<PathBuf>,
+        stores: Stores,
+        outbox: Outbox,
+    ) -> io::Result<Self> {
         let ((commands, received), waker) = (channel(), Waker::new()?);
         let blocks = blocks::Blocks::read(block_list);
-        let follower = follower::Follower::new(received, waker.clone(), blocks, outbox)?;
+        let follower = follower::Follower::new(received, waker.clone(), blocks, stores, outbox)?;
         thread::Builder::new().spawn(move || follower.run())?;
         Ok(Self { commands, waker })
     }

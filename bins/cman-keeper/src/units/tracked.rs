@@ -1,11 +1,10 @@
 //! The units of one service: carries out its orders, and reads its state.
 
-use super::{
-    Order, Watch,
-    mounts::{self, Entry, Mounts},
-};
+use super::{Order, Watch};
 use crate::{
     log,
+    mounts::{self, Entry, Mounts},
+    steps::Supervisor,
     systemd::{Error, Manager},
 };
 use cman_io::control_group::ControlGroup;
@@ -20,6 +19,8 @@ pub(super) struct Tracked {
     pub(super) watch: Watch,
     pub(super) former: Former,
     pub(super) composition: Composition,
+    /// `None` if the service is just one unit.
+    pub(super) steps: Option<Supervisor>,
     /// Whether the composition has to be read again before the next observation.
     pub(super) is_outdated: bool,
     /// Whether the units may run under a lock.
@@ -44,12 +45,13 @@ struct Run {
 }
 
 impl Tracked {
-    pub(super) fn new(watch: Watch, mut former: Former) -> Self {
+    pub(super) fn new(watch: Watch, mut former: Former, steps: Option<Supervisor>) -> Self {
         former.running.extend(watch.left_over.iter().flatten().cloned());
         Self {
             is_held: watch.left_over.is_some(),
             watch,
             former,
+            steps,
             composition: Composition::default(),
             is_outdated: true,
             orders: 0,
@@ -99,6 +101,7 @@ impl Tracked {
             Order::Start => self.start(manager, mounts)?,
             Order::Stop(units) => {
                 self.is_stopping = true;
+                self.steps.iter_mut().for_each(Supervisor::stop);
                 units.iter().try_for_each(|unit| manager.stop(unit))?;
             }
             Order::KillUsers => {
@@ -134,12 +137,31 @@ impl Tracked {
         }
         // Otherwise the limit of starts may refuse this one.
         self.names().try_for_each(|unit| manager.reset_failed(unit))?;
-        let mut started = self.composition.members.iter().rev().filter(|it| it.is_started);
+        let ended = self.steps.as_mut().map(Supervisor::start).unwrap_or_default();
+        ended.iter().try_for_each(|unit| manager.restart(unit))?;
+        // The target starts the steps. A further request would repeat one that has failed at once.
+        let Composition { members, step_units, .. } = &self.composition;
+        let mut started =
+            members.iter().rev().filter(|it| it.is_started && !step_units.contains(&it.name));
         started.try_for_each(|member| manager.start(&member.name))
     }
 
     pub(super) fn obstacle(&self) -> Option<String> {
-        obstacle(&self.composition)
+        obstacle(&self.composition).or_else(|| self.steps.as_ref()?.obstacle())
+    }
+
+    /// Whether the service has a mount on this directory.
+    pub(super) fn has_directory(&self, directory: &str) -> bool {
+        let of_steps = self.steps.iter().flat_map(|it| it.list.mounts()).map(|it| &it.directory);
+        let of_members = self.composition.members.iter().flat_map(|it| &it.directory);
+        of_members.chain(of_steps).any(|it| it == directory)
+    }
+
+    /// KP-35: an observation in which nothing runs would let the service start.
+    pub(super) fn is_reportable(&self) -> bool {
+        self.is_held
+            || self.last.running().is_some()
+            || !self.steps.as_ref().is_some_and(Supervisor::is_unexamined)
     }
 
     /// Whether the kernel has other mounts than the last observation.
@@ -170,6 +192,9 @@ impl Tracked {
             (member.clone(), state)
         };
         self.last.units = self.composition.members.iter().zip(states).map(complete).collect();
+        if let Some(steps) = &mut self.steps {
+            steps.observe(&mut self.last, self.is_held);
+        }
         self.last.obstacle = self.obstacle();
         if self.is_held {
             self.keep_what_runs(mounts);

@@ -97,6 +97,12 @@ impl Description {
         })
     }
 
+    /// Why nodes cannot start the service.
+    pub(super) fn obstacles(&self) -> Vec<String> {
+        let clause = |it: &Line| if let Line::Obstacle(it) = it { Some(it.clone()) } else { None };
+        self.sentences(|lines| lines.iter().filter_map(clause).collect())
+    }
+
     /// What a service consists of, and the remarks.
     pub(super) fn overview(&self, service: &str) -> Vec<String> {
         let members = Some(self.members().join(", ")).filter(|list| !list.is_empty());

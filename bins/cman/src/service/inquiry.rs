@@ -31,9 +31,13 @@ pub(super) fn ask(
     let id = format!("{}.{}.", daemon.status()?.node.get(), cman_io::clock::now().as_nanos());
     let name = inquiry::name(&id).map_err(Failure::of)?;
     let mut session = LockSession::open(&common.run_dir, Socket::Admin, "cman")?;
-    session.request(question.to_terms(&name))?;
+    for terms in question.to_requests(&name) {
+        session.request(terms)?;
+    }
     let began = Instant::now();
     loop {
+        // This sends the requests for which the socket had no room.
+        while session.next_event(Some(Duration::ZERO))?.is_some() {}
         let mut answers = Answers::new();
         for request in daemon.locks_below(name.as_str())? {
             if let Some(line) = Line::from_terms(&request.terms) {

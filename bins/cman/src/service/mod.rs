@@ -22,7 +22,7 @@ use crate::{
 };
 use cman_cli::Failure;
 use cman_client::{Connection, ipc::fencing::Standing};
-use cman_config::{Config, ServiceConfig, shown};
+use cman_config::{Config, ServiceConfig, Step, shown};
 use cman_edit::{EditError, EditableFile, Edited};
 use cman_keeper_core::inquiry::Question;
 use cman_submit::Cluster;
@@ -62,7 +62,7 @@ impl<'a> Services<'a> {
         let before = self.configuration();
         let mut answer = self.end(name, |file| cman_edit::remove_service(file, name))?;
         // The keepers answer when the blocks are gone.
-        answer.messages.extend(self.describe(&before?, name)?.after_removing());
+        answer.messages.extend(self.unblocked(&before?, name, &[])?);
         Ok(answer)
     }
 
@@ -81,10 +81,35 @@ impl<'a> Services<'a> {
         inquiry::ask(self.common, &nodes, &Question::Retry(name.to_owned())).map(drop)
     }
 
+    /// The messages about the units of a service that nothing blocks any more. `kept` are the steps
+    /// that it has now.
+    fn unblocked(
+        &self,
+        before: &Config,
+        name: &str,
+        kept: &[Step],
+    ) -> Result<Vec<String>, Failure> {
+        let gone = find(before, name)?.steps.iter().filter(|step| !kept.contains(step));
+        let mut messages = Vec::new();
+        for unit in gone.filter_map(Step::unit) {
+            messages
+                .extend(self.describe_unit(before, name, Some(unit.to_owned()))?.after_removing());
+        }
+        Ok(messages)
+    }
+
     /// Asks the nodes of a service about its unit.
     fn describe(&self, config: &Config, name: &str) -> Result<Description, Failure> {
+        self.describe_unit(config, name, find(config, name).ok().and_then(ServiceConfig::unit))
+    }
+
+    fn describe_unit(
+        &self,
+        config: &Config,
+        name: &str,
+        unit: Option<String>,
+    ) -> Result<Description, Failure> {
         let service = config.services.iter().find(|it| it.name == name);
-        let unit = service.and_then(ServiceConfig::unit);
         let (Some(service), Some(unit), Some(mut daemon)) = (service, unit, self.daemon()?) else {
             return Ok(Description::default());
         };

@@ -23,7 +23,9 @@ impl Services<'_> {
         if let Some(mut daemon) = self.daemon()? {
             let file = self.cluster.configuration()?.config;
             let (_, next) = preview(&file, &edit(&file)?)?;
-            free_address::check(&mut daemon, find(&next, service.name)?)?;
+            let new = find(&next, service.name)?;
+            free_address::check(&mut daemon, new)?;
+            self.try_steps(new, &next, &Snapshot::read(&mut daemon)?)?;
         }
         let answer = self.change(edit)?;
         self.conclude(self.tell_units(answer, service.name)?, &[service.name], Goal::Runs)
@@ -49,6 +51,11 @@ impl Services<'_> {
         let (next_file, next) = preview(&file, &edit(&file)?)?;
         let (new, before) = (find(&next, name)?, Snapshot::read(&mut daemon)?);
         free_address::check(&mut daemon, new)?;
+        if (&old.steps, &old.nodes, old.admits_others)
+            != (&new.steps, &new.nodes, new.admits_others)
+        {
+            self.try_steps(new, &next, &before)?;
+        }
         if before.holder(name).is_some() && starts_anew(old, new, &next, &before) {
             self.try_out(new, &next, &before)?;
         }
@@ -70,9 +77,7 @@ impl Services<'_> {
     ) -> Result<Answer, Failure> {
         let changed = self.configuration()?;
         let (old, new) = (find(config, name)?, find(&changed, name)?);
-        if old.unit() != new.unit() {
-            self.tell(self.describe(config, name)?.after_removing());
-        }
+        self.tell(self.unblocked(config, name, &new.steps)?);
         let has_other_work = Work::of(old) != Work::of(new);
         if has_other_work || (&old.nodes, old.admits_others) != (&new.nodes, new.admits_others) {
             answer = self.tell_units(answer, name)?;

@@ -1,11 +1,46 @@
-//! Asks the keepers whether a service could run with new settings, before it stops for them.
+//! Asks the keepers whether a service could run with new settings, before they come into force.
 
-use super::{Services, inquiry, listing::Snapshot};
+use super::{Services, composition::Description, inquiry, listing::Snapshot};
 use cman_cli::Failure;
 use cman_config::{Config, ServiceConfig};
-use cman_keeper_core::inquiry::Question;
+use cman_keeper_core::{
+    inquiry::Question,
+    steps::{StepList, Trial},
+};
+use cman_types::{FeatureLevel, NodeId};
+
+/// The nodes that could get a service now.
+fn present_nodes(service: &ServiceConfig, config: &Config, now: &Snapshot) -> Vec<NodeId> {
+    let meant = config.nodes.iter().filter(|it| service.rank(it).is_some() && !it.drained);
+    meant.map(|it| it.id).filter(|id| now.is_member(*id)).collect()
+}
 
 impl Services<'_> {
+    /// KP-36: fails if one of its nodes could not run its list of steps.
+    pub(super) fn try_steps(
+        &self,
+        service: &ServiceConfig,
+        config: &Config,
+        now: &Snapshot,
+    ) -> Result<(), Failure> {
+        let Some(trial) = Trial::of(service, config) else { return Ok(()) };
+        // Questions are requests for locks, which the first level lacks.
+        if self.configuration()?.feature_level < FeatureLevel::SECOND {
+            self.change(|file| cman_edit::require_level(file, FeatureLevel::SECOND))?;
+        }
+        let nodes = present_nodes(service, config, now);
+        let answers = inquiry::ask(self.common, &nodes, &Question::Steps(trial))?;
+        let names = nodes.iter().map(|&node| (node, now.name(node).to_string()));
+        let obstacles = Description::new(names.collect(), answers).obstacles();
+        if obstacles.is_empty() {
+            return Ok(());
+        }
+        Err(Failure::new(
+            format!("The steps of {} are refused. {}", service.name, obstacles.join(" ")),
+            "No service was changed. Correct that, or name the suitable nodes with `--nodes`.",
+        ))
+    }
+
     /// Fails if each of its nodes that answers has an obstacle.
     pub(super) fn try_out(
         &self,
@@ -13,15 +48,17 @@ impl Services<'_> {
         config: &Config,
         now: &Snapshot,
     ) -> Result<(), Failure> {
-        let meant = config.nodes.iter().filter(|it| service.rank(it).is_some() && !it.drained);
-        let mut ready: Vec<_> = meant.map(|it| it.id).filter(|id| now.is_member(*id)).collect();
+        let mut ready = present_nodes(service, config, now);
         let mut obstacles = Vec::new();
         if ready.is_empty() {
             obstacles.push("all its nodes are absent or drained".to_owned());
         }
         let addresses =
             service.addresses.iter().map(|it| Question::Address(it.ip, it.interface.clone()));
-        for question in addresses.chain(service.unit().map(Question::Describe)) {
+        // A list of steps has its own trial.
+        let unit =
+            service.unit().filter(|_| StepList::new(&service.name, &service.steps).is_none());
+        for question in addresses.chain(unit.map(Question::Describe)) {
             let answers = inquiry::ask(self.common, &ready, &question)?;
             ready.clear();
             for &node in answers.keys() {

@@ -106,7 +106,7 @@ impl Health {
         let mut decisive = wanted().filter(|(member, _)| member.must_stay || !is_up);
         self.has_job = decisive.clone().any(|(_, state)| state.job.is_some());
         let awaited = decisive.rfind(|(_, it)| !it.is_down() && it.activity != Activity::Active);
-        self.awaited = awaited.map(|(member, _)| member.name.clone());
+        self.awaited = awaited.map(|(member, _)| member.to_string());
         if is_up != self.awaited.is_none() || is_up && has_restarted {
             self.since = now;
             self.forget_checks(actions);
@@ -115,7 +115,7 @@ impl Health {
             self.cancel_check(actions);
         }
         let ended = observation.units.iter().filter(|(it, state)| self.end(it, state).is_some());
-        self.ended = ended.rev().map(|(member, _)| member.name.clone()).collect();
+        self.ended = ended.rev().map(|(member, _)| member.to_string()).collect();
         // The unit that starts first is the likely cause for the others.
         let ends = observation.units.iter().filter_map(|(member, state)| self.end(member, state));
         ends.max_by_key(|(has_failed, _)| *has_failed).map(|(_, problem)| problem)
@@ -129,11 +129,11 @@ impl Health {
         } else if !state.is_down() || member.is_on_demand {
             None
         } else if state.activity == Activity::Failed {
-            Some((true, format!("{name} has failed: {}", state.result)))
+            Some((true, format!("{member} has failed: {}", state.result)))
         } else if is_missed && state.was_skipped {
-            member.is_started.then(|| (false, format!("a condition of {name} is not met")))
+            member.is_started.then(|| (false, format!("a condition of {member} is not met")))
         } else {
-            is_missed.then(|| (false, format!("{name} is not active")))
+            is_missed.then(|| (false, format!("{member} is not active")))
         }
     }
 

@@ -90,9 +90,11 @@ impl KnownUnits {
         if let Some(directory) = directory.as_ref().filter(|_| state.is_mounted) {
             Some(format!("{directory} is still mounted{}", used_by(&state.users)))
         } else if !state.is_down() {
-            Some(format!("{name} is still active"))
+            Some(format!("{member} is still active"))
+        } else if state.remainder.is_some() {
+            state.remainder.clone()
         } else if state.has_processes {
-            Some(format!("processes of {name} remain"))
+            Some(format!("processes of {member} remain"))
         } else if let Some(directory) = further_mount.filter(|_| may_leave_mounts) {
             Some(format!("{name} has failed, and {directory} is still mounted"))
         } else if state.has_failed_stop

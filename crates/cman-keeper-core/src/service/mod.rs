@@ -386,7 +386,7 @@ impl Service {
             (Phase::Active(_), Some(reason), _) => self.stop(now, reason.to_owned()),
             // KP-10. Without a daemon, this node may have been removed from the cluster.
             (Phase::Idle, _, Some(stray)) if self.is_connected && self.plan.is_some() => {
-                self.log(format!("{} runs without the lock, and is stopped", stray.name));
+                self.log(format!("{stray} runs without the lock, and is stopped"));
                 self.phase = Phase::Stopping(Stop::new(now, STRAY.to_owned(), false));
             }
             (Phase::Idle, None, None) if !self.awaits_facts() && self.obstacle(now).is_none() => {

@@ -134,8 +134,7 @@ impl Stop {
             let groups = &member.control_groups;
             if !self.leftovers.iter().any(|(group, _)| groups.contains(group)) {
                 self.leftovers.extend(groups.iter().map(|it| (it.clone(), now + LEFTOVER_TIME)));
-                actions
-                    .push(Action::Log(format!("ends the processes that {} has left", member.name)));
+                actions.push(Action::Log(format!("ends the processes that {member} has left")));
                 actions.push(Action::Terminate(groups.clone()));
             }
         }
@@ -165,6 +164,6 @@ fn work_of_systemd(observation: &Observation) -> Option<String> {
     let stopping = units().find(|(_, state)| state.activity == Activity::Deactivating);
     let waiting = units().find(|(_, state)| state.job == Some(Job::Stop));
     let waits = |name| format!("{name} waits for other units; see `systemctl list-jobs`");
-    (stopping.map(|(member, _)| format!("{} is still stopping", member.name)))
-        .or_else(|| waiting.map(|(member, _)| waits(&member.name)))
+    (stopping.map(|(member, _)| format!("{member} is still stopping")))
+        .or_else(|| waiting.map(|(member, _)| waits(member)))
 }

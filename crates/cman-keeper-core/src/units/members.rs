@@ -5,6 +5,7 @@ use super::{
     definition::{Catalog, Definition, is_mount_point, is_system_directory, mount_unit},
 };
 use crate::inquiry::Line;
+use core::fmt;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A unit with more members is probably the whole machine.
@@ -41,6 +42,16 @@ pub struct Member {
     pub control_groups: Vec<String>,
     /// The directory of a mount.
     pub directory: Option<String>,
+    /// The index of the step to which it belongs.
+    pub step: Option<usize>,
+    /// What operators call the step of a generated unit.
+    pub title: Option<String>,
+}
+
+impl fmt::Display for Member {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.title.as_ref().unwrap_or(&self.name))
+    }
 }
 
 /// What belonged to a service when it was last read. systemd forgets aliases, and the units that
@@ -62,6 +73,8 @@ pub struct Composition {
     pub main: String,
     /// Its units, in the order in which they stop.
     pub members: Vec<Member>,
+    /// The real name of the unit of each step, if cman generates its unit.
+    pub step_units: Vec<String>,
     /// Why it cannot start, as a clause.
     pub obstacle: Option<String>,
     /// The files without which it cannot start, each with the unit that needs it.
@@ -102,6 +115,7 @@ impl Composition {
             needed_files: advice::needed_files(&family),
             remarks: advice::remarks(&family),
             main: family.main,
+            step_units: Vec::new(),
         })
     }
 
@@ -120,10 +134,11 @@ impl Composition {
 
     /// Its members in the order in which they start, and its remarks.
     pub fn describe(&self) -> Vec<Line> {
-        let members = || self.members.iter().rev();
+        let is_shown = |it: &&Member| self.step_units.is_empty() || it.name != self.main;
+        let members = || self.members.iter().rev().filter(is_shown);
         let enabled = members().filter(|it| it.is_enabled).map(|it| Line::Enabled(it.name.clone()));
         let remarks = self.remarks.iter().cloned();
-        members().map(|it| Line::Member(it.name.clone())).chain(enabled).chain(remarks).collect()
+        members().map(|it| Line::Member(it.to_string())).chain(enabled).chain(remarks).collect()
     }
 }
 
@@ -301,6 +316,7 @@ impl Family {
             has_stop_command: !unit.stop.is_empty(),
             control_groups: unit.control_groups.clone(),
             directory: unmounted.or(directory).map(str::to_owned),
+            ..Member::default()
         }
     }
 }

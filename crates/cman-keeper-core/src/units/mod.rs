@@ -5,6 +5,7 @@
 //! | `definition` | what the files of one unit say |
 //! | `boot` | the units that the machine itself needs |
 //! | `members` | the units that belong to a service (KP-14) |
+//! | `of_steps` | the same for a list of steps (KP-30) |
 //! | `advice` | what they need to start, and what will surprise an operator |
 //! | `observation` | their states |
 
@@ -13,6 +14,7 @@ mod boot;
 mod definition;
 mod members;
 mod observation;
+mod of_steps;
 #[cfg(test)]
 mod tests;
 

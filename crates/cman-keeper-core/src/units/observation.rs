@@ -54,6 +54,8 @@ pub struct UnitState {
     pub is_mounted: bool,
     /// The processes that keep it mounted after a stop, for operators.
     pub users: Vec<String>,
+    /// Set while the work of a mount or an agent may run: what to report if it outlasts the unit.
+    pub remainder: Option<String>,
 }
 
 impl UnitState {
@@ -72,6 +74,7 @@ impl UnitState {
         !matches!(self.activity, Activity::Inactive | Activity::Failed)
             || self.has_processes
             || self.is_mounted
+            || self.remainder.is_some()
     }
 }
 

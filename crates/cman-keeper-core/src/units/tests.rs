@@ -1,6 +1,10 @@
 use super::*;
-use crate::inquiry::Line;
-use std::convert::Infallible;
+use crate::{
+    inquiry::Line,
+    steps::{Paths, StepList, unit_files},
+};
+use cman_config::{Agent, Step};
+use std::{collections::BTreeMap, convert::Infallible};
 
 /// Units, with the reverse dependencies that systemd adds. It has loaded no timer.
 struct Files(Vec<Definition>);
@@ -184,4 +188,47 @@ fn an_enabled_companion_of_two_services_runs_with_the_first() {
     let (first, mut second) = (read(&["a.service", companion]), read(&["b.service", companion]));
     assert_eq!(names(&first, |it| it.is_started), ["a.service", "logs.service"]);
     assert!(second.cede_to(&first, "a") && second.obstacle.is_none());
+}
+
+/// The composition and the files of a service with an agent, and then these units.
+fn after_an_agent(steps: &[&str], units: &[&str]) -> (Composition, BTreeMap<String, String>) {
+    let agent = Step::Agent(Agent::new("lvm", vec![("password".into(), "hush".into())]));
+    let steps = [agent].into_iter().chain(steps.iter().map(|&it| Step::Unit(it.into())));
+    let list = StepList::new("db", &Vec::from_iter(steps)).unwrap();
+    let mut files = Files(units.iter().copied().map(unit).collect());
+    let Ok(boot) = Boot::read(&mut files);
+    let Ok(composition) = Composition::of_steps(&mut files, &boot, &list, &Former::default());
+    let paths = Paths { program: "/keeper", store: "/run/a \"%$", permits: "/permits" };
+    let files = unit_files(&list, &composition, paths);
+    (composition, files)
+}
+
+/// KP-30
+#[test]
+fn the_parts_of_a_step_keep_its_place_in_the_order() {
+    let units =
+        ["pg.service, Wants=pg@1.service", "pg@1.service, PartOf=pg.service", "web.service"];
+    let (composition, files) = after_an_agent(&["pg.service", "web.service"], &units);
+    let blocked = names(&composition, |it| it.is_blocked);
+    assert_eq!(blocked[..2], ["cman-service-db.target", "web.service"]);
+    assert_eq!((blocked[4], &composition.obstacle), ("cman-service-db-1.service", &None));
+    let drop_in = |unit| &files[&format!("{unit}.service.d/cman-service-db.conf")];
+    assert!(
+        drop_in("pg@1").contains("Requires=cman-service-db-1.service\nAfter=cman-service-db-1")
+    );
+    assert!(drop_in("web").contains("After=pg.service pg@1.service\n"));
+    assert!(files[blocked[4]].contains(r#"ExecStart="/keeper" step "/run/a \x22%%$$" 1 start"#));
+    assert!(!files.values().any(|text| text.contains("hush")));
+}
+
+/// KP-30
+#[test]
+fn a_unit_of_the_boot_gets_no_drop_in() {
+    let units = ["sysinit.target, Wants=udev.service", "udev.service"];
+    let (composition, files) = after_an_agent(&["udev.service"], &units);
+    assert!(composition.obstacle.unwrap().contains("needs udev.service to boot"));
+    assert_eq!(
+        Vec::from_iter(files.keys()),
+        ["cman-service-db-1.service", "cman-service-db.target"]
+    );
 }

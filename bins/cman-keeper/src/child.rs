@@ -1,0 +1,131 @@
+//! Runs a program in a process group of its own, with a time limit.
+
+use cman_io::{clock, waker::Waker};
+use cman_types::secret::{HIDDEN, secrets_within};
+use rustix::{
+    event::{PollFd, PollFlags, poll},
+    io::Errno,
+    process::{Pid, PidfdFlags, Signal, kill_process_group, pidfd_open},
+};
+use std::{
+    fs,
+    io::{self, PipeReader, Read},
+    os::fd::AsFd,
+    os::unix::process::{CommandExt, ExitStatusExt},
+    process::{Command, Stdio},
+    time::Duration,
+};
+
+/// One read empties a pipe of the usual size.
+const PIPE_BYTES: usize = 1 << 16;
+
+/// Which output of a program is kept.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Stream {
+    Output,
+    Errors,
+}
+
+/// How a program is run.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Terms<'a> {
+    pub(crate) timeout: Duration,
+    pub(crate) cancel: &'a Waker,
+    pub(crate) stream: Stream,
+    pub(crate) output_bytes_max: usize,
+    /// Whether the rest of its process group may outlive a program that ends in time.
+    pub(crate) starts_daemons: bool,
+}
+
+/// Why a program has no exit status.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    #[error("it cannot be run: {0}")]
+    Spawn(io::Error),
+    #[error("it cannot be awaited: {0}")]
+    Wait(#[from] io::Error),
+    #[error("no result within {} s", .0.as_secs())]
+    Timeout(Duration),
+    #[error("it was interrupted")]
+    Cancelled,
+    #[error("signal {0}")]
+    Signal(i32),
+}
+
+/// Returns the exit status and the beginning of the output.
+pub(crate) fn run(command: &mut Command, terms: Terms<'_>) -> (Result<i32, Error>, String) {
+    let mut output = Vec::new();
+    let status = execute(command, terms, &mut output);
+    let mut text = String::from_utf8_lossy(&output).into_owned();
+    // A word that was cut may be the beginning of a secret.
+    if output.len() == terms.output_bytes_max {
+        text = text.trim_end_matches(|c: char| !c.is_whitespace()).to_owned() + "...";
+    }
+    (status, text)
+}
+
+/// Replaces these secrets, and those that can be recognized.
+pub(crate) fn hide<'a>(text: &'a str, secrets: impl Iterator<Item = &'a str>) -> String {
+    let mut secrets: Vec<_> = secrets.chain(secrets_within(text)).collect();
+    // One secret may be a part of another one.
+    secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
+    secrets.iter().fold(text.to_owned(), |text, secret| text.replace(secret, HIDDEN))
+}
+
+fn execute(command: &mut Command, terms: Terms<'_>, output: &mut Vec<u8>) -> Result<i32, Error> {
+    // `command` keeps the pipe open, so that it is readable only when it has bytes.
+    let (reader, writer) = io::pipe().map_err(Error::Spawn)?;
+    match terms.stream {
+        Stream::Output => command.stdout(writer).stderr(Stdio::null()),
+        Stream::Errors => command.stdout(Stdio::null()).stderr(writer),
+    };
+    command.current_dir("/").stdin(Stdio::null()).process_group(0);
+    let mut child = command.spawn().map_err(Error::Spawn)?;
+    // The kernel spares the keeper when memory is short, which a child must not inherit.
+    let _has_ended = fs::write(format!("/proc/{}/oom_score_adj", child.id()), "0");
+    let pid = Pid::from_child(&child);
+    let end = wait(pid, terms, &reader, output);
+    if end.is_err() || !terms.starts_daemons {
+        // The child is not reaped yet, so no other group can have this number.
+        let _is_empty = kill_process_group(pid, Signal::KILL);
+    }
+    if let Err(error) = end {
+        // A process that waits for a dead disk does not end, and must not hide the failure.
+        let _zombie = std::thread::Builder::new().spawn(move || child.wait());
+        return Err(error);
+    }
+    let status = child.wait()?;
+    status.code().ok_or_else(|| Error::Signal(status.signal().unwrap_or(0)))
+}
+
+/// Collects the output of the process until it has ended.
+fn wait(
+    pid: Pid,
+    terms: Terms<'_>,
+    mut reader: &PipeReader,
+    output: &mut Vec<u8>,
+) -> Result<(), Error> {
+    let process = pidfd_open(pid, PidfdFlags::empty()).map_err(io::Error::from)?;
+    let (end, mut bytes) = (clock::now() + terms.timeout, vec![0; PIPE_BYTES]);
+    loop {
+        let fds = [process.as_fd(), terms.cancel.as_fd(), reader.as_fd()];
+        let mut fds = fds.map(|fd| PollFd::from_borrowed_fd(fd, PollFlags::IN));
+        let left = end.since(clock::now()).try_into().map_err(io::Error::other)?;
+        match poll(&mut fds, Some(&left)) {
+            Err(Errno::INTR) => continue,
+            result => result.map_err(io::Error::from)?,
+        };
+        let [has_ended, is_cancelled, has_output] = fds.map(|fd| !fd.revents().is_empty());
+        if has_output {
+            let count = reader.read(&mut bytes)?;
+            output.extend(&bytes[..count.min(terms.output_bytes_max - output.len())]);
+        }
+        if has_ended {
+            return Ok(());
+        } else if is_cancelled {
+            return Err(Error::Cancelled);
+        } else if clock::now() >= end {
+            return Err(Error::Timeout(terms.timeout));
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! Block devices, and the programs of util-linux that work on them.
+
+use super::Result;
+use crate::{
+    child::{self, Stream, Terms},
+    mounts::{self, Entry},
+};
+use cman_io::waker::Waker;
+use cman_types::text::one_line;
+use rustix::fs::{major, minor};
+use serde::{Deserialize, Serialize};
+use std::{
+    fs, io,
+    os::unix::fs::{FileTypeExt, MetadataExt},
+    path::Path,
+    process::Command,
+    time::Duration,
+};
+
+/// The numbers of the devices of DRBD begin with this.
+const DRBD_MAJOR: &str = "147:";
+/// The limit of systemd for a mount. An unmount may have much to write.
+const PROGRAM_TIMEOUT: Duration = Duration::from_secs(90);
+const OUTPUT_BYTES_MAX: usize = 4096;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Device {
+    /// Its path without symbolic links.
+    pub(super) path: String,
+    /// `MAJOR:MINOR`
+    pub(super) number: String,
+}
+
+impl Device {
+    /// `None` if the path does not exist.
+    pub(super) fn find(path: &str) -> Result<Option<Self>> {
+        let (metadata, real) = match fs::canonicalize(path).and_then(|it| Ok((it.metadata()?, it)))
+        {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            found => found.map_err(|error| format!("cannot read {path}: {error}"))?,
+        };
+        if !metadata.file_type().is_block_device() {
+            return Err(format!("{path} is no block device"));
+        }
+        let number = format!("{}:{}", major(metadata.rdev()), minor(metadata.rdev()));
+        Ok(Some(Self { path: real.to_string_lossy().into_owned(), number }))
+    }
+
+    pub(super) fn is_at(&self, path: &str) -> bool {
+        Self::find(path).ok().flatten().is_some_and(|other| other.number == self.number)
+    }
+
+    /// Whether a mount shows its file system. That of btrfs has a number of its own.
+    pub(super) fn is_source_of(&self, entry: &Entry) -> bool {
+        let source = &entry.mount.device;
+        entry.number == self.number
+            || entry.number.starts_with("0:")
+                && (*source == self.path || source.starts_with("/dev/") && self.is_at(source))
+    }
+
+    pub(super) fn is_busy(&self) -> bool {
+        mounts::is_device_busy(&self.path)
+    }
+
+    /// Whether it is a device of DRBD, or a volume on one.
+    pub(super) fn is_on_drbd(&self) -> bool {
+        is_on_drbd(&self.number)
+    }
+}
+
+fn is_on_drbd(number: &str) -> bool {
+    let lower = fs::read_dir(Path::new("/sys/dev/block").join(number).join("slaves"));
+    let lower = lower.into_iter().flatten().flatten();
+    let mut numbers = lower.filter_map(|it| fs::read_to_string(it.path().join("dev")).ok());
+    number.starts_with(DRBD_MAJOR) || numbers.any(|number| is_on_drbd(number.trim()))
+}
+
+/// Runs a program for its effect. The error has the first line of its complaint.
+pub(super) fn perform(program: &str, arguments: &[&str], cancel: &Waker) -> Result<()> {
+    let (status, errors) = run(program, arguments, Stream::Errors, cancel)?;
+    if status == 0 {
+        return Ok(());
+    }
+    let errors = child::hide(&errors, [].into_iter());
+    let complaint = errors.lines().next().map(|line| one_line(line.trim_end_matches('.')));
+    Err(complaint.unwrap_or_else(|| format!("{program} returned {status}")))
+}
+
+/// Runs a program that prints nothing if it finds nothing.
+pub(super) fn query(program: &str, arguments: &[&str], cancel: &Waker) -> Result<String> {
+    run(program, arguments, Stream::Output, cancel).map(|(_, output)| output)
+}
+
+fn run(program: &str, arguments: &[&str], stream: Stream, cancel: &Waker) -> Result<(i32, String)> {
+    let (timeout, output_bytes_max) = (PROGRAM_TIMEOUT, OUTPUT_BYTES_MAX);
+    // A file system may have a daemon.
+    let terms = Terms { timeout, cancel, stream, output_bytes_max, starts_daemons: true };
+    let (status, output) = child::run(Command::new(program).args(arguments), terms);
+    Ok((status.map_err(|error| format!("{program}: {error}"))?, output))
+}

@@ -1,0 +1,29 @@
+//! The mounts and agents of services. `docs/spec/steps.md` has the rules.
+//!
+//! | module | content |
+//! |---|---|
+//! | `supervisor` | the steps of one service within the keeper: runs the tasks of its schedule |
+//! | `runner` | starts, stops, monitors and probes one step, for its unit or for the keeper |
+//! | `trial` | examines steps that are not in the configuration yet |
+//! | `store` | the files of a service: its units, its steps, and their traces |
+//! | `agent` | calls an OCF agent |
+//! | `device` | block devices, and the programs of util-linux |
+//! | `mount` | examines and mounts a file system |
+//! | `unmount` | ends its users, and frees its device |
+
+mod agent;
+mod device;
+mod mount;
+mod runner;
+mod store;
+mod supervisor;
+mod trial;
+mod unmount;
+
+pub(crate) use runner::{StepCommand, run_command};
+pub(crate) use store::Stores;
+pub(crate) use supervisor::Supervisor;
+pub(crate) use trial::try_out;
+
+/// An error is a clause for operators.
+type Result<T> = std::result::Result<T, String>;

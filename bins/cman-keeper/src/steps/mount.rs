@@ -1,0 +1,165 @@
+//! KP-32: examines and mounts the file system of a step.
+
+use super::{
+    Result,
+    device::{Device, perform, query},
+};
+use crate::mounts::{self, Entry};
+use cman_config::Mount;
+use cman_io::{clock, waker::Waker};
+use cman_keeper_core::steps::{Finding, StepList};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    thread,
+    time::Duration,
+};
+
+/// udev links a new device within this time, and other programs have finished looking at it.
+const DEVICE_TIMEOUT: Duration = Duration::from_secs(5);
+const DEVICE_POLL: Duration = Duration::from_millis(20);
+
+/// The mount of one step.
+#[derive(Debug)]
+pub(super) struct Mounter<'a> {
+    pub(super) mount: &'a Mount,
+    pub(super) list: &'a StepList,
+    pub(super) index: usize,
+    /// The steps of the other services.
+    pub(super) others: &'a [StepList],
+    pub(super) cancel: &'a Waker,
+}
+
+/// The mounts of this machine.
+pub(super) fn table() -> Result<Vec<Entry>> {
+    mounts::own_table().map_err(|error| format!("cannot list the mounts: {error}"))
+}
+
+/// The directory as the kernel names it. Its last parts may not exist yet.
+pub(super) fn real_directory(mount: &Mount) -> PathBuf {
+    let given = Path::new(&mount.directory);
+    let resolved = |base: &Path| {
+        let rest = given.strip_prefix(base).ok()?;
+        Some(fs::canonicalize(base).ok()?.iter().chain(rest).collect())
+    };
+    given.ancestors().find_map(resolved).unwrap_or_else(|| given.to_owned())
+}
+
+pub(super) fn is_mounted(mount: &Mount, device: &Device) -> Result<bool> {
+    let directory = real_directory(mount);
+    Ok(table()?.iter().any(|entry| entry.directory() == directory && device.is_source_of(entry)))
+}
+
+impl Mounter<'_> {
+    /// Whether it is among these mounts. An error says why it cannot be mounted beside them.
+    pub(super) fn examine(&self, table: &[Entry]) -> Result<Finding> {
+        let (name, directory) = (&self.mount.device, real_directory(self.mount));
+        let device = Device::find(name)?;
+        if device.is_none() && !self.list.is_prepared(self.index) {
+            return Err(format!("{name} does not exist"));
+        }
+        if device.as_ref().is_some_and(Device::is_on_drbd) {
+            return Err(format!("{name} belongs to DRBD; use drbd-reactor or Pacemaker"));
+        }
+        self.check_owners(device.as_ref(), &directory)?;
+        self.check_fstab()?;
+        let is_own = |entry: &&Entry| device.as_ref().is_some_and(|it| it.is_source_of(entry));
+        // Later mounts of the device are bind mounts of the first one.
+        match table.iter().find(is_own) {
+            Some(first) if first.directory() == directory => return Ok(Finding::Running),
+            Some(Entry { mount, .. }) => {
+                return Err(format!("{name} is mounted on {}; unmount it", mount.directory));
+            }
+            None => {}
+        }
+        if let Some(other) = table.iter().find(|it| it.directory().starts_with(&directory)) {
+            return Err(format!("another file system is mounted on {}", other.mount.directory));
+        }
+        match directory.ancestors().find(|path| path.exists()) {
+            Some(file) if !file.is_dir() => Err(format!("{} is no directory", file.display())),
+            _ => Ok(Finding::Stopped),
+        }
+    }
+
+    fn check_owners(&self, device: Option<&Device>, directory: &Path) -> Result<()> {
+        let name = &self.mount.device;
+        let has_device = |other: &Mount| device.is_some_and(|it| it.is_at(&other.device));
+        for earlier in self.list.mounts_before(self.index) {
+            if has_device(earlier) {
+                return Err(format!("{name} is {}, which an earlier step mounts", earlier.device));
+            } else if real_directory(earlier).starts_with(directory) {
+                return Err(format!("it would hide {}; change their order", earlier.directory));
+            }
+        }
+        let others =
+            self.others.iter().flat_map(|it| it.mounts().map(|mount| (&it.service, mount)));
+        for (service, other) in others {
+            let its_directory = real_directory(other);
+            if has_device(other) {
+                return Err(format!(
+                    "{name} belongs to the service {service}, as {}",
+                    other.device
+                ));
+            } else if its_directory.starts_with(directory) || directory.starts_with(its_directory) {
+                return Err(format!("it overlaps {} of the service {service}", other.directory));
+            }
+        }
+        Ok(())
+    }
+
+    /// A boot or a unit could mount such a line without the lock. findmnt also compares labels.
+    fn check_fstab(&self) -> Result<()> {
+        let Mount { device, directory, .. } = self.mount;
+        for (option, path) in [("--source", device), ("--mountpoint", directory)] {
+            if !query("findmnt", &["--fstab", option, path], self.cancel)?.is_empty() {
+                return Err(format!("{path} is in /etc/fstab; remove that line"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails if the device exists, and lacks the file system.
+    pub(super) fn check_content(&self) -> Result<()> {
+        let name = &self.mount.device;
+        let Some(device) = Device::find(name)? else { return Ok(()) };
+        let tags = query("blkid", &["--probe", "--output", "export", &device.path], self.cancel)?;
+        let tag = |name| tags.lines().find_map(|line| line.strip_prefix(name));
+        // The driver ext4 also mounts ext3, and ntfs3 mounts ntfs.
+        let family = |name: &str| name.trim_end_matches(char::is_numeric).to_owned();
+        match (tag("TYPE="), self.mount.file_system.as_deref()) {
+            (None, _) => Err(format!("{name} has no file system, or cannot be read")),
+            (Some(found), _) if tag("USAGE=") != Some("filesystem") => {
+                Err(format!("{name} contains {found}, expected a file system"))
+            }
+            (Some(found), Some(given)) if given != "auto" && family(given) != family(found) => {
+                Err(format!("{name} contains {found}, expected {given}"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Waits until the device could be mounted. Only a device that is free now can be expected to
+    /// be free after the stop.
+    pub(super) fn free_device(&self) -> Result<Device> {
+        let (name, end) = (&self.mount.device, clock::now() + DEVICE_TIMEOUT);
+        let device = loop {
+            match Device::find(name)? {
+                Some(device) if !device.is_busy() => break Ok(device),
+                _ if clock::now() < end => thread::sleep(DEVICE_POLL),
+                Some(_) => break Err(format!("{name} is in use")),
+                None => break Err(format!("{name} does not exist")),
+            }
+        };
+        self.examine(&table()?).and(device)
+    }
+
+    pub(super) fn mount(&self, device: &Device) -> Result<()> {
+        let Mount { directory, file_system, options, .. } = self.mount;
+        fs::create_dir_all(directory).map_err(|error| format!("cannot create it: {error}"))?;
+        let mut arguments = vec!["--source", &device.path, "--target", directory];
+        arguments.extend(file_system.iter().flat_map(|it| ["--types", it]));
+        arguments.extend(options.iter().flat_map(|it| ["--options", it]));
+        perform("mount", &arguments, self.cancel)?;
+        if is_mounted(self.mount, device)? { Ok(()) } else { Err("nothing was mounted".to_owned()) }
+    }
+}

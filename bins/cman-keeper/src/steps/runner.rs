@@ -1,0 +1,163 @@
+//! Starts, stops, monitors and probes one mount or agent, and keeps its trace (KP-31).
+
+use super::{
+    Result,
+    agent::{Action, Caller},
+    device::Device,
+    mount::{self, Mounter},
+    store::{Store, Trace},
+    unmount::Unmounter,
+};
+use cman_config::{Agent, Mount, Step};
+use cman_io::waker::Waker;
+use cman_keeper_core::steps::{Finding, Operation, StepList, ocf};
+use cman_types::text::one_line;
+use signal_hook::{consts::SIGTERM, iterator::Signals};
+use std::{num::NonZeroUsize, path::PathBuf, thread};
+
+/// The command line of a generated unit.
+#[derive(clap::Args, Debug)]
+pub(crate) struct StepCommand {
+    store: PathBuf,
+    number: NonZeroUsize,
+    verb: Verb,
+}
+
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+enum Verb {
+    Start,
+    Stop,
+}
+
+/// `cman-services step`
+pub(crate) fn run_command(command: &StepCommand) -> crate::Result<()> {
+    let (store, index) = (Store(command.store.clone()), command.number.get() - 1);
+    let list = store.list().filter(|list| index < list.steps.len());
+    let list =
+        list.ok_or_else(|| format!("{} has no step {}", store.0.display(), command.number))?;
+    let runner = Runner { store, list, index, cancel: Waker::new()? };
+    // systemd interrupts a start with this signal. The agent must end before its stop begins.
+    let (mut signals, cancel) = (Signals::new([SIGTERM])?, runner.cancel.clone());
+    thread::Builder::new().spawn(move || signals.forever().for_each(|_| cancel.wake()))?;
+    let result = match command.verb {
+        Verb::Start => runner.start(),
+        Verb::Stop => runner.stop(),
+    };
+    result.map_err(|why| format!("{}: {}: {why}", runner.list.service, runner.step()).into())
+}
+
+#[derive(Debug)]
+pub(super) struct Runner {
+    pub(super) store: Store,
+    pub(super) list: StepList,
+    pub(super) index: usize,
+    pub(super) cancel: Waker,
+}
+
+impl Runner {
+    fn step(&self) -> &Step {
+        &self.list.steps[self.index]
+    }
+
+    fn caller<'a>(&'a self, agent: &'a Agent) -> Caller<'a> {
+        let mut caller = Caller::new(agent, &self.list, self.index, &self.cancel);
+        caller.timeouts = self.store.timeouts(self.index);
+        caller
+    }
+
+    fn mounter<'a>(&'a self, mount: &'a Mount, others: &'a [StepList]) -> Mounter<'a> {
+        Mounter { mount, list: &self.list, index: self.index, others, cancel: &self.cancel }
+    }
+
+    /// Carries out a task of the keeper.
+    pub(super) fn perform(&self, operation: Operation) -> Finding {
+        let finding = match (operation, self.step()) {
+            (Operation::Probe, Step::Agent(agent)) => self.probe_agent(agent),
+            (Operation::Monitor, Step::Agent(agent)) => {
+                Ok(self.caller(agent).find(Action::Monitor))
+            }
+            (Operation::Probe, Step::Mount(mount)) => self.probe_mount(mount),
+            (Operation::Monitor, Step::Mount(mount)) => self.monitor_mount(mount),
+            (Operation::Stop, _) | (_, Step::Unit(_)) => self.stop().map(|()| Finding::Stopped),
+        };
+        finding.unwrap_or_else(|problem| Finding::Problem(one_line(&problem)))
+    }
+
+    fn probe_agent(&self, agent: &Agent) -> Result<Finding> {
+        let mut caller = Caller::new(agent, &self.list, self.index, &self.cancel);
+        caller.read_metadata()?;
+        self.store.set_timeouts(self.index, &caller.timeouts)?;
+        Ok(caller.find(Action::Probe))
+    }
+
+    fn probe_mount(&self, mount: &Mount) -> Result<Finding> {
+        self.mounter(mount, &self.store.other_lists()).examine(&mount::table()?)
+    }
+
+    fn monitor_mount(&self, mount: &Mount) -> Result<Finding> {
+        match self.store.trace(self.index).and_then(|trace| trace.device) {
+            Some(device) if mount::is_mounted(mount, &device)? => Ok(Finding::Running),
+            _ => Ok(Finding::Stopped),
+        }
+    }
+
+    fn start(&self) -> Result<()> {
+        self.store.set_start_problem(self.index, None)?;
+        let result = match self.step() {
+            Step::Mount(mount) => self.start_mount(mount),
+            Step::Agent(agent) => self.start_agent(agent),
+            Step::Unit(_) => Ok(()),
+        };
+        let Err(problem) = result.map_err(|problem| one_line(&problem)) else { return Ok(()) };
+        self.store.set_start_problem(self.index, Some(&problem)).and(Err(problem))
+    }
+
+    fn start_mount(&self, mount: &Mount) -> Result<()> {
+        let others = self.store.other_lists();
+        let mounter = self.mounter(mount, &others);
+        // A failed stop may have left it mounted, or an administrator has mounted it.
+        let (device, is_mounted) = match Device::find(&mount.device)? {
+            Some(device) if mount::is_mounted(mount, &device)? => {
+                (mounter.examine(&mount::table()?).map(|_| device)?, true)
+            }
+            _ => (mounter.free_device()?, false),
+        };
+        let trace = Trace { device: Some(device.clone()), ..Trace::default() };
+        self.store.set_trace(self.index, Some(&trace))?;
+        if is_mounted { Ok(()) } else { mounter.mount(&device) }
+    }
+
+    fn start_agent(&self, agent: &Agent) -> Result<()> {
+        let was_stopped = self.store.trace(self.index).is_none();
+        self.store.set_trace(self.index, Some(&Trace::default()))?;
+        let Err(failure) = self.caller(agent).call(Action::Start) else { return Ok(()) };
+        let is_rejected = was_stopped && failure.status.is_some_and(ocf::is_rejection);
+        self.store.set_trace(self.index, Some(&Trace { is_rejected, ..Trace::default() }))?;
+        Err(failure.text)
+    }
+
+    fn stop(&self) -> Result<()> {
+        let Some(trace) = self.store.trace(self.index) else { return Ok(()) };
+        // systemd goes on after a stop that has failed. The keeper repeats both in their order.
+        let mut later = self.list.generated().filter(|(index, _)| *index > self.index);
+        if let Some((_, step)) = later.find(|(index, _)| self.store.trace(*index).is_some()) {
+            return Err(format!("its stop waits for {step}"));
+        }
+        let result = match self.step() {
+            Step::Mount(mount) => self.stop_mount(mount, trace.device.clone()),
+            Step::Agent(agent) => self.caller(agent).stop(trace.is_rejected),
+            Step::Unit(_) => Ok(()),
+        };
+        let result = result.map_err(|problem| one_line(&problem));
+        let rest = result.clone().err().map(|it| Trace { stop_problem: Some(it), ..trace });
+        self.store.set_trace(self.index, rest.as_ref()).and(result)
+    }
+
+    /// A mount that a probe has found has no device in its trace.
+    fn stop_mount(&self, mount: &Mount, traced: Option<Device>) -> Result<()> {
+        let was_free = traced.is_some();
+        let device = if was_free { traced } else { Device::find(&mount.device)? };
+        let (service, cancel) = (&self.list.service, &self.cancel);
+        device.map_or(Ok(()), |device| Unmounter { service, mount, device, was_free, cancel }.run())
+    }
+}

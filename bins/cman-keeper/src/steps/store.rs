@@ -1,0 +1,202 @@
+//! The files of a service with steps. They outlive the keeper, but not the machine.
+
+use super::device::Device;
+use crate::records::remove_file;
+use cman_client::ipc::paths::PERMITS_DIR;
+use cman_io::replace_file;
+use cman_keeper_core::{
+    steps::{Paths, Progress, StepList, ocf::Timeouts, unit_files},
+    units::Composition,
+};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use std::{
+    collections::BTreeSet,
+    fs::{self, DirBuilder},
+    io,
+    os::unix::fs::DirBuilderExt,
+    path::{self, Path, PathBuf},
+};
+
+const UNITS_DIR: &str = "/run/systemd/system";
+const STORES_DIR: &str = "steps";
+
+/// The files in the directory of a service: its steps, the names of its files in [`UNITS_DIR`],
+/// and a mark that systemd has read those.
+const LIST: &str = "steps.json";
+const UNITS: &str = "units.json";
+const LOADED: &str = "loaded";
+
+/// The files of one step, after its number.
+const TRACE: &str = "trace.json";
+const FAILURE: &str = "failure.json";
+const TIMEOUTS: &str = "timeouts.json";
+
+/// KP-31: it exists while the work of a step may run.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Trace {
+    /// The device that was free before the mount. Its configured path may vanish or change.
+    pub(super) device: Option<Device>,
+    /// Whether the agent has refused to start.
+    pub(super) is_rejected: bool,
+    pub(super) stop_problem: Option<String>,
+}
+
+/// The directory with the stores of all services.
+#[derive(Clone, Debug)]
+pub(crate) struct Stores {
+    directory: PathBuf,
+    /// This program. After an upgrade, the kernel no longer reports its path.
+    program: PathBuf,
+}
+
+impl Stores {
+    pub(crate) fn new(run_dir: &Path) -> io::Result<Self> {
+        let directory = path::absolute(run_dir)?.join(STORES_DIR);
+        Ok(Self { directory, program: std::env::current_exe()? })
+    }
+
+    pub(super) fn of(&self, service: &str) -> Store {
+        Store(self.directory.join(service))
+    }
+
+    /// Removes the files of all other services. Returns whether there were any.
+    pub(crate) fn retain(&self, services: &[&str]) -> io::Result<bool> {
+        let mut others = stores_in(&self.directory);
+        others.retain(|store| !services.iter().any(|name| store.0.ends_with(name)));
+        others.iter().try_for_each(Store::remove).map(|()| !others.is_empty())
+    }
+
+    /// Brings the files of a service up to date.
+    pub(super) fn install(&self, list: &StepList, composition: &Composition) -> io::Result<()> {
+        let store = self.of(&list.service);
+        if store.list().as_ref() != Some(list) {
+            DirBuilder::new().recursive(true).mode(0o700).create(&store.0)?;
+            store.empty()?;
+            write(&store.0.join(LIST), list)?;
+        }
+        let (program, directory) = (self.program.to_string_lossy(), store.0.to_string_lossy());
+        let paths = Paths { program: &program, store: &directory, permits: PERMITS_DIR };
+        let files = unit_files(list, composition, paths);
+        let names: BTreeSet<_> = files.keys().cloned().collect();
+        if names != store.units() {
+            store.remove_units(&names)?;
+            write(&store.0.join(UNITS), &names)?;
+        }
+        for (name, text) in files {
+            let path = Path::new(UNITS_DIR).join(name);
+            if !fs::read_to_string(&path).is_ok_and(|present| present == text) {
+                remove_file(&store.0.join(LOADED))?;
+                path.parent().map(fs::create_dir_all).transpose()?;
+                replace_file::write(&path, text.as_bytes(), 0o644)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The directory of one service. Only root reads it, because parameters may be secrets.
+#[derive(Clone, Debug)]
+pub(super) struct Store(pub(super) PathBuf);
+
+impl Store {
+    pub(super) fn list(&self) -> Option<StepList> {
+        read(&self.0.join(LIST))
+    }
+
+    /// The steps of the other services of this node.
+    pub(super) fn other_lists(&self) -> Vec<StepList> {
+        let stores = self.0.parent().map(stores_in).unwrap_or_default();
+        stores.iter().filter(|it| it.0 != self.0).filter_map(Self::list).collect()
+    }
+
+    pub(super) fn is_loaded(&self) -> bool {
+        self.0.join(LOADED).exists()
+    }
+
+    pub(super) fn set_loaded(&self) -> io::Result<()> {
+        fs::write(self.0.join(LOADED), "")
+    }
+
+    fn units(&self) -> BTreeSet<String> {
+        read(&self.0.join(UNITS)).unwrap_or_default()
+    }
+
+    fn remove_units(&self, kept: &BTreeSet<String>) -> io::Result<()> {
+        remove_file(&self.0.join(LOADED))?;
+        for name in self.units().difference(kept) {
+            remove_file(&Path::new(UNITS_DIR).join(name))?;
+            if let Some((drop_ins, _)) = name.split_once('/') {
+                let _has_others = fs::remove_dir(Path::new(UNITS_DIR).join(drop_ins));
+            }
+        }
+        Ok(())
+    }
+
+    fn empty(&self) -> io::Result<()> {
+        self.remove_units(&BTreeSet::new())?;
+        fs::read_dir(&self.0)?.try_for_each(|entry| remove_file(&entry?.path()))
+    }
+
+    fn remove(&self) -> io::Result<()> {
+        self.empty().and_then(|()| fs::remove_dir(&self.0))
+    }
+
+    fn file(&self, index: usize, kind: &str) -> PathBuf {
+        self.0.join(format!("{}.{kind}", index + 1))
+    }
+
+    /// A trace that cannot be read still counts.
+    pub(super) fn trace(&self, index: usize) -> Option<Trace> {
+        let file = self.file(index, TRACE);
+        read(&file).or_else(|| file.try_exists().unwrap_or(true).then(Trace::default))
+    }
+
+    pub(super) fn set_trace(&self, index: usize, trace: Option<&Trace>) -> super::Result<()> {
+        self.set(index, TRACE, trace)
+    }
+
+    pub(super) fn set_start_problem(
+        &self,
+        index: usize,
+        problem: Option<&String>,
+    ) -> super::Result<()> {
+        self.set(index, FAILURE, problem)
+    }
+
+    /// The time limits that the last probe has read. So a move does not wait for metadata.
+    pub(super) fn timeouts(&self, index: usize) -> Timeouts {
+        read(&self.file(index, TIMEOUTS)).unwrap_or_default()
+    }
+
+    pub(super) fn set_timeouts(&self, index: usize, timeouts: &Timeouts) -> super::Result<()> {
+        self.set(index, TIMEOUTS, Some(timeouts))
+    }
+
+    fn set(&self, index: usize, kind: &str, value: Option<&impl Serialize>) -> super::Result<()> {
+        let file = self.file(index, kind);
+        let result = value.map_or_else(|| remove_file(&file), |value| write(&file, value));
+        result.map_err(|error| format!("cannot write {}: {error}", file.display()))
+    }
+
+    pub(super) fn progress(&self, index: usize) -> Progress {
+        let trace = self.trace(index);
+        Progress {
+            has_trace: trace.is_some(),
+            start_problem: read(&self.file(index, FAILURE)),
+            stop_problem: trace.and_then(|trace| trace.stop_problem),
+        }
+    }
+}
+
+fn stores_in(directory: &Path) -> Vec<Store> {
+    fs::read_dir(directory).into_iter().flatten().flatten().map(|it| Store(it.path())).collect()
+}
+
+fn read<T: DeserializeOwned>(file: &Path) -> Option<T> {
+    serde_json::from_slice(&fs::read(file).ok()?).ok()
+}
+
+fn write(file: &Path, value: &impl Serialize) -> io::Result<()> {
+    replace_file::write(file, &serde_json::to_vec(value)?, 0o600)
+}

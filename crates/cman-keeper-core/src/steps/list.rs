@@ -1,0 +1,135 @@
+//! The steps of a service, as files and questions carry them.
+
+use cman_config::{Agent, Config, GENERATED_PREFIX, Mount, ServiceConfig, Step};
+use cman_types::secret::{HIDDEN, is_secret};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+/// The steps of a service whose units cman generates.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct StepList {
+    /// The name of the service.
+    pub service: String,
+    /// Its steps, in the order in which they start.
+    #[serde(serialize_with = "write_steps", deserialize_with = "read_steps")]
+    pub steps: Vec<Step>,
+}
+
+impl StepList {
+    /// `None` if the service needs no generated unit.
+    pub fn new(service: &str, steps: &[Step]) -> Option<Self> {
+        let is_plain = matches!(steps, [] | [Step::Unit(_)]);
+        (!is_plain).then(|| Self { service: service.to_owned(), steps: steps.to_vec() })
+    }
+
+    /// The unit that starts all steps.
+    pub fn target(&self) -> String {
+        format!("{GENERATED_PREFIX}{}.target", self.service)
+    }
+
+    /// The name of a step that no other step of the cluster has.
+    pub fn instance(&self, index: usize) -> String {
+        format!("{}-{}", self.service, index + 1)
+    }
+
+    /// The unit that runs a step.
+    pub fn unit(&self, index: usize) -> String {
+        let generated = || format!("{GENERATED_PREFIX}{}.service", self.instance(index));
+        self.steps.get(index).and_then(Step::unit).map_or_else(generated, str::to_owned)
+    }
+
+    /// The mounts and agents, each with its index.
+    pub fn generated(&self) -> impl Iterator<Item = (usize, &Step)> {
+        self.steps.iter().enumerate().filter(|(_, step)| step.unit().is_none())
+    }
+
+    /// Its mounts.
+    pub fn mounts(&self) -> impl Iterator<Item = &Mount> {
+        self.mounts_before(self.steps.len())
+    }
+
+    /// The mounts that start before a step.
+    pub fn mounts_before(&self, index: usize) -> impl Iterator<Item = &Mount> {
+        let earlier = self.steps.iter().take(index);
+        earlier.filter_map(|step| if let Step::Mount(mount) = step { Some(mount) } else { None })
+    }
+
+    /// Whether a unit or an agent starts before a step, and may bring its device.
+    pub fn is_prepared(&self, index: usize) -> bool {
+        self.mounts_before(index).count() < index
+    }
+}
+
+/// KP-36: steps that are not in the configuration yet. They travel in notes, so without secrets.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Trial {
+    /// The new steps.
+    pub list: StepList,
+    /// The mounts of the other services.
+    pub others: Vec<StepList>,
+}
+
+impl Trial {
+    /// `None` if the service needs no generated unit.
+    pub fn of(service: &ServiceConfig, config: &Config) -> Option<Self> {
+        let list = |service: &ServiceConfig, is_kept: fn(&&Step) -> bool| {
+            let steps = service.steps.iter().filter(is_kept).cloned().map(without_secrets);
+            StepList::new(&service.name, &Vec::from_iter(steps))
+        };
+        let others = config.services.iter().filter(|it| it.name != service.name);
+        let others = others.filter_map(|it| list(it, |step| matches!(step, Step::Mount(_))));
+        Some(Self { list: list(service, |_| true)?, others: others.collect() })
+    }
+
+    /// Whether an agent of a trial has all its values, so that it can be run.
+    pub fn is_complete(agent: &Agent) -> bool {
+        agent.parameters.iter().all(|(_, value)| value != HIDDEN)
+    }
+}
+
+fn without_secrets(mut step: Step) -> Step {
+    match &mut step {
+        Step::Mount(mount) => mount.options = None,
+        Step::Unit(_) => {}
+        Step::Agent(Agent { parameters, .. }) => {
+            let secrets = parameters.iter_mut().filter(|(name, value)| is_secret(name, value));
+            secrets.for_each(|(_, value)| HIDDEN.clone_into(value));
+        }
+    }
+    step
+}
+
+#[derive(Serialize, Deserialize)]
+struct Encoded(#[serde(with = "StepForm")] Step);
+
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "Step", rename_all = "lowercase")]
+enum StepForm {
+    Mount(#[serde(with = "MountForm")] Mount),
+    Unit(String),
+    Agent(#[serde(with = "AgentForm")] Agent),
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "Mount")]
+struct MountForm {
+    device: String,
+    directory: String,
+    file_system: Option<String>,
+    options: Option<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "Agent")]
+struct AgentForm {
+    provider: String,
+    name: String,
+    parameters: Vec<(String, String)>,
+}
+
+fn write_steps<S: Serializer>(steps: &[Step], to: S) -> Result<S::Ok, S::Error> {
+    to.collect_seq(steps.iter().cloned().map(Encoded))
+}
+
+fn read_steps<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Step>, D::Error> {
+    Ok(Vec::deserialize(from)?.into_iter().map(|Encoded(step)| step).collect())
+}

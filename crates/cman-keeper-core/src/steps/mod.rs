@@ -1,0 +1,19 @@
+//! Services that are lists of mounts, units and agents. `docs/spec/steps.md` has the rules.
+//!
+//! | module | content |
+//! |---|---|
+//! | `list` | the steps of a service, as files and questions carry them |
+//! | `unit_files` | the units that cman generates (KP-30) |
+//! | [`ocf`] | the metadata and the exit statuses of agents |
+//! | `schedule` | when the keeper monitors, probes or stops a mount or an agent |
+
+mod list;
+pub mod ocf;
+mod schedule;
+#[cfg(test)]
+mod tests;
+mod unit_files;
+
+pub use list::{StepList, Trial};
+pub use schedule::{Finding, Operation, Progress, Schedule, Task};
+pub use unit_files::{Paths, unit_files};

@@ -1,0 +1,260 @@
+//! When the keeper monitors, probes or stops the mounts and agents of a service, and what the
+//! results mean for the states of their units. One task runs at a time.
+
+use super::StepList;
+use crate::units::{Activity, Job, Observation, UnitState};
+use cman_types::Instant;
+use core::time::Duration;
+
+/// KP-34. An obstacle is probed as often.
+const MONITOR_INTERVAL: Duration = Duration::from_secs(10);
+/// KP-35
+const PROBE_INTERVAL: Duration = Duration::from_secs(60);
+/// The pause after a failed monitor or stop.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// So many failed monitors in a row end a step.
+const FAILURES_MAX: u32 = 3;
+
+/// What the keeper does with a step, beside systemd.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Operation {
+    /// Finds out whether a standby could start it, or runs it already.
+    Probe,
+    /// Finds out whether it still runs on the holder.
+    Monitor,
+    /// Stops work that its unit has not stopped.
+    Stop,
+}
+
+/// An operation on one step.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Task {
+    /// The index of the step.
+    pub index: usize,
+    /// What to do.
+    pub operation: Operation,
+}
+
+/// The result of a task.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Finding {
+    /// The step runs.
+    Running,
+    /// Nothing of it runs.
+    Stopped,
+    /// Anything else, as a clause.
+    Problem(String),
+}
+
+/// What the files of a step say (KP-31).
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Progress {
+    /// Whether its work may run.
+    pub has_trace: bool,
+    /// Why its last start has failed.
+    pub start_problem: Option<String>,
+    /// Why the last stop of that work has failed.
+    pub stop_problem: Option<String>,
+}
+
+#[derive(Debug, Default)]
+struct Entry {
+    index: usize,
+    unit: String,
+    title: String,
+    state: UnitState,
+    progress: Progress,
+    due_at: Instant,
+    is_probed: bool,
+    obstacle: Option<String>,
+    failures: u32,
+    /// Why the monitor counts it as ended.
+    end: Option<String>,
+}
+
+/// The mounts and agents of one service on this node.
+#[derive(Debug)]
+pub struct Schedule {
+    entries: Vec<Entry>,
+    /// The only kind of task that suits the present phase of the service.
+    operation: Operation,
+    /// Whether the states are known, and systemd stops no member.
+    is_calm: bool,
+    task: Option<Task>,
+}
+
+impl Schedule {
+    /// The schedule of a service that this keeper has not started.
+    pub fn new(list: &StepList) -> Self {
+        let entries = list.generated().map(|(index, step)| Entry {
+            index,
+            unit: list.unit(index),
+            title: step.to_string(),
+            ..Entry::default()
+        });
+        Self { entries: entries.collect(), operation: Operation::Probe, is_calm: false, task: None }
+    }
+
+    /// The keeper starts the service. Returns the active units whose work has ended.
+    pub fn start(&mut self, now: Instant) -> Vec<String> {
+        let ended = self.entries.iter().filter(|entry| entry.end.is_some());
+        let ended = ended.map(|entry| entry.unit.clone()).collect();
+        self.begin(Operation::Monitor, now + MONITOR_INTERVAL);
+        ended
+    }
+
+    /// The keeper stops the service, or tries that again.
+    pub fn stop(&mut self, now: Instant) {
+        if self.operation != Operation::Stop {
+            self.begin(Operation::Stop, now);
+        }
+    }
+
+    fn begin(&mut self, operation: Operation, due_at: Instant) {
+        (self.operation, self.is_calm, self.task) = (operation, false, None);
+        for entry in &mut self.entries {
+            (entry.due_at, entry.failures, entry.end) = (due_at, 0, None);
+        }
+    }
+
+    /// Lets a step be examined at once, because it may have changed.
+    pub fn hasten(&mut self, index: usize) {
+        let entries = self.entries.iter_mut().filter(|entry| entry.index == index);
+        entries.for_each(|entry| entry.due_at = Instant::ZERO);
+    }
+
+    /// Notes the states that systemd reports. `is_held`: whether the service has a record.
+    pub fn observe(
+        &mut self,
+        now: Instant,
+        observation: &Observation,
+        is_held: bool,
+        progress: impl Fn(usize) -> Progress,
+    ) {
+        for entry in &mut self.entries {
+            let found = observation.units.iter().find(|(member, _)| member.name == entry.unit);
+            let state = found.map(|(_, state)| state.clone()).unwrap_or_default();
+            // A monitor must not judge a step that is restarted meanwhile.
+            if self.operation == Operation::Monitor
+                && (!is_steady(&state) || state.start != entry.state.start)
+            {
+                (entry.due_at, entry.failures, entry.end) = (now + MONITOR_INTERVAL, 0, None);
+                self.task.take_if(|task| task.index == entry.index);
+            }
+            (entry.state, entry.progress) = (state, progress(entry.index));
+        }
+        let has_work = is_held || self.entries.iter().any(|entry| entry.progress.has_trace);
+        if self.operation == Operation::Stop && !has_work {
+            self.begin(Operation::Probe, now + MONITOR_INTERVAL);
+        }
+        let stops =
+            |it: &UnitState| it.job == Some(Job::Stop) || it.activity == Activity::Deactivating;
+        self.is_calm = !observation.units.iter().any(|(_, state)| stops(state));
+    }
+
+    /// The task that is to run now. Any other one is to be cancelled.
+    pub fn advance(&mut self, now: Instant) -> Option<Task> {
+        if self.task.is_none() && self.is_calm {
+            self.task = self.due(now).map(|it| Task { index: it.index, operation: self.operation });
+        }
+        self.task
+    }
+
+    /// Later steps come first, so that work without the lock is found and stopped in that order.
+    fn due(&self, now: Instant) -> Option<&Entry> {
+        let mut entries = self.entries.iter().rev();
+        let due_at = |it: &&Entry| match self.operation {
+            Operation::Probe if !it.is_probed => Instant::ZERO,
+            _ => it.due_at,
+        };
+        let next = match self.operation {
+            Operation::Probe => {
+                entries.filter(|it| it.state.is_down() && !it.progress.has_trace).min_by_key(due_at)
+            }
+            Operation::Monitor => entries.filter(|it| is_steady(&it.state)).min_by_key(due_at),
+            Operation::Stop => {
+                entries.find(|it| it.progress.has_trace).filter(|it| it.state.is_down())
+            }
+        };
+        next.filter(|entry| now >= due_at(entry))
+    }
+
+    /// Notes the result of the present task. Returns whether the service has to be observed.
+    pub fn finish(&mut self, now: Instant, finding: Finding) -> bool {
+        let index = self.task.take().map(|task| task.index);
+        let Some(entry) = self.entries.iter_mut().find(|it| Some(it.index) == index) else {
+            return false;
+        };
+        let (pause, is_news) = match self.operation {
+            Operation::Probe => entry.probed(finding),
+            Operation::Monitor => entry.monitored(finding),
+            Operation::Stop => (RETRY_PAUSE, true),
+        };
+        entry.due_at = now + pause;
+        self.is_calm &= !is_news;
+        is_news
+    }
+
+    /// KP-35: whether it is known what runs on this node.
+    pub fn is_probed(&self) -> bool {
+        self.entries.iter().all(|entry| entry.is_probed)
+    }
+
+    /// Why this node cannot start the steps.
+    pub fn obstacle(&self) -> Option<String> {
+        let text = |it: &Entry| Some(format!("{}: {}", it.title, it.obstacle.as_ref()?));
+        self.entries.iter().find_map(text)
+    }
+
+    /// Adds what systemd does not know to the observation of [`Self::observe`].
+    pub fn complete(&self, observation: &mut Observation) {
+        for (member, state) in &mut observation.units {
+            let Some(entry) = self.entries.iter().find(|it| it.unit == member.name) else {
+                continue;
+            };
+            let Progress { has_trace, start_problem, stop_problem } = &entry.progress;
+            let start_problem =
+                start_problem.as_ref().filter(|_| state.activity == Activity::Failed);
+            if let Some(problem) = entry.end.as_ref().or(start_problem) {
+                (state.activity, state.result) = (Activity::Failed, problem.clone());
+            }
+            // The first stop has its own time limit, like one that systemd runs.
+            let stop = Task { index: entry.index, operation: Operation::Stop };
+            if self.task == Some(stop) && stop_problem.is_none() {
+                state.activity = Activity::Deactivating;
+            }
+            state.remainder = has_trace.then(|| match stop_problem {
+                Some(problem) => format!("{member} has not stopped: {problem}"),
+                None => format!("{member} has not stopped"),
+            });
+        }
+    }
+}
+
+impl Entry {
+    /// Returns the pause until the next probe, and whether something has changed.
+    fn probed(&mut self, finding: Finding) -> (Duration, bool) {
+        let is_news = !std::mem::replace(&mut self.is_probed, true) || finding == Finding::Running;
+        let obstacle = if let Finding::Problem(problem) = finding { Some(problem) } else { None };
+        let before = std::mem::replace(&mut self.obstacle, obstacle);
+        let pause = if self.obstacle.is_some() { MONITOR_INTERVAL } else { PROBE_INTERVAL };
+        (pause, is_news || before != self.obstacle)
+    }
+
+    /// The same for a monitor.
+    fn monitored(&mut self, finding: Finding) -> (Duration, bool) {
+        let before = self.end.take();
+        (self.failures, self.end) = match finding {
+            Finding::Running => (0, None),
+            Finding::Stopped => (FAILURES_MAX, Some("it no longer runs".to_owned())),
+            Finding::Problem(_) if self.failures + 1 < FAILURES_MAX => (self.failures + 1, None),
+            Finding::Problem(problem) => (FAILURES_MAX, Some(problem)),
+        };
+        let is_in_doubt = self.failures > 0 && self.end.is_none();
+        (if is_in_doubt { RETRY_PAUSE } else { MONITOR_INTERVAL }, before != self.end)
+    }
+}
+
+fn is_steady(state: &UnitState) -> bool {
+    state.activity == Activity::Active && state.job.is_none()
+}

@@ -1,0 +1,100 @@
+//! KP-30: the units and drop-ins that put the steps of a service in order. They contain no path and
+//! no parameter of a step, so none needs quoting, and `systemctl show` has no secret.
+
+use super::StepList;
+use crate::units::{Composition, Member};
+use cman_config::GENERATED_PREFIX;
+use std::collections::BTreeMap;
+
+const HEADING: &str = "# Written by cman-services(8) from cluster.conf.\n[Unit]\n";
+
+/// The places on a node that the units name.
+#[derive(Clone, Copy, Debug)]
+pub struct Paths<'a> {
+    /// The program `cman-services`.
+    pub program: &'a str,
+    /// The directory in which it finds the steps of this service.
+    pub store: &'a str,
+    /// The directory with the permits of KP-15.
+    pub permits: &'a str,
+}
+
+/// The content of each file, by its path below the directory of units.
+pub fn unit_files(
+    list: &StepList,
+    composition: &Composition,
+    paths: Paths<'_>,
+) -> BTreeMap<String, String> {
+    let (service, target) = (&list.service, list.target());
+    let (mut files, mut wants, mut order) = (BTreeMap::new(), String::new(), String::new());
+    for (index, step) in list.steps.iter().enumerate() {
+        let is_own = |it: &&Member| it.step == Some(index) && it.is_blocked;
+        let members = composition.members.iter().filter(is_own);
+        let mut members: Vec<_> = members.map(|it| it.name.as_str()).collect();
+        members.sort_unstable();
+        let Some(unit) = composition.step_units.get(index) else { break };
+        for &member in &members {
+            let mut text = format!("{HEADING}{order}");
+            if member == unit {
+                text += &format!("PartOf={target}\n");
+            }
+            // A socket or a mount starts before all ordinary services, which would be a cycle.
+            if index > 0 && !member.ends_with(".service") && !member.ends_with(".target") {
+                text += "DefaultDependencies=no\n";
+            }
+            if member == unit && step.unit().is_none() {
+                files.insert(unit.clone(), text + &runner(list, index, paths));
+            } else {
+                files.insert(format!("{member}.d/{GENERATED_PREFIX}{service}.conf"), text);
+            }
+        }
+        // Otherwise the unit belongs to the boot or to another service, and is left alone.
+        if members.contains(&unit.as_str()) {
+            wants += &format!("Wants={unit}\n");
+            order = format!("Requires={unit}\nAfter={}\n", members.join(" "));
+        }
+    }
+    // The target requires nothing, so that it outlasts the restart of a step.
+    let after = composition.step_units.join(" ");
+    let text = format!("{HEADING}Description=The service {service}\n{wants}After={after}\n");
+    files.insert(target, text);
+    files
+}
+
+/// The rest of the unit of a mount or an agent.
+fn runner(list: &StepList, index: usize, paths: Paths<'_>) -> String {
+    let (service, unit, number) = (&list.service, list.unit(index), index + 1);
+    let (kind, permits) = (list.steps[index].kind(), paths.permits);
+    let store = quoted(&paths.store.replace('$', "$$"));
+    let command = format!("{} step {store} {number}", quoted(paths.program));
+    format!(
+        "Description=Step {number} of the service {service} ({kind})
+ConditionPathExists={permits}/{unit}
+# At a shutdown it stops before the network and the storage.
+Wants=resource-agents-deps.target
+After=network.target network-online.target remote-fs-pre.target resource-agents-deps.target
+StartLimitIntervalSec=0
+
+[Service]
+Type=oneshot
+RemainAfterExit=yes
+ExecStart={command} start
+# This also runs after a failed start. The keeper learns its result from a file.
+ExecStopPost=-{command} stop
+# The command has time limits of its own, and an agent stops its daemons itself.
+TimeoutSec=infinity
+KillMode=process
+OOMScoreAdjust=-1000
+"
+    )
+}
+
+/// One word of a command line of systemd.
+fn quoted(text: &str) -> String {
+    let escaped = |c: char| match c {
+        '%' => "%%".to_owned(),
+        '"' | '\\' | '\0'..' ' => format!("\\x{:02x}", u32::from(c)),
+        _ => c.to_string(),
+    };
+    format!("\"{}\"", text.chars().map(escaped).collect::<String>())
+}

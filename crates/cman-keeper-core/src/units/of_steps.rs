@@ -1,0 +1,86 @@
+//! KP-30: the members of a service with a list of steps.
+
+use super::{
+    Boot, Catalog, Composition, Definition, Dependencies, Former, Member, definition::is_within,
+};
+use crate::steps::StepList;
+
+impl Composition {
+    /// Reads each step as if it were a service, and joins them. That needs no generated file.
+    ///
+    /// # Errors
+    /// The catalog cannot be read.
+    pub fn of_steps<C: Catalog>(
+        catalog: &mut C,
+        boot: &Boot,
+        list: &StepList,
+        former: &Former,
+    ) -> Result<Self, C::Error> {
+        let catalog = &mut WithoutMounts(catalog, list);
+        let possible = Former { members: former.members.clone(), ..Former::default() };
+        let read = |index| Self::read(catalog, boot, &list.unit(index), &possible);
+        let parts: Vec<_> = (0..list.steps.len()).map(read).collect::<Result<_, _>>()?;
+        let step_units = parts.iter().map(|part| part.main.clone()).collect();
+        let mut whole = Self { main: list.target(), step_units, ..Self::default() };
+        for (index, part) in parts.into_iter().enumerate() {
+            whole.add_step(list, index, part);
+        }
+        // These are the target, its further parts, and what still runs.
+        let mut rest = Self::read(catalog, boot, &whole.main, former)?.members;
+        rest.retain(|member| !whole.has(&member.name));
+        whole.members.splice(..0, rest);
+        Ok(whole)
+    }
+
+    fn has(&self, unit: &str) -> bool {
+        self.members.iter().any(|member| member.name == unit)
+    }
+
+    fn add_step(&mut self, list: &StepList, index: usize, mut part: Self) {
+        let step = &list.steps[index];
+        if self.has(&part.main) {
+            part.obstacle = Some(format!("{} is named by two steps", part.main));
+        }
+        part.members.retain(|Member { name, .. }| {
+            !self.has(name) && (*name == part.main || !self.step_units.contains(name))
+        });
+        for member in &mut part.members {
+            member.step = Some(index);
+            if member.name == part.main && step.unit().is_none() {
+                // KP-31 covers its work, also after a start that is interrupted.
+                (member.title, member.has_lasting_work) = (Some(step.to_string()), false);
+            }
+        }
+        self.members.splice(..0, part.members);
+        if step.unit().is_some() {
+            let may_appear = |file: &str| {
+                list.mounts_before(index).any(|mount| is_within(file, &mount.directory))
+                    || list.is_prepared(index)
+                        && ["/dev", "/opt"].iter().any(|it| is_within(file, it))
+            };
+            self.needed_files.extend(part.needed_files.into_iter().filter(|it| !may_appear(&it.0)));
+            self.obstacle = self.obstacle.take().or(part.obstacle);
+            self.remarks.extend(part.remarks);
+        }
+    }
+}
+
+/// systemd shows a unit for each directory that a step has mounted. This catalog hides what those
+/// mount, so that they do not seem to be foreign mounts.
+struct WithoutMounts<'a, C>(&'a mut C, &'a StepList);
+
+impl<C: Catalog> Catalog for WithoutMounts<'_, C> {
+    type Error = C::Error;
+
+    fn definition(&mut self, name: &str) -> Result<Definition, C::Error> {
+        let mut unit = self.0.definition(name)?;
+        if !unit.has_file {
+            unit.mount.take_if(|found| self.1.mounts().any(|it| it.directory == found.directory));
+        }
+        Ok(unit)
+    }
+
+    fn dependencies(&mut self, name: &str) -> Result<Dependencies, C::Error> {
+        self.0.dependencies(name)
+    }
+}
