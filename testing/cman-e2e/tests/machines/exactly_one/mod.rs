@@ -10,6 +10,7 @@
 //! | [`lost_lock`] | nothing remains after a cut |
 //! | [`health`] | what counts as running |
 //! | [`fencing`] | fencing is the last resort |
+//! | [`steps`] | lists of mounts, units and agents |
 
 mod blocks;
 mod case;
@@ -18,4 +19,5 @@ mod health;
 mod lost_lock;
 mod programs;
 mod site;
+mod steps;
 mod stops;

@@ -1,0 +1,37 @@
+//! Services that are lists of mounts, units and agents.
+//!
+//! | module | content |
+//! |---|---|
+//! | [`life`] | moves, restarts, boots, changes and removals |
+//! | [`faults`] | steps that fail or hang |
+//! | [`input`] | wrong and unusual settings |
+
+mod faults;
+mod input;
+mod life;
+
+use super::site::{IS_RESET, PAIR, Site};
+use anyhow::Result;
+use cman_e2e::machines::shared_disk::SharedDisk;
+
+/// The unit notes when it starts or stops without its mount.
+const DATABASE: &str = r#"mounted="sh -c 'mountpoint -q /srv/db || touch /root/disorder'"
+plain database "ExecStartPre=$mounted" "ExecStopPost=$mounted" [Install] WantedBy=multi-user.target"#;
+
+const STEPS: &str =
+    "--mount /shared-disk:/srv/db --unit database --agent 'lab:daemon program=export'";
+const TRACES: &[&str] = &["/srv/db", "database", "export"];
+
+/// Runs a test on a site with a shared disk, the unit `database` and the agent `lab:daemon`. No
+/// node may be fenced.
+fn on_site(test: impl FnOnce(&mut Site) -> Result<()>) -> Result<()> {
+    Site::with_fencing()?.test(|site| {
+        let _disk = SharedDisk::attach(&site.machines)?;
+        for node in PAIR {
+            std::fs::write(site.machines.path(node, "root/agent")?, include_str!("agent.sh"))?;
+        }
+        site.prepare(&format!("{DATABASE}\ninstall -D agent /usr/lib/ocf/resource.d/lab/daemon"))?;
+        test(site)?;
+        site.machines.run_on(&PAIR, &format!("! {IS_RESET} && test ! -e disorder")).map(drop)
+    })
+}
