@@ -139,7 +139,12 @@ enum Action {
     /// End all machines, and delete their disks
     Down,
     /// Run the tests of the installed package whose names contain one of these words, or all
-    Test { words: Vec<String> },
+    Test {
+        words: Vec<String>,
+        /// Run only the tests that take too long for CI, one at a time
+        #[arg(long)]
+        long: bool,
+    },
     /// Upgrade clusters from the last release, from 0.2.0 and from 0.1.0, which are built first
     Upgrade {
         /// Only upgrade node by node, and from this package
@@ -176,7 +181,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let prefix = format!("cman-machines-{}", options.lab);
     match &options.action {
         Action::Up { count, plain, include } => up(&prefix, usize::from(*count), *plain, include),
-        Action::Test { words } => test(words),
+        Action::Test { words, long } => test(words, *long),
         Action::Upgrade { from } => upgrade(from.as_deref()),
         Action::Base => base(&[]).map(drop),
         Action::Down => {
@@ -262,8 +267,12 @@ pub(crate) fn add_base(tests: &mut Command) -> Result<()> {
 }
 
 /// Runs tests on machines.
-fn test(words: &[String]) -> Result<()> {
-    in_terminal(tests("not test(/^(upgrade::from_|portable::|from_source::)/)")?.args(words))
+fn test(words: &[String], long: bool) -> Result<()> {
+    let mut tests = tests("not test(/^(upgrade::from_|portable::|from_source::)/)")?;
+    if long {
+        tests.args(["--run-ignored", "only", "--no-capture"]);
+    }
+    in_terminal(tests.args(words))
 }
 
 /// Runs the tests that need the packages of releases, or only those from a given package.

@@ -26,6 +26,7 @@ const COMMANDS: &[&[&str]] = &[
     &["mutants"],
     &["mutants", "--model"],
     &["machines", "upgrade"],
+    &["machines", "test", "--long"],
     &["dist-check", "oldest-rust"],
     &["dist-check", "crates"],
     &["dist-check", "install"],
