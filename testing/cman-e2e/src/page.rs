@@ -150,7 +150,8 @@ mod tests {
     fn all_commands_of_the_guides_are_run() {
         let gfs2 = include_str!("../../../docs/manual/gfs2.md");
         let lvm = include_str!("../../../docs/manual/lvmlockd.md");
-        for text in [gfs2, lvm] {
+        let nfs = include_str!("../../../docs/manual/nfs.md");
+        for text in [gfs2, lvm, nfs] {
             assert_eq!(sections(text).len(), text.matches("```sh").count());
         }
     }
