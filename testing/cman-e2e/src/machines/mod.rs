@@ -3,9 +3,11 @@
 //! All machines begin with the same file system, the *base*. A machine stores what it changes in a
 //! directory of its own, as on a disk: it is still there after a power cut.
 
+pub mod database;
 pub mod many_units;
 pub mod overlaps;
 pub mod shared_disk;
+mod sql_client;
 pub mod web_client;
 
 use crate::{
@@ -53,6 +55,9 @@ pub const STOP_RELEASE: &str = "CMAN_STOP_RELEASE_PACKAGE";
 
 /// The variable with the wire versions of that release and of the package under test.
 pub const STOP_WIRE_VERSIONS: &str = "CMAN_STOP_WIRE_VERSIONS";
+
+/// Starts Pacemaker on corosync on one of n1 to n3, with the settings of `pcs cluster setup`.
+pub const START_PACEMAKER: &str = include_str!("pacemaker.sh");
 
 /// The time in which a machine boots, while others do the same.
 const BOOT_MAX: Duration = Duration::from_secs(90);

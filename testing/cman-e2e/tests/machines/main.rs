@@ -12,6 +12,7 @@ mod other_packages;
 mod pacemaker;
 mod pcs;
 mod portable;
+mod postgresql;
 mod quorum_device;
 mod removal;
 mod service;

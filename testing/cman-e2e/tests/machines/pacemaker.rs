@@ -5,7 +5,7 @@ use crate::{installed, wait_for_members};
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     attempt::expect_words,
-    machines::{Machines, PACKAGE, from_environment},
+    machines::{Machines, PACKAGE, START_PACEMAKER, from_environment},
     page::{self, Place, Section},
 };
 use std::time::Duration;
@@ -34,30 +34,6 @@ ExecStart=
 ExecStart=strace -D -o /dev/null -e inject=ioctl:retval=0 -P /dev/watchdog cman-guard --service
 END
 systemctl daemon-reload";
-
-/// A cluster as `pcs cluster setup` makes it. All machines have the same `ls`, so also one key.
-const COROSYNC: &str = r#"set -e
-head -c 256 /usr/bin/ls >/etc/corosync/authkey
-chmod 400 /etc/corosync/authkey
-cat >/etc/corosync/corosync.conf <<END
-totem {
-    version: 2
-    cluster_name: alpha
-    transport: knet
-    crypto_cipher: aes256
-    crypto_hash: sha256
-}
-nodelist {
-$(for i in 1 2 3; do printf "node {\nring0_addr: n$i\nname: n$i\nnodeid: $i\n}\n"; done)
-}
-quorum {
-    provider: corosync_votequorum
-}
-logging {
-    to_syslog: yes
-}
-END
-systemctl start corosync pacemaker"#;
 
 const RESOURCE: &str = "set -e
 pcs property set stonith-enabled=false
@@ -137,7 +113,7 @@ fn a_cluster_moves_from_corosync_and_back_and_keeps_its_address() -> Result<()> 
     let package = from_environment(PACKAGE)?;
     WORKERS.into_iter().try_for_each(|machine| machines.copy(machine, &package, "root"))?;
     machines.run_on(&WORKERS, STOP_EXAMPLE)?;
-    machines.run_on(&WORKERS, COROSYNC)?;
+    machines.run_on(&WORKERS, START_PACEMAKER)?;
     wait(&machines, 1, ALL_ONLINE)?;
     machines.run(1, RESOURCE)?;
     let holder = holder(&machines, &WORKERS)?;

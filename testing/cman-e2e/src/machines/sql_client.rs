@@ -1,0 +1,95 @@
+//! A client that inserts rows into PostgreSQL all the time, and records which were acknowledged.
+//!
+//! It does not use `psql`, whose start takes longer than a row, and whose shortest time limit for a
+//! connection is 2 s.
+
+use crate::lab::Lab;
+use anyhow::{Context, Result};
+use std::{
+    io::{Read, Write},
+    net::{SocketAddr, TcpStream},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    thread,
+    time::{Duration, Instant},
+};
+
+const INTERVAL: Duration = Duration::from_millis(40);
+/// TCP repeats a lost request for a connection only after a second, which would add to an outage.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(50);
+const ANSWER_TIMEOUT: Duration = Duration::from_millis(1500);
+
+/// Version 3.0 of the protocol, and the user.
+const STARTUP: &[u8] = b"\0\x03\0\0user\0postgres\0\0";
+/// The row is inserted, and no transaction is open.
+const COMMITTED: &[u8] = b"INSERT 0 1\0Z\0\0\0\x05I";
+
+#[derive(Clone, Copy, Debug)]
+struct Row {
+    number: u64,
+    sent: Instant,
+    acknowledged: Instant,
+}
+
+/// A client that ends when this is dropped. The server must trust it, and have a table `numbers`.
+#[derive(Debug)]
+pub(super) struct SqlClient(Arc<Mutex<Vec<Row>>>);
+
+impl SqlClient {
+    /// Starts it in the network of a machine.
+    pub(super) fn start(lab: &Lab, machine: usize, server: SocketAddr) -> Result<Self> {
+        let rows = Arc::default();
+        let weak = Arc::downgrade(&rows);
+        let write = move || {
+            for (number, rows) in (1..).map_while(|number| Some((number, weak.upgrade()?))) {
+                let sent = Instant::now();
+                if insert(server, number).is_ok() {
+                    lock(&rows).push(Row { number, sent, acknowledged: Instant::now() });
+                }
+                thread::sleep(INTERVAL);
+            }
+        };
+        lab.within(machine, || Ok(thread::spawn(write)))?;
+        Ok(Self(rows))
+    }
+
+    /// Whether a row that was sent after this moment is acknowledged.
+    pub(super) fn has_written_since(&self, moment: Instant) -> bool {
+        lock(&self.0).last().is_some_and(|row| row.sent > moment)
+    }
+
+    /// The longest time between two acknowledgements that has ended after this moment.
+    pub(super) fn longest_gap_since(&self, moment: Instant) -> Option<Duration> {
+        let rows = lock(&self.0);
+        let times = rows.iter().map(|row| row.acknowledged);
+        let gaps = times.clone().zip(times.skip(1)).filter(|(_, end)| *end > moment);
+        gaps.map(|(start, end)| end - start).max()
+    }
+
+    /// The numbers of all acknowledged rows.
+    pub(super) fn acknowledged(&self) -> Vec<u64> {
+        lock(&self.0).iter().map(|row| row.number).collect()
+    }
+}
+
+fn lock(rows: &Mutex<Vec<Row>>) -> MutexGuard<'_, Vec<Row>> {
+    rows.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Connects, inserts one row, and disconnects.
+fn insert(server: SocketAddr, number: u64) -> Result<()> {
+    let query = format!("INSERT INTO numbers VALUES ({number})\0");
+    let session = [message(b"", STARTUP)?, message(b"Q", query.as_bytes())?, message(b"X", b"")?];
+    let mut stream = TcpStream::connect_timeout(&server, CONNECT_TIMEOUT)?;
+    stream.set_read_timeout(Some(ANSWER_TIMEOUT))?;
+    stream.write_all(&session.concat())?;
+    let mut answer = Vec::new();
+    // An acknowledgement also counts if the connection breaks after it.
+    let _ended = stream.read_to_end(&mut answer);
+    let is_committed = answer.windows(COMMITTED.len()).any(|part| part == COMMITTED);
+    is_committed.then_some(()).context("the row is not acknowledged")
+}
+
+fn message(kind: &[u8], body: &[u8]) -> Result<Vec<u8>> {
+    let length = u32::try_from(size_of::<u32>() + body.len())?;
+    Ok([kind, &length.to_be_bytes(), body].concat())
+}
