@@ -253,6 +253,11 @@ pub(crate) fn make_base() -> Command {
     command
 }
 
+/// The package that [`PACKAGE`] names, or else a new one of this checkout.
+pub(crate) fn package(how: &dist::Build) -> Result<PathBuf> {
+    std::env::var_os(PACKAGE).map_or_else(|| dist::deb(how), |file| Ok(file.into()))
+}
+
 /// Builds the packages of this checkout, and tells the tests where they are.
 pub(crate) fn add_packages(tests: &mut Command) -> Result<()> {
     let packages = Order::for_host(&Format::ALL).build(&dist::TESTED)?;

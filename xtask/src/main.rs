@@ -18,7 +18,7 @@
 //! | [`dist`] | `dist`: the packages; `dist-check`: their checks |
 //! | [`machines`] | `machines`: machines with systemd and the package |
 //! | [`vm`] | `vm`: the lock manager of the kernel and GFS2, in virtual machines |
-//! | [`mod@bench`] | `bench`: compares cman with corosync, keepalived and etcd |
+//! | [`mod@bench`] | `bench`: compares cman with corosync, Pacemaker, keepalived and etcd |
 //! | [`namespaces`] | network namespaces for users without root |
 //! | [`packages`] | installs the programs that a task needs |
 //! | [`toolchain`] | the compilers of this machine, and portable ones |

@@ -8,10 +8,14 @@
 //!
 //! `bench locks`: measures services and locks beside keepalived and etcd.
 //!
+//! `bench database`: measures the outages of PostgreSQL beside Pacemaker.
+//!
 //! | module | content |
 //! |---|---|
 //! | [`library`] | `bench library` |
 //! | [`locks`] | `bench locks` |
+//! | [`database`] | `bench database` |
+//! | [`table`] | the output of these two |
 //! | [`plan`] | the requested measurements |
 //! | [`loss`] | deliberate loss of datagrams |
 //! | [`figure`] | the measured figures, their units and targets |
@@ -29,6 +33,7 @@
 mod cman;
 mod corosync;
 mod cost;
+mod database;
 mod figure;
 mod library;
 mod locks;
@@ -40,6 +45,7 @@ mod results;
 mod runner;
 mod short_token;
 mod system;
+mod table;
 mod task;
 mod wire;
 
@@ -61,6 +67,8 @@ enum What {
     Library(library::Plan),
     /// Measure how fast an address and a command pass on, beside keepalived and etcd
     Locks(locks::Plan),
+    /// Measure the outages that a client of PostgreSQL sees, beside Pacemaker on corosync
+    Database(database::Plan),
 }
 
 /// Measures and prints.
@@ -83,6 +91,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         What::Library(plan) => {
             library::measure(plan, &with_corosync()?, &machine::Machine::now(), &interrupt)
         }
+        What::Database(plan) => database::measure(plan, &interrupt),
         What::Locks(plan) => locks::measure(plan, &interrupt),
     }
 }

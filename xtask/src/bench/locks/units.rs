@@ -7,7 +7,7 @@ use cman_e2e::{
     conf::Conf,
     lab::Lab,
     machines::{
-        Machines, PACKAGE, from_environment,
+        Machines,
         many_units::{self, ManyUnits},
     },
 };
@@ -18,10 +18,10 @@ const COUNT: usize = 256;
 /// systemd has finished its work for the starts before this time.
 const IDLE_AFTER: Duration = Duration::from_secs(6);
 
-/// Prints the gaps after cuts, and the processor time. [`PACKAGE`] replaces our own build.
+/// Prints the gaps after cuts, and the processor time.
 pub(super) fn measure(rounds: u16, interrupt: &Interrupt) -> Result<()> {
     machines::ensure()?;
-    let package = from_environment(PACKAGE).or_else(|_| dist::deb(&dist::RELEASE))?;
+    let package = machines::package(&dist::RELEASE)?;
     let base = machines::base(&[])?;
     let mut machines = Machines::new(Lab::new(3)?, &base).with_unified_groups(&[2]);
     let all = machines.all();

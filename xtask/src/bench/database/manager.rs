@@ -1,0 +1,93 @@
+//! The commands of the two cluster managers.
+
+use anyhow::Result;
+use cman_e2e::machines::{
+    START_PACEMAKER,
+    database::{Database, SERVERS, WAIT_MAX},
+};
+use std::{path::PathBuf, time::Duration};
+
+/// The agent `Filesystem` demands `modprobe`, but a container loads no modules.
+const PREPARE_PACEMAKER: &str = "set -e
+command -v modprobe || ln -s /bin/true /usr/sbin/modprobe
+mkdir -p /srv/db
+systemctl unmask corosync pacemaker
+systemctl enable corosync pacemaker";
+
+/// The service of the guide. `pcs` adds the operations that the agents advertise. The stickiness
+/// keeps a returning node from causing a second outage.
+const RESOURCES: &str = "set -e
+pcs resource defaults update resource-stickiness=100
+pcs stonith create power fence_mock pcmk_host_list=n1,n2,n3
+pcs resource create address ocf:heartbeat:IPaddr2 ip=10.77.0.50 cidr_netmask=24 --group db
+pcs resource create disk ocf:heartbeat:Filesystem device=/dev/disk/by-id/virtio-db \
+    directory=/srv/db fstype=ext4 --group db
+pcs resource create postgres ocf:heartbeat:pgsql pgctl=/usr/lib/postgresql/15/bin/pg_ctl \
+    pgdata=/srv/db/main config=/etc/postgresql/15/main/postgresql.conf \
+    socketdir=/var/run/postgresql op monitor interval=${monitor}s timeout=30s --group db";
+
+const ALL_ONLINE: &str = "crm_mon --one-shot | grep -F 'Online: [ n1 n2 n3 ]'";
+
+/// `service start` ends the back-off of the node on which the database has crashed.
+const ALL_STAND_BY: &str = r#"cman service start db &&
+    cman service list --json | grep '"running"[^}]*"standby":."n.","n."'"#;
+
+/// What runs the database.
+#[derive(Debug)]
+pub(super) enum Manager {
+    Cman { package: PathBuf },
+    Pacemaker { monitor: Duration },
+}
+
+impl Manager {
+    pub(super) const fn name(&self) -> &'static str {
+        match self {
+            Self::Cman { .. } => "cman",
+            Self::Pacemaker { .. } => "Pacemaker",
+        }
+    }
+
+    /// The period in which the manager looks for a crash. cman receives an event from systemd.
+    pub(super) const fn monitor_interval(&self) -> Duration {
+        match self {
+            Self::Cman { .. } => Duration::ZERO,
+            Self::Pacemaker { monitor } => *monitor,
+        }
+    }
+
+    /// Forms a cluster that runs the database.
+    pub(super) fn start(&self, database: &Database) -> Result<()> {
+        let machines = &database.machines;
+        match self {
+            Self::Cman { package } => database.start_cman(package)?,
+            Self::Pacemaker { monitor } => {
+                machines.run_on(&SERVERS, &format!("{PREPARE_PACEMAKER}\n{START_PACEMAKER}"))?;
+                machines.repeat(1, ALL_ONLINE, WAIT_MAX)?;
+                machines.run(1, &format!("monitor={}; {RESOURCES}", monitor.as_secs()))?;
+            }
+        }
+        self.settle(database)
+    }
+
+    /// Waits until the manager has nothing to do, and each node could take the database.
+    pub(super) fn settle(&self, database: &Database) -> Result<()> {
+        let script = match self {
+            Self::Cman { .. } => ALL_STAND_BY.to_owned(),
+            Self::Pacemaker { .. } => format!(
+                "{ALL_ONLINE} && crm_resource --resource db --clear && \
+                 crm_resource --wait --timeout 60s"
+            ),
+        };
+        database.machines.repeat(1, &script, WAIT_MAX)
+    }
+
+    /// Returns when this machine has begun to start the database, or later.
+    pub(super) fn move_to(&self, database: &Database, server: usize) -> Result<()> {
+        let script = match self {
+            Self::Cman { .. } => format!("cman service move db n{server}"),
+            Self::Pacemaker { .. } => format!("crm_resource --resource db --move --node n{server}"),
+        };
+        database.machines.run(1, &script)?;
+        database.machines.repeat(server, "mountpoint /srv/db", WAIT_MAX)
+    }
+}
