@@ -193,6 +193,16 @@ impl<'a> Cluster<'a> {
         Ok(reports.iter().filter(|report| report.at > after).copied().collect())
     }
 
+    /// The longest time between two of those reports.
+    pub(super) fn longest_gap(
+        &mut self,
+        number: usize,
+        after: Instant,
+    ) -> Result<Option<Duration>> {
+        let times = self.reports(number, after)?.into_iter().map(|report| report.at);
+        Ok(times.clone().zip(times.skip(1)).map(|(one, next)| next - one).max())
+    }
+
     /// Prints the state of all guests that answer.
     pub(super) fn explain(&mut self) {
         for number in ALL {

@@ -2,6 +2,7 @@
 
 use super::{
     agent::{Agent, connect},
+    cluster::COMMAND_MAX,
     image::Image,
     power::Power,
 };
@@ -9,7 +10,8 @@ use anyhow::{Context, Result, bail};
 use cman_e2e::{command::run, lab::Lab};
 use std::{
     fs,
-    io::{BufRead, BufReader},
+    io::{BufRead, BufReader, Read, Write},
+    net::Shutdown,
     path::{Path, PathBuf},
     process::Stdio,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -106,12 +108,27 @@ impl Guest {
             qemu.args(["-chardev", &format!("socket,id={port},path={socket},server=on,wait=off")]);
             qemu.args(["-device", &format!("virtserialport,chardev={port},name={name}")]);
         }
+        qemu.args(["-monitor", &format!("unix:{},server=on,wait=off", file("monitor")?)]);
         qemu.stdin(Stdio::null()).stdout(Stdio::null());
         qemu.stderr(fs::File::create(self.directory.join("errors"))?);
         self.power.on(number, &mut qemu)?;
         self.agent = Some(Agent::connect(&self.directory.join("agent"))?);
         self.power.serve(connect(&self.directory.join("power"))?);
         self.collect(&self.directory.join("reports"))
+    }
+
+    /// Gives all its interfaces their carrier, or takes it away.
+    pub(super) fn set_carrier(&self, has_carrier: bool) -> Result<()> {
+        let mut monitor = connect(&self.directory.join("monitor"))?;
+        let state = if has_carrier { "on" } else { "off" };
+        for network in 0..NETWORKS {
+            writeln!(monitor, "set_link lan{network} {state}")?;
+        }
+        // QEMU closes the connection when it has run the commands.
+        monitor.shutdown(Shutdown::Write)?;
+        monitor.set_read_timeout(Some(COMMAND_MAX))?;
+        monitor.read_to_end(&mut Vec::new())?;
+        Ok(())
     }
 
     /// Stores the numbers that the guest reports, with the time of their arrival.

@@ -117,8 +117,8 @@ pub(super) fn build(directory: &Path, package: &Path, sections: &[Section]) -> R
     let root = directory.join("root");
     run("cp", &["--archive", "--reflink=auto", &text(&base)?, &text(&root)?])?;
     configure(&root)?;
-    let name = package.file_name().context("the package has no name")?;
-    fs::copy(package, root.join("root").join(name))?;
+    fs::copy(package, root.join("root/cmand_tested.deb"))
+        .with_context(|| format!("cannot copy {}", package.display()))?;
     for section in sections {
         println!("installing: {}", section.title);
         in_root(&root, &format!("cd /root\n{}", section.script))?;
@@ -134,7 +134,7 @@ pub(super) fn build(directory: &Path, package: &Path, sections: &[Section]) -> R
     let (kernel, initrd) = (take("vmlinuz", "kernel")?, take("initrd.img", "initrd")?);
     let key = take("root/.ssh/id_ed25519", "key")?;
     fs::remove_dir_all(&root)?;
-    let shared = ["vdb", "vdc", "vdd"].map(|name| directory.join(name)).to_vec();
+    let shared = ["vdb", "vdc", "vdd", "vde"].map(|name| directory.join(name)).to_vec();
     for disk in &shared {
         run("truncate", &["--size", SHARED_SIZE, &text(disk)?])?;
     }

@@ -25,7 +25,7 @@ mod power;
 mod scenarios;
 mod witness;
 
-use crate::{dist, packages, sandbox::interrupt::Interrupt};
+use crate::{dist, machines, packages, sandbox::interrupt::Interrupt};
 use anyhow::{Context, Result, ensure};
 use cluster::{ALL, Cluster};
 use cman_e2e::{
@@ -91,7 +91,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     packages::ensure(NEEDS)?;
     let interrupt = Interrupt::catch()?;
     let start = Instant::now();
-    let package = dist::deb(if options.release { &dist::RELEASE } else { &dist::TESTED })?;
+    let package = machines::package(if options.release { &dist::RELEASE } else { &dist::TESTED })?;
     let (sections, others) =
         if options.witness { (vec![witness::installation()], Vec::new()) } else { pages()? };
     let prefix = format!("cman-lab-{}-vm", process::id());
@@ -142,7 +142,9 @@ fn pages() -> Result<(Vec<Section>, Vec<Section>)> {
     sections.retain(|section| section.title.starts_with(|first: char| first.is_ascii_digit()));
     let others = sections.split_off(1);
     // The image contains what the first section of each page installs.
-    sections.extend(page::read(scenarios::volumes::PAGE)?.into_iter().take(1));
+    for page in [scenarios::volumes::PAGE, scenarios::nfs::PAGE] {
+        sections.extend(page::read(page)?.into_iter().take(1));
+    }
     Ok((sections, others))
 }
 

@@ -5,6 +5,8 @@ mod formation;
 mod guard;
 mod links;
 mod locks;
+mod maintenance;
+pub(super) mod nfs;
 mod pacemaker;
 mod peer;
 pub(super) mod random;
@@ -57,6 +59,11 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         run: silence::without_network,
     },
     Scenario {
+        name: "maintenance",
+        about: "an announced outage of 30 s, by dropped packets and without carrier: no recovery",
+        run: maintenance::run,
+    },
+    Scenario {
         name: "survivors",
         about: "a guest is killed; the others are paused and cut apart for 5 s each, and go on",
         run: silence::among_survivors,
@@ -70,6 +77,11 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         name: "service",
         about: "a unit that mounts ext4 moves after a power cut and a cut; only the guard fences",
         run: service::run,
+    },
+    Scenario {
+        name: "nfs",
+        about: "an NFS server on LVM moves five times and dies; its client writes without an error",
+        run: nfs::run,
     },
     Scenario {
         name: "pacemaker",

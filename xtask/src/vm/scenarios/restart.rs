@@ -54,10 +54,7 @@ pub(super) fn longest_gap(
 ) -> Result<Duration> {
     let mut longest = Duration::ZERO;
     for &guest in guests {
-        let times = cluster.reports(guest, start)?;
-        let times = times.iter().map(|report| report.at);
-        let gaps = times.clone().zip(times.skip(1)).map(|(one, next)| next - one);
-        longest = longest.max(gaps.max().unwrap_or(GAP_MAX));
+        longest = longest.max(cluster.longest_gap(guest, start)?.unwrap_or(GAP_MAX));
     }
     ensure!(longest < GAP_MAX, "another guest waited for {}", seconds(longest));
     Ok(longest)

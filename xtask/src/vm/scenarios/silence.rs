@@ -22,10 +22,10 @@ const DEAD: usize = 3;
 const SURVIVORS: [usize; 2] = [1, 2];
 
 /// Prints the ring that the lock manager knows. It changes when a member comes or goes.
-const RING: &str = "dlm_tool status | grep -o 'ring seq.*'";
+pub(super) const RING: &str = "dlm_tool status | grep -o 'ring seq.*'";
 
 /// Prints how often the node has lost its quorum.
-const LOSSES: &str = "journalctl --no-pager -b -u cman | grep -c 'quorum lost' || true";
+pub(super) const LOSSES: &str = "journalctl --no-pager -b -u cman | grep -c 'quorum lost' || true";
 
 #[derive(Clone, Copy, Debug)]
 enum Silence {
@@ -107,12 +107,15 @@ fn cause(cluster: &mut Cluster<'_>, silence: Silence) -> Result<()> {
             cluster.pass(SILENCE)?;
             cluster.signal(guest, Signal::CONT)
         }
-        Silence::NoNetwork => {
-            for network in Network::all(NETWORKS) {
-                cluster.lab.change_on(network, |faults| faults.partition(&[&[1], &[2], &[3]]))?;
-            }
-            cluster.pass(SILENCE)?;
-            cluster.lab.heal_all()
-        }
+        Silence::NoNetwork => drop_packets(cluster, SILENCE),
     }
+}
+
+/// No guest reaches another one for this time.
+pub(super) fn drop_packets(cluster: &mut Cluster<'_>, time: Duration) -> Result<()> {
+    for network in Network::all(NETWORKS) {
+        cluster.lab.change_on(network, |faults| faults.partition(&[&[1], &[2], &[3]]))?;
+    }
+    cluster.pass(time)?;
+    cluster.lab.heal_all()
 }
