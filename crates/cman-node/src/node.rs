@@ -95,7 +95,7 @@ impl Node {
             keys: setup.keys.clone(),
             wire_versions: setup.wire_versions,
         };
-        let token = setup.config.cluster.timing.token;
+        let timing = setup.config.cluster.timing;
         let mut node = Self {
             me,
             session_layer: SessionLayer::new(session_config, cipher, Prng::new(seeds.next_u64())),
@@ -104,7 +104,7 @@ impl Node {
             members: BTreeSet::new(),
             ring: None,
             shown: ShownViews::default(),
-            services: Services::new(me, token),
+            services: Services::new(me, timing.token),
             queue_ready_wanted: false,
             transmits: VecDeque::new(),
             events: VecDeque::new(),
@@ -113,7 +113,7 @@ impl Node {
             reported_votes: (0, 0, 0),
             votes_recounted: false,
             device: DeviceWatch::new(setup.config.cluster.device_poll),
-            paths: Paths::new(token),
+            paths: Paths::new(timing.base_token),
             reported_device: false,
             device_expectation: DeviceExpectation::default(),
             has_witness: false,
@@ -126,6 +126,7 @@ impl Node {
             next_config: None,
             setup,
         };
+        node.apply_timing();
         node.services.restore(node.setup.machine, &node.setup.memory, !node.setup.abstains);
         node.services.set_wall_clock(now, node.setup.wall_seconds);
         node.start_locks();

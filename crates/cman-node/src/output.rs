@@ -400,4 +400,6 @@ pub struct Status {
     pub wire_version: u8,
     /// The timers in force.
     pub timing: cman_quorum::Timing,
+    /// The token in force, or a longer one to which it may switch at any moment (CF-05).
+    pub token_in_use: Duration,
 }

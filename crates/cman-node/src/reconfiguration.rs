@@ -51,7 +51,7 @@ impl Node {
         let before = mem::replace(&mut self.setup.config, config);
         self.review_sole_vote(now, &before);
         let NodeConfig { cluster, port, addresses, .. } = &mut self.setup.config;
-        let (token, port) = (cluster.timing.token, *port);
+        let port = *port;
         // Most names stay the same, and absent nodes still use the port before.
         let is_known = |(node, address): &&(NodeId, SocketAddr)| {
             cluster.is_configured(*node) && address.port() == before.port
@@ -59,12 +59,9 @@ impl Node {
         for &(node, address) in before.addresses.iter().filter(is_known) {
             addresses.extend([(node, address), (node, SocketAddr::new(address.ip(), port))]);
         }
-        self.services.set_sync_time_max(token);
         self.device.set_period(cluster.device_poll);
         self.device_expectation = DeviceExpectation::default();
         self.config_entered_at = now;
-        self.session_layer.set_token(token);
-        self.paths.set_token(token);
         self.session_layer.set_key(cluster.key);
         if !cluster.is_configured(self.me.node) {
             let text = format!(
@@ -74,12 +71,21 @@ impl Node {
             );
             self.warn(text);
         }
+        self.apply_timing();
         self.services.set_lock_rules(self.setup.config.lock_rules());
         self.setup.address.set_port(port);
         self.update_session_peers(now);
         self.votes_recounted = true;
         let agreed = self.engine.is_config_agreed();
         self.events.push_back(Event::ConfigSwitched { id, agreed });
+    }
+
+    /// Passes the times of the configuration to the parts beside the engine.
+    pub(crate) fn apply_timing(&mut self) {
+        let timing = self.setup.config.cluster.timing;
+        self.services.set_tokens(timing.base_token, timing.token);
+        self.session_layer.set_timing(timing);
+        self.paths.set_token(timing.base_token);
     }
 
     /// Configured nodes have sessions. So have members, which may have to leave, and others whose

@@ -33,6 +33,7 @@ impl Node {
         let engine = &self.engine;
         let votes = engine.votes();
         let quorate = engine.is_quorate(now);
+        let next_token = self.next_config.as_ref().map(|next| next.cluster.timing.token);
         Status {
             fencing: self.fencing_status(now),
             former_machines: self.former_machines().iter().collect(),
@@ -65,6 +66,7 @@ impl Node {
             stalls: engine.stall_count(),
             wire_version: engine.wire_version(),
             timing: *engine.timing(),
+            token_in_use: next_token.unwrap_or_default().max(engine.timing().token),
         }
     }
 

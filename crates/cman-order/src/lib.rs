@@ -62,6 +62,7 @@
 //!     heartbeat_interval: Duration::from_millis(167),
 //!     token: Duration::from_secs(2),
 //!     lag_timeout: Duration::from_secs(4),
+//!     waits_when_full: false,
 //!     seed: 1,
 //! };
 //! let mut stream = Stream::open(Instant::ZERO, setup, Queue::new());

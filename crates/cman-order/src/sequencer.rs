@@ -19,6 +19,7 @@ pub(crate) struct Sequencer {
     me: u16,
     token: Duration,
     lag_timeout: Duration,
+    waits_when_full: bool,
     ack_interval: Duration,
     ack_delay_max: Duration,
     /// Senders with unordered units in order of arrival, and a flag for each member in that list.
@@ -61,6 +62,7 @@ impl Sequencer {
             me,
             token,
             lag_timeout,
+            waits_when_full: setup.waits_when_full,
             ack_interval: setup.ack_interval(),
             ack_delay_max: setup.ack_delay_max(),
             senders_with_units: Vec::new(),
@@ -206,7 +208,8 @@ impl Sequencer {
                 *index != self.me && member.held < end && now - member.progress_at >= limit
             })
         };
-        let limit = if store.is_overfull() { waits.progress() } else { self.lag_timeout };
+        let is_urgent = store.is_overfull() && !self.waits_when_full;
+        let limit = if is_urgent { waits.progress() } else { self.lag_timeout };
         let Some((last, _)) = behind(limit).min_by_key(|(_, member)| member.held) else {
             return Vec::new();
         };

@@ -23,6 +23,8 @@ pub struct Setup {
     pub token: Duration,
     /// A member that is behind, and makes no progress for this time, lags.
     pub lag_timeout: Duration,
+    /// Whether it gets that time also when the repair buffer is full, and the senders wait.
+    pub waits_when_full: bool,
     /// The seed for random choices.
     pub seed: u64,
 }

@@ -64,7 +64,7 @@ impl Engine {
         self.count_device(now);
         self.tick_config_changes(now);
         self.tick_last_man_standing(now);
-        self.detection.relay_routes.expire(now.before(self.cfg.timing.token));
+        self.detection.relay_routes.expire(now.before(self.cfg.timing.base_token));
         self.tick_stream(now);
         self.end_input(now);
     }

@@ -261,6 +261,7 @@ impl Engine {
             heartbeat_interval: self.cfg.timing.heartbeat_interval,
             token: self.cfg.timing.token,
             lag_timeout: self.cfg.timing.lag_timeout(),
+            waits_when_full: self.cfg.timing.is_extended(),
             seed: self.prng.next_u64(),
         };
         let empty = StreamState::Waiting(Queue::default());

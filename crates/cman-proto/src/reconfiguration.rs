@@ -130,8 +130,10 @@ impl Engine {
         refusal: Option<Bytes>,
     ) {
         let by = self.me().node;
-        // The proposal lasts for one such time, and its ballot for less than another one.
-        self.config_updates.stored_until = now + self.config_change_timeout() * 2;
+        // The proposal lasts for one such time, and its ballot for less than another one, unless
+        // it has to bear an outage.
+        let timeout = self.config_change_timeout();
+        self.config_updates.stored_until = now + timeout + timeout.max(self.cfg.timing.token);
         // Another coordinator asks again.
         if let Some(to) = self.coordinator().filter(|_| self.is_working()) {
             self.send_config_reply(now, to, ConfigurationReply { id, attempt, by, refusal });
@@ -148,7 +150,7 @@ impl Engine {
     }
 
     fn config_change_timeout(&self) -> Duration {
-        self.vote_change_timeout().max(CHANGE_TIMEOUT)
+        self.cfg.timing.config_timeout().max(CHANGE_TIMEOUT)
     }
 
     /// Another node sent its configuration, or proposes one (CF-02, CF-06).
@@ -453,6 +455,11 @@ impl Engine {
     ) -> Result<(), VoteChangeError> {
         let agreement = self.current_agreement().ok_or(VoteChangeError::NoView)?;
         self.check_none_disallowed(now)?;
+        // CF-16: a program may register a device that the configuration does not name.
+        let extends = next.timing.is_extended() && next.timing.token > self.cfg.timing.token;
+        if extends && self.votes.device.is_foreign {
+            return Err(VoteChangeError::LongTokenWithDevice);
+        }
         if self.votes.count.eligible && self.keeps_vote_state(next) {
             let pauses = self.rests_on_witness() && next.device_times() != self.cfg.device_times();
             return if pauses { Err(VoteChangeError::WitnessTimes) } else { Ok(()) };

@@ -52,7 +52,7 @@ impl Engine {
             multicast: monitor
                 .hubs
                 .get(id)
-                .and_then(|hub| hub.multicast_passes(now, timing.token))
+                .and_then(|hub| hub.multicast_passes(now, timing.base_token))
                 .filter(|_| monitor.last_direct >= late),
             stall_delay: Duration::ZERO,
         }

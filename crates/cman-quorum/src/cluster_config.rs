@@ -81,7 +81,15 @@ impl ClusterConfig {
         let Self { id: _, key: _, safeguards: _, rules, timing, device_poll, feature_level } = self;
         let VoteRules { votes, expected_votes, two_node, wait_for_all, options } = rules;
         let VoteOptions { tie_breakers, last_man_standing } = options;
-        let Timing { token, heartbeat_interval, lease, clock_error_ppm, stall_bound } = *timing;
+        // The heartbeat interval stands for the base token.
+        let Timing {
+            token,
+            base_token: _,
+            heartbeat_interval,
+            lease,
+            clock_error_ppm,
+            stall_bound,
+        } = *timing;
         let out = &mut Vec::new();
         feature_level.write(out);
         votes.write(out);
@@ -97,6 +105,12 @@ impl ClusterConfig {
     #[must_use]
     pub const fn device_times(&self) -> (Duration, Duration) {
         (self.timing.lease, self.device_poll)
+    }
+
+    /// The times with which a sole vote of the witness ends (W-11). A maintenance keeps them.
+    #[must_use]
+    pub const fn witness_times(&self) -> (Duration, Duration) {
+        (self.timing.base_token, self.device_poll)
     }
 
     /// Whether nodes with this configuration and nodes with `next` exclude each other as if they

@@ -87,10 +87,11 @@ impl Guard {
 
     /// The longest outage of the network after which a guard has missed its quorum for less than
     /// `patience`. The lease covers the beginning, and the nodes need up to a token to meet again.
+    /// An outage that ends no lease needs no such time.
     #[must_use]
     pub fn outage_within(timing: &Timing, patience: Duration) -> Duration {
         let covered = timing.lease.saturating_sub(timing.lease_age_max());
-        (covered + patience).saturating_sub(INTERVAL + timing.token).max(covered / 2)
+        (covered + patience).saturating_sub(INTERVAL + timing.token).max(timing.borne_outage())
     }
 
     /// The longest time from the end of the quorum lease to the reset of the machine, on any clock.
@@ -226,6 +227,12 @@ mod tests {
         assert_eq!(run.at(2.5, false, false), Decision::Renew);
         assert_eq!(run.at(9.0, false, true), Decision::RenewAndKill);
         assert_eq!(run.at(9.5, true, true), Decision::Renew);
+    }
+
+    #[test]
+    fn a_long_lease_bears_an_outage_by_itself() {
+        let timing = Timing::new(Duration::from_secs(120));
+        assert_eq!(Guard::outage_within(&timing, STOP), Duration::from_secs(48));
     }
 
     #[test]

@@ -7,8 +7,10 @@ use core::time::Duration;
 /// Timers, all derived from the token.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Timing {
-    /// T: silence after which a node is declared dead. 200 ms to 300 s.
+    /// T: silence after which a node is declared dead.
     pub token: Duration,
+    /// T without a maintenance. It sets the pace of everything that removes no member.
+    pub base_token: Duration,
     /// B: time between heartbeats, T/12: nine of them fit in a lease, so that losing several in a
     /// row costs nothing.
     pub heartbeat_interval: Duration,
@@ -22,6 +24,7 @@ pub struct Timing {
 
 record!(Timing {
     token: Duration,
+    base_token: Duration,
     heartbeat_interval: Duration,
     lease: Duration,
     clock_error_ppm: u32,
@@ -37,11 +40,50 @@ impl Timing {
     pub fn new(token: Duration) -> Self {
         Self {
             token,
+            base_token: token,
             heartbeat_interval: token / 12,
             lease: token * 3 / 4,
             clock_error_ppm: Self::CLOCK_ERROR_PPM,
             stall_bound: token / 5,
         }
+    }
+
+    /// These timers in a maintenance with this token. A shorter one changes nothing.
+    #[must_use]
+    pub fn extended_to(self, token: Duration) -> Self {
+        let Self { token, lease, stall_bound, .. } = Self::new(token.max(self.token));
+        Self { token, lease, stall_bound, ..self }
+    }
+
+    /// Whether a maintenance has made the token longer.
+    #[must_use]
+    pub fn is_extended(&self) -> bool {
+        self.token > self.base_token
+    }
+
+    /// The token whose [`borne_outage`](Self::borne_outage) is `outage`.
+    #[must_use]
+    pub fn token_for_outage(outage: Duration) -> Duration {
+        outage * 5 / 2
+    }
+
+    /// For how long after the date of a vote of the witness a node may act by it, on any clock
+    /// (W-02).
+    #[must_use]
+    pub fn witness_hold(&self, poll: Duration) -> Duration {
+        self.lengthened(poll * 2 + self.lease)
+    }
+
+    /// The shortest time for which a new vote of the witness does not count (W-02).
+    #[must_use]
+    pub fn witness_wait(&self, poll: Duration) -> Duration {
+        poll * 5 / 2 + self.base_lease()
+    }
+
+    /// The time from a death to the view of a half that needs the witness.
+    #[must_use]
+    pub fn view_by_witness(&self, poll: Duration) -> Duration {
+        self.token + self.witness_wait(poll).max(self.witness_hold(poll)) + self.heartbeat_interval
     }
 
     /// Whether L/(1 - rho) + S < T/(1 + rho): a lease is over, and what was checked under it has
@@ -96,6 +138,12 @@ macro_rules! timers {
 timers! {
     // Failure detection and quorum
 
+    /// L without a maintenance.
+    base_lease = base_token * 3 / 4;
+    /// What a lease has left at least while heartbeats and replies arrive.
+    lease_left_min = token / 2;
+    /// The longest outage of the network that costs no lease and no view.
+    borne_outage = token * 2 / 5;
     /// The part of a lease that may be over while heartbeats and replies arrive.
     lease_age_max = heartbeat_interval * 2;
     /// The shortest time from the coordinator's heartbeat to a member's reply.
@@ -111,39 +159,39 @@ timers! {
     /// The shortest time between two replies to an acting deputy.
     deputy_answer_pause = heartbeat_interval / 2;
     /// The silence after which a node is late, and the path to it in doubt (R-11, R-60r).
-    late = token * 30 / 100;
+    late = base_token * 30 / 100;
     /// The silence after which no ballot is begun that needs the answer of that node (R-70, R-78,
     ///
-    overdue = token * 40 / 100;
+    overdue = base_token * 40 / 100;
     /// The silence of the coordinator after which the first deputy acts.
-    deputy_after = token * 33 / 100;
+    deputy_after = base_token * 33 / 100;
     /// The further silence before each of the next few deputies acts.
-    deputy_step = token * 4 / 100;
+    deputy_step = base_token * 4 / 100;
     /// The further silence before each of the later deputies acts.
-    deputy_step_quick = token * 2 / 100;
+    deputy_step_quick = base_token * 2 / 100;
     /// A deputy acts at the latest when so much of its lease is left.
     deputy_lease_margin = heartbeat_interval / 2;
     /// If less of the lease is left at an install, the deputies act sooner by the difference
     ///
-    lease_after_install = token / 2;
+    lease_after_install = base_token / 2;
     /// The limit of that difference.
-    deputy_advance_max = token / 4;
+    deputy_advance_max = base_token / 4;
     /// How long after its heartbeat members count a deputy as acting.
-    deputy_timeout = token * 40 / 100;
+    deputy_timeout = base_token * 40 / 100;
     /// How long members wait for the ballot of an acting deputy, once the coordinator is dead
     ///
-    deputy_proposal_wait = token * 40 / 100;
+    deputy_proposal_wait = base_token * 40 / 100;
     /// An acting deputy proposes the members that replied within this time.
-    deputy_reply_window = token / 2;
+    deputy_reply_window = base_token / 2;
     /// A member that checked in vain whether it must act checks again after this time.
     recheck_pause = heartbeat_interval / 8;
     /// A relay request within this time shows that a member which a ballot leaves out is alive
     ///
-    doubt_window = token / 2;
+    doubt_window = base_token / 2;
     /// How long a node suspects no other one after its own stall.
     suspicion_pause = heartbeat_interval * 2;
     /// The most that own stalls add to the silence after which a node is dead.
-    stall_delay_max = token / 4;
+    stall_delay_max = base_token / 4;
     /// How long a side that would have no quorum waits for silent members.
     silence_wait = token * 16, at most 30_000 ms;
     /// How long a heartbeat shows that multicast, or unicast, passes.
@@ -152,29 +200,29 @@ timers! {
     // View change
 
     /// How long an answer may take before the frame is sent again.
-    resend = token / 20, at most 60 ms;
+    resend = base_token / 20, at most 60 ms;
     /// How long members have to answer a proposal.
     flush_timeout = token / 2;
     /// The time between the proposals of a ballot that waits for the quorum device.
-    waiting_proposal_interval = token / 2;
+    waiting_proposal_interval = base_token / 2;
     /// Progress extends the recovery phase if less than this is left of it.
     recovery_margin = token / 2;
     /// The longest recovery phase.
     recovery_timeout_max = token * 4;
     /// How long a member waits for its disk before it confirms a plan.
-    vote_store_wait = token / 2;
+    vote_store_wait = base_token / 2;
     /// A member that has waited so long for the decision uses relays, too.
-    install_patience = token * 5 / 100;
+    install_patience = base_token * 5 / 100;
     /// A member gives up a ballot that makes no progress for this time.
     frozen_timeout = token * 150 / 100;
     /// How long a node refuses the ballots of a coordinator that fell silent.
-    silent_coordinator_refused = token * 4;
+    silent_coordinator_refused = base_token * 4;
     /// A candidate refuses them only if the hello of another node is younger than this.
     other_proposer_window = heartbeat_interval * 4;
     /// How long a proposer does not admit a node that refused its ballot.
-    refusing_member_delay = token * 4;
+    refusing_member_delay = base_token * 4;
     /// The longest time that a node takes to leave.
-    leave_timeout = token * 2;
+    leave_timeout = base_token * 2;
     /// How long a node tries a change of votes.
     vote_change_timeout = token * VOTE_CHANGE_TOKENS;
     /// A member lags if it is behind with messages, and makes no progress for this time (R-56o).
@@ -193,42 +241,42 @@ timers! {
     /// How long a hello counts in a small cluster.
     hello_valid = heartbeat_interval * 5;
     /// How long a node that has started listens before it proposes.
-    listen_at_start = token / 2;
+    listen_at_start = base_token / 2;
     /// How long a node listens after it lost its view, or gave way to another proposer.
-    listen_after_loss = token / 4;
+    listen_after_loss = base_token / 4;
     /// How long a node listens after its view or ballot was given up.
-    listen_after_giving_up = token * 10 / 100;
+    listen_after_giving_up = base_token * 10 / 100;
     /// How long a candidate listens once it receives all configured nodes.
-    listen_when_complete = token * 5 / 100;
+    listen_when_complete = base_token * 5 / 100;
     /// How long a node without multicast takes part in no new quorum after its start.
-    listen_without_multicast = token * 35 / 100;
+    listen_without_multicast = base_token * 35 / 100;
     /// How long a node that took over a configuration listens after its last hello has expired
     ///
     listen_after_adoption = heartbeat_interval * 4;
     /// The time between the checks of a candidate whether to propose.
     candidate_check = heartbeat_interval / 4;
     /// The longest such time in a large cluster.
-    candidate_check_max = token * 10 / 100;
+    candidate_check_max = base_token * 10 / 100;
     /// A candidate waits this long for each better one.
-    candidate_turn = token / 2;
+    candidate_turn = base_token / 2;
     /// A candidate whose probes nobody answers proposes itself alone after this time.
-    alone_after_probes = token * 2;
+    alone_after_probes = base_token * 2;
     /// How long a candidate waits for a coordinator that receives it.
-    coordinator_wait = token * 3;
+    coordinator_wait = base_token * 3;
     /// How long a candidate proposes nothing after another node began to admit it.
-    invitation_timeout = token / 2;
+    invitation_timeout = base_token / 2;
     /// How long a candidate probes the nodes that it would propose.
-    candidate_probe_timeout = token * 15 / 100;
+    candidate_probe_timeout = base_token * 15 / 100;
     /// The time between the probes of a node that asks to join.
     join_probe_interval = heartbeat_interval / 2;
     /// How long the answer to such a probe counts.
     join_probe_valid = heartbeat_interval * 4;
     /// A join request ends if no hello renews it for this time.
-    join_request_timeout = token / 2;
+    join_request_timeout = base_token / 2;
     /// How long a coordinator collects join requests for one ballot.
-    join_batch = token * 15 / 100;
+    join_batch = base_token * 15 / 100;
     /// How long a failed test of the data port counts.
-    data_path_failure_valid = token * 4;
+    data_path_failure_valid = base_token * 4;
     /// An incarnation that was received within this time is not replaced from another address
     ///
     duplicate_window = heartbeat_interval * 3;
@@ -236,43 +284,45 @@ timers! {
     hello_answer_pause = heartbeat_interval * 2;
     /// The time that a rejection for the configuration or the wire version asks a node to wait
     ///
-    rejection_retry = token * 2;
+    rejection_retry = base_token * 2;
     /// The longest such time that a node obeys.
-    rejected_max = token * 3;
+    rejected_max = base_token * 3;
     /// A node that has been a candidate for so long ignores the delays of others.
-    rejoin_delay_ignored_after = token * 4;
+    rejoin_delay_ignored_after = base_token * 4;
     /// The loss of a member within this time of its admission delays its return (R-81h).
-    lost_soon = token * 15;
+    lost_soon = base_token * 15;
     /// The longest delay of a node that is needed for quorum.
-    rejoin_delay_without_quorum = token * 5;
+    rejoin_delay_without_quorum = base_token * 5;
 
     // Configurations, sessions and paths
 
     /// The time after which a proposed configuration is sent again.
-    config_resend = token / 2;
+    config_resend = base_token / 2;
+    /// How long the members have for a proposed configuration, if that is more than 20 s (CF-03).
+    config_timeout = base_token * VOTE_CHANGE_TOKENS;
     /// A request for a configuration lasts so much longer than its proposal.
-    config_request_margin = token * 2;
+    config_request_margin = base_token * 2;
     /// The shortest time between two offers of a configuration to one node (CF-06).
-    config_offer_pause = token / 4;
+    config_offer_pause = base_token / 4;
     /// How long a node that waits to take over a configuration grants nothing after an offer
     /// (CF-06).
-    adoption_pause = token / 2;
+    adoption_pause = base_token / 2;
     /// How long a rejection for the configuration is not final (CF-06).
-    config_exchange_timeout = token * 5;
+    config_exchange_timeout = base_token * 5;
     /// How long earlier keys are accepted after all nodes have the new one.
-    earlier_keys_kept = token * 3;
+    earlier_keys_kept = base_token * 3;
     /// The time between two challenges to an incarnation that has not answered.
-    challenge_interval = token / 20, at most 100 ms;
+    challenge_interval = base_token / 20, at most 100 ms;
     /// How long a hello is kept until its sender has answered a challenge.
-    held_hello_max = token / 4;
+    held_hello_max = base_token / 4;
     /// The silence after which the session of a replaced incarnation is dropped.
     session_timeout = token * 10;
     /// The time between the probes of one path.
-    path_probe_interval = token / 32;
+    path_probe_interval = base_token / 32;
     /// The longest round trip between members for which the other timers are made.
     round_trip_max = heartbeat_interval;
     /// How long the last frame of a node shows the state of its path.
-    path_evidence_valid = token / 2;
+    path_evidence_valid = base_token / 2;
 }
 
 #[cfg(test)]
@@ -283,6 +333,7 @@ mod tests {
 
     const FIELDS: &[(&str, Timer)] = &[
         ("token", |timing| timing.token),
+        ("base_token", |timing| timing.base_token),
         ("heartbeat_interval", |timing| timing.heartbeat_interval),
         ("lease", |timing| timing.lease),
         ("stall_bound", |timing| timing.stall_bound),
@@ -348,6 +399,24 @@ mod tests {
         for ms in [200, 1000, 2000, 10_000, 300_000] {
             assert!(Timing::new(Duration::from_millis(ms)).inequality_holds(), "{ms}");
         }
+    }
+
+    ///
+    #[test]
+    fn the_specification_lists_the_timers_that_a_maintenance_extends() {
+        let (usual, outage) = (Timing::new(Duration::from_secs(1)), Duration::from_secs(600));
+        let long = usual.extended_to(Timing::token_for_outage(outage));
+        let mut paragraphs = include_str!("../../../docs/spec/timers.md").split("\n\n");
+        let listed = paragraphs.find(|it| it.starts_with("A maintenance")).unwrap();
+        for (name, timer) in FIELDS.iter().chain(METHODS) {
+            assert_eq!(
+                timer(&long) > timer(&usual),
+                listed.contains(&format!("`{name}`")),
+                "{name}"
+            );
+        }
+        assert!(long.inequality_holds() && long.borne_outage() == outage);
+        assert_eq!(usual.extended_to(usual.token / 2), usual);
     }
 
     #[test]

@@ -50,6 +50,8 @@ pub enum VoteChangeError {
     },
     /// The view has quorum only with the witness, whose vote would pause for other times (W-07).
     WitnessTimes,
+    /// A maintenance would extend the token of a cluster with a quorum device (CF-16).
+    LongTokenWithDevice,
     /// The view could have quorum at the time of the request, and cannot any more.
     QuorumLost,
     /// Disallowed nodes are present: their state must not be merged with ours.
@@ -94,6 +96,10 @@ impl fmt::Display for VoteChangeError {
                 "quorum rests on the witness, so the nodes, their votes and the witness must stay: \
                  start the absent nodes, or use `cman node replace` or `cman node remove`; to \
                  remove several that are off for good, run `cman quorum expect {present}` first"
+            ),
+            Self::LongTokenWithDevice => f.write_str(
+                "a quorum device does not wait for the long token of a maintenance: replace it \
+                 with `cman witness add`, or use `cman maintenance begin --service`",
             ),
             Self::WitnessTimes => f.write_str(
                 "quorum rests on the witness, and another token or poll would interrupt its vote: \

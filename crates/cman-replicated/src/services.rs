@@ -31,6 +31,7 @@ pub struct Services {
     pub(crate) locks: Locks,
     pub(crate) ports: Ports,
     pub(crate) sync: Sync,
+    base_token: Duration,
     pub(crate) storing: Storing,
     recollection: Recollection,
     /// Those of the view.
@@ -52,6 +53,7 @@ impl Services {
             locks: Locks::new(me.node),
             ports: Ports::new(me.node),
             sync: Sync::new(me, sync_time_max),
+            base_token: sync_time_max,
             storing: Storing::default(),
             recollection: Recollection::default(),
             epoch: Epoch(0),
@@ -60,9 +62,9 @@ impl Services {
         }
     }
 
-    /// Sets the time that a member has for its snapshot, from the next sync on.
-    pub const fn set_sync_time_max(&mut self, time: Duration) {
-        self.sync.time_max = time;
+    /// Sets the token without a maintenance, and the one in force, which limits a sync.
+    pub const fn set_tokens(&mut self, base: Duration, in_force: Duration) {
+        (self.base_token, self.sync.time_max) = (base, in_force);
     }
 
     /// Sets what the configuration in force says about locks.
@@ -267,7 +269,7 @@ impl Services {
     pub fn on_timeout(&mut self, now: Instant) {
         self.sync.on_timeout(now, &mut self.out);
         self.barriers.on_timeout(now, &mut self.out);
-        self.fencing.on_timeout(now, self.sync.time_max, &mut self.out);
+        self.fencing.on_timeout(now, self.base_token, &mut self.out);
     }
 
     /// The next output.

@@ -45,6 +45,10 @@ pub fn check_change(old: &Config, new: &Config, arrival: Arrival<'_>) -> Result<
     // A configuration that is in force elsewhere must not keep this node out.
     let Arrival::Proposed { holders, node_addresses } = arrival else { return Ok(()) };
     old.check_next_witness(new).map_err(Refusal::OtherDecidingVote)?;
+    // CF-16
+    if new.has_quorumd && new.token_in_force() > new.token {
+        return Err(Refusal::LongTokenWithDevice);
+    }
     // Below this level no service has ever run.
     if old.feature_level >= FeatureLevel::SECOND {
         new_work::check(old, new, holders)?;

@@ -70,9 +70,15 @@ pub fn cluster_config(parsed: &Parsed, id: ConfigId, key: Option<u8>) -> Cluster
         wait_for_all: config.wait_for_all,
         options: config.vote_options(),
     };
-    let Config { token, device_poll, feature_level, .. } = *config;
-    let (timing, safeguards) = (Timing::new(token), safeguards(parsed));
+    let Config { device_poll, feature_level, .. } = *config;
+    let (timing, safeguards) = (timing(config), safeguards(parsed));
     ClusterConfig { id, rules, timing, device_poll, key, feature_level, safeguards }
+}
+
+/// The timers, with those of a maintenance.
+#[must_use]
+pub fn timing(config: &Config) -> Timing {
+    Timing::new(config.token).extended_to(config.token_in_force())
 }
 
 /// CF-13

@@ -10,7 +10,7 @@ mod maintenance_end;
 mod redundancy;
 
 pub use change::{Arrival, NodeAddresses, Obstacle, Refusal, check_change};
-pub use for_node::{cluster_config, node_config};
+pub use for_node::{cluster_config, node_config, timing};
 pub use identity::identity;
 pub use maintenance_end::MaintenanceEnd;
 pub use redundancy::{guard_ms, has_useless_device, is_replica, redundancy};

@@ -4,7 +4,7 @@ use super::{lineage::Lineage, restart_reasons::differences};
 use cman_config::{Config, Fencing, Parsed, mark};
 use cman_ipc::problems::{Problem, ProblemCode};
 use cman_types::{ConfigId, NodeId};
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 #[derive(Debug)]
 pub(crate) struct ConfigState {
@@ -84,11 +84,6 @@ impl ConfigState {
 
     pub(super) fn config(&self) -> Arc<Config> {
         Arc::clone(&self.config)
-    }
-
-    /// The token in force, or a longer one to which the node may switch at any moment.
-    pub(crate) fn token_in_use(&self) -> Duration {
-        self.next.iter().map(|next| next.parsed.config.token).fold(self.config.token, Ord::max)
     }
 
     /// The content of the file in force.

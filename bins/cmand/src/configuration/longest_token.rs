@@ -19,6 +19,10 @@ impl LongestToken {
         Self { token, shorter: None }
     }
 
+    pub(crate) const fn get(&self) -> Duration {
+        self.token
+    }
+
     /// Returns what must be on disk before the node may use `token`.
     pub(crate) fn raise(&mut self, token: Duration) -> Duration {
         *self = Self::new(self.token.max(token));

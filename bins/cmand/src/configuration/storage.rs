@@ -91,7 +91,7 @@ impl ConfigStorage {
         let milliseconds = String::from_utf8_lossy(content).trim().parse().inspect_err(|_| {
             tracing::warn!("{} is not a number; continuing without it", path.display());
         });
-        Some(Duration::from_millis(milliseconds.ok()?).min(cman_config::TOKEN_MAX))
+        Some(Duration::from_millis(milliseconds.ok()?).min(cman_config::MAINTENANCE_TOKEN_MAX))
     }
 
     pub(crate) fn store_longest_token(&self, token: Duration) -> io::Result<()> {
@@ -161,7 +161,7 @@ mod tests {
         assert_eq!(storage.longest_token(), None);
         storage.store_longest_token(Duration::from_millis(1800)).unwrap();
         assert_eq!(storage.longest_token(), Some(Duration::from_millis(1800)));
-        for (content, expected) in [("", None), ("-1", None), ("999999999", Some(300))] {
+        for (content, expected) in [("", None), ("-1", None), ("999999999", Some(1500))] {
             fs::write(dir.path().join(TOKEN_FILE), content).unwrap();
             assert_eq!(storage.longest_token(), expected.map(Duration::from_secs), "{content}");
         }

@@ -1,6 +1,6 @@
 //! Until when promises of former incarnations of this node may hold.
 
-use cman_config::TOKEN_MAX;
+use cman_config::MAINTENANCE_TOKEN_MAX;
 use cman_io::state_file::StoredState;
 use cman_types::Instant;
 use core::time::Duration;
@@ -28,7 +28,7 @@ impl FormerIncarnations<'_> {
         let ended_by = self.system_start.filter(|_| self.state.is_some_and(is_other_boot));
         let until = self.published.unwrap_or_else(|| ended_by.unwrap_or(now) + lease);
         // The last daemon may have had a longer token.
-        until.min(now + TOKEN_MAX)
+        until.min(now + MAINTENANCE_TOKEN_MAX)
     }
 }
 
@@ -60,7 +60,7 @@ mod tests {
         assert_eq!(promised_until(None, Some("b")), at(120), "a container started again");
         assert_eq!(promised_until(None, Some("")), at(120), "a former release stored no boot");
         assert_eq!(promised_until(Some(at(130)), None), at(130), "the token was lowered");
-        assert_eq!(promised_until(Some(at(900)), None), at(400), "no promise lasts longer");
+        assert_eq!(promised_until(Some(at(9000)), None), at(1600), "no promise lasts longer");
     }
 
     #[test]

@@ -315,8 +315,8 @@ impl SessionLayer {
     }
 
     /// Sets the token, from which other times are derived.
-    pub fn set_token(&mut self, token: Duration) {
-        self.timing = Timing::new(token);
+    pub const fn set_timing(&mut self, timing: Timing) {
+        self.timing = timing;
     }
 
     /// Marks an incarnation as alive because the view or proposal of a verified node names it

@@ -32,6 +32,7 @@ pub(crate) fn setup(me: u16, members: usize) -> Setup {
         heartbeat_interval,
         token,
         lag_timeout: token * 2,
+        waits_when_full: false,
         seed: 1,
     }
 }

@@ -82,7 +82,7 @@ impl Engine {
             .peekable();
         let working = coordinators.peek().is_some();
         let reached = coordinators.any(|h| h.hello.receives_from.contains(me));
-        let timeout = if reached { timing.coordinator_wait() } else { timing.token };
+        let timeout = if reached { timing.coordinator_wait() } else { timing.base_token };
         let Phase::Candidate(candidate) = &mut self.phase else { return false };
         if working {
             if candidate.coordinator_since.is_none() {
@@ -128,7 +128,7 @@ impl Engine {
             now.since(candidate.since) >= candidate.listen
         };
         let turn = timing.candidate_turn() * u32::try_from(better).unwrap_or(u32::MAX).min(64);
-        let alone = if side.len() == 1 { timing.token } else { Duration::ZERO };
+        let alone = if side.len() == 1 { timing.base_token } else { Duration::ZERO };
         let first = if is_complete { timing.listen_when_complete() } else { candidate.listen };
         let is_due = now.since(candidate.since) >= first + turn + alone;
         // With quorum it also probes members that send no hellos, so its side is not known yet.

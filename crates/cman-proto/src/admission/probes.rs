@@ -116,6 +116,6 @@ impl Engine {
         others.iter().for_each(|id| self.admission.data_path_failures.add(id.node, 2, until));
         let why = "messages do not pass between it and most members";
         // They go first. This node would take only some of them along.
-        self.become_candidate(now, self.cfg.timing.token, why);
+        self.become_candidate(now, self.cfg.timing.base_token, why);
     }
 }

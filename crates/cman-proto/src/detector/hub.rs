@@ -114,7 +114,7 @@ impl Engine {
             return; // An echo would give it a lease that rests on the grant of that member.
         }
         let Some(member) = hub.members.get_mut(&from) else { return };
-        let lost_multicast = member.record_reply(now, evidence, via, reply, timing.token);
+        let lost_multicast = member.record_reply(now, evidence, via, reply, timing.base_token);
         let answer =
             reply.urgent && now.since(member.urgent_answered_at) >= timing.urgent_answer_pause();
         if answer {

@@ -160,7 +160,7 @@ impl Engine {
         }
         if request_relay {
             if let Some(heartbeats) = self.heartbeats_mut() {
-                if now.since(heartbeats.monitor.relay_needed_at) > timing.token {
+                if now.since(heartbeats.monitor.relay_needed_at) > timing.base_token {
                     debug!(
                         "asks for a relay to coordinator {}: no contact since {silent:?}",
                         coordinator.node
@@ -245,7 +245,7 @@ impl Engine {
         let timing = self.cfg.timing;
         let urgent = self.is_lease_low(now);
         let needed = self.heartbeats().map_or(now, |heartbeats| heartbeats.monitor.relay_needed_at);
-        if now.since(needed) > timing.token {
+        if now.since(needed) > timing.base_token {
             // The direct path works. The hub stops using its own relays to this node, too.
             self.detection.relay_routes.remove(&coordinator);
         }

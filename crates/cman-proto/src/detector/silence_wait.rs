@@ -86,7 +86,10 @@ impl Engine {
         let wait = self.detection.silence_wait.as_ref().filter(|wait| !wait.is_cancelled)?;
         let timing = &self.cfg.timing;
         let expects_more = self.may_wait(now, side) && self.running_members().count() > side.len();
-        Some(wait.held_at + if expects_more { timing.token } else { timing.listen_when_complete() })
+        Some(
+            wait.held_at
+                + if expects_more { timing.base_token } else { timing.listen_when_complete() },
+        )
     }
 
     /// For how long a member that this node has waited for in vain is silent.

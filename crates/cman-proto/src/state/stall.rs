@@ -83,6 +83,11 @@ impl StallDetector {
         self.long_leases_until = self.long_leases_until.max(until);
     }
 
+    /// Until when leases of an earlier, longer token may run.
+    pub(crate) const fn long_leases_until(&self) -> Instant {
+        self.long_leases_until
+    }
+
     /// Until when this node removes no other for silence or lag.
     pub(crate) fn removals_paused_until(&self) -> Instant {
         self.paused_until.max(self.long_leases_until)
@@ -93,7 +98,7 @@ impl StallDetector {
         if self.score.is_zero() {
             return Duration::ZERO; // The common case: this runs after every input.
         }
-        let halvings = now.since(self.scored_at).as_nanos() / timing.token.as_nanos().max(1);
+        let halvings = now.since(self.scored_at).as_nanos() / timing.base_token.as_nanos().max(1);
         self.score.checked_div(1 << halvings.min(31)).unwrap_or_default()
     }
 

@@ -135,7 +135,7 @@ impl Engine {
         };
         let (monitor, timing) = (&heartbeats.monitor, &self.cfg.timing);
         let named = named_or_stopped(propose);
-        let troubled = monitor.troubled_since(now.before(timing.token)).count();
+        let troubled = monitor.troubled_since(now.before(timing.base_token)).count();
         let is_common = troubled * 2 >= view.members.len();
         if proposer == view.id.coordinator {
             let lagging =

@@ -77,10 +77,10 @@ impl MemberLease {
     }
 
     /// Votes count in another way from now on. The leases of any member may rest on grants of which
-    /// no quorum by the new count knows.
+    /// no quorum by the new count knows, also on those of an earlier, longer token.
     pub fn promise_to_all(&mut self, now: Instant, timing: &Timing) {
-        self.unknown_until = self.unknown_until.max(now + timing.lease);
-        self.promised_until = self.promised_until.max(self.unknown_until);
+        self.promised_until = self.promised_until.max(now + timing.lease);
+        self.unknown_until = self.promised_until;
     }
 
     /// A hub's heartbeat gives a lease of length `left`, and echoes our reply sent at `echoed`. The

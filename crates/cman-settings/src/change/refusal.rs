@@ -1,5 +1,6 @@
 //! Why a configuration does not come into force.
 
+use cman_node::VoteChangeError;
 use core::net::IpAddr;
 
 /// A reason against a configuration. Its text is a clause that ends with the remedy.
@@ -13,6 +14,8 @@ pub enum Refusal {
     OtherCluster { found: String, expected: String },
     #[error("{0}")]
     OtherDecidingVote(&'static str),
+    #[error("{}", VoteChangeError::LongTokenWithDevice)]
+    LongTokenWithDevice,
     #[error("{address} is the address of {node}; give the service {service} a free one")]
     AddressOfNode { service: String, address: IpAddr, node: String },
     #[error(

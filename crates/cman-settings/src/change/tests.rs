@@ -155,3 +155,18 @@ fn a_disk_does_not_pass_to_another_service_under_another_name() {
     assert_eq!(refusal(&old, &config("", &[app, other]), &held), "");
     assert!(refusal(&config("", &[APP]), &old, &lost()).contains("n2"));
 }
+
+/// CF-16
+#[test]
+fn a_quorum_device_permits_a_maintenance_only_without_a_longer_token() {
+    let old = Config { has_quorumd: true, ..config("", &[]) };
+    for (token, is_refused) in
+        [(None, false), (Some(old.token), false), (Some(old.token * 2), true)]
+    {
+        let (services, reason) = (cman_config::Covered::All, String::new());
+        let maintenance = Some(cman_config::Maintenance { token, until: 0, services, reason });
+        let new = Config { maintenance, ..old.clone() };
+        let text = refusal(&old, &new, &ServiceHolders::default());
+        assert_eq!(text.contains("cman witness add"), is_refused, "{text}");
+    }
+}

@@ -87,7 +87,7 @@ async fn try_store(
     let own = context.startup.interface.address;
     let config = node_config(&parsed, id, key, own_id, own);
     let storage = context.configuration.storage().clone();
-    let (next, token) = (content.clone(), longest_token.raise(parsed.config.token));
+    let (next, token) = (content.clone(), longest_token.raise(parsed.config.token_in_force()));
     let store = move || storage.store_longest_token(token).and_then(|()| storage.store_next(&next));
     let stored = in_thread(store).await;
     if let Err(error) = stored {

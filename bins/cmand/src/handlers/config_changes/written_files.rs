@@ -29,7 +29,11 @@ pub(super) async fn write_files(context: &Context, switch: Option<&ActiveConfig>
 
 /// The next start need not wait for promises by an earlier token that have ended.
 pub(super) async fn lower_longest_token(context: &Context, longest_token: &mut LongestToken) {
-    let in_use = context.configuration.state().token_in_use();
+    if longest_token.get() == context.configuration.config().token_in_force() {
+        return;
+    }
+    let Ok(snapshot) = context.engine.status().await else { return };
+    let in_use = snapshot.status.token_in_use;
     let Some(token) = longest_token.lower(Instant::now(), in_use) else { return };
     let storage = context.configuration.storage().clone();
     // A longer token on disk costs time at the next start, but is safe.
