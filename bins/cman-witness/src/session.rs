@@ -142,8 +142,8 @@ impl<'a> Session<'a> {
                     _ = self.spawn(move |store| ask(store, id, &request))
                 }
                 Output::Vote { .. } | Output::Share | Output::Withdraw if !votes => {}
-                Output::Vote { ring, confirmed_at, is_sole } => {
-                    self.daemon.requests.cast_witness_vote(ring, confirmed_at, is_sole)?
+                Output::Vote { ring, confirmed_at, clear_at, is_sole } => {
+                    self.daemon.requests.cast_witness_vote(ring, confirmed_at, clear_at, is_sole)?
                 }
                 Output::Share => self.daemon.requests.share_witness_vote()?,
                 Output::Withdraw => self.daemon.requests.withdraw_witness_vote()?,

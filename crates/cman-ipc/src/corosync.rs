@@ -69,14 +69,18 @@ messages! {
             /// When the vote was confirmed, by `CLOCK_BOOTTIME`; not after the question was asked.
             confirmed_at_ns: u64,
         } = 0x006b => WITNESS_VOTE,
-        /// The same for a vote that no other node can get. The node keeps it without further
-        /// requests, also after the end of this connection.
-        WitnessSoleVote {
+        /// The same with what feature level 3 adds.
+        WitnessVoteWithTerms {
             /// The ring.
             ring: WitnessRing,
             /// When the vote was confirmed.
             confirmed_at_ns: u64,
-        } = 0x006c => WITNESS_SOLE_VOTE,
+            /// A new vote does not count before this time.
+            clear_at_ns: u64,
+            /// No other node can get the vote. The node keeps it without further requests, also
+            /// after the end of this connection.
+            is_sole: bool,
+        } = 0x006c => WITNESS_VOTE_WITH_TERMS,
         /// A sole vote becomes an ordinary one that was confirmed now -> `Done`.
         WitnessShare = 0x006d => WITNESS_SHARE,
         /// Vote on a shutdown of this node that another client requests -> `Done`. The client
@@ -309,7 +313,7 @@ impl CorosyncRequest {
                 | Self::ShareMemory
                 | Self::WitnessRegister
                 | Self::WitnessVote { .. }
-                | Self::WitnessSoleVote { .. }
+                | Self::WitnessVoteWithTerms { .. }
                 | Self::WitnessShare
         )
     }

@@ -275,6 +275,8 @@ pub enum Command {
         ring: ViewName,
         /// When the vote was confirmed; not after that question was asked.
         confirmed_at: Instant,
+        /// A new vote does not count before (W-07).
+        clear_at: Instant,
         /// Whether the node keeps the vote without further reports (W-11).
         is_sole: bool,
     },

@@ -223,8 +223,8 @@ impl Node {
             Command::DeviceUpdate { name, votes } => Ok(self.update_device(now, name, votes)?),
             Command::DeviceUnregister => Ok(self.unregister_device()?),
             Command::WitnessRegister => Ok(self.register_witness(now)?),
-            Command::WitnessVote { ring, confirmed_at, is_sole } => {
-                Ok(self.count_witness_vote(now, ring, confirmed_at, is_sole)?)
+            Command::WitnessVote { ring, confirmed_at, clear_at, is_sole } => {
+                Ok(self.count_witness_vote(now, ring, confirmed_at, clear_at, is_sole)?)
             }
             Command::WitnessShare => Ok(self.end_sole_vote(now)?),
             Command::WitnessDetach => Ok(self.detach_witness(now)?),

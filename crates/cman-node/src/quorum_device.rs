@@ -112,6 +112,7 @@ impl Node {
         if self.sole_vote.is_some() && self.device.votes() > 0 {
             // W-11: the node polls in place of the program.
             _ = self.device.poll(now, true);
+            self.engine.cover_by_witness(now, self.engine.timing().base_lease());
         }
         if self.device.tick(now) {
             self.engine.set_device_votes(now, 0, None);

@@ -80,7 +80,7 @@ choice!(Command {
     30 = HandOverLocks,
     31 = Remembered { number },
     40 = WitnessRegister,
-    41 = WitnessVote { ring, confirmed_at, is_sole },
+    41 = WitnessVote { ring, confirmed_at, clear_at, is_sole },
     42 = WitnessShare,
     43 = WitnessDetach,
 });

@@ -32,8 +32,8 @@ impl Node {
             members,
             config: config.id,
             poll: config.device_poll,
-            hold: config.timing.lengthened(config.device_poll * 2 + config.timing.lease),
-            wait: self.engine.ring_vote_wait(),
+            hold: config.timing.witness_hold(config.device_poll),
+            wait: config.timing.witness_wait(config.device_poll),
         })
     }
 
@@ -86,7 +86,7 @@ impl Node {
     pub(crate) fn unregister_device(&mut self) -> Result<(), DeviceError> {
         self.device.unregister()?;
         self.has_witness = false;
-        self.engine.set_foreign_device(false);
+        self.engine.forget_device();
         Ok(())
     }
 
@@ -95,19 +95,22 @@ impl Node {
         now: Instant,
         ring: ViewName,
         confirmed_at: Instant,
+        clear_at: Instant,
         is_sole: bool,
     ) -> Result<(), DeviceError> {
         if !self.has_witness {
             return Err(DeviceError::Missing);
-        }
-        if self.sole_vote.is_some() {
-            return Ok(());
         }
         let asked = self.ring_for_device().map(|(asked, ..)| asked);
         // The program has asked for the times before the switch, so its record may not cover them.
         let is_of_this_config = confirmed_at > self.config_entered_at;
         let asked = asked.filter(|&asked| ring == asked.into() && is_of_this_config);
         let ring = asked.ok_or(DeviceError::Outdated)?;
+        self.engine.cover_by_witness(confirmed_at.min(now), self.engine.timing().lease);
+        if self.sole_vote.is_some() {
+            return Ok(());
+        }
+        self.engine.set_witness_clear_at(clear_at);
         self.poll_device_dated(now, ring, confirmed_at)?;
         self.sole_vote = is_sole.then_some(SoleVote { ring, has_program: true });
         Ok(())
@@ -130,10 +133,10 @@ impl Node {
         }
     }
 
-    /// A sole vote rests on one log, and on the times in its last record (W-07).
+    /// A sole vote rests on one log, and on the times that all its records cover (W-14).
     pub(crate) fn review_sole_vote(&mut self, now: Instant, before: &NodeConfig) {
         let basis = |NodeConfig { cluster, .. }: &NodeConfig| {
-            (cluster.safeguards.arbiter, cluster.device_poll, cluster.timing.lease)
+            (cluster.safeguards.arbiter, cluster.witness_times())
         };
         if basis(&self.setup.config) != basis(before) {
             // With a sole vote the device is registered, so the call succeeds.

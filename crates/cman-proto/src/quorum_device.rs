@@ -22,7 +22,7 @@ impl Engine {
     /// `cast`: for what it votes now, if it was polled.
     pub fn set_device_votes(&mut self, now: Instant, votes: u32, cast: Option<DeviceScope>) {
         self.begin_input(now);
-        let from = now + self.device_wait(cast);
+        let from = self.new_vote_counts_from(now, cast);
         let device = &mut self.votes.device;
         match cast {
             _ if votes == 0 => device.withdraw(cast.is_none()),
@@ -34,12 +34,31 @@ impl Engine {
         self.end_input(now);
     }
 
-    /// For how long after a vote another part may still have a lease by an earlier one. The server
+    /// Until when another part may still have a lease by an earlier vote than this one. The server
     /// of a device that votes for rings moves its vote up to half a period before a program notices
     /// that it has lost the server, and the last poll of that program lasts for two more.
-    fn device_wait(&self, scope: Option<DeviceScope>) -> Duration {
+    fn new_vote_counts_from(&self, now: Instant, scope: Option<DeviceScope>) -> Instant {
+        if let Some(clear_at) = self.votes.device.clear_at {
+            return clear_at.max(now + self.cfg.timing.witness_wait(self.cfg.device_poll));
+        }
         let half_periods = if scope == Some(DeviceScope::Node) { 0 } else { 5 };
-        self.cfg.device_poll * half_periods / 2 + self.cfg.timing.lease
+        now + self.cfg.device_poll * half_periods / 2 + self.cfg.timing.lease
+    }
+
+    /// The next votes of the witness rest on a record before which nodes may act until `clear_at`.
+    pub const fn set_witness_clear_at(&mut self, clear_at: Instant) {
+        self.votes.device.clear_at = Some(clear_at);
+    }
+
+    /// At `date` the last record of the witness covered leases of this length (W-14).
+    pub fn cover_by_witness(&mut self, date: Instant, lease: Duration) {
+        self.votes.grants.cover_by_witness(date + self.cfg.device_poll * 2 + lease);
+    }
+
+    /// This node has no quorum device any more.
+    pub const fn forget_device(&mut self) {
+        (self.votes.device.is_foreign, self.votes.device.clear_at) = (false, None);
+        self.votes.grants.forget_witness();
     }
 
     /// Whether this node has a quorum device other than the witness.
@@ -62,16 +81,11 @@ impl Engine {
     }
 
     /// Whether the view is eligible only with the witness.
-    pub(crate) fn rests_on_witness(&self) -> bool {
+    #[must_use]
+    pub fn rests_on_witness(&self) -> bool {
         self.votes.count.eligible
             && !self.votes.device.is_foreign
             && !self.cfg.rules.is_eligible_without_device(&self.votes.agreement)
-    }
-
-    /// For how long a new vote for a ring does not count.
-    #[must_use]
-    pub fn ring_vote_wait(&self) -> Duration {
-        self.device_wait(None)
     }
 
     /// Whether this node is in a ballot whose members have quorum by the device without `others`.

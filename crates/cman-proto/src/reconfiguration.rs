@@ -461,7 +461,8 @@ impl Engine {
             return Err(VoteChangeError::LongTokenWithDevice);
         }
         if self.votes.count.eligible && self.keeps_vote_state(next) {
-            let pauses = self.rests_on_witness() && next.device_times() != self.cfg.device_times();
+            let pauses =
+                self.rests_on_witness() && next.witness_times() != self.cfg.witness_times();
             return if pauses { Err(VoteChangeError::WitnessTimes) } else { Ok(()) };
         }
         self.check_own_votes(agreement)?;
@@ -472,8 +473,9 @@ impl Engine {
     pub(crate) fn install_config(&mut self, id: ConfigId) {
         let is_it = |stored: &mut StoredConfig| stored.cluster.id == id;
         if let Some(stored) = self.config_updates.stored.take_if(is_it) {
-            // A part that misses this switch would not wait for the longer leases.
-            if stored.cluster.timing.lease > self.cfg.timing.lease {
+            // A part that misses this switch would not wait for the longer leases. The
+            // witness gives none before its log covers them (W-14).
+            if stored.cluster.timing.lease > self.cfg.timing.lease && self.votes.device.is_foreign {
                 self.votes.device.forget_ring_vote();
             }
             self.votes.rules = stored.cluster.rules.clone();

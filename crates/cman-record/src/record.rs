@@ -382,6 +382,7 @@ pub(crate) mod tests {
             Command::WitnessVote {
                 ring: ring.into(),
                 confirmed_at: Instant::from_nanos(78),
+                clear_at: Instant::from_nanos(79),
                 is_sole: true,
             },
             Command::WitnessShare,

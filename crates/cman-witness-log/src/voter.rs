@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, VecDeque};
 const ROUNDS_MAX: usize = 16;
 /// The longest step of the search for the end of the log.
 const STRIDE_MAX: u64 = 1 << 32;
-/// The periods between two attempts to repeat a record (W-11).
+/// The periods between two attempts to repeat a record (W-11, W-15).
 const REPEAT_POLLS: u32 = 10;
 
 /// Connects a request with its answer.
@@ -56,6 +56,8 @@ pub enum Output {
         ring: ViewName,
         /// No later record existed at this time.
         confirmed_at: Instant,
+        /// A new vote does not count before this time; zero if the usual wait suffices (W-07).
+        clear_at: Instant,
         /// No other node can get the vote, so the node keeps it without further reports (W-11).
         is_sole: bool,
     },
@@ -100,6 +102,15 @@ struct Last {
     is_unshared: bool,
 }
 
+impl Last {
+    /// Whether each new program would wait for longer times that have long ended, and this node
+    /// may write the record again without them (W-15).
+    fn has_outdated_wait(&self, now: Instant, question: &Question) -> bool {
+        let may_write = question.suffices && self.record.stamp <= Stamp::of(question);
+        may_write && self.record.earlier > self.record.hold && now >= self.clear_at
+    }
+}
+
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Round {
     started_at: Instant,
@@ -141,8 +152,8 @@ pub struct Voter {
     writes: bool,
     /// Whether an operator has declared all other nodes off.
     takes: bool,
-    /// Whether the feature level permits a sole vote.
-    may_be_sole: bool,
+    /// Whether the feature level permits a sole vote, and one that counts later.
+    has_terms: bool,
     /// Whether the node keeps its vote by itself.
     is_sole: bool,
     /// The earliest time for the next attempt to repeat a record.
@@ -169,7 +180,7 @@ impl Voter {
             voted: None,
             writes: false,
             takes: false,
-            may_be_sole: false,
+            has_terms: false,
             is_sole,
             repeat_at: Instant::ZERO,
             outputs: VecDeque::new(),
@@ -184,7 +195,7 @@ impl Voter {
 
     /// Sets the feature level of the configuration in force.
     pub fn set_level(&mut self, level: FeatureLevel) {
-        self.may_be_sole = level >= FeatureLevel::THIRD;
+        self.has_terms = level >= FeatureLevel::THIRD;
     }
 
     /// Whether the node keeps its vote without the store (W-11).
@@ -240,8 +251,9 @@ impl Voter {
             last.was_asked |= last.record.members == question.members;
         }
         let standing = self.standing(now);
-        if standing == Standing::Votes {
-            self.vote(now, question);
+        let waits = standing == Standing::Waits;
+        if standing == Standing::Votes || waits && self.has_terms {
+            self.vote(now, question, waits);
         }
         self.takes &= !matches!(standing, Standing::Votes | Standing::Waits);
         let wrote = core::mem::replace(&mut self.writes, standing == Standing::Writes);
@@ -254,8 +266,8 @@ impl Voter {
         if let Some(before) = self.question.replace(question.clone()) {
             // W-08: a member that leaves was not declared off.
             self.takes &= before.members.iter().all(|node| question.members.contains(node));
-            // W-11: the node ends a sole vote when it switches to other times.
-            self.is_sole &= (before.poll, before.hold) == (question.poll, question.hold);
+            // W-11: the node ends a sole vote when it switches to another period or base token.
+            self.is_sole &= (before.poll, before.wait) == (question.poll, question.wait);
         }
         // W-08: otherwise a node that the last record names would start alone and act.
         self.takes |= question.is_declared;
@@ -275,18 +287,20 @@ impl Voter {
     }
 
     /// W-04, W-11.
-    fn vote(&mut self, now: Instant, question: &Question) {
+    fn vote(&mut self, now: Instant, question: &Question, waits: bool) {
         let (Some(last), Some(confirmed_at)) = (&self.last, self.confirmed_at) else { return };
         let is_alone =
-            self.may_be_sole && question.suffices && last.record.sole_member() == Some(self.node);
+            self.has_terms && question.suffices && last.record.sole_member() == Some(self.node);
         let (ring, is_sole) = (question.ring, is_alone && last.is_unshared);
         if self.voted.replace((ring, confirmed_at)) != Some((ring, confirmed_at)) {
             self.is_sole |= is_sole;
-            self.outputs.push_back(Output::Vote { ring, confirmed_at, is_sole });
+            let clear_at = if waits { last.clear_at } else { Instant::ZERO };
+            self.outputs.push_back(Output::Vote { ring, confirmed_at, clear_at, is_sole });
         }
-        // Takes the number that a late write may be on its way to. The rounds that read go on
-        // beside this one, so a store that takes no writes does not cost the vote.
-        if is_alone && !is_sole && now >= self.repeat_at {
+        // A sole vote needs the number that a late write may be on its way to. The rounds that read
+        // go on beside this one, so a store that takes no writes does not cost the vote.
+        let repeats = (is_alone && !is_sole) || last.has_outdated_wait(now, question);
+        if repeats && now >= self.repeat_at {
             self.repeat_at = now + question.poll * REPEAT_POLLS;
             self.write(now, question);
         }
@@ -295,7 +309,7 @@ impl Voter {
     /// W-08: a declaration is about absent nodes, so it does not take the sole vote of a member.
     fn may_take(&self, record: &Record, question: &Question) -> bool {
         let is_other_member = |node| node != self.node && question.members.contains(node);
-        self.takes && !(self.may_be_sole && record.sole_member().is_some_and(is_other_member))
+        self.takes && !(self.has_terms && record.sole_member().is_some_and(is_other_member))
     }
 
     /// Why this node has the vote, or lacks it (W-04, W-05).
@@ -341,15 +355,17 @@ impl Voter {
     /// Begins a round that tries to create the next record.
     fn write(&mut self, now: Instant, question: &Question) {
         let Some(last) = &mut self.last else { return };
+        // Before the first vote, something else may have decided between halves.
+        let hold = if last.number == 1 { question.hold } else { last.record.hold };
         let record = Record {
             stamp: Stamp::of(question),
             members: question.members.clone(),
             hold: question.hold,
-            earlier: last.record.hold.max(last.clear_at.since(now)),
+            earlier: hold.max(last.clear_at.since(now)),
         };
         if record.sole_member() != Some(self.node) {
             (last.is_unshared, self.is_sole) = (false, false);
-            self.outputs.extend(self.may_be_sole.then_some(Output::Share));
+            self.outputs.extend(self.has_terms.then_some(Output::Share));
         }
         let (base, number) = (last.number, last.number.saturating_add(1));
         let request = Request::Create(number, record.encode(&self.id, number));

@@ -206,9 +206,9 @@ fn run_program(world: &mut World, index: usize) -> Option<Real> {
             Output::Request(request, what) => {
                 send(world, Sender { host: index, start, request }, what)
             }
-            Output::Vote { ring, confirmed_at, is_sole } => {
+            Output::Vote { ring, confirmed_at, clear_at, is_sole } => {
                 if world
-                    .command(index, Command::WitnessVote { ring, confirmed_at, is_sole })
+                    .command(index, Command::WitnessVote { ring, confirmed_at, clear_at, is_sole })
                     .is_ok()
                 {
                     world.coverage.count_one(CoveragePoint::DeviceVotes);

@@ -70,10 +70,11 @@ pub(crate) async fn handle(
         CorosyncRequest::WitnessAsk => return witness::question(context).await,
         CorosyncRequest::WitnessRegister => return witness::register(context).await,
         CorosyncRequest::WitnessVote { ring, confirmed_at_ns } => {
-            return witness::vote(context, ring.into(), confirmed_at_ns, false).await;
+            return witness::vote(context, ring.into(), confirmed_at_ns, 0, false).await;
         }
-        CorosyncRequest::WitnessSoleVote { ring, confirmed_at_ns } => {
-            return witness::vote(context, ring.into(), confirmed_at_ns, true).await;
+        CorosyncRequest::WitnessVoteWithTerms { ring, confirmed_at_ns, clear_at_ns, is_sole } => {
+            return witness::vote(context, ring.into(), confirmed_at_ns, clear_at_ns, is_sole)
+                .await;
         }
         CorosyncRequest::WitnessShare => return witness::share(context).await,
         CorosyncRequest::KeyGet { key } => keys.get(&key).map(Reply::Key),

@@ -37,10 +37,13 @@ pub(super) async fn vote(
     context: &Context,
     ring: ViewName,
     confirmed_at_ns: u64,
+    clear_at_ns: u64,
     is_sole: bool,
 ) -> Result<Reply, EngineError> {
     let confirmed_at = Instant::from_nanos(confirmed_at_ns);
-    quorum_device::run(context, Command::WitnessVote { ring, confirmed_at, is_sole }).await
+    let clear_at = Instant::from_nanos(clear_at_ns);
+    quorum_device::run(context, Command::WitnessVote { ring, confirmed_at, clear_at, is_sole })
+        .await
 }
 
 /// The program has ended, so no client receives the replies.

@@ -70,7 +70,7 @@ impl RequestConnection {
     }
 
     /// Reports a vote. One that comes too late has no effect. The node keeps a sole vote until it
-    /// is shared or withdrawn.
+    /// is shared or withdrawn. A new vote does not count before `clear_at`.
     ///
     /// # Errors
     /// As [`request`](Self::request).
@@ -78,11 +78,13 @@ impl RequestConnection {
         &self,
         ring: ViewName,
         confirmed_at: Instant,
+        clear_at: Instant,
         is_sole: bool,
     ) -> Result<(), Error> {
         let (ring, confirmed_at_ns) = (ring.into(), confirmed_at.as_nanos());
-        let vote = if is_sole {
-            CorosyncRequest::WitnessSoleVote { ring, confirmed_at_ns }
+        let clear_at_ns = clear_at.as_nanos();
+        let vote = if is_sole || clear_at_ns > 0 {
+            CorosyncRequest::WitnessVoteWithTerms { ring, confirmed_at_ns, clear_at_ns, is_sole }
         } else {
             CorosyncRequest::WitnessVote { ring, confirmed_at_ns }
         };

@@ -172,7 +172,12 @@ fn corosync() -> Vec<CorosyncRequest> {
         CorosyncRequest::WitnessAsk,
         CorosyncRequest::WitnessRegister,
         CorosyncRequest::WitnessVote { ring: question().ring.into(), confirmed_at_ns: u64::MAX },
-        CorosyncRequest::WitnessSoleVote { ring: question().ring.into(), confirmed_at_ns: 1 },
+        CorosyncRequest::WitnessVoteWithTerms {
+            ring: question().ring.into(),
+            confirmed_at_ns: 1,
+            clear_at_ns: 2,
+            is_sole: true,
+        },
         CorosyncRequest::WitnessShare,
         CorosyncRequest::KeyUntrack { track: u64::MAX },
         CorosyncRequest::KillBecause { node: id(7), reason: key() },

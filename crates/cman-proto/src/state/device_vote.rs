@@ -31,6 +31,8 @@ pub(crate) struct DeviceVote {
     announced: Option<ViewId>,
     /// Whether a device is registered that is not the witness.
     pub is_foreign: bool,
+    /// With a witness: from then on no node acts by a record before that of the vote (W-07).
+    pub clear_at: Option<Instant>,
 }
 
 impl Default for DeviceVote {
@@ -44,6 +46,7 @@ impl Default for DeviceVote {
             next: None,
             announced: None,
             is_foreign: false,
+            clear_at: None,
         }
     }
 }

@@ -22,6 +22,8 @@ pub struct GrantTable {
     outstanding: BTreeMap<MemberId, Instant>,
     /// End of the hub's own lease, by the grants of this view.
     lease_end: Instant,
+    /// With a witness: the latest end of a lease that needs its vote (W-14).
+    witness_limit: Option<Instant>,
 }
 
 /// Votes by each majority that is needed, in the order of [`ViewVotes::majorities`].
@@ -123,6 +125,16 @@ impl GrantTable {
         self.newest_grants.contains_key(member)
     }
 
+    /// The log of the witness makes other nodes wait for leases that end by this time (W-14).
+    pub fn cover_by_witness(&mut self, until: Instant) {
+        self.witness_limit = self.witness_limit.max(Some(until));
+    }
+
+    /// The device changes, so what an earlier witness has covered says nothing any more.
+    pub const fn forget_witness(&mut self) {
+        self.witness_limit = None;
+    }
+
     /// Computes until when the hub's lease runs. It counts from the sending of the heartbeat that a
     /// quorum answered. `own_grant`: whether the hub itself may grant now.
     pub fn update_lease(
@@ -137,17 +149,21 @@ impl GrantTable {
             self.lease_end = Instant::ZERO;
             return self.lease_end;
         }
-        let own = own_grant.then(|| Tally::of(me.node, votes).with_device(votes));
-        let own = own.iter().map(|tally| (now, tally));
-        let others = self.votes_by_heartbeat.iter().rev().map(|(&sent, tally)| (sent, tally));
-        let mut total = Tally::default();
-        let quorum_at = own.chain(others).find_map(|(at, granted)| {
-            total.add(granted);
-            total.reaches(&votes.majorities).then_some(at)
-        });
-        if let Some(at) = quorum_at {
-            self.lease_end = self.lease_end.max(at + timing.shortened(timing.lease));
+        let end_with = |own: Tally| {
+            let own = own_grant.then_some((now, &own)).into_iter();
+            let others = self.votes_by_heartbeat.iter().rev().map(|(&sent, tally)| (sent, tally));
+            let mut total = Tally::default();
+            let quorum_at = own.chain(others).find_map(|(at, granted)| {
+                total.add(granted);
+                total.reaches(&votes.majorities).then_some(at)
+            });
+            quorum_at.map_or(Instant::ZERO, |at| at + timing.shortened(timing.lease))
+        };
+        let mut end = end_with(Tally::of(me.node, votes).with_device(votes));
+        if let Some(limit) = self.witness_limit.filter(|&limit| limit < end) {
+            end = limit.max(end_with(Tally::of(me.node, votes)));
         }
+        self.lease_end = self.lease_end.max(end);
         debug_assert!(self.lease_end <= now + timing.lease, "a lease lasts as long as its grants");
         self.lease_end
     }

@@ -159,7 +159,7 @@ fn a_log_that_has_lost_or_changed_its_last_record_gives_no_vote() {
 #[test]
 fn shorter_times_wait_for_the_longer_ones() {
     let mut bench = Bench::new();
-    bench.run(&Question { hold: POLL * 10, ..question(5, "1 2") });
+    bench.run(&Question { hold: POLL * 10, wait: POLL * 11, ..question(5, "1 2") });
     let silent = (0..30).take_while(|_| bench.run(&question(6, "1")).is_empty()).count();
     assert_eq!(silent, 13, "10 s, of which the node itself waits 3.5 s");
 }
@@ -211,6 +211,20 @@ fn a_sole_vote_ends_when_a_member_knows_a_newer_record() {
     assert_eq!((bench.voter.poll_output(), bench.voter.is_sole()), (None, true));
     bench.voter.on_record_of_member(3);
     assert_eq!((bench.voter.poll_output(), bench.voter.is_sole()), (Some(Output::Withdraw), false));
+}
+
+/// W-07, W-11, W-15
+#[test]
+fn the_vote_outlasts_a_maintenance_and_the_log_forgets_its_times() {
+    let mut bench = Bench::new();
+    bench.restart(false);
+    bench.run(&question(5, "1"));
+    assert_eq!(bench.run(&Question { hold: POLL * 20, ..question(6, "1") }), "v");
+    for (runs, number, earlier) in [(40, 4, POLL * 20), (1, 5, POLL * 3), (100, 5, POLL * 3)] {
+        assert!((0..runs).all(|_| bench.run(&question(7, "1")) == "v" && bench.voter.is_sole()));
+        let (found, record) = bench.voter.last().unwrap();
+        assert_eq!((found, record.earlier), (number, earlier));
+    }
 }
 
 /// W-12
