@@ -14,9 +14,11 @@ mod names;
 mod node;
 mod notices;
 mod operator_text;
+mod outages;
 pub mod output;
 mod path_probes;
 mod paths;
+mod patience;
 mod quorum_device;
 mod reconfiguration;
 mod recorded;
@@ -44,8 +46,10 @@ pub use link_set::{LinkSet, Links};
 pub use names::NodeNames;
 pub use node::Node;
 pub use operator_text::MULTICAST_ADVICE;
+pub use outages::Outage;
 pub use output::{
     Destination, DeviceStatus, Event, LastWill, MemberChange, NodeStatus, Rejected, State, Status,
     Store, Transmit, ViewEvent,
 };
 pub use paths::{PathStatus, SizeLimit};
+pub use patience::Patience;

@@ -4,6 +4,7 @@ use crate::{
     input::{Command, CommandError, NodeConfig, Setup},
     notices::fatal_event,
     operator_text,
+    outages::OutageWatch,
     output::{Event, Store, Transmit},
     paths::Paths,
     quorum_device::DeviceExpectation,
@@ -60,6 +61,7 @@ pub struct Node {
     pub(crate) votes_recounted: bool,
     pub(crate) device: DeviceWatch,
     pub(crate) paths: Paths,
+    pub(crate) outages: OutageWatch,
     /// The availability of the quorum device that was reported last.
     pub(crate) reported_device: bool,
     pub(crate) device_expectation: DeviceExpectation,
@@ -114,6 +116,7 @@ impl Node {
             votes_recounted: false,
             device: DeviceWatch::new(setup.config.cluster.device_poll),
             paths: Paths::new(timing.base_token),
+            outages: OutageWatch::default(),
             reported_device: false,
             device_expectation: DeviceExpectation::default(),
             has_witness: false,
@@ -155,6 +158,9 @@ impl Node {
         self.begin_input(now);
         for received in self.session_layer.open(now, link, from, multicast, bytes) {
             let ReceivedFrame { from, address, multicast, frame, .. } = received;
+            if from.node != self.me.node {
+                self.outages.on_frame(now, &from);
+            }
             if let Frame::DataProbe(probe) = frame {
                 self.on_data_probe(now, link, from, address, probe);
             }
@@ -333,6 +339,7 @@ impl Node {
     fn begin_input(&mut self, now: Instant) {
         self.watch_device(now);
         self.report_quorum(now);
+        self.outages.on_input(now, self.engine.timing().overdue(), &self.members);
     }
 
     /// Collects the outputs of engine, services and session layer.

@@ -396,6 +396,8 @@ pub struct Status {
     pub rejected: Rejected,
     /// How often this node's own timers were late by more than a heartbeat interval.
     pub stalls: u64,
+    /// What it bears, and what it waits for.
+    pub patience: crate::Patience,
     /// Wire version of the view.
     pub wire_version: u8,
     /// The timers in force.

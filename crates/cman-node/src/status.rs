@@ -64,6 +64,7 @@ impl Node {
             witness_question: self.witness_question(),
             rejected: self.session_layer.rejected(),
             stalls: engine.stall_count(),
+            patience: self.patience(now),
             wire_version: engine.wire_version(),
             timing: *engine.timing(),
             token_in_use: next_token.unwrap_or_default().max(engine.timing().token),

@@ -1,9 +1,9 @@
 //! The state of the peers, for tools and checkers.
 
-use cman_types::{Instant, MemberId, ViewId};
+use cman_types::{Instant, MemberId, NodeSet, ViewId};
 use core::time::Duration;
 
-use crate::engine::Engine;
+use crate::{engine::Engine, state::phase::Phase};
 
 /// The state of a member, as this node observes it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
@@ -26,6 +26,32 @@ impl Engine {
     #[must_use]
     pub fn has_confirmed(&self, ballot: ViewId) -> bool {
         self.ballots.pending.iter().any(|pending| pending.propose.ballot == ballot)
+    }
+
+    /// The members that are late. A member that is not a hub observes only the coordinator.
+    #[must_use]
+    pub fn late_members(&self, now: Instant) -> NodeSet {
+        let Some(heartbeats) = self.heartbeats() else { return NodeSet::new() };
+        let limit = now.before(self.cfg.timing.late());
+        let members = heartbeats.hub.iter().flat_map(|hub| hub.silent_since(limit));
+        let coordinator =
+            self.coordinator().filter(|&id| id != self.me() && heartbeats.monitor.contact < limit);
+        members.map(|(&id, _)| id).chain(coordinator).map(|id| id.node).collect()
+    }
+
+    /// Until when this node removes no member, because the token was lowered.
+    #[must_use]
+    pub const fn long_leases_until(&self) -> Instant {
+        self.detection.stall.long_leases_until()
+    }
+
+    /// When this node accepted the ballot under way.
+    #[must_use]
+    pub const fn frozen_since(&self) -> Option<Instant> {
+        match &self.phase {
+            Phase::Frozen(frozen) => Some(frozen.since),
+            _ => None,
+        }
     }
 
     /// The state of a member of this view. A member that is not a hub observes only the
