@@ -28,7 +28,7 @@ impl MaintenanceEnd {
         let is_over = config.maintenance.as_ref().is_some_and(|it| it.until <= wall_seconds);
         let coordinates = status.view.as_ref().is_some_and(|it| it.id.coordinator == status.me);
         // The announced outage may still last.
-        let is_calm = status.working && status.quorate;
+        let is_calm = status.working && status.quorate && status.patience.late.is_empty();
         let has_just_tried = self.proposed.is_some_and(|(at, version)| {
             version == config.config_version && now.since(at) < RETRY_INTERVAL
         });
