@@ -28,6 +28,7 @@ const RELEASE: u8 = 1;
 const DEVICE: u8 = 2;
 const FAILED_PATHS: u8 = 3;
 const PROBLEMS: u8 = 4;
+const PREPARED_FOR: u8 = 5;
 
 /// A link that carries no datagrams between a node and the one that announces it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -73,6 +74,8 @@ pub(crate) struct Announcement {
     pub(crate) device: Option<DeviceState>,
     pub(crate) failed_paths: BTreeSet<FailedPath>,
     pub(crate) problems: Vec<AnnouncedProblem>,
+    /// The version of the configuration whose announced outage the node bears (MT-02).
+    pub(crate) prepared_for: Option<u64>,
 }
 
 impl Announcement {
@@ -92,6 +95,9 @@ impl Announcement {
         if !problems.is_empty() {
             write_tagged(PROBLEMS, &problems, &mut bytes);
         }
+        if let Some(version) = &self.prepared_for {
+            write_tagged(PREPARED_FOR, version, &mut bytes);
+        }
         bytes
     }
 
@@ -103,6 +109,7 @@ impl Announcement {
             device: values.required(DEVICE).ok().and_then(|Rest(it)| DeviceState::decode(it)),
             failed_paths: values.required(FAILED_PATHS).unwrap_or_default(),
             problems: values.required(PROBLEMS).unwrap_or_default(),
+            prepared_for: values.required(PREPARED_FOR).ok(),
         }
     }
 }
@@ -142,6 +149,10 @@ impl Announcements {
             Some(NodeRelease { node, release: announcement.release.clone()? })
         };
         self.0.lock().iter().filter_map(release).collect()
+    }
+
+    pub(crate) fn prepared_for(&self, node: NodeId) -> Option<u64> {
+        self.0.lock().get(&node)?.prepared_for
     }
 
     /// The problems of the other members.

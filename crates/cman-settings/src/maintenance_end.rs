@@ -72,8 +72,11 @@ mod tests {
     fn only_the_coordinator_of_a_calm_cluster_proposes_the_end_once_a_minute() {
         assert_eq!(proposals(&coordinator()), [10, 70, 130]);
         let node = NodeId::new(2).unwrap();
+        let mut waiting = coordinator();
+        waiting.patience.late.insert(node);
         for status in [
             Status { me: MemberId { node, ..coordinator().me }, ..coordinator() },
+            waiting,
             Status { quorate: false, ..coordinator() },
             Status { working: false, ..coordinator() },
         ] {

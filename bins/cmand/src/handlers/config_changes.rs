@@ -3,6 +3,7 @@
 //! | module | contents |
 //! |---|---|
 //! | [`proposal`] | this node proposes the operator's file |
+//! | [`maintenance_end`] | this node proposes the end of a maintenance |
 //! | [`acceptance`] | this node checks and stores what a member proposes |
 //! | [`node_addresses`] | the addresses that no service may get |
 //! | [`key_rotation`] | the steps by which a new key replaces the present one |
@@ -11,6 +12,7 @@
 
 mod acceptance;
 mod key_rotation;
+pub(crate) mod maintenance_end;
 mod node_addresses;
 mod overruled;
 mod proposal;
@@ -46,7 +48,7 @@ use written_files::{lower_longest_token, write_files};
 /// How long a configuration that could not be written to disk waits for the next attempt.
 const WRITE_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How often the node checks whether earlier keys and tokens can be given up.
+/// How often the node checks whether earlier keys, tokens and a maintenance can be given up.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs the tasks of [`Configuration`](crate::configuration::Configuration) until it is aborted.

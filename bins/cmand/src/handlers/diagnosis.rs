@@ -1,11 +1,12 @@
 //! Collects the alarms of this node, and the facts on which the verdict of clients rests.
 
-use super::{fencing_alarms, quorum_device, voting, witness};
+use super::{fencing_alarms, maintenance, quorum_device, status::milliseconds, voting, witness};
 use crate::{
     announcements::AnnouncedProblem, configuration::cluster_keys::ENCRYPTION_IS_OFF,
     context::Context, engine::Snapshot,
 };
 use cman_config::Config;
+use cman_io::clock;
 use cman_ipc::{
     diagnosis::{Arbiter, Diagnosis},
     fencing::Standing,
@@ -38,7 +39,9 @@ pub(super) fn diagnosis(context: &Context, snapshot: &Snapshot) -> Diagnosis {
         arbiter: arbiter(status, &config, arbiter_works),
         fenced: status.fencing.with(Standing::Fenced).map(|it| it.node).collect(),
         drained: config.nodes.iter().filter(|node| node.drained).map(|node| node.id).collect(),
-        ..Diagnosis::default()
+        maintenance: maintenance::status(context, status, &config),
+        normal_in_ms: milliseconds(status.patience.normal_in),
+        last_outage: maintenance::last_outage(snapshot),
     }
 }
 
@@ -76,6 +79,7 @@ pub(super) fn alarms(context: &Context, snapshot: &Snapshot) -> Vec<Problem> {
         .chain((!config.encryption).then(unencrypted))
         .chain(witness::alarms(context, status, &config))
         .chain(fencing_alarms::all(context, status, &config))
+        .chain(maintenance::alarms(clock::wall(), status, &config))
         .collect()
 }
 
@@ -85,6 +89,7 @@ fn of_machine(context: &Context, snapshot: &Snapshot) -> Vec<Problem> {
     problems.extend(context.configuration.alarm());
     problems.extend(context.configuration.overruled_alarm());
     problems.extend(quorum_device::alarm(&snapshot.status, &context.configuration.config()));
+    problems.extend(maintenance::late_members(&snapshot.status, &context.configuration.config()));
     problems
 }
 

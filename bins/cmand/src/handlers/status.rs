@@ -330,12 +330,12 @@ fn promise(timing: &node::Timing) -> LeasePromise {
 }
 
 /// Converts `then` into nanoseconds since 1970. `at` is the current time.
-fn wall_ns(at: Instant, then: Instant) -> u64 {
+pub(super) fn wall_ns(at: Instant, then: Instant) -> u64 {
     let wall = clock::wall().saturating_sub(at.since(then));
     u64::try_from(wall.as_nanos()).unwrap_or(u64::MAX)
 }
 
-fn milliseconds(duration: Duration) -> u64 {
+pub(super) fn milliseconds(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 

@@ -127,8 +127,8 @@ impl Last {
         let previous = previous.filter(|_| !(stays && previous == node));
         let stopped_because = std::mem::take(&mut self.stopped_because);
         let mut text = match (state, node) {
-            (ServiceState::Down, Some(node)) => {
-                format!("service {own} is down on {}: {reason}", name(node, config))
+            (ServiceState::Down | ServiceState::Stopped, Some(node)) => {
+                format!("service {own} is {} on {}: {reason}", state.name(), name(node, config))
             }
             (_, Some(node)) if !reason.is_empty() => {
                 format!("service {own} is unhealthy on {}: {reason}", name(node, config))

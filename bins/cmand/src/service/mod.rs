@@ -189,6 +189,7 @@ impl Service {
         tasks.spawn(other_family::run(context.clone()));
         tasks.spawn(crate::wall_clock::follow(context.clone()));
         let configuration = tokio::spawn(config_changes::run(context.clone()));
+        tasks.spawn(config_changes::maintenance_end::run(context.clone()));
         tasks.spawn(file_checks::run(context.clone()));
         tasks.spawn(link_upkeep::run(context.clone()));
         tasks.spawn(crate::managed_services::changes::run(context.clone()));

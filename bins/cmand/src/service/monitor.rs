@@ -6,7 +6,7 @@ use crate::{
     context::Context,
     engine::EngineCommand,
     events::notifications::notify_state,
-    handlers::diagnosis,
+    handlers::{diagnosis, maintenance},
     health::{FirstLink, MULTICAST_BLOCKED, RELAYED, WRONG_KEY},
     log::debug,
 };
@@ -63,8 +63,10 @@ pub(crate) async fn run(context: Arc<Context>) {
         }
         let (own, failed_paths) = (context.startup.own_node.id, failed_paths(&snapshot.status));
         let problems = diagnosis::to_announce(&context, &snapshot);
-        let change =
-            |it: &mut Announcement| (it.failed_paths, it.problems) = (failed_paths, problems);
+        let version = maintenance::prepared_for(&snapshot.status, &context.configuration.config());
+        let change = |it: &mut Announcement| {
+            (it.failed_paths, it.problems, it.prepared_for) = (failed_paths, problems, version);
+        };
         context.announcements.announce(own, &context.engine, change).await;
         context.health.missing_requests.observe(&context.configuration.config(), &snapshot);
         let changes = monitor.check_disallowed(&snapshot.status);

@@ -158,7 +158,7 @@ impl Page {
         self.gauge("votes_needed", "Votes that quorum needs", one(quorum.needed));
         let reserve = u32::try_from(verdict.may_fail).unwrap_or(u32::MAX);
         self.gauge("reserve_nodes", "How many more nodes may fail", one(reserve));
-        let troubles = u32::try_from(verdict.troubles().count()).unwrap_or(u32::MAX);
+        let troubles = u32::try_from(verdict.unplanned_count()).unwrap_or(u32::MAX);
         let help = if dialect.is_classic() {
             "Problems that cman_tool overview lists"
         } else {
@@ -174,6 +174,8 @@ impl Page {
     fn add_diagnosis(&mut self, overview: &Overview, verdict: &Verdict<'_>) {
         let help = "The exit status of cman check: 0 healthy, 1 warning, 2 critical";
         self.gauge("health", help, one(verdict.health.exit_status()));
+        let is_in_force = overview.diagnosis.maintenance.is_some();
+        self.gauge("maintenance", "Whether a maintenance is in force", one(is_in_force));
         // Prometheus refuses two samples with the same labels.
         let mut problems = BTreeMap::<Labels, f64>::new();
         for problem in &verdict.problems {

@@ -32,10 +32,7 @@ pub(super) async fn propose_started_file(context: Arc<Context>) {
     let mut reported = None;
     while version > context.configuration.version() {
         let Err(reply) = propose(&context, parsed.clone(), content.clone()).await else { return };
-        let why = match reply {
-            Reply::Error(error) => error.text,
-            other => format!("{other:?}"),
-        };
+        let why = refusal_text(reply);
         if reported.as_ref() != Some(&why) {
             tracing::warn!("version {version} of {path} is proposed again later: {why}");
             reported = Some(why);
@@ -45,6 +42,13 @@ pub(super) async fn propose_started_file(context: Arc<Context>) {
         if !context.configuration.read_file().await.is_ok_and(is_same) {
             return; // The operator has another plan by now.
         }
+    }
+}
+
+pub(super) fn refusal_text(reply: Reply) -> String {
+    match reply {
+        Reply::Error(error) => error.text,
+        other => format!("{other:?}"),
     }
 }
 
@@ -85,7 +89,11 @@ async fn request_version(context: &Context, requested_version: u64) -> Result<()
     propose(context, parsed, content).await
 }
 
-async fn propose(context: &Context, mut parsed: Parsed, content: Vec<u8>) -> Result<(), Reply> {
+pub(super) async fn propose(
+    context: &Context,
+    mut parsed: Parsed,
+    content: Vec<u8>,
+) -> Result<(), Reply> {
     if content.len() > CONTENT_MAX {
         let text = format!("the file has more than {CONTENT_MAX} bytes");
         return Err(error_reply(ErrorCode::Invalid, text, "remove what the cluster does not need"));

@@ -1,0 +1,42 @@
+//! Ends a maintenance whose time is over (MT-03).
+
+use super::{
+    CHECK_INTERVAL,
+    proposal::{propose, refusal_text},
+};
+use crate::{blocking::in_thread, configuration::parse_content, context::Context};
+use cman_edit::EditableFile;
+use cman_io::clock;
+use cman_settings::MaintenanceEnd;
+use std::sync::Arc;
+
+/// Runs until it is aborted.
+pub(crate) async fn run(context: Arc<Context>) {
+    let mut end = MaintenanceEnd::default();
+    loop {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        if context.configuration.config().maintenance.is_none() {
+            continue;
+        }
+        let Ok(now) = context.engine.status().await else { continue };
+        if end.is_due(now.at, clock::wall().as_secs(), &context.configuration.config(), &now.status)
+            && let Err(why) = propose_end(&context).await
+        {
+            tracing::warn!("the end of the maintenance is proposed again in a minute: {why}");
+        }
+    }
+}
+
+async fn propose_end(context: &Context) -> Result<(), String> {
+    tracing::info!("the time of the maintenance is over, so this node proposes its end");
+    // This precedes each wait, so a maintenance that begins meanwhile outdates the proposal.
+    let present = context.configuration.state().content().to_vec();
+    let path = context.configuration.path().to_owned();
+    let ended = in_thread(move || {
+        let present = EditableFile::read("cluster.conf", &present).map_err(|it| it.to_string())?;
+        let ended = cman_edit::end_maintenance(&present).map_err(|it| it.to_string())?;
+        parse_content(&path, ended.bytes).map_err(|error| error.refusal())
+    });
+    let (parsed, content) = ended.await?;
+    propose(context, parsed, content).await.map_err(refusal_text)
+}

@@ -1,0 +1,158 @@
+//! What clients see of a maintenance and of its long times (MT-04).
+
+use super::status::{milliseconds, wall_ns};
+use crate::{configuration::node_name, context::Context, engine::Snapshot};
+use cman_config::{Config, Covered, Maintenance};
+use cman_ipc::{
+    diagnosis::{MaintenanceStatus, Outage},
+    problems::{Problem, ProblemCode},
+};
+use cman_node::Status;
+use cman_types::Span;
+use std::time::Duration;
+
+/// An element that is still in force so long after its end is an alarm.
+const OVERDUE_AFTER: Duration = Duration::from_secs(60);
+
+/// An outage makes all members late. Only the first ones are named.
+const LATE_NAMED_MAX: usize = 4;
+
+const END: &str = "cman maintenance end";
+
+pub(super) fn status(
+    context: &Context,
+    status: &Status,
+    config: &Config,
+) -> Option<MaintenanceStatus> {
+    let maintenance = config.maintenance.as_ref()?;
+    let outage = borne_outage(maintenance, config);
+    let services = config.services.iter().filter(|service| maintenance.covers(&service.name));
+    let members = status.view.iter().flat_map(|view| view.nodes()).filter(|_| outage.is_some());
+    let is_prepared =
+        |node| context.announcements.prepared_for(node) == Some(config.config_version);
+    Some(MaintenanceStatus {
+        until: maintenance.until.saturating_mul(1_000_000_000),
+        outage_ms: outage.map(milliseconds),
+        services: services.map(|service| service.name.clone()).collect(),
+        reason: maintenance.reason.clone(),
+        unprepared: members.filter(|&node| !is_prepared(node)).collect(),
+        needs_witness: status.patience.needs_witness,
+    })
+}
+
+fn borne_outage(maintenance: &Maintenance, config: &Config) -> Option<Duration> {
+    maintenance.token.map(|_| cman_settings::timing(config).borne_outage())
+}
+
+/// MT-02: the version in force, if this node bears the outage that it announces.
+pub(crate) fn prepared_for(status: &Status, config: &Config) -> Option<u64> {
+    config.maintenance.as_ref()?.token?;
+    // The status may be older than the switch.
+    let has_switched = status.timing.token == config.token_in_force();
+    (has_switched && status.patience.has_long_lease).then_some(config.config_version)
+}
+
+pub(super) fn last_outage(Snapshot { at, status, .. }: &Snapshot) -> Option<Outage> {
+    let outage = status.patience.last_outage.as_ref()?;
+    Some(Outage { ended_at: wall_ns(*at, outage.ended_at), length_ms: milliseconds(outage.length) })
+}
+
+/// The alarms that each member derives by itself. `wall` counts from 1970.
+pub(super) fn alarms(wall: Duration, status: &Status, config: &Config) -> Vec<Problem> {
+    let in_force = config.maintenance.as_ref().map(|it| in_force(wall, it, config));
+    [waiting_view_change(status, config), in_force, slow_times(status)]
+        .into_iter()
+        .flatten()
+        .collect()
+}
+
+fn in_force(wall: Duration, maintenance: &Maintenance, config: &Config) -> Problem {
+    let (until, reason) = (Duration::from_secs(maintenance.until), &maintenance.reason);
+    let reason = if reason.is_empty() { String::new() } else { format!(" ({reason})") };
+    let head = format!("maintenance{reason} until {}", maintenance.until_text());
+    if wall >= until.saturating_add(OVERDUE_AFTER) {
+        let text = format!("{head} should have ended {} ago", Span(wall.saturating_sub(until)));
+        return Problem::new(ProblemCode::MaintenanceOverdue, text).advising("; run", END);
+    }
+    let outage = borne_outage(maintenance, config);
+    let outage = outage.map(|it| format!("bears an outage of {}, and ", Span(it)));
+    let services = match &maintenance.services {
+        Covered::All => "all services".to_owned(),
+        Covered::Named(names) => names.join(", "),
+    };
+    let (left, outage) = (Span(until.saturating_sub(wall)), outage.unwrap_or_default());
+    let text = format!("{head}, {left} from now: the cluster {outage}leaves {services} alone");
+    Problem::new(ProblemCode::Maintenance, text).with_command(END)
+}
+
+fn slow_times(status: &Status) -> Option<Problem> {
+    let left = Span(Some(status.patience.normal_in).filter(|left| !left.is_zero())?);
+    let times = if status.timing.is_extended() { "the shorter" } else { "normal" };
+    let text = format!("{times} times return in {left}; until then no dead node is removed");
+    Some(Problem::new(ProblemCode::SlowTimes, text))
+}
+
+fn waiting_view_change(status: &Status, config: &Config) -> Option<Problem> {
+    let age = Span(status.patience.ballot_age.filter(|age| *age > config.token * 2)?);
+    let text = format!("a change of the members has held all messages back for {age}");
+    Some(Problem::new(ProblemCode::ViewChangeWaits, text))
+}
+
+/// With normal times a view follows at once. Only the coordinator notices each late member, so this
+/// alarm is announced.
+pub(super) fn late_members(status: &Status, config: &Config) -> Option<Problem> {
+    let late = &status.patience.late;
+    if late.is_empty() || !status.timing.is_extended() && status.patience.normal_in.is_zero() {
+        return None;
+    }
+    let names: Vec<_> = late.iter().take(LATE_NAMED_MAX).map(|it| node_name(it, config)).collect();
+    let others = if late.len() > names.len() { " and others" } else { "" };
+    let text = format!(
+        "nothing arrives from {}{others}; a silent node stays a member until its long lease has \
+         ended",
+        names.join(", ")
+    );
+    Some(Problem::new(ProblemCode::NodeLate, text))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::events::test_support;
+
+    /// A maintenance until second 600.
+    fn config() -> Config {
+        let text = "<cluster name='a' config_version='7' feature_level='3'><clusternodes>\
+                    <clusternode name='n1' nodeid='1'/></clusternodes><maintenance token='75000' \
+                    until='1970-01-01T00:10:00Z' services='*' reason='new switch'/></cluster>";
+        cman_config::parse("", text.as_bytes()).unwrap().config
+    }
+
+    /// MT-04
+    #[test]
+    fn an_overdue_end_and_a_waiting_view_change_are_not_planned() {
+        let mut status = test_support::status(1, 3);
+        let first =
+            |second, status: &_| alarms(Duration::from_secs(second), status, &config()).remove(0);
+        let text = "maintenance (new switch) until 1970-01-01T00:10:00Z, 90 s from now: the \
+                    cluster bears an outage of 30 s, and leaves all services alone";
+        assert_eq!(first(510, &status).text, text);
+        status.patience.ballot_age = Some(Duration::from_secs(3));
+        assert_eq!(first(659, &status).code, ProblemCode::Maintenance);
+        assert_eq!(first(660, &status).code, ProblemCode::MaintenanceOverdue);
+        status.patience.ballot_age = Some(Duration::from_secs(4));
+        assert_eq!(first(0, &status).code, ProblemCode::ViewChangeWaits);
+    }
+
+    /// MT-02
+    #[test]
+    fn only_a_lease_by_the_new_token_is_announced() {
+        let mut status = test_support::status(1, 3);
+        status.patience.has_long_lease = true;
+        assert_eq!(prepared_for(&status, &config()), None);
+        status.timing = cman_settings::timing(&config());
+        assert_eq!(prepared_for(&status, &config()), Some(7));
+        status.patience.has_long_lease = false;
+        assert_eq!(prepared_for(&status, &config()), None);
+    }
+}
