@@ -9,6 +9,7 @@
 //! | | [`config`] | changes, checks and explains the configuration |
 //! | | [`fencing`] | fences nodes |
 //! | | [`locks`] | runs commands under locks, and lists locks |
+//! | | [`maintenance`] | announces work on the network or on a service |
 //! | | [`recovery`] | continues without machines that are off, and replaces them |
 //! | | [`service`] | adds, moves and stops services |
 //! | | [`witness`] | sets up and shows the deciding vote on storage |
@@ -23,6 +24,7 @@ mod cluster;
 mod config;
 mod fencing;
 mod locks;
+mod maintenance;
 mod recovery;
 mod service;
 mod ui;

@@ -91,6 +91,9 @@ fn summary(
     if !voters.is_empty() {
         text.push_str(&format!("Votes only: {}\n", names(config, &voters)));
     }
+    if timing(config).is_extended() {
+        text.push_str("These are the long times of a maintenance.\n");
+    }
     text.push_str(&quorum_lines(parsed, electorate, facts));
     text.extend(
         config.guard.as_ref().map(|guard| format!("Guard:      {}\n", reset(config, guard))),
@@ -126,10 +129,14 @@ fn quorum_lines(parsed: &Parsed, electorate: &Electorate, facts: &Redundancy) ->
     )
 }
 
+/// The times in force, which a maintenance lengthens.
+pub(super) fn timing(config: &Config) -> Timing {
+    Timing::new(config.token).extended_to(config.token_in_force())
+}
+
 /// The time from a failure to the view of a half that needs the witness (R-172).
 pub(super) fn view_by_witness(config: &Config) -> Duration {
-    let timing = Timing::new(config.token);
-    timing.token + config.device_poll * 5 / 2 + timing.lease + timing.heartbeat_interval
+    timing(config).view_by_witness(config.device_poll)
 }
 
 /// Whether the vote of a witness counts: with an odd number of votes there is no tie.
@@ -150,8 +157,8 @@ fn reset(config: &Config, guard: &GuardConfig) -> String {
     format!(
         "a silent node counts as reset after {:.1} s: {} until its lease has ended and it is \
          removed, {} for programs to stop, {} of the watchdog, {:.1} s for clocks and the reset",
-        (config.token + within).as_secs_f64(),
-        seconds(config.token),
+        (config.token_in_force() + within).as_secs_f64(),
+        seconds(config.token_in_force()),
         seconds(guard.stop_time),
         seconds(guard.timeout),
         margin.as_secs_f64(),
@@ -244,7 +251,7 @@ fn partitions(config: &Config, electorate: &Electorate, needed: u32) -> String {
 }
 
 fn detection(config: &Config) -> String {
-    let timing = Timing::new(config.token);
+    let timing = timing(config);
     let removed = format!(
         "a dead node is removed after {}, or up to {} if machines are busy",
         seconds(timing.token),
@@ -464,7 +471,7 @@ fn as_json(
         weak_point: named(&weak_point),
         losses_survived: electorate.losses_survived(Fate::Continues),
         losses_survived_with_disk,
-        token_ms: config.token.as_millis(),
+        token_ms: config.token_in_force().as_millis(),
         round_trip_us: farthest.map(|it| it.round_trip.as_micros()),
         round_trip_max_us: Timing::new(config.token).round_trip_max().as_micros(),
         witness: config.voting_witness().map(|witness| witness.location.to_string()),

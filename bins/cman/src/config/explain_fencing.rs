@@ -2,11 +2,12 @@
 //! which outage of the network does no harm.
 
 use crate::config::{
-    explain::view_by_witness,
+    explain::{timing, view_by_witness},
     survival::{Electorate, Fate},
 };
 use cman_config::{Config, FenceDevice, GUARD_AGENT, GuardConfig, NodeConfig, Parsed, shown};
-use cman_quorum::{Timing, guard::Guard};
+use cman_quorum::guard::Guard;
+use cman_replicated::locks::StopTime;
 use core::time::Duration;
 use serde::Serialize;
 
@@ -55,15 +56,34 @@ fn takeover_time(parsed: &Parsed) -> Option<Duration> {
     };
     let wait = pair(parsed).map(|(first, second, _)| fencing.pair_wait(second.id, first.id));
     // Fencing begins with the new view.
-    let electorate = Electorate::new(parsed, None);
-    let needs_witness =
-        config.voting_witness().is_some() && electorate.losses_survived(Fate::Continues) == Some(0);
-    let view = if needs_witness { view_by_witness(config) } else { config.token };
     Some(
-        view + after_loss
+        view_time(parsed)
+            + after_loss
             + wait.unwrap_or_default()
             + config.nodes.iter().filter_map(of_node).max()?,
     )
+}
+
+/// The time from the failure of a node to the view without it.
+fn view_time(parsed: &Parsed) -> Duration {
+    let (config, electorate) = (&parsed.config, Electorate::new(parsed, None));
+    let needs_witness =
+        config.voting_witness().is_some() && electorate.losses_survived(Fate::Continues) == Some(0);
+    if needs_witness { view_by_witness(config) } else { config.token_in_force() }
+}
+
+/// The time from the failure of a node until others may start all of its services (LK-04, LK-12).
+pub(crate) fn replacement_time(parsed: &Parsed) -> Duration {
+    let waits = parsed.config.services.iter().map(|service| StopTime(service.stop_time).wait());
+    let unfenced = view_time(parsed) + waits.max().unwrap_or_default();
+    unfenced.max(takeover_time(parsed).unwrap_or_default())
+}
+
+/// What these times leave out.
+pub(crate) fn agent_clause(Parsed { config, fencing, .. }: &Parsed) -> &'static str {
+    let mut first_devices = config.nodes.iter().filter_map(|node| fencing.devices(node.id).next());
+    let has_switch = first_devices.any(|device| device.agent() != GUARD_AGENT);
+    if has_switch { " and the time of the fence agent" } else { "" }
 }
 
 /// When the others may take over from a node that has failed.
@@ -73,9 +93,7 @@ pub(crate) fn takeover(parsed: &Parsed) -> String {
         return "the cluster fences no node by itself: a program such as Pacemaker has to do that"
             .to_owned();
     };
-    let mut first_devices = config.nodes.iter().filter_map(|node| fencing.devices(node.id).next());
-    let has_switch = first_devices.any(|device| device.agent() != GUARD_AGENT);
-    let agent = if has_switch { " and the time of the fence agent" } else { "" };
+    let agent = agent_clause(parsed);
     let unfenced =
         config.nodes.iter().find(|it| !it.votes_only && fencing.devices(it.id).next().is_none());
     let exception = unfenced
@@ -91,10 +109,7 @@ pub(crate) fn takeover(parsed: &Parsed) -> String {
 }
 
 fn without_reset(config: &Config, guard: &GuardConfig) -> Duration {
-    Guard::outage_within(
-        &Timing::new(config.token),
-        guard.stop_time + Guard::gives_up_after(guard.timeout),
-    )
+    Guard::outage_within(&timing(config), guard.stop_time + Guard::gives_up_after(guard.timeout))
 }
 
 /// Which outage of the whole network switches no machine off.
@@ -105,7 +120,7 @@ pub(crate) fn outage(parsed: &Parsed) -> String {
         _ if config.survivor_acts => format!(
             "beyond {} (`post_fail_delay` lengthens that) one node is fenced, unless the fence \
              devices are out of reach as well",
-            seconds(Guard::outage_within(&Timing::new(config.token), automatic.after_loss))
+            seconds(Guard::outage_within(&timing(config), automatic.after_loss))
         ),
         Duration::MAX => "no node is fenced after it".to_owned(),
         delay => format!(
@@ -118,7 +133,7 @@ pub(crate) fn outage(parsed: &Parsed) -> String {
         format!(
             "up to {} no program is stopped, and up to {} no machine is reset (`stop_time` \
              lengthens both); a longer one resets only machines whose programs cannot be stopped",
-            seconds(Guard::outage_within(&Timing::new(config.token), guard.stop_time)),
+            seconds(Guard::outage_within(&timing(config), guard.stop_time)),
             seconds(without_reset(config, guard)),
         )
     });

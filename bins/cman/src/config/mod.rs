@@ -26,7 +26,7 @@ pub(crate) mod create;
 pub(crate) mod edit;
 pub(crate) mod explain;
 mod explain_distance;
-mod explain_fencing;
+pub(crate) mod explain_fencing;
 pub(crate) mod files;
 pub(crate) mod level;
 pub(crate) mod options;

@@ -44,6 +44,7 @@ fn option_of(place: (&str, &str)) -> Option<String> {
         ("guard", "watchdog") => "--device",
         ("guard", "timeout") => "--watchdog-timeout",
         ("guard", "stop_time") => "--stop-time",
+        ("maintenance", "reason") => "--reason",
         _ => return None,
     };
     Some(option.to_owned())

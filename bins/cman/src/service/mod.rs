@@ -6,6 +6,7 @@ mod drain;
 mod free_address;
 mod inquiry;
 pub(crate) mod listing;
+mod maintenance;
 mod moving;
 mod restart;
 mod round_trip;

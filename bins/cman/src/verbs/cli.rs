@@ -1,8 +1,9 @@
 //! The command line of `cman`.
 
 use super::{
-    configuration::ConfigVerb, fence::FenceVerb, help, lock::LockVerb, node::NodeVerb,
-    service::ServiceVerb, setup, witness::WitnessVerb,
+    configuration::ConfigVerb, fence::FenceVerb, help, lock::LockVerb,
+    maintenance::MaintenanceVerb, node::NodeVerb, service::ServiceVerb, setup,
+    witness::WitnessVerb,
 };
 use crate::{
     cluster::options::{Notify, RotateKey},
@@ -135,6 +136,9 @@ pub(super) enum Verb {
     /// The nodes
     #[command(subcommand)]
     Node(NodeVerb),
+    /// Planned work without a failover
+    #[command(subcommand)]
+    Maintenance(MaintenanceVerb),
     /// The configuration
     #[command(subcommand)]
     Config(ConfigVerb),

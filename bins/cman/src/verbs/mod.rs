@@ -6,13 +6,14 @@
 //! | [`cli`], [`help`] | the top level, and its help |
 //! | [`setup`] | `init`, `join`, `invite`, `start`, `stop`, `backup`, `restore` and `reset` |
 //! | [`service`], [`node`], [`configuration`], [`fence`], [`lock`] | the commands below these words |
-//! | [`witness`] | the commands below that word |
+//! | [`witness`], [`maintenance`] | the commands below these words |
 
 mod cli;
 mod configuration;
 mod fence;
 mod help;
 mod lock;
+mod maintenance;
 mod node;
 mod service;
 mod service_steps;
@@ -100,6 +101,7 @@ fn run(global: &Global, verb: Verb) -> Result<(), Failure> {
         Verb::Run(args) => args.run(common, || global.cluster()),
         Verb::Lock(verb) => verb.run(global),
         Verb::Node(verb) => verb.run(global),
+        Verb::Maintenance(verb) => verb.run(global),
         Verb::Config(verb) => verb.run(global),
         Verb::Fence(verb) => verb.run(global),
         Verb::Witness(verb) => verb.run(global),

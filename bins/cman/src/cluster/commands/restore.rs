@@ -7,7 +7,7 @@ use crate::{
     ui::{Answer, Common},
 };
 use cman_cli::Failure;
-use cman_config::mark;
+use cman_config::{EditableFile, mark};
 use std::{fs, path::Path};
 
 const NO_VOTE: &str = "It has no vote until a majority admits it, or all nodes run. If the others \
@@ -22,8 +22,14 @@ pub(crate) fn run(
     confirm: impl FnOnce(&str) -> Result<(), Failure>,
 ) -> Result<Answer, Failure> {
     let mut files = backup::read(path)?;
+    let stored = EditableFile::read(&path.to_string_lossy(), &files.config)?;
+    // MT-05
+    let plain = cman_edit::without_maintenance(&stored)?;
+    if plain != stored.bytes() {
+        common.tell("The backup was made during a maintenance, which is left out.");
+    }
     // With the mark, and without an agreed configuration, the node abstains (R-208).
-    files.config = mark::marked(&files.config).into();
+    files.config = mark::marked(&plain).into();
     let config = cman_config::parse(&path.to_string_lossy(), &files.config)?.config;
     let file = start.files.config();
     init::refuse_present(file)?;

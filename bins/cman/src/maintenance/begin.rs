@@ -1,0 +1,173 @@
+//! `cman maintenance begin`.
+
+use super::{OUTAGES, POLL_INTERVAL, diagnosis, limits};
+use crate::{
+    config::explain_fencing::{agent_clause, replacement_time},
+    service::Services,
+    ui::{
+        Answer, Common,
+        deadline::{Deadline, timed_out},
+        duration,
+    },
+};
+use clap::Args;
+use cman_cli::Failure;
+use cman_client::{
+    Connection,
+    ipc::{diagnosis::MaintenanceStatus, problems::ProblemCode, services::ServiceState},
+};
+use cman_config::{Covered, Maintenance, Parsed};
+use cman_io::clock;
+use cman_overview::{json::MaintenanceJson, services::ServiceRow, time};
+use cman_quorum::Timing;
+use cman_submit::Cluster;
+use cman_types::Span;
+use cman_verdict::words::{listed, name};
+use serde::Serialize;
+use std::time::Duration;
+
+const TRY_LATER: &str = "Nothing was changed. Try again when that is over: see `cman status`.";
+
+#[derive(Args, Debug)]
+pub(crate) struct Begin {
+    /// The longest outage of the network, from 10s to 10m
+    #[arg(long, value_name = "TIME", default_value = "2m", value_parser = outage)]
+    outage: Duration,
+    /// Only leave this service alone, and keep the times of the cluster; may be repeated
+    #[arg(long = "service", value_name = "NAME", value_delimiter = ',', conflicts_with = "outage")]
+    services: Vec<String>,
+    /// End by itself after this time, at most 24h
+    #[arg(long = "for", value_name = "TIME", default_value = "1h")]
+    #[arg(value_parser = duration::up_to_hours::<24>)]
+    length: Duration,
+    /// A text for the status and the log
+    #[arg(long, value_name = "TEXT")]
+    reason: Option<String>,
+    /// Stop waiting for the members after this time; 0 is no limit
+    #[arg(long, value_name = "TIME", default_value = "120s", value_parser = duration::parse)]
+    timeout: Duration,
+}
+
+fn outage(text: &str) -> Result<Duration, String> {
+    let time = duration::parse(text).ok().filter(|time| OUTAGES.contains(time));
+    time.ok_or_else(|| "expected a time from 10s to 10m, such as 90s".to_owned())
+}
+
+#[derive(Serialize)]
+struct Begun<'a> {
+    maintenance: MaintenanceJson<'a>,
+    takeover_ms: u128,
+    normal_takeover_ms: u128,
+    limits: &'a [String],
+}
+
+impl Begin {
+    pub(crate) fn run(&self, common: &Common, cluster: Cluster) -> Result<Answer, Failure> {
+        let (mut daemon, wanted) = (common.connect_admin()?, self.maintenance());
+        refuse_unsettled(&mut daemon, &wanted)?;
+        let deadline = Deadline::after(Some(self.timeout));
+        let answer = Services::new(common, cluster, self.timeout).begin_maintenance(&wanted)?;
+        let status = wait_for_leases(&mut daemon, deadline)?;
+        let parsed = cman_config::parse("cluster.conf", &daemon.configuration()?)?;
+        let limits = limits::that_apply(&mut daemon, &parsed.config, &status)?;
+        let takeover = Takeover::of(&parsed);
+        let json = Begun {
+            maintenance: MaintenanceJson::new(&status),
+            takeover_ms: takeover.meanwhile.as_millis(),
+            normal_takeover_ms: takeover.normal.as_millis(),
+            limits: &limits,
+        };
+        let text = format!("{}\n{}\n", promise(&status), takeover.sentence()).into_bytes();
+        let answer = answer.with_fields(json);
+        Ok(Answer { text, messages: limits, ..answer })
+    }
+
+    fn maintenance(&self) -> Maintenance {
+        let mut names = self.services.clone();
+        names.sort();
+        names.dedup();
+        Maintenance {
+            token: names.is_empty().then(|| Timing::token_for_outage(self.outage)),
+            until: (clock::wall() + self.length).as_secs() + 1,
+            services: if names.is_empty() { Covered::All } else { Covered::Named(names) },
+            reason: self.reason.clone().unwrap_or_default(),
+        }
+    }
+}
+
+/// MT-01
+fn refuse_unsettled(daemon: &mut Connection, wanted: &Maintenance) -> Result<(), Failure> {
+    use ServiceState::{Starting, Stopping, Waiting};
+    let mut problems = diagnosis(daemon)?.problems.into_iter();
+    let open = [ProblemCode::FencingOpen, ProblemCode::FencingFailed];
+    if let Some(fencing) = problems.find(|problem| open.contains(&problem.code)) {
+        return Err(Failure::new(format!("A fencing is open: {}.", fencing.text), TRY_LATER));
+    }
+    let mut covered = daemon.services()?.into_iter().filter(|it| wanted.covers(&it.name));
+    if let Some(service) = covered.find(|it| matches!(it.state, Starting | Stopping | Waiting)) {
+        let state = ServiceRow::new(&service, &daemon.nodes()?.nodes).sentence();
+        return Err(Failure::new(format!("{state}."), TRY_LATER));
+    }
+    Ok(())
+}
+
+/// MT-02
+fn wait_for_leases(
+    daemon: &mut Connection,
+    deadline: Deadline,
+) -> Result<MaintenanceStatus, Failure> {
+    loop {
+        let Some(status) = diagnosis(daemon)?.maintenance else {
+            return Err(Failure::new("The maintenance has ended already.", "See `cman log`."));
+        };
+        if status.unprepared.is_empty() {
+            return Ok(status);
+        }
+        if deadline.has_passed() {
+            let nodes = daemon.nodes()?.nodes;
+            let names: Vec<_> = status.unprepared.iter().map(|id| name(*id, &nodes)).collect();
+            return Err(timed_out(
+                format!("The time is over, and {} would not bear the outage.", listed(&names)),
+                "The maintenance stays in force. Do not begin your work: see `cman status`.",
+            ));
+        }
+        deadline.sleep(POLL_INTERVAL);
+    }
+}
+
+fn promise(status: &MaintenanceStatus) -> String {
+    let outage = status.outage_ms.map(Duration::from_millis);
+    let outage = outage.map(|it| format!("bears an outage of {}", Span(it)));
+    let services = Some(&status.services).filter(|names| !names.is_empty());
+    let services = services.map(|names| format!("leaves {} alone", listed(names)));
+    let clauses: Vec<_> = outage.into_iter().chain(services).collect();
+    format!("Until {} the cluster {}.", time::local(status.until), clauses.join(", and "))
+}
+
+/// What a real death costs.
+struct Takeover {
+    meanwhile: Duration,
+    normal: Duration,
+    agent: &'static str,
+}
+
+impl Takeover {
+    fn of(parsed: &Parsed) -> Self {
+        let mut afterwards = parsed.clone();
+        afterwards.config.maintenance = None;
+        let [meanwhile, normal] = [parsed, &afterwards].map(replacement_time);
+        Self { meanwhile, normal, agent: agent_clause(parsed) }
+    }
+
+    fn sentence(&self) -> String {
+        if self.meanwhile == self.normal {
+            return "A machine that dies meanwhile is replaced as usual.".to_owned();
+        }
+        format!(
+            "A machine that dies meanwhile is replaced after {} s instead of {:.1} s{}.",
+            self.meanwhile.as_secs_f64().ceil(),
+            self.normal.as_secs_f64(),
+            self.agent
+        )
+    }
+}

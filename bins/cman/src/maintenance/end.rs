@@ -1,0 +1,72 @@
+//! `cman maintenance end`.
+
+use super::{POLL_INTERVAL, diagnosis};
+use crate::{
+    service::Services,
+    ui::{
+        Answer, Common,
+        deadline::{Deadline, timed_out},
+        duration,
+        progress::Progress,
+    },
+};
+use clap::Args;
+use cman_cli::Failure;
+use cman_client::Connection;
+use cman_submit::Cluster;
+use cman_types::Span;
+use serde::Serialize;
+use std::time::Duration;
+
+#[derive(Args, Debug)]
+pub(crate) struct End {
+    /// Wait neither for the start of stopped units, nor for the normal times
+    #[arg(long)]
+    no_wait: bool,
+    /// Stop waiting after this time; 0 is no limit
+    #[arg(long, value_name = "TIME", default_value = "30m", value_parser = duration::parse)]
+    timeout: Duration,
+}
+
+#[derive(Serialize)]
+struct Ended {
+    normal_in_ms: u128,
+}
+
+impl End {
+    pub(crate) fn run(&self, common: &Common, cluster: Cluster) -> Result<Answer, Failure> {
+        let (mut daemon, deadline) = (common.connect_admin()?, Deadline::after(Some(self.timeout)));
+        let services = Services::new(common, cluster, self.timeout);
+        let mut answer = services.end_maintenance(!self.no_wait)?;
+        let mut left = normal_in(&mut daemon)?;
+        if !self.no_wait && !left.is_zero() {
+            common.tell(&format!("{} Waiting.", sentence(left)));
+            let progress = Progress::new(common.json);
+            while !left.is_zero() {
+                if deadline.has_passed() {
+                    return Err(timed_out(format!("The time is over. {}", sentence(left)), ""));
+                }
+                progress.set_message(sentence(left));
+                deadline.sleep(POLL_INTERVAL);
+                left = normal_in(&mut daemon)?;
+            }
+        }
+        answer.text.extend(format!("{}\n", sentence(left)).bytes());
+        Ok(answer.with_fields(Ended { normal_in_ms: left.as_millis() }))
+    }
+}
+
+fn normal_in(daemon: &mut Connection) -> Result<Duration, Failure> {
+    let diagnosis = diagnosis(daemon)?;
+    if diagnosis.maintenance.is_some() {
+        return Err(Failure::new("Another maintenance has begun.", "See `cman status`."));
+    }
+    Ok(Duration::from_millis(diagnosis.normal_in_ms))
+}
+
+fn sentence(left: Duration) -> String {
+    if left.is_zero() {
+        return "The cluster handles failures as usual.".to_owned();
+    }
+    format!("Normal times return in {}.", Span(left))
+}

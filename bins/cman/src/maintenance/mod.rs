@@ -1,0 +1,27 @@
+//! Announces work on the network or on a service: see `docs/spec/maintenance.md`.
+//!
+//! | module | content |
+//! |---|---|
+//! | [`begin`], [`end`] | the commands |
+//! | [`limits`] | what a long token does not help against |
+
+pub(crate) mod begin;
+pub(crate) mod end;
+mod limits;
+
+use cman_cli::Failure;
+use cman_client::{Connection, ipc::diagnosis::Diagnosis};
+use core::{ops::RangeInclusive, time::Duration};
+
+/// The outages that an operator can announce.
+pub(crate) const OUTAGES: RangeInclusive<Duration> =
+    Duration::from_secs(10)..=Duration::from_secs(600);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+fn diagnosis(daemon: &mut Connection) -> Result<Diagnosis, Failure> {
+    daemon.diagnosis()?.ok_or_else(|| {
+        let advice = "Upgrade all nodes, and restart their daemons.";
+        Failure::new("The daemon of this node is of a release without maintenance.", advice)
+    })
+}
