@@ -78,9 +78,9 @@ pub(super) enum Verb {
     /// Explain why a node was lost, or where a service runs
     #[command(after_help = "Examples:\n  cman why n3\n  cman why web")]
     Why {
-        /// Name or id of the node, or name of the service
+        /// Name or id of the node, or name of the service; by default this node
         #[arg(value_name = "NAME")]
-        node: String,
+        node: Option<String>,
     },
     /// Show the events of the whole cluster
     #[command(after_help = "Examples:\n  cman log --since 2h --node n3\n  cman log --follow")]

@@ -85,7 +85,7 @@ fn run(global: &Global, verb: Verb) -> Result<(), Failure> {
         Verb::Status { watch: true } => status::watch(common),
         Verb::Status { watch: false } => status::run(common),
         Verb::Check => status::check(common),
-        Verb::Why { node } => why::run(common, &node),
+        Verb::Why { node } => why::run(common, node.as_deref()),
         Verb::Log { follow: true, since, node } => log::follow(common, &Selection { since, node }),
         Verb::Log { since, node, .. } => log::run(common, &Selection { since, node }),
         Verb::Links => links::run(common),

@@ -65,7 +65,7 @@ pub(super) fn run(common: &Common, verb: Verb) -> Result<(), Failure> {
             let (goal, timeout) = (Goal::of_wait(args.quorum, args.fenced), seconds(args.timeout));
             wait::run(common, &Wait { goal, timeout, expects_daemon: false })
         }
-        Verb::Why { node } => why::run(common, &node),
+        Verb::Why { node } => why::run(common, Some(&node)),
     }
 }
 

@@ -6,6 +6,7 @@ use crate::{
     ui::{Common, output},
 };
 use cman_cli::Failure;
+use cman_client::{Connection, ipc::Event};
 use cman_overview::{history, services::ServiceRow};
 use serde::Serialize;
 
@@ -23,17 +24,20 @@ enum Subject<'a> {
     Service(&'a str),
 }
 
-/// Explains the last departure of a node, or the state of a service.
-pub(crate) fn run(common: &Common, name: &str) -> Result<(), Failure> {
+/// Explains the last departure of a node, or the state of a service; by default of this node.
+pub(crate) fn run(common: &Common, name: Option<&str>) -> Result<(), Failure> {
     let mut daemon = connect(common)?;
     let (status, nodes) = (daemon.status()?, daemon.nodes()?);
+    let name = name.unwrap_or(&status.node_name);
     let id = match kill::find(&nodes, name) {
         Ok(id) => id,
         Err(no_node) => {
             let service = daemon.services()?.into_iter().find(|service| service.name == name);
             let row = ServiceRow::new(&service.ok_or(no_node)?, &nodes.nodes);
             let past = history::merge(daemon.member_events()?);
-            let sentences = render::why_service::sentences(&row, &past);
+            let mut sentences = render::why_service::sentences(&row, &past);
+            let is_change = |event: &_| matches!(event, Event::Service(it) if it.service == name);
+            sentences.extend(last_outage(&mut daemon, &status.node_name, is_change)?);
             return print_sentences(common, Subject::Service(name), &sentences);
         }
     };
@@ -41,7 +45,7 @@ pub(crate) fn run(common: &Common, name: &str) -> Result<(), Failure> {
     let mut members = daemon.member_events()?;
     history::align(&mut members);
     let (links, has_quorum) = (status.links.len(), status.quorum.quorate);
-    let sentences = Story {
+    let mut sentences = Story {
         node,
         nodes: &nodes.nodes,
         members: &members,
@@ -50,7 +54,22 @@ pub(crate) fn run(common: &Common, name: &str) -> Result<(), Failure> {
         dialect: common.dialect,
     }
     .sentences();
+    let is_change = |event: &_| matches!(event, Event::Node(it) if it.node == id);
+    sentences.extend(last_outage(&mut daemon, &status.node_name, is_change)?);
     print_sentences(common, Subject::Node(&node.name), &sentences)
+}
+
+/// `is_change` selects the events of the node or the service.
+fn last_outage(
+    daemon: &mut Connection,
+    own: &str,
+    is_change: impl Fn(&Event) -> bool,
+) -> Result<Vec<String>, Failure> {
+    let Some(outage) = daemon.diagnosis()?.and_then(|it| it.last_outage) else {
+        return Ok(Vec::new());
+    };
+    let change = daemon.past_events()?.into_iter().rfind(|message| is_change(&message.event));
+    Ok(render::why_outage::sentences(own, outage, change.map_or(0, |message| message.at)))
 }
 
 fn print_sentences(

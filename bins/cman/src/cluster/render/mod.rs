@@ -18,4 +18,5 @@ pub(crate) mod long;
 pub(crate) mod metrics;
 pub(crate) mod node_table;
 pub(crate) mod why;
+pub(crate) mod why_outage;
 pub(crate) mod why_service;
