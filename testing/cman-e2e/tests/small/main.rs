@@ -32,6 +32,7 @@ mod leave;
 mod links;
 mod lock_client;
 mod lock_safety;
+mod maintenance;
 mod missing_state;
 mod monitoring;
 mod multicast;

@@ -1,0 +1,325 @@
+//! `cman maintenance` with real daemons and keepers. Units need systemd: see the tests on machines.
+//!
+//! `OUTAGE` is the seconds of the announced outage, and `ROUNDS` how often each kind happens.
+
+use anyhow::{Context, Result, bail, ensure};
+use cman_client::{
+    groups::{GroupName, Groups, Incoming},
+    ipc::GroupEvent,
+};
+use cman_e2e::{
+    attempt::{bounded, expect_words, printed, refused},
+    cluster::{Forbidden, now_ns},
+    conf::Conf,
+    watch::Watch,
+    witness::{BOUND, Kind, Process, Site},
+};
+use serde_json::Value;
+use std::{
+    collections::BTreeMap,
+    fs,
+    thread::sleep,
+    time::{Duration, Instant},
+};
+
+const ADDRESS: &str = "10.77.0.200";
+
+/// Messages flow within this time after a repair.
+const REPAIR_TIME: Duration = Duration::from_secs(5);
+
+fn parameter(name: &str, default: u64) -> Result<u64> {
+    Ok(std::env::var(name).map_or(Ok(default), |text| text.parse())?)
+}
+
+fn announced() -> Result<Duration> {
+    parameter("OUTAGE", 10).map(Duration::from_secs)
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Outage {
+    DroppedPackets,
+    NoCarrier,
+}
+
+/// A cluster with the service `web` on n1.
+struct Served {
+    keepers: BTreeMap<usize, Process>,
+    site: Site,
+}
+
+impl Served {
+    fn three() -> Result<Self> {
+        Self::on(Site::new(&Conf::new(3), Kind::Directory)?)
+    }
+
+    fn pair(store: Kind) -> Result<Self> {
+        Self::on(Site::with_witness(&Conf::new(2), store)?)
+    }
+
+    fn on(site: Site) -> Result<Self> {
+        let keeper = |&number: &usize| {
+            let (lab, node) = (site.cluster.lab(), site.cluster.node(number)?);
+            let mut keeper = lab.command(number, node.program("cman-services"));
+            keeper.arg("--run-dir").arg(node.run_dir());
+            keeper.arg("--guard-dir").arg(node.run_dir().join("guard"));
+            Ok((number, Process::start(lab, "keepers.log", &mut keeper)?))
+        };
+        let keepers = site.nodes.iter().map(keeper).collect::<Result<_>>()?;
+        site.run(1, &format!("service add web --address {ADDRESS} --nodes n1,n2"))?;
+        // On a busy host n1 may request the lock too late.
+        let moved = |_: &_| site.run(1, "service move web n1").map(|_| true);
+        site.cluster.wait_until("web runs on n1", BOUND, moved)?;
+        Ok(Self { keepers, site })
+    }
+
+    fn json(&self, node: usize, line: &str) -> Result<Value> {
+        Ok(serde_json::from_str(&self.site.run(node, &format!("{line} --json"))?)?)
+    }
+
+    fn begin(&self, node: usize) -> Result<Value> {
+        self.json(node, &format!("maintenance begin --outage {}", announced()?.as_secs()))
+    }
+
+    fn wait_for_status(&self, node: usize, words: &[&str]) -> Result<Duration> {
+        self.site.cluster.wait_until("the status", BOUND, |_| {
+            let shown = printed(&bounded(&mut self.site.cman(node, "status")?, BOUND)?);
+            expect_words(&shown, words).map(|()| true)
+        })
+    }
+
+    fn has_address(&self, node: usize) -> Result<bool> {
+        let mut ip = self.site.cluster.lab().command(node, "ip");
+        Ok(!ip.args(["address", "show", "to", ADDRESS]).output()?.stdout.is_empty())
+    }
+
+    fn starts(&self) -> Result<usize> {
+        let log = fs::read_to_string(self.site.cluster.lab().directory().join("keepers.log"))?;
+        Ok(log.matches("web: starts").count())
+    }
+
+    /// Separates all machines, also that of the store, or connects them again.
+    fn set_network(&mut self, outage: Outage, works: bool) -> Result<()> {
+        let lab = self.site.cluster.lab_mut();
+        let machines: Vec<_> = (1..=lab.nodes()).collect();
+        match outage {
+            Outage::DroppedPackets if works => lab.heal(),
+            Outage::DroppedPackets => lab.partition(&machines.chunks(1).collect::<Vec<_>>()),
+            Outage::NoCarrier => machines.iter().try_for_each(|&it| lab.plug(it, works)),
+        }
+    }
+
+    /// Causes an outage, which must change nothing, and lose no message.
+    fn bear(&mut self, outage: Outage, length: Duration) -> Result<()> {
+        let nodes = self.site.nodes.clone();
+        let (watch, mut chat) =
+            (Watch::start(&self.site.cluster, &nodes)?, Chat::join(&self.site)?);
+        let (since, starts) = (now_ns(), self.starts()?);
+        self.set_network(outage, false)?;
+        chat.send()?;
+        sleep(length);
+        ensure!(self.has_address(1)? && !self.has_address(2)?, "the address has not stayed");
+        self.set_network(outage, true)?;
+        let repaired = Instant::now();
+        chat.receive().with_context(|| self.site.cluster.log_tails())?;
+        let delay = repaired.elapsed();
+        println!("{outage:?} for {length:?}: messages flow after {delay:.2?}");
+        ensure!(delay < REPAIR_TIME, "messages have taken {delay:?}");
+        self.wait_for_status(2, &["MAINTENANCE", "running  n1"])?;
+        for &node in &nodes {
+            ensure!(watch.views(node, since)?.is_empty(), "a view\n{}", watch.timeline());
+            ensure!(watch.when_inquorate(node, since)?.is_none(), "{}", watch.timeline());
+        }
+        ensure!(self.starts()? == starts, "the service has started again");
+        Ok(())
+    }
+
+    /// The daemon of the holder dies without a word, while its keeper holds on for as long as it
+    /// may.
+    fn lose_holder(&mut self) -> Result<()> {
+        let promised = self.begin(2)?["takeover_ms"].as_u64().context("no time")?;
+        let (promised, lost) = (Duration::from_millis(promised), Instant::now());
+        self.site.cluster.node(1)?.pause()?;
+        self.wait_for_status(2, &["DEGRADED", "nothing arrives from n1"])?;
+        self.site.cluster.wait_until("the takeover", promised + BOUND, |_| {
+            let has_moved = self.has_address(2)?;
+            ensure!(!has_moved || !self.has_address(1)?, Forbidden("two nodes have the address"));
+            Ok(has_moved)
+        })?;
+        println!("the takeover took {:.1?} of {promised:.1?}", lost.elapsed());
+        ensure!(lost.elapsed() < promised, "the takeover is late");
+        self.keepers.remove(&1);
+        self.site.power_off(1)
+    }
+}
+
+/// A member of one group on each node.
+struct Chat {
+    group: GroupName,
+    members: Vec<Groups>,
+}
+
+impl Chat {
+    fn join(site: &Site) -> Result<Self> {
+        let mut chat = Self { group: GroupName::new(b"chat")?, members: Vec::new() };
+        for &node in &site.nodes {
+            let mut member = Groups::open(&site.cluster.node(node)?.run_dir(), "chat")?;
+            member.join(&chat.group)?;
+            chat.members.push(member);
+        }
+        Ok(chat)
+    }
+
+    fn send(&mut self) -> Result<()> {
+        for (member, number) in self.members.iter_mut().zip(1..) {
+            member.send(&self.group, &[number], false)?;
+            member.flush()?;
+        }
+        Ok(())
+    }
+
+    /// Waits until each member has the message of each one.
+    fn receive(&mut self) -> Result<()> {
+        let count = self.members.len();
+        for member in &mut self.members {
+            let mut received = 0;
+            while received < count {
+                match member.receive(Some(BOUND))? {
+                    Some(Incoming::Group(GroupEvent::Message(_))) => received += 1,
+                    Some(_) => {}
+                    None => bail!("only {received} of {count} messages have come"),
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn bears_outages(mut served: Served) -> Result<()> {
+    served.begin(2)?;
+    for _ in 0..parameter("ROUNDS", 1)? {
+        served.bear(Outage::DroppedPackets, announced()?)?;
+        served.bear(Outage::NoCarrier, announced()?)?;
+    }
+    expect_words(&served.site.run(2, "maintenance end --no-wait")?, &["Normal times return in"])?;
+    served.wait_for_status(1, &["normal times return in"])?;
+    served.bear(Outage::DroppedPackets, Duration::from_secs(4))?;
+    expect_words(&served.site.run(1, "maintenance end")?, &["handles failures as usual"])?;
+    served.wait_for_status(1, &["HEALTHY"]).map(drop)
+}
+
+/// MT-02
+#[test]
+fn three_nodes_bear_the_announced_outage() -> Result<()> {
+    bears_outages(Served::three()?)
+}
+
+#[test]
+fn a_pair_bears_an_outage_that_also_hides_its_witness_in_minio() -> Result<()> {
+    bears_outages(Served::pair(Kind::Minio)?)
+}
+
+/// MT-04
+#[test]
+fn a_dead_holder_is_replaced_within_the_printed_time() -> Result<()> {
+    Served::three()?.lose_holder()
+}
+
+#[test]
+fn the_survivor_of_a_pair_takes_over_and_ends_and_begins_both_forms() -> Result<()> {
+    let mut served = Served::pair(Kind::Directory)?;
+    served.lose_holder()?;
+    let (watch, since) = (Watch::start(&served.site.cluster, &[2])?, now_ns());
+    for line in ["end --no-wait", "begin --service web", "begin --outage 20", "end --no-wait"] {
+        let changed = served.json(2, &format!("maintenance {line}"))?;
+        ensure!(changed["in_force"] == true, "{line}: {changed}");
+    }
+    ensure!(served.has_address(2)?);
+    watch.expect_unchanged(&[2], since)
+}
+
+/// MT-03
+#[test]
+fn the_end_comes_without_the_node_that_began_and_not_during_the_outage() -> Result<()> {
+    let mut served = Served::three()?;
+    served.site.run(1, "maintenance begin --outage 60 --for 15 --reason cable")?;
+    served.site.run(1, "stop")?;
+    served.site.cluster.wait_formed(&[2, 3], BOUND)?;
+    served.set_network(Outage::DroppedPackets, false)?;
+    refused(&mut served.site.cman(2, "maintenance end")?, 1, &["stays in force", "n3"])?;
+    served.wait_for_status(2, &["maintenance (cable) until", " 0 ms from now"])?;
+    served.set_network(Outage::DroppedPackets, true)?;
+    let waited = served.wait_for_status(3, &["maintenance ends"])?;
+    println!("the end came {waited:.1?} after the repair");
+    ensure!(waited < Duration::from_secs(60));
+    expect_words(&served.site.run(3, "log")?, &["maintenance begins, until", "(cable)"])
+}
+
+/// MT-04, MT-05
+#[test]
+fn a_maintenance_is_shown_and_only_its_commands_change_it() -> Result<()> {
+    let served = Served::three()?;
+    let site = &served.site;
+    let apply_present = |name| {
+        let path = site.cluster.lab().directory().join(name);
+        fs::write(&path, site.run(1, "config show")?)?;
+        anyhow::Ok(format!("config apply {}", path.display()))
+    };
+    for (options, complaint) in [
+        ("--outage 9", "from 10s to 10m"),
+        ("--for 25h", "to 24h"),
+        ("--service wbe", "there are web"),
+        ("--service web --outage 10", "cannot be used with"),
+        (&format!("--reason {}", "x".repeat(201)), "--reason"),
+    ] {
+        refused(&mut site.cman(1, &format!("maintenance begin {options}"))?, 1, &[complaint])?;
+    }
+    let before = apply_present("before.conf")?;
+    let begun = site.run(1, "maintenance begin --service web")?;
+    expect_words(&begun, &["the cluster leaves web alone.", "replaced as usual"])?;
+    expect_words(&site.run(2, "maintenance begin --service web --reason <é>")?, &["replaces"])?;
+    expect_words(&site.run(3, &before)?, &["Nothing was changed", "maintenance stays"])?;
+    served.wait_for_status(3, &["MAINTENANCE"])?;
+    refused(&mut site.cman(3, "check")?, 1, &["WARNING", "maintenance (<é>) until"])?;
+    expect_words(&site.run(3, "metrics")?, &["cman_maintenance{} 1", "cman_problems{} 0"])?;
+    let shown = &served.json(3, "status")?["maintenance"];
+    ensure!(shown["services"][0] == "web" && shown["outage_ms"].is_null(), "{shown}");
+
+    let during = apply_present("during.conf")?;
+    expect_words(&site.run(1, "service remove web")?, &["The maintenance has ended."])?;
+    expect_words(&site.run(1, &during)?, &["is left out"])?;
+    ensure!(served.json(1, "maintenance end")?["changed"] == false);
+    Ok(())
+}
+
+/// MT-01
+#[test]
+fn no_maintenance_begins_during_a_start_or_a_fencing() -> Result<()> {
+    let mut served = Served::three()?;
+    let add = "service add slow --address 10.77.0.201 --check false --check-grace 600 --timeout 1";
+    refused(&mut served.site.cman(1, add)?, 2, &[])?;
+    served.wait_for_status(1, &["slow is starting"])?;
+    refused(&mut served.site.cman(1, "maintenance begin")?, 1, &["Service slow is starting"])?;
+    served.site.run(1, "maintenance begin --service web")?;
+
+    served.site.run(1, "fence add n3 false --yes")?;
+    served.site.power_off(3)?;
+    served.wait_for_status(1, &["confirm-off n3"])?;
+    refused(&mut served.site.cman(1, "maintenance begin")?, 1, &["A fencing is open"]).map(drop)
+}
+
+#[test]
+fn why_tells_the_length_of_an_outage_that_nobody_announced() -> Result<()> {
+    let mut served = Served::three()?;
+    let began = Instant::now();
+    served.set_network(Outage::DroppedPackets, false)?;
+    sleep(announced()?);
+    served.set_network(Outage::DroppedPackets, true)?;
+    served.site.cluster.wait_formed(&served.site.nodes, BOUND)?;
+    let possible = announced()?.as_secs()..=began.elapsed().as_secs() + 2;
+    for (node, line) in [(1, "why"), (2, "why n3"), (3, "why web")] {
+        let told = served.site.run(node, line)?;
+        expect_words(&told, &["`cman maintenance begin --outage"])?;
+        ensure!(possible.clone().any(|it| told.contains(&format!("lasted {it} s"))), "{told}");
+    }
+    Ok(())
+}
