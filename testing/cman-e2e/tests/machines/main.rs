@@ -8,6 +8,7 @@ mod from_source;
 mod guard;
 mod handbook;
 mod jobs;
+mod maintenance;
 mod other_packages;
 mod pacemaker;
 mod pcs;

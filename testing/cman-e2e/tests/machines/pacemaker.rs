@@ -1,7 +1,11 @@
 //! The guides for Pacemaker, exactly as printed. Between their steps these tests only cause
 //! failures, and wait where a reader would.
 
-use crate::{installed, wait_for_members};
+use crate::{
+    installed,
+    maintenance::{restart_switch, seconds},
+    wait_for_members,
+};
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     attempt::expect_words,
@@ -76,10 +80,25 @@ fn holder(machines: &Machines, candidates: &[usize]) -> Result<usize> {
     Ok(holders[0])
 }
 
+/// Pacemaker runs no operation, and cman has no view. `OUTAGE` is the seconds without a network.
+fn bears_announced_outage(machines: &mut Machines) -> Result<()> {
+    let outage = seconds("OUTAGE", 10)?;
+    let history = "crm_resource --wait && cibadmin --query --scope status | grep -o 'call-id=[^ ]*' \
+                   && cman metrics | grep ^cman_view_changes";
+    let before = machines.run_on(&WORKERS, history)?;
+    let begin = format!("cman maintenance begin --outage {} 2>&1", outage.as_secs());
+    expect_words(&machines.run(1, &begin)?, &["maintenance-mode=true"])?;
+    restart_switch(machines, outage)?;
+    machines.run(1, "cman maintenance end")?;
+    let after = machines.run_on(&WORKERS, history)?;
+    ensure!(before == after, "{before:?} has become {after:?}");
+    Ok(())
+}
+
 /// n4 only votes. Pacemaker must not see it, because it would wait for its programs there.
 #[test]
 fn the_address_moves_after_fencing() -> Result<()> {
-    let machines = installed(4)?;
+    let mut machines = installed(4)?;
     machines.run_on(&machines.all(), STOP_EXAMPLE)?;
     machines.run_on(&WORKERS, WATCHDOG)?;
     let invitations = machines.run(1, "cman init alpha n1 n2 n3 n4 --votes-only n4")?;
@@ -100,6 +119,7 @@ fn the_address_moves_after_fencing() -> Result<()> {
         wait(&machines, 2, HAS_ADDRESS)?;
         machines.run(1, "crm_resource --resource address --clear")?;
     }
+    bears_announced_outage(&mut machines)?;
     machines.cut_power(2)?;
     let heir = holder(&machines, &[1, 3])?;
     machines.run(heir, "stonith_admin --history n2 | grep -E 'succe|was able'")?;

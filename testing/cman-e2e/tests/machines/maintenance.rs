@@ -1,0 +1,86 @@
+//! The guide for maintenance, exactly as printed. `STOPPED` is the seconds for which the unit stays
+//! stopped, and `OUTAGE` those without a network.
+
+use crate::{
+    SOON, cluster,
+    handbook::{FAKE_WATCHDOG, Reader, steps},
+};
+use anyhow::{Context, Result, bail, ensure};
+use cman_e2e::machines::{Machines, overlaps::OverlapWatch, shared_disk::SharedDisk};
+use std::{thread::sleep, time::Duration};
+
+const SET_UP: &str = "set -e
+mount /shared-disk /mnt; cp -a data/. /mnt; umount /mnt
+cman --yes fence watchdog pacemakerd
+cman service add db --nodes n1,n2 --address 10.77.0.50 \
+    --mount /dev/shared:/var/lib/postgresql --unit postgresql@15-main";
+
+/// The lock, the address and the disk are here.
+const HOLDS: &str = "mountpoint /var/lib/postgresql && ip address | grep -F 10.77.0.50/ && \
+                     cat /run/cman/services/db";
+
+pub(crate) fn seconds(variable: &str, default: u64) -> Result<Duration> {
+    Ok(Duration::from_secs(std::env::var(variable).map_or(Ok(default), |text| text.parse())?))
+}
+
+/// All machines lose their carrier for this time.
+pub(crate) fn restart_switch(machines: &mut Machines, length: Duration) -> Result<()> {
+    let (all, lab) = (machines.all(), machines.lab_mut());
+    all.iter().try_for_each(|&machine| lab.plug(machine, false))?;
+    sleep(length);
+    all.iter().try_for_each(|&machine| lab.plug(machine, true))
+}
+
+fn sql(machines: &Machines, statement: &str) -> Result<String> {
+    machines.run(1, &format!("cd / && runuser -u postgres -- psql -qAtc '{statement}'"))
+}
+
+#[test]
+fn postgresql_stays_on_its_node_through_a_reinstallation_and_an_outage() -> Result<()> {
+    let machines = cluster(3)?;
+    let _disk = SharedDisk::attach(&machines)?;
+    machines.run_on(&machines.all(), FAKE_WATCHDOG)?;
+    machines.run_on(&[1, 2], "mv /var/lib/postgresql data; mkdir /var/lib/postgresql")?;
+    machines.run(1, SET_UP)?;
+    machines.repeat(1, "cman service move db n1", SOON)?;
+    let mut reader = Reader::new(machines, 3);
+    follow_guide(&mut reader).with_context(|| {
+        let report = "cman status; journalctl -n 60 -t systemd -t cman-services -t cmand";
+        reader.machines.run(1, report).unwrap_or_default()
+    })
+}
+
+fn follow_guide(reader: &mut Reader) -> Result<()> {
+    let steps = steps("maintenance")?;
+    let [begin, look, end, of_db, standby, holder, stop, last] = steps.as_slice() else {
+        bail!("the guide has other steps");
+    };
+    let (watch, held) = (OverlapWatch::start(&reader.machines), reader.machines.run(1, HOLDS)?);
+    let started = |reader: &Reader| sql(&reader.machines, "select pg_postmaster_start_time()");
+    sql(&reader.machines, "create table kept as select 42")?;
+
+    let before = started(reader)?;
+    reader.follow(begin)?;
+    restart_switch(&mut reader.machines, seconds("OUTAGE", 8)?)?;
+    reader.follow(look)?;
+    reader.follow(end)?;
+    ensure!(started(reader)? == before, "the outage has restarted PostgreSQL");
+
+    [of_db, standby, holder].into_iter().try_for_each(|step| reader.follow(step))?;
+    ensure!(started(reader)? != before, "the package has not restarted PostgreSQL");
+    reader.follow(stop)?;
+    sleep(seconds("STOPPED", 5)?);
+    reader.machines.run_on(&[1, 2], "! pgrep -x -r D,R,S postgres")?;
+    reader.machines.run(1, HOLDS)?;
+    reader.machines.run(3, "cman status | grep -z '^MAINTENANCE.*db is left alone on n1'")?;
+    reader.follow(last)?;
+
+    ensure!(sql(&reader.machines, "select * from kept")?.trim() == "42");
+    ensure!(reader.machines.run(1, HOLDS)? == held, "the service has had another grant");
+    for trace in ["postgres", "/var/lib/postgresql"] {
+        ensure!(watch.take_overlap(trace).is_none(), "{trace} was on two machines");
+    }
+    let is_undisturbed = "! journalctl -u cman-guard | grep 'machine is reset' && \
+                          ! cman log | grep -E 'quorum lost| left:|fencing of'";
+    reader.machines.run_on(&reader.machines.all(), is_undisturbed).map(drop)
+}
