@@ -52,6 +52,12 @@ impl Snapshot {
         self.holder(service).map(|it| HolderState::from_note(&it.terms.note))
     }
 
+    /// Its holder and its stopped units, if a maintenance lets them stay so.
+    pub(super) fn paused_on(&self, service: &str) -> Option<(NodeId, Vec<String>)> {
+        let HolderState::Paused(units) = self.holder_state(service)? else { return None };
+        Some((self.holder(service)?.node, units))
+    }
+
     /// Of a service that was removed, only its holder may remain.
     pub(super) fn status(&self, service: &str) -> ServiceStatus {
         let removed = || {

@@ -5,7 +5,7 @@ use crate::ui::{Answer, deadline::timed_out};
 use cman_cli::Failure;
 use cman_config::{Config, Maintenance};
 use cman_keeper_core::inquiry::Question;
-use cman_types::{NodeSet, holder_state::HolderState};
+use cman_types::NodeSet;
 use cman_verdict::words::listed;
 use serde::Serialize;
 
@@ -42,8 +42,8 @@ impl Services<'_> {
     fn announce_starts(&self, is_uncovered: impl Fn(&str) -> bool) -> Result<Vec<Paused>, Failure> {
         let now = Snapshot::read(&mut self.common.connect_admin()?)?;
         let paused = |name: String| {
-            let HolderState::Paused(units) = now.holder_state(&name)? else { return None };
-            Some(Paused { node: now.name(now.holder(&name)?.node), name, units })
+            let (holder, units) = now.paused_on(&name)?;
+            Some(Paused { node: now.name(holder), name, units })
         };
         let names = self.configuration()?.services.into_iter().map(|service| service.name);
         let resumed: Vec<_> = names.filter(|name| is_uncovered(name)).filter_map(paused).collect();

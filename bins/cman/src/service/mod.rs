@@ -49,6 +49,7 @@ impl<'a> Services<'a> {
     /// `cman service start`.
     pub(crate) fn start(&self, name: &str) -> Result<Answer, Failure> {
         self.end_back_off(name)?;
+        self.end_pause(name)?;
         let answer = self.change(|file| cman_edit::enable_service(file, name, true))?;
         self.conclude(answer, &[name], Goal::Runs)
     }

@@ -7,23 +7,19 @@ use super::{
 use crate::ui::Answer;
 use cman_cli::Failure;
 use cman_keeper_core::inquiry::Question;
+use cman_types::NodeId;
 
 impl Services<'_> {
     pub(crate) fn restart(&self, name: &str) -> Result<Answer, Failure> {
         let (mut daemon, config) = (self.common.connect_admin()?, self.configuration()?);
         let (service, before) = (find(&config, name)?, Snapshot::read(&mut daemon)?);
         // A script that reloads a certificate must not end a maintenance.
-        let Some(holder) = before.status(name).node.filter(|_| service.enabled) else {
+        let is_wanted = service.enabled && before.paused_on(name).is_none();
+        let Some(holder) = before.status(name).node.filter(|_| is_wanted) else {
             let advice = "Only a service that runs restarts: see `cman service start`.";
             return Err(Failure::new(before.row(name).sentence() + ".", advice));
         };
-        if inquiry::ask(self.common, &[holder], &Question::Restart(name.to_owned()))?.is_empty() {
-            let node = before.name(holder);
-            return Err(Failure::new(
-                format!("The keeper on {node} has not answered; one of release 0.3.0 never does."),
-                format!("Run `cman service stop {name}` and `cman service start {name}`."),
-            ));
-        }
+        self.request_restart(&before, name, holder)?;
         let after = self.wait(&mut daemon, &[name], Goal::Runs)?;
         if after.status(name).node != Some(holder) {
             let (node, row) = (before.name(holder), after.row(name));
@@ -31,5 +27,23 @@ impl Services<'_> {
             return Err(Failure::new(sentence, row.obstacles.join("\n")));
         }
         Ok(after.report(empty_answer(), &[name]))
+    }
+
+    /// KP-24: starts a service whose units were stopped in a maintenance, which goes on.
+    pub(super) fn end_pause(&self, name: &str) -> Result<(), Failure> {
+        let Some(mut daemon) = self.daemon()? else { return Ok(()) };
+        let now = Snapshot::read(&mut daemon)?;
+        now.paused_on(name).map_or(Ok(()), |(holder, _)| self.request_restart(&now, name, holder))
+    }
+
+    fn request_restart(&self, now: &Snapshot, name: &str, holder: NodeId) -> Result<(), Failure> {
+        if inquiry::ask(self.common, &[holder], &Question::Restart(name.to_owned()))?.is_empty() {
+            let node = now.name(holder);
+            return Err(Failure::new(
+                format!("The keeper on {node} has not answered; one of release 0.3.0 never does."),
+                format!("Run `cman service stop {name}` and `cman service start {name}`."),
+            ));
+        }
+        Ok(())
     }
 }

@@ -97,7 +97,10 @@ fn has_no_candidate(now: &Snapshot, name: &str) -> bool {
 }
 
 fn is_delayed(now: &Snapshot, name: &str) -> bool {
-    matches!(now.holder_state(name), Some(HolderState::NotUp(_) | HolderState::StopDelayed(_)))
+    matches!(
+        now.holder_state(name),
+        Some(HolderState::NotUp(_) | HolderState::StopDelayed(_) | HolderState::Unattended(_))
+    )
 }
 
 /// Whether its holder cannot stop it, or no node is left that could run it well.

@@ -69,6 +69,10 @@ fn follow_guide(reader: &mut Reader) -> Result<()> {
     [of_db, standby, holder].into_iter().try_for_each(|step| reader.follow(step))?;
     ensure!(started(reader)? != before, "the package has not restarted PostgreSQL");
     reader.follow(stop)?;
+    reader.machines.repeat(3, "cman service list | grep stopped", SOON)?;
+    reader.machines.run(3, "! cman service restart db && cman service start db")?;
+    started(reader)?;
+    reader.follow(stop)?;
     sleep(seconds("STOPPED", 5)?);
     reader.machines.run_on(&[1, 2], "! pgrep -x -r D,R,S postgres")?;
     reader.machines.run(1, HOLDS)?;
