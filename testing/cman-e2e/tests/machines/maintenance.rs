@@ -2,11 +2,15 @@
 //! stopped, and `OUTAGE` those without a network.
 
 use crate::{
-    SOON, cluster,
+    SOON,
     handbook::{FAKE_WATCHDOG, Reader, steps},
+    installed, wait_for_members,
 };
 use anyhow::{Context, Result, bail, ensure};
-use cman_e2e::machines::{Machines, overlaps::OverlapWatch, shared_disk::SharedDisk};
+use cman_e2e::{
+    conf::Conf,
+    machines::{Machines, overlaps::OverlapWatch, shared_disk::SharedDisk},
+};
 use std::{thread::sleep, time::Duration};
 
 const SET_UP: &str = "set -e
@@ -37,7 +41,10 @@ fn sql(machines: &Machines, statement: &str) -> Result<String> {
 
 #[test]
 fn postgresql_stays_on_its_node_through_a_reinstallation_and_an_outage() -> Result<()> {
-    let machines = cluster(3)?;
+    let machines = installed(3)?;
+    machines.configure(&Conf { name: "alpha".into(), ..Conf::new(3) })?;
+    machines.run_on(&machines.all(), "systemctl start cman")?;
+    wait_for_members(&machines, 3)?;
     let _disk = SharedDisk::attach(&machines)?;
     machines.run_on(&machines.all(), FAKE_WATCHDOG)?;
     machines.run_on(&[1, 2], "mv /var/lib/postgresql data; mkdir /var/lib/postgresql")?;

@@ -280,7 +280,7 @@ fn a_maintenance_is_shown_and_only_its_commands_change_it() -> Result<()> {
     expect_words(&site.run(3, &before)?, &["Nothing was changed", "maintenance stays"])?;
     served.wait_for_status(3, &["MAINTENANCE"])?;
     refused(&mut site.cman(3, "check")?, 1, &["WARNING", "maintenance (<é>) until"])?;
-    expect_words(&site.run(3, "metrics")?, &["cman_maintenance{} 1", "cman_problems{} 0"])?;
+    expect_words(&site.run(3, "metrics")?, &["cman_maintenance 1", "cman_problems 0"])?;
     let shown = &served.json(3, "status")?["maintenance"];
     ensure!(shown["services"][0] == "web" && shown["outage_ms"].is_null(), "{shown}");
 
@@ -301,7 +301,7 @@ fn no_maintenance_begins_during_a_start_or_a_fencing() -> Result<()> {
     refused(&mut served.site.cman(1, "maintenance begin")?, 1, &["Service slow is starting"])?;
     served.site.run(1, "maintenance begin --service web")?;
 
-    served.site.run(1, "fence add n3 false --yes")?;
+    refused(&mut served.site.cman(1, "fence add n3 false")?, 1, &["The method stays"])?;
     served.site.power_off(3)?;
     served.wait_for_status(1, &["confirm-off n3"])?;
     refused(&mut served.site.cman(1, "maintenance begin")?, 1, &["A fencing is open"]).map(drop)
