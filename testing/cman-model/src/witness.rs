@@ -1,4 +1,4 @@
-//! The log of a witness with three nodes, each with the real voter (W-03 to W-05, W-11).
+//! The log of a witness with three nodes, each with the real voter (W-03 to W-05, W-11, W-14).
 //!
 //! The nodes begin with a vote for all three, and then ask for other members. The store executes
 //! their requests in any order. A write may report an error after its success, or before it, and
@@ -29,6 +29,8 @@ pub struct Log {
     pub questions: [&'static [Asked]; 3],
     /// How many questions of the first node are answered before the exploration begins.
     pub settled: usize,
+    /// The epochs whose questions have the long hold of a maintenance.
+    pub long: &'static [u64],
     /// How many faults the store has.
     pub faults: u8,
     /// How often the first node restarts its program or its machine.
@@ -59,6 +61,7 @@ pub struct Cluster {
     faults: u8,
     restarts: u8,
     has_false_vote: bool,
+    has_early_vote: bool,
     has_false_record: bool,
     has_moved_vote: bool,
 }
@@ -92,10 +95,11 @@ impl Describe for Cluster {
     }
 }
 
-fn question((epoch, members): Asked) -> Option<Question> {
+fn question((epoch, members): Asked, log: &Log) -> Option<Question> {
     let members: NodeSet = members.iter().copied().filter_map(NodeId::new).collect();
     let ring = ViewName { epoch: Epoch(epoch), coordinator: members.iter().next()? };
-    let (config, hold, wait) = (ConfigId::default(), POLL * 3, POLL * 4);
+    let hold = POLL * if log.long.contains(&epoch) { 30 } else { 3 };
+    let (config, wait) = (ConfigId::default(), POLL * 4);
     Some(Question {
         ring,
         newest: ring,
@@ -155,12 +159,19 @@ impl Cluster {
             match output {
                 Output::Request(id, request) => requests.push((id, request)),
                 Output::Withdraw | Output::Share => *keeps = false,
-                Output::Vote { confirmed_at, is_sole, .. } => {
+                Output::Vote { confirmed_at, clear_at, is_sole, .. } => {
                     *keeps |= is_sole;
                     let number = voter.last().map_or(0, |(number, _)| number);
                     let (own, next) = (self.history.get(&number), self.history.get(&(number + 1)));
-                    self.has_false_vote |= own.is_none_or(|(it, _)| it.members != question.members)
-                        || next.is_some_and(|(_, created_at)| *created_at < confirmed_at);
+                    self.has_false_vote |= own.is_none_or(|(it, _)| {
+                        (&it.members, it.hold) != (&question.members, question.hold)
+                    }) || next
+                        .is_some_and(|(_, created_at)| *created_at < confirmed_at);
+                    let counts_from = clear_at.max(self.now + question.wait);
+                    let records = || self.history.range(..=number).map(|(_, record)| record);
+                    let mut ends =
+                        records().zip(records().skip(1)).map(|(it, next)| next.1 + it.0.hold);
+                    self.has_early_vote |= ends.any(|end| counts_from < end);
                     self.has_moved_vote |= number > 2;
                 }
             }
@@ -185,7 +196,7 @@ impl Cluster {
             Step::Tick => self.now += POLL / 8,
             Step::Ask(index) => {
                 let node = &mut self.nodes[index];
-                node.question = question(*log.questions[index].get(node.asked)?)?;
+                node.question = question(*log.questions[index].get(node.asked)?, log)?;
                 node.asked += 1;
                 self.advance(index);
             }
@@ -229,7 +240,7 @@ impl Cluster {
 impl Log {
     /// No request is on its way.
     fn start(&self) -> Option<Cluster> {
-        let (question, now) = (question(ALL)?, Instant::ZERO);
+        let (question, now) = (question(ALL, self)?, Instant::ZERO);
         let first = Record::first(question.members.clone());
         let node = |id| Node {
             voter: voter(id, false),
@@ -247,6 +258,7 @@ impl Log {
             faults: self.faults,
             restarts: self.restarts,
             has_false_vote: false,
+            has_early_vote: false,
             has_false_record: false,
             has_moved_vote: false,
         };
@@ -305,6 +317,10 @@ impl Model for Log {
                 "a node keeps the vote only while the last record names no other node",
                 |_, it: &Cluster| !it.has_false_sole_vote(),
             ),
+            Property::always(
+                "a new vote counts only when the hold of each earlier record is over",
+                |_, it: &Cluster| !it.has_early_vote,
+            ),
             Property::sometimes("the vote moves", |_, it: &Cluster| it.has_moved_vote),
         ]
     }
@@ -315,7 +331,7 @@ mod tests {
     use super::*;
     use crate::report::explore;
 
-    const CALM: Log = Log { questions: [&[]; 3], settled: 0, faults: 0, restarts: 0 };
+    const CALM: Log = Log { questions: [&[]; 3], long: &[], settled: 0, faults: 0, restarts: 0 };
 
     fn check(log: Log) {
         let report = explore(log, None);
@@ -337,6 +353,15 @@ mod tests {
     #[test]
     fn the_vote_follows_a_node_from_one_part_to_the_other() {
         check(Log { questions: [&[(2, &[1, 2])], &[(3, &[2, 3])], &[(3, &[2, 3])]], ..CALM });
+    }
+
+    /// W-07, W-14: one node begins and ends a maintenance, and the other one misses both.
+    #[test]
+    fn a_new_vote_waits_for_the_longest_hold() {
+        let questions: [&[Asked]; 3] = [&[(2, &[1, 2]), (3, &[1, 2])], &[(4, &[2])], &[]];
+        check(Log { questions, long: &[2], ..CALM });
+        let questions: [&[Asked]; 3] = [&[(2, &[1]), (3, &[1]), (4, &[1, 2])], &[], &[]];
+        check(Log { questions, long: &[3], settled: 1, faults: 1, ..CALM });
     }
 
     /// W-11: the partner is lost, returns, and is lost again.
