@@ -47,6 +47,8 @@ pub struct Cluster {
     pub vote_options: VoteOptions,
     /// A node that is silent for this time is declared dead.
     pub token: Duration,
+    /// The token of a maintenance.
+    pub long_token: Option<Duration>,
     /// Whether the nodes get their storage by unfencing themselves.
     pub unfences: bool,
     /// Whether hubs multicast.
@@ -83,6 +85,7 @@ impl Cluster {
             device_poll: DEVICE_POLL,
             vote_options: VoteOptions::default(),
             token: Duration::from_millis(2000),
+            long_token: None,
             unfences: false,
             multicast: true,
             links: 1,
@@ -162,7 +165,13 @@ impl Cluster {
     /// L of the protocol.
     #[must_use]
     pub fn lease(&self) -> Duration {
-        self.token * 3 / 4
+        self.long_token.unwrap_or_default().max(self.token) * 3 / 4
+    }
+
+    /// The timers of its nodes.
+    #[must_use]
+    pub fn timing(&self) -> Timing {
+        Timing::new(self.token).extended_to(self.long_token.unwrap_or_default())
     }
 
     /// The identity of the configuration with this key of the cluster.
@@ -202,7 +211,7 @@ impl Cluster {
         let cluster = ClusterConfig {
             id: self.config_id(key),
             rules,
-            timing: Timing::new(self.token),
+            timing: self.timing(),
             device_poll: self.device_poll,
             key,
             feature_level: self.feature_level,

@@ -21,6 +21,7 @@ mod links;
 mod load;
 mod locks;
 mod lost_knowledge;
+mod maintenance;
 mod message_helpers;
 mod missed_ends;
 pub(crate) mod missed_switches;
@@ -135,6 +136,7 @@ pub fn all() -> Vec<Scenario> {
         missed_ends::all(),
         missed_switches::all(),
         changed_times::all(),
+        maintenance::all(),
         undecided_votes::all(),
         fencing::all(),
         guards::all(),

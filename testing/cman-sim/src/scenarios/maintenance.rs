@@ -1,0 +1,274 @@
+//! The long token of a maintenance, and the time after its end.
+
+use super::{
+    Scenario,
+    helpers::{
+        all_claim, coordinator, expect, few_views, kept_quorum, leave, lose_frames, member,
+        nothing_changed, others, propose, settle, split, status, together, until,
+    },
+    missed_switches::version,
+};
+use crate::{
+    clock::nanos,
+    cluster::Cluster,
+    violation::{Check, Violation},
+    witness::{self, Way, all_have_votes, set_way, withhold_installs},
+    world::World,
+};
+use cman_types::FeatureLevel;
+use core::time::Duration;
+use std::rc::Rc;
+
+const SECOND: Duration = Duration::from_secs(1);
+/// Enough for everything that keeps the usual times.
+const SOON: Duration = Duration::from_secs(12);
+const LONG: Duration = Duration::from_secs(75);
+
+type Case = (&'static str, &'static str, fn(&mut World) -> Check);
+
+/// Each runs with three nodes, and with a pair that has a witness.
+const CASES: [Case; 7] = [
+    ("outage", "R-262: the longest outage, twice in a row, only delays messages", longest_outage),
+    ("outage-after-the-end", "R-245: so does one of 4 s just after the end", after_the_end),
+    ("outage-in-a-ballot", "R-262: the network fails while the members switch", in_a_ballot),
+    ("restarts", "R-262: nodes leave and join as fast as ever", restarts),
+    ("dead-member", "R-262: it goes in time, and the rest can end the maintenance", |world| {
+        death(world, member(world))
+    }),
+    ("dead-coordinator", "R-262: the same for the coordinator", |world| {
+        death(world, coordinator(world))
+    }),
+    ("death-after-the-end", "R-245, W-07: the rest keeps its quorum", death_after_the_end),
+];
+
+const OF_THREE: [Case; 1] =
+    [("full-buffer", "R-262: senders wait for a member that is cut off", full_buffer)];
+
+const OF_A_PAIR: [Case; 4] = [
+    ("missed-beginning", "W-14: a node gets no long lease by the old vote", |world| {
+        let new = switch_alone(world, Some(LONG))?;
+        loses_split(world, new)
+    }),
+    ("missed-end", "W-07: the winner waits for the long lease of the other node", missed_end),
+    ("never-told", "W-14: a survivor begins and ends without its store", never_told),
+    ("forgets", "W-15: a later reboot of the survivor takes the usual time", later_reboot),
+];
+
+pub(super) fn all() -> Vec<Scenario> {
+    let (three, feature_level) = (Cluster::plain(3), FeatureLevel::THIRD);
+    let pair = Cluster { feature_level, ..witness::cluster(2, three.token, SECOND) };
+    let of_three = CASES.into_iter().chain(OF_THREE).map(|case| scenario("", &three, case));
+    let of_pair = CASES.into_iter().chain(OF_A_PAIR).map(|case| scenario("witness-", &pair, case));
+    of_three.chain(of_pair).collect()
+}
+
+fn scenario(prefix: &str, cluster: &Cluster, (name, text, play): Case) -> Scenario {
+    Scenario::new(format!("maintenance-{prefix}{name}"), text, cluster.clone(), move |world, _| {
+        if world.cluster().device_votes > 0 {
+            witness::add(world);
+        }
+        settle(world)?;
+        world.rules_vary = true;
+        world.run_for(SOON)?;
+        play(world)
+    })
+}
+
+/// Returns the proposed version.
+fn request(world: &mut World, long_token: Option<Duration>) -> Result<u64, Violation> {
+    let on = coordinator(world);
+    let old = Cluster::clone(world.hosts[on].in_force());
+    let config_version = old.config_version + 1;
+    propose(world, on, &Rc::new(Cluster { config_version, long_token, ..old }))?;
+    Ok(config_version)
+}
+
+/// Begins or ends a maintenance. That interrupts no vote of the witness.
+fn switch(world: &mut World, long_token: Option<Duration>) -> Check {
+    let devices = |world: &World| -> Vec<_> {
+        world.living().into_iter().map(|host| status(world, host)?.device).collect()
+    };
+    let (before, next) = (devices(world), request(world, long_token)?);
+    world.run_for(SECOND)?;
+    let is_ready = |host| {
+        version(world, host) == Some(next)
+            && status(world, host).is_some_and(|it| it.patience.has_long_lease)
+    };
+    expect(world, world.living().into_iter().all(is_ready), "all have the new leases")?;
+    expect(world, devices(world) == before, "the witness votes as before")?;
+    world.installed.clear();
+    Ok(())
+}
+
+/// Only the coordinator switches. Returns its host.
+fn switch_alone(world: &mut World, long_token: Option<Duration>) -> Result<usize, Violation> {
+    let new = coordinator(world);
+    withhold_installs(world);
+    let next = request(world, long_token)?;
+    world.run_while(world.now + nanos(SOON), |world| version(world, new) != Some(next))?;
+    Ok(new)
+}
+
+fn set_store(world: &mut World, host: usize, is_away: bool) {
+    set_way(world, host, Way { is_away, ..Way::default() });
+}
+
+fn wait_for_quorum(world: &mut World, within: Duration, hosts: &[usize]) -> Check {
+    until(world, within, "they act", |world| together(world, hosts) && all_claim(world, hosts))
+}
+
+/// No node reaches another one or the store. Messages flow a second after the repair.
+fn outage(world: &mut World, length: Duration) -> Check {
+    let hosts = world.living();
+    world.start_delivery_log();
+    world.cut_for(length, world.paths_between(&[0, 1, 2][..hosts.len()]));
+    for &host in &hosts {
+        set_store(world, host, true);
+        world.send_message(host, 100, true);
+    }
+    world.run_for(length)?;
+    hosts.iter().for_each(|&host| set_store(world, host, false));
+    world.run_for(SECOND)?;
+    expect(world, world.logged_deliveries().len() == hosts.len().pow(2), "all deliver all")?;
+    let measured = status(world, 0).and_then(|it| it.patience.last_outage);
+    let is_right = measured.is_some_and(|it| it.length.abs_diff(length) < SECOND + length / 100);
+    expect(world, is_right, format!("{measured:?} is about {length:?}"))
+}
+
+fn longest_outage(world: &mut World) -> Check {
+    switch(world, Some(cman_config::MAINTENANCE_TOKEN_MAX))?;
+    (0..2).try_for_each(|_| outage(world, SECOND * 600))?;
+    until(world, SOON, "the witness counts", |it| it.witness.is_none() || all_have_votes(it))?;
+    nothing_changed(world)
+}
+
+fn after_the_end(world: &mut World) -> Check {
+    switch(world, Some(LONG))?;
+    switch(world, None)?;
+    outage(world, SECOND * 4)?;
+    world.run_for(LONG)?;
+    nothing_changed(world)
+}
+
+fn in_a_ballot(world: &mut World) -> Check {
+    for lost in ["Propose", "FlushReply", "RecoveryPlan", "RecoveryStatus"] {
+        switch(world, Some(LONG * 2))?;
+        lose_frames(world, lost, None);
+        let next = request(world, None)?;
+        world.run_for(SECOND / 2)?;
+        world.script = None;
+        outage(world, SECOND * 60)?;
+        expect(world, version(world, 0) == Some(next), "the maintenance has ended")?;
+        few_views(world, 1)?;
+    }
+    nothing_changed(world)
+}
+
+fn restarts(world: &mut World) -> Check {
+    let all = world.living();
+    for long_token in [Some(cman_config::MAINTENANCE_TOKEN_MAX), None] {
+        switch(world, long_token)?;
+        for is_orderly in [true, false] {
+            let host = member(world);
+            if is_orderly {
+                leave(world, host)?
+            } else {
+                world.kill_daemon(host)
+            }
+            wait_for_quorum(world, SECOND, &others(world, &[host]))?;
+            world.run_for(LONG)?;
+            world.start(host);
+            wait_for_quorum(world, SECOND * 2, &all)?;
+            world.run_for(SOON)?;
+        }
+    }
+    Ok(())
+}
+
+fn death(world: &mut World, dead: usize) -> Check {
+    switch(world, Some(LONG))?;
+    let (timing, rest) = (world.cluster().timing(), others(world, &[dead]));
+    let announced = if world.witness.is_some() { timing.view_by_witness(SECOND) } else { LONG };
+    world.crash(dead);
+    world.run_for(SECOND * 2)?;
+    let node = world.hosts[dead].node;
+    let is_named =
+        rest.iter().filter_map(|&it| status(world, it)).any(|it| it.patience.late.contains(node));
+    expect(world, is_named, "the dead node is late")?;
+    wait_for_quorum(world, announced * 101 / 100 - SECOND * 2, &rest)?;
+    for long_token in [None, Some(LONG), None] {
+        switch(world, long_token)?;
+        world.run_for(LONG)?;
+    }
+    kept_quorum(world, &rest)
+}
+
+fn death_after_the_end(world: &mut World) -> Check {
+    switch(world, Some(LONG))?;
+    switch(world, None)?;
+    let dead = coordinator(world);
+    let rest = others(world, &[dead]);
+    let tail = status(world, rest[0]).map(|it| it.patience.normal_in).unwrap_or_default();
+    world.crash(dead);
+    wait_for_quorum(world, tail + SOON, &rest)?;
+    kept_quorum(world, &rest)
+}
+
+fn full_buffer(world: &mut World) -> Check {
+    switch(world, Some(LONG))?;
+    let sender = coordinator(world);
+    split(world, &[member(world)]);
+    while world.send_message(sender, 1 << 20, false).is_some() {
+        world.run_for(SECOND / 10)?;
+    }
+    world.run_for(SOON)?;
+    world.heal();
+    world.run_for(SECOND * 5)?;
+    let is_taken = world.send_message(sender, 1 << 20, false).is_some();
+    expect(world, is_taken, "messages flow again")?;
+    nothing_changed(world)
+}
+
+/// A host reaches neither its partner nor the store. The checkers notice if both act.
+fn loses_split(world: &mut World, loser: usize) -> Check {
+    split(world, &[loser]);
+    set_store(world, loser, true);
+    wait_for_quorum(world, LONG * 3, &[1 - loser])
+}
+
+/// The node that misses the end renews its long lease for as long as the log lets it.
+fn missed_end(world: &mut World) -> Check {
+    switch(world, Some(LONG))?;
+    let new = switch_alone(world, None)?;
+    split(world, &[new]);
+    set_store(world, new, true);
+    world.run_for(LONG / 2)?;
+    set_store(world, new, false);
+    loses_split(world, 1 - new)
+}
+
+fn never_told(world: &mut World) -> Check {
+    world.crash(1);
+    wait_for_quorum(world, SOON, &[0])?;
+    set_store(world, 0, true);
+    for long_token in [Some(LONG * 4), None] {
+        switch(world, long_token)?;
+        world.run_for(SOON)?;
+    }
+    kept_quorum(world, &[0])?;
+    set_store(world, 0, false);
+    world.start(1);
+    until(world, SOON, "the vote counts on both nodes", all_have_votes)?;
+    loses_split(world, 0)
+}
+
+fn later_reboot(world: &mut World) -> Check {
+    world.crash(1);
+    wait_for_quorum(world, SOON, &[0])?;
+    switch(world, Some(LONG))?;
+    switch(world, None)?;
+    world.run_for(LONG)?;
+    world.crash(0);
+    world.start(0);
+    wait_for_quorum(world, SOON, &[0])
+}
