@@ -7,7 +7,10 @@ use super::{
 use crate::mounts::{self, Entry};
 use cman_config::Mount;
 use cman_io::{clock, waker::Waker};
-use cman_keeper_core::steps::{Finding, StepList};
+use cman_keeper_core::{
+    steps::{Finding, StepList},
+    units::is_system_directory,
+};
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -55,8 +58,10 @@ impl Mounter<'_> {
     pub(super) fn examine(&self, table: &[Entry]) -> Result<Finding> {
         let (name, directory) = (&self.mount.device, real_directory(self.mount));
         let device = Device::find(name)?;
-        if device.is_none() && !self.list.is_prepared(self.index) {
-            return Err(format!("{name} does not exist"));
+        // The configuration refuses such a directory only under its own name.
+        let real = directory.to_string_lossy();
+        if real != self.mount.directory && is_system_directory(&real) {
+            return Err(format!("it leads to {real}, which the node itself needs"));
         }
         if device.as_ref().is_some_and(Device::is_on_drbd) {
             return Err(format!("{name} belongs to DRBD; use drbd-reactor or Pacemaker"));
@@ -156,7 +161,8 @@ impl Mounter<'_> {
     pub(super) fn mount(&self, device: &Device) -> Result<()> {
         let Mount { directory, file_system, options, .. } = self.mount;
         fs::create_dir_all(directory).map_err(|error| format!("cannot create it: {error}"))?;
-        let mut arguments = vec!["--source", &device.path, "--target", directory];
+        // Without `--rw`, a disk that refuses writes is mounted for reading. The option `ro` wins.
+        let mut arguments = vec!["--rw", "--source", &device.path, "--target", directory];
         arguments.extend(file_system.iter().flat_map(|it| ["--types", it]));
         arguments.extend(options.iter().flat_map(|it| ["--options", it]));
         perform("mount", &arguments, self.cancel)?;

@@ -151,7 +151,7 @@ impl Mount {
 }
 
 /// Whether a mount in this directory is a part of the operating system.
-pub(super) fn is_system_directory(directory: &str) -> bool {
+pub fn is_system_directory(directory: &str) -> bool {
     const DIRECTORIES: [&str; 9] = [
         "/",
         "/etc",

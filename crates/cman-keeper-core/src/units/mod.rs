@@ -19,6 +19,8 @@ mod of_steps;
 mod tests;
 
 pub use boot::{Boot, DAEMON_UNIT};
-pub use definition::{Catalog, CommandLine, Definition, Dependencies, Mount, mount_unit};
+pub use definition::{
+    Catalog, CommandLine, Definition, Dependencies, Mount, is_system_directory, mount_unit,
+};
 pub use members::{Composition, Former, Member};
 pub use observation::{Activity, Job, Observation, UnitState};

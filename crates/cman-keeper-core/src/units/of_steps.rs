@@ -4,6 +4,7 @@ use super::{
     Boot, Catalog, Composition, Definition, Dependencies, Former, Member, definition::is_within,
 };
 use crate::steps::StepList;
+use cman_config::Step;
 
 impl Composition {
     /// Reads each step as if it were a service, and joins them. That needs no generated file.
@@ -52,6 +53,11 @@ impl Composition {
             }
         }
         self.members.splice(..0, part.members);
+        if let Step::Mount(mount) = step
+            && !list.is_prepared(index)
+        {
+            self.needed_files.push((mount.device.clone(), step.to_string()));
+        }
         if step.unit().is_some() {
             let may_appear = |file: &str| {
                 list.mounts_before(index).any(|mount| is_within(file, &mount.directory))

@@ -5,13 +5,14 @@ use crate::exactly_one::site::{OPERATOR, PAIR, Site};
 use anyhow::{Result, ensure};
 use cman_e2e::attempt::expect_words;
 
-const WRONG: [(&str, &str); 11] = [
+const WRONG: [(&str, &str); 12] = [
     ("--agent nothing", "On n1, n2: agent nothing: /usr/lib/ocf/resource.d/heartbeat/nothing does"),
     ("--agent 'Dummy stat=1'", "has no parameter stat; it has state"),
     ("--agent lab:daemon", "needs the parameter program"),
     ("--agent 'lab:daemon program=odd'", "On n2: agent daemon: validate-all returned 6: too odd"),
     ("--agent Stateful", "promoted roles"),
-    ("--mount /dev/nothing:/srv/db", "mount /srv/db: /dev/nothing does not exist"),
+    ("--mount /dev/nothing:/srv/db", "/dev/nothing does not exist, and mount /srv/db needs it"),
+    ("--mount /shared-disk:/srv/link", "it leads to /etc"),
     ("--mount /dev/null:/srv/db", "no block device"),
     ("--mount /dev/mirror:/srv/db", "belongs to DRBD"),
     ("--mount /shared-disk:/srv/db:xfs", "contains ext4, expected xfs"),
@@ -48,7 +49,7 @@ fn refuses(site: &Site, command: &str, reason: &str) -> Result<()> {
 #[test]
 fn wrong_steps_are_refused_and_any_text_is_passed_on() -> Result<()> {
     on_site(|site| {
-        site.machines.run_on(&PAIR, "mknod /dev/mirror b 147 0")?;
+        site.machines.run_on(&PAIR, "mknod /dev/mirror b 147 0 && ln -s /etc /srv/link")?;
         site.run(2, "echo 'fail 6 \"too odd\"' >odd.validate-all")?;
         for (options, reason) in WRONG {
             refuses(site, &format!("add db {options}"), reason)?;
