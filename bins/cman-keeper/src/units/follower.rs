@@ -329,7 +329,7 @@ impl Follower {
         }
         let services = self.services.iter().map(|it| (it.watch.unit.as_str(), &it.composition));
         let listed = self.blocks.update(services);
-        let with_steps = self.services.iter().filter(|it| it.steps.is_some());
+        let with_steps = self.services.iter().filter(|it| it.steps.is_some() || it.is_held);
         match self.stores.retain(&Vec::from_iter(with_steps.map(|it| it.watch.service.as_str()))) {
             Ok(has_removed) => self.blocks.is_loaded &= !has_removed,
             Err(error) => log(&format!("cannot remove generated units: {error}")),

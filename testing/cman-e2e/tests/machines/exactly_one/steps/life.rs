@@ -101,6 +101,10 @@ fn change_and_remove(site: &Site) -> Result<()> {
     site.only_on(1, &traces)?;
     ensure!(!site.has(1, "export"), "the former agent still runs");
     site.wait_ready("db")?;
+    // This policy keeps the package from stopping cman.
+    let policy = "/usr/sbin/policy-rc.d";
+    site.run(1, &format!("printf '#!/bin/sh\\nexit 101' >{policy} && chmod +x {policy}"))?;
+    site.run(1, &format!("dpkg --remove cmand 2>&1 | grep 'db has not stopped' && rm {policy}"))?;
     site.run(1, &format!("dpkg --remove cmand && {NO_FILES}"))?;
     site.only_on(2, &traces)?;
     expect_words(&site.cman("--yes service remove db")?, &["the next boot starts database"])?;
