@@ -13,6 +13,8 @@ use std::{
 
 /// A keeper that has not begun its answer after this time is absent, or of release 0.3.0.
 const BEGIN_TIMEOUT: Duration = Duration::from_secs(2);
+/// A keeper without a service looks for questions less often, and a trial must not miss it.
+const TRIAL_BEGIN_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(20);
 
 /// The lines of each node that has answered.
@@ -35,6 +37,8 @@ pub(super) fn ask(
         session.request(terms)?;
     }
     let began = Instant::now();
+    let begin_timeout =
+        if matches!(question, Question::Steps(_)) { TRIAL_BEGIN_TIMEOUT } else { BEGIN_TIMEOUT };
     loop {
         // This sends the requests for which the socket had no room.
         while session.next_event(Some(Duration::ZERO))?.is_some() {}
@@ -45,9 +49,9 @@ pub(super) fn ask(
             }
         }
         let is_awaited = |node| match answers.get(node) {
-            None => began.elapsed() < BEGIN_TIMEOUT,
+            None => began.elapsed() < begin_timeout,
             Some(lines) if lines.contains(&Line::Done) => false,
-            Some(_) => began.elapsed() < BEGIN_TIMEOUT + ANSWER_TIME_MAX,
+            Some(_) => began.elapsed() < begin_timeout + ANSWER_TIME_MAX,
         };
         if !nodes.iter().any(is_awaited) {
             answers.retain(|node, lines| nodes.contains(node) && lines.contains(&Line::Done));

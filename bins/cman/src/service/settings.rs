@@ -29,6 +29,7 @@ impl Services<'_> {
         }
         let answer = self.change(edit)?;
         self.conclude(self.tell_units(answer, service.name)?, &[service.name], Goal::Runs)
+            .map_err(|failure| self.take_back(service.name, failure))
     }
 
     /// `unset` names attributes.

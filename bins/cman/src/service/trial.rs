@@ -1,13 +1,15 @@
 //! Asks the keepers whether a service could run with new settings, before they come into force.
 
-use super::{Services, composition::Description, inquiry, listing::Snapshot};
+use super::{
+    Services, composition::Description, find, inquiry, listing::Snapshot, waiting::has_no_candidate,
+};
 use cman_cli::Failure;
 use cman_config::{Config, ServiceConfig};
 use cman_keeper_core::{
     inquiry::Question,
     steps::{StepList, Trial},
 };
-use cman_types::{FeatureLevel, NodeId};
+use cman_types::{FeatureLevel, NodeId, holder_state::HolderState};
 
 /// The nodes that could get a service now.
 fn present_nodes(service: &ServiceConfig, config: &Config, now: &Snapshot) -> Vec<NodeId> {
@@ -39,6 +41,43 @@ impl Services<'_> {
             format!("The steps of {} are refused. {}", service.name, obstacles.join(" ")),
             "No service was changed. Correct that, or name the suitable nodes with `--nodes`.",
         ))
+    }
+
+    /// KP-36: removes a new service whose steps have failed on all nodes. Some wrong parameters
+    /// show only when the earlier steps run.
+    pub(super) fn take_back(&self, name: &str, failure: Failure) -> Failure {
+        if !self.have_steps_failed(name).unwrap_or(false) {
+            return failure;
+        }
+        match self.remove(name) {
+            Ok(answer) => {
+                self.tell(answer.messages);
+                failure.with_advice(
+                    "The service was removed again. Correct that, and repeat the command.",
+                )
+            }
+            Err(other) => {
+                failure.with_advice(format!("Its removal has not completed. {}", other.sentence))
+            }
+        }
+    }
+
+    fn have_steps_failed(&self, name: &str) -> Result<bool, Failure> {
+        let (config, now) =
+            (self.configuration()?, Snapshot::read(&mut self.common.connect_admin()?)?);
+        let service = find(&config, name)?;
+        let nodes = present_nodes(service, &config, &now);
+        let has_failed = |&node: &NodeId| {
+            now.requests(name).any(|it| {
+                it.node == node
+                    && !matches!(HolderState::from_note(&it.terms.note), HolderState::NotReady(_))
+            })
+        };
+        Ok(StepList::new(name, &service.steps).is_some()
+            && now.is_quorate
+            && has_no_candidate(&now, name)
+            && !nodes.is_empty()
+            && nodes.iter().all(has_failed))
     }
 
     /// Fails if each of its nodes that answers has an obstacle.

@@ -91,7 +91,7 @@ impl Goal<'_> {
     }
 }
 
-fn has_no_candidate(now: &Snapshot, name: &str) -> bool {
+pub(super) fn has_no_candidate(now: &Snapshot, name: &str) -> bool {
     let status = now.status(name);
     status.state == ServiceState::Down && status.node.is_none() && status.standby.is_empty()
 }

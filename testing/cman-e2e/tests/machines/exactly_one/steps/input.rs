@@ -5,7 +5,7 @@ use crate::exactly_one::site::{OPERATOR, PAIR, Site};
 use anyhow::{Result, ensure};
 use cman_e2e::attempt::expect_words;
 
-const WRONG: [(&str, &str); 12] = [
+const WRONG: [(&str, &str); 13] = [
     ("--agent nothing", "On n1, n2: agent nothing: /usr/lib/ocf/resource.d/heartbeat/nothing does"),
     ("--agent 'Dummy stat=1'", "has no parameter stat; it has state"),
     ("--agent lab:daemon", "needs the parameter program"),
@@ -17,6 +17,7 @@ const WRONG: [(&str, &str); 12] = [
     ("--mount /dev/mirror:/srv/db", "belongs to DRBD"),
     ("--mount /shared-disk:/srv/db:xfs", "contains ext4, expected xfs"),
     ("--mount /shared-disk:/srv/a --mount /dev/shared:/srv/b", "an earlier step mounts"),
+    ("--mount /shared-disk:/srv/db:ext4:nothing", "The service was removed again"),
     ("--mount /shared-disk:/srv/db --unit nothing", "nothing.service does not exist"),
 ];
 
@@ -38,7 +39,7 @@ fn quoted(text: &str) -> String {
 
 fn refuses(site: &Site, command: &str, reason: &str) -> Result<()> {
     let services =
-        || site.machines.run(OPERATOR, "sed -n '/<services/,$p' /etc/cluster/cluster.conf");
+        || site.machines.run(OPERATOR, "sed -n '/<service /,$p' /etc/cluster/cluster.conf");
     let before = services()?;
     expect_words(&site.cman_fails(&format!("service {command} --nodes n1,n2"))?, &[reason])?;
     ensure!(services()? == before, "`{command}` has changed the services");
