@@ -37,6 +37,7 @@ fn steps_have_one_holder_all_their_life() -> Result<()> {
         move_with_users(site, &[&USERS, &[]])?;
         site.run(1, &format!("{hidden} && {heir}"))?;
         restart_and_start_by_hand(site)?;
+        maintain(site)?;
         reboot_the_holder(site)?;
         change_and_remove(site)
     })
@@ -84,6 +85,22 @@ fn restart_and_start_by_hand(site: &mut Site) -> Result<()> {
     Ok(())
 }
 
+/// The administrator stops and starts the unit. The end of the maintenance starts the later step.
+fn maintain(site: &Site) -> Result<()> {
+    let user = start_process(site, 1, USERS[0])?;
+    site.cman("--yes maintenance begin --service db")?;
+    site.run(1, "systemctl stop database && systemctl daemon-reload")?;
+    site.wait_listed("db", ".*database.service")?;
+    ensure!(!site.has(1, "database") && !site.has(1, "export"), "a stopped step runs");
+    site.run(1, "systemctl start database")?;
+    site.undisturbed(1, "database", || {
+        site.cman("--yes maintenance end")?;
+        site.only_on(1, TRACES)?;
+        site.wait_ready("db")
+    })?;
+    site.run(1, &user)
+}
+
 fn reboot_the_holder(site: &Site) -> Result<()> {
     site.occupy(1, "/srv/db")?;
     site.machines.shut_down(1)?;
@@ -110,6 +127,33 @@ fn change_and_remove(site: &Site) -> Result<()> {
     expect_words(&site.cman("--yes service remove db")?, &["the next boot starts database"])?;
     ensure!(!traces.iter().any(|trace| site.has(2, trace)), "a step has outlived its service");
     site.wait(2, NO_FILES)
+}
+
+/// KP-30: Debian's wrapper starts after its instance, and a socket before all services.
+#[test]
+#[ignore = "takes a minute"]
+fn a_wrapper_and_a_socket_keep_their_places_at_a_shutdown() -> Result<()> {
+    on_site(|site| {
+        site.prepare(
+            "plain door; unit door.socket [Socket] ListenStream=/var/lib/postgresql/door",
+        )?;
+        site.run(1, "mount /shared-disk /mnt && cp -a /var/lib/postgresql/. /mnt && umount /mnt")?;
+        site.machines.run_on(
+            &PAIR,
+            "rm -r /var/lib/postgresql/* && mkdir -p /var/log/journal && journalctl --flush",
+        )?;
+        let steps = "--mount /shared-disk:/var/lib/postgresql --unit postgresql --unit door.socket";
+        site.add("db", steps)?;
+        let traces = &["postgres", "/var/lib/postgresql"];
+        site.only_on(1, traces)?;
+        site.machines.shut_down(1)?;
+        site.only_on(2, traces)?;
+        site.machines.boot(&[1])?;
+        site.move_to("db", 1)?;
+        site.run(1, "journalctl | grep 'Stopped.*Step 1' && test -S /var/lib/postgresql/door")?;
+        site.machines.run_on(&PAIR, "! journalctl | grep -e 'ordering cycle' -e 'db: ends'")?;
+        site.only_on(1, traces)
+    })
 }
 
 #[test]
