@@ -223,6 +223,8 @@ impl Schedule {
             if self.task == Some(stop) && stop_problem.is_none() {
                 state.activity = Activity::Deactivating;
             }
+            // The daemons of an agent are no leftovers (KP-06) before it has tried to stop them.
+            state.has_processes &= !has_trace || stop_problem.is_some();
             state.remainder = has_trace.then(|| match stop_problem {
                 Some(problem) => format!("{member} has not stopped: {problem}"),
                 None => format!("{member} has not stopped"),

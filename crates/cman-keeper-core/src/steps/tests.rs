@@ -107,14 +107,16 @@ fn a_failed_stop_is_repeated_before_the_earlier_step_stops() {
     let mut node = Node::standby();
     node.progress.iter_mut().for_each(|progress| progress.has_trace = true);
     node.progress[1].stop_problem = Some("broken".into());
+    node.units.units.iter_mut().for_each(|(_, state)| state.has_processes = true);
     node.schedule.stop(node.now);
     node.runs(0, (1, Operation::Stop), problem());
     assert_eq!(node.after(0), None);
+    assert_eq!([0, 1].map(|index| node.state(index).has_processes), [false, true]);
     assert_eq!(node.state(1).remainder.unwrap(), "agent b has not stopped: broken");
     node.runs(1, (1, Operation::Stop), Finding::Stopped);
     node.progress[1] = Progress::default();
     assert_eq!(node.after(0), Some((0, Operation::Stop)));
-    assert!(!node.state(0).is_down() && !node.state(1).runs_anything());
+    assert!(!node.state(0).is_down() && node.state(1).remainder.is_none());
 }
 
 /// KP-33

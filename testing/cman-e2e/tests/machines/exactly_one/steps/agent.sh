@@ -18,7 +18,9 @@ running() {
 }
 if [ "$1" = start ] && [ -z "$(running)" ] && [ ! -e "/root/$program.idle" ]; then
     ln -sf /bin/sleep "/usr/local/bin/$program"
-    setsid "$program" infinity 2>/dev/null &
+    # The keeper cannot end work outside of the control group, such as a virtual machine.
+    [ -e /root/outside ] && launcher='systemd-run --collect' || launcher=setsid
+    $launcher "$program" infinity 2>/dev/null &
     until running; do sleep 0.02; done
 fi
 if [ -e "/root/$program.$1" ]; then

@@ -5,7 +5,7 @@ use crate::exactly_one::site::{IS_RESET, LATE, OPERATOR, Site};
 use anyhow::{Context, Result, ensure};
 
 /// Lets the unit and the mount obey the same files as the agent.
-const HOOKS: &str = r#"cat >/usr/local/bin/hook <<'END'
+const HOOKS: &str = r#"touch outside; cat >/usr/local/bin/hook <<'END'
 #!/bin/sh
 [ ! -e /root/$1.$2 ] || { touch /root/$1.reached; . /root/$1.$2; }
 END
