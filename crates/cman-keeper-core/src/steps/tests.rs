@@ -149,7 +149,8 @@ fn a_trial_travels_in_pieces_without_its_secrets() {
         r#"<cluster name="a" config_version="1" feature_level="3">
         <clusternodes><clusternode name="n1" nodeid="1"><fence><method name="m">
         <device name="d"/></method></fence></clusternode></clusternodes>
-        <fencedevices><fencedevice name="d" agent="fence_dummy"/></fencedevices><services>
+        <fencedevices><fencedevice name="d" agent="fence_dummy"/></fencedevices>
+        <fence_daemon automatic="1"/><services>
         <service name="db" fencing="on"><mount device="/dev/a" directory="/a" options="pass=hush"/>
         <agent name="a"><param name="password" value="hush"/><param name="b" value="{}"/></agent>
         </service></services></cluster>"#,

@@ -84,6 +84,7 @@ fn add_unusual_service(site: &Site) -> Result<()> {
     ensure!(std::fs::read_to_string(site.machines.path(1, "root/text")?)? == TEXT, "another text");
     site.run(1, "journalctl | grep -F 'uses ***'")?;
     let public = "journalctl -o verbose; systemctl show 'cman-service-*'; cman lock list; \
-                  ps -eww -o args; runuser -u nobody -- grep -rs -D skip . /run/cman /run/systemd/system";
+                  ps -eww -o args; \
+                  runuser -u nobody -- grep -rs -D skip . /run/cman /run/systemd/system";
     site.run(1, &format!("! {{ {public}; }} | grep 'hus[h]'"))
 }

@@ -16,7 +16,8 @@ use cman_e2e::machines::shared_disk::SharedDisk;
 
 /// The unit notes when it starts or stops without its mount.
 const DATABASE: &str = r#"mounted="sh -c 'mountpoint -q /srv/db || touch /root/disorder'"
-plain database "ExecStartPre=$mounted" "ExecStopPost=$mounted" [Install] WantedBy=multi-user.target"#;
+plain database "ExecStartPre=$mounted" "ExecStopPost=$mounted" \
+    [Install] WantedBy=multi-user.target"#;
 
 const STEPS: &str =
     "--mount /shared-disk:/srv/db --unit database --agent 'lab:daemon program=export'";
