@@ -1,7 +1,9 @@
 //! Services with an address, kept by real keepers. Units need systemd: see the tests on machines.
 
+mod addresses;
 mod changes;
 mod display;
+mod readiness;
 
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{

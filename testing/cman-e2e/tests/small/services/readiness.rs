@@ -1,0 +1,35 @@
+//! A service that stays while no node is ready. The tests on machines have one that stops.
+
+use super::{ALL, Site, V4};
+use anyhow::{Result, ensure};
+use cman_e2e::attempt::expect_words;
+
+/// The nodes share their files, so the alias of an interface says which one is ready.
+const READY: &str = "PASSWORD=hush;echo~no~$PASSWORD~>&2;ip~link~show~lo|grep~-q~serves";
+
+/// KP-21, KP-22
+#[test]
+fn an_address_prefers_a_ready_node_and_survives_without_one() -> Result<()> {
+    let mut site = Site::new()?;
+    site.ip(3, "link set lo alias serves")?;
+    let add = format!("service add web --address {V4} --nodes n1,n2,n3 --ready {READY}");
+    expect_words(&site.done(1, &add)?, &["Service web is running on n3."])?;
+    expect_words(&site.cman(1, "service move web n1", 1)?, &["n1: not ready: status 1"])?;
+
+    site.ip(3, "link set lo alias broken")?;
+    site.wait_for_list(1, r#""reason":"not ready: status 1""#)?;
+    expect_words(&site.done(1, "why web")?, &["not ready: status 1"])?;
+    site.expect_on(3, V4)?;
+
+    site.done(1, "node drain n2")?;
+    site.cluster.node_mut(3)?.kill_daemon()?;
+    site.expect_on(1, V4)?;
+    site.cluster.node_mut(3)?.start()?;
+    site.ip(3, "link set lo alias serves")?;
+    site.expect_on(3, V4)?;
+    for node in ALL {
+        let log = site.cluster.node(node)?.log();
+        ensure!(log.contains("readiness check wrote: no ***") && !log.contains("hush"), "{log}");
+    }
+    Ok(())
+}
