@@ -7,6 +7,7 @@ mod formats;
 mod from_source;
 mod guard;
 mod handbook;
+mod haproxy;
 mod jobs;
 mod maintenance;
 mod other_packages;

@@ -1,0 +1,55 @@
+//! The guide for HAProxy and Redis, as printed.
+
+use crate::{
+    SOON, cluster,
+    handbook::{Reader, steps},
+};
+use anyhow::{Result, ensure};
+use cman_e2e::machines::Machines;
+
+const NODES: [usize; 3] = [1, 2, 3];
+
+/// n2 is the primary, and the others are replicas.
+const REDIS: &str = r"set -e; cd /etc/redis
+printf 'bind *\nprotected-mode no\nrepl-diskless-sync-delay 0\n' >>redis.conf
+test $(hostname) = n2 || echo replicaof 10.77.0.2 6379 >>redis.conf
+systemctl start redis-server";
+
+/// Waits until a client writes through the address, and this node has it.
+fn wait_for_primary(machines: &Machines, node: usize) -> Result<()> {
+    machines.repeat(node, "ip address | grep 10.77.0.61/", SOON)?;
+    machines.repeat(1, "timeout 2 redis-cli -h 10.77.0.61 set a b | grep OK", SOON)
+}
+
+/// KP-21, KP-22, KP-23
+#[test]
+fn addresses_follow_a_working_proxy_and_the_primary() -> Result<()> {
+    let mut reader = Reader::new(cluster(3)?, 3);
+    reader.machines.run_on(&NODES, REDIS)?;
+    steps("haproxy")?.iter().try_for_each(|step| reader.follow(step))?;
+    let machines = &reader.machines;
+    machines.run(1, "systemctl start haproxy")?;
+    wait_for_primary(machines, 2)?;
+    machines.repeat(1, "cman check", SOON)?;
+
+    for (old, new) in [(2, 3), (3, 2)] {
+        machines.repeat(
+            old,
+            &format!("redis-cli failover to 10.77.0.{new} 6379 | grep OK"),
+            SOON,
+        )?;
+        wait_for_primary(machines, new)?;
+    }
+
+    machines.cut_power(2)?;
+    machines.repeat(3, "curl --silent --max-time 1 http://10.77.0.60/ | grep n1", SOON)?;
+    machines.run(1, "systemctl restart cman-services")?;
+    let is_down = "cman service list | grep 'cache  *down.*n1: not ready.*n3: not ready'";
+    machines.repeat(3, is_down, SOON)?;
+    machines.run(3, "redis-cli replicaof no one")?;
+    wait_for_primary(machines, 3)?;
+    let log = machines.run(1, "journalctl -t cman-services -t cmand")?;
+    ensure!(log.contains("lb: starts") && !log.contains("cache: starts"), "on a replica: {log}");
+    ensure!(!log.contains("redis-cli"), "the log has the command: {log}");
+    Ok(())
+}
