@@ -116,6 +116,8 @@ places! {
     Disallowed, 20, "nodes with state that were away, and ended";
     StateApart, 5, "healed clusters in partitions that each carry state";
     LiveAfterHeal, 990, "clusters whole again after the faults";
+    FollowedReadiness, 0, "changes of readiness that a service has followed in time";
+    StepsStoppedByHand, 0, "steps that an administrator has stopped during a maintenance";
     PromisedFailures, 0, "deaths in a deployment whose verdict was that one node may fail";
     TimedCrashes, 300, "crashes in a quiet cluster, timed";
 }

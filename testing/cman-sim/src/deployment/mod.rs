@@ -9,6 +9,7 @@
 //! | `layout` | draws the file |
 //! | `troubles` | faults of machines, programs, the network and the store of the witness |
 //! | `operator` | commands, and changes of the file by `cman-edit` |
+//! | `services` | steps that fail, readiness that changes, and work on a service by hand |
 //! | `assumptions` | rounds that break an assumption of INV-LOCK for a while |
 //! | `survivor` | rounds in which machines stay dead, and the rest must be a whole cluster |
 //! | `recovery` | the end of a round: each service runs, or a command helps |
@@ -18,6 +19,7 @@ mod assumptions;
 pub(crate) mod layout;
 mod operator;
 mod recovery;
+mod services;
 mod survivor;
 mod troubles;
 mod verdict;
@@ -118,6 +120,8 @@ impl<'a> Deployment<'a> {
                 3 | 4 => self.lose_for_good(victim)?,
                 5..9 => self.cut_off(victim)?,
                 9..13 => self.survive(victim)?,
+                18 => self.change_readiness(victim)?,
+                19 => self.upgrade_service(victim)?,
                 _ => self.disturb(victim)?,
             }
             self.recover()?;
@@ -133,12 +137,15 @@ impl<'a> Deployment<'a> {
         holder.filter(|_| !self.once_in(4)).unwrap_or(any)
     }
 
-    /// What makes a takeover hard: agents that fail, a fickle device, and work that does not stop.
+    /// What makes a takeover hard: agents that fail, a fickle device, and faulty work.
     fn weaken(&mut self, victim: usize) {
         self.keepers.machines.fails_once_in = layout::one_of(&mut self.prng, &[0, 0, 4, 1]);
         self.world.quorum_device.iter_mut().for_each(|device| device.is_patient = false);
         if self.once_in(2) {
             self.trouble_work(victim);
+        }
+        if self.once_in(3) {
+            self.hosts().into_iter().for_each(|host| self.trouble_step(host));
         }
     }
 

@@ -8,13 +8,13 @@ use crate::{
     cluster::Cluster,
     conf::{Conf, FILE_NAME},
     fencing::observe,
-    locks::system::{UNITS, address, index_of},
+    locks::system::{UNITS, index_of},
     scenarios::helpers::{split, status},
     violation::{Check, Violation},
     witness::withhold_installs,
 };
-use cman_config::{ServiceConfig, Step, combinations::FenceKind};
-use cman_edit::{EditError, EditableFile, Edited, NewService};
+use cman_config::{ServiceConfig, combinations::FenceKind};
+use cman_edit::{EditError, EditableFile, Edited};
 use cman_keeper_core::Work;
 use cman_node::{Command, FenceRequest, FenceStep, Session};
 use cman_replicated::{
@@ -115,33 +115,6 @@ impl Deployment<'_> {
         } else {
             self.fail("a calm cluster takes a service", UNITS[index].to_owned())
         }
-    }
-
-    /// `fencing` is `None` for a service without a unit.
-    fn add_service(
-        &mut self,
-        on: usize,
-        index: usize,
-        fencing: Option<bool>,
-    ) -> Result<bool, Violation> {
-        self.names += 1;
-        let (name, address) = (format!("s{}", self.names), address(index).to_string());
-        let preferred = [node_name(self.prng.index(self.layout.nodes.min(2))), "*".to_owned()];
-        let nodes: &[String] = if self.once_in(3) { &preferred } else { &[] };
-        let address = (fencing.is_none() || !self.once_in(3)).then_some(address);
-        let unit = fencing.map(|_| Step::Unit(UNITS[index].to_owned()));
-        let service = NewService {
-            name: &name,
-            addresses: address.as_slice(),
-            steps: unit.as_slice(),
-            stop_time: (fencing == Some(false) && self.once_in(3)).then_some(8),
-            failback: !nodes.is_empty() && self.once_in(2),
-            fencing,
-            nodes,
-            ..NewService::default()
-        };
-        let command = format!("service add {name}: work {index}, fencing {fencing:?}");
-        self.edit(on, &command, |file| cman_edit::add_service(file, &service))
     }
 
     /// A command about a host, given on another one with quorum if there is one.

@@ -88,7 +88,7 @@ impl Deployment<'_> {
     }
 
     /// The same for a change of the file, unless the file does not permit it, or has it already.
-    fn insist_on_edit(
+    pub(super) fn insist_on_edit(
         &mut self,
         on: usize,
         command: &str,

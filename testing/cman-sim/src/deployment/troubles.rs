@@ -83,9 +83,9 @@ impl Deployment<'_> {
         self.wait(HAND_OVER_TIME, |it| !it.world.hosts[host].is_alive()).map(drop)
     }
 
-    /// The keeper, systemd or a unit fails.
+    /// The keeper, systemd or a unit fails, or readiness changes.
     pub(super) fn trouble_work(&mut self, host: usize) {
-        let (index, short, kind) = (self.draw_work(), self.seconds_up_to(5), self.prng.below(8));
+        let (index, short, kind) = (self.draw_work(), self.seconds_up_to(5), self.prng.below(10));
         let most = one_of(&mut self.prng, &[30, 30, 30, 120]);
         let span = self.seconds_up_to(most);
         let until = self.world.hosts[host].clock.local(self.world.now) + span;
@@ -93,10 +93,8 @@ impl Deployment<'_> {
         let what = match kind {
             0 => return self.keepers.freeze(self.world, host, index, short),
             1 | 2 => return self.keepers.kill(self.world, host, index, short),
-            3 => {
-                system.units[index].steps[0].crash();
-                format!("has unit {index} crashed")
-            }
+            3 => return self.trouble_step(host),
+            8 | 9 => return drop(self.draw_readiness()),
             4 => {
                 system.hangs_until = until;
                 format!("has a systemd that hangs for {span:?}")
@@ -132,12 +130,13 @@ impl Deployment<'_> {
         hosts.into_iter().for_each(|host| set_way(self.world, host, way));
     }
 
-    /// The network and the store work again, and daemons that have ended start.
+    /// The network and the store work again, all are ready, and daemons that have ended start.
     pub(super) fn heal(&mut self) {
         self.world.heal();
         self.keepers.machines.plug_all();
         for host in 0..self.layout.nodes {
             set_way(self.world, host, Way::default());
+            self.set_ready(host, true);
         }
         self.start_daemons();
     }

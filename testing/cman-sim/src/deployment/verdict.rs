@@ -9,7 +9,7 @@ use super::Deployment;
 use crate::{coverage::CoveragePoint, scenarios::helpers::status, violation::Check};
 
 /// In this time new votes of a device begin to count, and faults of the last round end.
-const QUIET: Duration = Duration::from_secs(15);
+pub(super) const QUIET: Duration = Duration::from_secs(15);
 /// Longer than detection, fencing, the stop time of a service and a back-off in a row.
 const TAKEOVER_MAX: Duration = Duration::from_secs(300);
 
