@@ -55,6 +55,8 @@ pub enum Input {
 pub struct Peers {
     /// The state on the node that holds the lock.
     pub holder: Option<HolderState>,
+    /// Whether that is this node. The table can show that before the grant arrives.
+    pub is_held_here: bool,
     /// Whether another node would get the lock if it were free.
     pub has_candidate: bool,
 }
@@ -65,6 +67,7 @@ impl Peers {
         let holder = requests.iter().find(|it| it.token.is_some());
         Self {
             holder: holder.map(|it| HolderState::from_note(&it.terms.note)),
+            is_held_here: holder.is_some_and(|it| it.node == own),
             has_candidate: requests.iter().any(|it| it.node != own && it.hindrance.is_some())
                 && !requests.iter().any(|it| it.terms.is_occupied),
         }

@@ -185,6 +185,8 @@ impl Service {
             Input::Granted => {
                 self.request = Claim::Held { since: now, is_revoked: false };
                 (self.gives_way, self.maintenance.is_hands_off) = (false, false);
+                // KP-22: the other last resorts need a moment to withdraw.
+                self.successor_since = None;
                 self.readiness.on_grant(&mut self.actions);
                 self.handle(now, Input::Holds);
             }
@@ -308,7 +310,7 @@ impl Service {
     /// KP-17: an impaired service stops only for a successor.
     fn on_peers(&mut self, now: Instant, peers: &Peers) {
         self.back_off.on_peers(peers);
-        if !self.holds() && now >= self.request_from + LAST_RESORT_DELAY {
+        if !self.holds() && !peers.is_held_here && now >= self.request_from + LAST_RESORT_DELAY {
             self.readiness.on_peers(peers);
         }
         self.successor_since = peers.has_candidate.then(|| self.successor_since.unwrap_or(now));

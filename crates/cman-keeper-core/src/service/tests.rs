@@ -45,7 +45,7 @@ fn ready(is_required: bool) -> ReadyCheck {
 
 /// The actions when the table has shown this for a second.
 fn peers(bench: &mut Bench, holder: Option<HolderState>, has_candidate: bool) -> Vec<Action> {
-    let peers = Input::Peers(Peers { holder, has_candidate });
+    let peers = Input::Peers(Peers { holder, has_candidate, is_held_here: false });
     let mut actions = [bench.on(peers.clone()), bench.after(1000), bench.on(peers)].concat();
     actions.retain(|action| !matches!(action, PutAddress | Announce | RunReadyCheck(_)));
     actions

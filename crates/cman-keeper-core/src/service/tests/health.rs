@@ -115,7 +115,7 @@ fn without_a_carrier_only_a_successor_ends_the_service() {
 /// KP-17
 #[test]
 fn a_node_backs_off_while_the_next_one_does_no_better_but_not_as_the_last_one() {
-    let ends = [Peers { holder: Some(Running), has_candidate: false }, Peers::default()];
+    let ends = [Peers { holder: Some(Running), ..Peers::default() }, Peers::default()];
     for end in ends.map(Input::Peers).into_iter().chain([Input::Retry]) {
         let mut bench = checked();
         fail_checks(&mut bench, 8);

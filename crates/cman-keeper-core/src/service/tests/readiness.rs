@@ -75,7 +75,11 @@ fn a_node_that_is_not_ready_takes_only_what_no_other_node_would() {
     assert_eq!(peers(&mut bench, None, true), []);
     assert_eq!(peers(&mut bench, Some(Running), false), [Release, no_candidate(NOT_READY)]);
     assert_eq!(peers(&mut bench, None, false), last_resort);
+    peers(&mut bench, None, true);
+    let own = Peers { holder: Some(Running), is_held_here: true, has_candidate: true };
+    assert_eq!(bench.on(Input::Peers(own.clone())), []);
     assert_eq!(bench.on(Input::Granted), [PutAddress, Announce]);
+    assert_eq!(bench.on(Input::Peers(own)), []);
     assert_eq!(bench.on(Input::Revoked), [RemoveAddress, Release, no_candidate(NOT_READY)]);
 }
 
