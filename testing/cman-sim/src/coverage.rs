@@ -118,6 +118,8 @@ places! {
     LiveAfterHeal, 990, "clusters whole again after the faults";
     FollowedReadiness, 0, "changes of readiness that a service has followed in time";
     StepsStoppedByHand, 0, "steps that an administrator has stopped during a maintenance";
+    BorneOutages, 0, "outages in a maintenance or just after it";
+    MaintenancesExpired, 0, "ends of a maintenance that a daemon proposed";
     PromisedFailures, 0, "deaths in a deployment whose verdict was that one node may fail";
     TimedCrashes, 300, "crashes in a quiet cluster, timed";
 }

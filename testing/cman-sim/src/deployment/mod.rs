@@ -10,6 +10,7 @@
 //! | `troubles` | faults of machines, programs, the network and the store of the witness |
 //! | `operator` | commands, and changes of the file by `cman-edit` |
 //! | `services` | steps that fail, readiness that changes, and work on a service by hand |
+//! | `maintenance` | long tokens: their beginning, their end, and the outages that they bear |
 //! | `assumptions` | rounds that break an assumption of INV-LOCK for a while |
 //! | `survivor` | rounds in which machines stay dead, and the rest must be a whole cluster |
 //! | `recovery` | the end of a round: each service runs, or a command helps |
@@ -17,6 +18,7 @@
 
 mod assumptions;
 pub(crate) mod layout;
+mod maintenance;
 mod operator;
 mod recovery;
 mod services;
@@ -25,9 +27,10 @@ mod troubles;
 mod verdict;
 
 use cman_config::combinations::Arbiter;
-use cman_types::{Prng, lock::LockKind};
+use cman_settings::MaintenanceEnd;
+use cman_types::{MemberId, Prng, lock::LockKind};
 use core::time::Duration;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
     clock::{nanos, up_to},
@@ -61,6 +64,7 @@ pub(crate) struct Deployment<'a> {
     declared_off: BTreeSet<usize>,
     /// How many names of services were used.
     names: u32,
+    maintenance_ends: BTreeMap<MemberId, MaintenanceEnd>,
 }
 
 /// Runs one seed.
@@ -96,7 +100,17 @@ impl<'a> Deployment<'a> {
         keepers.machines.power_off(world, layout.nodes);
         let faults = Faults::new(prng.next_u64(), token(world));
         let (known_off, declared_off) = (BTreeSet::new(), BTreeSet::new());
-        Self { world, keepers, layout, prng, faults, known_off, declared_off, names: 0 }
+        Self {
+            world,
+            keepers,
+            layout,
+            prng,
+            faults,
+            known_off,
+            declared_off,
+            names: 0,
+            maintenance_ends: BTreeMap::new(),
+        }
     }
 
     /// Starts all machines, and adds the services.
@@ -114,7 +128,7 @@ impl<'a> Deployment<'a> {
         self.install()?;
         for _ in 0..ROUNDS {
             let victim = self.draw_victim();
-            match self.prng.below(20) {
+            match self.prng.below(24) {
                 0 | 1 => self.break_assumption(victim)?,
                 2 => self.reinstall(victim)?,
                 3 | 4 => self.lose_for_good(victim)?,
@@ -122,6 +136,8 @@ impl<'a> Deployment<'a> {
                 9..13 => self.survive(victim)?,
                 18 => self.change_readiness(victim)?,
                 19 => self.upgrade_service(victim)?,
+                20 => self.maintain(victim)?,
+                21.. => self.disturb_maintenance(victim)?,
                 _ => self.disturb(victim)?,
             }
             self.recover()?;
@@ -210,7 +226,17 @@ impl<'a> Deployment<'a> {
     }
 
     fn pass(&mut self, span: Duration) -> Check {
-        self.keepers.run(self.world, span)
+        let (end, interval) =
+            (self.world.now + nanos(span), nanos(maintenance::END_CHECK_INTERVAL));
+        while self.world.now < end {
+            let check_at = (self.world.now + 1).next_multiple_of(interval);
+            self.keepers
+                .run(self.world, Duration::from_nanos(end.min(check_at) - self.world.now))?;
+            if self.world.now >= check_at {
+                self.end_due_maintenance();
+            }
+        }
+        Ok(())
     }
 
     fn pass_up_to(&mut self, most: Duration) -> Check {

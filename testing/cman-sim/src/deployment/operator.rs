@@ -126,7 +126,7 @@ impl Deployment<'_> {
         let (config, id) = (&conf.parsed.config, self.world.hosts[about].node);
         let service = config.services.get(self.prng.index(config.services.len().max(1)));
         let may_go = config.working_nodes().count() > 2 && self.hosts().len() > 2;
-        let result = match (self.prng.below(14), service) {
+        let result = match (self.prng.below(15), service) {
             (0..6, Some(service)) => return self.operate_service(on, service),
             (6, _) => return self.change_times(on, &conf),
             (7 | 8, _) if may_go => self
@@ -142,6 +142,7 @@ impl Deployment<'_> {
                 self.keepers.machines.request(self.world, on, about);
                 Ok(true)
             }
+            (14, _) => return self.toggle_maintenance(on),
             (12, _) => self.rotate_key(on),
             _ => self.drain(on, about, config.node(id).is_some_and(|node| !node.drained)),
         };
@@ -179,18 +180,27 @@ impl Deployment<'_> {
         Ok(())
     }
 
-    /// Often only the coordinator installs the switch, and is then cut off.
     fn change_times(&mut self, on: usize, conf: &Conf) -> Check {
         let config = &conf.parsed.config;
         let (name, old, new) = match &config.witness {
             Some(it) if self.once_in(2) => ("poll", it.poll, one_of(&mut self.prng, &POLLS_MS)),
             _ => ("token", config.token, one_of(&mut self.prng, &TOKENS_MS)),
         };
+        let (old, new) = (format!("{name}=\"{}\"", old.as_millis()), format!("{name}=\"{new}\""));
+        self.switch_alone(on, |it| it.replace(on, &old, &new))
+    }
+
+    /// If the host is the coordinator, only it installs the switch, and is then cut off.
+    pub(super) fn switch_alone(
+        &mut self,
+        on: usize,
+        change: impl FnOnce(&mut Self) -> Result<bool, Violation>,
+    ) -> Check {
         let is_missed = self.world.hosts[on].coordinates();
         if is_missed {
             withhold_installs(self.world);
         }
-        self.replace(on, &format!("{name}=\"{}\"", old.as_millis()), &format!("{name}=\"{new}\""))?;
+        change(self)?;
         if is_missed {
             split(self.world, &[on]);
             self.world.script = None;

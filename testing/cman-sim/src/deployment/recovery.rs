@@ -80,7 +80,7 @@ impl Deployment<'_> {
     }
 
     /// One of the living hosts that were not removed, if they all are in one view.
-    fn common_member(&self) -> Option<usize> {
+    pub(super) fn common_member(&self) -> Option<usize> {
         let mut hosts = self.hosts();
         hosts.retain(|host| self.is_wanted(*host));
         let view = self.world.hosts[*hosts.first()?].view()?;
@@ -96,6 +96,9 @@ impl Deployment<'_> {
         }
         if self.keepers.has_overlap() {
             return Some("a single writer".to_owned());
+        }
+        if self.hosts().into_iter().any(|host| self.has_slow_times(host)) {
+            return Some("the end of its maintenance".to_owned());
         }
         let parsed = self.world.hosts[on].in_force().parsed()?;
         let mut due = parsed.config.services.iter().filter(|it| self.may_run(parsed, it));

@@ -26,12 +26,13 @@ const PAUSE_SECONDS_MAX: u64 = 5;
 
 impl Deployment<'_> {
     /// What may happen to a survivor.
-    const EPISODES: [fn(&mut Self, usize) -> Check; 6] = [
+    const EPISODES: [fn(&mut Self, usize) -> Check; 7] = [
         Self::redefine_service,
         Self::rotate_keys,
         Self::lose_store,
         Self::pause_shortly,
         Self::reboot_survivor,
+        Self::maintain,
         Self::operate,
     ];
 

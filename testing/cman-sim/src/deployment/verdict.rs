@@ -48,7 +48,7 @@ impl Deployment<'_> {
     }
 
     /// Whether each living host has quorum without the victim, and each enabled service runs.
-    fn has_taken_over(&self, victim: usize) -> bool {
+    pub(super) fn has_taken_over(&self, victim: usize) -> bool {
         let node = self.world.hosts[victim].node;
         self.hosts().into_iter().map(|host| &self.world.hosts[host]).all(|host| {
             let services = host.in_force().parsed().into_iter().flat_map(|it| &it.config.services);

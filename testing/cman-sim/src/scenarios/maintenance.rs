@@ -11,11 +11,13 @@ use super::{
 use crate::{
     clock::nanos,
     cluster::Cluster,
+    deployment::{Deployment, layout::Layout},
     violation::{Check, Violation},
     witness::{self, Way, all_have_votes, set_way, withhold_installs},
     world::World,
 };
-use cman_types::FeatureLevel;
+use cman_config::combinations::{Arbiter, FenceKind};
+use cman_types::{FeatureLevel, Prng};
 use core::time::Duration;
 use std::rc::Rc;
 
@@ -59,7 +61,30 @@ pub(super) fn all() -> Vec<Scenario> {
     let pair = Cluster { feature_level, ..witness::cluster(2, three.token, SECOND) };
     let of_three = CASES.into_iter().chain(OF_THREE).map(|case| scenario("", &three, case));
     let of_pair = CASES.into_iter().chain(OF_A_PAIR).map(|case| scenario("witness-", &pair, case));
-    of_three.chain(of_pair).collect()
+    // The last number: the seconds until the turn of the survivor to fence.
+    let takeovers = [
+        ("majority", 3, Arbiter::Majority, 1),
+        ("witness", 2, Arbiter::Witness, 1),
+        ("two-node", 2, Arbiter::TwoNode, 11),
+    ];
+    of_three.chain(of_pair).chain(takeovers.into_iter().filter_map(takeover)).collect()
+}
+
+fn takeover((name, nodes, arbiter, seconds): (&str, usize, Arbiter, u32)) -> Option<Scenario> {
+    let layout = Layout { nodes, arbiter, fencing: FenceKind::Power };
+    let cluster = layout.cluster(&mut Prng::new(1)).ok()?;
+    let fence_delay = cluster.parsed()?.fencing.automatic?.after_loss + SECOND * seconds;
+    let text = "R-262, CF-13: a holder dies, and the rest ends this maintenance and has another";
+    Some(Scenario::new(
+        format!("maintenance-takeover-by-{name}"),
+        text,
+        cluster,
+        move |world, prng| {
+            let mut deployment = Deployment::new(world, layout, Prng::new(prng.next_u64()));
+            deployment.install()?;
+            deployment.die_in_maintenance(fence_delay)
+        },
+    ))
 }
 
 fn scenario(prefix: &str, cluster: &Cluster, (name, text, play): Case) -> Scenario {
