@@ -6,6 +6,7 @@ use crate::units::{Composition, Member};
 use cman_config::GENERATED_PREFIX;
 use std::collections::BTreeMap;
 
+const KEEPER_UNIT: &str = "cman-services.service";
 const HEADING: &str = "# Written by cman-services(8) from cluster.conf.\n[Unit]\n";
 
 /// The places on a node that the units name.
@@ -26,6 +27,7 @@ pub fn unit_files(
     paths: Paths<'_>,
 ) -> BTreeMap<String, String> {
     let (service, target) = (&list.service, list.target());
+    let drop_in = |unit: &str| format!("{unit}.d/{GENERATED_PREFIX}{service}.conf");
     let (mut files, mut wants, mut order) = (BTreeMap::new(), String::new(), String::new());
     for (index, step) in list.steps.iter().enumerate() {
         let is_own = |it: &&Member| it.step == Some(index) && it.is_blocked;
@@ -45,7 +47,7 @@ pub fn unit_files(
             if member == unit && step.unit().is_none() {
                 files.insert(unit.clone(), text + &runner(list, index, paths));
             } else {
-                files.insert(format!("{member}.d/{GENERATED_PREFIX}{service}.conf"), text);
+                files.insert(drop_in(member), text);
             }
         }
         // Otherwise the unit belongs to the boot or to another service, and is left alone.
@@ -57,6 +59,9 @@ pub fn unit_files(
     // The target requires nothing, so that it outlasts the restart of a step.
     let after = composition.step_units.join(" ");
     let text = format!("{HEADING}Description=The service {service}\n{wants}After={after}\n");
+    // The keeper cannot be reloaded, so this is a mere reference. Without one, systemd would drop
+    // the stopped units, and read all of them again for each question.
+    files.insert(drop_in(KEEPER_UNIT), format!("{HEADING}PropagatesReloadTo={target}\n"));
     files.insert(target, text);
     files
 }

@@ -227,8 +227,6 @@ fn a_unit_of_the_boot_gets_no_drop_in() {
     let units = ["sysinit.target, Wants=udev.service", "udev.service"];
     let (composition, files) = after_an_agent(&["udev.service"], &units);
     assert!(composition.obstacle.unwrap().contains("needs udev.service to boot"));
-    assert_eq!(
-        Vec::from_iter(files.keys()),
-        ["cman-service-db-1.service", "cman-service-db.target"]
-    );
+    assert!(!files.keys().any(|name| name.starts_with("udev")));
+    assert!(!files["cman-service-db.target"].contains("Wants=udev"));
 }
