@@ -181,7 +181,7 @@ impl Deployment<'_> {
         Ok(())
     }
 
-    /// KP-24, KP-25: an administrator stops a step during a maintenance, and may forget to start it.
+    /// KP-24, KP-25: an administrator stops a step in a maintenance, and may forget to start it.
     pub(super) fn upgrade_service(&mut self, victim: usize) -> Check {
         let Some(service) = self.calm_service(|it| !it.steps.is_empty())? else {
             return self.disturb(victim);
