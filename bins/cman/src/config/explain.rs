@@ -130,7 +130,7 @@ fn quorum_lines(parsed: &Parsed, electorate: &Electorate, facts: &Redundancy) ->
 }
 
 /// The times in force, which a maintenance lengthens.
-pub(super) fn timing(config: &Config) -> Timing {
+pub(crate) fn timing(config: &Config) -> Timing {
     Timing::new(config.token).extended_to(config.token_in_force())
 }
 

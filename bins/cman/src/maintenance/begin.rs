@@ -2,7 +2,10 @@
 
 use super::{OUTAGES, POLL_INTERVAL, diagnosis, limits};
 use crate::{
-    config::explain_fencing::{agent_clause, replacement_time},
+    config::{
+        explain::timing,
+        explain_fencing::{agent_clause, replacement_time},
+    },
     service::Services,
     ui::{
         Answer, Common,
@@ -155,7 +158,9 @@ impl Takeover {
     fn of(parsed: &Parsed) -> Self {
         let mut afterwards = parsed.clone();
         afterwards.config.maintenance = None;
-        let [meanwhile, normal] = [parsed, &afterwards].map(replacement_time);
+        let [long, normal] = [parsed, &afterwards].map(replacement_time);
+        // Over minutes, the errors of clocks and short stalls add up to seconds.
+        let meanwhile = normal + timing(&parsed.config).lengthened(long.saturating_sub(normal));
         Self { meanwhile, normal, agent: agent_clause(parsed) }
     }
 
