@@ -11,7 +11,15 @@ use cman_e2e::{
     conf::Conf,
     machines::{Machines, overlaps::OverlapWatch, shared_disk::SharedDisk},
 };
-use std::{thread::sleep, time::Duration};
+use serde_json::Value;
+use std::{
+    thread::sleep,
+    time::{Duration, Instant},
+};
+
+/// Debian enables the unit, and only then its package tries to start the server.
+const PREPARE: &str =
+    "mv /var/lib/postgresql data; mkdir /var/lib/postgresql; systemctl enable postgresql";
 
 const SET_UP: &str = "set -e
 mount /shared-disk /mnt; cp -a data/. /mnt; umount /mnt
@@ -47,13 +55,13 @@ fn postgresql_stays_on_its_node_through_a_reinstallation_and_an_outage() -> Resu
     wait_for_members(&machines, 3)?;
     let _disk = SharedDisk::attach(&machines)?;
     machines.run_on(&machines.all(), FAKE_WATCHDOG)?;
-    machines.run_on(&[1, 2], "mv /var/lib/postgresql data; mkdir /var/lib/postgresql")?;
+    machines.run_on(&[1, 2], PREPARE)?;
     machines.run(1, SET_UP)?;
     machines.repeat(1, "cman service move db n1", SOON)?;
     let mut reader = Reader::new(machines, 3);
-    follow_guide(&mut reader).with_context(|| {
+    follow_guide(&mut reader).and_then(|()| lose_holder(&reader.machines)).with_context(|| {
         let report = "cman status; journalctl -n 60 -t systemd -t cman-services -t cmand";
-        reader.machines.run(1, report).unwrap_or_default()
+        [1, 2].map(|machine| reader.machines.run(machine, report).unwrap_or_default()).concat()
     })
 }
 
@@ -94,4 +102,17 @@ fn follow_guide(reader: &mut Reader) -> Result<()> {
     let is_undisturbed = "! journalctl -u cman-guard | grep 'machine is reset' && \
                           ! cman log | grep -E 'quorum lost| left:|fencing of'";
     reader.machines.run_on(&reader.machines.all(), is_undisturbed).map(drop)
+}
+
+/// Fencing stays on. The address is the first thing that the successor adds.
+fn lose_holder(machines: &Machines) -> Result<()> {
+    let begun = machines.run(2, "cman maintenance begin --outage 10 --json")?;
+    let promised = serde_json::from_str::<Value>(&begun)?["takeover_ms"].as_u64();
+    let promised = Duration::from_millis(promised.context("no time")?);
+    machines.cut_power(1)?;
+    let lost = Instant::now();
+    machines.repeat(2, "ip address | grep -F 10.77.0.50/", promised + SOON)?;
+    println!("the takeover took {:.1?} of {promised:.1?}", lost.elapsed());
+    machines.run(2, "cman log | grep 'n1 was fenced'")?;
+    machines.repeat(2, "cd / && runuser -u postgres -- psql -c 'select * from kept'", SOON)
 }

@@ -83,8 +83,8 @@ fn holder(machines: &Machines, candidates: &[usize]) -> Result<usize> {
 /// Pacemaker runs no operation, and cman has no view. `OUTAGE` is the seconds without a network.
 fn bears_announced_outage(machines: &mut Machines) -> Result<()> {
     let outage = seconds("OUTAGE", 10)?;
-    let history = "crm_resource --wait && cibadmin --query --scope status | grep -o 'call-id=[^ ]*' \
-                   && cman metrics | grep ^cman_view_changes";
+    let history = "crm_resource --wait && cibadmin --query --scope status | \
+                   grep -o 'call-id=[^ ]*' && cman metrics | grep ^cman_view_changes";
     let before = machines.run_on(&WORKERS, history)?;
     let begin = format!("cman maintenance begin --outage {} 2>&1", outage.as_secs());
     expect_words(&machines.run(1, &begin)?, &["maintenance-mode=true"])?;

@@ -139,6 +139,19 @@ fn a_restored_half_acts_only_after_a_confirmation() -> Result<()> {
     site.cluster.wait_until("the witness votes for both", SOON, votes).map(drop)
 }
 
+/// MT-05
+#[test]
+fn a_backup_does_not_bring_its_maintenance_back() -> Result<()> {
+    let cluster = Stage::new(&Scale::short(), 1)?.cluster;
+    let file = cluster.lab().directory().join("backup").display().to_string();
+    for line in ["maintenance begin", &format!("backup {file}"), "reset -y"] {
+        done(&cluster, 1, line)?;
+    }
+    done(&cluster, 1, &format!("restore {file} -y"))?;
+    ensure!(!done(&cluster, 1, "config show")?.contains("<maintenance"));
+    Ok(())
+}
+
 #[test]
 fn the_messages_lead_to_a_new_cluster_of_the_same_name() -> Result<()> {
     let cluster = fresh_machines(2)?;
