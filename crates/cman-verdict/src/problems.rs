@@ -21,7 +21,10 @@ pub(crate) fn all(facts: &Facts<'_>) -> Vec<Problem> {
     let mut problems = Vec::from_iter(no_quorum(facts));
     problems.extend(facts.absent().map(|node| absent(facts, node)));
     problems.extend(facts.diagnosis.problems.iter().cloned());
-    problems.extend(of_paths(facts));
+    // All paths to a late member fail, and nobody relays for it.
+    if problems.iter().all(|problem| problem.code != ProblemCode::NodeLate) {
+        problems.extend(of_paths(facts));
+    }
     problems.extend(facts.services.iter().flat_map(|service| of_service(facts, service)));
     // Without quorum the others decide, and one node has no partner that could take over.
     if facts.status.quorum.quorate && facts.diagnosis.redundancy.members.len() > 1 {

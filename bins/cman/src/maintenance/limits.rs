@@ -1,5 +1,6 @@
-//! The time limits that a long token does not lengthen.
+//! The exceptions to what `cman maintenance begin` promises.
 
+use super::diagnosis;
 use crate::locks::job_mark::LockNote;
 use cman_cli::Failure;
 use cman_client::{Connection, ipc::diagnosis::MaintenanceStatus};
@@ -19,19 +20,26 @@ const PACEMAKER: &str = "Pacemaker's monitors have their own time limits. To sus
 const WITNESS: &str = "The members have quorum only by the witness, so they must reach its store \
                        during the outage.";
 
-/// A sentence for each limit that this cluster has during the announced outage.
+/// A sentence for each limit that this cluster has during the maintenance.
 pub(super) fn that_apply(
     daemon: &mut Connection,
     config: &Config,
     status: &MaintenanceStatus,
 ) -> Result<Vec<String>, Failure> {
-    let Some(outage) = status.outage_ms.map(Duration::from_millis) else { return Ok(Vec::new()) };
+    let mut limits = Vec::new();
+    let earlier_leases = Duration::from_millis(diagnosis(daemon)?.normal_in_ms);
+    if earlier_leases > config.token_in_force() {
+        let left = Span(earlier_leases);
+        limits.push(format!("Earlier leases delay the removal of a dead node for another {left}."));
+    }
+    let Some(outage) = status.outage_ms.map(Duration::from_millis) else { return Ok(limits) };
     let has_pacemaker = daemon.groups()?.iter().any(|it| it.group.to_string() == PACEMAKER_GROUP);
     let held = daemon.locks()?.into_iter().filter(|lock| lock.token.is_some());
     let jobs = held.filter(|lock| LockNote::of(lock).is_job).map(|it| it.terms.name.to_string());
-    let fixed = [status.needs_witness.then_some(WITNESS), has_pacemaker.then_some(PACEMAKER)];
-    let fixed = fixed.into_iter().flatten().map(str::to_owned);
-    Ok(fixed.chain(of_freezes(config, &jobs.collect::<Vec<_>>(), outage)).collect())
+    limits.extend(status.needs_witness.then(|| WITNESS.to_owned()));
+    limits.extend(has_pacemaker.then(|| PACEMAKER.to_owned()));
+    limits.extend(of_freezes(config, &jobs.collect::<Vec<_>>(), outage));
+    Ok(limits)
 }
 
 /// A snapshot may freeze the processes of a machine while its timers run on.

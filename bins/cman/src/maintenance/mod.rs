@@ -3,7 +3,7 @@
 //! | module | content |
 //! |---|---|
 //! | [`begin`], [`end`] | the commands |
-//! | [`limits`] | what a long token does not help against |
+//! | [`limits`] | the exceptions to what `begin` promises |
 
 pub(crate) mod begin;
 pub(crate) mod end;

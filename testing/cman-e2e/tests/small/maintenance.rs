@@ -232,6 +232,9 @@ fn the_survivor_of_a_pair_takes_over_and_ends_and_begins_both_forms() -> Result<
     for line in ["end --no-wait", "begin --service web", "begin --outage 20", "end --no-wait"] {
         let changed = served.json(2, &format!("maintenance {line}"))?;
         ensure!(changed["in_force"] == true, "{line}: {changed}");
+        if line.contains("--service") {
+            expect_words(&changed["limits"].to_string(), &["Earlier leases delay"])?;
+        }
     }
     ensure!(served.has_address(2)?);
     watch.expect_unchanged(&[2], since)
