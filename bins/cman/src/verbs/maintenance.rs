@@ -9,7 +9,7 @@ use cman_cli::Failure;
 pub(super) enum MaintenanceVerb {
     /// Let the cluster bear an outage of the network, or leave services alone
     #[command(after_help = "Examples:\n  \
-        cman maintenance begin --outage 2m --for 1h --reason 'new switch'\n  \
+        cman maintenance begin --outage 2m --for 1h --reason firmware\n  \
         cman maintenance begin --service db")]
     Begin(Begin),
     /// End the maintenance, and wait for the normal times
