@@ -361,6 +361,10 @@ fn lost_quorum(departure: &Departure<'_>) -> Option<String> {
     // A loss right before the next view, or before the end of the daemon, belongs to that.
     let during = after.iter().take_while(|it| it.at < next_at);
     let during = during.filter(|it| it.at - left_at < next_at - it.at);
+    // If the remaining votes suffice, a later loss is due to the silence of further members.
+    let during = during.take_while(|message| {
+        !matches!(&message.event, Event::Quorum(it) if !it.quorate && it.votes >= it.needed)
+    });
     let changes = before.iter().chain(during).filter_map(|message| match &message.event {
         Event::Quorum(quorum) if !older_daemons::is_given_up(quorum) => Some((message.at, quorum)),
         _ => None,
@@ -511,6 +515,15 @@ mod tests {
         let text = "quorum given up: this node leaves the cluster".to_owned();
         let left = change(3, NodeChange::Left, "silent", "");
         let events = vec![left.clone(), Event::Quorum(QuorumEvent { text, ..lost })];
+        let story = |events| told(NodeState::Dead, &[records(1, events)]);
+        assert_eq!(story(events), story(vec![left]));
+    }
+
+    #[test]
+    fn a_later_outage_is_no_consequence_of_a_departure() {
+        let Event::Quorum(lost) = lost_quorum() else { panic!("another event") };
+        let left = change(3, NodeChange::Left, "silent", "");
+        let events = vec![left.clone(), Event::Quorum(QuorumEvent { votes: 2, ..lost })];
         let story = |events| told(NodeState::Dead, &[records(1, events)]);
         assert_eq!(story(events), story(vec![left]));
     }
