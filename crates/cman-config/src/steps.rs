@@ -77,7 +77,9 @@ impl Agent {
     /// `name` has the form `[[ocf:]PROVIDER:]NAME`.
     #[must_use]
     pub fn new(name: &str, mut parameters: Vec<(String, String)>) -> Self {
-        let name = name.strip_prefix("ocf:").filter(|rest| rest.contains(':')).unwrap_or(name);
+        // Some tools of Pacemaker print two colons after the class.
+        let rest = name.strip_prefix("ocf:").map(|rest| rest.trim_start_matches(':'));
+        let name = rest.filter(|rest| rest.contains(':')).unwrap_or(name);
         let (provider, name) = name.split_once(':').unwrap_or((DEFAULT_PROVIDER, name));
         parameters.sort();
         Self { provider: provider.to_owned(), name: name.to_owned(), parameters }

@@ -9,6 +9,7 @@ use crate::{
     text::shown,
     value::{children, is_named, optional, required, span_of, tag_span},
 };
+use cman_types::secret::HIDDEN;
 use roxmltree::{Attribute, Node};
 
 /// The limit of systemd, in bytes.
@@ -18,6 +19,9 @@ const NAME_MAX: usize = 64;
 /// Together these stay far below the limit of Linux for an environment.
 const PARAMETERS_MAX: usize = 64;
 const VALUE_MAX: usize = 4096;
+
+/// Types of file systems that the element `mount` cannot have. `none` is for bind mounts.
+const WITHOUT_DISK: [&str; 7] = ["ceph", "cifs", "glusterfs", "nfs", "nfs4", "none", "tmpfs"];
 
 /// The kinds of units that can be started and stopped.
 const UNIT_SUFFIXES: [&str; 8] =
@@ -89,6 +93,12 @@ fn agent(
     findings: &mut Findings<'_>,
 ) -> Option<Agent> {
     let agent = Agent::new(name.value().trim(), parameters(element, findings));
+    if let Some(help) = own_way(&agent) {
+        let message =
+            format!("the agent {} would hide from cman what belongs to the service", agent.name);
+        findings.report(Code::BadService, name.range_value(), message, help);
+        return None;
+    }
     if is_name(&agent.provider, "-_.") && is_name(&agent.name, "-_.") {
         return Some(agent);
     }
@@ -97,6 +107,22 @@ fn agent(
     let help = "write the name of a file in /usr/lib/ocf/resource.d/heartbeat, such as exportfs";
     findings.report(Code::BadService, name.range_value(), message, help);
     None
+}
+
+/// What replaces an agent that mounts a disk or adds an address. cman could not keep those from a
+/// second service, or from being the address of a node.
+fn own_way(agent: &Agent) -> Option<&'static str> {
+    // A copy without secrets does not tell the type.
+    let has_no_disk = |(name, value): &(String, String)| {
+        name == "fstype" && (value == HIDDEN || WITHOUT_DISK.contains(&value.as_str()))
+    };
+    match agent.name.as_str() {
+        "Filesystem" if !agent.parameters.iter().any(has_no_disk) => {
+            Some("use `--mount`, or the element `mount`")
+        }
+        "IPaddr" | "IPaddr2" | "IPv6addr" => Some("use `--address`, or the element `address`"),
+        _ => None,
+    }
 }
 
 fn parameters(agent: Node<'_, '_>, findings: &mut Findings<'_>) -> Vec<(String, String)> {
