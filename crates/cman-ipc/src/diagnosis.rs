@@ -110,6 +110,6 @@ pub struct ServicePlaces {
     pub candidates: Vec<NodeId>,
     /// Whether it starts only when the lost members are fenced.
     pub needs_fencing: bool,
-    /// Whether its configuration names one node only, so that it has no standby on purpose.
+    /// Whether it has no standby on purpose: it names one node only, or the others are replicas.
     pub is_pinned: bool,
 }

@@ -35,7 +35,7 @@ fn agent(text: &str) -> Result<Agent, Failure> {
     let wrong = |problem: &str| {
         Failure::new(
             format!("`--agent` {problem}, expected 'NAME PARAMETER=VALUE...'."),
-            "Put a value with blanks in quotes, as for the shell: 'exportfs directory=\"/srv/a b\"'.",
+            "Quote a value with blanks as for the shell: 'exportfs directory=\"/srv/a b\"'.",
         )
     };
     let words = shlex::split(text).ok_or_else(|| wrong("has a quote that is not closed"))?;

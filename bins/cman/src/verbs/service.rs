@@ -24,8 +24,8 @@ pub(super) enum ServiceVerb {
     },
     /// Keep addresses, mounts, systemd units and OCF agents on one node
     #[command(after_help = "Examples:\n  cman service add ip --address 192.0.2.10\n  \
-                            cman service add web --address 192.0.2.10 --unit nginx --nodes n1,n2\n  \
-                            cman service add db --mount LABEL=db:/srv/db --unit postgresql@15-main")]
+                            cman service add web --address 192.0.2.10 --unit nginx\n  \
+                            cman service add db --mount LABEL=db:/srv/db --unit mariadb")]
     Add(Box<Add>),
     /// Change settings of a service, and keep its others
     #[command(after_help = "Examples:\n  cman service set web --nodes n2,n1 --failback\n  \
@@ -67,12 +67,16 @@ pub(super) struct Patience {
 }
 
 #[derive(Args, Debug)]
-#[command(group = ArgGroup::new("work").arg("address").args(Step::KINDS).required(true).multiple(true))]
+#[command(group = work_options())]
 pub(super) struct Add {
     #[command(flatten)]
     settings: Settings,
     #[command(flatten)]
     service: Named,
+}
+
+fn work_options() -> ArgGroup {
+    ArgGroup::new("work").arg("address").args(Step::KINDS).required(true).multiple(true)
 }
 
 /// What `--unset` accepts: the options of [`Settings`].

@@ -266,9 +266,7 @@ fn check_fencing(
     if !service.fencing {
         if let Some(step) = lasting {
             report(
-                format!(
-                    "the service {name} has fencing off, but only fencing ends its {step} on a lost node"
-                ),
+                format!("the service {name} has fencing off, but only fencing ends its {step}"),
                 "leave fencing on, and set it up, for example with `cman fence watchdog`",
             );
         }
@@ -286,8 +284,8 @@ fn check_fencing(
         return;
     };
     let help = "set up fencing, for example with `cman fence watchdog`";
-    let other_way = "; or, if the unit writes no shared data, write fencing=\"off\" (`cman service add \
-                     --fencing off`)";
+    let other_way = "; or, if the unit writes no shared data, write fencing=\"off\" (`cman service \
+                     add --fencing off`)";
     report(
         format!("the service {name} waits until a lost node is fenced, but {problem}"),
         &format!("{help}{}", if lasting.is_some() { "" } else { other_way }),
