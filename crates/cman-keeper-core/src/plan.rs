@@ -58,7 +58,7 @@ pub struct Plan {
     pub failback: bool,
     /// The check that makes this node a candidate.
     pub ready: Option<ReadyCheck>,
-    /// The end of the maintenance that covers the service, in seconds since 1970.
+    /// KP-25: the latest end of the maintenance that covers the service, in seconds since 1970.
     pub maintenance_until: Option<u64>,
 }
 
@@ -74,7 +74,8 @@ impl Plan {
             check: service.check.clone(),
             failback: service.failback && service.nodes.contains(&own),
             ready: service.ready.clone(),
-            maintenance_until: maintenance.map(|it| it.until),
+            maintenance_until: maintenance
+                .map(|it| it.until + 2 * it.token.unwrap_or_default().as_secs()),
         })
     }
 }

@@ -53,6 +53,11 @@ impl BackOff {
         self.current = Some(Pause { began: now, length, is_voluntary, note });
     }
 
+    /// Ends the pause, and lets the next one be the shortest.
+    pub(super) fn forget_pauses(&mut self) {
+        (self.current, self.last_pause) = (None, Duration::ZERO);
+    }
+
     pub(super) fn end_pause(&mut self) {
         self.current = None;
     }

@@ -10,6 +10,8 @@ pub(super) struct Maintenance {
     pub(super) wall_seconds: u64,
     /// Whether a maintenance covers the service.
     is_on: bool,
+    /// Whether it has failed on this node in the present maintenance.
+    pub(super) has_failed: bool,
     /// Whether no failure ends the present grant.
     pub(super) is_hands_off: bool,
 }
@@ -22,9 +24,14 @@ impl Service {
         if is_on {
             self.postpone_failback(now);
         }
-        // A start that fails after a takeover must not keep the service from the next node.
+        if is_on && !was_on {
+            self.maintenance.has_failed = false;
+            self.back_off.forget_pauses();
+        }
+        // A start that fails must not keep the service from the next node. When the service comes
+        // back, it needs a repair, for which its disk has to stay.
         let is_active = matches!(self.phase, Phase::Active(_));
-        let is_established = is_active && (self.has_run || !was_on);
+        let is_established = is_active && (self.has_run || !was_on || self.maintenance.has_failed);
         if is_on && self.holds() {
             if is_established && !std::mem::replace(&mut self.maintenance.is_hands_off, true) {
                 self.log("is left alone for the maintenance");

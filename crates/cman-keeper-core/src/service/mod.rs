@@ -401,6 +401,7 @@ impl Service {
     fn start(&mut self, now: Instant) {
         self.log("starts");
         self.phase = Phase::Active(Health::new(now, self.work.unit.clone()));
+        self.follow_maintenance(now);
         if !self.work.address_last {
             self.add_address(now);
         }
@@ -455,6 +456,7 @@ impl Service {
         let has_run = std::mem::take(&mut self.has_run);
         if let Some(failure) = self.failure.take() {
             self.back_off.failed_start = (!has_run).then(|| failure.problem.clone());
+            self.maintenance.has_failed = true;
             self.back_off.begin(now, failure);
             self.actions.extend(self.back_off.note().map(|note| Action::Log(note.to_owned())));
         }

@@ -95,3 +95,14 @@ fn failback_waits_for_a_minute_after_the_end() {
     bench.on(Input::WallClock(UNTIL));
     assert_eq!(bench.times_of(&Failback, 70_000), [60_000]);
 }
+
+/// KP-24
+#[test]
+fn a_service_that_fails_again_keeps_its_other_steps_for_a_repair() {
+    let mut bench = Bench::running(work(false, true, true), covered(plan()));
+    assert_eq!(bench.sees(down()), [stop()]);
+    assert!(bench.sees(down()).contains(&Release));
+    bench.after(11_000);
+    assert!(bench.on(Input::Granted).contains(&StartUnits));
+    assert_eq!((bench.sees(down()), bench.state()), (vec![], Paused(vec![member().name])));
+}
