@@ -29,13 +29,14 @@ use cman_verdict::words::{listed, name};
 use serde::Serialize;
 use std::time::Duration;
 
+const DEFAULT_OUTAGE: Duration = Duration::from_secs(120);
 const TRY_LATER: &str = "Nothing was changed. Try again when that is over: see `cman status`.";
 
 #[derive(Args, Debug)]
 pub(crate) struct Begin {
-    /// The longest outage of the network, from 10s to 10m
-    #[arg(long, value_name = "TIME", default_value = "2m", value_parser = outage)]
-    outage: Duration,
+    /// The longest outage of the network, from 10s to 10m; by default 2m
+    #[arg(long, value_name = "TIME", value_parser = outage)]
+    outage: Option<Duration>,
     /// Only leave this service alone, and keep the times of the cluster; may be repeated
     #[arg(long = "service", value_name = "NAME", value_delimiter = ',', conflicts_with = "outage")]
     services: Vec<String>,
@@ -66,7 +67,9 @@ struct Begun<'a> {
 
 impl Begin {
     pub(crate) fn run(&self, common: &Common, cluster: Cluster) -> Result<Answer, Failure> {
-        let (mut daemon, wanted) = (common.connect_admin()?, self.maintenance());
+        let mut daemon = common.connect_admin()?;
+        let before = cman_config::parse("cluster.conf", &daemon.configuration()?)?.config;
+        let wanted = self.maintenance(before.maintenance);
         refuse_unsettled(&mut daemon, &wanted)?;
         let deadline = Deadline::after(Some(self.timeout));
         let answer = Services::new(common, cluster, self.timeout).begin_maintenance(&wanted)?;
@@ -85,13 +88,22 @@ impl Begin {
         Ok(Answer { text, messages: limits, ..answer })
     }
 
-    fn maintenance(&self) -> Maintenance {
+    /// Without `--outage` and `--service`, the present maintenance gets a new end.
+    fn maintenance(&self, present: Option<Maintenance>) -> Maintenance {
+        let until = (clock::wall() + self.length).as_secs() + 1;
+        if let Some(present) = present.filter(|_| self.outage.is_none() && self.services.is_empty())
+        {
+            let reason = self.reason.clone().unwrap_or(present.reason);
+            return Maintenance { until, reason, ..present };
+        }
         let mut names = self.services.clone();
         names.sort();
         names.dedup();
         Maintenance {
-            token: names.is_empty().then(|| Timing::token_for_outage(self.outage)),
-            until: (clock::wall() + self.length).as_secs() + 1,
+            token: names
+                .is_empty()
+                .then(|| Timing::token_for_outage(self.outage.unwrap_or(DEFAULT_OUTAGE))),
+            until,
             services: if names.is_empty() { Covered::All } else { Covered::Named(names) },
             reason: self.reason.clone().unwrap_or_default(),
         }

@@ -24,29 +24,32 @@ struct Paused {
 impl Services<'_> {
     /// Begins a maintenance, or replaces the present one.
     pub(crate) fn begin_maintenance(&self, wanted: &Maintenance) -> Result<Answer, Failure> {
-        let resumed = self.announce_starts(|name| !wanted.covers(name))?;
+        let (now, config) =
+            (Snapshot::read(&mut self.common.connect_admin()?)?, self.configuration()?);
+        let mut uncovered = config.services.iter().filter(|it| !wanted.covers(&it.name));
+        uncovered.try_for_each(|service| now.refuse_paused(&service.name))?;
         let answer = self.change(|file| cman_edit::begin_maintenance(file, wanted))?;
         self.wait_for_keepers(&self.configuration()?)?;
-        Ok(with_started(answer, &resumed))
+        Ok(answer)
     }
 
     /// Ends the maintenance. If it `waits`, the stopped units run again afterwards.
     pub(crate) fn end_maintenance(&self, waits: bool) -> Result<Answer, Failure> {
-        let resumed = self.announce_starts(|_| true)?;
+        let resumed = self.announce_starts()?;
         let answer = with_started(self.change(cman_edit::end_maintenance)?, &resumed);
         let awaited: Vec<_> = resumed.iter().filter(|_| waits).map(|it| &*it.name).collect();
         self.conclude(answer, &awaited, Goal::Runs)
     }
 
-    /// Names the stopped units of the services that will no longer be left alone.
-    fn announce_starts(&self, is_uncovered: impl Fn(&str) -> bool) -> Result<Vec<Paused>, Failure> {
+    /// Names the stopped units, which the end starts.
+    fn announce_starts(&self) -> Result<Vec<Paused>, Failure> {
         let now = Snapshot::read(&mut self.common.connect_admin()?)?;
         let paused = |name: String| {
             let (holder, units) = now.paused_on(&name)?;
             Some(Paused { node: now.name(holder), name, units })
         };
         let names = self.configuration()?.services.into_iter().map(|service| service.name);
-        let resumed: Vec<_> = names.filter(|name| is_uncovered(name)).filter_map(paused).collect();
+        let resumed: Vec<_> = names.filter_map(paused).collect();
         self.tell(resumed.iter().map(|Paused { name, node, units }| {
             format!("Service {name} is stopped, so this starts {} on {node}.", listed(units))
         }));
@@ -73,6 +76,18 @@ impl Services<'_> {
                 ));
             }
         }
+    }
+}
+
+impl Snapshot {
+    /// Only a command that is meant to start it may start a unit in the middle of an upgrade.
+    pub(super) fn refuse_paused(&self, name: &str) -> Result<(), Failure> {
+        let Some((_, units)) = self.paused_on(name) else { return Ok(()) };
+        let units = listed(&units);
+        Err(Failure::new(
+            format!("Service {name} is stopped for a maintenance; this would start {units}."),
+            format!("First run `cman service start {name}` or `cman service stop {name}`."),
+        ))
     }
 }
 

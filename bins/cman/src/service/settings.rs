@@ -58,6 +58,7 @@ impl Services<'_> {
             self.try_steps(new, &next, &before)?;
         }
         if before.holder(name).is_some() && starts_anew(old, new, &next, &before) {
+            before.refuse_paused(name)?;
             self.try_out(new, &next, &before)?;
         }
         self.follow_change(self.change(edit)?, name, &config, &before).map_err(|failure| {
@@ -84,6 +85,9 @@ impl Services<'_> {
             answer = self.tell_units(answer, name)?;
         }
         self.end_back_off(name)?;
+        if before.paused_on(name).is_some() {
+            return Ok(before.report(answer, &[name]));
+        }
         let goal = if !new.enabled {
             Goal::Gone
         } else if starts_anew(old, new, &changed, before) {

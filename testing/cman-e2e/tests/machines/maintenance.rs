@@ -31,6 +31,12 @@ cman service add db --nodes n1,n2 --address 10.77.0.50 \
 const HOLDS: &str = "mountpoint /var/lib/postgresql && ip address | grep -F 10.77.0.50/ && \
                      cat /run/cman/services/db";
 
+/// None of these starts the unit, or lengthens the token timeout.
+const WHILE_STOPPED: &str = "set -e
+cman service set db --address 10.77.0.51 2>&1 | grep 'this would start'
+cman service set db --check true
+cman maintenance begin --for 2h | grep 'the cluster leaves db alone'";
+
 pub(crate) fn seconds(variable: &str, default: u64) -> Result<Duration> {
     Ok(Duration::from_secs(std::env::var(variable).map_or(Ok(default), |text| text.parse())?))
 }
@@ -88,6 +94,8 @@ fn follow_guide(reader: &mut Reader) -> Result<()> {
     reader.machines.run(3, "! cman service restart db && cman service start db")?;
     started(reader)?;
     reader.follow(stop)?;
+    reader.machines.repeat(3, "cman service list | grep stopped", SOON)?;
+    reader.machines.run(3, WHILE_STOPPED)?;
     sleep(seconds("STOPPED", 5)?);
     reader.machines.run_on(&[1, 2], "! pgrep -x -r D,R,S postgres")?;
     reader.machines.run(1, HOLDS)?;
