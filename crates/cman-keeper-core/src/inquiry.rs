@@ -10,8 +10,9 @@ use core::{net::IpAddr, time::Duration};
 /// The names of all these requests have this beginning, which the lock of no service has.
 pub const PREFIX: &str = "service/?/";
 
-/// A keeper that has begun an answer completes it within this time.
-pub const ANSWER_TIME_MAX: Duration = Duration::from_secs(20);
+/// A keeper that has begun an answer completes it within this time. A trial runs several actions
+/// of each agent, which take seconds each on a busy machine.
+pub const ANSWER_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// A question that is too long for one note has its pieces in requests from this rank on.
 const FIRST_PIECE: u32 = 1000;
