@@ -128,3 +128,24 @@ fn requests_have_limits() -> Result<()> {
     })?;
     Ok(())
 }
+
+/// KP-36
+#[test]
+fn only_administrators_see_the_questions_to_keepers() -> Result<()> {
+    let mut cluster = formed(2)?;
+    let run_dir = cluster.node(1)?.run_dir();
+    let mut session = LockSession::open(&run_dir, Socket::Admin, "test")?;
+    for name in ["service/?/1", "job"] {
+        session.request(LockTerms {
+            is_candidate: false,
+            ..LockTerms::new(LockName::new(name.to_owned())?)
+        })?;
+    }
+    let listed = |socket, prefix| -> Result<usize> {
+        Ok(Connection::open(&run_dir, socket, "test")?.locks_below(prefix)?.len())
+    };
+    cluster.wait_until("both are listed", SOON, |_| Ok(listed(Socket::Admin, "")? == 2))?;
+    let seen = [listed(Socket::Public, "")?, listed(Socket::Public, "service/?/")?];
+    ensure!(seen == [1, 0], "{seen:?}");
+    Ok(())
+}
