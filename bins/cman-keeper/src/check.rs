@@ -79,6 +79,8 @@ fn run(check: &Check, cancel: &Waker) -> Outcome {
     let (status, output) = child::run(&mut shell, terms);
     let result = match status {
         Ok(0) => Ok(()),
+        Ok(126) => Err("status 126, command not executable".to_owned()),
+        Ok(127) => Err("status 127, command not found".to_owned()),
         Ok(status) => Err(format!("status {status}")),
         Err(error) => Err(error.to_string()),
     };
@@ -106,6 +108,7 @@ mod tests {
         let never = Waker::new().unwrap();
         assert_eq!(result("test $CMAN_SERVICE = web", &never), Ok(()));
         assert_eq!(result("exit 7", &never), Err("status 7".to_owned()));
+        assert_eq!(result("sytemctl", &never), Err("status 127, command not found".to_owned()));
         assert_eq!(result("kill -9 $$", &never), Err("signal 9".to_owned()));
     }
 
