@@ -3,7 +3,7 @@
 use cman_io::{clock, waker::Waker};
 use cman_types::secret::{HIDDEN, secrets_within};
 use rustix::{
-    event::{PollFd, PollFlags, poll},
+    event::{PollFd, PollFlags, Timespec, poll},
     io::Errno,
     process::{Pid, PidfdFlags, Signal, kill_process_group, pidfd_open},
 };
@@ -95,7 +95,26 @@ fn execute(command: &mut Command, terms: Terms<'_>, output: &mut Vec<u8>) -> Res
         return Err(error);
     }
     let status = child.wait()?;
+    if terms.starts_daemons {
+        command.stdout(Stdio::null()).stderr(Stdio::null());
+        discard_rest(reader)?;
+    }
     status.code().ok_or_else(|| Error::Signal(status.signal().unwrap_or(0)))
+}
+
+/// A daemon that has inherited the pipe would get SIGPIPE without a reader. That has to be a
+/// process, because the daemon outlives this one.
+fn discard_rest(reader: PipeReader) -> io::Result<()> {
+    let mut fds = [PollFd::new(&reader, PollFlags::empty())];
+    if poll(&mut fds, Some(&Timespec::default())).is_ok()
+        && fds[0].revents().contains(PollFlags::HUP)
+    {
+        return Ok(());
+    }
+    let mut cat = Command::new("cat");
+    cat.current_dir("/").stdin(reader).stdout(Stdio::null()).stderr(Stdio::null());
+    let mut cat = cat.spawn()?;
+    std::thread::Builder::new().spawn(move || cat.wait()).map(drop)
 }
 
 /// Collects the output of the process until it has ended.
