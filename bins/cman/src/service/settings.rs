@@ -22,7 +22,7 @@ impl Services<'_> {
         // Without a daemon, the file may be meant for another network.
         if let Some(mut daemon) = self.daemon()? {
             let file = self.cluster.configuration()?.config;
-            let (_, next) = preview(&file, &edit(&file)?)?;
+            let next = preview(&file, &edit(&file)?)?;
             let new = find(&next, service.name)?;
             free_address::check(&mut daemon, new)?;
             self.try_steps(new, &next, &Snapshot::read(&mut daemon)?)?;
@@ -49,7 +49,7 @@ impl Services<'_> {
         let edit = |file: &EditableFile| cman_edit::change_service(file, &given, unset);
         let Some(mut daemon) = self.daemon()? else { return self.change(edit) };
 
-        let (next_file, next) = preview(&file, &edit(&file)?)?;
+        let next = preview(&file, &edit(&file)?)?;
         let (new, before) = (find(&next, name)?, Snapshot::read(&mut daemon)?);
         free_address::check(&mut daemon, new)?;
         if (&old.steps, &old.nodes, old.admits_others)
@@ -62,10 +62,38 @@ impl Services<'_> {
             self.try_out(new, &next, &before)?;
         }
         self.follow_change(self.change(edit)?, name, &config, &before).map_err(|failure| {
-            let Some(command) = undo::command((&file, old), (&next_file, new)) else {
-                return failure;
-            };
-            failure.then(&format!("To undo the change: {command}"))
+            let has_failed =
+                old.steps != new.steps && self.have_steps_failed(name).unwrap_or(false);
+            let failure = if has_failed { self.take_steps_back(old, failure) } else { failure };
+            match self.undo_command(&file, old) {
+                Some(command) => failure.then(&format!("To undo the change: {command}")),
+                None => failure,
+            }
+        })
+    }
+
+    /// The command that leads from the present settings to those in a former file.
+    fn undo_command(&self, file: &EditableFile, old: &ServiceConfig) -> Option<String> {
+        let present = self.cluster.configuration().ok()?.config;
+        let config = cman_config::parse(present.name(), present.bytes()).ok()?.config;
+        undo::command((file, old), (&present, find(&config, &old.name).ok()?))
+    }
+
+    /// KP-36
+    fn take_steps_back(&self, old: &ServiceConfig, failure: Failure) -> Failure {
+        let former = NewService { name: &old.name, steps: &old.steps, ..NewService::default() };
+        let unset = Vec::from_iter(old.steps.is_empty().then_some("unit"));
+        let restore = || {
+            let (config, before) =
+                (self.configuration()?, Snapshot::read(&mut self.common.connect_admin()?)?);
+            let answer = self.change(|file| cman_edit::change_service(file, &former, &unset))?;
+            self.follow_change(answer, &old.name, &config, &before)
+        };
+        failure.with_advice(match restore() {
+            Ok(_) => "The service runs with its former steps again.".to_owned(),
+            Err(other) => {
+                format!("The return to its former steps has failed too. {}", other.sentence)
+            }
         })
     }
 
@@ -81,7 +109,12 @@ impl Services<'_> {
         let (old, new) = (find(config, name)?, find(&changed, name)?);
         self.tell(self.unblocked(config, name, &new.steps)?);
         let has_other_work = Work::of(old) != Work::of(new);
-        if has_other_work || (&old.nodes, old.admits_others) != (&new.nodes, new.admits_others) {
+        // A list of steps keeps its unit, for which the holder names the old steps until they stop.
+        let tells_later = old.steps != new.steps && old.unit() == new.unit();
+        if !tells_later
+            && (has_other_work
+                || (&old.nodes, old.admits_others) != (&new.nodes, new.admits_others))
+        {
             answer = self.tell_units(answer, name)?;
         }
         self.end_back_off(name)?;
@@ -95,7 +128,8 @@ impl Services<'_> {
         } else {
             Goal::Runs
         };
-        self.conclude(answer, &[name], goal)
+        let answer = self.conclude(answer, &[name], goal)?;
+        if tells_later { self.tell_units(answer, name) } else { Ok(answer) }
     }
 
     fn tell_units(&self, answer: Answer, name: &str) -> Result<Answer, Failure> {
@@ -105,11 +139,10 @@ impl Services<'_> {
     }
 }
 
-/// The file and the configuration after a change that is not made yet.
-fn preview(file: &EditableFile, edited: &Edited) -> Result<(EditableFile, Config), Failure> {
+/// The configuration after a change that is not made yet.
+fn preview(file: &EditableFile, edited: &Edited) -> Result<Config, Failure> {
     wrong_options::refuse(file, &edited.bytes)?;
-    let config = cman_config::parse(file.name(), &edited.bytes)?.config;
-    Ok((EditableFile::read(file.name(), &edited.bytes)?, config))
+    Ok(cman_config::parse(file.name(), &edited.bytes)?.config)
 }
 
 fn with_real_names(steps: &[Step]) -> Vec<Step> {

@@ -32,6 +32,11 @@ impl Services<'_> {
         }
         let nodes = present_nodes(service, config, now);
         let answers = inquiry::ask(self.common, &nodes, &Question::Steps(trial))?;
+        let advice = if answers.keys().any(|&node| inquiry::obstacle(&answers, node).is_none()) {
+            "No service was changed. Correct that, or name the suitable nodes with `--nodes`."
+        } else {
+            "No service was changed. Correct that, and repeat the command."
+        };
         let names = nodes.iter().map(|&node| (node, now.name(node).to_string()));
         let obstacles = Description::new(names.collect(), answers).obstacles();
         if obstacles.is_empty() {
@@ -39,7 +44,7 @@ impl Services<'_> {
         }
         Err(Failure::new(
             format!("The steps of {} are refused. {}", service.name, obstacles.join(" ")),
-            "No service was changed. Correct that, or name the suitable nodes with `--nodes`.",
+            advice,
         ))
     }
 
@@ -62,7 +67,7 @@ impl Services<'_> {
         }
     }
 
-    fn have_steps_failed(&self, name: &str) -> Result<bool, Failure> {
+    pub(super) fn have_steps_failed(&self, name: &str) -> Result<bool, Failure> {
         let (config, now) =
             (self.configuration()?, Snapshot::read(&mut self.common.connect_admin()?)?);
         let service = find(&config, name)?;
@@ -70,6 +75,7 @@ impl Services<'_> {
         let has_failed = |&node: &NodeId| {
             now.requests(name).any(|it| {
                 it.node == node
+                    && !it.terms.is_occupied
                     && !matches!(HolderState::from_note(&it.terms.note), HolderState::NotReady(_))
             })
         };
