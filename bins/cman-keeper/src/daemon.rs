@@ -98,6 +98,10 @@ pub(crate) fn fail_back(run_dir: &Path, lock: &LockName) -> crate::Result<()> {
     let service = config.services.iter().find(|it| Some(it.name.as_str()) == lock.service());
     let rank = |node| service?.rank(config.node(node)?);
     let requests = daemon.service_locks()?;
+    // KP-37: the service would stop, and start nowhere.
+    if requests.iter().any(|it| it.terms.name == *lock && it.terms.is_occupied) {
+        return Ok(());
+    }
     let mut requests = requests.iter().filter(|it| it.terms.name == *lock && it.terms.is_candidate);
     let holder = requests.clone().find(|it| it.token.is_some());
     let is_best = requests.all(|it| it.node == own || rank(it.node) > rank(own));

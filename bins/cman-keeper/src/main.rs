@@ -10,7 +10,8 @@
 //! | [`units`] | the thread that starts, stops, blocks and observes units |
 //! | [`systemd`] | its connection to systemd |
 //! | [`steps`] | mounts and agents, and the command `step` that their units run |
-//! | [`mounts`] | the mounts of the kernel, and their users |
+//! | [`mounts`] | the mounts of the kernel |
+//! | [`users`] | the processes that keep a file system busy |
 //! | [`table`] | the thread that reads the requests of other nodes, and answers commands |
 //! | [`check`] | health checks |
 //! | [`child`] | runs a program with a time limit |
@@ -32,6 +33,7 @@ mod steps;
 mod systemd;
 mod table;
 mod units;
+mod users;
 
 use clap::Parser;
 use cman_cli::background_log;

@@ -1,16 +1,15 @@
-//! The mounts of the kernel, and the processes that use them.
+//! The mounts of the kernel.
 
 use cman_keeper_core::units::Mount;
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
     fs::{Mode, OFlags, open},
     io::Errno,
-    process::{Pid, getpid},
 };
 use std::{
     fs::{self, File},
     io,
-    os::unix::fs::{FileTypeExt, MetadataExt},
+    os::unix::fs::FileTypeExt,
     path::{Path, PathBuf},
 };
 
@@ -36,6 +35,8 @@ pub(crate) struct Entry {
     pub(crate) parent: u64,
     /// Whether it shows the whole file system, unlike most bind mounts and subvolumes.
     is_whole: bool,
+    /// The directories of which an overlay consists.
+    pub(crate) layers: Vec<PathBuf>,
 }
 
 impl Entry {
@@ -120,12 +121,14 @@ pub(crate) fn table_of(process: &Path) -> io::Result<Vec<Entry>> {
     Ok(parse(&fs::read(process.join("mountinfo"))?))
 }
 
+/// A column of a table in `/proc`.
+pub(crate) fn unescaped(text: &str) -> String {
+    let escapes = [("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")];
+    escapes.into_iter().fold(text.to_owned(), |text, (from, to)| text.replace(from, to))
+}
+
 /// An automount point alone is no mount.
 fn parse(table: &[u8]) -> Vec<Entry> {
-    let unescaped = |text: &str| {
-        let escapes = [("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")];
-        escapes.into_iter().fold(text.to_owned(), |text, (from, to)| text.replace(from, to))
-    };
     let entry = |line: &str| {
         let (of_mount, of_source) = line.split_once(" - ")?;
         let mut columns = of_mount.split(' ').take(5).chain(of_source.split(' '));
@@ -133,69 +136,38 @@ fn parse(table: &[u8]) -> Vec<Entry> {
         let (id, parent) = (next()?.parse().ok()?, next()?.parse().ok()?);
         let (number, is_whole) = (next()?, next()? == "/");
         let mount = Mount { directory: next()?, file_system: next()?, device: next()? };
-        (mount.file_system != "autofs").then_some(Entry { mount, number, id, parent, is_whole })
+        let layers = layers(&next().unwrap_or_default());
+        (mount.file_system != "autofs").then_some(Entry {
+            mount,
+            number,
+            id,
+            parent,
+            is_whole,
+            layers,
+        })
     };
     String::from_utf8_lossy(table).lines().filter_map(entry).collect()
 }
 
-/// The processes that have a file or their directory in a mount, each with a text for operators.
-pub(crate) fn users(directory: &str) -> Vec<(Pid, String)> {
-    processes(|process| uses(process, Path::new(directory)))
+fn layers(options: &str) -> Vec<PathBuf> {
+    let options = options.split(',').filter_map(|option| option.split_once('='));
+    let lists = options.filter(|(name, _)| ["lowerdir", "lowerdir+", "upperdir"].contains(name));
+    lists.flat_map(|(_, list)| list.split(':')).map(PathBuf::from).collect()
 }
 
-/// The processes of the mount namespaces that have a file system which this one no longer has.
-pub(crate) fn users_elsewhere(former: &Entry) -> Vec<(Pid, String)> {
-    let has_it = |process: &Path| {
-        let table = table_of(process).unwrap_or_default();
-        table.iter().any(|entry| entry.has_file_system_of(former))
-    };
-    let own = Path::new("/proc/self");
-    let found = processes(|process| namespace(process) != namespace(own) && has_it(process));
-    // Each sandboxed service has the mounts of this namespace.
-    if has_it(own) { Vec::new() } else { found }
-}
-
-fn namespace(process: &Path) -> Option<PathBuf> {
-    fs::read_link(process.join("ns/mnt")).ok()
-}
-
-/// The processes with a property, but for systemd and this one.
-pub(crate) fn processes(is_wanted: impl Fn(&Path) -> bool) -> Vec<(Pid, String)> {
-    let user = |entry: fs::DirEntry| {
-        let pid = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?;
-        if pid.is_init() || pid == getpid() || !is_wanted(&entry.path()) {
-            return None;
-        }
-        let name = fs::read(entry.path().join("comm")).ok()?;
-        let name = cman_types::text::one_line(String::from_utf8_lossy(&name).trim_end());
-        Some((pid, format!("{name} (pid {})", pid.as_raw_nonzero())))
-    };
-    fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(user).collect()
-}
-
-/// The paths decide first, because a question to a file system may hang. In another mount
-/// namespace, the same path may be that of another file system.
-fn uses(process: &Path, directory: &Path) -> bool {
-    let device = |path: &Path| fs::metadata(path).ok().map(|it| it.dev());
-    let is_inside = |link: PathBuf| {
-        fs::read_link(&link).is_ok_and(|path| path.starts_with(directory))
-            && (namespace(process) == namespace(Path::new("/proc/self"))
-                || device(&link).is_some_and(|found| Some(found) == device(directory)))
-    };
-    open_files(process).any(is_inside)
-}
-
-/// The links to the files and directories that a process has open.
-pub(crate) fn open_files(process: &Path) -> impl Iterator<Item = PathBuf> {
-    let files = fs::read_dir(process.join("fd")).into_iter().flatten().flatten();
-    let links = ["cwd", "root", "exe"].map(|name| process.join(name));
-    links.into_iter().chain(files.map(|entry| entry.path()))
+/// The numbers of the file systems that leave the table together with these mounts.
+pub(crate) fn leaving_with(mounts: &[Entry], table: &[Entry]) -> Vec<String> {
+    let stays = |number| table.iter().any(|it| it.number == number && !mounts.contains(it));
+    mounts
+        .iter()
+        .filter(|it| it.is_whole && !stays(it.number.as_str()))
+        .map(|it| it.number.clone())
+        .collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::process::Command;
 
     #[test]
     fn directories_are_read_as_systemd_names_them() {
@@ -208,19 +180,5 @@ mod tests {
         assert_eq!(Vec::from_iter(mounts.places(&mounts.table[0])), ["/srv/my data", "/mnt"]);
         assert_eq!(Vec::from_iter(mounts.new_file_systems(&[])), [&mounts.table[0]]);
         assert_eq!(mounts.new_file_systems(&mounts.table[1..]).count(), 0);
-    }
-
-    /// KP-06
-    #[test]
-    fn only_a_process_inside_of_the_directory_is_a_user() {
-        let root = tempfile::tempdir().unwrap();
-        let root = root.path().canonicalize().unwrap();
-        fs::create_dir_all(root.join("data2/sub")).unwrap();
-        let mut sleep = Command::new("sleep");
-        let mut child = sleep.arg("600").current_dir(root.join("data2/sub")).spawn().unwrap();
-        let found = ["data", "data2"].map(|name| users(root.join(name).to_str().unwrap()));
-        child.kill().and_then(|()| child.wait()).unwrap();
-        let pids = found.map(|users| Vec::from_iter(users.into_iter().map(|(pid, _)| pid)));
-        assert_eq!(pids, [vec![], vec![Pid::from_child(&child)]]);
     }
 }

@@ -9,7 +9,7 @@ use cman_config::Agent;
 use cman_io::{clock, waker::Waker};
 use cman_keeper_core::steps::{
     Finding, StepList,
-    ocf::{self, Timeouts},
+    ocf::{self, Metadata, Timeouts},
 };
 use cman_types::{
     Instant,
@@ -85,19 +85,20 @@ impl<'a> Caller<'a> {
     }
 
     /// Checks the parameters against the metadata, and takes the time limits from them.
-    pub(super) fn read_metadata(&mut self) -> Result<()> {
+    pub(super) fn read_metadata(&mut self) -> Result<Metadata> {
         let text = self.call(Action::Metadata).map_err(|failure| failure.text)?;
-        self.timeouts = ocf::check_metadata(self.agent, &text)?;
-        Ok(())
+        let metadata = ocf::check_metadata(self.agent, &text)?;
+        self.timeouts = metadata.timeouts.clone();
+        Ok(metadata)
     }
 
     pub(super) fn validate(&self) -> Result<()> {
-        if !self.timeouts.has(Action::Validate.name()) {
-            return Ok(());
-        }
         match self.call(Action::Validate) {
             Ok(_) | Err(Failure { status: Some(ocf::UNIMPLEMENTED), .. }) => Ok(()),
-            Err(failure) => Err(failure.text),
+            // Some agents reject settings here with which they run well.
+            Err(Failure { text, .. }) => {
+                Err(format!("{text} ({}=off skips this test)", ocf::VALIDATE_PARAMETER))
+            }
         }
     }
 

@@ -21,7 +21,7 @@ use std::{
 const DRBD_MAJOR: &str = "147:";
 /// The limit of systemd for a mount. An unmount may have much to write.
 const PROGRAM_TIMEOUT: Duration = Duration::from_secs(90);
-const OUTPUT_BYTES_MAX: usize = 4096;
+const OUTPUT_BYTES_MAX: usize = 1 << 16;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Device {
@@ -56,6 +56,16 @@ impl Device {
         entry.number == self.number
             || entry.number.starts_with("0:")
                 && (*source == self.path || source.starts_with("/dev/") && self.is_at(source))
+    }
+
+    /// Its mounts in the namespace of a process.
+    pub(super) fn mounts_of(&self, process: &Path) -> impl Iterator<Item = Entry> {
+        let table = mounts::table_of(process).unwrap_or_default();
+        table.into_iter().filter(|entry| self.is_source_of(entry))
+    }
+
+    pub(super) fn is_seen_by(&self, process: &Path) -> bool {
+        self.mounts_of(process).next().is_some()
     }
 
     pub(super) fn is_busy(&self) -> bool {

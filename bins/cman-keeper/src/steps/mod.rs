@@ -9,10 +9,12 @@
 //! | `agent` | calls an OCF agent |
 //! | `device` | block devices, and the programs of util-linux |
 //! | `mount` | examines and mounts a file system |
+//! | `lookout` | notices when something else uses a device |
 //! | `unmount` | ends its users, and frees its device |
 
 mod agent;
 mod device;
+mod lookout;
 mod mount;
 mod runner;
 mod store;

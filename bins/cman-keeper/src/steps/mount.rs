@@ -38,9 +38,13 @@ pub(super) fn table() -> Result<Vec<Entry>> {
     mounts::own_table().map_err(|error| format!("cannot list the mounts: {error}"))
 }
 
-/// The directory as the kernel names it. Its last parts may not exist yet.
 pub(super) fn real_directory(mount: &Mount) -> PathBuf {
-    let given = Path::new(&mount.directory);
+    real_path(&mount.directory)
+}
+
+/// A path as the kernel names it. Its last parts may not exist yet.
+pub(super) fn real_path(given: &str) -> PathBuf {
+    let given = Path::new(given);
     let resolved = |base: &Path| {
         let rest = given.strip_prefix(base).ok()?;
         Some(fs::canonicalize(base).ok()?.iter().chain(rest).collect())
@@ -67,7 +71,6 @@ impl Mounter<'_> {
             return Err(format!("{name} belongs to DRBD; use drbd-reactor or Pacemaker"));
         }
         self.check_owners(device.as_ref(), &directory)?;
-        self.check_fstab()?;
         let is_own = |entry: &&Entry| device.as_ref().is_some_and(|it| it.is_source_of(entry));
         // Later mounts of the device are bind mounts of the first one.
         match table.iter().find(is_own) {
@@ -77,6 +80,7 @@ impl Mounter<'_> {
             }
             None => {}
         }
+        self.check_fstab()?;
         if let Some(other) = table.iter().find(|it| it.directory().starts_with(&directory)) {
             return Err(format!("another file system is mounted on {}", other.mount.directory));
         }

@@ -5,7 +5,7 @@ use crate::records::remove_file;
 use cman_client::ipc::paths::PERMITS_DIR;
 use cman_io::replace_file;
 use cman_keeper_core::{
-    steps::{Paths, Progress, StepList, ocf::Timeouts, unit_files},
+    steps::{Paths, Progress, StepList, mount_link, ocf::Timeouts, unit_files},
     units::Composition,
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -13,7 +13,7 @@ use std::{
     collections::BTreeSet,
     fs::{self, DirBuilder},
     io,
-    os::unix::fs::DirBuilderExt,
+    os::unix::fs::{DirBuilderExt, symlink},
     path::{self, Path, PathBuf},
 };
 
@@ -73,6 +73,9 @@ impl Stores {
         if store.list().as_ref() != Some(list) {
             DirBuilder::new().recursive(true).mode(0o700).create(&store.0)?;
             store.empty()?;
+            for (place, mount) in list.mounts().enumerate() {
+                symlink(&mount.directory, store.0.join(mount_link(place)))?;
+            }
             write(&store.0.join(LIST), list)?;
         }
         let (program, directory) = (self.program.to_string_lossy(), store.0.to_string_lossy());

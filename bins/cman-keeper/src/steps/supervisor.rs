@@ -2,6 +2,8 @@
 //! [`Schedule`] in a thread, because an agent may take minutes.
 
 use super::{
+    lookout::Lookout,
+    mount::{real_directory, real_path},
     runner::Runner,
     store::{Store, Stores, Trace},
 };
@@ -14,6 +16,7 @@ use cman_keeper_core::{
 };
 use std::{
     io,
+    path::{Path, PathBuf},
     sync::mpsc::{Receiver, channel},
     thread,
 };
@@ -28,8 +31,19 @@ pub(crate) struct Supervisor {
     waker: Waker,
     /// Whether systemd has read the files, or why it has not. `None` before the first attempt.
     installation: Option<Result<(), String>>,
-    /// For each step, whether the kernel has a mount on its directory.
-    mounted: Vec<bool>,
+    directories: Vec<Directory>,
+    /// It runs while a service with mounts is not held.
+    lookout: Option<Lookout>,
+    awaits_first_look: bool,
+    foreign_use: Option<String>,
+}
+
+/// The directory of a mount.
+#[derive(Debug)]
+struct Directory {
+    index: usize,
+    path: PathBuf,
+    is_mounted: bool,
 }
 
 /// A task that runs. It is cancelled when this is dropped.
@@ -48,13 +62,21 @@ impl Drop for Worker {
 
 impl Supervisor {
     pub(crate) fn new(list: StepList, stores: &Stores, waker: &Waker) -> Self {
+        let awaits_first_look = list.mounts().next().is_some();
+        let directories = list.generated().filter_map(|(index, step)| {
+            let Step::Mount(mount) = step else { return None };
+            Some(Directory { index, path: real_directory(mount), is_mounted: false })
+        });
         Self {
             stores: stores.clone(),
             schedule: Schedule::new(&list),
             worker: None,
             waker: waker.clone(),
             installation: None,
-            mounted: vec![false; list.steps.len()],
+            directories: directories.collect(),
+            lookout: None,
+            awaits_first_look,
+            foreign_use: None,
             list,
         }
     }
@@ -91,12 +113,22 @@ impl Supervisor {
 
     /// KP-35: whether it is too early to tell if this node can start the steps.
     pub(crate) fn is_unexamined(&self) -> bool {
-        self.obstacle().is_none() && (self.installation.is_none() || !self.schedule.is_probed())
+        let is_pending =
+            self.installation.is_none() || !self.schedule.is_probed() || self.awaits_first_look;
+        is_pending && self.obstacle().is_none() && self.foreign_use.is_none()
+    }
+
+    /// Whether the stop of a step removes a mount on this directory. For an agent, only its
+    /// parameters tell that.
+    pub(crate) fn has_directory(&self, directory: &Path) -> bool {
+        let mut values = self.list.agents().flat_map(|it| &it.parameters).map(|(_, value)| value);
+        self.list.mounts().any(|mount| directory.starts_with(real_directory(mount)))
+            || values.any(|value| value.starts_with('/') && real_path(value) == directory)
     }
 
     /// Returns the units that need a restart, because their work has ended.
     pub(crate) fn start(&mut self) -> Vec<String> {
-        self.worker = None;
+        (self.worker, self.lookout) = (None, None);
         self.schedule.start(clock::now())
     }
 
@@ -107,6 +139,15 @@ impl Supervisor {
 
     /// Adds what systemd does not know to its states.
     pub(crate) fn observe(&mut self, observation: &mut Observation, is_held: bool) {
+        if is_held {
+            (self.lookout, self.foreign_use) = (None, None);
+        } else if self.lookout.is_none() && !self.directories.is_empty() {
+            let started = Lookout::start(&self.list, self.waker.clone());
+            self.foreign_use =
+                started.as_ref().err().map(|error| format!("cannot watch its devices: {error}"));
+            self.lookout = started.ok();
+        }
+        observation.foreign_use.clone_from(&self.foreign_use);
         // The store may still have the traces of other steps.
         if self.installation.is_none() {
             return;
@@ -121,12 +162,19 @@ impl Supervisor {
     /// observed.
     pub(crate) fn advance(&mut self, mounts: &Mounts) -> bool {
         let ended = self.worker.as_ref().and_then(|it| Some((it.task, it.result.try_recv().ok()?)));
-        let is_news = ended.is_some_and(|(task, finding)| self.finish(task, finding));
+        let mut is_news = ended.is_some_and(|(task, finding)| self.finish(task, finding));
+        if let Some(found) = self.lookout.as_ref().and_then(Lookout::news) {
+            is_news |= std::mem::take(&mut self.awaits_first_look);
+            if found != self.foreign_use {
+                (self.foreign_use, is_news) = (found, true);
+                self.directories.iter().for_each(|it| self.schedule.hasten(it.index));
+            }
+        }
         // A task that runs may have read the mounts before their change.
-        for (index, step) in self.list.generated().filter(|_| self.worker.is_none()) {
-            let is_mounted = matches!(step, Step::Mount(it) if mounts.has(&it.directory));
-            if std::mem::replace(&mut self.mounted[index], is_mounted) != is_mounted {
-                self.schedule.hasten(index);
+        for directory in self.directories.iter_mut().filter(|_| self.worker.is_none()) {
+            let is_mounted = mounts.has(&directory.path.to_string_lossy());
+            if std::mem::replace(&mut directory.is_mounted, is_mounted) != is_mounted {
+                self.schedule.hasten(directory.index);
             }
         }
         self.follow_schedule();
@@ -141,7 +189,7 @@ impl Supervisor {
                 finding = traced.map_or_else(Finding::Problem, |()| Finding::Running);
             }
             (Operation::Monitor, Finding::Problem(problem)) => {
-                log(&format!("{}: {}: {problem}", self.list.service, self.list.steps[index]));
+                log(&format!("{}: {}: {problem}", self.list.service, self.list.title(index)));
             }
             _ => {}
         }

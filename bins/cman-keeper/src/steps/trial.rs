@@ -4,6 +4,7 @@ use super::{
     Result,
     agent::{Action, Caller},
     device::Device,
+    lookout,
     mount::{self, Mounter},
 };
 use cman_config::{Agent, Mount, Step};
@@ -28,6 +29,7 @@ pub(crate) fn try_out(trial: &Trial, running: Option<&StepList>) -> Result<()> {
             Step::Agent(agent) => examiner.agent(index, agent),
             Step::Unit(_) => continue,
         };
+        let step = trial.list.title(index);
         match finding.unwrap_or_else(Finding::Problem) {
             Finding::Stopped => {}
             Finding::Running => return Err(format!("{step} is active already; end it first")),
@@ -46,34 +48,52 @@ struct Examiner<'a> {
 
 impl Examiner<'_> {
     fn mount(&self, index: usize, mount: &Mount) -> Result<Finding> {
-        let Trial { list, others } = self.trial;
+        let Trial { list, others, .. } = self.trial;
         let mounter = Mounter { mount, list, index, others, cancel: self.cancel };
         let mut table = mount::table()?;
+        let mut is_own = false;
         // The service unmounts these before it starts with the new steps.
         for present in self.running.iter().flat_map(|list| list.mounts()) {
             let (device, directory) =
                 (Device::find(&present.device)?, mount::real_directory(present));
+            is_own |= device.as_ref().is_some_and(|it| it.is_at(&mount.device));
             table.retain(|entry| {
                 !entry.directory().starts_with(&directory)
                     && !device.as_ref().is_some_and(|it| it.is_source_of(entry))
             });
         }
         let finding = mounter.examine(&table)?;
+        if finding == Finding::Stopped
+            && !is_own
+            && let Some(problem) = lookout::use_of(&mount.device)
+        {
+            return Err(problem);
+        }
         mounter.check_content().map(|()| finding)
     }
 
     fn agent(&self, index: usize, agent: &Agent) -> Result<Finding> {
         let mut caller = Caller::new(agent, &self.trial.list, index, self.cancel);
         caller.deadline = self.deadline;
-        caller.read_metadata()?;
-        if !Trial::is_complete(agent) {
-            return Ok(Finding::Stopped);
-        }
-        // An agent calls its parameters wrong when it misses what an earlier step brings.
-        let earlier = &self.trial.list.steps[..index];
-        if self.running.map_or(&[][..], |list| &list.steps).starts_with(earlier) {
+        let (metadata, is_complete) = (caller.read_metadata()?, Trial::is_complete(agent));
+        if metadata.validates && is_complete && self.is_prepared(index) {
             caller.validate()?;
         }
-        Ok(if self.running.is_some() { Finding::Stopped } else { caller.find(Action::Probe) })
+        let mut running = self.running.iter().flat_map(|list| list.agents());
+        if running.any(|running| metadata.may_be_same(agent, running)) {
+            return Ok(Finding::Stopped);
+        }
+        Ok(match caller.find(Action::Probe) {
+            // The missing secret or the present steps may be the cause.
+            Finding::Problem(_) if !is_complete || self.running.is_some() => Finding::Stopped,
+            finding => finding,
+        })
+    }
+
+    /// Whether all that starts before a step is known to be on this node. An agent calls its
+    /// parameters wrong when it misses some of that.
+    fn is_prepared(&self, index: usize) -> bool {
+        let running = self.running.map_or(&[][..], |list| &list.steps);
+        !self.trial.has_addresses_first && running.starts_with(&self.trial.list.steps[..index])
     }
 }

@@ -2,20 +2,24 @@
 
 use super::{
     Result,
-    device::{Device, perform},
+    device::{Device, perform, query},
     mount::{real_directory, table},
 };
 use crate::{
     log,
     mounts::{self, Entry},
+    users::{self, Files},
 };
 use cman_config::Mount;
 use cman_io::{clock, waker::Waker};
-use rustix::{
-    fs::{AtFlags, CWD, StatxFlags, statx},
-    process::{Pid, Signal, kill_process},
+use rustix::process::{Pid, Signal, kill_process};
+use std::{
+    fs, io,
+    os::unix::fs::{MetadataExt, chown},
+    path::Path,
+    thread,
+    time::Duration,
 };
-use std::{fs, path::Path, thread, time::Duration};
 
 /// The time between SIGTERM and SIGKILL. An interactive shell ignores the first.
 const KILL_AFTER: Duration = Duration::from_secs(1);
@@ -37,14 +41,18 @@ pub(super) struct Unmounter<'a> {
 
 impl Unmounter<'_> {
     pub(super) fn run(&self) -> Result<()> {
-        if self.try_once().is_ok() {
+        if self.try_once(&[]).is_ok() {
             return Ok(());
         }
         let (began, mut pause, mut warned) = (clock::now(), PAUSE_MIN, Vec::new());
         loop {
             let is_late = clock::now() >= began + KILL_AFTER;
-            let mut users = self.users(&self.mounts()?);
-            if is_late && users.is_empty() && self.mounts()?.is_empty() {
+            let loops = self.detach_loops();
+            let mounts = self.mounts(&loops)?;
+            let files = self.files(&mounts)?;
+            self.end_swapping(&files);
+            let mut users = users::processes(|process| files.are_used_by(process));
+            if is_late && users.is_empty() && mounts.is_empty() {
                 users = self.clear_namespaces();
             }
             for (pid, name) in &users {
@@ -58,7 +66,7 @@ impl Unmounter<'_> {
             }
             thread::sleep(pause);
             pause = (pause * 2).min(PAUSE_MAX);
-            match (self.try_once(), users.first()) {
+            match (self.try_once(&loops), users.first()) {
                 (Err(_), _) if clock::now() < began + ATTEMPT_TIME => {}
                 (Err(_), Some((_, name))) => return Err(format!("{name} uses it")),
                 (result, _) => return result,
@@ -66,81 +74,122 @@ impl Unmounter<'_> {
         }
     }
 
-    fn try_once(&self) -> Result<()> {
-        for entry in self.mounts()?.iter().rev() {
+    fn try_once(&self, loops: &[String]) -> Result<()> {
+        let mounts = self.mounts(loops)?;
+        let leaving = mounts::leaving_with(&mounts, &table()?);
+        for entry in mounts.iter().rev() {
+            // An unmount is repeated below each peer of the parent. After `mount --rbind`, those
+            // are the node's own mounts. The peers of the device's mounts are to follow.
+            let parent = mounts.iter().find(|it| it.id == entry.parent);
+            if let Some(foreign) = parent.filter(|it| !self.device.is_source_of(it)) {
+                perform("mount", &["--make-private", &foreign.mount.directory], self.cancel)?;
+            }
             perform("umount", &[&entry.mount.directory], self.cancel)?;
+            // Sandboxes keep their copies of such a tree, and with them the device.
+            let is_bind = !self.device.is_source_of(entry) && !leaving.contains(&entry.number);
+            if is_bind && parent.is_some_and(|it| self.device.is_source_of(it)) {
+                let _is_checked_below = detach_everywhere(entry.directory());
+            }
         }
         // The file of a device vanishes when its disk does.
         let is_busy = if self.was_free && self.device.is_at(&self.device.path) {
             self.device.is_busy()
         } else {
-            !mounts::processes(|process| self.is_seen_by(process)).is_empty()
+            !users::processes(|process| self.device.is_seen_by(process)).is_empty()
         };
-        if is_busy || !self.mounts()?.is_empty() {
+        if is_busy || !self.mounts(loops)?.is_empty() {
             return Err(format!("{} is still in use", self.mount.device));
         }
         Ok(())
     }
 
-    /// The mounts of the file system and all mounts on them, each after its parent.
-    fn mounts(&self) -> Result<Vec<Entry>> {
+    /// The mounts of the file system, of these loop devices and of overlays with a layer in it, and
+    /// all mounts on them, each after its parent.
+    fn mounts(&self, loops: &[String]) -> Result<Vec<Entry>> {
+        let directory = real_directory(self.mount);
+        // The layers of the root have paths of another namespace.
+        let has_layer = |entry: &Entry| {
+            entry.mount.directory != "/" && entry.layers.iter().any(|it| it.starts_with(&directory))
+        };
+        let needs_device = |entry: &Entry| {
+            self.device.is_source_of(entry)
+                || loops.iter().any(|it| is_on_loop(&entry.mount.device, it))
+                || has_layer(entry)
+        };
         let (mut rest, mut found) = (table()?, Vec::<Entry>::new());
-        while let Some(index) = rest.iter().position(|entry| {
-            found.iter().any(|it| it.id == entry.parent) || self.device.is_source_of(entry)
-        }) {
+        while let Some(index) = rest
+            .iter()
+            .position(|entry| found.iter().any(|it| it.id == entry.parent) || needs_device(entry))
+        {
             found.push(rest.remove(index));
         }
         Ok(found)
     }
 
-    /// Numbers decide, because a path may also be that of a file which the mount hides.
-    fn users(&self, mounts: &[Entry]) -> Vec<(Pid, String)> {
+    fn files(&self, mounts: &[Entry]) -> Result<Files> {
         let own = mounts.iter().filter(|entry| self.device.is_source_of(entry));
-        let numbers: Vec<_> = own.map(|it| &it.number).chain([&self.device.number]).collect();
-        let is_own = |major: u32, minor: u32| numbers.contains(&&format!("{major}:{minor}"));
-        // The flag keeps a dead NFS server from blocking this call.
-        let is_inside = |link| {
-            statx(CWD, link, AtFlags::STATX_DONT_SYNC, StatxFlags::MNT_ID).is_ok_and(|file| {
-                let has_id =
-                    StatxFlags::from_bits_retain(file.stx_mask).contains(StatxFlags::MNT_ID);
-                is_own(file.stx_dev_major, file.stx_dev_minor)
-                    || has_id && mounts.iter().any(|entry| entry.id == file.stx_mnt_id)
-            })
-        };
-        let is_mapped = |line: &str| {
-            let (major, minor) = line.split(' ').nth(3)?.split_once(':')?;
-            Some(is_own(u32::from_str_radix(major, 16).ok()?, u32::from_str_radix(minor, 16).ok()?))
-        };
-        mounts::processes(|process| {
-            let maps = || fs::read(process.join("maps")).unwrap_or_default();
-            mounts::open_files(process).any(is_inside)
-                || String::from_utf8_lossy(&maps()).lines().any(|it| is_mapped(it) == Some(true))
-        })
+        let mut numbers = mounts::leaving_with(mounts, &table()?);
+        numbers.extend(own.map(|it| &it.number).chain([&self.device.number]).cloned());
+        Ok(Files::new(numbers, mounts.iter().map(|entry| entry.id).collect()))
     }
 
-    fn mounts_of(&self, process: &Path) -> impl Iterator<Item = Entry> {
-        let table = mounts::table_of(process).unwrap_or_default();
-        table.into_iter().filter(|entry| self.device.is_source_of(entry))
+    /// Returns the loop devices whose files are in the file system. Each ends with its last user.
+    fn detach_loops(&self) -> Vec<String> {
+        let arguments = ["--list", "--noheadings", "--output", "NAME,BACK-MAJ:MIN"];
+        let list = query("losetup", &arguments, self.cancel).unwrap_or_default();
+        let rows = list.lines().filter_map(|line| line.split_once(' '));
+        let own = rows.filter(|(_, number)| number.trim() == self.device.number);
+        let loops: Vec<_> = own.map(|(path, _)| path.to_owned()).collect();
+        for path in &loops {
+            let _is_checked_later = perform("losetup", &["--detach", path], self.cancel);
+        }
+        loops
     }
 
-    fn is_seen_by(&self, process: &Path) -> bool {
-        self.mounts_of(process).next().is_some()
+    fn end_swapping(&self, files: &Files) {
+        let list = fs::read_to_string("/proc/swaps").unwrap_or_default();
+        let paths = list.lines().skip(1).filter_map(|line| line.split(' ').next());
+        for path in paths.map(mounts::unescaped).filter(|it| files.contains(Path::new(it))) {
+            let _is_checked_later = perform("swapoff", &[&path], self.cancel);
+        }
     }
 
     /// Unmounts the copies that other mount namespaces have only inherited. Returns the processes
     /// that still have the file system, such as a container with a volume.
     fn clear_namespaces(&self) -> Vec<(Pid, String)> {
         let directory = real_directory(self.mount);
-        let users = mounts::processes(|process| {
-            if self.mounts_of(process).any(|entry| entry.directory() == directory) {
+        let users = users::processes(|process| {
+            if self.device.mounts_of(process).any(|entry| entry.directory() == directory) {
                 let paths =
                     [&process.join("ns/mnt"), &directory].map(|it| it.display().to_string());
-                let arguments = ["--lazy", "--namespace", &paths[0], &paths[1]];
-                let _is_checked_below = perform("umount", &arguments, self.cancel);
+                let run = |program, option| {
+                    perform(program, &[option, "--namespace", &paths[0], &paths[1]], self.cancel)
+                };
+                let _is_checked_below =
+                    run("mount", "--make-rprivate").and_then(|()| run("umount", "--lazy"));
             }
-            self.is_seen_by(process)
+            self.device.is_seen_by(process)
         });
+        // A namespace may have no process, or hide the mount from its processes.
+        if self.was_free && users.is_empty() && self.device.is_busy() {
+            let _is_checked_later = detach_everywhere(&directory);
+        }
         // After a new mount by hand, each process of the machine has the file system.
-        if self.mounts().is_ok_and(|own| own.is_empty()) { users } else { Vec::new() }
+        if self.mounts(&[]).is_ok_and(|own| own.is_empty()) { users } else { Vec::new() }
     }
+}
+
+/// Makes an empty directory anew. With the old one, the kernel removes its mounts in all other
+/// namespaces.
+fn detach_everywhere(directory: &Path) -> io::Result<()> {
+    let old = fs::metadata(directory)?;
+    fs::remove_dir(directory)?;
+    fs::create_dir(directory)?;
+    chown(directory, Some(old.uid()), Some(old.gid()))?;
+    fs::set_permissions(directory, old.permissions())
+}
+
+/// Whether a device is this loop device, or one of its partitions.
+fn is_on_loop(device: &str, path: &str) -> bool {
+    device.strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with('p'))
 }

@@ -3,9 +3,10 @@
 use super::{Order, Watch};
 use crate::{
     log,
-    mounts::{self, Entry, Mounts},
+    mounts::{Entry, Mounts},
     steps::Supervisor,
     systemd::{Error, Manager},
+    users,
 };
 use cman_io::control_group::ControlGroup;
 use cman_keeper_core::units::{
@@ -152,9 +153,8 @@ impl Tracked {
 
     /// Whether the service has a mount on this directory.
     pub(super) fn has_directory(&self, directory: &str) -> bool {
-        let of_steps = self.steps.iter().flat_map(|it| it.list.mounts()).map(|it| &it.directory);
-        let of_members = self.composition.members.iter().flat_map(|it| &it.directory);
-        of_members.chain(of_steps).any(|it| it == directory)
+        self.composition.members.iter().any(|it| it.directory.as_deref() == Some(directory))
+            || self.steps.as_ref().is_some_and(|it| it.has_directory(Path::new(directory)))
     }
 
     /// KP-35: an observation in which nothing runs would let the service start.
@@ -232,9 +232,9 @@ impl Tracked {
 
     fn users(&self, directory: &str, mounts: &Mounts) -> Vec<(Pid, String)> {
         if mounts.has(directory) {
-            return mounts::users(directory);
+            return users::of_directory(directory, mounts.entries());
         }
-        self.file_system(directory).map(mounts::users_elsewhere).unwrap_or_default()
+        self.file_system(directory).map(users::elsewhere).unwrap_or_default()
     }
 
     /// KP-14: for the stop, each further mount of its file systems is a member, too.

@@ -92,17 +92,16 @@ pub(super) fn refusal(
     target: Option<NodeId>,
 ) -> Option<String> {
     let status = now.status(&service.name);
-    let Some(target) = target else {
-        let why = ["no other node is ready for it".to_owned()].into_iter();
-        let why = why.chain(now.row(&service.name).obstacles).collect::<Vec<_>>().join("; ");
-        return status.standby.is_empty().then_some(why);
-    };
+    let why = ["no other node is ready for it".to_owned()].into_iter();
+    let why = why.chain(now.row(&service.name).obstacles).collect::<Vec<_>>().join("; ");
+    let lack = status.standby.is_empty().then_some(why);
+    let Some(target) = target else { return lack };
     let node = now.name(target);
     if let Some(obstacle) = status.obstacles.iter().find(|it| it.node == target) {
         Some(format!("{node}: {}", obstacle.text))
     } else if config.node(target).and_then(|node| service.rank(node)).is_none() {
         Some(format!("{node} is not one of its nodes"))
     } else {
-        (!now.is_member(target)).then(|| format!("{node} is no member"))
+        (!now.is_member(target)).then(|| format!("{node} is no member")).or(lack)
     }
 }

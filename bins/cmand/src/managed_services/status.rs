@@ -63,12 +63,15 @@ impl Facts<'_> {
             nodes.filter_map(|node| self.obstacle(service, node, &requests)).collect();
         // A node that stops a unit without the lock is a candidate afterwards.
         let occupier = requests.iter().find(|it| it.terms.is_occupied);
+        let foreign_use = requests.iter().find_map(|it| self.foreign_use(it));
+        let has_standby = self.is_quorate && foreign_use.is_none();
         let hindrance = waiting.clone().find_map(|it| it.hindrance.clone());
         let hindrance = hindrance.or(occupier.map(|it| Hindrance::Held(it.node)));
         let (state, reason) = match (holder, hindrance) {
             (Some(holder), _) => of_holder(&holder.terms.note),
             _ if !service.enabled => (ServiceState::Stopped, String::new()),
             _ if !self.is_quorate => (ServiceState::Unknown, "this node has no quorum".to_owned()),
+            _ if foreign_use.is_some() => (ServiceState::Down, foreign_use.unwrap_or_default()),
             (None, Some(Hindrance::Waiting)) if service.stop_time > STOP_TIME => {
                 let seconds = service.stop_time.as_secs();
                 (ServiceState::Waiting, format!("a former holder has up to {seconds} s to stop"))
@@ -99,9 +102,21 @@ impl Facts<'_> {
             state,
             node: holder.map(|holder| holder.node),
             reason,
-            standby: waiting.filter(|_| self.is_quorate).map(|it| it.node).collect(),
+            standby: waiting.filter(|_| has_standby).map(|it| it.node).collect(),
             obstacles,
         }
+    }
+
+    /// KP-37: the reason, if this request keeps the service from all nodes until an operator acts.
+    fn foreign_use(&self, request: &ListedLock) -> Option<String> {
+        let HolderState::NotUp(how) = HolderState::from_note(&request.terms.note) else {
+            return None;
+        };
+        let node = name(request.node, self.config);
+        request
+            .terms
+            .is_occupied
+            .then(|| format!("no node may start it while {node} uses its disk: {how}"))
     }
 
     /// Why a member that is meant to run a service neither holds its lock nor waits for it.

@@ -33,11 +33,19 @@ impl Service {
         if let Phase::Stopping(stop) = &self.phase {
             return Some(stop.state(now).to_string());
         }
+        if let Some(how) = self.foreign_use() {
+            return Some(HolderState::NotUp(how.to_owned()).to_string());
+        }
         let of_plan = self.plan.as_ref().and_then(|plan| plan.obstacle);
         let of_units = self.units.last().and_then(|it| it.obstacle.as_deref());
         let of_network = self.network_problem.as_ref().map(|(problem, _)| problem.as_str());
         let of_node = of_plan.or(of_units).or(of_network);
         of_node.or(self.readiness_obstacle()).or(self.back_off.note()).map(str::to_owned)
+    }
+
+    /// KP-37
+    fn foreign_use(&self) -> Option<&str> {
+        self.units.last()?.foreign_use.as_deref()
     }
 
     /// The rank and the obstacle of the request that this node should have.
@@ -76,7 +84,8 @@ impl Service {
         };
         let may_request = self.is_connected && !self.is_responsible;
         let is_replaced = is_over || self.request == Claim::None;
-        if let (Some((rank, Some(note))), true) = (&wanted, is_replaced && may_request && has_stray)
+        let occupies = has_stray || self.foreign_use().is_some();
+        if let (Some((rank, Some(note))), true) = (&wanted, is_replaced && may_request && occupies)
         {
             self.actions.push(Action::Occupy(note.clone()));
             let (rank, obstacle) = (*rank, Some(note.clone()));

@@ -31,6 +31,13 @@ impl StepList {
         format!("{}-{}", self.service, index + 1)
     }
 
+    /// What operators call a step. It has its number if another step has the same name.
+    pub fn title(&self, index: usize) -> String {
+        let name = self.steps[index].to_string();
+        let is_shared = self.steps.iter().filter(|step| step.to_string() == name).count() > 1;
+        if is_shared { format!("{name} (step {})", index + 1) } else { name }
+    }
+
     /// The unit that runs a step.
     pub fn unit(&self, index: usize) -> String {
         let generated = || format!("{GENERATED_PREFIX}{}.service", self.instance(index));
@@ -40,6 +47,11 @@ impl StepList {
     /// The mounts and agents, each with its index.
     pub fn generated(&self) -> impl Iterator<Item = (usize, &Step)> {
         self.steps.iter().enumerate().filter(|(_, step)| step.unit().is_none())
+    }
+
+    /// Its agents.
+    pub fn agents(&self) -> impl Iterator<Item = &Agent> {
+        self.steps.iter().filter_map(|it| if let Step::Agent(it) = it { Some(it) } else { None })
     }
 
     /// Its mounts.
@@ -66,6 +78,8 @@ pub struct Trial {
     pub list: StepList,
     /// The mounts of the other services.
     pub others: Vec<StepList>,
+    /// Whether the service has addresses that come before its steps.
+    pub has_addresses_first: bool,
 }
 
 impl Trial {
@@ -77,10 +91,11 @@ impl Trial {
         };
         let others = config.services.iter().filter(|it| it.name != service.name);
         let others = others.filter_map(|it| list(it, |step| matches!(step, Step::Mount(_))));
-        Some(Self { list: list(service, |_| true)?, others: others.collect() })
+        let has_addresses_first = !service.addresses.is_empty() && !service.address_last;
+        Some(Self { list: list(service, |_| true)?, others: others.collect(), has_addresses_first })
     }
 
-    /// Whether an agent of a trial has all its values, so that it can be run.
+    /// Whether an agent of a trial has all its values.
     pub fn is_complete(agent: &Agent) -> bool {
         agent.parameters.iter().all(|(_, value)| value != HIDDEN)
     }

@@ -16,4 +16,4 @@ mod unit_files;
 
 pub use list::{StepList, Trial};
 pub use schedule::{Finding, Operation, Progress, Schedule, Task};
-pub use unit_files::{Paths, unit_files};
+pub use unit_files::{Paths, mount_link, unit_files};

@@ -1,6 +1,7 @@
 //! What the OCF standard says about the metadata and the exit statuses of an agent.
 
 use cman_config::Agent;
+use cman_types::secret::HIDDEN;
 use core::time::Duration;
 use roxmltree::{Document, Node, ParsingOptions};
 use serde::{Deserialize, Serialize};
@@ -26,6 +27,19 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3600);
 
 /// Each agent accepts this parameter, which selects a more thorough `monitor`.
 const CHECK_LEVEL: &str = "OCF_CHECK_LEVEL";
+
+/// The parameters that replace time limits of the metadata, each with its action.
+const TIMEOUT_PARAMETERS: [(&str, &str); 3] = [
+    ("cman_start_timeout", "start"),
+    ("cman_stop_timeout", "stop"),
+    ("cman_monitor_timeout", "monitor"),
+];
+/// With the value `off`, this parameter leaves out `validate-all`.
+pub const VALIDATE_PARAMETER: &str = "cman_validate";
+
+/// These agents have promoted roles, but `start` alone gives a server that accepts writes. Metadata
+/// do not tell them from an agent like that of DRBD, which would seem to run and serve nothing.
+const WITH_PLAIN_MODE: [&str; 2] = ["heartbeat:mysql", "heartbeat:pgsql"];
 
 /// What an exit status means.
 pub const fn meaning(status: i32) -> &'static str {
@@ -61,16 +75,36 @@ impl Timeouts {
     }
 
     /// Whether the metadata list an action.
-    pub fn has(&self, action: &str) -> bool {
+    fn has(&self, action: &str) -> bool {
         self.0.contains_key(action)
     }
 }
 
-/// Checks an agent against the output of its action `meta-data`, and returns its time limits.
+/// What the metadata of an agent and the parameters for cman say about a step.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Metadata {
+    /// Its time limits.
+    pub timeouts: Timeouts,
+    /// Whether a trial runs `validate-all`.
+    pub validates: bool,
+    /// The parameters that tell its resources apart.
+    unique: Vec<String>,
+}
+
+impl Metadata {
+    /// KP-36: whether this agent of a trial may stand for the resource of one that runs.
+    pub fn may_be_same(&self, new: &Agent, running: &Agent) -> bool {
+        let agrees =
+            |name: &String| [value(running, name), Some(HIDDEN)].contains(&value(new, name));
+        new.full_name() == running.full_name() && self.unique.iter().all(agrees)
+    }
+}
+
+/// Checks an agent against the output of its action `meta-data`.
 ///
 /// # Errors
 /// Why it can be no step, as a clause.
-pub fn check_metadata(agent: &Agent, text: &str) -> Result<Timeouts, String> {
+pub fn check_metadata(agent: &Agent, text: &str) -> Result<Metadata, String> {
     let options = ParsingOptions { allow_dtd: true, ..ParsingOptions::default() };
     let document = Document::parse_with_options(text.trim_start(), options)
         .map_err(|error| format!("its metadata are no XML: {error}"))?;
@@ -84,20 +118,60 @@ pub fn check_metadata(agent: &Agent, text: &str) -> Result<Timeouts, String> {
         let longest = timeouts.0.entry(name.to_owned()).or_default();
         *longest = timeout.max(*longest);
     }
-    if timeouts.has("promote") {
+    if timeouts.has("promote") && !WITH_PLAIN_MODE.contains(&agent.full_name().as_str()) {
         return Err("it has promoted roles, which cman lacks; use a unit, or Pacemaker".to_owned());
     }
     let known: Vec<_> = named("parameter").map(|(name, _)| name).collect();
     let mut given = agent.parameters.iter().map(|(name, _)| name.as_str());
-    if let Some(name) = given.find(|name| !known.contains(name) && *name != CHECK_LEVEL) {
+    if let Some(name) = given.find(|name| !known.contains(name) && !is_reserved(name)) {
         let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
         return Err(format!("it has no parameter {name}; it has {known}"));
     }
-    let is_given = |name| agent.parameters.iter().any(|it| it.0 == name && !it.1.is_empty());
-    match named("parameter").find(|&(name, element)| is_required(element) && !is_given(name)) {
-        Some((name, _)) => Err(format!("it needs the parameter {name}")),
-        None => Ok(timeouts),
+    let is_missing = |name| value(agent, name).is_none_or(str::is_empty);
+    if let Some((name, _)) = named("parameter").find(|it| is_required(it.1) && is_missing(it.0)) {
+        return Err(format!("it needs the parameter {name}"));
     }
+    let unique = named("parameter").filter(|it| is_unique(it.1)).map(|it| it.0.to_owned());
+    Ok(Metadata {
+        validates: wants_validation(agent)? && timeouts.has("validate-all"),
+        timeouts: with_given_timeouts(timeouts, agent)?,
+        unique: unique.collect(),
+    })
+}
+
+fn value<'a>(agent: &'a Agent, parameter: &str) -> Option<&'a str> {
+    agent.parameters.iter().find(|(name, _)| name == parameter).map(|(_, value)| value.as_str())
+}
+
+fn is_reserved(parameter: &str) -> bool {
+    [CHECK_LEVEL, VALIDATE_PARAMETER].contains(&parameter)
+        || TIMEOUT_PARAMETERS.iter().any(|(name, _)| *name == parameter)
+}
+
+fn wants_validation(agent: &Agent) -> Result<bool, String> {
+    match value(agent, VALIDATE_PARAMETER) {
+        None | Some("on") => Ok(true),
+        Some("off") => Ok(false),
+        Some(_) => Err(format!("{VALIDATE_PARAMETER} must be on or off")),
+    }
+}
+
+fn with_given_timeouts(mut timeouts: Timeouts, agent: &Agent) -> Result<Timeouts, String> {
+    for (name, action) in TIMEOUT_PARAMETERS {
+        let Some(text) = value(agent, name) else { continue };
+        // With a shorter limit, a mistake could let each stop fail, which fences the node.
+        let least = timeouts.of(action);
+        let given = duration(text).filter(|given| *given >= least).ok_or_else(|| {
+            format!("{name} must be a time such as 300s or 5m, and at least {}s", least.as_secs())
+        })?;
+        timeouts.0.insert(action.to_owned(), given);
+    }
+    Ok(timeouts)
+}
+
+fn is_unique(parameter: Node<'_, '_>) -> bool {
+    matches!(parameter.attribute("unique"), Some("1" | "true"))
+        || parameter.has_attribute("unique-group")
 }
 
 /// Many agents call a parameter required that has a default, or that another one has replaced.

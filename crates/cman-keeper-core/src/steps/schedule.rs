@@ -86,10 +86,10 @@ pub struct Schedule {
 impl Schedule {
     /// The schedule of a service that this keeper has not started.
     pub fn new(list: &StepList) -> Self {
-        let entries = list.generated().map(|(index, step)| Entry {
+        let entries = list.generated().map(|(index, _)| Entry {
             index,
             unit: list.unit(index),
-            title: step.to_string(),
+            title: list.title(index),
             ..Entry::default()
         });
         Self { entries: entries.collect(), operation: Operation::Probe, is_calm: false, task: None }

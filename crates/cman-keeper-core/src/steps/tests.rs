@@ -134,7 +134,7 @@ fn parameters_and_time_limits_come_from_the_metadata() {
         <parameter name="port" required="1"><content default="80"/></parameter>
         <action name="start" timeout="2m"/><action name="stop" timeout="7"/></resource-agent>"#;
     let check = |parameters, text| ocf::check_metadata(&agent("a", parameters), text);
-    let timeouts = check(&["path"], text).unwrap();
+    let timeouts = check(&["path"], text).unwrap().timeouts;
     assert_eq!(["start", "stop", "monitor"].map(|it| timeouts.of(it).as_secs()), [120, 7, 20]);
     assert_eq!(check(&["port"], text).unwrap_err(), "it needs the parameter path");
     assert_eq!(check(&["pat"], text).unwrap_err(), "it has no parameter pat; it has path, port");
@@ -164,4 +164,36 @@ fn a_trial_travels_in_pieces_without_its_secrets() {
     let requests = Vec::from_iter(requests.iter().rev());
     assert_eq!(Question::from_requests(&requests[1..]), None);
     assert_eq!(Question::from_requests(&requests), Some(question));
+}
+
+/// KP-33
+#[test]
+fn a_parameter_extends_a_time_limit() {
+    let limits = |time: &str| {
+        let agent = Agent::new("a", vec![("cman_stop_timeout".into(), time.into())]);
+        let metadata = ocf::check_metadata(&agent, r#"<action name="stop" timeout="90"/>"#);
+        metadata.map(|it| ["start", "stop"].map(|action| it.timeouts.of(action).as_secs()))
+    };
+    assert_eq!(limits("5m"), Ok([20, 300]));
+    for wrong in ["5ms", "5", "0", "", "long"] {
+        assert!(limits(wrong).unwrap_err().ends_with("at least 90s"), "{wrong}");
+    }
+}
+
+#[test]
+fn an_agent_with_roles_needs_a_plain_mode() {
+    let passes = |name| ocf::check_metadata(&agent(name, &[]), "<action name='promote'/>").is_ok();
+    assert_eq!(
+        ["pgsql", "mysql", "linbit:drbd", "other:pgsql"].map(passes),
+        [true, true, false, false]
+    );
+}
+
+#[test]
+fn steps_of_one_name_are_told_apart() {
+    let list = StepList::new("db", &["a", "b", "a"].map(|it| Step::Agent(agent(it, &[])))).unwrap();
+    assert_eq!(
+        [0, 1, 2].map(|it| list.title(it)),
+        ["agent a (step 1)", "agent b", "agent a (step 3)"]
+    );
 }

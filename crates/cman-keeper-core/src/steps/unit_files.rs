@@ -36,7 +36,7 @@ pub fn unit_files(
         members.sort_unstable();
         let Some(unit) = composition.step_units.get(index) else { break };
         for &member in &members {
-            let mut text = format!("{HEADING}{order}");
+            let mut text = format!("{HEADING}{order}{}", assertions(list, index, paths));
             if member == unit {
                 text += &format!("PartOf={target}\n");
             }
@@ -64,6 +64,18 @@ pub fn unit_files(
     files.insert(drop_in(KEEPER_UNIT), format!("{HEADING}PropagatesReloadTo={target}\n"));
     files.insert(target, text);
     files
+}
+
+/// The name of a link in the store, to the directory of the mount with this place among the mounts.
+pub fn mount_link(place: usize) -> String {
+    format!("mount-{}", place + 1)
+}
+
+/// The unit of a mount stays active after `umount` by hand, so it is not enough to require it.
+fn assertions(list: &StepList, index: usize, paths: Paths<'_>) -> String {
+    let store = paths.store.replace('%', "%%");
+    let line = |place| format!("AssertPathIsMountPoint={store}/{}\n", mount_link(place));
+    (0..list.mounts_before(index).count()).map(line).collect()
 }
 
 /// The rest of the unit of a mount or an agent.

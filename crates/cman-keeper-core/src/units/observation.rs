@@ -85,6 +85,8 @@ pub struct Observation {
     pub units: Vec<(Member, UnitState)>,
     /// Why this node cannot start them, as a clause.
     pub obstacle: Option<String>,
+    /// KP-37: how something else on this node uses one of its devices, as a clause.
+    pub foreign_use: Option<String>,
     /// Other directories that were mounted during the start, and still are.
     pub further_mounts: Vec<String>,
 }

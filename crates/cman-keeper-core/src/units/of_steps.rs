@@ -49,7 +49,7 @@ impl Composition {
             member.step = Some(index);
             if member.name == part.main && step.unit().is_none() {
                 // KP-31 covers its work, also after a start that is interrupted.
-                (member.title, member.has_lasting_work) = (Some(step.to_string()), false);
+                (member.title, member.has_lasting_work) = (Some(list.title(index)), false);
             }
         }
         self.members.splice(..0, part.members);

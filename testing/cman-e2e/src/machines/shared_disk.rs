@@ -24,7 +24,15 @@ impl SharedDisk {
     /// # Errors
     /// Fails without loop devices, or when a machine is off.
     pub fn attach(machines: &Machines) -> Result<Self> {
-        let image = machines.lab.directory().join("shared-disk");
+        Self::attach_as(machines, "shared")
+    }
+
+    /// Makes a further disk, which is `/NAME-disk` and `/dev/NAME`.
+    ///
+    /// # Errors
+    /// As for [`Self::attach`].
+    pub fn attach_as(machines: &Machines, name: &str) -> Result<Self> {
+        let image = machines.lab.directory().join(format!("{name}-disk"));
         File::create(&image)?.set_len(SIZE_BYTES)?;
         let image = image.to_string_lossy();
         run("mkfs.ext4", &["-q", &image])?;
@@ -35,8 +43,8 @@ impl SharedDisk {
         let device = device?;
         let number = device.metadata()?.rdev();
         let script = format!(
-            "echo b /dev/shared 0600 - - - {}:{} >/etc/tmpfiles.d/shared.conf && \
-             systemd-tmpfiles --create shared.conf && ln -s /dev/shared /shared-disk",
+            "echo b /dev/{name} 0600 - - - {}:{} >/etc/tmpfiles.d/{name}.conf && \
+             systemd-tmpfiles --create {name}.conf && ln -s /dev/{name} /{name}-disk",
             major(number),
             minor(number)
         );

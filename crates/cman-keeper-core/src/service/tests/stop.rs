@@ -166,3 +166,14 @@ fn a_unit_that_runs_without_the_lock_is_stopped_and_fences_no_node() {
     assert!(actions.iter().all(|it| matches!(it, Occupy(_))) && bench.service.is_stuck());
     assert_eq!(bench.sees(down()), [Release, candidate()]);
 }
+
+/// KP-37
+#[test]
+fn a_foreign_use_of_a_device_occupies_the_lock_and_is_left_alone() {
+    let mut bench = Bench::waiting(work(false, true, true), plan());
+    let used = Observation { foreign_use: Some("fsck".into()), ..observation(down()) };
+    let note = HolderState::NotUp("fsck".into()).to_string();
+    assert_eq!(bench.on(Input::Observed(used)), [Occupy(note)]);
+    assert_eq!(bench.after(100_000), []);
+    assert_eq!(bench.sees(down()), [Release, candidate()]);
+}

@@ -2,7 +2,8 @@
 # An OCF agent whose work is a daemon with the name of its parameter `program`. An action first runs
 # the file /root/PROGRAM.ACTION, by which a test lets it fail or hang.
 if [ "$1" = meta-data ]; then
-    echo '<resource-agent name="daemon"><parameters><parameter name="program" required="1"/>
+    echo '<resource-agent name="daemon"><parameters>
+        <parameter name="program" required="1" unique="1"/>
         <parameter name="text"/><parameter name="password"/></parameters><actions>
         <action name="start" timeout="6s"/><action name="stop" timeout="6s"/>
         <action name="validate-all"/></actions></resource-agent>'

@@ -64,8 +64,22 @@ fn wrong_steps_are_refused_and_any_text_is_passed_on() -> Result<()> {
         site.undisturbed(1, "volume", || {
             refuses(site, "add web --mount /dev/shared:/srv/web", "belongs to the service db")?;
             refuses(site, "set db --agent 'Dummy stat=1'", "has no parameter stat")
-        })
+        })?;
+        change_an_agent(site)
     })
+}
+
+/// Its `validate-all` fails on n2, and its daemon writes to standard error after the start.
+fn change_an_agent(site: &Site) -> Result<()> {
+    let hooks = "echo '(sleep 1; echo warning >&2; touch /root/survived) &' >odd.start
+        echo 'sleep 1' >odd.stop; echo 'fail 1 mistyped' >bad.start";
+    site.machines.run_on(&PAIR, hooks)?;
+    site.add("web", "--agent 'lab:daemon program=odd cman_validate=off'")?;
+    site.wait(1, "test -e survived")?;
+    // Only the holder has this program, and a secret does not hide it.
+    refuses(site, "set web --agent 'lab:daemon program=volume password=x'", "is active already")?;
+    refuses(site, "set web --agent 'lab:daemon program=bad'", "runs with its former steps again")?;
+    expect_words(&site.cman("service set web --agent Dummy")?, &["consists of agent Dummy."])
 }
 
 /// Its agent brings the device a little late, as LVM does, and prints its password.

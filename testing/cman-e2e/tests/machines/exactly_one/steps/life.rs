@@ -7,19 +7,27 @@ use cman_e2e::attempt::expect_words;
 use std::time::{Duration, Instant};
 
 /// Each command keeps the file system busy in another way, until its `sleep` is ended.
-const USERS: [&str; 5] = [
+const USERS: [&str; 8] = [
     "cd /srv/db; exec env --ignore-signal=TERM sleep infinity",
     "mount --bind /srv/db /mnt; exec 3>/mnt/file; umount --lazy /mnt; exec sleep infinity",
     "exec unshare -m sh -c 'mount --bind /srv/db /mnt; exec sleep infinity'",
     "mkdir -p /srv/db/sub; mount -t tmpfs none /srv/db/sub; cd /srv/db/sub; exec sleep infinity",
     "cp /lib/*/libm.so.6 /srv/db; exec env LD_PRELOAD=/srv/db/libm.so.6 sleep infinity",
+    // The socket has a relative path that no longer exists, in another network namespace.
+    r#"cd /srv/db; exec unshare -n perl -MSocket -e '$^F = 9; socket(S, AF_UNIX, SOCK_STREAM, 0);
+        bind(S, pack_sockaddr_un("s")) or die; unlink "s"; chdir "/"; exec "sleep", "infinity"'"#,
+    "mkdir -p /srv/db/layer /srv/union; mount -t overlay -o lowerdir=/srv/db/layer:/dev/shm x \
+     /srv/union && cd /srv/union && exec sleep infinity",
+    "cd /srv/db; mkfs.ext4 -qF image 4M; mknod /dev/loop-control c 10 237; \
+     for n in $(seq 0 63); do mknod /dev/loop$n b 7 $n; done; \
+     mount -m -o loop image /srv/image && cd /srv/image && exec sleep infinity",
 ];
 
 const NO_FILES: &str =
     "! find /run/systemd/system /run/cman/steps | grep -e cman-service- -e steps/";
 
 /// Returns a command that succeeds while the process lives.
-fn start_process(site: &Site, node: usize, script: &str) -> Result<String> {
+pub(super) fn start_process(site: &Site, node: usize, script: &str) -> Result<String> {
     let pid = site.machines.run(node, &format!("({script}) >/dev/null 2>&1 & echo $!"))?;
     let lives = format!("grep '(sleep) S' /proc/{}/stat", pid.trim());
     site.wait(node, &lives).map(|()| lives)
@@ -37,6 +45,7 @@ fn steps_have_one_holder_all_their_life() -> Result<()> {
         move_with_users(site, &[&USERS, &[]])?;
         site.run(1, &format!("{hidden} && {heir}"))?;
         restart_and_start_by_hand(site)?;
+        unmount_in_a_maintenance(site)?;
         maintain(site)?;
         reboot_the_holder(site)?;
         change_and_remove(site)
@@ -101,6 +110,15 @@ fn maintain(site: &Site) -> Result<()> {
     site.run(1, &user)
 }
 
+fn unmount_in_a_maintenance(site: &Site) -> Result<()> {
+    site.cman("--yes maintenance begin --service db")?;
+    site.run(1, "systemctl stop database && umount /srv/db && ! systemctl start database")?;
+    site.wait_listed("db", ".*database.service")?;
+    site.cman("--yes maintenance end")?;
+    site.move_to("db", 1)?;
+    site.only_on(1, TRACES)
+}
+
 fn reboot_the_holder(site: &Site) -> Result<()> {
     site.occupy(1, "/srv/db")?;
     site.machines.shut_down(1)?;
@@ -112,7 +130,8 @@ fn reboot_the_holder(site: &Site) -> Result<()> {
 }
 
 fn change_and_remove(site: &Site) -> Result<()> {
-    site.cman(&format!("service set db {}", STEPS.replace("export", "share")))?;
+    let printed = site.cman(&format!("service set db {}", STEPS.replace("export", "share")))?;
+    expect_words(&printed, &["consists of mount /srv/db, database.service, agent daemon."])?;
     site.move_to("db", 1)?;
     let traces = ["/srv/db", "database", "share"];
     site.only_on(1, &traces)?;
@@ -177,6 +196,36 @@ fn three_empty_steps_cost_less_than_a_second() -> Result<()> {
         let [alone, listed] = times.map(|(_, times)| times[times.len() / 2]);
         println!("median move: {alone:.2?} for a unit, {listed:.2?} with three agents before it");
         ensure!(listed < alone + Duration::from_secs(1), "the steps take too long");
+        Ok(())
+    })
+}
+
+/// KP-33, KP-36
+#[test]
+#[ignore = "takes a minute"]
+fn agents_of_the_distribution_move() -> Result<()> {
+    on_site(|site| {
+        site.machines.run_on(&PAIR, "ip address add 10.99.0.$(hostname | tr -d n)/24 dev eth0")?;
+        let route =
+            "'Route destination=10.98.0.0/24 device=eth0 source=10.99.0.54' --address 10.99.0.54";
+        let pgsql = "'pgsql pgctl=/usr/lib/postgresql/15/bin/pg_ctl \
+                     pgdata=/var/lib/postgresql/15/main socketdir=/var/run/postgresql \
+                     config=/etc/postgresql/15/main/postgresql.conf'";
+        for (service, agent, works) in [
+            ("route", route, "ip route | grep 10.98"),
+            ("web", "'nginx cman_validate=off'", "curl -f http://127.0.0.1"),
+            ("pg", pgsql, "runuser -u postgres -- psql -c 'create table t ()'"),
+            (
+                "my",
+                "'mysql config=/etc/mysql/my.cnf socket=/run/mysqld/mysqld.sock'",
+                "mysql -e 'create database t'",
+            ),
+        ] {
+            site.add(service, &format!("--agent {agent}"))?;
+            site.move_to(service, 2)?;
+            site.run(2, works)?;
+            site.run(1, &format!("! {works}"))?;
+        }
         Ok(())
     })
 }

@@ -4,9 +4,11 @@
 //! |---|---|
 //! | [`life`] | moves, restarts, boots, changes and removals |
 //! | [`faults`] | steps that fail or hang |
+//! | [`foreign`] | uses of a disk and mounts that are not those of the service |
 //! | [`input`] | wrong and unusual settings |
 
 mod faults;
+mod foreign;
 mod input;
 mod life;
 

@@ -1,0 +1,80 @@
+//! KP-37: notices when a device of a service is in use on a node that does not hold its lock.
+
+use super::device::Device;
+use crate::users::{self, Files};
+use cman_io::waker::Waker;
+use cman_keeper_core::steps::StepList;
+use cman_types::text::one_line;
+use std::{
+    fs, io,
+    path::Path,
+    sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel},
+    thread,
+    time::Duration,
+};
+
+/// No event tells of such a use. This is half of the time that KP-10 leaves for its report.
+const INTERVAL: Duration = Duration::from_millis(500);
+/// systemd writes this file in a container.
+const CONTAINER_MARK: &str = "/run/systemd/container";
+
+/// A thread of its own, because a disk may hang and an agent may be slow. It ends with this handle.
+#[derive(Debug)]
+pub(super) struct Lookout {
+    results: Receiver<Option<String>>,
+    _alive: Sender<()>,
+}
+
+impl Lookout {
+    /// `waker` is woken by the first result, and by each different one.
+    pub(super) fn start(list: &StepList, waker: Waker) -> io::Result<Self> {
+        let devices: Vec<_> = list.mounts().map(|mount| mount.device.clone()).collect();
+        let (sender, results) = channel();
+        let (alive, ended) = channel();
+        thread::Builder::new().spawn(move || {
+            let mut last = None;
+            loop {
+                let found = devices.iter().find_map(|name| use_of(name));
+                if last.replace(found.clone()) != last && sender.send(found).is_ok() {
+                    waker.wake();
+                }
+                if ended.recv_timeout(INTERVAL) != Err(RecvTimeoutError::Timeout) {
+                    return;
+                }
+            }
+        })?;
+        Ok(Self { results, _alive: alive })
+    }
+
+    /// The latest result, if there is a new one.
+    pub(super) fn news(&self) -> Option<Option<String>> {
+        self.results.try_iter().last()
+    }
+}
+
+/// How this node uses a device, as a clause.
+pub(super) fn use_of(name: &str) -> Option<String> {
+    let device = Device::find(name).ok()??;
+    let how = if Path::new(CONTAINER_MARK).exists() {
+        // The holder may have the same kernel, so a busy device alone says nothing about this node.
+        visible_use(&device).filter(|_| device.is_busy())?
+    } else {
+        let visible = device.is_busy().then(|| visible_use(&device))?;
+        visible.unwrap_or_else(|| "is in use by the kernel; see `lsblk`".to_owned())
+    };
+    Some(one_line(&format!("{name} {how}")))
+}
+
+fn visible_use(device: &Device) -> Option<String> {
+    if let Some(entry) = device.mounts_of(Path::new("/proc/self")).next() {
+        return Some(format!("is mounted on {}; unmount it", entry.mount.directory));
+    }
+    let files = Files::new(vec![device.number.clone()], Vec::new());
+    let is_device = |link| fs::read_link(link).is_ok_and(|path| path == Path::new(&device.path));
+    let found = users::processes(|process| {
+        users::open_files(process).any(is_device)
+            || device.is_seen_by(process)
+            || files.are_used_by(process)
+    });
+    found.first().map(|(_, name)| format!("is in use by {name}"))
+}
