@@ -132,14 +132,12 @@ fn requests_have_limits() -> Result<()> {
 /// KP-36
 #[test]
 fn only_administrators_see_the_questions_to_keepers() -> Result<()> {
-    let mut cluster = formed(2)?;
+    let cluster = formed(2)?;
     let run_dir = cluster.node(1)?.run_dir();
     let mut session = LockSession::open(&run_dir, Socket::Admin, "test")?;
     for name in ["service/?/1", "job"] {
-        session.request(LockTerms {
-            is_candidate: false,
-            ..LockTerms::new(LockName::new(name.to_owned())?)
-        })?;
+        session
+            .request(LockTerms { is_candidate: false, ..LockTerms::new(LockName::new(name)?) })?;
     }
     let listed = |socket, prefix| -> Result<usize> {
         Ok(Connection::open(&run_dir, socket, "test")?.locks_below(prefix)?.len())

@@ -211,15 +211,13 @@ fn agents_of_the_distribution_move() -> Result<()> {
         let pgsql = "'pgsql pgctl=/usr/lib/postgresql/15/bin/pg_ctl \
                      pgdata=/var/lib/postgresql/15/main socketdir=/var/run/postgresql \
                      config=/etc/postgresql/15/main/postgresql.conf'";
+        let mysql = "'mysql binary=/usr/sbin/mariadbd config=/etc/mysql/my.cnf \
+                     socket=/run/mysqld/mysqld.sock pid=/run/mysqld/mysqld.pid'";
         for (service, agent, works) in [
             ("route", route, "ip route | grep 10.98"),
             ("web", "'nginx cman_validate=off'", "curl -f http://127.0.0.1"),
             ("pg", pgsql, "runuser -u postgres -- psql -c 'create table t ()'"),
-            (
-                "my",
-                "'mysql config=/etc/mysql/my.cnf socket=/run/mysqld/mysqld.sock'",
-                "mysql -e 'create database t'",
-            ),
+            ("my", mysql, "mysql -e 'create database t'"),
         ] {
             site.add(service, &format!("--agent {agent}"))?;
             site.move_to(service, 2)?;
