@@ -457,7 +457,7 @@ impl Engine {
         self.check_none_disallowed(now)?;
         // CF-16: a program may register a device that the configuration does not name.
         let extends = next.timing.is_extended() && next.timing.token > self.cfg.timing.token;
-        if extends && self.votes.device.is_foreign {
+        if extends && self.has_foreign_device() {
             return Err(VoteChangeError::LongTokenWithDevice);
         }
         if self.votes.count.eligible && self.keeps_vote_state(next) {
@@ -516,7 +516,7 @@ impl Engine {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::test_engine::{TOKEN, started};
+    use crate::test_engine::{TOKEN, in_view, started};
 
     /// A version, and whether the node takes it over.
     type Need = (u64, bool);
@@ -558,5 +558,18 @@ mod tests {
             assert_eq!(engine.config_stored(now, stored.clone()), again.is_empty(), "{later:?}");
             assert_eq!(requests(&mut engine), again, "{later:?}");
         }
+    }
+
+    /// CF-16
+    #[test]
+    fn an_expected_device_without_a_program_prevents_a_long_token() {
+        let now = Instant::ZERO + TOKEN;
+        let mut engine = in_view(now, 1, 2, 2);
+        let mut next = engine.cfg.cluster.clone();
+        next.timing = next.timing.extended_to(TOKEN * 10);
+        let refusal = Err(VoteChangeError::LongTokenWithDevice);
+        assert_ne!(engine.check_config_switch(now, &next), refusal);
+        engine.votes.count.expected = 3;
+        assert_eq!(engine.check_config_switch(now, &next), refusal);
     }
 }

@@ -131,6 +131,9 @@ impl Engine {
     /// grants: a member of that view which never confirmed it may have renewed the leases of nodes
     /// that it excludes.
     pub(super) fn wait_for_one_lease(&mut self, now: Instant) -> bool {
+        if self.wait_for_long_grants(now) {
+            return true;
+        }
         let lease = self.cfg.timing.lease;
         let Phase::Frozen(Frozen { role: Role::Proposer(proposer), .. }) = &mut self.phase else {
             return false;
@@ -145,6 +148,33 @@ impl Engine {
             proposer.resend_at = until;
         }
         until.is_some()
+    }
+
+    /// Whether grants by an earlier, longer token still hold. This node may have missed that token,
+    /// so the replies count too.
+    fn wait_for_long_grants(&mut self, now: Instant) -> bool {
+        let (timing, own) = (self.cfg.timing, self.long_leases_until());
+        let resend_at = now + self.resend_after();
+        let Phase::Frozen(Frozen { propose, role: Role::Proposer(proposer), .. }) = &mut self.phase
+        else {
+            return false;
+        };
+        let reported = proposer.flushes.iter().filter_map(|(id, reply)| {
+            let spans = reply.promises.iter().chain(&reply.given_leases).map(|&(_, left)| left);
+            let left = spans.fold(reply.grants_after, Duration::max);
+            let since = proposer.excluded_leases.replied_at.get(id)?;
+            (left > timing.lease).then(|| *since + timing.lengthened(left))
+        });
+        let (until, ballot) = (reported.fold(own, Instant::max), propose.ballot);
+        if until <= now {
+            return false;
+        }
+        // The members would not wait so long by themselves.
+        if proposer.excluded_leases.until.replace(until).is_none() || now >= proposer.resend_at {
+            proposer.resend_at = resend_at;
+            self.repeat_proposal(ballot);
+        }
+        true
     }
 
     /// When the last lease ends that an excluded member may hold; `None` if all are over.
@@ -290,5 +320,27 @@ mod tests {
         assert_eq!(stopped(&engine), [member(3).id, member(4).id]);
         engine.propose_again(now, &BTreeSet::new(), MembershipReason::Unresponsive);
         assert_eq!(stopped(&engine), [member(3).id]);
+    }
+
+    ///
+    #[test]
+    fn an_undecided_view_waits_for_the_grants_of_a_longer_token() {
+        let (start, long, none) = (Instant::ZERO + TOKEN, TOKEN * 10, Duration::ZERO);
+        for (own, reported, waits) in [(none, none, false), (long, none, true), (none, long, true)]
+        {
+            let mut engine = in_view(start, 1, 3, 3);
+            engine.detection.stall.await_long_leases(start + own);
+            let members = vec![member(1), member(2)];
+            engine.start_ballot(start, ProposalDraft { members, ..ProposalDraft::default() });
+            let Phase::Frozen(Frozen { role: Role::Proposer(proposer), .. }) = &mut engine.phase
+            else {
+                panic!("the node proposes");
+            };
+            let reply = proposer.flushes.get_mut(&member(1).id).unwrap();
+            reply.promises = vec![(member(3).id.node, reported)];
+            proposer.excluded_leases.replied_at.insert(member(1).id, start);
+            assert_eq!(engine.wait_for_one_lease(start + TOKEN * 9), waits);
+            assert!(!engine.wait_for_one_lease(start + long + TOKEN));
+        }
     }
 }
