@@ -105,6 +105,11 @@ impl Health {
                  the absent nodes are certainly off, `cman node confirm-off` declares that",
                 listed(members, names)
             )),
+            Standing::Defers(time) => ProblemKind::Behind.with(format!(
+                "this node has started alone in a maintenance, and leaves the vote to the others \
+                 for {} s. If they are certainly off, `cman node confirm-off` declares that",
+                time.as_secs()
+            )),
             Standing::Waits => return None,
             Standing::Votes => self.risk(now).map(|it| it.kind.with(format!("{url} {it}")))?,
         })

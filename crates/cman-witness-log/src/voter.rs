@@ -10,6 +10,7 @@ use cman_types::{
     FeatureLevel, Instant, NodeId, NodeSet,
     witness::{Question, ViewName},
 };
+use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 
 /// The oldest round is forgotten when more than this many wait for the store.
@@ -83,6 +84,8 @@ pub enum Standing {
     TooFew,
     /// These nodes went on without it, or in a view that it has missed.
     Behind(NodeSet),
+    /// It has started alone in a maintenance, and lets the others write first for this long (W-16).
+    Defers(Duration),
     /// It is about to write a record.
     Writes,
     /// Nodes with longer times may still act by an earlier record.
@@ -94,6 +97,7 @@ pub enum Standing {
 struct Last {
     number: u64,
     record: Record,
+    learned_at: Instant,
     /// From then on no node acts by an earlier record.
     clear_at: Instant,
     /// Whether this node has asked for its members since it knows it.
@@ -312,6 +316,18 @@ impl Voter {
         self.takes && !(self.has_terms && record.sole_member().is_some_and(is_other_member))
     }
 
+    /// W-16: the whole time for which this node does not write, unless that is over.
+    fn deferral(&self, now: Instant, question: &Question) -> Option<Duration> {
+        let last = self.last.as_ref().filter(|last| !last.was_asked && !self.takes)?;
+        let (named, hold) = (&last.record.members, last.record.hold);
+        let drops_others =
+            question.members.len() == 1 && named.len() > 1 && named.contains(self.node);
+        // Without a maintenance, the hold exceeds the wait only by the error of the clocks.
+        let is_long = self.has_terms && hold.min(question.hold) > question.wait * 21 / 20;
+        let time = hold * 4 / 3 + question.wait;
+        (drops_others && is_long && now < last.learned_at + time).then_some(time)
+    }
+
     /// Why this node has the vote, or lacks it (W-04, W-05).
     #[must_use]
     pub fn standing(&self, now: Instant) -> Standing {
@@ -333,7 +349,7 @@ impl Voter {
         } else if self.may_take(record, question)
             || (is_named && record.stamp < Stamp::of(question))
         {
-            Standing::Writes
+            self.deferral(now, question).map_or(Standing::Writes, Standing::Defers)
         } else {
             Standing::Behind(record.members.clone())
         }
@@ -454,7 +470,8 @@ impl Voter {
         let clear_at = now + record.earlier;
         // With a date the record is newer than this program, so no earlier program knew it.
         let is_unshared = self.confirmed_at.is_some();
-        self.last = Some(Last { number, record, clear_at, was_asked: false, is_unshared });
+        self.last =
+            Some(Last { number, record, learned_at: now, clear_at, was_asked: false, is_unshared });
         self.rounds.clear();
         self.round_at = None;
     }
