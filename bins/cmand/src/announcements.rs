@@ -2,7 +2,10 @@
 //! nodes it cannot reach on which links, and the problems of its machine. So every node can show
 //! them.
 
-use crate::{configuration::node_name, engine::EngineHandle, key_map::DeviceState};
+use crate::{
+    configuration::node_name, engine::EngineHandle, handlers::long_waits::Waits,
+    key_map::DeviceState,
+};
 use cman_config::Config;
 use cman_io::lock::Lock;
 use cman_ipc::{nodes::NodeRelease, problems::Problem, status::PathTrouble};
@@ -29,6 +32,7 @@ const DEVICE: u8 = 2;
 const FAILED_PATHS: u8 = 3;
 const PROBLEMS: u8 = 4;
 const PREPARED_FOR: u8 = 5;
+const WAITS: u8 = 6;
 
 /// A link that carries no datagrams between a node and the one that announces it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -76,6 +80,7 @@ pub(crate) struct Announcement {
     pub(crate) problems: Vec<AnnouncedProblem>,
     /// The version of the configuration whose announced outage the node bears (MT-02).
     pub(crate) prepared_for: Option<u64>,
+    pub(crate) waits: Waits,
 }
 
 impl Announcement {
@@ -98,6 +103,9 @@ impl Announcement {
         if let Some(version) = &self.prepared_for {
             write_tagged(PREPARED_FOR, version, &mut bytes);
         }
+        if self.waits != Waits::default() {
+            write_tagged(WAITS, &self.waits, &mut bytes);
+        }
         bytes
     }
 
@@ -110,6 +118,7 @@ impl Announcement {
             failed_paths: values.required(FAILED_PATHS).unwrap_or_default(),
             problems: values.required(PROBLEMS).unwrap_or_default(),
             prepared_for: values.required(PREPARED_FOR).ok(),
+            waits: values.required(WAITS).unwrap_or_default(),
         }
     }
 }
@@ -153,6 +162,10 @@ impl Announcements {
 
     pub(crate) fn prepared_for(&self, node: NodeId) -> Option<u64> {
         self.0.lock().get(&node)?.prepared_for
+    }
+
+    pub(crate) fn waits(&self, node: NodeId) -> Option<Waits> {
+        Some(self.0.lock().get(&node)?.waits.clone())
     }
 
     /// The problems of the other members.

@@ -64,6 +64,7 @@ codes! {
     NodeAbsent = "node-absent", Warning;
     NodeSilent = "node-silent", Warning;
     NodeLate = "node-late", Warning;
+    VoteDelayed = "vote-delayed", Warning;
     ViewChangeWaits = "view-change-waits", Warning;
     NoQuorum = "no-quorum", Critical;
     NoVote = "no-vote", Warning;

@@ -76,6 +76,8 @@ pub struct Node {
     pub(crate) asked_ballot: Option<(ViewId, NodeSet)>,
     /// When this node last switched its configuration.
     pub(crate) config_entered_at: Instant,
+    /// When the log of the witness has forgotten an earlier, longer token (W-15).
+    pub(crate) log_settles_at: Instant,
     /// Why this node leaves with `remove` although its votes stay expected.
     pub(crate) votes_kept: Option<String>,
     /// A stored configuration that this node may switch to.
@@ -125,6 +127,7 @@ impl Node {
             is_handing_over: false,
             asked_ballot: None,
             config_entered_at: Instant::ZERO,
+            log_settles_at: Instant::ZERO,
             votes_kept: None,
             next_config: None,
             setup,

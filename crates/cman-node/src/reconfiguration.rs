@@ -50,6 +50,7 @@ impl Node {
         let Some(config) = next else { return };
         let before = mem::replace(&mut self.setup.config, config);
         self.review_sole_vote(now, &before);
+        self.note_shorter_hold(now, &before);
         let NodeConfig { cluster, port, addresses, .. } = &mut self.setup.config;
         let port = *port;
         // Most names stay the same, and absent nodes still use the port before.

@@ -3,7 +3,13 @@
 use cman_types::{Instant, MemberId, NodeSet, ViewId};
 use core::time::Duration;
 
-use crate::{engine::Engine, state::phase::Phase};
+use crate::{
+    engine::Engine,
+    state::{
+        ballots::{Frozen, Role},
+        phase::Phase,
+    },
+};
 
 /// The state of a member, as this node observes it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
@@ -43,6 +49,37 @@ impl Engine {
     #[must_use]
     pub const fn long_leases_until(&self) -> Instant {
         self.detection.stall.long_leases_until()
+    }
+
+    /// The earliest time of a view without the late members, as far as this node knows.
+    #[must_use]
+    pub fn earliest_removal(&self, now: Instant) -> Instant {
+        if let Phase::Frozen(Frozen { role: Role::Proposer(proposer), .. }) = &self.phase {
+            return proposer.excluded_leases.until.filter(|&at| at < Instant::FAR).unwrap_or(now);
+        }
+        let Some(heartbeats) = self.working_heartbeats() else { return now };
+        let members = heartbeats.hub.iter().flat_map(|hub| hub.members.values());
+        let coordinator = (!self.coordinates()).then_some(heartbeats.monitor.contact);
+        let oldest = members.map(|member| member.last_received).chain(coordinator).min();
+        oldest.map_or(now, |at| at + self.cfg.timing.token).max(self.long_leases_until())
+    }
+
+    /// For how long promises to unknown nodes still delay a view without a member.
+    #[must_use]
+    pub fn unknown_promise_left(&self, now: Instant) -> Duration {
+        self.votes.lease.unknown_promise_left(now)
+    }
+
+    /// When this node may grant after its start.
+    #[must_use]
+    pub const fn grants_from(&self) -> Instant {
+        self.votes.lease.wait_until()
+    }
+
+    /// When the new vote of the device begins to count, if there is one.
+    #[must_use]
+    pub fn device_counts_from(&self, now: Instant) -> Option<Instant> {
+        Some(self.votes.device.due(now)).filter(|&at| at < Instant::FAR)
     }
 
     /// When this node accepted the ballot under way.

@@ -53,6 +53,13 @@ fn no_quorum(facts: &Facts<'_>) -> Option<Problem> {
     if facts.status.quorum.quorate {
         return None;
     }
+    // No declaration shortens this wait.
+    let own = Some(facts.status.node);
+    let mut problems = facts.diagnosis.problems.iter();
+    if let Some(wait) = problems.find(|it| it.code == ProblemCode::VoteDelayed && it.node == own) {
+        let text = format!("{}; {}", why(facts), wait.text);
+        return Some(Problem::new(ProblemCode::NoQuorum, text).on(own));
+    }
     let names = |is_fenced: bool| -> Vec<String> {
         let those =
             facts.absent().filter(|it| facts.diagnosis.fenced.contains(&it.id) == is_fenced);

@@ -70,7 +70,9 @@ impl<'a> Verdict<'a> {
             Some(Severity::Critical) => Health::Critical,
         };
         let weak_point = Loss::smallest(&facts.diagnosis.redundancy);
-        let may_fail = if health == Health::Critical { 0 } else { weak_point.reserve() };
+        let is_in_doubt = problems.iter().any(|it| it.code == ProblemCode::NodeLate);
+        let may_fail =
+            if health == Health::Critical || is_in_doubt { 0 } else { weak_point.reserve() };
         Self { facts, health, problems, may_fail, weak_point }
     }
 
@@ -112,7 +114,12 @@ impl<'a> Verdict<'a> {
             return self.without_quorum();
         }
         let absent = self.facts.absent_names();
+        let late = self.with(ProblemCode::NodeLate).filter_map(|it| it.node);
+        let late: Vec<_> = late.map(|node| self.facts.name(node)).collect();
         let nodes = match nodes.len() {
+            _ if !late.is_empty() => {
+                format!("Nothing arrives from {}", some(&[&*late, &*absent].concat()))
+            }
             _ if !absent.is_empty() => format!("{} {} down", listed(&absent), is_or_are(&absent)),
             1 => format!("{} is up", status.node_name),
             all => format!("All {all} nodes are up"),
@@ -122,7 +129,7 @@ impl<'a> Verdict<'a> {
         if !down.is_empty() {
             return format!("{} {} not running. {nodes}.", listed(&down), is_or_are(&down));
         }
-        if self.health == Health::Critical {
+        if self.health == Health::Critical || !late.is_empty() {
             return format!("{nodes}.");
         }
         let problems = match self.unplanned_count() {

@@ -2,7 +2,10 @@
 //! fence it still holds (FR-10).
 
 use crate::fencing::agent::{Moment, Supervisor};
-use cman_client::{Connection, Error, Socket, ipc::ErrorCode};
+use cman_client::{
+    Connection, Error, Socket,
+    ipc::{ErrorCode, problems::ProblemCode},
+};
 use cman_replicated::fencing::{Decision, FencingStatus, Standing};
 use cman_types::NodeId;
 use std::{
@@ -22,6 +25,13 @@ pub(crate) fn connect(run_dir: &Path) -> Result<Connection, Error> {
 /// The state of fencing; `None` without an answer.
 pub(crate) fn status(run_dir: &Path) -> Option<FencingStatus> {
     connect(run_dir).and_then(|mut daemon| daemon.fencing_status()).ok()
+}
+
+/// Whether a member may have been dead for long (MT-06).
+pub(crate) fn is_late(run_dir: &Path, node: NodeId) -> bool {
+    let diagnosis = connect(run_dir).and_then(|mut daemon| daemon.diagnosis()).ok().flatten();
+    let mut problems = diagnosis.iter().flat_map(|it| &it.problems);
+    problems.any(|it| it.code == ProblemCode::NodeLate && it.node == Some(node))
 }
 
 /// Why this program does not have the claim.

@@ -17,7 +17,11 @@ use clap::Args;
 use cman_cli::Failure;
 use cman_client::{
     Connection,
-    ipc::{diagnosis::MaintenanceStatus, problems::ProblemCode, services::ServiceState},
+    ipc::{
+        diagnosis::{Diagnosis, MaintenanceStatus},
+        problems::ProblemCode,
+        services::ServiceState,
+    },
 };
 use cman_config::{Covered, Maintenance, Parsed};
 use cman_io::clock;
@@ -30,11 +34,12 @@ use serde::Serialize;
 use std::time::Duration;
 
 const DEFAULT_OUTAGE: Duration = Duration::from_secs(120);
+
 const TRY_LATER: &str = "Nothing was changed. Try again when that is over: see `cman status`.";
 
 #[derive(Args, Debug)]
 pub(crate) struct Begin {
-    /// The longest outage of the network, from 10s to 10m; by default 2m
+    /// The longest outage of the network, from 10s to 10m [default: 2m]
     #[arg(long, value_name = "TIME", value_parser = outage)]
     outage: Option<Duration>,
     /// Only leave this service alone, and keep the times of the cluster; may be repeated
@@ -68,15 +73,17 @@ struct Begun<'a> {
 impl Begin {
     pub(crate) fn run(&self, common: &Common, cluster: Cluster) -> Result<Answer, Failure> {
         let mut daemon = common.connect_admin()?;
-        let before = cman_config::parse("cluster.conf", &daemon.configuration()?)?.config;
-        let wanted = self.maintenance(before.maintenance);
+        let present =
+            cman_config::parse("cluster.conf", &daemon.configuration()?)?.config.maintenance;
+        let wanted = self.maintenance(present, needs_no_network(&diagnosis(&mut daemon)?));
         refuse_unsettled(&mut daemon, &wanted)?;
         let deadline = Deadline::after(Some(self.timeout));
         let answer = Services::new(common, cluster, self.timeout).begin_maintenance(&wanted)?;
         let status = wait_for_leases(&mut daemon, deadline)?;
         let parsed = cman_config::parse("cluster.conf", &daemon.configuration()?)?;
         let limits = limits::that_apply(&mut daemon, &parsed.config, &status)?;
-        let takeover = Takeover::of(&parsed);
+        let tail = Duration::from_millis(diagnosis(&mut daemon)?.normal_in_ms);
+        let takeover = Takeover::of(&parsed, tail);
         let json = Begun {
             maintenance: MaintenanceJson::new(&status),
             takeover_ms: takeover.meanwhile.as_millis(),
@@ -88,26 +95,30 @@ impl Begin {
         Ok(Answer { text, messages: limits, ..answer })
     }
 
-    /// Without `--outage` and `--service`, the present maintenance gets a new end.
-    fn maintenance(&self, present: Option<Maintenance>) -> Maintenance {
-        let until = (clock::wall() + self.length).as_secs() + 1;
-        if let Some(present) = present.filter(|_| self.outage.is_none() && self.services.is_empty())
-        {
-            let reason = self.reason.clone().unwrap_or(present.reason);
-            return Maintenance { until, reason, ..present };
-        }
+    /// MT-07
+    fn maintenance(&self, present: Option<Maintenance>, is_alone: bool) -> Maintenance {
         let mut names = self.services.clone();
         names.sort();
         names.dedup();
-        Maintenance {
-            token: names
-                .is_empty()
-                .then(|| Timing::token_for_outage(self.outage.unwrap_or(DEFAULT_OUTAGE))),
-            until,
-            services: if names.is_empty() { Covered::All } else { Covered::Named(names) },
-            reason: self.reason.clone().unwrap_or_default(),
-        }
+        let until = (clock::wall() + self.length).as_secs() + 1;
+        let extended = present.filter(|_| names.is_empty() && self.outage.is_none());
+        let (token, services, reason) = match extended {
+            Some(it) => (it.token, it.services, it.reason),
+            None if names.is_empty() => {
+                (self.outage.map(Timing::token_for_outage), Covered::All, String::new())
+            }
+            None => (None, Covered::Named(names), String::new()),
+        };
+        let needs_token = services == Covered::All && !is_alone;
+        let token = token.or_else(|| needs_token.then(|| Timing::token_for_outage(DEFAULT_OUTAGE)));
+        Maintenance { token, until, services, reason: self.reason.clone().unwrap_or(reason) }
     }
+}
+
+/// A sole member keeps the vote of a witness by itself (W-11), but not that of another device.
+fn needs_no_network(diagnosis: &Diagnosis) -> bool {
+    diagnosis.redundancy.members.len() == 1
+        && diagnosis.arbiter.as_ref().is_none_or(|it| it.witness.is_some())
 }
 
 /// MT-01
@@ -156,6 +167,9 @@ fn promise(status: &MaintenanceStatus) -> String {
     let services = Some(&status.services).filter(|names| !names.is_empty());
     let services = services.map(|names| format!("leaves {} alone", listed(names)));
     let clauses: Vec<_> = outage.into_iter().chain(services).collect();
+    if clauses.is_empty() {
+        return format!("The maintenance lasts until {}.", time::local(status.until));
+    }
     format!("Until {} the cluster {}.", time::local(status.until), clauses.join(", and "))
 }
 
@@ -167,10 +181,12 @@ struct Takeover {
 }
 
 impl Takeover {
-    fn of(parsed: &Parsed) -> Self {
+    /// `tail`: for how long the leases of an earlier token still run.
+    fn of(parsed: &Parsed, tail: Duration) -> Self {
         let mut afterwards = parsed.clone();
         afterwards.config.maintenance = None;
         let [long, normal] = [parsed, &afterwards].map(replacement_time);
+        let long = long + tail.saturating_sub(parsed.config.token_in_force());
         // Over minutes, the errors of clocks and short stalls add up to seconds.
         let meanwhile = normal + timing(&parsed.config).lengthened(long.saturating_sub(normal));
         Self { meanwhile, normal, agent: agent_clause(parsed) }

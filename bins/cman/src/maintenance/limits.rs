@@ -1,10 +1,13 @@
 //! The exceptions to what `cman maintenance begin` promises.
 
 use super::diagnosis;
-use crate::locks::job_mark::LockNote;
+use crate::{config::explain::timing, locks::job_mark::LockNote};
 use cman_cli::Failure;
-use cman_client::{Connection, ipc::diagnosis::MaintenanceStatus};
-use cman_config::Config;
+use cman_client::{
+    Connection,
+    ipc::{diagnosis::MaintenanceStatus, problems::ProblemCode},
+};
+use cman_config::{Config, Covered};
 use cman_types::{Span, lock::STOP_TIME};
 use cman_verdict::words::listed;
 use core::time::Duration;
@@ -17,6 +20,8 @@ const PACEMAKER_GROUP: &str = "crmd";
 
 const PACEMAKER: &str = "Pacemaker's monitors have their own time limits. To suspend them, run \
                          `pcs property set maintenance-mode=true`, and undo that afterwards.";
+const ALONE: &str = "A sole member bears any outage of the network, so the times stay. Repeat the \
+                     command if another node joins, or with --outage if this machine will freeze.";
 const WITNESS: &str = "The members have quorum only by the witness, so they must reach its store \
                        during the outage.";
 
@@ -27,16 +32,27 @@ pub(super) fn that_apply(
     status: &MaintenanceStatus,
 ) -> Result<Vec<String>, Failure> {
     let mut limits = Vec::new();
-    let earlier_leases = Duration::from_millis(diagnosis(daemon)?.normal_in_ms);
+    let diagnosis = diagnosis(daemon)?;
+    let delayed = diagnosis.problems.iter().filter(|it| it.code == ProblemCode::VoteDelayed);
+    limits.extend(delayed.map(|it| format!("Stop no node yet: {}.", it.text)));
+    let earlier_leases = Duration::from_millis(diagnosis.normal_in_ms);
     if earlier_leases > config.token_in_force() {
         let left = Span(earlier_leases);
         limits.push(format!("Earlier leases delay the removal of a dead node for another {left}."));
+    }
+    if let Some(whole) = config.maintenance.as_ref().filter(|it| it.services == Covered::All) {
+        limits.extend(whole.token.is_none().then(|| ALONE.to_owned()));
+        limits.extend(status.needs_witness.then(|| WITNESS.to_owned()));
     }
     let Some(outage) = status.outage_ms.map(Duration::from_millis) else { return Ok(limits) };
     let has_pacemaker = daemon.groups()?.iter().any(|it| it.group.to_string() == PACEMAKER_GROUP);
     let held = daemon.locks()?.into_iter().filter(|lock| lock.token.is_some());
     let jobs = held.filter(|lock| LockNote::of(lock).is_job).map(|it| it.terms.name.to_string());
-    limits.extend(status.needs_witness.then(|| WITNESS.to_owned()));
+    if diagnosis.redundancy.members.len() == 1 {
+        let wait = Span(timing(config).lease);
+        limits
+            .push(format!("After a restart or a boot, this node has no quorum for about {wait}."));
+    }
     limits.extend(has_pacemaker.then(|| PACEMAKER.to_owned()));
     limits.extend(of_freezes(config, &jobs.collect::<Vec<_>>(), outage));
     Ok(limits)

@@ -4,10 +4,12 @@
 //! |---|---|
 //! | [`begin`], [`end`] | the commands |
 //! | [`limits`] | the exceptions to what `begin` promises |
+//! | [`waits`] | what other commands say about the long times |
 
 pub(crate) mod begin;
 pub(crate) mod end;
 mod limits;
+pub(crate) mod waits;
 
 use cman_cli::Failure;
 use cman_client::{Connection, ipc::diagnosis::Diagnosis};

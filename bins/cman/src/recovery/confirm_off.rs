@@ -8,6 +8,7 @@ use super::{
 use crate::{
     cluster::commands::voting,
     fencing::record,
+    maintenance::waits,
     ui::{
         Answer, Common,
         deadline::{Deadline, timed_out},
@@ -23,7 +24,6 @@ use std::time::Duration;
 
 /// A view follows a death or a start within this many token timeouts, also with a witness.
 const VIEW_TOKENS: u32 = 6;
-const INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Serialize)]
 struct Confirmed<'a> {
@@ -48,8 +48,7 @@ impl<'a> Declaration<'a> {
         named: &'a [String],
         purpose: Purpose,
     ) -> Result<Self, Failure> {
-        let token = Duration::from_millis(common.connect_admin()?.status()?.promise.token_ms);
-        let view_timeout = token.saturating_mul(VIEW_TOKENS);
+        let view_timeout = waits::usual_token(common)?.saturating_mul(VIEW_TOKENS);
         let progress = Progress::new(common.json);
         progress.set_message("Waiting until the cluster has noticed which nodes are absent");
         // A majority without quorum is in the middle of a change.
@@ -57,9 +56,11 @@ impl<'a> Declaration<'a> {
             named.iter().all(|name| it.absent.iter().any(|node| node.name == *name))
                 && (it.quorate || !it.has_majority())
         };
-        Deadline::after(Some(view_timeout)).wait_until(INTERVAL, || {
-            holds(common, |it| it.epoch > 0) && situation::read(common).is_ok_and(is_settled)
-        });
+        let has_noticed = || {
+            Ok(holds(common, |it| it.epoch > 0) && situation::read(common).is_ok_and(is_settled))
+        };
+        let usual = Deadline::after(Some(view_timeout));
+        waits::until(common, usual, |text| progress.line(text), has_noticed)?;
         let plan = situation::read(common)?.plan(named, purpose)?;
         Ok(Self { common, named, purpose, plan, view_timeout })
     }
@@ -144,8 +145,9 @@ impl<'a> Declaration<'a> {
                 }
             }
         }
-        let has_quorum = || holds(common, |it| it.quorate && it.is_synced);
-        if Deadline::after(Some(self.view_timeout)).wait_until(INTERVAL, has_quorum) {
+        let has_quorum = || Ok(holds(common, |it| it.quorate && it.is_synced));
+        let usual = Deadline::after(Some(self.view_timeout));
+        if waits::until(common, usual, |text| common.tell(text), has_quorum)? {
             return Ok(());
         }
         Err(timed_out("This node has no quorum yet.", "`cman status` shows why."))

@@ -9,6 +9,7 @@ use crate::{
         listing, pacemaker, perform,
         request::{Action, Origin, Request},
     },
+    maintenance::waits,
     ui::{Answer, deadline::Deadline, duration, json::Schema, output, terminal},
 };
 use clap::{Args, Subcommand};
@@ -117,7 +118,14 @@ impl FenceVerb {
                     global,
                     it,
                     "This switches NODE off, restarts it, or cuts it off at once.",
-                )
+                )?;
+                if !dry_run
+                    && let Some(wait) =
+                        waits::after_fencing(&global.common, &perform::node_name(it)?)
+                {
+                    global.common.tell(&wait);
+                }
+                Ok(())
             }
             Self::Confirm { node, former: true, .. } => confirm_former(global, &node),
             Self::Confirm { node, force, .. } => carry_out(

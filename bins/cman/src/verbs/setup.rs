@@ -7,6 +7,7 @@ use crate::{
         options::{self, DaemonFiles, Goal, InviteOptions},
     },
     config::options::Create,
+    maintenance::waits,
     ui::duration,
 };
 use clap::Args;
@@ -178,6 +179,9 @@ impl Stop {
                 "This node leaves although programs here may still use the cluster. The others do \
                  not fence a node that has left.",
             )?;
+        }
+        if let Some(danger) = waits::danger_of_leaving(&global.common) {
+            global.confirm(&danger)?;
         }
         let Self { remove, force, timeout } = self;
         stop::run(&global.common, &options::Stop { remove, force, wait: true, timeout })

@@ -28,9 +28,15 @@ pub(crate) fn wait(
     let status = daemon.status()?;
     let usual = vote_deadline(&witness, status.promise.token_ms);
     progress.set_message("Waiting until the vote of the witness counts");
+    let mut is_named = false;
     loop {
         let problems = daemon.diagnosis()?.map(|it| it.problems).unwrap_or_default();
-        let mut own = problems.into_iter().filter(|it| it.node == Some(status.node));
+        let mut own = problems.iter().filter(|it| it.node == Some(status.node));
+        if let Some(wait) = own.clone().find(|it| !is_named && it.code == ProblemCode::VoteDelayed)
+        {
+            progress.line(&format!("Waiting: {}.", wait.text));
+            is_named = true;
+        }
         let found = own.find(|it| PASSING.contains(&it.code) || LASTING.contains(&it.code));
         let Some(problem) = found else { return Ok(()) };
         if LASTING.contains(&problem.code) || usual.has_passed() || deadline.has_passed() {

@@ -3,6 +3,7 @@
 use super::{members::Members, program};
 use crate::{
     fencing::record,
+    maintenance::waits,
     ui::{
         Common,
         deadline::{Deadline, timed_out},
@@ -30,13 +31,7 @@ pub(crate) fn run(common: &Common, witness: &WitnessConfig) -> Result<(), Failur
 pub(super) fn wait_for_quorum(common: &Common, witness: &WitnessConfig) -> Result<bool, Failure> {
     let mut daemon = common.connect_admin()?;
     let deadline = vote_deadline(witness, daemon.status()?.promise.token_ms);
-    while !daemon.status()?.quorum.quorate {
-        if deadline.has_passed() {
-            return Ok(false);
-        }
-        deadline.sleep(QUORUM_INTERVAL);
-    }
-    Ok(true)
+    waits::until(common, deadline, |text| common.tell(text), || Ok(daemon.status()?.quorum.quorate))
 }
 
 /// Waits until the witness, if there is one, votes for the members. Until then its log may name an

@@ -1,6 +1,9 @@
 //! Collects the alarms of this node, and the facts on which the verdict of clients rests.
 
-use super::{fencing_alarms, maintenance, quorum_device, status::milliseconds, voting, witness};
+use super::{
+    fencing_alarms, long_waits::LongWaits, maintenance, quorum_device, status::milliseconds,
+    voting, witness,
+};
 use crate::{
     announcements::AnnouncedProblem, configuration::cluster_keys::ENCRYPTION_IS_OFF,
     context::Context, engine::Snapshot,
@@ -23,24 +26,26 @@ pub(super) fn diagnosis(context: &Context, snapshot: &Snapshot) -> Diagnosis {
     let (status, config) = (&snapshot.status, context.configuration.config());
     let mut problems = alarms(context, snapshot);
     let announced = context.announcements.problems(status.me.node, &config);
-    let arbiter_works = !problems.iter().chain(&announced).any(|it| it.code.concerns_arbiter());
+    let waits = LongWaits::of(context, status);
+    let arbiter_works = !waits.delays_witness()
+        && !problems.iter().chain(&announced).any(|it| it.code.concerns_arbiter());
     problems.extend(announced.into_iter().take(ANNOUNCED_MAX));
     let (in_force, locks) = (context.configuration.state(), &snapshot.service_holders.listed);
     problems.extend(locks.iter().filter_map(|it| failed_start(it, &config)).take(ANNOUNCED_MAX));
     Diagnosis {
         problems,
-        redundancy: cman_settings::redundancy(
+        redundancy: waits.reduce(cman_settings::redundancy(
             &config,
             in_force.fencing(),
             status,
             locks,
             arbiter_works,
-        ),
+        )),
         arbiter: arbiter(status, &config, arbiter_works),
         fenced: status.fencing.with(Standing::Fenced).map(|it| it.node).collect(),
         drained: config.nodes.iter().filter(|node| node.drained).map(|node| node.id).collect(),
         maintenance: maintenance::status(context, status, &config),
-        normal_in_ms: milliseconds(status.patience.normal_in),
+        normal_in_ms: milliseconds(waits.normal_in()),
         last_outage: maintenance::last_outage(snapshot),
     }
 }
@@ -75,6 +80,7 @@ pub(super) fn alarms(context: &Context, snapshot: &Snapshot) -> Vec<Problem> {
     let unencrypted = || Problem::new(ProblemCode::EncryptionOff, ENCRYPTION_IS_OFF);
     (health.lock_conflicts.alarm(*at).into_iter())
         .chain(voting::alarms(*at, status, &config))
+        .chain(LongWaits::of(context, status).alarms(&config))
         .chain(local.map(|problem| problem.on(status.me.node)))
         .chain((!config.encryption).then(unencrypted))
         .chain(witness::alarms(context, status, &config))
@@ -89,7 +95,6 @@ fn of_machine(context: &Context, snapshot: &Snapshot) -> Vec<Problem> {
     problems.extend(context.configuration.alarm());
     problems.extend(context.configuration.overruled_alarm());
     problems.extend(quorum_device::alarm(&snapshot.status, &context.configuration.config()));
-    problems.extend(maintenance::late_members(&snapshot.status, &context.configuration.config()));
     problems
 }
 

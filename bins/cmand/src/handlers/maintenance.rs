@@ -1,7 +1,7 @@
 //! What clients see of a maintenance and of its long times (MT-04).
 
 use super::status::{milliseconds, wall_ns};
-use crate::{configuration::node_name, context::Context, engine::Snapshot};
+use crate::{context::Context, engine::Snapshot};
 use cman_config::{Config, Covered, Maintenance};
 use cman_ipc::{
     diagnosis::{MaintenanceStatus, Outage},
@@ -13,9 +13,6 @@ use std::time::Duration;
 
 /// An element that is still in force so long after its end is an alarm.
 const OVERDUE_AFTER: Duration = Duration::from_secs(60);
-
-/// An outage makes all members late. Only the first ones are named.
-const LATE_NAMED_MAX: usize = 4;
 
 const END: &str = "cman maintenance end";
 
@@ -60,10 +57,7 @@ pub(super) fn last_outage(Snapshot { at, status, .. }: &Snapshot) -> Option<Outa
 /// The alarms that each member derives by itself. `wall` counts from 1970.
 pub(super) fn alarms(wall: Duration, status: &Status, config: &Config) -> Vec<Problem> {
     let in_force = config.maintenance.as_ref().map(|it| in_force(wall, it, config));
-    [waiting_view_change(status, config), in_force, slow_times(status)]
-        .into_iter()
-        .flatten()
-        .collect()
+    [waiting_view_change(status, config), in_force].into_iter().flatten().collect()
 }
 
 fn in_force(wall: Duration, maintenance: &Maintenance, config: &Config) -> Problem {
@@ -85,34 +79,10 @@ fn in_force(wall: Duration, maintenance: &Maintenance, config: &Config) -> Probl
     Problem::new(ProblemCode::Maintenance, text).with_command(END)
 }
 
-fn slow_times(status: &Status) -> Option<Problem> {
-    let left = Span(Some(status.patience.normal_in).filter(|left| !left.is_zero())?);
-    let times = if status.timing.is_extended() { "the shorter" } else { "normal" };
-    let text = format!("{times} times return in {left}; until then no dead node is removed");
-    Some(Problem::new(ProblemCode::SlowTimes, text))
-}
-
 fn waiting_view_change(status: &Status, config: &Config) -> Option<Problem> {
     let age = Span(status.patience.ballot_age.filter(|age| *age > config.token * 2)?);
     let text = format!("a change of the members has held all messages back for {age}");
     Some(Problem::new(ProblemCode::ViewChangeWaits, text))
-}
-
-/// With normal times a view follows at once. Only the coordinator notices each late member, so this
-/// alarm is announced.
-pub(super) fn late_members(status: &Status, config: &Config) -> Option<Problem> {
-    let late = &status.patience.late;
-    if late.is_empty() || !status.timing.is_extended() && status.patience.normal_in.is_zero() {
-        return None;
-    }
-    let names: Vec<_> = late.iter().take(LATE_NAMED_MAX).map(|it| node_name(it, config)).collect();
-    let others = if late.len() > names.len() { " and others" } else { "" };
-    let text = format!(
-        "nothing arrives from {}{others}; a silent node stays a member until its long lease has \
-         ended",
-        names.join(", ")
-    );
-    Some(Problem::new(ProblemCode::NodeLate, text))
 }
 
 #[cfg(test)]

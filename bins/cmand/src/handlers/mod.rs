@@ -9,6 +9,7 @@ pub(crate) mod diagnosis;
 mod dirty;
 pub(crate) mod fencing;
 mod fencing_alarms;
+pub(crate) mod long_waits;
 pub(crate) mod maintenance;
 pub(crate) mod member_events;
 pub(crate) mod quorum_device;

@@ -94,10 +94,14 @@ pub(super) async fn change_votes(
     context: &Context,
     change: VoteChange,
 ) -> Result<Reply, EngineError> {
+    let before = context.engine.status().await?.status;
     if let Err(error) = context.engine.change_votes(change).await? {
         return Ok(vote_error_reply(error));
     }
-    tracing::info!("votes changed on request of a client: {}", describe(context, change));
+    // A client may repeat its request for as long as quorum is delayed.
+    if before.quorate || context.engine.status().await?.status.view_votes != before.view_votes {
+        tracing::info!("votes changed on request of a client: {}", describe(context, change));
+    }
     Ok(Reply::Done)
 }
 

@@ -6,7 +6,7 @@ use crate::{
     context::Context,
     engine::EngineCommand,
     events::notifications::notify_state,
-    handlers::{diagnosis, maintenance},
+    handlers::{diagnosis, long_waits::LongWaits, maintenance},
     health::{FirstLink, MULTICAST_BLOCKED, RELAYED, WRONG_KEY},
     log::debug,
 };
@@ -64,7 +64,9 @@ pub(crate) async fn run(context: Arc<Context>) {
         let (own, failed_paths) = (context.startup.own_node.id, failed_paths(&snapshot.status));
         let problems = diagnosis::to_announce(&context, &snapshot);
         let version = maintenance::prepared_for(&snapshot.status, &context.configuration.config());
+        let waits = LongWaits::of(&context, &snapshot.status).own();
         let change = |it: &mut Announcement| {
+            it.waits = waits;
             (it.failed_paths, it.problems, it.prepared_for) = (failed_paths, problems, version);
         };
         context.announcements.announce(own, &context.engine, change).await;

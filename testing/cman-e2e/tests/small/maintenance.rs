@@ -139,7 +139,7 @@ impl Served {
         let promised = self.begin(2)?["takeover_ms"].as_u64().context("no time")?;
         let (promised, lost) = (Duration::from_millis(promised), Instant::now());
         self.site.cluster.node(1)?.pause()?;
-        self.wait_for_status(2, &["DEGRADED", "nothing arrives from n1"])?;
+        self.wait_for_status(2, &["DEGRADED", "Nothing arrives from n1.", "at least another"])?;
         self.site.cluster.wait_until("the takeover", promised + BOUND, |_| {
             let has_moved = self.has_address(2)?;
             ensure!(!has_moved || !self.has_address(1)?, Forbidden("two nodes have the address"));
@@ -234,10 +234,38 @@ fn the_survivor_of_a_pair_takes_over_and_ends_and_begins_both_forms() -> Result<
         ensure!(changed["in_force"] == true, "{line}: {changed}");
         if line.contains("--service") {
             expect_words(&changed["limits"].to_string(), &["Earlier leases delay"])?;
+            ensure!(changed["takeover_ms"] != changed["normal_takeover_ms"], "{changed}");
         }
     }
     ensure!(served.has_address(2)?);
     watch.expect_unchanged(&[2], since)
+}
+
+/// MT-06
+#[test]
+fn a_rolling_restart_is_told_when_the_witness_counts() -> Result<()> {
+    let mut served = Served::pair(Kind::Directory)?;
+    served.site.run(1, "maintenance begin --outage 60")?;
+    served.site.power_off(2)?;
+    served.site.start(2)?;
+    let wait = "the witness for n2 counts in";
+    served.wait_for_status(1, &["One failure stops the cluster", wait])?;
+    refused(&mut served.site.cman(1, "stop")?, 1, &["the cluster stops", wait]).map(drop)
+}
+
+/// MT-06, MT-07
+#[test]
+fn a_survivor_keeps_its_times_or_is_told_what_a_restart_costs() -> Result<()> {
+    let mut site = Site::with_witness(&Conf::new(2), Kind::Directory)?;
+    site.run(2, "maintenance begin --outage 10")?;
+    site.run(2, "stop")?;
+    expect_words(&site.run(1, "maintenance begin")?, &["has no quorum for about"])?;
+    site.power_off(1)?;
+    site.start(1)?;
+    let told = site.run(1, "node confirm-off n2 --yes")?;
+    expect_words(&told, &["Waiting: the vote of", "n1 counts in", "This node has quorum"])?;
+    site.run(1, "maintenance end --no-wait")?;
+    expect_words(&site.run(1, "maintenance begin")?, &["the times stay"])
 }
 
 /// MT-03
@@ -248,7 +276,11 @@ fn the_end_comes_without_the_node_that_began_and_not_during_the_outage() -> Resu
     served.site.run(1, "stop")?;
     served.site.cluster.wait_formed(&[2, 3], BOUND)?;
     served.set_network(Outage::DroppedPackets, false)?;
-    refused(&mut served.site.cman(2, "maintenance end")?, 1, &["stays in force", "n3"])?;
+    refused(
+        &mut served.site.cman(2, "maintenance end")?,
+        1,
+        &["stays in force", "nothing arrives from n3"],
+    )?;
     served.wait_for_status(2, &["maintenance (cable) until", " 0 ms from now"])?;
     served.set_network(Outage::DroppedPackets, true)?;
     let waited = served.wait_for_status(3, &["maintenance ends"])?;
@@ -280,6 +312,8 @@ fn a_maintenance_is_shown_and_only_its_commands_change_it() -> Result<()> {
     let begun = site.run(1, "maintenance begin --service web")?;
     expect_words(&begun, &["the cluster leaves web alone.", "replaced as usual"])?;
     expect_words(&site.run(2, "maintenance begin --service web --reason <é>")?, &["replaces"])?;
+    // MT-07
+    site.run(2, "maintenance begin --for 2h")?;
     expect_words(&site.run(3, &before)?, &["Nothing was changed", "maintenance stays"])?;
     served.wait_for_status(3, &["MAINTENANCE"])?;
     refused(&mut site.cman(3, "check")?, 1, &["WARNING", "maintenance (<é>) until"])?;

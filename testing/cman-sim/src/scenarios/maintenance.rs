@@ -46,7 +46,17 @@ const CASES: [Case; 7] = [
 const OF_THREE: [Case; 1] =
     [("full-buffer", "R-262: senders wait for a member that is cut off", full_buffer)];
 
-const OF_A_PAIR: [Case; 4] = [
+const OF_A_PAIR: [Case; 6] = [
+    (
+        "restart-in-a-cut",
+        "W-16: a standby that restarts leaves the vote to the other",
+        restart_in_a_cut,
+    ),
+    (
+        "off-at-the-end",
+        "MT-06: a node that boots with the long token knows the wait",
+        off_at_the_end,
+    ),
     ("missed-beginning", "W-14: a node gets no long lease by the old vote", |world| {
         let new = switch_alone(world, Some(LONG))?;
         loses_split(world, new)
@@ -132,6 +142,10 @@ fn switch_alone(world: &mut World, long_token: Option<Duration>) -> Result<usize
     let next = request(world, long_token)?;
     world.run_while(world.now + nanos(SOON), |world| version(world, new) != Some(next))?;
     Ok(new)
+}
+
+fn normal_in(world: &World, host: usize) -> Duration {
+    status(world, host).map(|it| it.patience.normal_in).unwrap_or_default()
 }
 
 fn set_store(world: &mut World, host: usize, is_away: bool) {
@@ -233,7 +247,7 @@ fn death_after_the_end(world: &mut World) -> Check {
     switch(world, None)?;
     let dead = coordinator(world);
     let rest = others(world, &[dead]);
-    let tail = status(world, rest[0]).map(|it| it.patience.normal_in).unwrap_or_default();
+    let tail = normal_in(world, rest[0]);
     world.crash(dead);
     wait_for_quorum(world, tail + SOON, &rest)?;
     kept_quorum(world, &rest)
@@ -292,8 +306,32 @@ fn later_reboot(world: &mut World) -> Check {
     wait_for_quorum(world, SOON, &[0])?;
     switch(world, Some(LONG))?;
     switch(world, None)?;
-    world.run_for(LONG)?;
+    world.run_for(normal_in(world, 0))?;
     world.crash(0);
     world.start(0);
     wait_for_quorum(world, SOON, &[0])
+}
+
+fn restart_in_a_cut(world: &mut World) -> Check {
+    switch(world, Some(LONG))?;
+    split(world, &[1]);
+    world.kill_daemon(1);
+    world.start(1);
+    wait_for_quorum(world, LONG * 2, &[0])?;
+    kept_quorum(world, &[0])
+}
+
+fn off_at_the_end(world: &mut World) -> Check {
+    switch(world, Some(LONG))?;
+    world.crash(1);
+    wait_for_quorum(world, LONG * 2, &[0])?;
+    switch(world, None)?;
+    world.run_for(LONG)?;
+    world.start(1);
+    wait_for_quorum(world, SOON, &[0, 1])?;
+    let left = normal_in(world, 1);
+    expect(world, left > SOON, "the node reports slow times")?;
+    world.run_for(left)?;
+    world.crash(0);
+    wait_for_quorum(world, SOON, &[1])
 }

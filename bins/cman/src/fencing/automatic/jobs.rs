@@ -161,6 +161,7 @@ impl Jobs<'_> {
             let must_be_on = || {
                 member().is_some_and(|it| !it.is_fenced_member)
                     && !self.parsed.fencing.is_unfenced_at_start(id)
+                    && !claim::is_late(&self.request.run_dir, id)
             };
             let (mut failure, mut has_method) = (None, false);
             for method in target.methods().unwrap_or_default() {

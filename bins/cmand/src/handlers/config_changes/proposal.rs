@@ -5,6 +5,7 @@ use crate::{
     client_queue::error_replies::error_reply,
     configuration::{difference_text::difference_text, selection::ReadFile},
     context::Context,
+    handlers::long_waits::LongWaits,
 };
 use cman_config::Parsed;
 use cman_ipc::{ErrorCode, Reply};
@@ -109,11 +110,23 @@ pub(super) async fn propose(
     let Ok(Ok(decision)) = timeout(PROPOSAL_TIMEOUT, decision).await else {
         return Err(failed("the members did not decide in time".to_owned()));
     };
-    decision.map_err(|why| {
-        let in_force = context.configuration.version();
-        let text = format!("version {in_force} stays in force on all nodes: {why}");
-        error_reply(ErrorCode::Refused, text, "")
-    })
+    let Err(why) = decision else { return Ok(()) };
+    let (why, advice) = match late_member(context).await {
+        Some(late) => (
+            format!("{why}; {late}"),
+            "each member has to store a change; try again when that node answers or is removed",
+        ),
+        None => (why, ""),
+    };
+    let in_force = context.configuration.version();
+    let text = format!("version {in_force} stays in force on all nodes: {why}");
+    Err(error_reply(ErrorCode::Refused, text, advice))
+}
+
+/// MT-06
+async fn late_member(context: &Context) -> Option<String> {
+    let waits = LongWaits::of(context, &context.engine.status().await.ok()?.status);
+    Some(waits.late_members(&context.configuration.config()).into_iter().next()?.text)
 }
 
 /// Refuses a file that was changed but has the version in force: no node would use the change.

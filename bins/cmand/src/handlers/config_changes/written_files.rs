@@ -8,7 +8,7 @@ use crate::{
 };
 use cman_config::mark;
 use cman_io::{regular_file, replace_file};
-use std::{io, path::Path, time::Instant};
+use std::{io, path::Path};
 
 /// The configuration in force survives a restart from now on, and other programs read it. `switch`:
 /// what changed, if this is the first attempt. A removed node keeps the files that name it: a
@@ -33,8 +33,9 @@ pub(super) async fn lower_longest_token(context: &Context, longest_token: &mut L
         return;
     }
     let Ok(snapshot) = context.engine.status().await else { return };
-    let in_use = snapshot.status.token_in_use;
-    let Some(token) = longest_token.lower(Instant::now(), in_use) else { return };
+    let (in_use, promised_for) =
+        (snapshot.status.token_in_use, snapshot.status.patience.promised_for);
+    let Some(token) = longest_token.lower(in_use, promised_for) else { return };
     let storage = context.configuration.storage().clone();
     // A longer token on disk costs time at the next start, but is safe.
     let _stays = in_thread(move || storage.store_longest_token(token)).await;

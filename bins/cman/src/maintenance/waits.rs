@@ -1,0 +1,88 @@
+//! What other commands say about the waits that a long token causes (MT-06).
+
+use super::POLL_INTERVAL;
+use crate::ui::{Common, deadline::Deadline};
+use cman_cli::Failure;
+use cman_client::{
+    Socket,
+    ipc::{
+        diagnosis::Diagnosis,
+        problems::{Problem, ProblemCode},
+    },
+};
+use cman_verdict::losses::Loss;
+use core::time::Duration;
+
+/// A daemon that hangs must not hold up the command that only looks for a wait.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
+
+fn diagnosis(common: &Common) -> Option<Diagnosis> {
+    common.open(Socket::Admin, REPLY_TIMEOUT).ok()?.diagnosis().ok()?
+}
+
+fn is_slow(diagnosis: &Diagnosis) -> bool {
+    diagnosis.normal_in_ms > 0
+        || diagnosis.maintenance.as_ref().is_some_and(|it| it.outage_ms.is_some())
+}
+
+fn present_wait(common: &Common) -> Option<Problem> {
+    let diagnosis = diagnosis(common)?;
+    let is_slow = is_slow(&diagnosis);
+    diagnosis.problems.into_iter().find(|problem| match problem.code {
+        ProblemCode::NodeLate | ProblemCode::VoteDelayed => true,
+        ProblemCode::ViewChangeWaits => is_slow,
+        _ => false,
+    })
+}
+
+/// The token without a maintenance.
+pub(crate) fn usual_token(common: &Common) -> Result<Duration, Failure> {
+    let mut daemon = common.connect_admin()?;
+    if daemon.diagnosis()?.is_some_and(|it| it.maintenance.is_some()) {
+        return Ok(cman_config::parse("cluster.conf", &daemon.configuration()?)?.config.token);
+    }
+    Ok(Duration::from_millis(daemon.status()?.promise.token_ms))
+}
+
+/// Returns whether `condition` holds in time. Each long wait is named once, and the `usual` time
+/// begins anew after it.
+pub(crate) fn until(
+    common: &Common,
+    usual: Deadline,
+    tell: impl Fn(&str),
+    mut condition: impl FnMut() -> Result<bool, Failure>,
+) -> Result<bool, Failure> {
+    let (length, mut deadline, mut named) = (usual.left(), usual, None);
+    while !condition()? {
+        if let Some(wait) = present_wait(common) {
+            if named.replace(wait.code) != Some(wait.code) {
+                tell(&format!("Waiting: {}.", wait.text));
+            }
+            deadline = Deadline::after(length);
+        } else if deadline.has_passed() {
+            return Ok(false);
+        }
+        deadline.sleep(POLL_INTERVAL);
+    }
+    Ok(true)
+}
+
+/// Why the others would lose their quorum for long if this node left now, and not if it left later.
+pub(crate) fn danger_of_leaving(common: &Common) -> Option<String> {
+    let Diagnosis { problems, redundancy, .. } = diagnosis(common)?;
+    let own = common.connect_admin().ok()?.status().ok().filter(|it| it.quorum.quorate)?.node;
+    let wait =
+        problems.iter().find(|it| it.code == ProblemCode::VoteDelayed && it.node != Some(own))?;
+    let loss = Loss::of(&redundancy, [own].into_iter().collect());
+    loss.ends_quorum.then(|| format!("Without this node the cluster stops: {}.", wait.text))
+}
+
+/// What an operator has to know who has just fenced the node with this name.
+pub(crate) fn after_fencing(common: &Common, name: &str) -> Option<String> {
+    let Diagnosis { problems, redundancy, .. } = diagnosis(common).filter(is_slow)?;
+    let nodes = common.connect_admin().ok()?.nodes().ok()?.nodes;
+    let id = nodes.iter().find(|it| it.name == name && redundancy.members.contains(&it.id))?.id;
+    let late = problems.iter().find(|it| it.code == ProblemCode::NodeLate && it.node == Some(id));
+    let why = late.map_or("its long lease has to end; `cman status` shows when", |it| &it.text);
+    Some(format!("No node takes over yet: {why}."))
+}

@@ -1,0 +1,133 @@
+//! What the members wait for because of a long token, and for how long (MT-06).
+
+use crate::{configuration::node_name, context::Context};
+use cman_config::Config;
+use cman_ipc::{
+    diagnosis::Redundancy,
+    problems::{Problem, ProblemCode},
+};
+use cman_node::Status;
+use cman_types::{NodeId, NodeSet, Span};
+use cman_wire::record;
+use std::{collections::BTreeMap, time::Duration};
+
+/// An outage concerns all members. Only the first ones are named.
+const NAMED_MAX: usize = 8;
+
+/// The waits of one member: see [`cman_node::Patience`].
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Waits {
+    normal_in: Duration,
+    grants_in: Duration,
+    witness_in: Duration,
+    removal_in: Duration,
+    late: NodeSet,
+}
+
+record!(Waits {
+    normal_in: Duration,
+    grants_in: Duration,
+    witness_in: Duration,
+    removal_in: Duration,
+    late: NodeSet,
+});
+
+/// The waits of all members.
+pub(crate) struct LongWaits {
+    own: NodeId,
+    is_extended: bool,
+    members: BTreeMap<NodeId, Waits>,
+}
+
+impl LongWaits {
+    pub(crate) fn of(context: &Context, status: &Status) -> Self {
+        let (own, patience) = (status.me.node, &status.patience);
+        // What a late member has announced is out of date.
+        let others = status.view.iter().flat_map(|view| view.nodes());
+        let others = others.filter(|&node| node != own && !patience.late.contains(node));
+        let members =
+            others.filter_map(|node| Some((node, context.announcements.waits(node)?))).collect();
+        let mut all = Self { own, is_extended: status.timing.is_extended(), members };
+        let mut waits = Waits {
+            normal_in: patience.normal_in,
+            grants_in: patience.grants_in,
+            witness_in: patience.witness_in,
+            ..Waits::default()
+        };
+        // With normal times a view follows at once.
+        let is_slow = all.is_extended || !all.normal_in().max(waits.normal_in).is_zero();
+        if is_slow && !patience.late.is_empty() {
+            (waits.late, waits.removal_in) = (patience.late.clone(), patience.removal_in);
+        }
+        all.members.insert(own, waits);
+        all
+    }
+
+    /// What this node announces.
+    pub(crate) fn own(mut self) -> Waits {
+        self.members.remove(&self.own).unwrap_or_default()
+    }
+
+    pub(super) fn normal_in(&self) -> Duration {
+        self.members.values().map(|it| it.normal_in).max().unwrap_or_default()
+    }
+
+    pub(super) fn delays_witness(&self) -> bool {
+        self.members.values().any(|it| !it.witness_in.is_zero())
+    }
+
+    /// Takes out the votes of the members that do not grant yet.
+    pub(super) fn reduce(&self, mut facts: Redundancy) -> Redundancy {
+        let waits = |node| self.members.get(node).is_some_and(|it| !it.grants_in.is_zero());
+        let voters = facts.counts.iter_mut().flat_map(|it| facts.members.iter().zip(&mut it.votes));
+        voters.filter(|(node, _)| waits(*node)).for_each(|(_, votes)| *votes = 0);
+        facts
+    }
+
+    pub(super) fn alarms(&self, config: &Config) -> Vec<Problem> {
+        let delayed = self.members.iter().filter_map(|(&node, it)| delayed_vote(node, it, config));
+        self.late_members(config)
+            .into_iter()
+            .chain(delayed.take(NAMED_MAX))
+            .chain(self.slow_times())
+            .collect()
+    }
+
+    pub(super) fn late_members(&self, config: &Config) -> Vec<Problem> {
+        let all =
+            self.members.values().flat_map(|it| it.late.iter().map(|node| (node, it.removal_in)));
+        let late: BTreeMap<_, _> = all.filter(|(node, _)| *node != self.own).collect();
+        let alarm = |(node, left): (NodeId, Duration)| {
+            let time = if left.is_zero() {
+                "until its long lease has ended".to_owned()
+            } else {
+                format!("for at least another {}", Span(left))
+            };
+            let text = format!(
+                "nothing arrives from {}; it stays a member {time}, even if it is fenced or off",
+                node_name(node, config)
+            );
+            Problem::new(ProblemCode::NodeLate, text).on(node)
+        };
+        late.into_iter().take(NAMED_MAX).map(alarm).collect()
+    }
+
+    fn slow_times(&self) -> Option<Problem> {
+        let left = Span(Some(self.normal_in()).filter(|left| !left.is_zero())?);
+        let times = if self.is_extended { "the shorter" } else { "normal" };
+        let text =
+            format!("{times} times return in {left}; until then a takeover or a boot is slow");
+        Some(Problem::new(ProblemCode::SlowTimes, text))
+    }
+}
+
+fn delayed_vote(node: NodeId, waits: &Waits, config: &Config) -> Option<Problem> {
+    let left = Span(Some(waits.grants_in.max(waits.witness_in)).filter(|left| !left.is_zero())?);
+    let whose = if waits.witness_in > waits.grants_in { "the witness for " } else { "" };
+    let text = format!(
+        "the vote of {whose}{} counts in {left}, when the long leases of a maintenance have \
+         ended; no command shortens that",
+        node_name(node, config)
+    );
+    Some(Problem::new(ProblemCode::VoteDelayed, text).on(node))
+}
