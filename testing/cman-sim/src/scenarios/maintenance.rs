@@ -327,6 +327,8 @@ fn off_at_the_end(world: &mut World) -> Check {
     wait_for_quorum(world, LONG * 2, &[0])?;
     switch(world, None)?;
     world.run_for(LONG)?;
+    // A daemon counts the lease of its stored token from the boot.
+    world.hosts[1].promised_until = world.hosts[1].clock.local(world.now) + LONG * 3 / 4;
     world.start(1);
     wait_for_quorum(world, SOON, &[0, 1])?;
     let left = normal_in(world, 1);
