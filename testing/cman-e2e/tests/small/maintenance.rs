@@ -253,6 +253,23 @@ fn a_rolling_restart_is_told_when_the_witness_counts() -> Result<()> {
     refused(&mut served.site.cman(1, "stop")?, 1, &["the cluster stops", wait]).map(drop)
 }
 
+/// MT-06
+#[test]
+fn commands_about_a_dead_member_name_its_lease() -> Result<()> {
+    let served = Served::three()?;
+    let site = &served.site;
+    // The agent has no metadata, so its test may fail. The method stays.
+    bounded(&mut site.cman(1, "fence add n3 true")?, BOUND)?;
+    served.begin(1)?;
+    site.cluster.node(3)?.pause()?;
+    for node in [1, 2] {
+        served.wait_for_status(node, &["Nothing arrives from n3."])?;
+    }
+    expect_words(&site.run(2, "fence now n3 --yes")?, &["No node takes over yet", "at least"])?;
+    let told = site.run(2, "node confirm-off n3 --yes")?;
+    expect_words(&told, &["Waiting: nothing arrives from n3", "Confirmed as off"])
+}
+
 /// MT-06, MT-07
 #[test]
 fn a_survivor_keeps_its_times_or_is_told_what_a_restart_costs() -> Result<()> {
@@ -262,6 +279,7 @@ fn a_survivor_keeps_its_times_or_is_told_what_a_restart_costs() -> Result<()> {
     expect_words(&site.run(1, "maintenance begin")?, &["has no quorum for about"])?;
     site.power_off(1)?;
     site.start(1)?;
+    site.wait_for_alarm(1, "for n1 counts in")?;
     let told = site.run(1, "node confirm-off n2 --yes")?;
     expect_words(&told, &["Waiting: the vote of", "n1 counts in", "This node has quorum"])?;
     site.run(1, "maintenance end --no-wait")?;
