@@ -2,22 +2,22 @@
 //! nodes it cannot reach on which links, and the problems of its machine. So every node can show
 //! them.
 
-use crate::{
-    configuration::node_name, engine::EngineHandle, handlers::long_waits::Waits,
-    key_map::DeviceState,
-};
+use crate::{configuration::node_name, engine::EngineHandle, key_map::DeviceState};
 use cman_config::Config;
 use cman_io::lock::Lock;
 use cman_ipc::{nodes::NodeRelease, problems::Problem, status::PathTrouble};
 use cman_node::{self as node, Command};
-use cman_types::NodeId;
+use cman_types::{NodeId, NodeSet};
 use cman_wire::{
     Reader,
     field::{Item, Rest},
     record,
     tagged::{Tagged, write_tagged},
 };
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 /// Most failed paths that a node announces. The others are shown on the node itself.
 const PATHS_MAX: usize = 256;
@@ -70,6 +70,24 @@ impl From<Problem> for AnnouncedProblem {
         Self { code: code.name().to_owned(), text }
     }
 }
+
+/// The waits of one member: see [`cman_node::Patience`].
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Waits {
+    pub(crate) normal_in: Duration,
+    pub(crate) grants_in: Duration,
+    pub(crate) witness_in: Duration,
+    pub(crate) removal_in: Duration,
+    pub(crate) late: NodeSet,
+}
+
+record!(Waits {
+    normal_in: Duration,
+    grants_in: Duration,
+    witness_in: Duration,
+    removal_in: Duration,
+    late: NodeSet,
+});
 
 /// What one node announces.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

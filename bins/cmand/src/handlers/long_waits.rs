@@ -1,36 +1,17 @@
 //! What the members wait for because of a long token, and for how long (MT-06).
 
-use crate::{configuration::node_name, context::Context};
+use crate::{announcements::Waits, configuration::node_name, context::Context};
 use cman_config::Config;
 use cman_ipc::{
     diagnosis::Redundancy,
     problems::{Problem, ProblemCode},
 };
 use cman_node::Status;
-use cman_types::{NodeId, NodeSet, Span};
-use cman_wire::record;
+use cman_types::{NodeId, Span};
 use std::{collections::BTreeMap, time::Duration};
 
 /// An outage concerns all members. Only the first ones are named.
 const NAMED_MAX: usize = 8;
-
-/// The waits of one member: see [`cman_node::Patience`].
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Waits {
-    normal_in: Duration,
-    grants_in: Duration,
-    witness_in: Duration,
-    removal_in: Duration,
-    late: NodeSet,
-}
-
-record!(Waits {
-    normal_in: Duration,
-    grants_in: Duration,
-    witness_in: Duration,
-    removal_in: Duration,
-    late: NodeSet,
-});
 
 /// The waits of all members.
 pub(crate) struct LongWaits {
