@@ -120,8 +120,14 @@ impl ServiceConfig {
         match self.steps.as_slice() {
             [] => None,
             [Step::Unit(unit)] => Some(unit.clone()),
-            _ => Some(format!("{GENERATED_PREFIX}{}.target", self.name)),
+            _ => Some(Self::target_of(&self.name)),
         }
+    }
+
+    /// The generated target that starts all steps of the service with this name.
+    #[must_use]
+    pub fn target_of(name: &str) -> String {
+        format!("{GENERATED_PREFIX}{name}.target")
     }
 
     /// Whether two services have an address or a step in common.

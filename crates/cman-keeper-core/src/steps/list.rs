@@ -23,7 +23,7 @@ impl StepList {
 
     /// The unit that starts all steps.
     pub fn target(&self) -> String {
-        format!("{GENERATED_PREFIX}{}.target", self.service)
+        ServiceConfig::target_of(&self.service)
     }
 
     /// The name of a step that no other step of the cluster has.
