@@ -13,26 +13,27 @@ const ADVICE: &str = "Choose a free address of the network in which clients reac
 /// Refuses the address of a node, of a local subnet itself, or of a machine that answers for it.
 /// The check of the configuration explains all other problems.
 pub(super) fn check(daemon: &mut Connection, service: &ServiceConfig) -> Result<(), Failure> {
-    service.addresses.iter().try_for_each(|it| check_one(daemon, it.ip, it.interface.as_deref()))
-}
-
-fn check_one(
-    daemon: &mut Connection,
-    address: IpAddr,
-    interface: Option<&str>,
-) -> Result<(), Failure> {
-    if let Some(node) = daemon.nodes()?.nodes.iter().find(|it| it.addresses.contains(&address)) {
-        return Err(Failure::new(format!("{address} is the address of {}.", node.name), ADVICE));
+    if service.addresses.is_empty() {
+        return Ok(());
+    }
+    for node in daemon.nodes()?.nodes {
+        if let Some(address) = service.ips().find(|ip| node.addresses.contains(ip)) {
+            return Err(Failure::new(format!("{address} is the address of {}.", node.name), ADVICE));
+        }
     }
     let config = cman_config::parse("the configuration in force", &daemon.configuration()?)?.config;
     // A service may answer itself, also a removed one that still stops. The daemon names it.
     let is_removed = |name: &str| config.services.iter().all(|other| other.name != name);
     let mut holders = daemon.service_locks()?.into_iter().filter(|it| it.token.is_some());
-    if holders.any(|holder| holder.terms.name.service().is_some_and(is_removed))
-        || config.services.iter().any(|other| other.ips().any(|ip| ip == address))
-    {
+    if holders.any(|holder| holder.terms.name.service().is_some_and(is_removed)) {
         return Ok(());
     }
+    let is_new = |address| config.services.iter().flat_map(|it| it.ips()).all(|ip| ip != address);
+    let mut new = service.addresses.iter().filter(|it| is_new(it.ip));
+    new.try_for_each(|it| check_network(it.ip, it.interface.as_deref()))
+}
+
+fn check_network(address: IpAddr, interface: Option<&str>) -> Result<(), Failure> {
     let subnet = subnets::smallest_with(address);
     if let Some(role) = subnet.as_ref().and_then(|subnet| subnet.role_of(address)) {
         return Err(Failure::new(format!("{address} is {role}."), ADVICE));
