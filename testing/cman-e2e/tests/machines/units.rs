@@ -180,9 +180,15 @@ fn a_target_ends_with_all_its_parts_before_it_starts_elsewhere() -> Result<()> {
         .run(1, "systemctl restart db.target && sleep 1 && cman service list | grep '  n1  '")?;
     ensure!(token(&machines, 1)? == first, "a restart of the unit has moved the service");
 
-    // The next keeper stops the unit, and its node is still the best one.
+    // The next keeper stops the unit. Its node gets the lock again only if that is quick enough.
     machines.run(1, "systemctl kill --signal=KILL cman-services")?;
-    wait(&machines, 1, &format!("test $(cat /srv/my-data/token) -gt {first}"))?;
+    let is_later = |node| token(&machines, node).is_ok_and(|token| token > first);
+    machines.wait("the service starts again", SOON, || Ok([1, 2].into_iter().any(is_later)))?;
+    if is_later(2) {
+        moves(&machines, 1, 2)?;
+        wait_for(&machines, 2, &[1])?;
+        machines.run(3, "cman service move db n1")?;
+    }
     wait_for(&machines, 1, &[2])?;
 
     machines.run(2, "touch stubborn")?;
