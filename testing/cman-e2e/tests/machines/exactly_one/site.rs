@@ -168,12 +168,14 @@ impl Site {
         test(&mut self).with_context(|| self.report(""))
     }
 
-    /// The last lines with this word of the list and of the journals.
+    /// The last lines with this word of the list and of the journals. Ends of the keeper and pauses
+    /// of the machine concern all services, so they are always included.
     pub(super) fn report(&self, word: &str) -> String {
         let journal =
             "journalctl -o short-precise -t systemd -t cman-services -t cman-guard -t cmand";
         let lines = |(node, command)| {
-            let script = format!("{command} | grep '{word}' | tail -n 40");
+            let others = "-e cman-services.service -e panicked -e 'was stopped for'";
+            let script = format!("{command} | grep -e '{word}' {others} | tail -n 40");
             self.machines.run(node, &script).unwrap_or_default()
         };
         [(OPERATOR, "cman service list"), (1, journal), (2, journal)].map(lines).join("\n")
