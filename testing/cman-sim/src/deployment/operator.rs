@@ -11,7 +11,7 @@ use crate::{
     locks::system::{UNITS, index_of},
     scenarios::helpers::{split, status},
     violation::{Check, Violation},
-    witness::withhold_installs,
+    witness::{self, withhold_installs},
 };
 use cman_config::{ServiceConfig, combinations::FenceKind};
 use cman_edit::{EditError, EditableFile, Edited};
@@ -221,10 +221,12 @@ impl Deployment<'_> {
     }
 
     /// Declares all nodes off that are no members, as `cman node confirm-off` does: a half that
-    /// lacks only the witness takes it, and others lower the expected votes.
+    /// lacks only the witness takes it. Others lower the expected votes, and so does a half that
+    /// is too small by an earlier count.
     pub(super) fn declare(&mut self, on: usize) {
-        let take_may_help =
-            status(self.world, on).is_some_and(|it| !it.abstains && it.view_votes.device == 0);
+        let take_may_help = status(self.world, on)
+            .is_some_and(|it| !it.abstains && it.view_votes.device == 0)
+            && witness::standing(self.world, on) != Some(cman_witness_log::Standing::TooFew);
         let Some(status) = observe(self.world, on) else { return };
         let cluster = self.world.hosts[on].in_force();
         let votes: u32 = status.with(Standing::Member).map(|it| cluster.votes_of(it.node)).sum();
