@@ -182,6 +182,7 @@ mod tests {
         ("memory", "crates/cman-io/src/memory_file.rs", "b\"cman-memory-"),
         ("key", "crates/cman-crypto/src/key.rs", "b\"cman-key-"),
         ("lease", "crates/cman-io/src/lease_page.rs", "const VERSION: u32 = "),
+        ("witness_disk", "crates/cman-witness-log/src/disk/layout.rs", "b\"cman-witness-disk-"),
         ("dirty", "bins/cmand/src/dirty_flag.rs", "const HEAD: &str = \"cman-dirty-"),
     ];
 

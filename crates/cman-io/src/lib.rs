@@ -18,6 +18,7 @@
 //! | [`lease_page`] | the quorum lease that clients read without asking the daemon |
 //! | [`state_file`] | the state that survives a restart |
 //! | [`disk_thread`] | writes the state file in the background |
+//! | `direct_disk` | reads and writes a block device past the page cache |
 //! | [`lock_file`] | lock files: one daemon for each directory |
 //! | [`regular_file`] | reads files whose paths come from users |
 //! | [`replace_file`] | replaces a file atomically |
@@ -39,6 +40,8 @@
 
 pub mod clock;
 pub mod control_group;
+#[cfg(feature = "direct-disk")]
+pub mod direct_disk;
 pub mod disk_thread;
 pub mod ethernet;
 pub mod inherited_fds;

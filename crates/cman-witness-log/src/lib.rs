@@ -8,9 +8,11 @@
 //! | `report` | what the program of one node shows to all nodes: [`Report`] |
 //! | `problem` | what is wrong with the witness: [`Problem`] |
 //! | [`trial`] | whether a store has passed the races, and the times that fit it |
+//! | [`disk`] | the log on a shared disk |
 #![forbid(unsafe_code)]
 #![deny(clippy::indexing_slicing)]
 
+pub mod disk;
 mod problem;
 mod record;
 mod report;

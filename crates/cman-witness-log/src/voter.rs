@@ -40,7 +40,11 @@ pub enum Answer {
     Found(Vec<u8>),
     /// The record does not exist.
     Absent,
-    /// This request has created the record.
+    /// A disk keeps only its last record, which has this higher number and this content (DW-05).
+    Later(u64, Vec<u8>),
+    /// The disk does not have the log of this witness (DW-02).
+    Gone,
+    /// The record has the content of this request.
     Created,
     /// Anything else. A record may have been created all the same, or may be created later.
     Failed,
@@ -408,15 +412,16 @@ impl Voter {
                 self.send(Round { phase: Phase::Reads, ..round }, Request::Read(number));
             }
             (Phase::Reads, Answer::Absent) => self.verify(now, round, None),
-            (Phase::Reads, Answer::Found(bytes)) if bytes == CLOSING_MARK => {
-                self.give_up(Standing::Closed)
-            }
-            (Phase::Reads, Answer::Found(bytes)) => {
-                match Record::decode(&bytes, &self.id, number) {
-                    Some(record) => self.verify(now, round, Some(record)),
-                    None => self.give_up(Standing::Lost(number)),
-                }
-            }
+            (Phase::Reads, Answer::Found(bytes)) => match self.decode(&bytes, number) {
+                Ok(record) => self.verify(now, round, Some(record)),
+                Err(why) => self.give_up(why),
+            },
+            // The same look has found the header of this log, so there is nothing to verify.
+            (_, Answer::Later(number, bytes)) => match self.decode(&bytes, number) {
+                Ok(record) => self.finish(now, &Round { number, ..round }, Some(record)),
+                Err(why) => self.give_up(why),
+            },
+            (_, Answer::Gone) => self.give_up(Standing::Lost(base.max(1))),
             (Phase::Verifies(next), Answer::Found(bytes))
                 if Record::decode(&bytes, &self.id, base).as_ref()
                     == self.last().map(|it| it.1) =>
@@ -428,6 +433,11 @@ impl Voter {
             }
             (Phase::Reads | Phase::Verifies(_), Answer::Created | Answer::Failed) => {}
         }
+    }
+
+    fn decode(&self, bytes: &[u8], number: u64) -> Result<Record, Standing> {
+        let why = if bytes == CLOSING_MARK { Standing::Closed } else { Standing::Lost(number) };
+        Record::decode(bytes, &self.id, number).ok_or(why)
     }
 
     /// A store that was emptied or is not mounted lacks the next record, too. So an answer counts

@@ -76,7 +76,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
         &["cman-types", "cman-config", "roxmltree", "serde", "serde_json", "cman-ipc"],
     ),
     ("cman-keymap", &["thiserror"]),
-    ("cman-witness-log", &["cman-types"]),
+    ("cman-witness-log", &["cman-types", "crc32fast"]),
     ("cman-classic", &["cman-types", "cman-ipc", "bytes", "thiserror"]),
     (
         "cman-client",
