@@ -18,6 +18,7 @@
 //! | [`votes`] | the second model: quorum under all changes of nodes and votes |
 //! | [`guard`] | the third model: fencing by the watchdog |
 //! | [`witness`] | the fourth model: the log of a witness |
+//! | [`disk`] | the fifth model: that log on a shared disk |
 //!
 //! # Simplifications that keep the number of states finite
 //!
@@ -31,6 +32,7 @@
 //! change nothing.
 #![forbid(unsafe_code)]
 
+pub mod disk;
 pub mod fault;
 pub mod guard;
 pub mod history;

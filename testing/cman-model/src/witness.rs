@@ -3,7 +3,8 @@
 //! The nodes begin with a vote for all three, and then ask for other members. The store executes
 //! their requests in any order. A write may report an error after its success, or before it, and
 //! the store may be emptied. A program or its machine may restart while its writes are on their
-//! way. The model assumes what R-172 makes of a dated vote.
+//! way. The model assumes what R-172 makes of a dated vote. Each case also runs on a store with the
+//! answers of a disk, which [`crate::disk`] checks. There, a late write is an unfinished proposal.
 
 use crate::report::Describe;
 use cman_types::{
@@ -35,6 +36,8 @@ pub struct Log {
     pub faults: u8,
     /// How often the first node restarts its program or its machine.
     pub restarts: u8,
+    /// Whether the store keeps only its last record (DW-05).
+    pub is_disk: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -60,6 +63,7 @@ pub struct Cluster {
     late: Vec<(usize, Request)>,
     faults: u8,
     restarts: u8,
+    is_disk: bool,
     has_false_vote: bool,
     has_early_vote: bool,
     has_false_record: bool,
@@ -126,7 +130,25 @@ impl Cluster {
         self.nodes.iter().zip(1..).any(|(node, id)| node.is_sole && named != NodeId::new(id))
     }
 
+    /// The answer if the store is a disk, and differs from other stores.
+    fn answer_of_disk(&self, request: &Request) -> Option<Answer> {
+        let answer = match (request, self.objects.last_key_value()) {
+            (_, None) => Answer::Gone,
+            (Request::Read(number), Some((last, bytes))) if number < last => {
+                Answer::Later(*last, bytes.clone())
+            }
+            (Request::Create(number, bytes), last) if last == Some((number, bytes)) => {
+                Answer::Created
+            }
+            _ => return None,
+        };
+        self.is_disk.then_some(answer)
+    }
+
     fn execute(&mut self, sender: usize, request: Request) -> Answer {
+        if let Some(answer) = self.answer_of_disk(&request) {
+            return answer;
+        }
         let (number, bytes) = match request {
             Request::Read(number) => {
                 return self.objects.get(&number).cloned().map_or(Answer::Absent, Answer::Found);
@@ -257,6 +279,7 @@ impl Log {
             late: Vec::new(),
             faults: self.faults,
             restarts: self.restarts,
+            is_disk: self.is_disk,
             has_false_vote: false,
             has_early_vote: false,
             has_false_record: false,
@@ -331,12 +354,15 @@ mod tests {
     use super::*;
     use crate::report::explore;
 
-    const CALM: Log = Log { questions: [&[]; 3], long: &[], settled: 0, faults: 0, restarts: 0 };
+    const CALM: Log =
+        Log { questions: [&[]; 3], long: &[], settled: 0, faults: 0, restarts: 0, is_disk: false };
 
     fn check(log: Log) {
-        let report = explore(log, None);
-        println!("{report}");
-        assert!(report.complete && report.broken.is_empty(), "{report}");
+        for is_disk in [false, true] {
+            let report = explore(Log { is_disk, ..log }, None);
+            println!("{report}");
+            assert!(report.complete && report.broken.is_empty(), "disk: {is_disk}: {report}");
+        }
     }
 
     /// W-03, W-04, W-05.
