@@ -10,6 +10,7 @@
 //! | [`clients`] | messages of programs on this node |
 //! | [`configuration`] | configurations |
 //! | [`invitations`] | invitations, and connections to their ports |
+//! | [`witness_disk`] | the blocks of a witness on a shared disk |
 //! | [`corpus`] | the kept inputs |
 
 #![forbid(unsafe_code)]
@@ -20,6 +21,7 @@ pub mod corpus;
 pub mod invitations;
 pub mod network;
 mod seeds;
+pub mod witness_disk;
 
 /// Code that reads bytes from outside.
 #[derive(Clone, Copy, Debug)]
@@ -33,7 +35,7 @@ pub struct Target {
 }
 
 /// All of them.
-pub const TARGETS: [Target; 7] = [
+pub const TARGETS: [Target; 8] = [
     Target { name: "header", check: network::header, seeds: seeds::headers },
     Target { name: "wire", check: network::wire, seeds: seeds::frames },
     Target { name: "session_layer", check: network::session_layer, seeds: seeds::datagrams },
@@ -45,4 +47,5 @@ pub const TARGETS: [Target; 7] = [
         seeds: seeds::configurations,
     },
     Target { name: "invitation", check: invitations::invitation, seeds: seeds::invitations },
+    Target { name: "witness_disk", check: witness_disk::disk, seeds: witness_disk::seeds },
 ];
