@@ -8,7 +8,7 @@ use cman_client::{
         corosync::{KeyValue, device_key},
     },
 };
-use cman_config::Config;
+use cman_config::Parsed;
 use cman_keymap::Kind;
 use cman_types::NodeId;
 use cman_witness_log::Report;
@@ -41,10 +41,10 @@ impl Daemon {
     }
 
     /// The configuration in force.
-    pub(crate) fn configuration(&self) -> Result<Config> {
+    pub(crate) fn configuration(&self) -> Result<Parsed> {
         let content = Connection::open(&self.run_dir, Socket::Admin, PROGRAM)?.configuration()?;
         let parsed = cman_config::parse("cluster.conf", &content);
-        Ok(parsed.map_err(|problems| problems.to_string())?.config)
+        Ok(parsed.map_err(|problems| problems.to_string())?)
     }
 
     /// Shows the state of this node to all nodes.

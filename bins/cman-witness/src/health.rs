@@ -1,7 +1,7 @@
 //! What is wrong, in words for the operator.
 
 use crate::{log, probe::Probes};
-use cman_config::WitnessConfig;
+use cman_config::{StoreKind, WitnessConfig};
 use cman_types::{Instant, NodeId, NodeSet};
 use cman_witness_log::{
     Problem, ProblemKind, Record, Report, Standing, Voter, trial::leaves_no_gap,
@@ -22,6 +22,7 @@ pub(crate) type Names = BTreeMap<NodeId, String>;
 /// What one session has seen of the store.
 pub(crate) struct Health {
     url: String,
+    is_disk: bool,
     poll: Duration,
     delays: VecDeque<Duration>,
     /// The last error, and how many requests have succeeded since. It is forgotten after some.
@@ -39,6 +40,7 @@ impl Health {
     pub(crate) fn new(now: Instant, witness: &WitnessConfig) -> Self {
         Self {
             url: witness.location.to_string(),
+            is_disk: witness.location.kind == StoreKind::Disk,
             poll: witness.poll,
             delays: VecDeque::new(),
             error: None,
@@ -88,11 +90,16 @@ impl Health {
                 self.failure(ProblemKind::Unreachable, "does not answer in time")
             }
             Standing::Writes => self.failure(ProblemKind::NoWrites, "takes no record"),
-            Standing::Lost(number) => ProblemKind::Lost.with(format!(
-                "{url} has lost {}; if it does not return, run `cman witness remove` and `cman \
-                 witness add` while all nodes run",
-                Record::name(*number)
-            )),
+            Standing::Lost(number) => {
+                let lost = match self.is_disk {
+                    true => "the log: it is another disk, or was overwritten or restored".into(),
+                    false => Record::name(*number),
+                };
+                ProblemKind::Lost.with(format!(
+                    "{url} has lost {lost}; if it does not return, run `cman witness remove` and \
+                     `cman witness add` while all nodes run"
+                ))
+            }
             Standing::Closed => ProblemKind::Closed.with(format!(
                 "{url} was removed as the witness, so this configuration is outdated; let this \
                  node join the others, or run `cman witness remove` while all nodes run"
@@ -122,7 +129,10 @@ impl Health {
         let what = match error.kind {
             ProblemKind::Denied => "refuses the keys",
             ProblemKind::Untrusted => "is not trusted",
-            ProblemKind::Unusable => "has wrong settings",
+            ProblemKind::Unusable if !self.is_disk => "has wrong settings",
+            ProblemKind::Unusable | ProblemKind::Lost => {
+                return error.kind.with(format!("{url} cannot be used: {error}"));
+            }
             _ => return kind.with(format!("{url} {what}: {error}")),
         };
         error.kind.with(format!("{url} {what}: {error}; see `cman help witness keys`"))

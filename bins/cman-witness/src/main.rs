@@ -12,7 +12,7 @@
 //! | [`close`] | ends the log of a witness that was removed |
 //! | [`trial`] | races for objects, before the witness gets a vote |
 //! | [`daemon`] | the requests to the daemon |
-//! | [`store`] | directories and buckets |
+//! | [`store`] | directories, buckets and disks |
 //! | [`credentials`] | the keys of a bucket |
 #![forbid(unsafe_code)]
 
@@ -67,7 +67,7 @@ fn main() -> ExitCode {
     let result = match cli.job {
         None => main_loop::run(&cli.run_dir),
         Some(Job::Prepare(args)) => prepare::run(&cli.run_dir, &args),
-        Some(Job::Close) => close::run(),
+        Some(Job::Close) => close::run(&cli.run_dir),
         Some(Job::Take) => session::take(&cli.run_dir),
     };
     let result = result.inspect_err(|error| message(&error.to_string()));

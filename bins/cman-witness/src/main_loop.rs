@@ -33,7 +33,7 @@ impl InForce {
     pub(crate) fn ask(&mut self, daemon: &Daemon) -> Result<Option<Question>> {
         let Some(question) = daemon.requests.witness_question()? else { return Ok(None) };
         if self.id != Some(question.config) {
-            let config = daemon.configuration()?;
+            let config = daemon.configuration()?.config;
             if config.config_version != question.config.version {
                 return Ok(None);
             }

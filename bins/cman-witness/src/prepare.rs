@@ -13,8 +13,7 @@ use crate::{
 };
 use clap::Args;
 use cman_cli::print;
-use cman_config::{Location, StoreKind, WitnessConfig};
-use cman_witness_log::trial::POLL_MIN;
+use cman_config::{Location, Parsed, WitnessConfig};
 use serde::Serialize;
 use std::{
     fs::File,
@@ -58,14 +57,18 @@ struct Prepared {
 }
 
 pub(crate) fn run(run_dir: &Path, args: &Prepare) -> Result<()> {
-    let config = Daemon::connect(run_dir)?.configuration()?;
+    let daemon = Daemon::connect(run_dir)?;
+    let Parsed { config, fencing, .. } = daemon.configuration()?;
     let present = config.voting_witness().filter(|it| Some(&it.id) == args.id.as_ref());
     if present.is_none() && args.id.is_some() {
         return Err("the witness of the cluster has just changed; try again".into());
     }
-    let witness = args.witness(present.map(|it| local::apply(run_dir, it)))?;
-    let nodes = config.nodes.iter().map(|node| node.id).collect();
-    let (delay, warning) = trial::alone(&witness, present.is_none().then_some(nodes))?;
+    let mut witness = args.witness(present.map(|it| local::apply(run_dir, it)))?;
+    let new_for = present.is_none().then_some(&config);
+    if new_for.is_some() {
+        witness.assign_disk(&config, &fencing);
+    }
+    let (delay, warning) = trial::alone(&witness, daemon.node, new_for)?;
     if let (true, Some(present), Some(new)) = (args.use_now, present, &witness.credentials) {
         local::store(run_dir, present, new)
             .map_err(|error| format!("cannot store the keys in {}: {error}", run_dir.display()))?;
@@ -91,14 +94,10 @@ impl Prepare {
             Some(present) => present,
             None => WitnessConfig {
                 endpoint: self.endpoint(&location, file.as_ref())?,
-                location,
-                id: store::random_name()?,
-                credentials: None,
-                poll: POLL_MIN,
-                trial: None,
+                ..WitnessConfig::new(location, store::random_name()?)
             },
         };
-        if witness.location.kind != StoreKind::Directory {
+        if witness.location.kind.is_bucket() {
             witness.credentials = Some(self.keys(&witness, file)?.encode()?);
         }
         Ok(witness)
@@ -157,6 +156,7 @@ fn read(path: &Path) -> Result<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use cman_config::StoreKind;
 
     const KEYS: &str = "AWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY=old\n";
 

@@ -37,16 +37,16 @@ pub(crate) fn run(store: &dyn Store, poll: Duration) -> Outcome {
 
 fn write(store: &dyn Store, name: &str, poll: Duration) -> Result<(), Problem> {
     let start = clock::now();
-    let created = store.create(name, CONTENT);
+    let created = store.create_sample(name, CONTENT);
     let took = clock::now().since(start);
     // As for a record, an error does not matter if the object is there afterwards.
-    let found = store.read(name);
-    if !found.as_ref().is_ok_and(|it| it.as_deref() == Some(CONTENT)) {
+    let found = store.has_sample(name, CONTENT);
+    if found != Ok(true) {
         let error = created.and(found).err();
         return Err(no_writes(error.as_ref().map_or("a new object is missing", |it| &it.text)));
     }
     // Keys that may only create get an error here, which is as good as a refusal.
-    if store.create(name, CONTENT) == Ok(true) {
+    if store.create_sample(name, CONTENT) == Ok(true) {
         return Err(ProblemKind::NotExclusive.with(
             "has created an object that exists, so two nodes could both win; run `cman witness \
              remove`",

@@ -13,7 +13,7 @@ use crate::{
 use cman_config::WitnessConfig;
 use cman_io::clock;
 use cman_types::{Instant, witness::Question};
-use cman_witness_log::{Answer, Output, Problem, Record, Request, RequestId, Standing, Voter};
+use cman_witness_log::{Answer, Output, Problem, Request, RequestId, Standing, Voter};
 use std::{
     path::Path,
     sync::{
@@ -25,7 +25,7 @@ use std::{
     time::Duration,
 };
 
-/// Further requests fail while this many wait, as they do for a mount that hangs.
+/// Further requests fail while this many wait, as they do for a mount or a disk that hangs.
 const REQUESTS_MAX: usize = 32;
 /// The pause while the daemon has no question.
 const QUESTION_PAUSE: Duration = Duration::from_millis(50);
@@ -61,7 +61,7 @@ pub(crate) struct Session<'a> {
 
 impl<'a> Session<'a> {
     pub(crate) fn new(daemon: &'a Daemon, witness: WitnessConfig, is_sole: bool) -> Self {
-        let store = store::open(&witness, witness.poll * 3);
+        let store = store::open(&witness, daemon.node, witness.poll * 3);
         let voter = Voter::new(daemon.node, witness.id.clone(), is_sole);
         let health = Health::new(clock::now(), &witness);
         Self { daemon, witness, changes: 0, store, voter, health, inputs: channel() }
@@ -107,7 +107,7 @@ impl<'a> Session<'a> {
         let witness = local::apply(&self.daemon.run_dir, configured);
         self.health.has_local_keys = witness != *configured;
         if witness != self.witness {
-            self.store = store::open(&witness, witness.poll * 3);
+            self.store = store::open(&witness, self.daemon.node, witness.poll * 3);
             self.health.on_new_settings(clock::now(), &witness);
             (self.witness, self.changes) = (witness, self.changes + 1);
         }
@@ -186,14 +186,7 @@ impl<'a> Session<'a> {
 
 fn ask(store: &dyn Store, id: RequestId, request: &Request) -> Input {
     let start = clock::now();
-    let answer = match request {
-        Request::Read(number) => {
-            store.read(&Record::name(*number)).map(|it| it.map_or(Answer::Absent, Answer::Found))
-        }
-        Request::Create(number, content) => store
-            .create(&Record::name(*number), content)
-            .map(|is_created| if is_created { Answer::Created } else { Answer::Failed }),
-    };
+    let answer = store.ask(request);
     Input::Answer { request: id, answer, took: clock::now().since(start) }
 }
 

@@ -8,10 +8,10 @@ use crate::{
     probe,
     store::{self, Store, random_name, repeat},
 };
-use cman_config::WitnessConfig;
-use cman_types::NodeSet;
+use cman_config::{Config, WitnessConfig};
+use cman_types::{NodeId, NodeSet};
 use cman_witness_log::{
-    Problem, Record, Report,
+    Answer, Problem, Record, Report, Request,
     trial::{DELAY_MAX, RACES, judge},
 };
 use std::{
@@ -28,6 +28,10 @@ const RACERS: usize = 4;
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often it looks for them. The requests of a race begin within about this time.
 const STEP_INTERVAL: Duration = Duration::from_millis(1);
+
+/// The contents of samples. Nodes of other releases write the same.
+const RACE: &[u8] = b"race\n";
+const NOTE: &[u8] = b"note\n";
 
 /// Another node does not go on. It reports the reason, or `cman witness add` names it as silent.
 #[derive(Debug)]
@@ -48,22 +52,29 @@ struct Tried {
 }
 
 impl Tried {
-    fn new(witness: &WitnessConfig) -> Result<Self> {
-        Ok(Self { store: store::open(witness, DELAY_MAX)?, delays: Vec::new() })
+    fn new(witness: &WitnessConfig, node: NodeId) -> Result<Self> {
+        let store = store::open(witness, node, DELAY_MAX)?;
+        store.examine()?;
+        Ok(Self { store, delays: Vec::new() })
     }
 
-    fn exists(&mut self, name: &str) -> Result<bool> {
+    fn has_log(&self) -> Result<bool> {
+        let first = repeat(|| self.store.ask(&Request::Read(1)))?;
+        Ok(matches!(first, Answer::Found(_) | Answer::Later(..)))
+    }
+
+    fn exists(&mut self, name: &str, content: &[u8]) -> Result<bool> {
         Ok(repeat(|| {
             let start = Instant::now();
-            let found = self.store.read(name)?;
+            let is_found = self.store.has_sample(name, content)?;
             self.delays.push(start.elapsed());
-            Ok(found.is_some())
+            Ok(is_found)
         })?)
     }
 
     /// Makes sure that the object exists.
     fn put(&self, name: &str, content: &[u8]) -> Result<()> {
-        Ok(repeat(|| self.store.create(name, content)).map(drop)?)
+        Ok(repeat(|| self.store.create_sample(name, content)).map(drop)?)
     }
 
     /// How many of several requests at one instant have created the object.
@@ -71,7 +82,7 @@ impl Tried {
         let start = Barrier::new(RACERS);
         let run = || {
             start.wait();
-            self.store.create(name, b"race\n") == Ok(true)
+            self.store.create_sample(name, RACE) == Ok(true)
         };
         thread::scope(|scope| {
             let racers = [(); RACERS].map(|()| scope.spawn(run));
@@ -86,16 +97,20 @@ impl Tried {
     }
 }
 
-/// Tests the store from this node, and returns its delay and its warning. With `first`, it begins a
-/// log that names these nodes; otherwise the log must be there.
+/// Tests the store from this node, and returns its delay and its warning. It begins a log for the
+/// cluster `new_for`; without one the log must be there.
 pub(crate) fn alone(
     witness: &WitnessConfig,
-    first: Option<NodeSet>,
+    node: NodeId,
+    new_for: Option<&Config>,
 ) -> Result<(Duration, Option<Problem>)> {
-    let mut tried = Tried::new(witness)?;
-    if first.is_some() {
-        tried.store.begin()?;
-    } else if !tried.exists(&Record::name(1))? {
+    let mut tried = Tried::new(witness, node)?;
+    let first_record = |config: &Config| {
+        Record::first(config.nodes.iter().map(|node| node.id).collect()).encode(&witness.id, 1)
+    };
+    if let Some(config) = new_for {
+        tried.store.begin(&config.cluster_name.to_string(), &first_record(config))?;
+    } else if !tried.has_log()? {
         return Err("the log of the present witness is not there; run `cman witness remove` \
                     first, to begin a new one"
             .into());
@@ -108,13 +123,13 @@ pub(crate) fn alone(
     let names: Vec<String> = (0..RACES).map(|race| format!("trial-{run}-{race}")).collect();
     let mut wins = Vec::new();
     for name in &names {
-        tried.exists(name)?;
+        tried.exists(name, RACE)?;
         wins.push(tried.race(name));
     }
     tried.discard(&names);
     judge([&*wins].into_iter()).map_err(|unfit| unfit.to_string())?;
-    if let Some(nodes) = first {
-        tried.put(&Record::name(1), &Record::first(nodes).encode(&witness.id, 1))?;
+    if let Some(config) = new_for {
+        repeat(|| tried.store.ask(&Request::Create(1, first_record(config))))?;
     }
     Ok((median(tried.delays).unwrap_or_default(), tried.store.warning()))
 }
@@ -122,9 +137,9 @@ pub(crate) fn alone(
 /// Races against the other `nodes`, and reports the wins. In each step one node also creates a
 /// note, which the others have just found absent, and must find in the next step.
 pub(crate) fn together(daemon: &Daemon, witness: &WitnessConfig, nodes: &NodeSet) -> Result<()> {
-    let mut tried = Tried::new(witness)?;
+    let mut tried = Tried::new(witness, daemon.node)?;
     let not_shared = "the nodes do not share this store";
-    if !tried.exists(&Record::name(1))? {
+    if !tried.has_log()? {
         return Err(format!("it does not find what another node has written: {not_shared}").into());
     }
     let mut report = Report { id: witness.id.clone(), ..Report::default() };
@@ -134,15 +149,15 @@ pub(crate) fn together(daemon: &Daemon, witness: &WitnessConfig, nodes: &NodeSet
         nodes.iter().collect::<Vec<_>>().into_iter().cycle().take(RACES).enumerate()
     {
         let (object, note) = (format!("trial-race-{race}"), format!("trial-note-{race}"));
-        tried.exists(&note)?;
+        tried.exists(&note, NOTE)?;
         step(daemon, &mut report, nodes)?;
         wins.push(tried.race(&object));
         if leader == daemon.node {
-            tried.put(&note, b"note\n")?;
+            tried.put(&note, NOTE)?;
             own_objects.extend([object, note.clone()]);
         }
         step(daemon, &mut report, nodes)?;
-        if !tried.exists(&note)? {
+        if !tried.exists(&note, NOTE)? {
             return Err(format!(
                 "it does not find at once what another node has written: {not_shared}, or a cache \
                  or a replica is between them"

@@ -7,9 +7,6 @@ use crate::{Config, FenceDevice, Fencing, GUARD_AGENT, Parsed};
 use cman_types::NodeId;
 use core::ops::RangeInclusive;
 
-/// Agents that leave the machine running, also where the file has no `unfence` for them.
-const STORAGE_AGENTS: [&str; 2] = ["fence_scsi", "fence_mpath"];
-
 /// What gives quorum to nodes that are no majority.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Arbiter {
@@ -75,8 +72,8 @@ impl FenceKind {
     #[must_use]
     pub fn of(fencing: &Fencing, node: NodeId) -> Self {
         let agents = || fencing.devices(node).map(FenceDevice::agent);
-        let is_at_storage =
-            fencing.is_unfenced_at_start(node) || agents().any(|it| STORAGE_AGENTS.contains(&it));
+        let is_at_storage = fencing.is_unfenced_at_start(node)
+            || fencing.devices(node).any(FenceDevice::has_storage_agent);
         let has_device = agents().any(|it| it != GUARD_AGENT);
         match (has_device, is_at_storage, agents().any(|it| it == GUARD_AGENT)) {
             (false, _, false) => Self::Unfenced,

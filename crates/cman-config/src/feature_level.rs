@@ -51,6 +51,7 @@ impl Levels {
             LaterSetting { path: "services/service/mount", level: FeatureLevel::THIRD },
             LaterSetting { path: "services/service/unit", level: FeatureLevel::THIRD },
             LaterSetting { path: "services/service/agent", level: FeatureLevel::THIRD },
+            LaterSetting { path: "witness/@slots", level: FeatureLevel::THIRD },
             LaterSetting { path: "maintenance", level: FeatureLevel::THIRD },
             LaterSetting {
                 path: "fencedevices/fencedevice/@options_file",

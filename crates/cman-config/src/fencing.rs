@@ -14,6 +14,9 @@ pub const FENCE_DELAY_MAX: Duration = Duration::from_secs(3600);
 /// The agent that relies on the guards of the nodes (`guard`), also called `cman`.
 pub const GUARD_AGENT: &str = "fence_cman";
 
+/// Agents that leave the machine running, also where the file has no `unfence` for them.
+const STORAGE_AGENTS: [&str; 2] = ["fence_scsi", "fence_mpath"];
+
 /// Of two nodes without different delays, the one with the higher id fences later by this time.
 const PAIR_WAIT: Duration = Duration::from_secs(10);
 
@@ -68,6 +71,14 @@ impl Fencing {
     /// The devices of all usable methods of this node, in their order.
     pub fn devices(&self, node: NodeId) -> impl Iterator<Item = &FenceDevice> {
         self.methods(node).iter().flat_map(|method| method.devices.iter().flatten())
+    }
+
+    /// The devices that take storage from a node, and leave it running.
+    pub(crate) fn storage_devices(&self) -> impl Iterator<Item = &FenceDevice> {
+        self.nodes.iter().flat_map(|it| {
+            let by_agent = self.devices(it.node).filter(|device| device.has_storage_agent());
+            by_agent.chain(it.unfence.iter().flatten())
+        })
     }
 
     /// The delay before the first device fences this node.
@@ -182,6 +193,15 @@ impl FenceDevice {
     #[must_use]
     pub fn agent(&self) -> &str {
         &self.definition.agent
+    }
+
+    /// The name of that program without its directory.
+    pub(crate) fn agent_name(&self) -> &str {
+        self.agent().rsplit('/').next().unwrap_or_default()
+    }
+
+    pub(crate) fn has_storage_agent(&self) -> bool {
+        STORAGE_AGENTS.contains(&self.agent_name())
     }
 
     /// The action of the agent, in small letters. Without it the agent performs the default of the

@@ -129,7 +129,7 @@ pub use steps::{Agent, Mount, STEPS_MAX, Step};
 pub use template::{escape, template};
 pub use text::shown;
 pub use value::{attribute, written_name};
-pub use witness::{Credentials, Location, StoreKind, WitnessConfig};
+pub use witness::{Credentials, DISK_SLOTS_MAX, Location, StoreKind, WitnessConfig};
 
 use content_hash::content_hash;
 use diagnostic::Findings;

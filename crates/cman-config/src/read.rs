@@ -61,7 +61,7 @@ pub(crate) fn config(
 
     read_fencing::report_unfit(root, &fencing, quorum.two_node, findings);
 
-    let witness = witness::read(root, findings);
+    let witness = witness::read(root, &fencing, findings);
     let witness_poll = witness.as_ref().map(|witness| witness.poll);
 
     let name = name?;
@@ -103,7 +103,7 @@ pub(crate) fn config(
         guard: guard::read(root, findings),
         maintenance: maintenance::read(root, findings),
     };
-    witness::check(root, &config, findings);
+    witness::check(root, &config, &fencing, findings);
     Some((config, fencing, quorum.disk_votes))
 }
 

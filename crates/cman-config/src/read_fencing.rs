@@ -244,9 +244,8 @@ fn report_contradictions(element: Node<'_, '_>, device: &FenceDevice, findings: 
 
 /// By default `fence_scsi` counts the nodes, so the keys of others change when one is removed.
 fn report_positions(element: Node<'_, '_>, device: &FenceDevice, findings: &mut Findings<'_>) {
-    let agent = device.agent().rsplit('/').next().unwrap_or_default();
     let has_key = device.options().any(|option| ["key", "key_value"].contains(&&*option.name));
-    if agent == "fence_scsi" && !has_key {
+    if device.agent_name() == "fence_scsi" && !has_key {
         let message = "fence_scsi makes the keys of the nodes from their positions in the list, so \
                        after the removal of a node it can cut off the wrong one";
         let help = "write key_value=\"hash\" in the `<fencedevice>`";

@@ -246,6 +246,7 @@ static WITNESS: Element = Element {
         ("endpoint", Read),
         ("id", Read),
         ("poll", Read),
+        ("slots", Read),
         ("trial", Read),
         ("url", Read),
     ],

@@ -4,7 +4,7 @@ use crate::{
     draft::{Draft, Edited, NumberedNode},
     element::Element,
     error::EditError,
-    find, services, votes,
+    find, services, votes, witness,
 };
 use cman_config::{EditableFile, NODE_ID_MAX, shown};
 use core::net::IpAddr;
@@ -70,6 +70,7 @@ pub fn add_node(file: &EditableFile, node: &NewNode<'_>) -> Result<Edited, EditE
     let mut draft = Draft::new(file);
     draft.insert_into_list(root, "clusternodes", element);
     votes::follow_added(&mut draft, root, &nodes, node.votes.unwrap_or(1));
+    witness::follow_nodes(&mut draft, root, [id]);
     draft.nodes.push(NumberedNode { id, name: node.name.to_owned() });
     draft.finish(root)
 }
@@ -113,6 +114,7 @@ pub fn replace_node(file: &EditableFile, name: &str, new_name: &str) -> Result<E
     if let Some(old_id) = find::number(node, "nodeid") {
         votes::follow_replaced(&mut draft, root, old_id, id);
     }
+    witness::follow_nodes(&mut draft, root, [id]);
     draft.nodes.push(NumberedNode { id, name: new_name.to_owned() });
     draft.finish(root)
 }

@@ -1,4 +1,4 @@
-//! Adds and removes the witness.
+//! Adds and removes the witness, and gives new nodes a slot on its disk.
 
 use crate::{
     draft::{Draft, Edited},
@@ -7,8 +7,9 @@ use crate::{
     find,
     votes::is_two_node,
 };
-use cman_config::{EditableFile, WitnessConfig};
-use cman_types::{FeatureLevel, NodeSet};
+use cman_config::{EditableFile, StoreKind, WitnessConfig};
+use cman_types::{FeatureLevel, NodeId};
+use roxmltree::Node;
 
 /// Adds the witness, or replaces the present one. Unless it is on trial, it replaces `two_node`.
 ///
@@ -17,20 +18,21 @@ use cman_types::{FeatureLevel, NodeSet};
 pub fn set_witness(file: &EditableFile, witness: &WitnessConfig) -> Result<Edited, EditError> {
     let document = file.document()?;
     let root = document.root_element();
-    let ids = |nodes: &NodeSet| nodes.iter().map(|it| it.get().to_string()).collect::<Vec<_>>();
+    let is_disk = witness.location.kind == StoreKind::Disk;
     let element = Element::new("witness")
         .with("url", &witness.location)
         .with_some("endpoint", witness.endpoint.as_ref())
         .with("id", &witness.id)
         .with("poll", witness.poll.as_millis())
-        .with_some("trial", witness.trial.as_ref().map(|nodes| ids(nodes).join(" ")))
+        .with_some("trial", witness.trial.as_ref().map(|nodes| listed(nodes.iter())))
+        .with_some("slots", is_disk.then(|| listed(witness.slots.iter().copied())))
         .with_some("credentials", witness.credentials.as_ref().map(|it| &it.0));
     let mut draft = Draft::new(file);
     match find::child(root, "witness") {
         Some(present) => draft.exchange(present, &element),
         None => draft.insert(root, &element),
     }
-    draft.require_level(root, FeatureLevel::SECOND);
+    draft.require_level(root, if is_disk { FeatureLevel::THIRD } else { FeatureLevel::SECOND });
     let cman = find::child(root, "cman").filter(|&cman| is_two_node(cman));
     if let Some(cman) = cman.filter(|_| witness.trial.is_none()) {
         draft.unset(cman, "two_node");
@@ -38,6 +40,25 @@ pub fn set_witness(file: &EditableFile, witness: &WitnessConfig) -> Result<Edite
         draft.notes.push("`two_node` was removed: the witness decides in its place.".to_owned());
     }
     draft.finish(root)
+}
+
+fn listed(nodes: impl Iterator<Item = NodeId>) -> String {
+    nodes.map(|node| node.get().to_string()).collect::<Vec<_>>().join(" ")
+}
+
+/// DW-09: appends a slot for each of these nodes that has none, if the witness is a disk.
+pub(crate) fn follow_nodes(
+    draft: &mut Draft<'_>,
+    root: Node<'_, '_>,
+    ids: impl IntoIterator<Item = u32>,
+) {
+    let Some(witness) = find::child(root, "witness") else { return };
+    let Some(slots) = find::value(witness, "slots") else { return };
+    let is_new = |id: &u32| slots.split_whitespace().all(|owner| owner.parse() != Ok(*id));
+    let new: String = ids.into_iter().filter(is_new).map(|id| format!(" {id}")).collect();
+    if !new.is_empty() {
+        draft.set(witness, "slots", format!("{slots}{new}"));
+    }
 }
 
 /// Removes the witness, with its credentials.
@@ -56,11 +77,33 @@ pub fn remove_witness(file: &EditableFile) -> Result<Edited, EditError> {
 mod tests {
     use super::*;
     use cman_config::{Config, Credentials, Location};
-    use cman_types::NodeId;
 
     fn config(edited: &Edited) -> (EditableFile, Config) {
         let config = cman_config::parse("", &edited.bytes).unwrap().config;
         (EditableFile::read("", &edited.bytes).unwrap(), config)
+    }
+
+    /// DW-09
+    #[test]
+    fn each_new_node_gets_a_new_slot() {
+        let text = cman_config::template("a", &[(1, "n1"), (2, "n2")], None);
+        let witness = WitnessConfig {
+            slots: [1, 2].into_iter().filter_map(NodeId::new).collect(),
+            ..WitnessConfig::new(Location::parse("disk:///dev/w").unwrap(), "a1".into())
+        };
+        let file = EditableFile::read("", text.as_bytes()).unwrap();
+        let (file, added) = config(&set_witness(&file, &witness).unwrap());
+        assert_eq!((added.witness, added.feature_level), (Some(witness), FeatureLevel::THIRD));
+        let (file, _) = config(&crate::replace_node(&file, "n1", "n1").unwrap());
+        let new = crate::NewNode { name: "n4", ..Default::default() };
+        let (file, _) = config(&crate::add_node(&file, &new).unwrap());
+        let (file, _) = config(&crate::remove_node(&file, "n2").unwrap());
+        let written = crate::to_corosync(&file).unwrap().text;
+        let node = "nodelist {\nnode {\nring0_addr: n9\nnodeid: 9\n}";
+        let [written, edited] = [written.clone(), written.replace("nodelist {", node)]
+            .map(|text| EditableFile::read("", text.as_bytes()).unwrap());
+        let (_, grown) = config(&crate::apply_corosync(&file, &written, &edited).unwrap());
+        assert_eq!(listed(grown.witness.unwrap().slots.into_iter()), "1 2 3 4 9");
     }
 
     #[test]
@@ -76,6 +119,8 @@ mod tests {
             credentials: Some(Credentials("aHVzaA==".into())),
             poll: core::time::Duration::from_millis(1100),
             trial: Some([1, 2].into_iter().filter_map(NodeId::new).collect()),
+            slots: Vec::new(),
+            fenced_disks: Vec::new(),
         };
         let (file, tried) = config(&set_witness(&file, &witness).unwrap());
         assert_eq!((tried.two_node, tried.witness.as_ref()), (true, Some(&witness)));

@@ -39,7 +39,9 @@ impl KeyFile {
         match kind {
             StoreKind::Google => google(&text),
             StoreKind::Azure => azure(&Fields::parse(&text)?),
-            StoreKind::S3 | StoreKind::Directory => s3(&Fields::parse(&text)?, is_json(&text)),
+            StoreKind::S3 | StoreKind::Directory | StoreKind::Disk => {
+                s3(&Fields::parse(&text)?, is_json(&text))
+            }
         }
     }
 }

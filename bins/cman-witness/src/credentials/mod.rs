@@ -39,7 +39,7 @@ pub(crate) struct Keys(Settings);
 impl Keys {
     pub(crate) fn new(kind: StoreKind, mut all: Settings) -> Result<Self, String> {
         let needed: &[&[&str]] = match kind {
-            StoreKind::Directory => return Err("a directory needs no credentials".into()),
+            StoreKind::Directory | StoreKind::Disk => return Err("only a bucket has them".into()),
             StoreKind::S3 => &[&[KEY_ID], &[SECRET_KEY]],
             StoreKind::Azure => &[&[ACCOUNT], &[ACCOUNT_KEY, SAS]],
             StoreKind::Google => &[&[SERVICE_ACCOUNT]],

@@ -1,6 +1,6 @@
 //! A bucket of S3, Azure or Google, through `object_store`.
 
-use super::{Store, http::Connector};
+use super::{http::Connector, objects::Objects};
 use crate::credentials::{self, Keys};
 use cman_config::{StoreKind, WitnessConfig};
 use cman_types::secret::HIDDEN;
@@ -90,7 +90,7 @@ fn client(
             let builder = endpoint.iter().fold(builder, |it, url| it.with_base_url(url));
             Box::new(builder.with_http_connector(connector).with_retry(retry).build()?)
         }
-        StoreKind::S3 | StoreKind::Directory => {
+        StoreKind::S3 | StoreKind::Directory | StoreKind::Disk => {
             let builder = AmazonS3Builder::new().with_bucket_name(bucket);
             let builder = builder.with_access_key_id(key(credentials::KEY_ID));
             let builder = builder.with_secret_access_key(key(credentials::SECRET_KEY));
@@ -141,7 +141,7 @@ fn explain(error: &Error, secrets: &[String]) -> Problem {
     }
 }
 
-impl Store for Bucket {
+impl Objects for Bucket {
     fn begin(&self) -> Result<(), Problem> {
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! A directory that all nodes have mounted. A record is written under another name, and `link`
 //! makes it visible: that fails if the name exists, also on NFS.
 
-use super::{Store, mount, random_name};
+use super::{mount, objects::Objects, random_name};
 use cman_config::WitnessConfig;
 use cman_witness_log::{Problem, ProblemKind, RECORD_BYTES_MAX};
 use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
@@ -23,7 +23,7 @@ pub(super) struct Directory {
 
 impl Directory {
     pub(super) fn new(witness: &WitnessConfig) -> Self {
-        let named = Path::new("/").join(&witness.location.path);
+        let named = PathBuf::from(witness.location.local_path());
         Self { own: named.join(&witness.id), named }
     }
 
@@ -67,7 +67,7 @@ impl Directory {
     }
 }
 
-impl Store for Directory {
+impl Objects for Directory {
     /// The directory above the named one must exist: it is probably a mount point.
     fn begin(&self) -> Result<(), Problem> {
         [&self.named, &self.own, &self.own.join(DRAFTS)].into_iter().try_for_each(|path| {

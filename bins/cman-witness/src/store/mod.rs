@@ -1,7 +1,10 @@
-//! Directories and buckets. All calls block, and those of a directory may block for ever.
+//! Directories, buckets and disks. All calls block, and only those of a bucket have a time limit.
 //!
 //! | module | content |
 //! |---|---|
+//! | [`disk`] | a disk that all nodes share |
+//! | [`block_device`] | whether a device can be that disk |
+//! | [`objects`] | the log in a directory or a bucket |
 //! | [`directory`] | a directory that all nodes have mounted |
 //! | [`mount`] | whether a dead node can block that directory |
 //! | [`bucket`] | a bucket of S3, Azure or Google |
@@ -10,33 +13,44 @@
 //! | [`certificates`] | checks its certificate |
 
 mod addresses;
+mod block_device;
 mod bucket;
 pub(crate) mod certificates;
 mod directory;
+mod disk;
 mod http;
 mod mount;
+mod objects;
 
 use cman_config::{StoreKind, WitnessConfig};
-use cman_witness_log::{Problem, ProblemKind};
+use cman_types::NodeId;
+use cman_witness_log::{Answer, Problem, ProblemKind, Request};
 use data_encoding::HEXLOWER;
+use objects::ObjectLog;
 use std::{sync::Arc, time::Duration};
 
 /// How often [`repeat`] sends a request in all.
 const ATTEMPTS_MAX: usize = 5;
 
-/// The objects of one witness.
+/// The log of one witness, and the *samples* with which the trial and the probes test its store.
 pub(crate) trait Store: Send + Sync {
-    /// Makes the place for the objects.
-    fn begin(&self) -> Result<(), Problem>;
+    /// Refuses a store whose unfitness this node can see without a request.
+    fn examine(&self) -> Result<(), Problem>;
 
-    /// The content of an object, as the server has it now.
-    fn read(&self, name: &str) -> Result<Option<Vec<u8>>, Problem>;
+    /// Makes the place for a new log. A disk cannot lack a record, so it gets the first one now.
+    fn begin(&self, cluster: &str, first_record: &[u8]) -> Result<(), Problem>;
 
-    /// Creates an object with its whole content, unless it exists. Returns whether this call did.
-    /// After an error the object may exist, or appear later.
-    fn create(&self, name: &str, content: &[u8]) -> Result<bool, Problem>;
+    /// After an error a record may exist, or appear later.
+    fn ask(&self, request: &Request) -> Result<Answer, Problem>;
 
-    /// Deletes an object of a test if that is permitted, and returns whether it was.
+    /// Whether a sample exists with this content.
+    fn has_sample(&self, name: &str, content: &[u8]) -> Result<bool, Problem>;
+
+    /// Creates a sample as it would create a record, unless it exists. Returns whether this call
+    /// did.
+    fn create_sample(&self, name: &str, content: &[u8]) -> Result<bool, Problem>;
+
+    /// Deletes a sample if that is permitted, and returns whether it was.
     fn discard(&self, name: &str) -> bool;
 
     /// What will go wrong later although requests succeed now. The text lacks its subject, which is
@@ -44,13 +58,18 @@ pub(crate) trait Store: Send + Sync {
     fn warning(&self) -> Option<Problem>;
 }
 
-/// Sends no request yet. A request to a bucket fails after `timeout`.
-pub(crate) fn open(witness: &WitnessConfig, timeout: Duration) -> Result<Arc<dyn Store>, Problem> {
+/// The store for this node. Sends no request yet. A request to a bucket fails after `timeout`.
+pub(crate) fn open(
+    witness: &WitnessConfig,
+    node: NodeId,
+    timeout: Duration,
+) -> Result<Arc<dyn Store>, Problem> {
     Ok(match witness.location.kind {
-        StoreKind::Directory => Arc::new(directory::Directory::new(witness)),
-        _ => Arc::new(
+        StoreKind::Directory => Arc::new(ObjectLog(directory::Directory::new(witness))),
+        StoreKind::Disk => Arc::new(disk::Disk::new(witness, node)?),
+        _ => Arc::new(ObjectLog(
             bucket::Bucket::new(witness, timeout).map_err(|it| ProblemKind::Unusable.with(it))?,
-        ),
+        )),
     })
 }
 

@@ -9,6 +9,9 @@ use cman_config::{Diagnostic, Diagnostics, Parsed, Severity, combinations};
 use serde::Serialize;
 use std::path::Path;
 
+const QUORUM_DISK_NOTE: &str = "note: a witness on the shared disk can replace `<quorumd>`, and \
+    needs no qdiskd: see \"A shared disk\" in cman-witness(8).";
+
 /// The result of a check: the configuration if the file can be used, and all problems.
 pub(crate) type Outcome = Result<Parsed, Diagnostics>;
 
@@ -44,6 +47,9 @@ pub(crate) fn run(file: &Path) -> Result<Answer, Failure> {
     let mut answer = Answer::new(text(&outcome), json).with_verdict(outcome.is_ok());
     let unsimulated = outcome.as_ref().ok().and_then(combinations::warning);
     answer.messages.extend(unsimulated.map(|text| format!("warning: {text}")));
+    if config.is_some_and(|it| it.has_quorumd && it.quorum_device.is_none()) {
+        answer.messages.push(QUORUM_DISK_NOTE.to_owned());
+    }
     Ok(answer)
 }
 

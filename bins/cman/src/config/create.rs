@@ -15,9 +15,9 @@ use serde::Serialize;
 use std::{fmt::Write, fs, io::ErrorKind, time::Duration};
 
 /// Two nodes cannot know which of them is alive.
-pub(crate) const TWO_NODES: &str = "When both run, let a bucket or a shared directory decide \
-                         (`cman witness add URL`), and the watchdogs fence (`cman fence \
-                         watchdog`). That needs no third machine: see cman-two-nodes(7).";
+pub(crate) const TWO_NODES: &str = "When both run, let a shared disk, a bucket or a shared \
+    directory decide (`cman witness add URL`), and the watchdogs fence (`cman fence watchdog`). \
+    That needs no third machine: see cman-two-nodes(7).";
 
 #[derive(Serialize)]
 struct Created<'a> {

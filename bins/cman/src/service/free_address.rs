@@ -18,7 +18,10 @@ pub(super) fn check(daemon: &mut Connection, service: &ServiceConfig) -> Result<
     }
     for node in daemon.nodes()?.nodes {
         if let Some(address) = service.ips().find(|ip| node.addresses.contains(ip)) {
-            return Err(Failure::new(format!("{address} is the address of {}.", node.name), ADVICE));
+            return Err(Failure::new(
+                format!("{address} is the address of {}.", node.name),
+                ADVICE,
+            ));
         }
     }
     let config = cman_config::parse("the configuration in force", &daemon.configuration()?)?.config;

@@ -13,8 +13,9 @@ use serde::Serialize;
 
 #[derive(Subcommand, Debug)]
 pub(super) enum WitnessVerb {
-    /// Test a bucket or a shared directory, and let it decide between two halves
+    /// Test a shared disk, a bucket or a shared directory, and let it decide between two halves
     #[command(after_help = "Examples:\n  \
+        cman witness add disk:///dev/disk/by-partlabel/witness\n  \
         cman witness add s3://bucket/alpha --credentials keys.txt\n  \
         cman witness add s3://bucket/alpha --credentials keys.txt --endpoint https://nas:9000\n  \
         cman witness add file:///mnt/nas/alpha")]
@@ -36,7 +37,10 @@ pub(super) enum WitnessVerb {
 impl WitnessVerb {
     pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
         match self {
-            Self::Add(args) => global.print(add::run(&global.common, &global.cluster(), &args)?),
+            Self::Add(args) => {
+                let confirm = |danger: &str| global.confirm(danger);
+                global.print(add::run(&global.common, &global.cluster(), &args, confirm)?)
+            }
             Self::Status => global.print(status::run(&global.common)?),
             Self::Keys(args) => global.print(keys::run(&global.common, &global.cluster(), &args)?),
             Self::Remove => remove(global),

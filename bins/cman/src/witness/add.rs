@@ -15,12 +15,14 @@ use crate::{
 };
 use clap::Args;
 use cman_cli::Failure;
-use cman_config::{Config, Credentials, Location, Severity, StoreKind, WitnessConfig};
+use cman_config::{Config, Credentials, Location, Parsed, Severity, StoreKind, WitnessConfig};
 use cman_submit::Cluster;
 use cman_types::FeatureLevel;
 use cman_witness_log::{Report, trial};
 use serde::Serialize;
 use std::{
+    fs,
+    os::unix::fs::FileTypeExt,
     path::PathBuf,
     thread,
     time::{Duration, Instant},
@@ -31,12 +33,14 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(50);
 /// A trial ends if no node completes a step for this long.
 const STEP_TIMEOUT_S: u64 = 30;
 
+const MONTH_SECONDS: f64 = 30.0 * 86_400.0;
+
 const LEVEL_NOTE: &str =
     "After `cman config level 3`, a node that runs alone no longer depends on the store.";
 
 #[derive(Args, Debug)]
 pub(crate) struct Add {
-    /// s3://BUCKET/NAME, az://CONTAINER/NAME, gs://BUCKET/NAME or a shared /DIRECTORY
+    /// s3://BUCKET/NAME, az://CONTAINER/NAME, gs://BUCKET/NAME, disk:///DEVICE or a shared /DIRECTORY
     url: String,
     /// The file with the keys of the bucket; see cman-witness(8)
     #[arg(long, value_name = "FILE")]
@@ -60,11 +64,21 @@ struct Added {
     reads_per_month_per_node: u64,
 }
 
-pub(crate) fn run(common: &Common, cluster: &Cluster, args: &Add) -> Result<Answer, Failure> {
-    let asked = args.witness()?;
+/// `confirm` decides whether a disk may be written.
+pub(crate) fn run(
+    common: &Common,
+    cluster: &Cluster,
+    args: &Add,
+    confirm: impl Fn(&str) -> Result<(), Failure>,
+) -> Result<Answer, Failure> {
+    let mut asked = args.witness()?;
     let mut members = Members::connect(common)?;
-    let config = members.configuration()?.config;
+    let Parsed { config, fencing, .. } = members.configuration()?;
+    asked.assign_disk(&config, &fencing);
     let present = check_cluster(&mut members, cluster, &config, &asked)?;
+    if present.is_none() && asked.location.kind == StoreKind::Disk {
+        confirm(&disk_question(&asked.location.local_path()))?;
+    }
     let purpose = if present.is_some() { Purpose::PresentLog } else { Purpose::NewLog };
     let mut witness = present.cloned().unwrap_or(asked);
     let prepared =
@@ -84,12 +98,15 @@ pub(crate) fn run(common: &Common, cluster: &Cluster, args: &Add) -> Result<Answ
     wait_for_votes(&mut members, &witness)?;
     let parsed = members.configuration()?;
     let reads = trial::reads_per_month(witness.poll, delay);
+    let requests = match witness.location.kind {
+        StoreKind::Disk => format!("{:.1} reads per second", reads as f64 / MONTH_SECONDS),
+        _ => format!("{:.1} million reads and 86,000 writes per month", reads as f64 / 1e6),
+    };
     let text = format!(
-        "The witness {} votes for all members.\n{}Requests:   {:.1} million reads and 86,000 \
-         writes per month from each node; the store answers in {:.1} ms\n",
+        "The witness {} votes for all members.\n{}Requests:   {requests} from each node; the store \
+         answers in {:.1} ms\n",
         witness.location,
         explain::survival(&parsed, cluster.membership().as_ref()),
-        reads as f64 / 1e6,
         delay.as_secs_f64() * 1e3,
     );
     let added = Added {
@@ -107,6 +124,17 @@ pub(crate) fn run(common: &Common, cluster: &Cluster, args: &Add) -> Result<Answ
     Ok(Answer { messages, ..Answer::new(text, added) })
 }
 
+fn disk_question(path: &str) -> String {
+    let is_stable = ["/dev/disk/", "/dev/mapper/"].iter().any(|it| path.starts_with(it));
+    let remark = " That path must name the same disk on all nodes, also after a boot, as those in \
+                  /dev/disk/by-id do.";
+    format!(
+        "This writes to the first MiB of {path} if that is empty. From then on nothing else may \
+         use the device.{}",
+        if is_stable { "" } else { remark }
+    )
+}
+
 impl Add {
     /// The witness of the command line, with placeholders for what the test of the store yields.
     fn witness(&self) -> Result<WitnessConfig, Failure> {
@@ -114,26 +142,28 @@ impl Add {
             let examples = "`cman help witness add` has examples.";
             Failure::new(format!("The {what} cannot be used: {why}."), examples)
         };
-        let scheme = if self.url.starts_with('/') { "file://" } else { "" };
+        let is_disk = || fs::metadata(&self.url).is_ok_and(|it| it.file_type().is_block_device());
+        let scheme = match self.url.starts_with('/') {
+            true if is_disk() || self.url.starts_with("/dev/disk/") => "disk://",
+            true => "file://",
+            false => "",
+        };
         let url = format!("{scheme}{}", self.url);
         let location = Location::parse(&url).map_err(|why| wrong("URL", why))?;
         if let Some(endpoint) = &self.endpoint {
             location.check_endpoint(endpoint).map_err(|why| wrong("endpoint", why))?;
         }
-        match (location.kind, &self.credentials) {
-            (StoreKind::Directory, Some(_)) => Err(wrong("file of keys", "a directory needs none")),
-            (StoreKind::Directory, None) if self.access != Access::default() => {
+        match (location.kind.is_bucket(), &self.credentials) {
+            (false, Some(_)) => Err(wrong("file of keys", "only a bucket needs one")),
+            (false, None) if self.access != Access::default() => {
                 Err(wrong("options --ca, --region and --proxy", "they are for a bucket"))
             }
-            (StoreKind::Directory, None) | (_, Some(_)) => Ok(WitnessConfig {
-                location,
+            (false, None) | (true, Some(_)) => Ok(WitnessConfig {
                 endpoint: self.endpoint.clone(),
-                id: "new".to_owned(),
                 credentials: self.credentials.as_ref().map(|_| Credentials("unread".to_owned())),
-                poll: trial::POLL_MIN,
-                trial: None,
+                ..WitnessConfig::new(location, "new".to_owned())
             }),
-            (_, None) => Err(Failure::new(
+            (true, None) => Err(Failure::new(
                 "A bucket needs --credentials FILE.",
                 "cman-witness(8) shows what the file contains.",
             )),

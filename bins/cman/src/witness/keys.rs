@@ -26,8 +26,9 @@ pub(crate) struct Keys {
 pub(crate) fn run(common: &Common, cluster: &Cluster, args: &Keys) -> Result<Answer, Failure> {
     let mut members = Members::connect(common)?;
     let mut witness = members.voting_witness()?;
-    if witness.location.kind == StoreKind::Directory {
-        return Err(Failure::new("The witness is a directory, which has no keys.", ""));
+    if !witness.location.kind.is_bucket() {
+        let kind = if witness.location.kind == StoreKind::Disk { "disk" } else { "directory" };
+        return Err(Failure::new(format!("The witness is a {kind}, which has no keys."), ""));
     }
     let has_quorum = members.daemon.status()?.quorum.quorate;
     let purpose = if has_quorum { Purpose::PresentLog } else { Purpose::LocalUse };

@@ -6,7 +6,7 @@ use crate::{
     ui::{Answer, Common},
 };
 use cman_cli::Failure;
-use cman_config::{EditableFile, WitnessConfig};
+use cman_config::{EditableFile, StoreKind, WitnessConfig};
 use cman_submit::Cluster;
 use serde::Serialize;
 
@@ -26,7 +26,14 @@ pub(crate) fn run(
     let mut answer = change::run(cluster, &Files::default(), cman_edit::remove_witness)?;
     let closed = program::run(common, &["close".as_ref()], Some(file.bytes()));
     let (url, id) = (&witness.location, &witness.id);
+    let is_disk = witness.location.kind == StoreKind::Disk;
     answer.messages.push(match &closed {
+        Ok(_) if is_disk => format!("Its log is closed, and {url} is free."),
+        Err(failure) if is_disk => format!(
+            "Warning: its log could not be closed: {}\nIf {url} returns with that log, clear its \
+             first MiB: a node with an older configuration could still get its vote.",
+            failure.sentence
+        ),
         Ok(_) => format!("Its log is closed. Its records stay in {url}/{id}, and may be deleted."),
         Err(failure) => format!(
             "Warning: its log could not be closed: {}\nIf the store returns, delete {url}/{id}: a \

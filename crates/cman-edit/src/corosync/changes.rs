@@ -15,6 +15,7 @@ use crate::{
     error::EditError,
     find, nodes,
     services::{self, NodeChange},
+    witness,
 };
 use cman_config::{Config, EditableFile};
 use roxmltree::Node;
@@ -77,15 +78,17 @@ fn merged(
     merge(&mut draft, root, &old, &new);
     draft.notes = new_losses(&lost_before, &lost);
     services::follow_nodes(&mut draft, root, &node_changes(root, &old, &new))?;
+    witness::follow_nodes(&mut draft, root, nodes_in(&new).keys().filter_map(|(_, id)| *id));
     draft.finish(root)
+}
+
+fn nodes_in(cluster: &Element) -> BTreeMap<Key<'_>, &Element> {
+    let list = children(cluster).get(&("clusternodes", None)).copied();
+    list.map(children).unwrap_or_default()
 }
 
 /// The nodes of a file that `new` renames or removes.
 fn node_changes<'a>(root: Node<'a, '_>, old: &'a Element, new: &'a Element) -> Vec<NodeChange<'a>> {
-    let nodes_in = |cluster| {
-        let list = children(cluster).get(&("clusternodes", None)).copied();
-        list.map(children).unwrap_or_default()
-    };
     let (old, new) = (nodes_in(old), nodes_in(new));
     let change = |node: Node<'a, '_>| {
         let key = ("clusternode", find::number(node, "nodeid"));

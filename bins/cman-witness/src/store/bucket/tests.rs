@@ -1,5 +1,6 @@
 use super::*;
 use crate::probe;
+use crate::store::objects::ObjectLog;
 use cman_config::Location;
 use std::{
     io::{self, BufRead, BufReader, Read, Write},
@@ -40,7 +41,16 @@ fn open(url: &str, endpoint: &str, settings: &[(&str, &str)]) -> Result<Bucket, 
     let settings = settings.iter().map(|&(name, value)| (name.into(), value.into())).collect();
     let credentials = Keys::new(location.kind, settings)?.encode().ok();
     let (endpoint, id) = (Some(endpoint.to_owned()), "a1".into());
-    let witness = WitnessConfig { location, endpoint, id, credentials, poll: TIMEOUT, trial: None };
+    let witness = WitnessConfig {
+        location,
+        endpoint,
+        id,
+        credentials,
+        poll: TIMEOUT,
+        trial: None,
+        slots: Vec::new(),
+        fenced_disks: Vec::new(),
+    };
     Bucket::new(&witness, TIMEOUT)
 }
 
@@ -82,7 +92,7 @@ fn a_token_that_may_only_create_passes_the_probe_until_it_is_about_to_expire() {
         let end = Timestamp::now() + SignedDuration::from_hours(days * 24);
         let token = format!("sp=rcl&se={end}&sig=x");
         let keys = [(credentials::ACCOUNT, "a"), (credentials::SAS, &token)];
-        let outcome = probe::run(&open("az://bucket", &url, &keys).unwrap(), TIMEOUT);
+        let outcome = probe::run(&ObjectLog(open("az://bucket", &url, &keys).unwrap()), TIMEOUT);
         assert_eq!((outcome.failure, outcome.warning.map(|it| it.kind)), (None, warning));
     }
 }

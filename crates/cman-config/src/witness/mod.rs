@@ -1,9 +1,14 @@
 //! The element `witness`: a deciding vote on storage that all nodes reach.
 
+mod disk;
+
+pub use disk::DISK_SLOTS_MAX;
+
 use crate::{
     code::Code,
     config::{Config, DEVICE_POLL_MAX},
     diagnostic::Findings,
+    fencing::Fencing,
     value::{self, Number, Outside, child, span_of, tag_span},
 };
 use cman_types::{NodeId, NodeSet, secret::HIDDEN};
@@ -32,6 +37,27 @@ pub struct WitnessConfig {
     pub poll: Duration,
     /// The nodes that test the store. While there are any, the witness has no vote.
     pub trial: Option<NodeSet>,
+    /// The owners of the slots of a disk, with former nodes (DW-09).
+    pub slots: Vec<NodeId>,
+    /// For a disk: the disks that fencing takes from a node. They come from the fence devices.
+    pub fenced_disks: Vec<String>,
+}
+
+impl WitnessConfig {
+    /// A witness with the default of each other setting.
+    #[must_use]
+    pub const fn new(location: Location, id: String) -> Self {
+        Self {
+            location,
+            endpoint: None,
+            id,
+            credentials: None,
+            poll: Duration::from_millis(POLL_DEFAULT_MS),
+            trial: None,
+            slots: Vec::new(),
+            fenced_disks: Vec::new(),
+        }
+    }
 }
 
 /// The keys of a bucket, in the encoding of `cman-witness`.
@@ -49,6 +75,8 @@ impl fmt::Debug for Credentials {
 pub enum StoreKind {
     /// `file://`: a directory that each node has mounted.
     Directory,
+    /// `disk://`: a block device that all nodes share.
+    Disk,
     /// `s3://`: Amazon S3, or a server with its protocol.
     S3,
     /// `az://`: Azure Blob Storage.
@@ -57,8 +85,17 @@ pub enum StoreKind {
     Google,
 }
 
-const SCHEMES: [(&str, StoreKind); 4] = [
+impl StoreKind {
+    /// Whether it has a server and keys.
+    #[must_use]
+    pub const fn is_bucket(self) -> bool {
+        !matches!(self, Self::Directory | Self::Disk)
+    }
+}
+
+const SCHEMES: [(&str, StoreKind); 5] = [
     ("file://", StoreKind::Directory),
+    ("disk://", StoreKind::Disk),
     ("s3://", StoreKind::S3),
     ("az://", StoreKind::Azure),
     ("gs://", StoreKind::Google),
@@ -69,7 +106,7 @@ const SCHEMES: [(&str, StoreKind); 4] = [
 pub struct Location {
     /// The kind of storage.
     pub kind: StoreKind,
-    /// The bucket or the container; empty for a directory.
+    /// The bucket or the container; empty for a directory or a disk.
     pub bucket: String,
     /// The path, without `/` at its ends. It is empty for the top of a bucket.
     pub path: String,
@@ -85,15 +122,16 @@ impl Location {
         let (kind, rest) = SCHEMES
             .iter()
             .find_map(of_scheme)
-            .ok_or("it does not begin with s3://, az://, gs:// or file://")?;
+            .ok_or("it does not begin with s3://, az://, gs://, file:// or disk://")?;
         let (bucket, path) = rest.split_once('/').unwrap_or((rest, ""));
         let path = path.trim_end_matches('/');
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
-        if kind == StoreKind::Directory && (!bucket.is_empty() || path.is_empty()) {
+        let is_absolute = bucket.is_empty() && !path.is_empty();
+        if kind == StoreKind::Directory && !is_absolute {
             Err("it names no absolute directory, as file:///mnt/nas/alpha does")
-        } else if kind != StoreKind::Directory
-            && (bucket.is_empty() || !bucket.chars().all(is_plain))
-        {
+        } else if kind == StoreKind::Disk && !is_absolute {
+            Err("it names no absolute path, as disk:///dev/disk/by-partlabel/witness does")
+        } else if kind.is_bucket() && (bucket.is_empty() || !bucket.chars().all(is_plain)) {
             Err("the name of its bucket is not made of letters, digits, `-`, `_` and `.`")
         } else if path.contains(|c: char| c.is_control() || "?#".contains(c)) {
             Err("its path contains `?`, `#` or a control character")
@@ -104,6 +142,12 @@ impl Location {
         }
     }
 
+    /// The path of a directory or a disk.
+    #[must_use]
+    pub fn local_path(&self) -> String {
+        format!("/{}", self.path)
+    }
+
     /// Checks the server of a bucket.
     ///
     /// # Errors
@@ -112,7 +156,7 @@ impl Location {
         let rest = endpoint.strip_prefix("https://").or_else(|| endpoint.strip_prefix("http://"));
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.:/[]".contains(c);
         match rest {
-            _ if self.kind == StoreKind::Directory => Err("a directory has none"),
+            _ if !self.kind.is_bucket() => Err("only a bucket has one"),
             None => Err("it does not begin with https:// or http://"),
             Some(rest) if rest.starts_with(['/', ':']) || rest.is_empty() => Err("it has no host"),
             Some(rest) if rest.chars().all(is_plain) => Ok(()),
@@ -151,6 +195,12 @@ impl Config {
             return Err("it replaces one deciding vote with another, so a node that misses the \
                         change could act by the old one; remove that in a change of its own");
         }
+        // DW-09
+        let both = self.voting_witness().zip(next.voting_witness());
+        if both.is_some_and(|(present, next)| !next.slots.starts_with(&present.slots)) {
+            return Err("it takes a slot on the disk of the witness from its node, so two nodes \
+                        could write the same one; only append ids to `slots`");
+        }
         Ok(())
     }
 }
@@ -158,7 +208,11 @@ impl Config {
 const ADD_HELP: &str = "let `cman witness add` write this element";
 
 /// The witness in a file, if there is one.
-pub(crate) fn read(root: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<WitnessConfig> {
+pub(crate) fn read(
+    root: Node<'_, '_>,
+    fencing: &Fencing,
+    findings: &mut Findings<'_>,
+) -> Option<WitnessConfig> {
     let element = child(root, "witness")?;
     let url = value::required(element, "url", "url=\"s3://BUCKET/NAME\"", findings);
     let id = value::required(element, "id", "it with `cman witness add`", findings);
@@ -180,23 +234,41 @@ pub(crate) fn read(root: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<Wi
         refuse("endpoint", why);
     }
     let credentials = text("credentials").map(Credentials);
-    match (location.kind, &credentials) {
-        (StoreKind::Directory, Some(_)) => refuse("credentials", "a directory has none"),
-        (StoreKind::Directory, None) | (_, Some(_)) => {}
-        (_, None) => refuse("credentials", "a bucket needs them"),
+    match (location.kind.is_bucket(), &credentials) {
+        (false, Some(_)) => refuse("credentials", "only a bucket has them"),
+        (true, None) => refuse("credentials", "a bucket needs them"),
+        _ => {}
     }
     let trial = text("trial").and_then(|ids| {
-        let ids = ids.split_whitespace().map(|id| NodeId::new(id.parse().ok()?));
-        let nodes = ids.collect::<Option<NodeSet>>().filter(|nodes| !nodes.is_empty());
+        let nodes = node_ids(&ids).map(NodeSet::from_iter);
         nodes.ok_or_else(|| refuse("trial", "it is no list of node ids")).ok()
     });
-    let poll = Duration::from_millis(poll);
-    Some(WitnessConfig { location, endpoint, id, credentials, poll, trial })
+    let is_disk = location.kind == StoreKind::Disk;
+    let slots = text("slots").filter(|_| is_disk).and_then(|ids| {
+        let is_unique = |ids: &Vec<NodeId>| NodeSet::from_iter(ids.clone()).len() == ids.len();
+        let owners = node_ids(&ids).filter(is_unique);
+        owners.ok_or_else(|| refuse("slots", "it is no list of different node ids")).ok()
+    });
+    let (poll, slots) = (Duration::from_millis(poll), slots.unwrap_or_default());
+    let fenced_disks = if is_disk { fencing.fenced_disks() } else { Vec::new() };
+    Some(WitnessConfig { location, endpoint, id, credentials, poll, trial, slots, fenced_disks })
+}
+
+/// At least one id, separated by blanks.
+fn node_ids(text: &str) -> Option<Vec<NodeId>> {
+    let ids = text.split_whitespace().map(|id| NodeId::new(id.parse().ok()?));
+    ids.collect::<Option<Vec<_>>>().filter(|ids| !ids.is_empty())
 }
 
 /// Reports the settings that a witness excludes.
-pub(crate) fn check(root: Node<'_, '_>, config: &Config, findings: &mut Findings<'_>) {
+pub(crate) fn check(
+    root: Node<'_, '_>,
+    config: &Config,
+    fencing: &Fencing,
+    findings: &mut Findings<'_>,
+) {
     let (Some(element), Some(witness)) = (child(root, "witness"), &config.witness) else { return };
+    disk::check(element, witness, config, fencing, findings);
     let others = [
         ("`two_node`", config.two_node && witness.trial.is_none()),
         ("`<quorumd>`", config.has_quorumd),
@@ -245,11 +317,13 @@ mod tests {
 
     #[test]
     fn urls_are_checked() {
-        for good in ["file:///a b/ü", "s3://b", "az://c/x/y", "gs://b.example/x"] {
+        for good in ["file:///a b/ü", "disk:///dev/a:0", "s3://b", "az://c/x/y", "gs://b.example/x"]
+        {
             assert_eq!(Location::parse(good).unwrap().to_string(), good);
         }
         let bad = ["", "/a", "file://a/b", "file:///", "s3://", "s3://k:s@b", "az://c/x?sig=1"];
-        for bad in bad.into_iter().chain(["s3://b/../x", "s3://b//x", "file:///a\n"]) {
+        for bad in bad.into_iter().chain(["disk://sda", "s3://b/../x", "s3://b//x", "file:///a\n"])
+        {
             assert!(Location::parse(bad).is_err(), "{bad}");
         }
         let bucket = Location::parse("s3://b").unwrap();
@@ -263,6 +337,7 @@ mod tests {
     fn wrong_settings_are_errors() {
         for bad in [
             "url=\"s3://b\" id=\"a\"",
+            "url=\"disk:///dev/a\" id=\"a\"",
             "url=\"file:///a\" id=\"../a\"",
             "url=\"file:///a\" id=\"a\" trial=\"n1\"",
             "url=\"file:///a\" id=\"a\" endpoint=\"http://h\"",

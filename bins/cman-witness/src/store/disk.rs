@@ -1,0 +1,227 @@
+//! A disk that all nodes share: carries out what `cman_witness_log::disk::Client` decides.
+
+use super::{Store, block_device, repeat};
+use cman_config::{DISK_SLOTS_MAX, WitnessConfig};
+use cman_io::{
+    clock,
+    direct_disk::{DirectDisk, device_number},
+};
+use cman_types::NodeId;
+use cman_witness_log::{
+    Answer, Problem, ProblemKind, Request,
+    disk::{
+        Area, Client, Damage, Layout, Occupant, RESERVED_BYTES, SLOTS, Step, pause_after_conflict,
+        survey,
+    },
+};
+use std::{
+    io,
+    path::PathBuf,
+    sync::{Mutex, PoisonError},
+    thread,
+};
+
+const _: () = assert!(SLOTS == DISK_SLOTS_MAX);
+
+/// A record of the scratch area lists the newest samples: enough for a probe of each node at once.
+const SAMPLES_MAX: usize = 2 * SLOTS;
+
+pub(super) struct Disk {
+    path: PathBuf,
+    layout: Layout,
+    slot: usize,
+    fenced_disks: Vec<String>,
+    user: Mutex<User>,
+}
+
+/// What one request at a time may use.
+struct User {
+    /// It stays open, because udev examines a disk each time that a writer closes it.
+    device: Option<DirectDisk>,
+    log: Client,
+    scratch: Client,
+}
+
+impl Disk {
+    pub(super) fn new(witness: &WitnessConfig, node: NodeId) -> Result<Self, Problem> {
+        let slot = witness.slots.iter().position(|owner| *owner == node);
+        let slot = slot.ok_or_else(|| ProblemKind::Unusable.with("this node has no slot"))?;
+        let client = Client::new(slot, witness.poll);
+        Ok(Self {
+            path: witness.location.local_path().into(),
+            layout: Layout::new(witness.id.as_str()),
+            slot,
+            fenced_disks: witness.fenced_disks.clone(),
+            user: Mutex::new(User { device: None, log: client.clone(), scratch: client }),
+        })
+    }
+
+    /// DW-01: runs `work` while no other thread or process of this node uses the disk.
+    fn with_device<T>(
+        &self,
+        work: impl FnOnce(&mut DirectDisk, &mut User) -> io::Result<T>,
+    ) -> Result<T, Problem> {
+        let mut user = self.user.lock().unwrap_or_else(PoisonError::into_inner);
+        let attempt = || {
+            // After an error, and after a new login to the storage, the device is opened again.
+            let number = device_number(&self.path)?;
+            let open = user.device.take().filter(|device| device.number() == number);
+            let mut device = open.map_or_else(|| DirectDisk::open(&self.path), Ok)?;
+            let result = device.locked(|device| work(device, &mut user))??;
+            user.device = Some(device);
+            Ok(result)
+        };
+        attempt().map_err(|error| self.explain(&error))
+    }
+
+    fn explain(&self, error: &io::Error) -> Problem {
+        let path = self.path.display();
+        ProblemKind::Unreachable.with(match error.kind() {
+            io::ErrorKind::NotFound => format!("there is no {path}; is the disk attached?"),
+            _ => format!("{path}: {error}"),
+        })
+    }
+
+    fn serve(&self, area: Area, request: Request) -> Result<Answer, Problem> {
+        let answer = self.with_device(|device, user| {
+            let client = if area == Area::Log { &mut user.log } else { &mut user.scratch };
+            client.begin(request);
+            self.finish(area, client, device)
+        });
+        match answer? {
+            Ok(answer) => Ok(answer),
+            Err(Damage::Foreign) => Ok(Answer::Gone),
+            Err(Damage::UnknownFormat) => {
+                Err(ProblemKind::Unusable.with("a later release of cman has formatted it"))
+            }
+            Err(Damage::Slot(slot)) => Err(ProblemKind::Lost.with(format!(
+                "slot {slot} is damaged; if it stays so, run `cman witness remove` and `cman \
+                 witness add` while all nodes run"
+            ))),
+        }
+    }
+
+    fn finish(
+        &self,
+        area: Area,
+        client: &mut Client,
+        device: &mut DirectDisk,
+    ) -> io::Result<Result<Answer, Damage>> {
+        let mut step_began = clock::now();
+        loop {
+            let slots = match self.layout.look(area, &device.read_start(area.look_bytes())?) {
+                Ok(slots) => slots,
+                Err(damage) => return Ok(Err(damage)),
+            };
+            let now = clock::now();
+            let step_time = now.since(std::mem::replace(&mut step_began, now));
+            match client.on_look(now, &slots) {
+                Step::Answer(answer) => return Ok(Ok(answer)),
+                Step::Pause => {
+                    let [random, ..] = getrandom::u32().unwrap_or_default().to_le_bytes();
+                    thread::sleep(pause_after_conflict(step_time, random));
+                }
+                Step::Store(copies, state) => copies.into_iter().try_for_each(|copy| {
+                    let block = self.layout.copy(area, self.slot, copy, &state);
+                    let (offset, bytes) = block.ok_or_else(too_long)?;
+                    device.write(offset, &bytes)
+                })?,
+            }
+        }
+    }
+
+    /// The number of the last record of the scratch area, and the samples that it lists.
+    fn samples(&self) -> Result<(u64, Vec<String>), Problem> {
+        let Answer::Later(number, text) = self.serve(Area::Scratch, Request::Read(0))? else {
+            return Err(ProblemKind::Lost.with("the disk lacks what was written to it"));
+        };
+        Ok((number, String::from_utf8_lossy(&text).lines().skip(1).map(str::to_owned).collect()))
+    }
+
+    fn refusal(&self, occupant: Occupant) -> Problem {
+        let what = match occupant {
+            Occupant::Data(offset) => format!("it has data at byte {offset}"),
+            Occupant::OtherCluster(name) => {
+                format!("it is the witness of the cluster {}", cman_config::shown(&name))
+            }
+            Occupant::OpenLog => {
+                "it is the witness of a cluster with this name, and was not removed".to_owned()
+            }
+        };
+        ProblemKind::Unusable.with(format!(
+            "{what}. Choose an empty partition. If you are certain that nothing needs this one, \
+             clear it with `dd if=/dev/zero of={} bs=1M count=1 oflag=direct`",
+            self.path.display()
+        ))
+    }
+}
+
+fn too_long() -> io::Error {
+    io::Error::other("the record is too long for a slot")
+}
+
+impl Store for Disk {
+    fn examine(&self) -> Result<(), Problem> {
+        let number = device_number(&self.path).map_err(|error| self.explain(&error))?;
+        // Nodes that are containers on one kernel may hold the device for this test at once.
+        repeat(|| block_device::check_unused(&self.path))?;
+        block_device::check_shared(number)?;
+        block_device::check_unfenced(number, &self.fenced_disks)?;
+        let size = self.with_device(|device, _| device.size())?;
+        if size < RESERVED_BYTES as u64 {
+            let text = format!("it has {size} bytes, and a witness needs at least 1 MiB");
+            return Err(ProblemKind::Unusable.with(text));
+        }
+        Ok(())
+    }
+
+    fn begin(&self, cluster: &str, first_record: &[u8]) -> Result<(), Problem> {
+        let formatted = self.with_device(|device, _| {
+            if let Err(occupant) = survey(&device.read_start(RESERVED_BYTES)?, cluster) {
+                return Ok(Err(occupant));
+            }
+            device
+                .write(0, &self.layout.format(cluster, first_record).ok_or_else(too_long)?)
+                .map(Ok)
+        });
+        formatted?.map_err(|occupant| self.refusal(occupant))
+    }
+
+    fn ask(&self, request: &Request) -> Result<Answer, Problem> {
+        self.serve(Area::Log, request.clone())
+    }
+
+    /// The checksum of a block takes the place of the content.
+    fn has_sample(&self, name: &str, _content: &[u8]) -> Result<bool, Problem> {
+        Ok(self.samples()?.1.iter().any(|sample| sample == name))
+    }
+
+    fn create_sample(&self, name: &str, _content: &[u8]) -> Result<bool, Problem> {
+        // Each failure means that another node has created a sample.
+        for _ in 0..SAMPLES_MAX {
+            let (number, mut samples) = self.samples()?;
+            if samples.iter().any(|sample| sample == name) {
+                return Ok(false);
+            }
+            samples.truncate(SAMPLES_MAX - 1);
+            // The first line differs for all requests, so only one of them creates the record.
+            let text = format!("{}\n{name}\n{}", super::random_name()?, samples.join("\n"));
+            let request = Request::Create(number.saturating_add(1), text.into_bytes());
+            if self.serve(Area::Scratch, request)? == Answer::Created {
+                return Ok(true);
+            }
+        }
+        Err(ProblemKind::NoWrites.with("the disk does not keep what is written to it"))
+    }
+
+    /// Later samples replace it.
+    fn discard(&self, _name: &str) -> bool {
+        true
+    }
+
+    fn warning(&self) -> Option<Problem> {
+        let number = device_number(&self.path).ok()?;
+        let problem = block_device::check_unfenced(number, &self.fenced_disks).err()?;
+        Some(problem.kind.with(format!("is unfit: {problem}")))
+    }
+}

@@ -1,0 +1,159 @@
+//! What only a witness on a shared disk has: its slots, and the disks that fencing takes away.
+
+use super::{StoreKind, WitnessConfig};
+use crate::{
+    code::Code,
+    config::Config,
+    diagnostic::Findings,
+    fencing::{FenceDevice, Fencing},
+    text::shown,
+    value::{span_of, tag_span},
+};
+use cman_types::{FeatureLevel, NodeId};
+use roxmltree::Node;
+
+/// How many nodes a witness on a disk can have in its life.
+pub const DISK_SLOTS_MAX: usize = 16;
+
+/// The paths in the option `devices` of a fence device at the storage.
+fn named_disks(device: &FenceDevice) -> impl Iterator<Item = &str> {
+    let lists = device.options().filter(|option| option.name == "devices");
+    lists.flat_map(|list| list.value.split([',', ' '])).filter(|path| !path.is_empty())
+}
+
+impl Fencing {
+    /// The disks that its devices at the storage name, each once.
+    pub(super) fn fenced_disks(&self) -> Vec<String> {
+        let mut disks: Vec<_> =
+            self.storage_devices().flat_map(named_disks).map(str::to_owned).collect();
+        disks.sort_unstable();
+        disks.dedup();
+        disks
+    }
+}
+
+impl WitnessConfig {
+    /// Completes a new witness for this cluster, if it is a disk.
+    pub fn assign_disk(&mut self, config: &Config, fencing: &Fencing) {
+        if self.location.kind == StoreKind::Disk {
+            self.slots = config.nodes.iter().map(|node| node.id).collect();
+            self.fenced_disks = fencing.fenced_disks();
+        }
+    }
+}
+
+/// DW-09
+pub(super) fn check(
+    element: Node<'_, '_>,
+    witness: &WitnessConfig,
+    config: &Config,
+    fencing: &Fencing,
+    findings: &mut Findings<'_>,
+) {
+    if witness.location.kind != StoreKind::Disk {
+        return;
+    }
+    if config.feature_level < FeatureLevel::THIRD {
+        let message = "a witness on a disk needs feature level 3";
+        findings.report(Code::BadWitness, span_of(element, "url"), message, super::ADD_HELP);
+        return;
+    }
+    check_slots(element, &witness.slots, config, findings);
+    let own = witness.location.local_path();
+    let is_cut_off = |device: &&FenceDevice| {
+        named_disks(device).next().is_none() || named_disks(device).any(|disk| disk == own)
+    };
+    if let Some(device) = fencing.storage_devices().find(is_cut_off) {
+        let message = format!(
+            "the fence device `{}` may take the disk of the witness from a node, which then could \
+             not get the vote",
+            shown(device.name())
+        );
+        let help = "name the disks of that device with devices=\"PATH,...\", and give the witness \
+                    a LUN of its own; or use another kind of fencing, or of witness";
+        findings.report(Code::OptionsExclude, tag_span(element), message, help);
+    }
+}
+
+fn check_slots(
+    element: Node<'_, '_>,
+    slots: &[NodeId],
+    config: &Config,
+    findings: &mut Findings<'_>,
+) {
+    let mut complete = slots.to_vec();
+    complete.extend(config.nodes.iter().map(|node| node.id).filter(|id| !slots.contains(id)));
+    let (message, help) = if complete.len() > DISK_SLOTS_MAX {
+        (
+            format!(
+                "the disk of the witness has slots for {DISK_SLOTS_MAX} nodes, and those of former \
+                 nodes stay occupied"
+            ),
+            "`cman witness remove` and `cman witness add` free those of former nodes".to_owned(),
+        )
+    } else if complete != slots {
+        let ids: Vec<_> = complete.iter().map(|id| id.get().to_string()).collect();
+        (
+            "a node has no slot on the disk of the witness".to_owned(),
+            format!("write slots=\"{}\"", ids.join(" ")),
+        )
+    } else {
+        return;
+    };
+    findings.report(Code::BadWitness, tag_span(element), message, help);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DISK: &str = r#"<witness url="disk:///dev/w" id="a1" slots="1 7 2"/>"#;
+
+    fn read(witness: &str, agent: &str) -> Result<Config, String> {
+        let node = |id| {
+            format!(
+                r#"<clusternode name="n{id}" nodeid="{id}">
+                   <fence><method name="m"><device name="d"/></method></fence></clusternode>"#
+            )
+        };
+        let text = format!(
+            r#"<cluster name="a" config_version="1" feature_level="3">{witness}
+               <clusternodes>{}{}</clusternodes>
+               <fencedevices><fencedevice name="d" {agent}/></fencedevices></cluster>"#,
+            node(1),
+            node(2)
+        );
+        let parsed = crate::parse("cluster.conf", text.as_bytes());
+        parsed.map(|it| it.config).map_err(|problems| problems.to_string())
+    }
+
+    fn with_slots(slots: &str) -> Result<Config, String> {
+        read(&DISK.replace("1 7 2", slots), r#"agent="fence_apc""#)
+    }
+
+    /// DW-09
+    #[test]
+    fn each_node_has_a_slot_that_never_passes_to_another_one() {
+        assert!(with_slots("1 7").unwrap_err().contains(r#"write slots="1 7 2""#));
+        assert!(with_slots("1 2 1").unwrap_err().contains("different node ids"));
+        let full: Vec<_> = (2..=17).map(|id| id.to_string()).collect();
+        assert!(with_slots(&full.join(" ")).unwrap_err().contains("16 nodes"));
+        let may =
+            |next| with_slots("1 7 2").unwrap().check_next_witness(&with_slots(next).unwrap());
+        assert_eq!(may("1 7 2 8"), Ok(()));
+        for next in ["1 2", "2 7 1", "1 8 2"] {
+            assert!(may(next).is_err(), "{next}");
+        }
+    }
+
+    /// DW-09
+    #[test]
+    fn fencing_at_the_storage_must_name_other_disks() {
+        let scsi = |devices| read(DISK, &format!(r#"agent="/usr/sbin/fence_scsi" {devices}"#));
+        for devices in ["", r#"devices="""#, r#"devices="/dev/a, /dev/w""#] {
+            assert!(scsi(devices).unwrap_err().contains("`d` may take the disk"), "{devices}");
+        }
+        let witness = scsi(r#"devices="/dev/b,/dev/a""#).unwrap().witness.unwrap();
+        assert_eq!(witness.fenced_disks, ["/dev/a", "/dev/b"]);
+    }
+}
