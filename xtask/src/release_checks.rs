@@ -17,6 +17,7 @@ const COMMANDS: &[&[&str]] = &[
     &["sim", "run", "--seeds", "100000", "--keep-going"],
     &["sim", "run", "--only", "permanent", "--seeds", "400", "--keep-going"],
     &["sim", "run", "--only", "services", "--seeds", "5000", "--keep-going"],
+    &["sim", "run", "--only", "disk-witness", "--seeds", "3000", "--keep-going"],
     &["sim", "scale", "--nodes", "100,1000"],
     &["sim", "scenario", "thousand-nodes-idle"],
     &["sim", "scenario", "thousand-nodes-one-fails"],

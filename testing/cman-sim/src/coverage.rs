@@ -112,6 +112,8 @@ places! {
     ConfigUpdates, 12, "clusters whose configuration changed under faults";
     ConfigUpdatesWithDevice, 1, "such clusters with a quorum device";
     DeviceVotes, 1_000, "polls with the vote of a quorum device";
+    DiskConflicts, 0, "ballots on the disk of a witness that met a higher one";
+    DiskTornWrites, 0, "torn writes on that disk";
     Marked, 200, "nodes whose clients began to carry state";
     Disallowed, 20, "nodes with state that were away, and ended";
     StateApart, 5, "healed clusters in partitions that each carry state";

@@ -35,6 +35,8 @@ pub enum RunKind {
     PermanentFault,
     /// Whole deployments: services, fencing, a tie-breaker and an operator.
     Services,
+    /// Those of them whose tie-breaker is a witness on a disk.
+    DiskWitness,
 }
 
 /// The seeds to run, and how.
@@ -94,13 +96,14 @@ pub fn run_seed(run: RunKind, order: &RunOptions) -> Outcome {
     let (only, schedule) = match run {
         RunKind::RandomFaults(only) => (only, None),
         RunKind::Schedule(schedule) => (None, Some(schedule)),
-        RunKind::PermanentFault | RunKind::Services => (None, None),
+        RunKind::PermanentFault | RunKind::Services | RunKind::DiskWitness => (None, None),
     };
     let order = RunOptions { only, schedule, ..*order };
     let outcome = catch_unwind(AssertUnwindSafe(|| match run {
         RunKind::RandomFaults(_) | RunKind::Schedule(_) => random_run::run(&order),
         RunKind::PermanentFault => permanent_faults::run(&order),
-        RunKind::Services => deployment::run(&order),
+        RunKind::Services => deployment::run(&order, false),
+        RunKind::DiskWitness => deployment::run(&order, true),
     }));
     outcome.unwrap_or_else(|panic| Outcome {
         nodes: order.nodes.unwrap_or_else(|| random_run::draw_nodes(order.seed)),

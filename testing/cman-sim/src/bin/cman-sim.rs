@@ -98,8 +98,8 @@ struct RunArgs {
     /// Number of nodes; drawn from each seed if not given (2 to 9).
     #[arg(long)]
     nodes: Option<usize>,
-    /// Only faults of this kind, only this schedule (`mixed-files`), `services`, or
-    /// `permanent` for faults that never end; see `list`.
+    /// Only faults of this kind, only this schedule (`mixed-files`), `services`, `disk-witness`,
+    /// or `permanent` for faults that never end; see `list`.
     #[arg(long)]
     only: Option<String>,
     /// Nodes send no messages: views and quorum alone, more than twice as fast.
@@ -154,6 +154,7 @@ fn kind_of(only: Option<&str>) -> Result<RunKind, String> {
     match only {
         None => Ok(RunKind::RandomFaults(None)),
         Some("services") => Ok(RunKind::Services),
+        Some("disk-witness") => Ok(RunKind::DiskWitness),
         Some("permanent") => Ok(RunKind::PermanentFault),
         Some(name) => {
             let schedule = schedules::ALL.into_iter().find(|schedule| schedule.name == name);
@@ -342,6 +343,7 @@ fn list() {
     }
     print_text!("  {:<40} faults that never end, to count views", "permanent");
     print_text!("  {:<40} services with fencing, a tie-breaker and an operator", "services");
+    print_text!("  {:<40} the same, always with a witness on a disk", "disk-witness");
 }
 
 #[cfg(test)]

@@ -17,6 +17,8 @@ pub(crate) struct Layout {
     pub(crate) nodes: usize,
     pub(crate) arbiter: Arbiter,
     pub(crate) fencing: FenceKind,
+    /// Whether a witness has its log on a shared disk.
+    pub(crate) has_disk: bool,
 }
 
 /// The name of the node on a host.
@@ -29,8 +31,15 @@ pub(super) fn one_of<T: Copy>(prng: &mut Prng, all: &[T]) -> T {
 }
 
 impl Layout {
-    pub(super) fn draw(prng: &mut Prng, nodes: Option<usize>) -> Self {
-        let rows = SIMULATED.iter().flat_map(|row| core::iter::repeat_n(row, row.percent));
+    /// One whose witness, if it has one, is no disk.
+    pub(crate) const fn new(nodes: usize, arbiter: Arbiter, fencing: FenceKind) -> Self {
+        Self { nodes, arbiter, fencing, has_disk: false }
+    }
+
+    /// With `only`, it draws from the rows with that tie-breaker.
+    pub(super) fn draw(prng: &mut Prng, nodes: Option<usize>, only: Option<Arbiter>) -> Self {
+        let rows = SIMULATED.iter().filter(|row| only.is_none_or(|only| row.arbiter == only));
+        let rows = rows.flat_map(|row| core::iter::repeat_n(row, row.percent));
         let row = one_of(prng, &rows.collect::<Vec<_>>());
         // A tie-breaker matters for even numbers, and most clusters are small.
         let weight = |count: usize| {
@@ -40,7 +49,7 @@ impl Layout {
         let counts = row.nodes.clone().flat_map(|it| core::iter::repeat_n(it, weight(it)));
         let nodes = nodes.unwrap_or(one_of(prng, &counts.collect::<Vec<_>>()));
         let arbiter = if row.nodes.contains(&nodes) { row.arbiter } else { Arbiter::Majority };
-        Self { nodes, arbiter, fencing: one_of(prng, row.fencing) }
+        Self::new(nodes, arbiter, one_of(prng, row.fencing))
     }
 
     const fn has_guard(self) -> bool {
@@ -60,6 +69,11 @@ impl Layout {
         let (fail_delay, join_delay) = (one_of(prng, &[0, 0, 0, 3, 10]), one_of(prng, &[6, 6, 15]));
         let arbiter = match self.arbiter {
             Arbiter::Majority => String::new(),
+            Arbiter::Witness if self.has_disk => {
+                let slots: Vec<_> = (1..=self.nodes).map(|id| id.to_string()).collect();
+                let slots = slots.join(" ");
+                format!(r#"<witness url="disk:///w" id="sim" poll="{poll}" slots="{slots}"/>"#)
+            }
             Arbiter::Witness => format!(r#"<witness url="file:///w" id="sim" poll="{poll}"/>"#),
             Arbiter::Device => {
                 r#"<cman quorum_dev_poll="1250"/><quorumd model="net" host="q"/>"#.to_owned()
@@ -76,7 +90,7 @@ impl Layout {
 <clusternodes>{nodes}</clusternodes>
 <fencedevices>
 <fencedevice name="power" agent="fence_apc"/>
-<fencedevice name="storage" agent="fence_scsi"/>
+<fencedevice name="storage" agent="fence_scsi" devices="/data"/>
 <fencedevice name="guard" agent="fence_cman"/>
 </fencedevices>
 </cluster>"#

@@ -67,10 +67,11 @@ pub(crate) struct Deployment<'a> {
     maintenance_ends: BTreeMap<MemberId, MaintenanceEnd>,
 }
 
-/// Runs one seed.
-pub(crate) fn run(order: &RunOptions) -> Outcome {
+/// Runs one seed. The witness of an odd seed is a disk. With `only_disks`, each seed has such a one.
+pub(crate) fn run(order: &RunOptions, only_disks: bool) -> Outcome {
     let mut prng = Prng::new(order.seed ^ 0x6465_706c_6f79);
-    let layout = Layout::draw(&mut prng, order.nodes);
+    let layout = Layout::draw(&mut prng, order.nodes, only_disks.then_some(Arbiter::Witness));
+    let layout = Layout { has_disk: only_disks || order.seed % 2 == 1, ..layout };
     let cluster = layout.cluster(&mut prng);
     let RunOptions { log, live, frames, .. } = *order;
     let drift = prng.below(2) == 0;
@@ -90,8 +91,10 @@ pub(crate) fn run(order: &RunOptions) -> Outcome {
 
 impl<'a> Deployment<'a> {
     pub(crate) fn new(world: &'a mut World, layout: Layout, mut prng: Prng) -> Self {
-        if layout.arbiter == Arbiter::Witness {
-            witness::add(world);
+        match layout.arbiter {
+            Arbiter::Witness if layout.has_disk => witness::add_disk(world),
+            Arbiter::Witness => witness::add(world),
+            _ => {}
         }
         world.rules_vary = true;
         let mut keepers = Keepers::new(world, &[LockKind::Process], prng.next_u64());

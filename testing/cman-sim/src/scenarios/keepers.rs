@@ -29,7 +29,7 @@ pub(super) fn all() -> Vec<Scenario> {
     let case = |(name, text, play): (&str, &'static str, PlainPlay)| {
         Scenario::new(name, text, cluster(3), move |world, _| play(world))
     };
-    let layout = Layout { nodes: 3, arbiter: Arbiter::Majority, fencing: FenceKind::Unfenced };
+    let layout = Layout::new(3, Arbiter::Majority, FenceKind::Unfenced);
     let hand_made = layout.cluster(&mut Prng::new(1)).map(|cluster| {
         let text = "KP-11: a reinstalled node adopts a lower version than its own";
         Scenario::new("keeper-hand-made-file", text, cluster, move |world, prng| {

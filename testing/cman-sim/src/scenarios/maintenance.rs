@@ -81,7 +81,7 @@ pub(super) fn all() -> Vec<Scenario> {
 }
 
 fn takeover((name, nodes, arbiter, seconds): (&str, usize, Arbiter, u32)) -> Option<Scenario> {
-    let layout = Layout { nodes, arbiter, fencing: FenceKind::Power };
+    let layout = Layout::new(nodes, arbiter, FenceKind::Power);
     let cluster = layout.cluster(&mut Prng::new(1)).ok()?;
     let fence_delay = cluster.parsed()?.fencing.automatic?.after_loss + SECOND * seconds;
     let text = "R-262, CF-13: a holder dies, and the rest ends this maintenance and has another";

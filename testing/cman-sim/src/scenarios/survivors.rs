@@ -60,7 +60,7 @@ pub(super) fn all() -> Vec<Scenario> {
 }
 
 fn week((name, arbiter, fencing): (&str, Arbiter, FenceKind)) -> Option<Scenario> {
-    let layout = Layout { nodes: 2, arbiter, fencing };
+    let layout = Layout::new(2, arbiter, fencing);
     let cluster = layout.cluster(&mut Prng::new(1)).ok()?;
     let text = "CF-13: a drained survivor makes each kind of change, and replaces its partner";
     Some(Scenario::new(format!("survivor-by-{name}"), text, cluster, move |world, prng| {

@@ -1,4 +1,4 @@
-//! The witness, with its real state machine and a faulty store (W-02 to W-08, W-11).
+//! The witness, with its real state machine and a faulty store (W-02 to W-08, W-11, DW-06).
 
 use super::{
     Scenario,
@@ -42,8 +42,18 @@ fn scenario(
     cluster: Cluster,
     play: impl Fn(&mut World) -> Check + Send + Sync + 'static,
 ) -> Scenario {
+    on_store(witness::add, name, text, cluster, play)
+}
+
+fn on_store(
+    add: fn(&mut World),
+    name: &str,
+    text: &'static str,
+    cluster: Cluster,
+    play: impl Fn(&mut World) -> Check + Send + Sync + 'static,
+) -> Scenario {
     Scenario::new(format!("witness-{name}"), text, cluster, move |world, _| {
-        witness::add(world);
+        add(world);
         settle(world)?;
         wait_for_votes(world)?;
         play(world)
@@ -70,8 +80,50 @@ pub(super) fn all() -> Vec<Scenario> {
     let halves = [4, 6].map(|nodes| {
         scenario(&format!("halves-of-{nodes}"), text, witness::cluster(nodes, TOKEN, POLL), halves)
     });
-    let others = [with_faults(), with_other_times(), with_sole_votes()];
+    let others = [with_faults(), with_other_times(), with_sole_votes(), with_a_disk()];
     tables.into_iter().chain(halves).chain(others.into_iter().flatten()).collect()
+}
+
+fn with_a_disk() -> Vec<Scenario> {
+    type Case = (&'static str, &'static str, usize, fn(&mut World) -> Check);
+    let cases: [Case; 8] = [
+        ("fast", "one of two nodes fails in each way", 2, |it| each_failure(it, Way::default())),
+        ("slow", "the same if each access takes 5 to 15 ms", 2, |world| {
+            each_failure(world, Way { there: ms(5), jitter: ms(5), ..Way::default() })
+        }),
+        ("halves", "two equal halves lose each other: one keeps its quorum", 4, halves),
+        ("away", "the disk is away for an hour: nothing happens", 2, store_away),
+        ("survivor", "a survivor keeps its vote without the disk", 2, sole_survivor),
+        ("taken", "the node that was away waits for an operator", 2, was_away),
+        ("replaced", "a node that sees another disk loses the vote", 2, unmounted),
+        ("unfinished", "a proposal from a short cut does not win later", 2, unfinished_proposal),
+    ];
+    let on_disk = |(name, text, nodes, play): Case| {
+        let cluster = witness::cluster(nodes, TOKEN, POLL);
+        let cluster = Cluster { feature_level: FeatureLevel::THIRD, ..cluster };
+        on_store(witness::add_disk, &format!("disk-{name}"), text, cluster, play)
+    };
+    cases.into_iter().map(on_disk).collect()
+}
+
+/// DW-06: host 0 proposes a record for itself, and cannot finish it. Long afterwards it dies.
+fn unfinished_proposal(world: &mut World) -> Check {
+    let has_proposal = |world: &World| {
+        let disk = world.witness.as_ref().and_then(|witness| witness.disk.as_ref());
+        disk.and_then(|disk| disk.slots[0].state()).is_some_and(|it| it.accepted.is_some())
+    };
+    let other_disk = Way { is_unmounted: true, ..Way::default() };
+    set_way(world, 1, other_disk);
+    split(world, &[0]);
+    world.run_while(world.now + nanos(LONG), |world| !has_proposal(world))?;
+    set_way(world, 0, other_disk);
+    heal(world)?;
+    expect(world, has_proposal(world), "the proposal is unfinished")?;
+    (0..2).for_each(|host| set_way(world, host, Way::default()));
+    world.run_for(LONG)?;
+    wait_for_votes(world)?;
+    world.crash(0);
+    one_continues(world, ms(7000), &[&[1]])
 }
 
 /// W-11.

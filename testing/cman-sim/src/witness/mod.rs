@@ -1,7 +1,9 @@
 //! The witness: the real [`Voter`] on each host, and one store with a way of its own to each.
 //!
 //! A program may hang between its question to the node and its vote. The store executes each
-//! request at one instant, and that is all that it does right.
+//! request at one instant, and that is all that it does right. Or it is a shared [`disk`].
+
+pub mod disk;
 
 use cman_node::Command;
 use cman_types::{MemberId, NodeSet, Prng};
@@ -56,6 +58,8 @@ pub enum WitnessEvent {
     Execute(Request, Option<Sender>),
     /// An answer reaches a program.
     Answer(Sender, Answer),
+    /// The access of a host to the disk goes on.
+    Disk(usize, disk::Access),
 }
 
 /// Who waits for an answer.
@@ -85,8 +89,10 @@ struct Program {
 #[derive(Debug)]
 pub struct Witness {
     prng: Prng,
-    /// The objects of the store.
+    /// The objects of the store, or the records that the disk has had.
     pub records: BTreeMap<u64, Vec<u8>>,
+    /// The disk, if that is the store.
+    pub disk: Option<disk::Disk>,
     /// The way of each host.
     pub ways: Vec<Way>,
     held_writes: Vec<Request>,
@@ -110,12 +116,21 @@ pub fn add(world: &mut World) {
     world.witness = Some(Witness {
         prng: Prng::new(world.options.seed ^ 0x0077_6974_6e65_7373),
         records: [(1, Record::first(nodes).encode(ID, 1))].into(),
+        disk: None,
         ways: vec![Way::default(); world.hosts.len()],
         held_writes: Vec::new(),
         programs: BTreeMap::new(),
         wake_at: vec![Real::MAX; world.hosts.len()],
         starts: 0,
     });
+}
+
+/// The same with a shared disk as the store.
+pub fn add_disk(world: &mut World) {
+    add(world);
+    if let Some(witness) = &mut world.witness {
+        witness.disk = Some(disk::Disk::new(world.hosts.len(), &witness.records[&1]));
+    }
 }
 
 impl Witness {
@@ -165,6 +180,7 @@ pub(crate) fn handle(world: &mut World, event: WitnessEvent) {
             wake(world, host, next.max(now + 1));
         }
         WitnessEvent::Wake(_) => {}
+        WitnessEvent::Disk(host, access) => _ = disk::handle(world, host, access),
         WitnessEvent::Execute(request, sender) => execute(world, request, sender),
         WitnessEvent::Answer(Sender { host, start, request }, answer) => {
             if let Some(program) = witness.programs.get_mut(&host).filter(|it| it.start == start) {
@@ -252,6 +268,9 @@ fn connect(world: &mut World, index: usize) -> Option<()> {
 
 fn send(world: &mut World, sender: Sender, request: Request) {
     let Some(witness) = &mut world.witness else { return };
+    if witness.disk.is_some() {
+        return disk::send(world, sender, request).unwrap_or_default();
+    }
     let way = witness.ways[sender.host];
     let at = world.now + witness.delay(way.there, way.jitter);
     let is_write = matches!(request, Request::Create(..));
@@ -281,15 +300,20 @@ fn execute(world: &mut World, request: Request, sender: Option<Sender>) {
         }
         Request::Create(number, _) if witness.records.contains_key(&number) => Answer::Failed,
         Request::Create(number, bytes) => {
-            let (record, fails) =
-                (Record::decode(&bytes, ID, number), witness.prng.chance(way.failing));
-            witness.records.insert(number, bytes);
-            world.log_world(&format!("record {number}: {record:?}"));
+            let fails = witness.prng.chance(way.failing);
+            add_record(world, number, bytes);
             if fails { Answer::Failed } else { Answer::Created }
         }
     };
     if let Some(sender) = sender.filter(|_| !is_lost) {
         world.plan_witness(at, WitnessEvent::Answer(sender, answer));
+    }
+}
+
+fn add_record(world: &mut World, number: u64, bytes: Vec<u8>) {
+    world.log_world(&format!("record {number}: {:?}", Record::decode(&bytes, ID, number)));
+    if let Some(witness) = &mut world.witness {
+        witness.records.insert(number, bytes);
     }
 }
 
