@@ -21,6 +21,7 @@ use std::{
 
 /// The programs that run machines.
 pub(crate) const NEEDS: &[packages::Need] = &[
+    ("bindfs", "bindfs"),
     ("ip", "iproute2"),
     ("nft", "nftables"),
     ("mmdebstrap", "mmdebstrap"),

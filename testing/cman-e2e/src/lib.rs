@@ -14,6 +14,7 @@
 //! | [`conf`] | the `cluster.conf` and the key of a test cluster |
 //! | [`node`] | one daemon: start, kill, stop, and the output of its tools |
 //! | [`cluster`] | a lab with a daemon on each node, and bounded waiting |
+//! | [`loop_device`] | block devices for tests |
 //! | [`machines`] | machines with systemd in a lab |
 //! | [`page`] | the commands of a page of the manual |
 //! | [`c_programs`] | programs in C, with the C libraries |
@@ -66,6 +67,7 @@ pub mod history;
 pub mod lab;
 pub mod lease;
 pub mod load;
+pub mod loop_device;
 pub mod machines;
 pub mod node;
 pub mod ordered;

@@ -151,7 +151,8 @@ mod tests {
         let gfs2 = include_str!("../../../docs/manual/gfs2.md");
         let lvm = include_str!("../../../docs/manual/lvmlockd.md");
         let nfs = include_str!("../../../docs/manual/nfs.md");
-        for text in [gfs2, lvm, nfs] {
+        let pair = include_str!("../../../docs/manual/shared-disk.md");
+        for text in [gfs2, lvm, nfs, pair] {
             assert_eq!(sections(text).len(), text.matches("```sh").count());
         }
     }

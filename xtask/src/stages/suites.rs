@@ -79,6 +79,7 @@ const OPTIONAL: &[(Need, &str)] = &[
 /// Tests that need more than the root of a user namespace may do.
 const NEED_ROOT: &[(&str, &str)] = &[
     ("bad_input::no_permission", "it needs root to change users"),
+    ("witness::disk::", "they need root for loop devices"),
     ("failure::the_coordinator_of_five_with_the_shortest_token", "it needs real-time priority"),
 ];
 

@@ -1,14 +1,18 @@
 //! PostgreSQL as its guide sets it up on n1 to n3, with a client on n4. It is judged by rows,
 //! mounts and processes, so any cluster manager may run it.
 
-use super::{Machines, overlaps::Reader, shared_disk::SharedDisk, sql_client::SqlClient};
+use super::{
+    Machines,
+    overlaps::Reader,
+    shared_disk::SharedDisk,
+    sql_client::{CREATE_TABLE, SqlClient},
+};
 use crate::{
     lab::Lab,
     page::{self, Place},
 };
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 use std::{
-    collections::BTreeSet,
     fs,
     path::{Path, PathBuf},
     time::{Duration, Instant},
@@ -105,7 +109,7 @@ impl Database {
     /// # Errors
     /// Fails when the database does not run.
     pub fn begin_writing(&self) -> Result<()> {
-        self.query("CREATE TABLE numbers (number bigint PRIMARY KEY)")?;
+        self.query(CREATE_TABLE)?;
         self.wait_for_row()
     }
 
@@ -153,12 +157,7 @@ impl Database {
     /// # Errors
     /// Fails when the table lacks one of them.
     pub fn check_rows(&self) -> Result<usize> {
-        let acknowledged = self.client.acknowledged();
-        let stored = self.query("SELECT number FROM numbers")?;
-        let stored = stored.lines().map(str::parse).collect::<Result<BTreeSet<u64>, _>>()?;
-        let lost: Vec<_> = acknowledged.iter().filter(|row| !stored.contains(row)).collect();
-        ensure!(lost.is_empty(), "acknowledged rows are lost: {lost:?}");
-        Ok(acknowledged.len())
+        self.client.check_rows(|query| self.query(query))
     }
 
     /// Kills all processes of the database.

@@ -7,7 +7,7 @@ pub mod database;
 pub mod many_units;
 pub mod overlaps;
 pub mod shared_disk;
-mod sql_client;
+pub mod sql_client;
 pub mod web_client;
 
 use crate::{

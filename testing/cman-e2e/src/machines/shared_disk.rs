@@ -1,20 +1,16 @@
 //! A disk with ext4 that several machines can mount.
 
 use super::Machines;
-use crate::command::run;
+use crate::{command::run, loop_device::LoopDevice};
 use anyhow::Result;
-use rustix::fs::{major, minor};
-use std::{fs::File, os::unix::fs::MetadataExt};
 
 const SIZE_BYTES: u64 = 256 << 20;
 
-/// A loop device. The kernel removes it when this is dropped and no machine has it mounted, also
-/// after this process was killed.
-///
-/// The machines have one kernel, so a second mount damages nothing. A test must look for it.
+/// A loop device. The machines have one kernel, so a second mount damages nothing. A test must look
+/// for it.
 #[derive(Debug)]
 pub struct SharedDisk {
-    _device: File,
+    _device: LoopDevice,
 }
 
 impl SharedDisk {
@@ -33,21 +29,10 @@ impl SharedDisk {
     /// As for [`Self::attach`].
     pub fn attach_as(machines: &Machines, name: &str) -> Result<Self> {
         let image = machines.lab.directory().join(format!("{name}-disk"));
-        File::create(&image)?.set_len(SIZE_BYTES)?;
-        let image = image.to_string_lossy();
-        run("mkfs.ext4", &["-q", &image])?;
-        let path = run("losetup", &["--find", "--show", &image])?;
-        let device = File::open(path.trim());
-        // The kernel postpones this until the last user has closed the device.
-        run("losetup", &["--detach", path.trim()])?;
-        let device = device?;
-        let number = device.metadata()?.rdev();
-        let script = format!(
-            "echo b /dev/{name} 0600 - - - {}:{} >/etc/tmpfiles.d/{name}.conf && \
-             systemd-tmpfiles --create {name}.conf && ln -s /dev/{name} /{name}-disk",
-            major(number),
-            minor(number)
-        );
+        let device = LoopDevice::create(&image, SIZE_BYTES)?;
+        run("mkfs.ext4", &["-q", &image.to_string_lossy()])?;
+        let script =
+            format!("{} && ln -s /dev/{name} /{name}-disk", device.script_for_machine(name)?);
         machines.run_on(&machines.all(), &script)?;
         Ok(Self { _device: device })
     }

@@ -4,8 +4,9 @@
 //! connection is 2 s.
 
 use crate::lab::Lab;
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use std::{
+    collections::BTreeSet,
     io::{Read, Write},
     net::{SocketAddr, TcpStream},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -17,6 +18,9 @@ const INTERVAL: Duration = Duration::from_millis(40);
 /// TCP repeats a lost request for a connection only after a second, which would add to an outage.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(50);
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(1500);
+
+/// Makes the table of the client.
+pub const CREATE_TABLE: &str = "CREATE TABLE numbers (number bigint PRIMARY KEY)";
 
 /// Version 3.0 of the protocol, and the user.
 const STARTUP: &[u8] = b"\0\x03\0\0user\0postgres\0\0";
@@ -30,13 +34,16 @@ struct Row {
     acknowledged: Instant,
 }
 
-/// A client that ends when this is dropped. The server must trust it, and have a table `numbers`.
+/// A client that ends when this is dropped. The server must trust it, and have its table.
 #[derive(Debug)]
-pub(super) struct SqlClient(Arc<Mutex<Vec<Row>>>);
+pub struct SqlClient(Arc<Mutex<Vec<Row>>>);
 
 impl SqlClient {
     /// Starts it in the network of a machine.
-    pub(super) fn start(lab: &Lab, machine: usize, server: SocketAddr) -> Result<Self> {
+    ///
+    /// # Errors
+    /// Fails when that network cannot be entered.
+    pub fn start(lab: &Lab, machine: usize, server: SocketAddr) -> Result<Self> {
         let rows = Arc::default();
         let weak = Arc::downgrade(&rows);
         let write = move || {
@@ -53,21 +60,31 @@ impl SqlClient {
     }
 
     /// Whether a row that was sent after this moment is acknowledged.
-    pub(super) fn has_written_since(&self, moment: Instant) -> bool {
+    #[must_use]
+    pub fn has_written_since(&self, moment: Instant) -> bool {
         lock(&self.0).last().is_some_and(|row| row.sent > moment)
     }
 
     /// The longest time between two acknowledgements that has ended after this moment.
-    pub(super) fn longest_gap_since(&self, moment: Instant) -> Option<Duration> {
+    #[must_use]
+    pub fn longest_gap_since(&self, moment: Instant) -> Option<Duration> {
         let rows = lock(&self.0);
         let times = rows.iter().map(|row| row.acknowledged);
         let gaps = times.clone().zip(times.skip(1)).filter(|(_, end)| *end > moment);
         gaps.map(|(start, end)| end - start).max()
     }
 
-    /// The numbers of all acknowledged rows.
-    pub(super) fn acknowledged(&self) -> Vec<u64> {
-        lock(&self.0).iter().map(|row| row.number).collect()
+    /// Returns the number of acknowledged rows. `run` returns the output of a query.
+    ///
+    /// # Errors
+    /// Fails when the table lacks one of them.
+    pub fn check_rows(&self, run: impl FnOnce(&str) -> Result<String>) -> Result<usize> {
+        let acknowledged: Vec<_> = lock(&self.0).iter().map(|row| row.number).collect();
+        let stored = run("SELECT number FROM numbers")?;
+        let stored = stored.lines().map(str::parse).collect::<Result<BTreeSet<u64>, _>>()?;
+        let lost: Vec<_> = acknowledged.iter().filter(|row| !stored.contains(row)).collect();
+        ensure!(lost.is_empty(), "acknowledged rows are lost: {lost:?}");
+        Ok(acknowledged.len())
     }
 }
 

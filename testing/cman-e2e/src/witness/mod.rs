@@ -15,12 +15,15 @@ use crate::{
     conf::Conf,
     lab::Lab,
     lease,
+    loop_device::LoopDevice,
 };
 use anyhow::{Context, Result, ensure};
 use relay::Relay;
+use rustix::process::{Pid, Signal, kill_process};
 use std::{
     collections::BTreeMap,
     fs::{self, File},
+    os::unix::fs::symlink,
     path::PathBuf,
     process::{Child, Command, Stdio},
     time::Duration,
@@ -28,6 +31,9 @@ use std::{
 
 /// Bound for each step. It covers the delay of a node that was lost several times.
 pub const BOUND: Duration = Duration::from_secs(90);
+
+/// Prints how often the installed daemon has lost its quorum since the boot of its machine.
+pub const COUNT_LOSSES: &str = "journalctl --boot --unit cman | grep -c 'quorum lost' || true";
 
 /// The nice value of `cman-witness.service`. The servers get it too, as they would have a machine
 /// of their own.
@@ -51,6 +57,17 @@ impl Process {
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         command.spawn().map(Self).with_context(|| format!("cannot start {command:?}"))
     }
+
+    /// The id of the process.
+    #[must_use]
+    pub fn id(&self) -> u32 {
+        self.0.id()
+    }
+
+    /// Sends a signal to the process.
+    pub fn signal(&self, signal: Signal) -> Result<()> {
+        Ok(kill_process(Pid::from_child(&self.0), signal)?)
+    }
 }
 
 impl Drop for Process {
@@ -68,7 +85,13 @@ pub enum Kind {
     Minio,
     /// In a container of Azurite.
     Azurite,
+    /// On one file, for which each node has a loop device. This needs root.
+    Disk,
 }
+
+/// The nodes have one `/dev`, but the URL must be the same on all. So the programs of each node run
+/// in a directory of its own, which has a link to its device.
+const DISK_URL: &str = "disk:///proc/self/cwd/disk";
 
 /// Running nodes and a store. Dropped in the order of the fields.
 #[derive(Debug)]
@@ -77,6 +100,7 @@ pub struct Site {
     /// The way to the server of a bucket.
     pub relay: Option<Relay>,
     server: Option<Process>,
+    disks: Vec<LoopDevice>,
     /// The arguments of `cman witness add`.
     pub arguments: String,
     /// The nodes. The machine of the store comes after them.
@@ -93,13 +117,21 @@ impl Site {
         let directory = cluster.lab().directory().to_owned();
         let (server, relay, arguments) = match kind {
             Kind::Directory => (None, None, format!("file://{}/witness", directory.display())),
+            Kind::Disk => (None, None, format!("{DISK_URL} --yes")),
             Kind::Minio | Kind::Azurite => {
                 let (server, arguments) = servers::start(cluster.lab(), host, kind)?;
                 (Some(server), Some(Relay::start(cluster.lab(), host)?), arguments)
             }
         };
-        let programs = BTreeMap::new();
-        let mut site = Self { programs, relay, server, arguments, nodes, cluster };
+        let (programs, disks) = (BTreeMap::new(), Vec::new());
+        let mut site = Self { programs, relay, server, disks, arguments, nodes, cluster };
+        site.nodes.iter().try_for_each(|&node| fs::create_dir(site.working_directory(node)))?;
+        if kind == Kind::Disk {
+            File::create(site.disk_image())?.set_len(1 << 20)?;
+            for node in site.nodes.clone() {
+                site.give_disk(node, LoopDevice::attach(&site.disk_image(), &[])?)?;
+            }
+        }
         site.nodes.clone().into_iter().try_for_each(|node| site.start(node))?;
         site.cluster.wait_formed(&site.nodes, BOUND)?;
         Ok(site)
@@ -131,10 +163,31 @@ impl Site {
         self.cluster.lab().directory().join("witness")
     }
 
+    /// The content of a witness of the kind [`Kind::Disk`].
+    #[must_use]
+    pub fn disk_image(&self) -> PathBuf {
+        self.cluster.lab().directory().join("disk")
+    }
+
+    /// Lets a node find this device under the URL of the disk.
+    pub fn give_disk(&mut self, node: usize, device: LoopDevice) -> Result<()> {
+        let (link, draft) = ["disk", "new"].map(|it| self.working_directory(node).join(it)).into();
+        symlink(&device.path, &draft)?;
+        self.disks.push(device);
+        Ok(fs::rename(draft, link)?)
+    }
+
+    /// The directory in which the programs of a node run.
+    #[must_use]
+    pub fn working_directory(&self, node: usize) -> PathBuf {
+        self.cluster.lab().directory().join(format!("home-{node}"))
+    }
+
     /// A command line of `cman` on a node, split at blanks.
     pub fn cman(&self, node: usize, line: &str) -> Result<Command> {
         let mut command = self.cluster.node(node)?.cman_command();
         command.args(line.split_whitespace()).stdin(Stdio::null());
+        command.current_dir(self.working_directory(node));
         Ok(command)
     }
 
@@ -165,6 +218,7 @@ impl Site {
         let mut command = urgent_command(lab, node, "unshare");
         command.args(["--mount", "sh", "-c", &format!("{before} && exec \"$0\"")]);
         command.arg(daemon.program("cman-witness")).env("CMAN_RUN_DIR", daemon.run_dir());
+        command.current_dir(self.working_directory(node));
         let program = Process::start(lab, &format!("witness-{node}.log"), &mut command)?;
         self.programs.insert(node, program);
         Ok(())

@@ -19,6 +19,7 @@ mod quorum_device;
 mod removal;
 mod service;
 mod setup;
+mod shared_disk;
 mod survivor;
 mod units;
 mod upgrade;

@@ -1,6 +1,7 @@
-//! The witness with real daemons: on a directory here, and on servers in the modules.
+//! The witness with real daemons: on a directory here, and on a disk and on servers in the modules.
 
 mod azurite;
+mod disk;
 mod minio;
 mod minio_https;
 mod survivor;
