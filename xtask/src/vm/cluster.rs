@@ -22,6 +22,9 @@ pub(super) const GUESTS: usize = 3;
 /// All guests, by number.
 pub(super) const ALL: [usize; GUESTS] = [1, 2, 3];
 
+/// The guests of a cluster of two.
+pub(super) const PAIR: [usize; 2] = [1, 2];
+
 /// The time for a guest to boot while others do the same.
 const BOOT_MAX: Duration = Duration::from_secs(900);
 
@@ -59,6 +62,8 @@ pub(super) struct Cluster<'a> {
     pub(super) resumed: Option<Waited>,
     /// Whether the programs are optimized, so that their times count.
     pub(super) is_optimized: bool,
+    /// The guests that a page means by "every machine".
+    pub(super) members: &'static [usize],
     guests: Vec<Guest>,
     /// What the last block of a page has printed.
     printed: String,
@@ -79,8 +84,18 @@ impl<'a> Cluster<'a> {
         let power = Power::default();
         let guest = |number| Guest::new(number, &lab, &image, &power);
         let guests = ALL.into_iter().map(guest).collect::<Result<_>>()?;
-        let printed = String::new();
-        Ok(Self { power, resumed: None, is_optimized, guests, printed, image, interrupt, lab })
+        let (members, printed) = (&ALL, String::new());
+        Ok(Self {
+            power,
+            resumed: None,
+            is_optimized,
+            members,
+            guests,
+            printed,
+            image,
+            interrupt,
+            lab,
+        })
     }
 
     pub(super) fn guest(&mut self, number: usize) -> Result<&mut Guest> {
@@ -144,7 +159,7 @@ impl<'a> Cluster<'a> {
     pub(super) fn follow(&mut self, section: &Section) -> Result<()> {
         let one;
         let numbers = match section.place {
-            Place::Every => &ALL[..],
+            Place::Every => self.members,
             Place::One(number) => {
                 one = [number];
                 &one[..]

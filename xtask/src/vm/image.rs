@@ -88,11 +88,6 @@ const FILES: &[(&str, u32, &str)] = &[
     ("usr/sbin/policy-rc.d", 0o755, "#!/bin/sh\nexit 101\n"),
 ];
 
-/// Installs Pacemaker, which one scenario starts.
-const PACEMAKER: &str = "apt-get install --no-install-recommends pacemaker pacemaker-cli-utils \
-    pcs resource-agents
-    systemctl disable pacemaker corosync pcsd pcsd-ruby";
-
 /// The size of the disk of a guest.
 const DISK_SIZE: &str = "3G";
 
@@ -201,7 +196,6 @@ fn install_tools(root: &Path) -> Result<()> {
     let counter = repository::target().join(repository::PROFILE).join("shared_counter");
     fs::copy(&counter, root.join("usr/bin/shared_counter"))
         .with_context(|| format!("no {}", counter.display()))?;
-    in_root(root, PACEMAKER)?;
     fs::remove_file(root.join("usr/sbin/policy-rc.d"))?;
     // The package that the page installs has the real one.
     fs::write(root.join("usr/sbin/fence_ipmilan"), include_str!("guest/fence_ipmilan"))?;

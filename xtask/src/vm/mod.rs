@@ -14,6 +14,7 @@
 //! | [`load`] | programs that write, and the proof that nothing was lost |
 //! | [`scenarios`] | what is tested |
 //! | [`witness`] | a witness on NFS, in place of those |
+//! | [`shared_disk`] | two guests with a witness on their disk, in place of those |
 
 mod agent;
 mod cluster;
@@ -23,11 +24,12 @@ mod load;
 mod patience;
 mod power;
 mod scenarios;
+mod shared_disk;
 mod witness;
 
 use crate::{dist, machines, packages, sandbox::interrupt::Interrupt};
 use anyhow::{Context, Result, ensure};
-use cluster::{ALL, Cluster};
+use cluster::{ALL, Cluster, PAIR};
 use cman_e2e::{
     lab::Lab,
     page::{self, Section},
@@ -68,6 +70,9 @@ pub(crate) struct Options {
     /// Instead, test two guests with a witness on NFS
     #[arg(long, conflicts_with_all = ["only", "random"])]
     witness: bool,
+    /// Instead, test GFS2 and PostgreSQL on two guests with a witness on their disk
+    #[arg(long, conflicts_with_all = ["only", "random", "witness"])]
+    disk: bool,
     /// Choose other random failures
     #[arg(long, default_value_t = 1)]
     seed: u64,
@@ -85,15 +90,14 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         SCENARIOS.iter().for_each(|scenario| println!("{:14} {}", scenario.name, scenario.about));
         return Ok(());
     }
-    let is_special = options.random.is_some() || options.witness;
+    let is_special = options.random.is_some() || options.witness || options.disk;
     let chosen = if is_special { Vec::new() } else { chosen(&options.only)? };
     packages::ensure_root("`cargo xtask vm`", "run it with sudo")?;
     packages::ensure(NEEDS)?;
     let interrupt = Interrupt::catch()?;
     let start = Instant::now();
     let package = machines::package(if options.release { &dist::RELEASE } else { &dist::TESTED })?;
-    let (sections, others) =
-        if options.witness { (vec![witness::installation()], Vec::new()) } else { pages()? };
+    let (sections, others) = pages(options)?;
     let prefix = format!("cman-lab-{}-vm", process::id());
     let mut lab = Lab::named(&prefix, ALL.len(), || interrupt.check())?;
     lab.add_networks(guest::NETWORKS)?;
@@ -101,11 +105,16 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     interrupt.check()?;
     println!("image built: {}", seconds(start.elapsed()));
     let mut cluster = Cluster::new(lab, image, &interrupt, options.release)?;
-    cluster.boot(&ALL)?;
+    if options.disk {
+        cluster.members = &PAIR;
+    }
+    cluster.boot(cluster.members)?;
     println!("guests booted: {}", seconds(start.elapsed()));
     let mut results = Results::default();
     if options.witness {
         results.add("witness", || witness::run(&mut cluster));
+    } else if options.disk {
+        results.add("disk", || shared_disk::run(&mut cluster, &others));
     } else {
         results.add("mounted", || scenarios::form(&mut cluster, &others));
     }
@@ -135,7 +144,12 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 }
 
 /// The sections that install packages, and those that form the cluster.
-fn pages() -> Result<(Vec<Section>, Vec<Section>)> {
+fn pages(options: &Options) -> Result<(Vec<Section>, Vec<Section>)> {
+    if options.witness {
+        return Ok((vec![witness::installation()], Vec::new()));
+    } else if options.disk {
+        return shared_disk::pages();
+    }
     let mut sections = page::read(PAGE)?;
     page::invite_third(&mut sections);
     // The steps have numbers. What comes after them concerns other situations.
@@ -145,6 +159,7 @@ fn pages() -> Result<(Vec<Section>, Vec<Section>)> {
     for page in [scenarios::volumes::PAGE, scenarios::nfs::PAGE] {
         sections.extend(page::read(page)?.into_iter().take(1));
     }
+    sections.push(scenarios::pacemaker::installation());
     Ok((sections, others))
 }
 

@@ -2,16 +2,18 @@
 //! caches, which remember that a name was absent.
 
 use super::{
-    cluster::{COMMAND_MAX, Cluster},
+    cluster::{COMMAND_MAX, Cluster, PAIR},
     load::seconds,
     scenarios::Outcome,
 };
 use anyhow::{Result, ensure};
-use cman_e2e::page::{Place, Section};
+use cman_e2e::{
+    page::{Place, Section},
+    witness::COUNT_LOSSES,
+};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 
-const PAIR: [usize; 2] = [1, 2];
 const SERVER: usize = 3;
 
 const SERVE: &str = "mkdir -p /srv/nas
@@ -33,7 +35,6 @@ const SHARED_VOTE: Duration = Duration::from_secs(30);
 const IS_HEALTHY: &str = "cman check && cman witness status";
 const ACTS_ALONE: &str =
     "test $(cman node list | grep -c ' member ') = 1 && cman wait --quorum --timeout 1";
-const LOSSES: &str = "journalctl --boot --unit cman | grep -c 'quorum lost' || true";
 
 /// What the image needs.
 pub(super) fn installation() -> Section {
@@ -82,7 +83,7 @@ fn survive(cluster: &mut Cluster<'_>, failure: Failure) -> Result<Duration> {
     cluster.wait("the witness votes for both", 2 * COMMAND_MAX, |cluster| {
         Ok(PAIR.into_iter().all(|guest| succeeds(cluster, guest, IS_HEALTHY)))
     })?;
-    let (losses, start) = (cluster.run(&PAIR, LOSSES)?, Instant::now());
+    let (losses, start) = (cluster.run(&PAIR, COUNT_LOSSES)?, Instant::now());
     match failure {
         Failure::CableIsCut => cluster.lab.cut(1, 2)?,
         Failure::IsCutOff => cluster.lab.partition(&[&[1, SERVER], &[2]])?,
@@ -103,7 +104,7 @@ fn survive(cluster: &mut Cluster<'_>, failure: Failure) -> Result<Duration> {
     })?;
     let took = start.elapsed();
     cluster.pass(SHARED_VOTE)?;
-    let kept = losses.get(winner - 1) == Some(&cluster.run_on(winner, LOSSES)?);
+    let kept = losses.get(winner - 1) == Some(&cluster.run_on(winner, COUNT_LOSSES)?);
     ensure!(kept, "{failure:?}: n{winner} has lost its quorum");
     if matches!(failure, Failure::CableIsCut | Failure::IsCutOff) {
         let both_act = succeeds(cluster, 3 - winner, "cman wait --quorum --timeout 1");

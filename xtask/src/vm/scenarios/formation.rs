@@ -11,11 +11,11 @@ use std::time::{Duration, Instant};
 
 /// Fencing waits for 30 s after a node has joined, because others may follow when a cluster starts.
 /// On a busy machine that is too short for the lock managers of all guests to start.
-pub(super) const LONG_DELAY: &str =
+pub(in crate::vm) const LONG_DELAY: &str =
     "echo 'DLM_CONTROLD_OPTS=\"--post_join_delay 900\"' >/etc/default/dlm";
 
 /// The tests need not wait so long once all are there.
-pub(super) const SHORT_DELAY: &str = "echo post_join_delay=2 >>/etc/dlm/dlm.conf
+pub(in crate::vm) const SHORT_DELAY: &str = "echo post_join_delay=2 >>/etc/dlm/dlm.conf
     rm -f /etc/default/dlm
     dlm_tool set_config post_join_delay=2";
 

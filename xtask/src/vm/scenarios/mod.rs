@@ -1,13 +1,13 @@
 //! The scenarios. Each begins and ends with three guests that have mounted the file system.
 
 mod death;
-mod formation;
+pub(super) mod formation;
 mod guard;
 mod links;
 mod locks;
 mod maintenance;
 pub(super) mod nfs;
-mod pacemaker;
+pub(super) mod pacemaker;
 mod peer;
 pub(super) mod random;
 mod restart;

@@ -8,7 +8,10 @@ use crate::vm::{
     load::{MOUNT, seconds},
 };
 use anyhow::{Context, Result, bail, ensure};
-use cman_e2e::lab::{Lab, Network};
+use cman_e2e::{
+    lab::{Lab, Network},
+    page::{Place, Section},
+};
 use std::time::{Duration, Instant};
 
 /// These run Pacemaker.
@@ -41,6 +44,14 @@ enum Failure {
     CableCut,
     PowerCut,
     Both,
+}
+
+/// What the image needs.
+pub(in crate::vm) fn installation() -> Section {
+    let script = "apt-get install --no-install-recommends pacemaker pacemaker-cli-utils pcs \
+        resource-agents
+        systemctl disable pacemaker corosync pcsd pcsd-ruby";
+    Section { title: "Pacemaker".to_owned(), place: Place::Every, script: script.to_owned() }
 }
 
 pub(super) fn run(cluster: &mut Cluster<'_>) -> Outcome {

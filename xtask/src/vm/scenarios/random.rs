@@ -8,7 +8,7 @@ use crate::vm::{
     cluster::{ALL, Cluster},
     load::MOUNT,
 };
-use anyhow::{Context, ensure};
+use anyhow::{Context, Result, ensure};
 use cman_types::Prng;
 use std::time::{Duration, Instant};
 
@@ -49,16 +49,19 @@ pub(in crate::vm) fn run(cluster: &mut Cluster<'_>, time: Duration, seed: u64) -
         println!("  n{victim} {way:?}: {outcome}");
     }
     cluster.run(&ALL, &format!("umount {MOUNT}"))?;
+    let counters = check_gfs2(cluster, "/dev/vdb")?;
+    Ok(format!("{failures} failures, no file is damaged{counters}"))
+}
+
+/// Fails if a file of an unmounted file system is damaged. Returns a remark for the result.
+pub(in crate::vm) fn check_gfs2(cluster: &mut Cluster<'_>, device: &str) -> Result<&'static str> {
     // The status is 4 also for wrong counters.
-    let checked = cluster.run_on(1, "fsck.gfs2 -n /dev/vdb || [ $? = 4 ]")?;
+    let check = format!("blockdev --flushbufs {device}; fsck.gfs2 -n {device} || [ $? = 4 ]");
+    let checked = cluster.run_on(1, &check)?;
     let damage = damage(&checked);
     ensure!(damage.is_empty(), "the file system is damaged:\n{}", damage.join("\n"));
-    let counters = if checked.contains("statfs file is wrong") {
-        "; its counters of free space are wrong, which Linux causes"
-    } else {
-        ""
-    };
-    Ok(format!("{failures} failures, no file is damaged{counters}"))
+    let remark = "; the counters of free space in GFS2 are wrong, which Linux causes";
+    Ok(if checked.contains("statfs file is wrong") { remark } else { "" })
 }
 
 /// What `fsck.gfs2` reports about files.
