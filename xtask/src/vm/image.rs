@@ -183,7 +183,7 @@ fn configure(root: &Path) -> Result<()> {
 /// Runs a script in the system, whose services do not run.
 fn in_root(root: &Path, script: &str) -> Result<()> {
     let enter = "mount -t proc proc \"$1/proc\" && mount --bind /dev \"$1/dev\" && \
-                 exec chroot \"$1\" sh -euc \"$2\"";
+                 SYSTEMD_OFFLINE=1 exec chroot \"$1\" sh -euc \"$2\"";
     let root = text(root)?;
     // The mounts go with the namespace.
     let arguments = ["--mount", "--propagation", "private", "sh", "-euc", enter, "sh"];
