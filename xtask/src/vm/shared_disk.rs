@@ -9,6 +9,7 @@ use super::{
         formation::{LONG_DELAY, SHORT_DELAY},
         random::check_gfs2,
     },
+    witness::LONG_TOKEN,
 };
 use anyhow::{Context, Result, bail, ensure};
 use cman_e2e::{
@@ -53,6 +54,9 @@ pub(super) fn run(cluster: &mut Cluster<'_>, sections: &[Section]) -> Outcome {
     cluster.run(&PAIR, &format!("{LONG_DELAY}; {TRUST_CLIENT}"))?;
     for section in sections {
         let began = Instant::now();
+        if section.title.starts_with("4.") && section.script.contains("witness add") {
+            cluster.run_on(1, &format!("cman wait --quorum && {LONG_TOKEN}"))?;
+        }
         cluster.follow(section)?;
         println!("  {}: {}", section.title, seconds(began.elapsed()));
     }

@@ -26,7 +26,7 @@ const MOUNT: &str = "modprobe nfsv4; option=/sys/module/nfsv4/parameters/directo
     mkdir -p /mnt/nas; mountpoint -q /mnt/nas || mount -t nfs4 n3:/srv/nas /mnt/nas";
 
 /// An emulated processor is slow, and other programs of this machine stop it for seconds.
-const LONG_TOKEN: &str =
+pub(super) const LONG_TOKEN: &str =
     r#"EDITOR="sed -i 's|  <clusternodes>|<totem token=\"6000\"/>&|'" cman config edit"#;
 const LONG_POLL: &str = r#"EDITOR="sed -i 's|poll=.[0-9]*.|poll=\"10000\"|'" cman config edit"#;
 /// The vote that both nodes had has ended after this time.
