@@ -2,13 +2,13 @@
 
 use crate::check::Outcome;
 use cman_client::LockSession;
-use cman_io::waker::Waker;
+use cman_io::{lock::Lock, waker::Waker};
 use cman_keeper_core::{Input, Peers, Reading, inquiry::Line};
 use cman_types::lock::LockName;
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, VecDeque},
     io,
-    sync::mpsc::{Receiver, Sender, channel},
+    sync::{Arc, mpsc::Sender},
 };
 
 #[derive(Debug)]
@@ -43,20 +43,27 @@ pub(crate) enum Message {
 }
 
 /// Each thread sends a few messages for each event, so the queue needs no limit of its own.
+///
+/// It is no channel, because the receiver of a channel spins until a sender has finished. With its
+/// real-time priority, the main thread would keep that sender from running (KP-13).
 #[derive(Clone, Debug)]
 pub(crate) struct Outbox {
-    sender: Sender<Message>,
+    queue: Arc<Lock<VecDeque<Message>>>,
     pub(crate) waker: Waker,
 }
 
 impl Outbox {
-    pub(crate) fn new() -> io::Result<(Self, Receiver<Message>)> {
-        let (sender, receiver) = channel();
-        Ok((Self { sender, waker: Waker::new()? }, receiver))
+    pub(crate) fn new() -> io::Result<Self> {
+        Ok(Self { queue: Arc::default(), waker: Waker::new()? })
     }
 
     pub(crate) fn send(&self, message: Message) {
-        let _has_ended = self.sender.send(message);
+        self.queue.lock().push_back(message);
         self.waker.wake();
+    }
+
+    /// The oldest message, for the main thread.
+    pub(crate) fn take(&self) -> Option<Message> {
+        self.queue.lock().pop_front()
     }
 }

@@ -22,7 +22,7 @@ use signal_hook::{
     consts::{SIGHUP, SIGINT, SIGTERM},
     iterator::Signals,
 };
-use std::{fs, sync::mpsc::Receiver, thread, time::Duration};
+use std::{fs, thread, time::Duration};
 
 /// How often the lease is read, and the times of the services are checked.
 const TICK: Duration = Duration::from_millis(100);
@@ -31,7 +31,6 @@ const SURVEY_INTERVAL: Duration = Duration::from_millis(500);
 
 struct Keeper {
     tools: Tools,
-    inbox: Receiver<Message>,
     table: Table,
     timer: KillTimer,
     agenda: Agenda,
@@ -65,7 +64,7 @@ pub(crate) fn run(cli: &Cli) -> Result<()> {
 
 impl Keeper {
     fn start(cli: &Cli) -> Result<Self> {
-        let (outbox, inbox) = Outbox::new()?;
+        let outbox = Outbox::new()?;
         let (mut signals, its_outbox) = (Signals::new([SIGHUP, SIGINT, SIGTERM])?, outbox.clone());
         let report = move || signals.forever().for_each(|_| its_outbox.send(Message::Signalled));
         thread::Builder::new().spawn(report)?;
@@ -74,7 +73,6 @@ impl Keeper {
         let units =
             Units::start(cli.block_list.clone(), Stores::new(&cli.run_dir)?, outbox.clone())?;
         let keeper = Self {
-            inbox,
             table: Table::start(cli.run_dir.clone(), units.clone(), outbox.clone())?,
             tools: Tools {
                 run_dir: cli.run_dir.clone(),
@@ -107,7 +105,7 @@ impl Keeper {
         self.wait();
         self.tools.outbox.waker.clear();
         self.receive_lock_events()?;
-        while let Ok(message) = self.inbox.try_recv() {
+        while let Some(message) = self.tools.outbox.take() {
             self.receive(message)?;
         }
         self.pass_on_lock_events();
