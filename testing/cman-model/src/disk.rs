@@ -387,7 +387,7 @@ mod tests {
             (SharedDisk { crashes: 2, ..with(Mutant::FixedOrder) }, VALID_COPY),
             (with(Mutant::NoLastLook), ONE_RECORD),
             (with(Mutant::NoAdoption), ONE_RECORD),
-            (with(Mutant::ForgetsOwnState), ONE_RECORD),
+            (SharedDisk { scripts: &["cc", "c"], ..with(Mutant::ForgetsOwnState) }, ONE_RECORD),
         ] {
             assert!(breaks(disk).contains(&property), "{:?}", disk.mutant);
         }
