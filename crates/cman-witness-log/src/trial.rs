@@ -57,6 +57,13 @@ pub fn leaves_no_gap(poll: Duration, delay: Duration) -> bool {
     poll / 4 + delay * 5 < poll * 2
 }
 
+/// The delay for which [`leaves_no_gap`] and [`poll_for`] suit a disk with this time for a read.
+/// Its takeover needs up to 15 accesses in place of five requests.
+#[must_use]
+pub fn delay_of_disk(read: Duration) -> Duration {
+    read * 3
+}
+
 /// The period for a store with this delay, in whole tenths of a second. It leaves room for one
 /// lost answer.
 #[must_use]

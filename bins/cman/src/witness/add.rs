@@ -40,7 +40,8 @@ const LEVEL_NOTE: &str =
 
 #[derive(Args, Debug)]
 pub(crate) struct Add {
-    /// s3://BUCKET/NAME, az://CONTAINER/NAME, gs://BUCKET/NAME, disk:///DEVICE or a shared /DIRECTORY
+    /// s3://BUCKET/NAME, az://CONTAINER/NAME, gs://BUCKET/NAME, a shared /DIRECTORY or
+    /// disk:///DEVICE
     url: String,
     /// The file with the keys of the bucket; see cman-witness(8)
     #[arg(long, value_name = "FILE")]
@@ -93,7 +94,9 @@ pub(crate) fn run(
     }
     // An operator may have raised it.
     let poll_before = present.map(|it| it.poll).unwrap_or_default();
-    (witness.trial, witness.poll) = (None, trial::poll_for(delay).max(poll_before));
+    let is_disk = witness.location.kind == StoreKind::Disk;
+    let poll = trial::poll_for(if is_disk { trial::delay_of_disk(delay) } else { delay });
+    (witness.trial, witness.poll) = (None, poll.max(poll_before));
     let changed = set(common, cluster, &witness)?;
     wait_for_votes(&mut members, &witness)?;
     let parsed = members.configuration()?;
@@ -199,6 +202,12 @@ fn check_cluster<'c>(
     if let Some(node) = absent.filter(|_| present.is_none()) {
         let text = format!("{} is absent, and all nodes have to test the witness.", node.name);
         return Err(Failure::new(text, "Start it, or remove it with `cman node remove`."));
+    }
+    // The votes of a former quorum disk would keep a survivor from replacing its partner.
+    let (expected, votes) = (config.expected_votes, config.nodes.iter().map(|it| it.votes).sum());
+    if new.location.kind == StoreKind::Disk && expected > votes {
+        let text = format!("The cluster expects {expected} votes, but its nodes have {votes}.");
+        return Err(Failure::new(text, "Remove `expected_votes` with `cman config edit`."));
     }
     if config.nodes.len() < 2 {
         let advice = "Add the second node first, with `cman invite NODE`.";

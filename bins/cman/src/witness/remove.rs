@@ -28,7 +28,9 @@ pub(crate) fn run(
     let (url, id) = (&witness.location, &witness.id);
     let is_disk = witness.location.kind == StoreKind::Disk;
     answer.messages.push(match &closed {
-        Ok(_) if is_disk => format!("Its log is closed, and {url} is free."),
+        Ok(_) if is_disk => {
+            format!("Its log is closed. {url} is free, unless it still hangs on a node.")
+        }
         Err(failure) if is_disk => format!(
             "Warning: its log could not be closed: {}\nIf {url} returns with that log, clear its \
              first MiB: a node with an older configuration could still get its vote.",
