@@ -144,6 +144,10 @@ mod tests {
         for next in ["1 2", "2 7 1", "1 8 2"] {
             assert!(may(next).is_err(), "{next}");
         }
+        let (both, mut only_first) = (with_slots("1 2").unwrap(), with_slots("1 2").unwrap());
+        only_first.nodes.truncate(1);
+        assert_eq!(both.check_next_witness(&only_first), Ok(()));
+        assert!(only_first.check_next_witness(&both).is_err(), "an id returns to its slot");
     }
 
     /// DW-09

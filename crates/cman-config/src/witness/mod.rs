@@ -197,9 +197,12 @@ impl Config {
         }
         // DW-09
         let both = self.voting_witness().zip(next.voting_witness());
-        if both.is_some_and(|(present, next)| !next.slots.starts_with(&present.slots)) {
-            return Err("it takes a slot on the disk of the witness from its node, so two nodes \
-                        could write the same one; only append ids to `slots`");
+        let returns = |id: &NodeId| self.node(*id).is_none() && next.node(*id).is_some();
+        if both.is_some_and(|(present, next)| {
+            !next.slots.starts_with(&present.slots) || present.slots.iter().any(returns)
+        }) {
+            return Err("it gives a slot on the disk of the witness to another machine, so two \
+                        could write it; only append to `slots`, and give a new node a new id");
         }
         Ok(())
     }
