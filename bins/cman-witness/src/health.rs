@@ -4,7 +4,8 @@ use crate::{log, probe::Probes};
 use cman_config::{StoreKind, WitnessConfig};
 use cman_types::{Instant, NodeId, NodeSet};
 use cman_witness_log::{
-    Problem, ProblemKind, Record, Report, Standing, Voter, trial::leaves_no_gap,
+    Problem, ProblemKind, Record, Report, Standing, Voter,
+    trial::{delay_of_disk, leaves_no_gap},
 };
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -130,7 +131,7 @@ impl Health {
             ProblemKind::Denied => "refuses the keys",
             ProblemKind::Untrusted => "is not trusted",
             ProblemKind::Unusable if !self.is_disk => "has wrong settings",
-            ProblemKind::Unusable | ProblemKind::Lost => {
+            ProblemKind::Unusable | ProblemKind::Lost | ProblemKind::NotExclusive => {
                 return error.kind.with(format!("{url} cannot be used: {error}"));
             }
             _ => return kind.with(format!("{url} {what}: {error}")),
@@ -140,7 +141,8 @@ impl Health {
 
     /// What threatens the next takeover. The text lacks its subject, which is the store.
     fn risk(&self, now: Instant) -> Option<Problem> {
-        let is_slow = self.delay().is_some_and(|delay| !leaves_no_gap(self.poll, delay));
+        let delay = self.delay().map(|read| if self.is_disk { delay_of_disk(read) } else { read });
+        let is_slow = delay.is_some_and(|delay| !leaves_no_gap(self.poll, delay));
         let slow = "is slow, so a takeover may interrupt quorum; repeat `cman witness add` to \
                     choose longer times";
         let local = "has new keys that are not in the configuration yet; run `cman witness keys` \
@@ -172,9 +174,9 @@ impl Health {
         let record = voter.last().filter(|_| standing != Standing::Unconfirmed);
         let record =
             record.map(|(number, it)| (number, it.members.clone())).or(before.record.clone());
-        let is_sole = voter.is_sole();
-        let is_same =
-            (&problem, &record, is_sole) == (&before.problem, &before.record, before.is_sole);
+        let (is_sole, mark) = (voter.is_sole(), self.probes.mark());
+        let is_same = (&problem, &record, is_sole, mark)
+            == (&before.problem, &before.record, before.is_sole, before.mark);
         if is_same && self.reported_at.is_some_and(|at| now < at + DELAY_INTERVAL) {
             return None;
         }
@@ -187,7 +189,8 @@ impl Health {
         if is_sole && !before.is_sole {
             log("no other node can get the vote, so this one keeps it without the store");
         }
-        self.reported = Report { problem, is_sole, record, delay: self.delay(), ..before.clone() };
+        self.reported =
+            Report { problem, is_sole, record, mark, delay: self.delay(), ..before.clone() };
         self.reported_at = Some(now);
         Some(self.reported.clone())
     }

@@ -3,7 +3,7 @@
 
 use crate::store::{Store, random_name};
 use cman_io::clock;
-use cman_types::Instant;
+use cman_types::{Instant, NodeId};
 use cman_witness_log::{Problem, ProblemKind};
 use std::time::Duration;
 
@@ -24,15 +24,17 @@ pub(crate) struct Outcome {
     pub(crate) failure: Option<Problem>,
     pub(crate) warning: Option<Problem>,
     is_deleted: bool,
+    mark: Option<u64>,
 }
 
-/// Blocks as the store does.
-pub(crate) fn run(store: &dyn Store, poll: Duration) -> Outcome {
+/// Blocks as the store does. `marks` are those that the other members have reported.
+pub(crate) fn run(store: &dyn Store, poll: Duration, marks: &[(NodeId, u64)]) -> Outcome {
     let (failure, is_deleted) = match random_name().map(|it| format!("probe-{it}")) {
         Ok(name) => (write(store, &name, poll).err(), store.discard(&name)),
         Err(error) => (Some(error), true),
     };
-    Outcome { failure, warning: store.warning(), is_deleted }
+    let mark = store.compare_marks(marks).unwrap_or_default();
+    Outcome { failure, warning: store.warning(), is_deleted, mark }
 }
 
 fn write(store: &dyn Store, name: &str, poll: Duration) -> Result<(), Problem> {
@@ -77,6 +79,7 @@ pub(crate) struct Probes {
 impl Probes {
     pub(crate) fn is_due(&self, now: Instant, poll: Duration) -> bool {
         let pause = |outcome: &Outcome| match self.failures {
+            0 if self.is_unshared() => poll * FAILING_POLLS,
             0 if outcome.is_deleted => INTERVAL,
             0 => INTERVAL_WITHOUT_DELETION,
             1..FAILURES_MIN => poll,
@@ -84,6 +87,17 @@ impl Probes {
         };
         self.running_since.is_none()
             && self.last.as_ref().is_none_or(|(it, at)| now >= *at + pause(it))
+    }
+
+    /// Whether the last probe has missed the mark of a member. Only a further one can end that.
+    pub(crate) fn is_unshared(&self) -> bool {
+        let warning = self.last.as_ref().and_then(|(outcome, _)| outcome.warning.as_ref());
+        warning.is_some_and(|it| it.kind == ProblemKind::NotExclusive)
+    }
+
+    /// What the last probe has left on a disk.
+    pub(crate) fn mark(&self) -> Option<u64> {
+        self.last.as_ref()?.0.mark
     }
 
     pub(crate) const fn on_start(&mut self, now: Instant) {
@@ -118,7 +132,8 @@ mod tests {
         for _ in 0..FAILURES_MIN {
             assert_eq!(probes.problem(now, poll), None);
             let failure = Some(no_writes("full"));
-            probes.on_outcome(now, Outcome { failure, warning: None, is_deleted: true });
+            probes
+                .on_outcome(now, Outcome { failure, warning: None, is_deleted: true, mark: None });
         }
         assert_eq!(probes.problem(now, poll), Some(no_writes("full")));
     }

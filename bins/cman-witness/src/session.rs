@@ -10,30 +10,26 @@ use crate::{
     probe::{self, Outcome},
     store::{self, Store},
 };
-use cman_config::WitnessConfig;
+use cman_config::{StoreKind, WitnessConfig};
 use cman_io::clock;
-use cman_types::{Instant, witness::Question};
-use cman_witness_log::{Answer, Output, Problem, Request, RequestId, Standing, Voter};
+use cman_types::{Instant, NodeId, witness::Question};
+use cman_witness_log::{Answer, Output, Problem, Report, Request, RequestId, Standing, Voter};
 use std::{
     path::Path,
     sync::{
         Arc,
-        atomic::{AtomicUsize, Ordering},
         mpsc::{Receiver, Sender, channel},
     },
     thread,
     time::Duration,
 };
 
-/// Further requests fail while this many wait, as they do for a mount or a disk that hangs.
+/// Further requests fail while this many wait for a store that hangs.
 const REQUESTS_MAX: usize = 32;
 /// The pause while the daemon has no question.
 const QUESTION_PAUSE: Duration = Duration::from_millis(50);
 /// `take` gives up after so many periods.
 const TAKE_POLLS_MAX: u32 = 15;
-
-/// The threads of requests, also those of earlier sessions.
-static WAITING: AtomicUsize = AtomicUsize::new(0);
 
 enum Input {
     /// The question may have changed.
@@ -62,7 +58,8 @@ pub(crate) struct Session<'a> {
 impl<'a> Session<'a> {
     pub(crate) fn new(daemon: &'a Daemon, witness: WitnessConfig, is_sole: bool) -> Self {
         let store = store::open(&witness, daemon.node, witness.poll * 3);
-        let voter = Voter::new(daemon.node, witness.id.clone(), is_sole);
+        let mut voter = Voter::new(daemon.node, witness.id.clone(), is_sole);
+        voter.set_serial(witness.location.kind == StoreKind::Disk);
         let health = Health::new(clock::now(), &witness);
         Self { daemon, witness, changes: 0, store, voter, health, inputs: channel() }
     }
@@ -82,10 +79,10 @@ impl<'a> Session<'a> {
                 return Ok(());
             }
             if self.voter.is_sole() {
-                self.read_reports(&question)?;
+                self.read_records(&question)?;
             }
             self.advance(now, &question, true)?;
-            self.probe(now);
+            self.probe(now, &question)?;
             if let Some(report) = self.health.new_report(now, &self.voter, &in_force.names) {
                 self.daemon.report(&report)?;
             }
@@ -114,24 +111,36 @@ impl<'a> Session<'a> {
         true
     }
 
-    /// Without the store, a node learns only from the other members that the log has grown.
-    fn read_reports(&mut self, question: &Question) -> Result<()> {
+    /// The reports of the other members.
+    fn reports(&self, question: &Question) -> Result<Vec<(NodeId, Report)>> {
+        let mut reports = Vec::new();
         for member in question.members.iter().filter(|node| *node != self.daemon.node) {
             let report = self.daemon.report_of(member, &self.witness.id)?;
-            if let Some((number, _)) = report.and_then(|report| report.record) {
-                self.voter.on_record_of_member(number);
-            }
+            reports.extend(report.map(|report| (member, report)));
+        }
+        Ok(reports)
+    }
+
+    /// Without the store, a node learns only from the other members that the log has grown.
+    fn read_records(&mut self, question: &Question) -> Result<()> {
+        for (number, _) in self.reports(question)?.into_iter().filter_map(|(_, it)| it.record) {
+            self.voter.on_record_of_member(number);
         }
         Ok(())
     }
 
-    fn probe(&mut self, now: Instant) {
-        let (poll, changes) = (self.witness.poll, self.changes);
-        let is_due =
-            self.health.probes.is_due(now, poll) && self.voter.standing(now) == Standing::Votes;
-        if is_due && self.spawn(move |store| Input::Probed(changes, probe::run(store, poll))) {
+    fn probe(&mut self, now: Instant, question: &Question) -> Result<()> {
+        let (poll, changes, probes) = (self.witness.poll, self.changes, &self.health.probes);
+        let is_useful = self.voter.standing(now) == Standing::Votes || probes.is_unshared();
+        if !is_useful || !probes.is_due(now, poll) {
+            return Ok(());
+        }
+        let reports = self.reports(question)?.into_iter();
+        let marks: Vec<_> = reports.filter_map(|(node, it)| Some((node, it.mark?))).collect();
+        if self.spawn(move |store| Input::Probed(changes, probe::run(store, poll, &marks))) {
             self.health.probes.on_start(now);
         }
+        Ok(())
     }
 
     fn advance(&mut self, now: Instant, question: &Question, votes: bool) -> Result<()> {
@@ -157,16 +166,10 @@ impl<'a> Session<'a> {
         let store = self.store.as_ref().inspect_err(|error| self.health.on_answer(Err(error)));
         let Ok(store) = store else { return false };
         let (store, inputs) = (Arc::clone(store), self.inputs.0.clone());
-        let run = move || {
-            let _ended = inputs.send(request(&*store));
-            WAITING.fetch_sub(1, Ordering::Relaxed);
-        };
-        let has_room = WAITING.fetch_add(1, Ordering::Relaxed) < REQUESTS_MAX;
-        let is_sent = has_room && thread::Builder::new().spawn(run).is_ok();
-        if !is_sent {
-            WAITING.fetch_sub(1, Ordering::Relaxed);
-        }
-        is_sent
+        // Each request holds the store until it has ended.
+        let has_room = Arc::strong_count(&store) <= REQUESTS_MAX;
+        has_room
+            && thread::Builder::new().spawn(move || drop(inputs.send(request(&*store)))).is_ok()
     }
 
     /// Handles the next input, if one comes until then.

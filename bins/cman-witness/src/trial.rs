@@ -112,7 +112,8 @@ pub(crate) fn alone(
         tried.store.begin(&config.cluster_name.to_string(), &first_record(config))?;
     } else if !tried.has_log()? {
         return Err("the log of the present witness is not there; run `cman witness remove` \
-                    first, to begin a new one"
+                    first, to begin a new one. If a node is dead, replace it before that, with \
+                    `cman node replace --force`"
             .into());
     }
     let run = random_name()?;

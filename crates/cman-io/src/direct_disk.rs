@@ -1,8 +1,8 @@
 //! Reads and writes a block device past the page cache.
 //!
-//! A thread in `pread` or `pwrite` cannot be killed while the disk hangs, so its process would delay
-//! the shutdown of the machine. With io_uring the process ends, and the kernel keeps the request
-//! together with the lock of the file. The plain calls remain for kernels that refuse io_uring.
+//! A thread in `pread` or `pwrite` cannot be killed while the disk hangs, so its process would
+//! delay the shutdown of the machine. With io_uring the process ends, and the kernel keeps the
+//! request together with the lock of the file. The plain calls remain for kernels that refuse it.
 
 use io_uring::{IoUring, opcode, types::Fd};
 use rustix::{

@@ -15,7 +15,7 @@ pub enum ProblemKind {
     Unusable,
     /// The store takes no records.
     NoWrites,
-    /// The store creates an object that exists.
+    /// The store creates an object that exists, or the nodes do not share their disk.
     NotExclusive,
     /// A record is missing or damaged.
     Lost,

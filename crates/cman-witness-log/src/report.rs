@@ -24,6 +24,8 @@ pub struct Report {
     pub record: Option<(u64, NodeSet)>,
     /// How long the store usually takes for a request.
     pub delay: Option<Duration>,
+    /// On a disk: the number that the last probe has left in the slot of the node (DW-10).
+    pub mark: Option<u64>,
     /// In a trial: for each race that this node has run, how many of its requests have won.
     pub wins: Option<Vec<u8>>,
     /// In a trial: how many steps this node has completed.
@@ -36,7 +38,7 @@ impl Report {
     pub fn encode(&self) -> Vec<u8> {
         let cut = |it: &Problem| one_line(&it.text).chars().take(PROBLEM_CHARS_MAX).collect();
         let digits = |wins: &Vec<u8>| wins.iter().map(|won| won.min(&9).to_string()).collect();
-        let fields: [(&str, Option<String>); 9] = [
+        let fields: [(&str, Option<String>); 10] = [
             ("witness", Some(self.id.clone())),
             ("problem", self.problem.as_ref().map(cut)),
             ("code", self.problem.as_ref().map(|it| it.kind.code().to_owned())),
@@ -44,6 +46,7 @@ impl Report {
             ("record", self.record.as_ref().map(|(number, _)| number.to_string())),
             ("members", self.record.as_ref().map(|(_, members)| ids_text(members))),
             ("delay_us", self.delay.map(|delay| delay.as_micros().to_string())),
+            ("mark", self.mark.map(|mark| mark.to_string())),
             ("wins", self.wins.as_ref().map(digits)),
             ("steps", (self.steps > 0).then(|| self.steps.to_string())),
         ];
@@ -64,6 +67,7 @@ impl Report {
             is_sole: field(text, "sole").is_some(),
             record: integer("record").zip(field(text, "members").and_then(ids_of)),
             delay: integer("delay_us").map(Duration::from_micros),
+            mark: integer("mark"),
             wins: field(text, "wins").and_then(|wins| wins.chars().map(digit).collect()),
             steps: field(text, "steps").and_then(|it| it.parse().ok()).unwrap_or(0),
         })
@@ -82,6 +86,7 @@ mod tests {
             is_sole: true,
             record: Some((9, ids_of("1 3").unwrap())),
             delay: Some(Duration::from_millis(12)),
+            mark: Some(31),
             wins: Some(vec![1, 0, 2]),
             steps: 4,
         };

@@ -166,6 +166,8 @@ pub struct Voter {
     is_sole: bool,
     /// The earliest time for the next attempt to repeat a record.
     repeat_at: Instant,
+    /// Whether the store serves one request at a time, so that rounds cannot overlap.
+    is_serial: bool,
     outputs: VecDeque<Output>,
 }
 
@@ -191,6 +193,7 @@ impl Voter {
             has_terms: false,
             is_sole,
             repeat_at: Instant::ZERO,
+            is_serial: false,
             outputs: VecDeque::new(),
         }
     }
@@ -204,6 +207,11 @@ impl Voter {
     /// Sets the feature level of the configuration in force.
     pub fn set_level(&mut self, level: FeatureLevel) {
         self.has_terms = level >= FeatureLevel::THIRD;
+    }
+
+    /// The store serves one request at a time, as a disk does (DW-01).
+    pub const fn set_serial(&mut self, is_serial: bool) {
+        self.is_serial = is_serial;
     }
 
     /// Whether the node keeps its vote without the store (W-11).
@@ -241,6 +249,10 @@ impl Voter {
         let (Some(at), Some(question)) = (self.round_at, &self.question) else {
             return Instant::ZERO;
         };
+        // A further round would only lengthen the queue, unless a request was dropped.
+        if self.is_serial && !self.rounds.is_empty() {
+            return at + question.poll * 2;
+        }
         let is_done = self.confirmed_at >= Some(at) && !self.writes;
         at + question.poll / if is_done { 2 } else { 4 }
     }

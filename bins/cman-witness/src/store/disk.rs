@@ -15,9 +15,10 @@ use cman_witness_log::{
     },
 };
 use std::{
+    collections::BTreeMap,
     io,
     path::PathBuf,
-    sync::{Mutex, PoisonError},
+    sync::{Mutex, MutexGuard, PoisonError},
     thread,
 };
 
@@ -30,6 +31,9 @@ pub(super) struct Disk {
     path: PathBuf,
     layout: Layout,
     slot: usize,
+    owners: Vec<NodeId>,
+    /// The slots that lack the mark which their node has reported, with that mark.
+    unseen_marks: Mutex<BTreeMap<usize, u64>>,
     fenced_disks: Vec<String>,
     user: Mutex<User>,
 }
@@ -51,6 +55,8 @@ impl Disk {
             path: witness.location.local_path().into(),
             layout: Layout::new(witness.id.as_str()),
             slot,
+            owners: witness.slots.clone(),
+            unseen_marks: Mutex::default(),
             fenced_disks: witness.fenced_disks.clone(),
             user: Mutex::new(User { device: None, log: client.clone(), scratch: client }),
         })
@@ -138,6 +144,21 @@ impl Disk {
         Ok((number, String::from_utf8_lossy(&text).lines().skip(1).map(str::to_owned).collect()))
     }
 
+    fn unseen_marks(&self) -> MutexGuard<'_, BTreeMap<usize, u64>> {
+        self.unseen_marks.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// DW-10
+    fn check_marks(&self) -> Result<(), Problem> {
+        if self.unseen_marks().is_empty() {
+            return Ok(());
+        }
+        Err(ProblemKind::NotExclusive.with(
+            "it lacks what another node has written, so both could win. Let the path name the \
+             same disk on all nodes, and no copy of it, without a cache in between",
+        ))
+    }
+
     fn refusal(&self, occupant: Occupant) -> Problem {
         let what = match occupant {
             Occupant::Data(offset) => format!("it has data at byte {offset}"),
@@ -188,7 +209,21 @@ impl Store for Disk {
     }
 
     fn ask(&self, request: &Request) -> Result<Answer, Problem> {
+        self.check_marks()?;
         self.serve(Area::Log, request.clone())
+    }
+
+    /// A mark stays unseen when its node leaves: the split that follows is the danger.
+    fn compare_marks(&self, marks: &[(NodeId, u64)]) -> Result<Option<u64>, Problem> {
+        let bytes = self.with_device(|device, _| device.read_start(Area::Scratch.look_bytes()))?;
+        let Ok(slots) = self.layout.look(Area::Scratch, &bytes) else { return Ok(None) };
+        let mark_in = |slot: usize| Some(slots.get(slot)?.state()?.number);
+        let mut unseen = self.unseen_marks();
+        for (node, mark) in marks {
+            unseen.extend(self.owners.iter().position(|it| it == node).map(|slot| (slot, *mark)));
+        }
+        unseen.retain(|slot, mark| mark_in(*slot) < Some(*mark));
+        Ok(mark_in(self.slot))
     }
 
     /// The checksum of a block takes the place of the content.
@@ -221,7 +256,10 @@ impl Store for Disk {
 
     fn warning(&self) -> Option<Problem> {
         let number = device_number(&self.path).ok()?;
-        let problem = block_device::check_unfenced(number, &self.fenced_disks).err()?;
+        let problem = (self.check_marks())
+            .and_then(|()| block_device::check_shared(number))
+            .and_then(|()| block_device::check_unfenced(number, &self.fenced_disks))
+            .err()?;
         Some(problem.kind.with(format!("is unfit: {problem}")))
     }
 }

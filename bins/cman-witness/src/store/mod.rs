@@ -50,6 +50,12 @@ pub(crate) trait Store: Send + Sync {
     /// did.
     fn create_sample(&self, name: &str, content: &[u8]) -> Result<bool, Problem>;
 
+    /// Looks for the marks that these members have reported, and returns that of this node. While
+    /// one is missing, a disk answers no request, and warns (DW-10). Other stores have no marks.
+    fn compare_marks(&self, _marks: &[(NodeId, u64)]) -> Result<Option<u64>, Problem> {
+        Ok(None)
+    }
+
     /// Deletes a sample if that is permitted, and returns whether it was.
     fn discard(&self, name: &str) -> bool;
 

@@ -189,7 +189,6 @@ impl<'a> Fields<'a> {
 }
 
 #[cfg(test)]
-#[expect(clippy::indexing_slicing, reason = "a wrong index fails the test")]
 mod tests {
     use super::*;
     use crate::Record;

@@ -38,7 +38,6 @@ pub fn survey(bytes: &[u8], cluster: &str) -> Result<(), Occupant> {
 }
 
 #[cfg(test)]
-#[expect(clippy::indexing_slicing, reason = "a wrong index fails the test")]
 mod tests {
     use super::*;
     use crate::disk::{Layout, RESERVED_BYTES, State};

@@ -67,7 +67,7 @@ pub(crate) struct Deployment<'a> {
     maintenance_ends: BTreeMap<MemberId, MaintenanceEnd>,
 }
 
-/// Runs one seed. The witness of an odd seed is a disk. With `only_disks`, each seed has such a one.
+/// Runs one seed. The witness of an odd seed is a disk. With `only_disks`, each seed has a disk.
 pub(crate) fn run(order: &RunOptions, only_disks: bool) -> Outcome {
     let mut prng = Prng::new(order.seed ^ 0x6465_706c_6f79);
     let layout = Layout::draw(&mut prng, order.nodes, only_disks.then_some(Arbiter::Witness));

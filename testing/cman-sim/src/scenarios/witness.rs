@@ -86,10 +86,15 @@ pub(super) fn all() -> Vec<Scenario> {
 
 fn with_a_disk() -> Vec<Scenario> {
     type Case = (&'static str, &'static str, usize, fn(&mut World) -> Check);
-    let cases: [Case; 8] = [
+    let cases: [Case; 9] = [
         ("fast", "one of two nodes fails in each way", 2, |it| each_failure(it, Way::default())),
         ("slow", "the same if each access takes 5 to 15 ms", 2, |world| {
             each_failure(world, Way { there: ms(5), jitter: ms(5), ..Way::default() })
+        }),
+        ("loaded", "each access takes 150 ms: both nodes keep the vote", 2, |world| {
+            (0..2).for_each(|host| set_way(world, host, Way { there: ms(150), ..Way::default() }));
+            world.run_for(LONG)?;
+            expect(world, all_have_votes(world), "the vote counts")
         }),
         ("halves", "two equal halves lose each other: one keeps its quorum", 4, halves),
         ("away", "the disk is away for an hour: nothing happens", 2, store_away),

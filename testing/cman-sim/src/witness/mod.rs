@@ -253,8 +253,10 @@ fn connect(world: &mut World, index: usize) -> Option<()> {
     let is_sole = status(world, index)?.device.is_some_and(|it| it.alive);
     let witness = world.witness.as_mut()?;
     witness.starts += 1;
+    let mut voter = Voter::new(daemon.node, ID.to_owned(), is_sole);
+    voter.set_serial(witness.disk.is_some());
     let program = Program {
-        voter: Voter::new(daemon.node, ID.to_owned(), is_sole),
+        voter,
         start: witness.starts,
         daemon,
         answers: VecDeque::new(),

@@ -92,7 +92,8 @@ fn a_token_that_may_only_create_passes_the_probe_until_it_is_about_to_expire() {
         let end = Timestamp::now() + SignedDuration::from_hours(days * 24);
         let token = format!("sp=rcl&se={end}&sig=x");
         let keys = [(credentials::ACCOUNT, "a"), (credentials::SAS, &token)];
-        let outcome = probe::run(&ObjectLog(open("az://bucket", &url, &keys).unwrap()), TIMEOUT);
+        let outcome =
+            probe::run(&ObjectLog(open("az://bucket", &url, &keys).unwrap()), TIMEOUT, &[]);
         assert_eq!((outcome.failure, outcome.warning.map(|it| it.kind)), (None, warning));
     }
 }

@@ -3,14 +3,14 @@
 use super::{Failure, WITH_WAIT, survives_each_failure, without_events};
 use anyhow::{Result, ensure};
 use cman_e2e::{
-    attempt::{expect_words, refused},
+    attempt::{expect_words, printed, refused},
     command::run,
     conf::Conf,
     loop_device::LoopDevice,
-    witness::{Kind, Site},
+    witness::{BOUND, Kind, Site},
 };
-use rustix::fs::{Mode, OFlags};
-use std::{fs, os::unix::fs::FileExt, thread::sleep};
+use rustix::fs::{FlockOperation, Mode, OFlags, flock};
+use std::{fs, os::unix::fs::FileExt, thread::sleep, time::Duration};
 
 const SIZE_BYTES: usize = 1 << 20;
 
@@ -109,6 +109,12 @@ fn a_disk_that_fencing_takes_away_is_refused() -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn the_votes_of_a_former_quorum_disk_are_refused() -> Result<()> {
+    let conf = Conf { cman: r#"expected_votes="3""#.to_owned(), ..Conf::new(2) };
+    add_is_refused(&Site::new(&conf, Kind::Disk)?, &["expects 3 votes", "`expected_votes`"])
+}
+
 /// DW-02
 #[test]
 fn a_node_without_the_disk_loses_a_split_and_an_overwritten_disk_gives_no_vote() -> Result<()> {
@@ -130,4 +136,43 @@ fn a_node_without_the_disk_loses_a_split_and_an_overwritten_disk_gives_no_vote()
     ensure!(!site.acts(1)? && !site.acts(2)?, "a node acts\n{}", site.logs());
     ensure!(fs::read(site.disk_image())? == [7; SIZE_BYTES], "foreign data were overwritten");
     Ok(())
+}
+
+/// DW-10
+#[test]
+fn a_copy_of_the_disk_gives_no_vote() -> Result<()> {
+    let mut site = Site::with_witness(&Conf::new(2), Kind::Disk)?;
+    let copy = site.disk_image().with_extension("copy");
+    fs::copy(site.disk_image(), &copy)?;
+    site.give_disk(2, LoopDevice::attach(&copy, &[])?)?;
+    // A new program probes at once, and not only after a minute.
+    let probes = |site: &mut Site, node| {
+        site.start_program(node, "true")?;
+        sleep(Duration::from_secs(3));
+        anyhow::Ok(())
+    };
+    [1, 2, 1].into_iter().try_for_each(|node| probes(&mut site, node))?;
+    site.cluster.wait_until("both refuse the disk", BOUND * 2, |_| {
+        let status = printed(&site.cman(1, "witness status")?.output()?);
+        Ok(status.matches("has no vote").count() == 2 && status.contains("both could win"))
+    })?;
+    site.cluster.lab_mut().cut(1, 2)?;
+    sleep(WITH_WAIT);
+    ensure!(!site.acts(1)? && !site.acts(2)?, "a node acts\n{}", site.logs());
+    site.give_disk(2, LoopDevice::attach(&site.disk_image(), &[])?)?;
+    site.recover()
+}
+
+/// The old disk hangs for as long as another program has its lock.
+#[test]
+fn a_disk_that_hangs_does_not_block_the_next_one() -> Result<()> {
+    let mut site = Site::with_witness(&Conf::new(2), Kind::Disk)?;
+    let old = fs::File::open(site.working_directory(2).join("disk"))?;
+    flock(&old, FlockOperation::LockExclusive)?;
+    site.wait_for_alarm(1, "does not answer in time")?;
+    site.run(1, "witness remove --yes")?;
+    let new = site.disk_image().with_extension("new");
+    site.give_disk(1, LoopDevice::create(&new, SIZE_BYTES as u64)?)?;
+    site.give_disk(2, LoopDevice::attach(&new, &[])?)?;
+    site.add().map(drop)
 }
