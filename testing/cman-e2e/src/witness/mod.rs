@@ -125,7 +125,7 @@ impl Site {
         };
         let (programs, disks) = (BTreeMap::new(), Vec::new());
         let mut site = Self { programs, relay, server, disks, arguments, nodes, cluster };
-        site.nodes.iter().try_for_each(|&node| fs::create_dir(site.working_directory(node)))?;
+        (1..=host).try_for_each(|machine| fs::create_dir(site.working_directory(machine)))?;
         if kind == Kind::Disk {
             File::create(site.disk_image())?.set_len(1 << 20)?;
             for node in site.nodes.clone() {
