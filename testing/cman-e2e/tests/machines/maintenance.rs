@@ -56,7 +56,8 @@ fn sql(machines: &Machines, statement: &str) -> Result<String> {
 #[test]
 fn postgresql_stays_on_its_node_through_a_reinstallation_and_an_outage() -> Result<()> {
     let machines = installed(3)?;
-    machines.configure(&Conf { cluster: "alpha".into(), ..Conf::new(3) })?;
+    // A busy host pauses for a second at times, which would cost quorum outside of a maintenance.
+    machines.configure(&Conf { cluster: "alpha".into(), ..Conf::new(3).token(4000) })?;
     machines.run_on(&machines.all(), "systemctl start cman")?;
     wait_for_members(&machines, 3)?;
     let _disk = SharedDisk::attach(&machines)?;
