@@ -12,7 +12,10 @@ use crate::{
 use anyhow::{Context, Result, bail, ensure};
 use cman_e2e::{
     lab::Lab,
-    machines::{BASE, Machines, PACKAGE, RELEASE, RPM, STOP_RELEASE, STOP_WIRE_VERSIONS, TARBALL},
+    machines::{
+        BASE, Machines, PACKAGE, RELEASE, RPM, STOP_RELEASE, STOP_WIRE_VERSIONS, TARBALL,
+        debian::Debian,
+    },
 };
 use std::{
     path::{Path, PathBuf},
@@ -71,7 +74,8 @@ const OPTIONS: &[&str] = &[
     "--dpkgopt=force-unsafe-io",
     "--dpkgopt=path-exclude=/usr/share/locale/*",
     "--customize-hook=cd \"$1/root\" && \
-     APT_CONFIG=$MMDEBSTRAP_APT_CONFIG apt-get download corosync postgresql-15 redis-server",
+     APT_CONFIG=$MMDEBSTRAP_APT_CONFIG apt-get download \
+     corosync redis-server postgresql-$(ls \"$1/etc/postgresql\")",
     // Only the tests of pcs and of the quorum device start these.
     "--customize-hook=systemctl --root=\"$1\" mask \
      corosync-qnetd pacemaker pcsd pcsd-ruby ssh",
@@ -83,6 +87,10 @@ const OPTIONS: &[&str] = &[
     "--customize-hook=for name in haproxy mariadb nginx postgresql redis-server rsync; do \
      systemctl --root=\"$1\" disable $name && \
      echo \"disable $name*\" >>\"$1/etc/systemd/system-preset/50-tests.preset\"; done",
+    // With its example of a configuration, corosync starts at each boot and spins for up to 2 s.
+    // At real-time priority, that would pause the daemons of all other tests.
+    "--customize-hook=printf 'system {\\n\\tsched_rr: no\\n}\\n' \
+     >>\"$1/etc/corosync/corosync.conf\"",
     "--customize-hook=rm -f \"$1/etc/apt/sources.list\" \"$1/etc/resolv.conf\"",
 ];
 
@@ -241,9 +249,10 @@ fn up(prefix: &str, count: usize, plain: bool, include: &[String]) -> Result<()>
 pub(crate) fn base(include: &[String]) -> Result<PathBuf> {
     let more = include.iter().map(String::as_str);
     let packages: Vec<_> = PACKAGES.iter().copied().chain(more).collect();
-    let name = ["machines"].into_iter().chain(packages.iter().skip(PACKAGES.len()).copied());
+    let debian = Debian::chosen()?;
+    let name = ["machines", debian.suite()].into_iter().chain(include.iter().map(String::as_str));
     let name = name.collect::<Vec<_>>().join("-");
-    fresh::kept(&repository::target().join(name), &packages, OPTIONS)
+    fresh::kept(&repository::target().join(name), debian, &packages, OPTIONS)
 }
 
 /// The command that makes it, as a stage of its own.

@@ -6,12 +6,15 @@
 use super::guest::text;
 use crate::{dist::fresh, repository, runner::in_terminal};
 use anyhow::{Context, Result};
-use cman_e2e::{command::run, lab::Lab, page::Section};
+use cman_e2e::{command::run, lab::Lab, machines::debian::Debian, page::Section};
 use std::{
     fs,
     os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
 };
+
+/// The release of the guests.
+pub(super) const DEBIAN: Debian = Debian::Bookworm;
 
 /// The packages of a machine on which the how-to pages begin.
 const PACKAGES: &[&str] = &[
@@ -147,7 +150,7 @@ fn base() -> Result<PathBuf> {
     let mut options = vec![format!("--essential-hook={drivers}")];
     options.extend(LEFT_OUT.iter().map(|rule| format!("--dpkgopt={rule}")));
     let options: Vec<_> = options.iter().map(String::as_str).collect();
-    fresh::kept(&repository::target().join("vm"), PACKAGES, &options)
+    fresh::kept(&repository::target().join("vm"), DEBIAN, PACKAGES, &options)
 }
 
 /// Gives the guests their names, addresses, units and keys.

@@ -3,6 +3,7 @@
 
 use super::{
     cluster::{COMMAND_MAX, Cluster, PAIR},
+    image::DEBIAN,
     load::{Load, MOUNT, seconds},
     scenarios::{
         Outcome,
@@ -28,7 +29,7 @@ const DATABASE: &str = "10.77.0.50:5432";
 /// The client runs on this machine, in the network of the guest that stays off.
 const CLIENT: usize = 3;
 const TRUST_CLIENT: &str =
-    "sed -i '1i host all all 10.77.0.103/32 trust' /etc/postgresql/15/main/pg_hba.conf";
+    "sed -i '1i host all all 10.77.0.103/32 trust' /etc/postgresql/*/main/pg_hba.conf";
 
 /// The reader answers each question with yes.
 const CONFIRM: &str = r#"cman() { command cman --yes "$@"; }"#;
@@ -44,7 +45,7 @@ pub(super) fn pages() -> Result<(Vec<Section>, Vec<Section>)> {
     sections.extend(page::read(DATABASE_PAGE)?);
     for section in &mut sections {
         let script = section.script.replace(DATABASE_DISKS.0, DATABASE_DISKS.1);
-        section.script = format!("{CONFIRM}\n{script}");
+        section.script = format!("{CONFIRM}\n{}", DEBIAN.adapt(&script));
     }
     let installs = |it: &Section| it.script.lines().any(|line| line.starts_with("apt"));
     Ok(sections.into_iter().partition(installs))

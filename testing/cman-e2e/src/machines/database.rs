@@ -36,8 +36,8 @@ pub const WAIT_MAX: Duration = Duration::from_secs(120);
 const PREPARE: &str = "set -e
 echo L /dev/disk/by-id/virtio-db - - - - /dev/shared >/etc/tmpfiles.d/db.conf
 systemd-tmpfiles --create db.conf
-echo 'host all all 10.77.0.4/32 trust' >>/etc/postgresql/15/main/pg_hba.conf
-systemctl mask pg_receivewal@15-main pg_basebackup@.timer pg_compresswal@.timer pg_dump@.timer
+echo 'host all all 10.77.0.4/32 trust' >>/etc/postgresql/17/main/pg_hba.conf
+systemctl mask pg_receivewal@17-main pg_basebackup@.timer pg_compresswal@.timer pg_dump@.timer
 chmod +x /usr/sbin/fence_mock";
 
 /// The machines, their disk and the client.

@@ -4,6 +4,7 @@
 //! directory of its own, as on a disk: it is still there after a power cut.
 
 pub mod database;
+pub mod debian;
 pub mod many_units;
 pub mod overlaps;
 pub mod shared_disk;
@@ -16,6 +17,7 @@ use crate::{
     lab::{Lab, processes_in},
 };
 use anyhow::{Context, Result, bail, ensure};
+use debian::Debian;
 use rustix::process::{Pid, Signal, kill_process};
 use std::{
     fs,
@@ -251,7 +253,8 @@ impl Machines {
         format!("{}: {}", Lab::name(machine), lines.get(from..).unwrap_or_default().join("\n"))
     }
 
-    /// A shell that runs a script on a machine, in the home directory of root.
+    /// A shell that runs a script on a machine, in the home directory of root. The script is
+    /// [adapted](Debian::adapt) to the release of the machine.
     ///
     /// # Errors
     /// Fails when the machine is off.
@@ -260,6 +263,7 @@ impl Machines {
         let mut command = system_command("nsenter");
         command.args(["--target", &first, "--mount", "--uts", "--ipc", "--net", "--pid"]);
         command.args(["--cgroup", "env", "--ignore-environment"]).args(ENVIRONMENT);
+        let script = Debian::chosen()?.adapt(script);
         command.args(["sh", "-c", &format!("cd /root\n{script}")]);
         Ok(command)
     }

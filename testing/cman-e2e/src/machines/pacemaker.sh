@@ -19,5 +19,6 @@ quorum {
 logging {
     to_syslog: yes
 }
+${MORE_SETTINGS:-}
 END
 systemctl start corosync pacemaker

@@ -25,7 +25,7 @@ const SET_UP: &str = "set -e
 mount /shared-disk /mnt; cp -a data/. /mnt; umount /mnt
 cman --yes fence watchdog pacemakerd
 cman service add db --nodes n1,n2 --address 10.77.0.50 \
-    --mount /dev/shared:/var/lib/postgresql --unit postgresql@15-main";
+    --mount /dev/shared:/var/lib/postgresql --unit postgresql@17-main";
 
 /// The lock, the address and the disk are here.
 const HOLDS: &str = "mountpoint /var/lib/postgresql && ip address | grep -F 10.77.0.50/ && \

@@ -133,7 +133,9 @@ fn a_cluster_moves_from_corosync_and_back_and_keeps_its_address() -> Result<()> 
     let package = from_environment(PACKAGE)?;
     WORKERS.into_iter().try_for_each(|machine| machines.copy(machine, &package, "root"))?;
     machines.run_on(&WORKERS, STOP_EXAMPLE)?;
-    machines.run_on(&WORKERS, START_PACEMAKER)?;
+    // At real-time priority, the start of corosync would pause the daemons of other tests.
+    let settings = "MORE_SETTINGS='system {\nsched_rr: no\n}'";
+    machines.run_on(&WORKERS, &format!("{settings}\n{START_PACEMAKER}"))?;
     wait(&machines, 1, ALL_ONLINE)?;
     machines.run(1, RESOURCE)?;
     let holder = holder(&machines, &WORKERS)?;

@@ -22,8 +22,8 @@ pcs stonith create power fence_mock pcmk_host_list=n1,n2,n3
 pcs resource create address ocf:heartbeat:IPaddr2 ip=10.77.0.50 cidr_netmask=24 --group db
 pcs resource create disk ocf:heartbeat:Filesystem device=/dev/disk/by-id/virtio-db \
     directory=/srv/db fstype=ext4 --group db
-pcs resource create postgres ocf:heartbeat:pgsql pgctl=/usr/lib/postgresql/15/bin/pg_ctl \
-    pgdata=/srv/db/main config=/etc/postgresql/15/main/postgresql.conf \
+pcs resource create postgres ocf:heartbeat:pgsql pgctl=/usr/lib/postgresql/17/bin/pg_ctl \
+    pgdata=/srv/db/main config=/etc/postgresql/17/main/postgresql.conf \
     socketdir=/var/run/postgresql op monitor interval=${monitor}s timeout=30s --group db";
 
 const ALL_ONLINE: &str = "crm_mon --one-shot | grep -F 'Online: [ n1 n2 n3 ]'";

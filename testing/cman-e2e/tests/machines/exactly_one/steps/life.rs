@@ -208,9 +208,9 @@ fn agents_of_the_distribution_move() -> Result<()> {
         site.machines.run_on(&PAIR, "ip address add 10.99.0.$(hostname | tr -d n)/24 dev eth0")?;
         let route =
             "'Route destination=10.98.0.0/24 device=eth0 source=10.99.0.54' --address 10.99.0.54";
-        let pgsql = "'pgsql pgctl=/usr/lib/postgresql/15/bin/pg_ctl \
-                     pgdata=/var/lib/postgresql/15/main socketdir=/var/run/postgresql \
-                     config=/etc/postgresql/15/main/postgresql.conf'";
+        let pgsql = "'pgsql pgctl=/usr/lib/postgresql/17/bin/pg_ctl \
+                     pgdata=/var/lib/postgresql/17/main socketdir=/var/run/postgresql \
+                     config=/etc/postgresql/17/main/postgresql.conf'";
         let mysql = "'mysql binary=/usr/sbin/mariadbd config=/etc/mysql/my.cnf \
                      socket=/run/mysqld/mysqld.sock pid=/run/mysqld/mysqld.pid'";
         for (service, agent, works) in [
