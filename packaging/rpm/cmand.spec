@@ -21,7 +21,7 @@ Requires(post): coreutils, systemd
 Requires(preun): findutils, grep, systemd
 
 %description
-cman keeps an address, a service or a job on exactly one machine of a cluster.
+cman keeps an address, a service or a job on at most one machine of a cluster.
 It tells all nodes which of them are members, whether they may act, and in
 which order their messages were sent. This package contains the daemon, the
 command that sets up, watches and changes the cluster, its C library, and

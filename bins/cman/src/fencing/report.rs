@@ -1,4 +1,4 @@
-//! The result of a request, as text and as JSON. The keys are documented in cman(8) and stay.
+//! The result of a request, as text and as JSON. The keys are documented in cman-json(7) and stay.
 
 use crate::{
     fencing::{agent::Outcome, record::Fencing},

@@ -9,7 +9,7 @@ use serde_json::Value;
 #[derive(Default, Debug)]
 pub(crate) struct Answer {
     /// The result for `--json`; `None` if the text is printed then, too. The keys are documented in
-    /// cman(8) and stay.
+    /// cman-json(7) and stay.
     pub(crate) json: Option<Value>,
     /// The result for standard output.
     pub(crate) text: Vec<u8>,

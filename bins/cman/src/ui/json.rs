@@ -1,5 +1,5 @@
 //! What the results in JSON have in common. Names and types of their fields are documented in
-//! cman(8) and stay; new fields may be added.
+//! cman-json(7) and stay; new fields may be added.
 
 use serde::{Serialize, Serializer};
 use serde_json::Value;
