@@ -50,7 +50,7 @@ mod task;
 mod wire;
 
 use crate::{packages, sandbox::interrupt::Interrupt};
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 /// Options of `cargo xtask bench`.
 #[derive(Debug, clap::Args)]
@@ -109,5 +109,7 @@ fn peer(
         let text = serde_json::to_string_pretty(&results.json(plan, &machine))?;
         std::fs::write(file, text).with_context(|| format!("cannot write {}", file.display()))?;
     }
+    let failed: Vec<_> = results.failed().iter().map(ToString::to_string).collect();
+    ensure!(failed.is_empty(), "cman could not be measured: {}", failed.join("; "));
     Ok(())
 }

@@ -87,6 +87,14 @@ impl Results {
         self.runs(figure, measured).failures.push(why.to_owned());
     }
 
+    /// The figures whose measurement of cman has failed. The failure of a peer is only a result.
+    pub(crate) fn failed(&self) -> Vec<Figure> {
+        let has_failed = |runs: &Runs| !runs.failures.is_empty();
+        let failed =
+            self.0.iter().filter(|(_, it)| it.get(&Measured::Cman).is_some_and(has_failed));
+        failed.map(|(figure, _)| *figure).collect()
+    }
+
     fn runs(&mut self, figure: Figure, measured: Measured) -> &mut Runs {
         self.0.entry(figure).or_default().entry(measured).or_default()
     }
@@ -232,6 +240,7 @@ mod tests {
         let table = results.table();
         assert!(table.contains("2000 (1000 .. 3000)"), "{table}");
         assert!(table.contains("5000, 1 of 2 failed"), "{table}");
+        assert_eq!(results.failed(), []);
         assert!(table.contains("2.50   3: FALLS SHORT"), "{table}");
     }
 
@@ -251,6 +260,7 @@ mod tests {
         results.value(FAILOVER, Measured::Corosync, 5000.0);
         assert!(results.table().contains("3: yes"), "{}", results.table());
         results.failure(FAILOVER, Measured::Cman, "it did not");
+        assert_eq!(results.failed(), [FAILOVER]);
         assert!(results.table().contains("3: FALLS SHORT"), "{}", results.table());
     }
 

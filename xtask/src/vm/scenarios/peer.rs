@@ -10,12 +10,8 @@ use crate::vm::{
     cluster::{ALL, Cluster, Waited},
     load::{Load, MOUNT, seconds},
 };
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use std::time::Duration;
-
-/// Our time may be at most that of corosync divided by this. After the fencing, the lock manager
-/// and the file system need more than a second with both.
-const TIMES_FASTER: u32 = 3;
 
 /// The scenario before this one may have left a volume active. The lock manager cannot stop when
 /// the first guests to stop have taken the quorum with them.
@@ -82,14 +78,11 @@ pub(super) fn run(cluster: &mut Cluster<'_>) -> Outcome {
     let text =
         |waited: Waited| format!("{} + {}", seconds(waited.detection), seconds(waited.recovery));
     let times = |ours: Duration, theirs: Duration| theirs.as_secs_f64() / ours.as_secs_f64();
-    let result = format!(
+    Ok(format!(
         "until fencing and after it: cman {}, corosync {}: {:.1} times, {:.1} times together",
         text(ours),
         text(theirs),
         times(ours.detection, theirs.detection),
         times(ours.total(), theirs.total())
-    );
-    let is_faster = ours.total() * TIMES_FASTER <= theirs.total();
-    ensure!(is_faster || !cluster.is_optimized, "{result}; {TIMES_FASTER} are required");
-    Ok(result)
+    ))
 }
