@@ -1,4 +1,4 @@
-//! Formatting, tidy, clippy, shellcheck, rustdoc and the book.
+//! Formatting, tidy, clippy, shellcheck, rustdoc, the book, the workflow and the dependencies.
 
 use crate::{
     book, packages,
@@ -47,10 +47,34 @@ pub(super) fn all(runner: &mut Runner) -> Result<()> {
     rustdoc.env("RUSTDOCFLAGS", "--deny warnings --allow rustdoc::private_intra_doc_links");
     runner.command("documentation", Counting::One, rustdoc)?;
     runner.check("book", "cargo xtask book", book::run)?;
+    workflow(runner)?;
+    dependencies(runner)
+}
+
+fn workflow(runner: &mut Runner) -> Result<()> {
+    if !packages::installed("actionlint") {
+        runner.leave_out("the workflow for GitHub", "actionlint is not installed");
+        return Ok(());
+    }
+    let mut actionlint = system_command("actionlint");
+    actionlint.current_dir(repository::root()).arg(".github/workflows/ci.yml");
+    runner.command("workflow for GitHub", Counting::One, actionlint)
+}
+
+/// Checks the rules of `deny.toml`, and the advisories if their database can be reached.
+fn dependencies(runner: &mut Runner) -> Result<()> {
     if !packages::installed("cargo-deny") {
         runner.leave_out("the licences of dependencies", "cargo-deny is not installed");
         return Ok(());
     }
-    let deny = ["deny", "--offline", "check", "bans", "licenses", "sources"];
-    runner.command("dependencies", Counting::One, cargo_with(&deny))
+    let mut deny =
+        cargo_with(&["deny", "--log-level=error", "check", "bans", "licenses", "sources"]);
+    let mut fetch = system_command("timeout");
+    fetch.args(["60", "cargo-deny", "fetch", "db"]).current_dir(repository::root());
+    if fetch.output()?.status.success() {
+        deny.arg("advisories");
+    } else {
+        runner.leave_out("the advisories on dependencies", "their database cannot be fetched");
+    }
+    runner.command("dependencies", Counting::One, deny)
 }
