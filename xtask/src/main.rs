@@ -9,7 +9,7 @@
 //! | [`spec`] | `spec`: the code that obeys each rule of the specification, and its tests |
 //! | [`simulation`] | `sim`: the simulator, built in its profile |
 //! | [`releases`] | the releases, and the package of the last one |
-//! | [`release_checks`] | `release-checks`: all simulations and models at full length |
+//! | [`release_checks`] | `release-checks`: the checks before a release |
 //! | [`model`] | `model`: all interleavings of one view change |
 //! | [`mutants`] | `mutants`: checks that the simulator detects each deliberate fault |
 //! | [`sandbox`] | `sandbox`: a cluster on this machine |
@@ -17,6 +17,7 @@
 //! | [`book`] | `book`: the manual as a web site |
 //! | [`dist`] | `dist`: the packages; `dist-check`: their checks |
 //! | [`machines`] | `machines`: machines with systemd and the package |
+//! | [`trial`] | `trial`: a database under random faults, judged from outside |
 //! | [`vm`] | `vm`: the lock manager of the kernel and GFS2, in virtual machines |
 //! | [`mod@bench`] | `bench`: compares cman with corosync, Pacemaker, keepalived and etcd |
 //! | [`namespaces`] | network namespaces for users without root |
@@ -47,6 +48,7 @@ mod test_counts;
 mod tidy;
 mod toolchain;
 mod tools;
+mod trial;
 mod vm;
 
 use anyhow::Result;
@@ -79,9 +81,9 @@ enum Task {
     Sandbox(sandbox::Options),
     /// Apply each deliberate fault and see that the simulator catches it
     Mutants(mutants::Options),
-    /// Run all simulations and models at the length that a release needs: hours
+    /// Run the checks before a release, or some parts of them: hours
     #[command(alias = "promises")]
-    ReleaseChecks,
+    ReleaseChecks(release_checks::Options),
     /// List the rules of the specification with the code and the tests that cite them
     Spec(spec::Options),
     /// Build the C libraries, and check what they export and need
@@ -94,6 +96,8 @@ enum Task {
     DistCheck(dist::checks::Options),
     /// Run Debian machines with systemd and the package of this checkout
     Machines(machines::Options),
+    /// Run PostgreSQL and a job under random faults and commands, and judge from outside
+    Trial(trial::Options),
     /// Run GFS2 on cman in virtual machines that fail
     Vm(vm::Options),
     /// Measure cman beside its peers
@@ -121,7 +125,7 @@ fn run(task: &Task) -> Result<ExitCode> {
         Task::Model(options) => model::run(options),
         Task::Sandbox(options) => sandbox::run(options),
         Task::Mutants(options) => mutants::run(options),
-        Task::ReleaseChecks => release_checks::run(),
+        Task::ReleaseChecks(options) => release_checks::run(options),
         Task::Spec(options) => spec::run(options),
         Task::Capi(options) => capi::run(options),
         Task::Book => book::run(),
@@ -129,6 +133,7 @@ fn run(task: &Task) -> Result<ExitCode> {
         Task::DistCheck(options) => dist::checks::run(options),
         Task::Bench(options) => bench::run(options),
         Task::Machines(options) => machines::run(options),
+        Task::Trial(options) => trial::run(options),
         Task::Vm(options) => vm::run(options),
     }?;
     Ok(ExitCode::SUCCESS)

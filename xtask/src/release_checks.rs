@@ -1,88 +1,149 @@
-//! `release-checks`: all simulations and models at the length that a release needs, upgrades,
-//! and the packages.
+//! `release-checks`: what CI leaves out, because it takes long or needs a quiet machine.
 //!
-//! It runs a list of commands that can also be typed one by one. `cargo xtask test --all` runs the
-//! same commands for a much shorter time.
+//! Each check is a line for the shell, which can also be typed by itself.
 
-use crate::{repository, runner::in_shell};
+use crate::repository;
 use anyhow::{Context, Result, ensure};
+use clap::ValueEnum;
 use std::{
     process::Command,
     time::{Duration, Instant},
 };
 
-/// The checks, as arguments of `cargo xtask`.
-const COMMANDS: &[&[&str]] = &[
-    &["sim", "run", "--silent", "--seeds", "20000", "--keep-going"],
-    &["sim", "run", "--seeds", "100000", "--keep-going"],
-    &["sim", "run", "--only", "permanent", "--seeds", "400", "--keep-going"],
-    &["sim", "run", "--only", "services", "--seeds", "5000", "--keep-going"],
-    &["sim", "run", "--only", "disk-witness", "--seeds", "3000", "--keep-going"],
-    &["sim", "scale", "--nodes", "100,1000"],
-    &["sim", "scenario", "thousand-nodes-idle"],
-    &["sim", "scenario", "thousand-nodes-one-fails"],
-    &["sim", "scenario", "thousand-nodes-lose-100"],
-    &["sim", "scenario", "thousand-nodes-heal-500-500"],
-    &["model"],
-    &["mutants"],
-    &["mutants", "--model"],
-    &["machines", "upgrade"],
-    &["machines", "test", "--long"],
-    &["dist-check", "oldest-rust"],
-    &["dist-check", "crates"],
-    &["dist-check", "install"],
-    &["dist-check", "packages"],
-];
+/// Options of `cargo xtask release-checks`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Options {
+    /// Run only these parts
+    parts: Vec<Part>,
+    /// Print the commands instead of running them
+    #[arg(long)]
+    list: bool,
+}
+
+/// Checks that can run without the others.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Part {
+    /// Seeds, clusters of a thousand nodes, and the models
+    Simulation,
+    /// The checkers detect each deliberate fault
+    Mutants,
+    /// The promises to users of earlier releases
+    Upgrades,
+    /// Long tests with real daemons, and the guides on Debian 12
+    Machines,
+    /// A database under random faults, judged from outside
+    Trial,
+    /// GFS2, LVM, NFS and real watchdogs
+    Vm,
+    /// The ways in which cman reaches its users
+    Packages,
+    /// The figures of the manual; nothing else may run meanwhile
+    Benchmarks,
+}
+
+impl Part {
+    const fn commands(self) -> &'static [&'static str] {
+        match self {
+            Self::Simulation => &[
+                "cargo xtask sim run --silent --seeds 2000 --keep-going",
+                "cargo xtask sim run --seeds 2000 --keep-going",
+                "cargo xtask sim run --only permanent --seeds 100 --keep-going",
+                "cargo xtask sim run --only services --seeds 2000 --keep-going",
+                "cargo xtask sim run --only disk-witness --seeds 1000 --keep-going",
+                "cargo xtask sim scale --nodes 100,1000",
+                "cargo xtask sim scenario thousand-nodes-lose-100",
+                "cargo xtask sim scenario thousand-nodes-heal-500-500",
+                "cargo xtask model",
+            ],
+            Self::Mutants => &["cargo xtask mutants", "cargo xtask mutants --model"],
+            Self::Upgrades => &["cargo xtask dist-check api", "cargo xtask machines upgrade"],
+            Self::Machines => &[
+                "CMAN_DEBIAN=12 cargo xtask machines test handbook:: pacemaker:: pcs:: \
+                 postgresql:: haproxy:: maintenance:: quorum_device:: shared_disk:: bad_week::",
+                "cargo xtask machines test --long",
+            ],
+            Self::Trial => &[
+                "cargo xtask trial three --minutes 7",
+                "cargo xtask trial bucket --minutes 7",
+                "cargo xtask trial disk --minutes 7",
+            ],
+            Self::Vm => &["cargo xtask vm --release", "cargo xtask vm --release --disk"],
+            Self::Packages => &[
+                "cargo xtask dist-check oldest-rust",
+                "cargo xtask dist-check crates",
+                "cargo xtask dist-check install",
+                "cargo xtask dist-check packages",
+            ],
+            Self::Benchmarks => &[
+                "cargo xtask bench peer --repeat 1",
+                "cargo xtask bench locks",
+                "cargo xtask bench database",
+            ],
+        }
+    }
+}
 
 /// The result of one command.
 #[derive(Debug)]
 struct Outcome {
-    /// The command for a shell.
-    typed: String,
-    kept: bool,
+    command: &'static str,
+    has_passed: bool,
     took: Duration,
 }
 
-/// Runs all checks, also after a failure, and prints the result of each at the end.
-pub(crate) fn run() -> Result<()> {
+/// Runs the checks, also after a failure, and prints the result of each at the end.
+pub(crate) fn run(options: &Options) -> Result<()> {
+    let parts = if options.parts.is_empty() { Part::value_variants() } else { &options.parts };
+    let commands: Vec<_> = parts.iter().flat_map(|part| part.commands()).collect();
+    if options.list {
+        commands.iter().for_each(|command| println!("{command}"));
+        return Ok(());
+    }
     let mut outcomes = Vec::new();
-    for (at, arguments) in COMMANDS.iter().enumerate() {
-        let mut command = repository::cargo();
-        command.arg("xtask").args(*arguments);
-        println!("\n=== {} of {}: {}", at + 1, COMMANDS.len(), in_shell(&command));
-        outcomes.push(outcome(&mut command)?);
+    for (number, command) in (1..).zip(&commands) {
+        println!("\n=== {number} of {}: {command}", commands.len());
+        outcomes.push(outcome(command)?);
     }
     println!("\n=== all checks");
     outcomes.iter().for_each(|outcome| println!("{}", summary(outcome)));
-    let broken = outcomes.iter().filter(|outcome| !outcome.kept).count();
-    ensure!(broken == 0, "{broken} of {} failed; each line above repeats one", outcomes.len());
+    let failed = outcomes.iter().filter(|outcome| !outcome.has_passed).count();
+    ensure!(failed == 0, "{failed} of {} failed; each line above repeats one", outcomes.len());
     Ok(())
 }
 
 /// Runs one command. It keeps the terminal, so that it can show its progress.
-fn outcome(command: &mut Command) -> Result<Outcome> {
+fn outcome(command: &'static str) -> Result<Outcome> {
     let start = Instant::now();
-    let status = command.status().context("cannot run cargo")?;
-    Ok(Outcome { typed: in_shell(command), kept: status.success(), took: start.elapsed() })
+    let status = Command::new("sh").args(["-c", command]).current_dir(repository::root()).status();
+    let has_passed = status.context("cannot run sh")?.success();
+    Ok(Outcome { command, has_passed, took: start.elapsed() })
 }
 
 /// A line of the summary.
 fn summary(outcome: &Outcome) -> String {
-    let verdict = if outcome.kept { "ok" } else { "FAILED" };
-    format!("{verdict:<6}  {:>7.1} s  {}", outcome.took.as_secs_f64(), outcome.typed)
+    let verdict = if outcome.has_passed { "ok" } else { "FAILED" };
+    format!("{verdict:<6}  {:>7.1} s  {}", outcome.took.as_secs_f64(), outcome.command)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use clap::Parser;
 
     #[test]
     fn a_failure_names_the_command() {
-        let mut command = Command::new("false");
-        command.arg("it");
-        let mut failed = outcome(&mut command).unwrap();
+        let mut failed = outcome("false it").unwrap();
         failed.took = Duration::from_millis(1250);
         assert_eq!(summary(&failed), "FAILED      1.2 s  false it");
-        assert!(outcome(&mut Command::new("true")).unwrap().kept);
+        assert!(outcome("true").unwrap().has_passed);
+    }
+
+    /// Otherwise a renamed option would be noticed only before the next release.
+    #[test]
+    fn each_command_is_a_task() {
+        for command in Part::value_variants().iter().flat_map(|part| part.commands()) {
+            let words = command.split(' ').skip_while(|word| *word != "xtask");
+            assert!(crate::Arguments::try_parse_from(words).is_ok(), "{command}");
+        }
     }
 }

@@ -34,7 +34,7 @@ struct Releases {
 #[derive(PartialEq, Eq, Debug, Deserialize)]
 pub(crate) struct Release {
     version: String,
-    commit: String,
+    pub(crate) commit: String,
     /// The version of the datagrams between nodes.
     pub(crate) wire_version: u8,
     /// The formats of what it stored.
@@ -52,6 +52,12 @@ pub(crate) fn last() -> Result<Release> {
     read()?.release.pop().with_context(|| format!("{FILE} names no release"))
 }
 
+/// The release with this version.
+pub(crate) fn named(version: &str) -> Result<Release> {
+    let found = read()?.release.into_iter().rfind(|release| release.version == version);
+    found.with_context(|| format!("{FILE} names no release {version}"))
+}
+
 /// The oldest release with which these sources form a cluster.
 pub(crate) fn first_mixing() -> Result<Release> {
     let found = read()?.release.into_iter().find(|release| release.version != BEFORE_MIXING);
@@ -60,8 +66,7 @@ pub(crate) fn first_mixing() -> Result<Release> {
 
 /// The last release whose upgrade needs a stop of all nodes.
 pub(crate) fn last_before_mixing() -> Result<Release> {
-    let found = read()?.release.into_iter().rfind(|release| release.version == BEFORE_MIXING);
-    found.with_context(|| format!("{FILE} names no release {BEFORE_MIXING}"))
+    named(BEFORE_MIXING)
 }
 
 /// The version of the datagrams in these sources.

@@ -16,6 +16,7 @@
 //! | [`cluster`] | a lab with a daemon on each node, and bounded waiting |
 //! | [`loop_device`] | block devices for tests |
 //! | [`machines`] | machines with systemd in a lab |
+//! | [`trial`] | a database on such machines under random faults, judged from outside |
 //! | [`page`] | the commands of a page of the manual |
 //! | [`c_programs`] | programs in C, with the C libraries |
 //! | [`load`] | `cman_bench` on the nodes |
@@ -74,6 +75,7 @@ pub mod ordered;
 pub mod page;
 pub mod report;
 pub mod requirements;
+pub mod trial;
 pub mod warnings;
 pub mod watch;
 pub mod web_page;

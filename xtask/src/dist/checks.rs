@@ -4,9 +4,11 @@ use super::{Order, RELEASE, make_empty, source, text_of};
 use crate::{
     machines,
     packages::{self, Need},
+    releases,
     repository::{self, PROFILE, cargo_with},
     runner::in_terminal,
     toolchain::{self, Architecture, Toolchain},
+    tools::Tool,
 };
 use anyhow::{Context, Result, anyhow};
 use cman_e2e::{
@@ -16,6 +18,13 @@ use cman_e2e::{
 use std::path::{Path, PathBuf};
 
 const NEEDS: &[Need] = &[("lintian", "lintian"), ("rpmlint", "rpmlint")];
+
+const SEMVER_CHECKS: Tool = Tool {
+    name: "cargo-semver-checks",
+    accepted: "cargo-semver-checks",
+    version: "0.48.0",
+    options: &[],
+};
 
 /// The crates that can be published, each after its dependencies.
 const PUBLISHED: [&str; 4] = ["cman-types", "cman-io", "cman-ipc", "cman-client"];
@@ -34,6 +43,8 @@ enum Check {
     OldestRust,
     /// Package the crates of the client, and compile them from their packages
     Crates,
+    /// Compare the Rust API of the client with that of the last release
+    Api,
     /// Make a cluster with the programs of `cargo install --git`
     Install,
 }
@@ -47,8 +58,20 @@ pub(crate) fn run(options: &Options) -> Result<()> {
             let selected = PUBLISHED.iter().flat_map(|name| ["--package", name]);
             in_terminal(cargo_with(&["package", "--all-features", "--allow-dirty"]).args(selected))
         }
+        Check::Api => api(),
         Check::Install => install(),
     }
+}
+
+/// Allows only additions, although a new version 0.x would by convention allow everything.
+fn api() -> Result<()> {
+    SEMVER_CHECKS.ensure()?;
+    let mut check = SEMVER_CHECKS.command();
+    check.args(["semver-checks", "--release-type=minor", "--all-features"]);
+    // The client exports types of the other crates, which the tool does not follow.
+    check.args(PUBLISHED.iter().flat_map(|name| ["--package", name]));
+    check.args(["--baseline-rev", &releases::last()?.commit]);
+    in_terminal(check.current_dir(repository::root()))
 }
 
 fn all_packages() -> Result<()> {

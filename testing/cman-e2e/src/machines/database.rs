@@ -1,5 +1,5 @@
-//! PostgreSQL as its guide sets it up on n1 to n3, with a client on n4. It is judged by rows,
-//! mounts and processes, so any cluster manager may run it.
+//! PostgreSQL as its guide sets it up on two or three servers, with a client on a further
+//! machine. It is judged by rows, mounts and processes, so any cluster manager may run it.
 
 use super::{
     Machines,
@@ -9,44 +9,62 @@ use super::{
 };
 use crate::{
     lab::Lab,
-    page::{self, Place},
+    page::{self, Place, Section},
 };
 use anyhow::{Context, Result, bail};
 use std::{
     fs,
+    ops::Range,
     path::{Path, PathBuf},
     time::{Duration, Instant},
 };
 
-/// The machines that may run the database.
+/// The machines that may run the database in the guide.
 pub const SERVERS: [usize; 3] = [1, 2, 3];
-const CLIENT: usize = 4;
 
 /// The mount and the process of a machine that runs the database.
 pub const TRACES: [&str; 2] = ["/srv/db", "postgres"];
 
 const GUIDE: &str = "docs/manual/postgresql.md";
-const ADDRESS: &str = "10.77.0.50";
+/// The address of the service.
+pub const ADDRESS: &str = "10.77.0.50";
 
 /// The limit of each wait, on a busy machine.
 pub const WAIT_MAX: Duration = Duration::from_secs(120);
+
+/// A shorter pause between two rows is no outage.
+const OUTAGE_MIN: Duration = Duration::from_millis(250);
 
 /// Gives the disk the name that the guide uses, and lets the client in without a password. The
 /// first boot of a container enables the units for backups, which an installation does not.
 const PREPARE: &str = "set -e
 echo L /dev/disk/by-id/virtio-db - - - - /dev/shared >/etc/tmpfiles.d/db.conf
 systemd-tmpfiles --create db.conf
-echo 'host all all 10.77.0.4/32 trust' >>/etc/postgresql/17/main/pg_hba.conf
+echo host all all $client/32 trust >>/etc/postgresql/17/main/pg_hba.conf
 systemctl mask pg_receivewal@17-main pg_basebackup@.timer pg_compresswal@.timer pg_dump@.timer
 chmod +x /usr/sbin/fence_mock";
+
+const STOP_COROSYNC: &str = "systemctl mask --no-reload --now corosync";
+
+/// The section of the guide whose title begins so.
+fn section(title: &str) -> Result<Section> {
+    let section = page::read(GUIDE)?.into_iter().find(|it| it.title.starts_with(title));
+    section.with_context(|| format!("{GUIDE} has no section {title}"))
+}
+
+/// Its commands, for a reader who answers each question with yes.
+fn confirmed(section: &Section) -> String {
+    format!("cman() {{ command cman --yes \"$@\"; }}\n{}", section.typed(""))
+}
 
 /// The machines, their disk and the client.
 #[derive(Debug)]
 pub struct Database {
     client: SqlClient,
-    /// All four machines.
+    /// The servers, and then the machine of the client.
     pub machines: Machines,
-    _disk: SharedDisk,
+    servers: Vec<usize>,
+    disk: SharedDisk,
 }
 
 impl Database {
@@ -55,36 +73,77 @@ impl Database {
     ///
     /// # Errors
     /// Fails when a machine does not boot, or a command fails.
-    pub fn prepare(base: &Path) -> Result<Self> {
-        let machines = Machines::new(Lab::new(CLIENT)?, base);
+    pub fn prepare(base: &Path, count: usize) -> Result<Self> {
+        let (servers, outside) = ((1..=count).collect(), count + 1);
+        let machines = Machines::new(Lab::new(outside)?, base);
         machines.share_directory()?;
         machines.boot(&machines.all())?;
-        machines.run_on(&machines.all(), "systemctl mask --no-reload --now corosync")?;
+        machines.run_on(&machines.all(), STOP_COROSYNC)?;
         let disk = SharedDisk::attach(&machines)?;
-        for server in SERVERS {
-            fs::write(machines.path(server, "usr/sbin/fence_mock")?, include_str!("fence_mock"))?;
-        }
-        machines.run_on(&SERVERS, PREPARE)?;
-        let client = SqlClient::start(&machines.lab, CLIENT, format!("{ADDRESS}:5432").parse()?)?;
-        let database = Self { client, machines, _disk: disk };
-        database.follow("1.")?;
+        let client = SqlClient::start(&machines.lab, outside, format!("{ADDRESS}:5432").parse()?)?;
+        let database = Self { client, machines, servers, disk };
+        database.set_up(&database.servers)?;
         database.follow("2.")?;
         Ok(database)
     }
 
-    /// Forms a cluster of cman with the default times, and adds the service as the guide says.
+    fn set_up(&self, servers: &[usize]) -> Result<()> {
+        for &server in servers {
+            let agent = self.machines.path(server, "usr/sbin/fence_mock")?;
+            fs::write(agent, include_str!("fence_mock"))?;
+        }
+        let script = format!("client={}\n{PREPARE}", Lab::address(self.client()));
+        self.machines.run_on(servers, &script)?;
+        self.machines.run_on(servers, &confirmed(&section("1.")?)).map(drop)
+    }
+
+    /// Puts a new machine in the place of a server that is off, and follows the guide for it.
+    ///
+    /// # Errors
+    /// Fails when the machine does not boot, or a command fails.
+    pub fn renew(&self, server: usize) -> Result<()> {
+        self.machines.renew(server)?;
+        self.restore_power(server)?;
+        self.machines.run(server, STOP_COROSYNC)?;
+        self.disk.give_to(&self.machines, &[server])?;
+        self.set_up(&[server])
+    }
+
+    /// The machines that may run the database.
+    #[must_use]
+    pub fn servers(&self) -> &[usize] {
+        &self.servers
+    }
+
+    /// The machine of the client.
+    #[must_use]
+    pub const fn client(&self) -> usize {
+        self.servers.len() + 1
+    }
+
+    /// Forms a cluster of the servers, which have the package, with the default times.
+    ///
+    /// # Errors
+    /// Fails when a command fails.
+    pub fn form_cluster(&self) -> Result<()> {
+        let machines = &self.machines;
+        let names: Vec<_> = self.servers.iter().map(|&server| Lab::name(server)).collect();
+        let invitations = machines.run(1, &format!("cman init alpha {}", names.join(" ")))?;
+        let lines = invitations.lines().filter(|line| line.contains("cman join"));
+        (2..).zip(lines).try_for_each(|(server, line)| machines.run(server, line).map(drop))?;
+        let members = format!("test $(cman_tool nodes | grep -c ' M ') = {}", names.len());
+        machines.repeat(1, &format!("{members} && cman wait --quorum --timeout 1"), WAIT_MAX)
+    }
+
+    /// Forms a cluster of cman with power switches, and adds the service as the guide says.
     ///
     /// # Errors
     /// Fails when a command fails.
     pub fn start_cman(&self, package: &Path) -> Result<()> {
-        let machines = &self.machines;
-        machines.install(&SERVERS, package)?;
-        let invitations = machines.run(1, "cman init alpha n1 n2 n3")?;
-        let lines = invitations.lines().filter(|line| line.contains("cman join"));
-        (2..).zip(lines).try_for_each(|(server, line)| machines.run(server, line).map(drop))?;
-        machines.repeat(1, "test $(cman_tool nodes | grep -c ' M ') = 3", WAIT_MAX)?;
-        for server in SERVERS {
-            machines.run(1, &format!("cman fence add n{server} fence_mock plug=n{server}"))?;
+        self.machines.install(&self.servers, package)?;
+        self.form_cluster()?;
+        for server in &self.servers {
+            self.machines.run(1, &format!("cman fence add n{server} fence_mock plug=n{server}"))?;
         }
         self.follow("3.")
     }
@@ -94,14 +153,12 @@ impl Database {
     /// # Errors
     /// Fails without such a section, or when a command fails.
     pub fn follow(&self, title: &str) -> Result<()> {
-        let section = page::read(GUIDE)?.into_iter().find(|it| it.title.starts_with(title));
-        let section = section.with_context(|| format!("{GUIDE} has no section {title}"))?;
+        let section = section(title)?;
         let places = match section.place {
-            Place::Every => SERVERS.to_vec(),
+            Place::Every => self.servers.clone(),
             Place::One(server) => vec![server],
         };
-        let script = format!("cman() {{ command cman --yes \"$@\"; }}\n{}", section.typed(""));
-        self.machines.run_on(&places, &script).map(drop)
+        self.machines.run_on(&places, &confirmed(&section)).map(drop)
     }
 
     /// Makes the table of the client, and waits for its first row.
@@ -109,15 +166,20 @@ impl Database {
     /// # Errors
     /// Fails when the database does not run.
     pub fn begin_writing(&self) -> Result<()> {
+        self.machines.repeat(self.client(), &format!("pg_isready --host {ADDRESS}"), WAIT_MAX)?;
         self.query(CREATE_TABLE)?;
         self.wait_for_row()
     }
 
     fn query(&self, query: &str) -> Result<String> {
-        self.machines.run(CLIENT, &format!("psql -h {ADDRESS} -U postgres -qAtc '{query}'"))
+        self.machines.run(self.client(), &format!("psql -h {ADDRESS} -U postgres -qAtc '{query}'"))
     }
 
-    fn wait_for_row(&self) -> Result<()> {
+    /// Waits until the client has written a new row.
+    ///
+    /// # Errors
+    /// Fails after [`WAIT_MAX`].
+    pub fn wait_for_row(&self) -> Result<()> {
         let now = Instant::now();
         self.machines.wait("the client writes", WAIT_MAX, || Ok(self.client.has_written_since(now)))
     }
@@ -127,7 +189,7 @@ impl Database {
     /// # Errors
     /// Fails unless one machine has all [`TRACES`], and the others have none.
     pub fn holder(&self) -> Result<usize> {
-        let found = SERVERS.into_iter().flat_map(|server| {
+        let found = self.servers.iter().flat_map(|&server| {
             let traces = Reader::new(&self.machines, server).traces();
             TRACES.into_iter().filter(move |it| traces.contains(*it)).map(move |it| (server, it))
         });
@@ -150,6 +212,13 @@ impl Database {
         let outage = self.client.longest_gap_since(start).context("the client wrote nothing")?;
         self.holder()?;
         self.check_rows().map(|_| outage)
+    }
+
+    /// The times in which the client could not write, and which have ended after this moment.
+    #[must_use]
+    pub fn outages_since(&self, moment: Instant) -> Vec<Range<Instant>> {
+        let gaps = self.client.gaps_since(moment).into_iter();
+        gaps.filter(|gap| gap.end - gap.start >= OUTAGE_MIN).collect()
     }
 
     /// Returns the number of acknowledged rows.
@@ -180,12 +249,14 @@ impl Database {
         Ok(fs::write(self.off_mark(server), "")?)
     }
 
-    /// Boots a machine after [`cut_power`](Self::cut_power).
+    /// Boots a machine that is off.
     ///
     /// # Errors
-    /// Fails when it was not off, or does not boot.
+    /// Fails when it does not boot.
     pub fn restore_power(&self, server: usize) -> Result<()> {
-        fs::remove_file(self.off_mark(server))?;
+        if self.off_mark(server).exists() {
+            fs::remove_file(self.off_mark(server))?;
+        }
         self.machines.lab.plug(server, true)?;
         self.machines.boot(&[server])
     }
@@ -198,7 +269,8 @@ impl Database {
     #[must_use]
     pub fn journals(&self) -> String {
         let script = "journalctl --quiet --output short-iso-precise";
-        let journals = SERVERS.map(|server| self.machines.run(server, script).unwrap_or_default());
+        let journals = self.servers.iter().filter_map(|&it| self.machines.run(it, script).ok());
+        let journals: Vec<_> = journals.collect();
         let mut lines: Vec<_> = journals.iter().flat_map(|journal| journal.lines()).collect();
         lines.sort_unstable();
         lines.join("\n")

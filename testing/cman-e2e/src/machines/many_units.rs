@@ -59,7 +59,7 @@ impl ManyUnits {
     /// Fails when the units do not move, or the former holder does not become ready again.
     pub fn cut(&mut self, machines: &mut Machines) -> Result<f64> {
         let (old, new) = (self.holder, 3 - self.holder);
-        let watch = OverlapWatch::start(machines);
+        let watch = OverlapWatch::start(machines, &[old, new]);
         machines.lab.partition(&[&[old], &[new, 3]])?;
         self.holder = new;
         self.wait_for_holder(machines)?;

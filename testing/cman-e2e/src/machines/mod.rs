@@ -5,10 +5,12 @@
 
 pub mod database;
 pub mod debian;
+pub mod hanging_disk;
 pub mod many_units;
 pub mod overlaps;
 pub mod shared_disk;
 pub mod sql_client;
+pub mod watchdog;
 pub mod web_client;
 
 use crate::{
@@ -128,6 +130,12 @@ impl Machines {
     #[must_use]
     pub fn with_unified_groups(self, machines: &[usize]) -> Self {
         Self { unified: machines.to_vec(), ..self }
+    }
+
+    /// The network of the machines.
+    #[must_use]
+    pub const fn lab(&self) -> &Lab {
+        &self.lab
     }
 
     /// The network of the machines, with its faults.
@@ -416,6 +424,14 @@ impl Machines {
             sleep(LOOK);
         }
         Ok(())
+    }
+
+    /// Whether a machine has processes.
+    ///
+    /// # Errors
+    /// Fails when they cannot be listed.
+    pub fn is_on(&self, machine: usize) -> Result<bool> {
+        Ok(self.first_process(machine)?.is_some())
     }
 
     fn running(&self, machine: usize) -> Result<Pid> {

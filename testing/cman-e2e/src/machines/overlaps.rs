@@ -1,4 +1,4 @@
-//! Finds processes and mounts that are on n1 and n2 at once, without asking cman or systemd.
+//! Finds processes and mounts that are on two machines at once, without asking cman or systemd.
 //!
 //! A *trace* is the name of a process, or the directory of a mount.
 
@@ -15,7 +15,7 @@ use std::{
 /// The pause between two readings. An overlap must last twice as long to be found for certain.
 const PERIOD: Duration = Duration::from_millis(40);
 
-/// Reads both machines until it is dropped, also while they boot and shut down.
+/// Reads machines until it is dropped, also while they boot and shut down.
 #[derive(Debug)]
 pub struct OverlapWatch(Arc<Mutex<Findings>>);
 
@@ -23,22 +23,22 @@ pub struct OverlapWatch(Arc<Mutex<Findings>>);
 struct Findings {
     /// The first and the last reading with a trace, by machine.
     seen: BTreeMap<(usize, String), (Instant, Instant)>,
-    /// The number of readings with a trace on both machines.
+    /// The number of readings with a trace on two machines.
     overlaps: BTreeMap<String, u32>,
 }
 
 impl OverlapWatch {
-    /// Begins to read.
+    /// Begins to read these machines.
     #[must_use]
-    pub fn start(machines: &Machines) -> Self {
+    pub fn start(machines: &Machines, watched: &[usize]) -> Self {
         let findings = Arc::default();
-        let (weak, readers) =
-            (Arc::downgrade(&findings), [1, 2].map(|it| Reader::new(machines, it)));
+        let weak = Arc::downgrade(&findings);
+        let readers = watched.iter().map(|&it| (it, Reader::new(machines, it))).collect();
         thread::spawn(move || watch(readers, &weak));
         Self(findings)
     }
 
-    /// About how long a trace was on both machines since the last call, if it was.
+    /// About how long a trace was on two machines since the last call, if it was.
     #[must_use]
     pub fn take_overlap(&self, trace: &str) -> Option<Duration> {
         lock(&self.0).overlaps.remove(trace).map(|readings| PERIOD * readings)
@@ -58,18 +58,23 @@ fn lock(findings: &Mutex<Findings>) -> MutexGuard<'_, Findings> {
     findings.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn watch(mut readers: [Reader; 2], findings: &Weak<Mutex<Findings>>) {
-    let mut suspects = BTreeSet::new();
+fn watch(mut readers: Vec<(usize, Reader)>, findings: &Weak<Mutex<Findings>>) {
+    // The traces that a machine had together with one that was read after it.
+    let mut suspects = vec![BTreeSet::new(); readers.len()];
     while let Some(findings) = findings.upgrade() {
-        let readings = readers.each_mut().map(|reader| (reader.traces(), Instant::now()));
-        let [(first, _), (second, _)] = &readings;
+        let readings: Vec<_> =
+            readers.iter_mut().map(|(_, it)| (it.traces(), Instant::now())).collect();
         let mut findings = lock(&findings);
-        // A trace may move between the readings of n1 and n2. Then the next one of n1 lacks it.
-        for trace in suspects.intersection(first).cloned() {
-            *findings.overlaps.entry(trace).or_default() += 1;
+        for (index, ((traces, _), suspects)) in readings.iter().zip(&mut suspects).enumerate() {
+            // A trace may move between the readings of two machines. Then the next reading of the
+            // first machine lacks it.
+            for trace in suspects.intersection(traces).cloned() {
+                *findings.overlaps.entry(trace).or_default() += 1;
+            }
+            *suspects =
+                readings[index + 1..].iter().flat_map(|(later, _)| traces & later).collect();
         }
-        suspects = first & second;
-        for (machine, (traces, now)) in (1..).zip(readings) {
+        for (&(machine, _), (traces, now)) in readers.iter().zip(readings) {
             for trace in traces {
                 findings.seen.entry((machine, trace)).or_insert((now, now)).1 = now;
             }

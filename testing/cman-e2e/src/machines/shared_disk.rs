@@ -10,7 +10,8 @@ const SIZE_BYTES: u64 = 256 << 20;
 /// for it.
 #[derive(Debug)]
 pub struct SharedDisk {
-    _device: LoopDevice,
+    device: LoopDevice,
+    name: String,
 }
 
 impl SharedDisk {
@@ -28,12 +29,28 @@ impl SharedDisk {
     /// # Errors
     /// As for [`Self::attach`].
     pub fn attach_as(machines: &Machines, name: &str) -> Result<Self> {
+        Self::attach_to(machines, &machines.all(), name)
+    }
+
+    /// Makes such a disk for some of the machines.
+    ///
+    /// # Errors
+    /// As for [`Self::attach`].
+    pub fn attach_to(machines: &Machines, owners: &[usize], name: &str) -> Result<Self> {
         let image = machines.lab.directory().join(format!("{name}-disk"));
-        let device = LoopDevice::create(&image, SIZE_BYTES)?;
+        let disk = Self { device: LoopDevice::create(&image, SIZE_BYTES)?, name: name.to_owned() };
         run("mkfs.ext4", &["-q", &image.to_string_lossy()])?;
+        disk.give_to(machines, owners).map(|()| disk)
+    }
+
+    /// Gives it to further machines.
+    ///
+    /// # Errors
+    /// Fails when a machine is off.
+    pub fn give_to(&self, machines: &Machines, owners: &[usize]) -> Result<()> {
+        let Self { device, name } = self;
         let script =
             format!("{} && ln -s /dev/{name} /{name}-disk", device.script_for_machine(name)?);
-        machines.run_on(&machines.all(), &script)?;
-        Ok(Self { _device: device })
+        machines.run_on(owners, &script).map(drop)
     }
 }

@@ -9,6 +9,7 @@ use std::{
     collections::BTreeSet,
     io::{Read, Write},
     net::{SocketAddr, TcpStream},
+    ops::Range,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     thread,
     time::{Duration, Instant},
@@ -65,13 +66,19 @@ impl SqlClient {
         lock(&self.0).last().is_some_and(|row| row.sent > moment)
     }
 
-    /// The longest time between two acknowledgements that has ended after this moment.
+    /// The times between two acknowledgements that have ended after this moment.
     #[must_use]
-    pub fn longest_gap_since(&self, moment: Instant) -> Option<Duration> {
+    pub fn gaps_since(&self, moment: Instant) -> Vec<Range<Instant>> {
         let rows = lock(&self.0);
         let times = rows.iter().map(|row| row.acknowledged);
-        let gaps = times.clone().zip(times.skip(1)).filter(|(_, end)| *end > moment);
-        gaps.map(|(start, end)| end - start).max()
+        let gaps = times.clone().zip(times.skip(1)).map(|(start, end)| start..end);
+        gaps.filter(|gap| gap.end > moment).collect()
+    }
+
+    /// The longest of these times.
+    #[must_use]
+    pub fn longest_gap_since(&self, moment: Instant) -> Option<Duration> {
+        self.gaps_since(moment).into_iter().map(|gap| gap.end - gap.start).max()
     }
 
     /// Returns the number of acknowledged rows. `run` returns the output of a query.

@@ -2,12 +2,14 @@
 
 use crate::{
     SOON,
-    handbook::{FAKE_WATCHDOG, IS_RESET, Reader, Step, by_section, is_of_witness, steps},
+    handbook::{IS_RESET, Reader, Step, by_section, is_of_witness, steps},
 };
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     lab::Lab,
-    machines::{BASE, Machines, PACKAGE, from_environment, web_client::WebClient},
+    machines::{
+        BASE, Machines, PACKAGE, from_environment, watchdog::FAKE_WATCHDOG, web_client::WebClient,
+    },
     witness::{
         Kind, Process,
         relay::{Fault, Relay},

@@ -5,7 +5,7 @@ use crate::{SOON, cluster, installed, wait_for_members};
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     lab::Lab,
-    machines::{Machines, PACKAGE, from_environment},
+    machines::{Machines, PACKAGE, from_environment, watchdog::FAKE_WATCHDOG},
     page::{self, Place, Section},
     witness::{Kind, relay::Relay, servers},
 };
@@ -17,17 +17,6 @@ const OPERATING: [&str; 7] =
 
 /// The reader answers each question with yes, and has a password ready.
 const CONFIRM: &str = "cman() { echo secret | command cman --yes \"$@\"; }";
-
-/// The watchdog of a container is a file, which `strace` lets accept the requests of a driver.
-pub(crate) const FAKE_WATCHDOG: &str = "set -e
-test ! -e /dev/watchdog; touch /dev/watchdog
-mkdir /etc/systemd/system/cman-guard.service.d
-cat >/etc/systemd/system/cman-guard.service.d/test.conf <<END
-[Service]
-ExecStart=
-ExecStart=strace -D -o /dev/null -e inject=ioctl:retval=0 -P /dev/watchdog cman-guard --service
-END
-systemctl daemon-reload; systemctl restart cman-guard";
 
 /// An agent whose device always reports that the machine is on.
 const FAKE_AGENT: &str = r#"cat >/usr/sbin/fence_ipmilan <<'END'

@@ -21,6 +21,7 @@ mod service;
 mod setup;
 mod shared_disk;
 mod survivor;
+mod trial;
 mod units;
 mod upgrade;
 

@@ -3,13 +3,15 @@
 
 use crate::{
     SOON,
-    handbook::{FAKE_WATCHDOG, Reader, steps},
+    handbook::{Reader, steps},
     installed, wait_for_members,
 };
 use anyhow::{Context, Result, bail, ensure};
 use cman_e2e::{
     conf::Conf,
-    machines::{Machines, overlaps::OverlapWatch, shared_disk::SharedDisk},
+    machines::{
+        Machines, overlaps::OverlapWatch, shared_disk::SharedDisk, watchdog::FAKE_WATCHDOG,
+    },
 };
 use serde_json::Value;
 use std::{
@@ -77,7 +79,8 @@ fn follow_guide(reader: &mut Reader) -> Result<()> {
     let [begin, look, end, of_db, standby, holder, stop, last] = steps.as_slice() else {
         bail!("the guide has other steps");
     };
-    let (watch, held) = (OverlapWatch::start(&reader.machines), reader.machines.run(1, HOLDS)?);
+    let (watch, held) =
+        (OverlapWatch::start(&reader.machines, &[1, 2]), reader.machines.run(1, HOLDS)?);
     let started = |reader: &Reader| sql(&reader.machines, "select pg_postmaster_start_time()");
     sql(&reader.machines, "create table kept as select 42")?;
 

@@ -12,12 +12,12 @@ const HAS_SERVED: &str = "grep 'listening on IPv4 address .10.77.0.50' /var/log/
 
 #[test]
 fn the_database_of_the_guide_runs_once_and_keeps_its_rows() -> Result<()> {
-    let database = Database::prepare(&from_environment(BASE)?)?;
+    let database = Database::prepare(&from_environment(BASE)?, SERVERS.len())?;
     move_and_fail(&database).inspect_err(|_| println!("{}", database.journals()))
 }
 
 fn move_and_fail(database: &Database) -> Result<()> {
-    let watch = OverlapWatch::start(&database.machines);
+    let watch = OverlapWatch::start(&database.machines, &SERVERS);
     database.start_cman(&from_environment(PACKAGE)?)?;
     database.begin_writing()?;
 

@@ -1,11 +1,11 @@
 //! A pair with a witness and guards needs no person after a boot (FR-19).
 
-use crate::{SOON, handbook::FAKE_WATCHDOG, wait_for_members};
+use crate::{SOON, wait_for_members};
 use anyhow::{Context, Result};
 use cman_e2e::{
     conf::Conf,
     lab::Lab,
-    machines::{BASE, Machines, PACKAGE, from_environment},
+    machines::{BASE, Machines, PACKAGE, from_environment, watchdog::FAKE_WATCHDOG},
 };
 
 const PAIR: [usize; 2] = [1, 2];

@@ -1,11 +1,11 @@
 //! Services with units of systemd. `handbook` follows their guide.
 
-use crate::{SOON, cluster, handbook::FAKE_WATCHDOG, installed, wait_for_members};
+use crate::{SOON, cluster, installed, wait_for_members};
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     attempt::expect_words,
     conf::Conf,
-    machines::{Machines, many_units::idle_percents},
+    machines::{Machines, many_units::idle_percents, watchdog::FAKE_WATCHDOG},
 };
 
 const NODES: [usize; 3] = [1, 2, 3];

@@ -70,7 +70,7 @@ fn measure_one(
     plan: &Plan,
     interrupt: &Interrupt,
 ) -> Result<Outages> {
-    let database = Database::prepare(base)?;
+    let database = Database::prepare(base, SERVERS.len())?;
     let outages = play(manager, &database, plan.rounds, interrupt);
     if let Some(directory) = &plan.journals {
         let file = directory.join(manager.name());

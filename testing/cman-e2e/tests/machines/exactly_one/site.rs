@@ -1,7 +1,7 @@
 //! Three machines, of which n1 and n2 run services. n1 has the layout of control groups of the
 //! host, and n2 the unified one.
 
-use crate::{SOON, handbook::FAKE_WATCHDOG, wait_for_members};
+use crate::{SOON, wait_for_members};
 use anyhow::{Context, Result, bail, ensure};
 use cman_e2e::{
     conf::Conf,
@@ -9,6 +9,7 @@ use cman_e2e::{
     machines::{
         BASE, Machines, PACKAGE, from_environment,
         overlaps::{OverlapWatch, Reader},
+        watchdog::FAKE_WATCHDOG,
     },
 };
 use std::time::Duration;
@@ -46,7 +47,7 @@ impl Site {
         machines.configure(&Conf::new(3))?;
         machines.run_on(&all, "systemctl enable --now cman")?;
         wait_for_members(&machines, 3)?;
-        Ok(Self { watch: OverlapWatch::start(&machines), machines })
+        Ok(Self { watch: OverlapWatch::start(&machines, &PAIR), machines })
     }
 
     /// The watchdogs are plain files, so a reset is only a line in the journal.
@@ -135,7 +136,7 @@ impl Site {
 
     /// Forgets the overlaps so far.
     pub(super) fn restart_watch(&mut self) {
-        self.watch = OverlapWatch::start(&self.machines);
+        self.watch = OverlapWatch::start(&self.machines, &PAIR);
     }
 
     /// Fails if a program of a node has another process after an action.

@@ -1,0 +1,86 @@
+//! Causes the faults, and gives the commands.
+
+use super::{
+    plan::{Action, Event},
+    site::Site,
+};
+use crate::machines::database::WAIT_MAX;
+use anyhow::{Context, Result};
+use std::{path::Path, thread::sleep};
+
+/// Not even a small file fits afterwards.
+const FILL: &str = "cd /var/lib/cman
+    fallocate --length 1G filler; cat /dev/zero >>filler; for n in $(seq 99); do
+        echo >filler$n || exit 0
+    done; exit 1";
+
+/// Carries an event out on a server, and ends its fault. `package` is for a new machine.
+pub(super) fn perform(site: &mut Site, event: &Event, server: usize, package: &Path) -> Result<()> {
+    let other = server % site.servers().len() + 1;
+    let hold = || sleep(event.lasts);
+    match event.action {
+        Action::PowerCut => site.database.cut_power(server).map(|()| hold()),
+        Action::CableCut => cut(site, &[server], hold),
+        Action::Freeze(program) => {
+            signal(site, server, "STOP", program.pattern())?;
+            hold();
+            // The watchdog may have ended the machine, or the guard the program.
+            let _continued = signal(site, server, "CONT", program.pattern());
+            Ok(())
+        }
+        Action::Kill(program) => signal(site, server, "KILL", program.pattern()).map(|()| hold()),
+        Action::StoreAway => {
+            site.set_store_away(true)?;
+            hold();
+            site.set_store_away(false)
+        }
+        Action::FullDisk => {
+            site.machines().run(server, FILL)?;
+            // The daemons have to store it. The command may refuse, but must not harm the service.
+            let _refused = site.cman(other, "key rotate");
+            hold();
+            site.machines().run(server, "rm /var/lib/cman/filler*").map(drop)
+        }
+        Action::Move => site.cman(server, "service move db").map(drop),
+        Action::Drain => {
+            site.cman(other, &format!("node drain n{server}"))?;
+            hold();
+            site.cman(other, &format!("node resume n{server}")).map(drop)
+        }
+        Action::Maintenance => {
+            site.cman(server, "maintenance begin --outage 30s --for 10m")?;
+            cut(site, &site.servers(), hold)?;
+            site.machines().repeat(other, "cman maintenance end", WAIT_MAX)
+        }
+        Action::KeyRotation => site.cman(server, "key rotate").map(drop),
+        Action::Reboot => site.machines().shut_down(server),
+        Action::Replacement => replace(site, server, other, package),
+    }
+}
+
+fn signal(site: &Site, server: usize, signal: &str, pattern: &str) -> Result<()> {
+    site.machines().run(server, &format!("pkill -{signal} -x '{pattern}'")).map(drop)
+}
+
+/// Cuts these servers off from all other servers for a while.
+fn cut(site: &mut Site, isolated: &[usize], hold: impl Fn()) -> Result<()> {
+    let servers = site.servers();
+    let pairs = isolated.iter().flat_map(|&one| servers.iter().map(move |&other| (one, other)));
+    let lab = site.database.machines.lab_mut();
+    pairs.filter(|(one, other)| one != other).try_for_each(|(one, other)| lab.cut(one, other))?;
+    hold();
+    lab.heal()
+}
+
+/// A machine dies, and a new one takes its place as the manual describes.
+fn replace(site: &mut Site, server: usize, other: usize, package: &Path) -> Result<()> {
+    site.database.cut_power(server)?;
+    site.database.renew(server)?;
+    site.equip(server, package)?;
+    let machines = site.machines();
+    // It is refused until the old machine is fenced.
+    machines.repeat(other, &format!("cman --yes node replace n{server} >invitation"), WAIT_MAX)?;
+    let invitation = machines.run(other, "cat invitation")?;
+    let line = invitation.lines().find(|line| line.contains("cman join"));
+    machines.run(server, line.context("`cman node replace` has printed no line")?).map(drop)
+}

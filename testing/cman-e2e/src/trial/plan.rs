@@ -1,0 +1,183 @@
+//! The events that a seed chooses.
+
+use crate::machines::watchdog;
+use fastrand::Rng;
+use std::{fmt, time::Duration};
+
+/// What the cluster consists of.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
+pub enum Shape {
+    /// Three nodes
+    Three,
+    /// Two nodes, and a witness in a bucket of MinIO
+    Bucket,
+    /// Two nodes, and a witness on a disk
+    Disk,
+}
+
+impl Shape {
+    pub(super) const fn servers(self) -> usize {
+        if matches!(self, Self::Three) { 3 } else { 2 }
+    }
+}
+
+/// The processes that an event freezes or kills.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Program {
+    Daemon,
+    Keeper,
+    Guard,
+    Witness,
+    /// Only the watchdog can stop the database then.
+    AllOfCman,
+    Database,
+}
+
+impl Program {
+    const ALL: [Self; 6] =
+        [Self::Daemon, Self::Keeper, Self::Guard, Self::Witness, Self::AllOfCman, Self::Database];
+
+    /// A pattern for the names of the processes.
+    pub(super) const fn pattern(self) -> &'static str {
+        match self {
+            Self::Daemon => "cmand",
+            Self::Keeper => "cman-services",
+            Self::Guard => "cman-guard",
+            Self::Witness => "cman-witness",
+            Self::AllOfCman => "cmand|cman-.*",
+            Self::Database => "postgres",
+        }
+    }
+}
+
+/// A fault, or a command of the administrator.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Action {
+    PowerCut,
+    /// From the other servers. The client still reaches the machine.
+    CableCut,
+    Freeze(Program),
+    Kill(Program),
+    StoreAway,
+    FullDisk,
+    Move,
+    Drain,
+    /// The servers lose each other during an announced outage.
+    Maintenance,
+    KeyRotation,
+    Reboot,
+    Replacement,
+}
+
+impl Action {
+    /// Each action that this cluster knows, once.
+    fn all(shape: Shape) -> Vec<Self> {
+        let mut all = vec![Self::PowerCut, Self::CableCut, Self::StoreAway, Self::FullDisk];
+        all.extend(Program::ALL.into_iter().flat_map(|it| [Self::Freeze(it), Self::Kill(it)]));
+        all.extend([Self::Move, Self::Drain, Self::Maintenance, Self::KeyRotation]);
+        all.extend([Self::Reboot, Self::Replacement]);
+        let of_witness =
+            [Self::StoreAway, Self::Freeze(Program::Witness), Self::Kill(Program::Witness)];
+        all.retain(|action| shape != Shape::Three || !of_witness.contains(action));
+        all
+    }
+
+    pub(super) const fn is_command(self) -> bool {
+        use Action::{Drain, KeyRotation, Maintenance, Move, Reboot, Replacement};
+        matches!(self, Move | Drain | Maintenance | KeyRotation | Reboot | Replacement)
+    }
+}
+
+impl fmt::Display for Action {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name = |program| match program {
+            Program::AllOfCman => "all of cman",
+            other => other.pattern(),
+        };
+        out.write_str(match *self {
+            Self::Freeze(program) => return write!(out, "{} frozen", name(program)),
+            Self::Kill(program) => return write!(out, "{} killed", name(program)),
+            Self::PowerCut => "power cut",
+            Self::CableCut => "cable cut",
+            Self::StoreAway => "store away",
+            Self::FullDisk => "full disk",
+            Self::Move => "move",
+            Self::Drain => "drain",
+            Self::Maintenance => "maintenance",
+            Self::KeyRotation => "key rotation",
+            Self::Reboot => "reboot",
+            Self::Replacement => "node replaced",
+        })
+    }
+}
+
+/// One action with its circumstances.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Event {
+    pub(super) action: Action,
+    /// The machine, counted from the one that runs the database.
+    pub(super) offset: usize,
+    /// The time until a fault is repaired.
+    pub(super) lasts: Duration,
+    /// The time from the recovery from the last event.
+    pub(super) after: Duration,
+}
+
+impl Event {
+    /// The longest outage that this event may cause, without the stop and start of the database.
+    /// `takeover` is the time that `cman config explain` promises.
+    pub(super) fn outage_max(&self, takeover: Duration) -> Duration {
+        match self.action {
+            // The service has no check, so nobody notices that.
+            Action::Freeze(Program::Database) => self.lasts,
+            Action::Kill(Program::Database) => Duration::ZERO,
+            Action::PowerCut | Action::Replacement if self.offset != 0 => Duration::ZERO,
+            // The others begin to wait when the reset has silenced the node.
+            Action::Freeze(Program::Guard) | Action::Kill(Program::Guard) => {
+                watchdog::TIMEOUT + takeover
+            }
+            Action::PowerCut | Action::Replacement | Action::CableCut => takeover,
+            Action::Freeze(_) | Action::Kill(_) => takeover,
+            Action::StoreAway | Action::FullDisk | Action::Maintenance => Duration::ZERO,
+            Action::Move | Action::Drain | Action::KeyRotation | Action::Reboot => Duration::ZERO,
+        }
+    }
+}
+
+/// The endless events of a seed. Each round has all actions, in an order of its own.
+pub(super) fn events(shape: Shape, seed: u64) -> impl Iterator<Item = Event> {
+    let (mut random, mut round) = (Rng::with_seed(seed), Vec::new());
+    std::iter::from_fn(move || {
+        if round.is_empty() {
+            round = Action::all(shape);
+            random.shuffle(&mut round);
+        }
+        let action = round.pop()?;
+        let is_of_database =
+            matches!(action, Action::Freeze(Program::Database) | Action::Kill(Program::Database));
+        let hits_holder = random.u8(..3) != 0 || is_of_database;
+        Some(Event {
+            action,
+            offset: if hits_holder { 0 } else { random.usize(1..shape.servers()) },
+            lasts: Duration::from_millis(random.u64(500..25_000)),
+            after: Duration::from_millis(random.u64(..5_000)),
+        })
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_seed_repeats_its_events_and_leaves_no_action_out() {
+        for (shape, count) in [(Shape::Three, 19), (Shape::Disk, 22)] {
+            let round = |seed| events(shape, seed).take(count).collect::<Vec<_>>();
+            assert_eq!(round(1), round(1));
+            assert_ne!(round(1), round(2));
+            let all = Action::all(shape);
+            assert_eq!(all.len(), count);
+            assert!(all.iter().all(|action| round(1).iter().any(|it| it.action == *action)));
+        }
+    }
+}

@@ -1,0 +1,182 @@
+//! The machines of a trial, and how they are set up.
+
+use super::plan::Shape;
+use crate::{
+    command::run,
+    lab::Lab,
+    machines::{
+        Machines,
+        database::{ADDRESS, Database, WAIT_MAX},
+        hanging_disk::HangingDisk,
+        shared_disk::SharedDisk,
+        watchdog::Watchdog,
+    },
+    witness::{
+        Kind, Process,
+        relay::{Fault, Relay},
+        servers,
+    },
+};
+use anyhow::{Context, Result};
+use std::{path::Path, time::Duration};
+
+/// The process of the job.
+pub(super) const JOB: &str = "trial-job";
+
+/// Each machine waits for the lock of a job that never ends.
+const JOB_UNIT: &str = "set -e; ln -s /bin/sleep /usr/local/bin/trial-job
+cat >/etc/systemd/system/job.service <<END
+[Unit]
+After=cman.service
+StartLimitIntervalSec=0
+[Service]
+ExecStart=cman run job -- trial-job infinity
+Restart=always
+RestartSec=1
+[Install]
+WantedBy=multi-user.target
+END
+systemctl enable --now job";
+
+/// Where the witness keeps its log.
+enum Store {
+    None,
+    Bucket { relay: Relay, _server: Process },
+    Disk(HangingDisk),
+}
+
+/// Dropped in the order of the fields.
+pub(super) struct Site {
+    pub(super) watchdogs: Vec<Watchdog>,
+    store: Store,
+    pub(super) database: Database,
+    /// For `/var/lib/cman` of each server, so that it can become full.
+    state_disks: Vec<SharedDisk>,
+}
+
+impl Site {
+    /// Machines with a cluster of this package, which has no witness, fencing or service yet.
+    pub(super) fn new(shape: Shape, base: &Path, package: &Path) -> Result<Self> {
+        let database = Database::prepare(base, shape.servers())?;
+        let watchdogs = database.servers().iter().map(|&it| watchdog(&database.machines, it));
+        let watchdogs = watchdogs.collect::<Result<_>>()?;
+        let store = Store::start(shape, &database.machines)?;
+        let mut site = Self { watchdogs, store, database, state_disks: Vec::new() };
+        site.servers().into_iter().try_for_each(|server| site.equip(server, package))?;
+        site.database.form_cluster()?;
+        Ok(site)
+    }
+
+    pub(super) const fn machines(&self) -> &Machines {
+        &self.database.machines
+    }
+
+    pub(super) fn servers(&self) -> Vec<usize> {
+        self.database.servers().to_vec()
+    }
+
+    /// Runs `cman`, and answers its questions with yes.
+    pub(super) fn cman(&self, server: usize, arguments: &str) -> Result<String> {
+        self.machines().run(server, &format!("cman --yes {arguments}"))
+    }
+
+    /// Gives a new server the package, its devices and the job.
+    pub(super) fn equip(&mut self, server: usize, package: &Path) -> Result<()> {
+        let machines = &self.database.machines;
+        let name = format!("state{}", self.state_disks.len());
+        self.state_disks.push(SharedDisk::attach_to(machines, &[server], &name)?);
+        let outside = Lab::address(self.database.client());
+        let script = format!(
+            "set -e; echo {outside} nas >>/etc/hosts
+            echo /{name}-disk /var/lib/cman ext4 defaults >>/etc/fstab; systemctl daemon-reload
+            mount --mkdir /var/lib/cman; rmdir /var/lib/cman/lost+found"
+        );
+        machines.run(server, &script)?;
+        machines.install(&[server], package)?;
+        self.watchdogs[server - 1].attach(machines)?;
+        if let Store::Disk(disk) = &mut self.store {
+            disk.attach(machines, server)?;
+        }
+        machines.run(server, JOB_UNIT).map(drop)
+    }
+
+    pub(super) const fn has_disk_witness(&self) -> bool {
+        matches!(self.store, Store::Disk(_))
+    }
+
+    pub(super) fn add_witness(&self) -> Result<()> {
+        let store = match self.store {
+            Store::None => return Ok(()),
+            Store::Disk(_) => "disk:///dev/disk/by-partlabel/witness",
+            Store::Bucket { .. } => {
+                let keys = self.machines().lab().directory().join("keys.txt");
+                self.machines().copy(1, &keys, "root")?;
+                "s3://bucket/pair --credentials keys.txt --endpoint http://nas:9000"
+            }
+        };
+        self.cman(1, &format!("witness add {store}")).map(drop)
+    }
+
+    pub(super) fn set_store_away(&self, is_away: bool) -> Result<()> {
+        match &self.store {
+            Store::None => {}
+            Store::Bucket { relay, .. } => {
+                relay.set(if is_away { Fault::Away } else { Fault::None })
+            }
+            Store::Disk(disk) => disk.set_hanging(is_away)?,
+        }
+        Ok(())
+    }
+
+    /// The time after which `cman config explain` promises that a silent node is fenced.
+    pub(super) fn promised_takeover(&self) -> Result<Duration> {
+        let explained: serde_json::Value =
+            serde_json::from_str(&self.cman(1, "config explain --json")?)?;
+        let promised = explained["fencing"]["takeover_ms"].as_u64();
+        promised.map(Duration::from_millis).context("`cman config explain` promises no takeover")
+    }
+
+    /// Does what an administrator would do after a fault: boots the machines that are off, starts
+    /// the daemons that were told to stay out, and waits until cman reports nothing.
+    pub(super) fn recover(&self) -> Result<()> {
+        let (machines, mut last) = (self.machines(), Ok(()));
+        let recovered = machines.wait("the cluster is healthy", WAIT_MAX, || {
+            // A watchdog may still end a machine.
+            let revived = self.servers().into_iter().try_for_each(|server| self.revive(server));
+            last = revived.and_then(|()| machines.run_on(&self.servers(), "cman check").map(drop));
+            std::thread::sleep(Duration::from_millis(500));
+            Ok(last.is_ok())
+        });
+        last.and(recovered).context("the cluster does not recover")
+    }
+
+    fn revive(&self, server: usize) -> Result<()> {
+        if !self.machines().is_on(server)? {
+            self.database.restore_power(server)?;
+        }
+        self.machines().run(server, "systemctl start cman").map(drop)
+    }
+}
+
+fn watchdog(machines: &Machines, server: usize) -> Result<Watchdog> {
+    let namespace = machines.lab().namespace(server);
+    Watchdog::start(machines, server, move || {
+        // The network namespace outlives the machine, and would answer for its addresses.
+        let _flushed = run("ip", &["-n", &namespace, "address", "flush", "to", ADDRESS]);
+    })
+}
+
+impl Store {
+    /// The bucket is on the machine of the client.
+    fn start(shape: Shape, machines: &Machines) -> Result<Self> {
+        let (lab, outside) = (machines.lab(), shape.servers() + 1);
+        Ok(match shape {
+            Shape::Three => Self::None,
+            Shape::Disk => Self::Disk(HangingDisk::new(machines)?),
+            Shape::Bucket => {
+                let (_server, _) = servers::start(lab, outside, Kind::Minio)?;
+                Self::Bucket { relay: Relay::start(lab, outside)?, _server }
+            }
+        })
+    }
+}
