@@ -376,6 +376,42 @@ impl ClusterKeys {
         (in_use()? == (path, key)).then_some(problem)
     }
 
+    /// The key that another program has written into the key file, if there is one. This waits for
+    /// the disk.
+    ///
+    /// # Errors
+    /// What the program has written is no key.
+    pub(crate) fn replacement(&self) -> Result<Option<ClusterKey>, KeyFileError> {
+        // The lock keeps a rotation from writing the file meanwhile.
+        let state = self.state.lock();
+        let Some(present) = state.key() else { return Ok(None) };
+        match key_file::read(&state.path) {
+            Ok(found) => Ok(Some(found.current().clone()).filter(|found| found != present)),
+            Err(error @ KeyFileError::Invalid { .. }) => Err(error),
+            // `file_problem` reports these.
+            Err(KeyFileError::Read { .. } | KeyFileError::Exposed { .. }) => Ok(None),
+        }
+    }
+
+    /// Writes the keys in use into the key file again.
+    ///
+    /// # Errors
+    /// The key file cannot be written.
+    pub(crate) fn restore_file(&self) -> io::Result<()> {
+        let state = self.state.lock();
+        state.file.as_ref().map_or(Ok(()), |file| key_file::write(&state.path, file))
+    }
+
+    /// Lets the proposal of this content take a new key along. Returns the file in which the key
+    /// waits, or nothing without encryption.
+    ///
+    /// # Errors
+    /// That file cannot be written.
+    pub(crate) fn stage(&self, key: ClusterKey, content: &[u8]) -> io::Result<Option<PathBuf>> {
+        let waiting = self.path().map(|path| KeyFile::next_path(&path, content));
+        waiting.map(|path| key_file::write(&path, &KeyFile::new(key)).map(|()| path)).transpose()
+    }
+
     /// Whether earlier keys are still accepted.
     pub(crate) fn accepts_others(&self) -> bool {
         self.state.lock().accepts_others

@@ -7,6 +7,7 @@
 //! | [`acceptance`] | this node checks and stores what a member proposes |
 //! | [`node_addresses`] | the addresses that no service may get |
 //! | [`key_rotation`] | the steps by which a new key replaces the present one |
+//! | [`replaced_key`] | this node proposes a key that a tool has written into the key file |
 //! | [`overruled`] | keeps a configuration that another part of the cluster has replaced |
 //! | [`written_files`] | writes the configuration in force to disk |
 
@@ -16,6 +17,7 @@ pub(crate) mod maintenance_end;
 mod node_addresses;
 mod overruled;
 mod proposal;
+pub(crate) mod replaced_key;
 mod written_files;
 
 pub(crate) use proposal::set_version;

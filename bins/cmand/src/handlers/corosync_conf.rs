@@ -5,7 +5,7 @@ use crate::{
     client_queue::error_replies::error_reply,
     context::Context,
     corosync_file::{CorosyncFile, Moment},
-    handlers::config_changes,
+    handlers::config_changes::{self, replaced_key},
 };
 use cman_ipc::{ErrorCode, Reply};
 
@@ -13,12 +13,20 @@ use cman_ipc::{ErrorCode, Reply};
 const KEPT: &str =
     "corosync.conf is as before, and the changed one is kept as corosync.conf.old on this node";
 
-/// Handles the request that all members use a version. 0 means the files on this node: what was
-/// changed in `corosync.conf` is proposed too. If that fails, both files are as before.
+/// The version that stands for the files on this node.
+const OWN_FILES: u64 = 0;
+
+/// Handles the request that all members use a version. With [`OWN_FILES`], what was changed in
+/// `corosync.conf` and in the key file is proposed too.
 pub(crate) async fn set_version(context: &Context, version: u64) -> Reply {
-    let Some(file) = context.startup.corosync_file.clone().filter(|_| version == 0) else {
-        return config_changes::set_version(context, version).await;
-    };
+    match context.startup.corosync_file.clone().filter(|_| version == OWN_FILES) {
+        Some(file) => replaced_key::propose_after(context, propose_changes(context, file)).await,
+        None => config_changes::set_version(context, version).await,
+    }
+}
+
+/// If the changes are refused, `corosync.conf` and `cluster.conf` are as before.
+async fn propose_changes(context: &Context, file: CorosyncFile) -> Reply {
     let path = context.configuration.path().to_owned();
     let taken_over = in_thread({
         let (file, path) = (file.clone(), path.clone());
@@ -26,14 +34,14 @@ pub(crate) async fn set_version(context: &Context, version: u64) -> Reply {
     });
     let taken_over = match taken_over.await {
         Ok(Some(taken_over)) => taken_over,
-        Ok(None) => return config_changes::set_version(context, version).await,
+        Ok(None) => return config_changes::set_version(context, OWN_FILES).await,
         Err(problem) => {
             restore(file).await;
             return error_reply(ErrorCode::Failed, problem, KEPT);
         }
     };
     let mut reply = if taken_over.lost.is_empty() {
-        config_changes::set_version(context, version).await
+        config_changes::set_version(context, OWN_FILES).await
     } else {
         let lost = taken_over.lost.join("; ");
         error_reply(ErrorCode::Failed, format!("corosync.conf cannot be used: {lost}"), "")

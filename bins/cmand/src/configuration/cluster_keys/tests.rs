@@ -265,3 +265,17 @@ fn a_key_file_that_another_program_puts_back_is_noticed() {
     fs::remove_file(&node.path).unwrap();
     assert!(node.keys.file_problem().unwrap().contains("cannot be read"));
 }
+
+#[test]
+fn a_key_that_a_tool_has_written_is_found_and_can_be_undone() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Machine::new(dir.path(), "a");
+    let present = fs::read(&node.path).unwrap();
+    assert_eq!(node.keys.replacement().unwrap(), None);
+    fs::write(&node.path, [0x80; 160]).unwrap();
+    assert_eq!(node.keys.replacement().unwrap(), Some(ClusterKey::from_random([0x80; 32])));
+    fs::write(&node.path, "no key").unwrap();
+    assert!(matches!(node.keys.replacement(), Err(KeyFileError::Invalid { .. })));
+    node.keys.restore_file().unwrap();
+    assert_eq!(fs::read(&node.path).unwrap(), present);
+}

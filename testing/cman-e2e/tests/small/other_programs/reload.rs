@@ -20,8 +20,8 @@ fn change(cluster: &Cluster, old: &str, new: &str) -> Result<Output> {
     Ok(on_cman(cluster, "corosync-cfgtool")?.arg("-R").output()?)
 }
 
-#[test]
-fn a_node_is_added_by_corosync_conf() -> Result<()> {
+/// Two members that keep a `corosync.conf`, and a third machine.
+fn pair() -> Result<Cluster> {
     let conf = Conf::new(2);
     let mut cluster = Cluster::in_lab(Lab::new(3)?, &conf.to_xml(), &binaries::programs()?)?;
     for number in 1..=3 {
@@ -31,6 +31,12 @@ fn a_node_is_added_by_corosync_conf() -> Result<()> {
     cluster.node_mut(1)?.start()?;
     cluster.node_mut(2)?.start()?;
     cluster.wait_formed(&[1, 2], BOUND)?;
+    Ok(cluster)
+}
+
+#[test]
+fn a_node_is_added_by_corosync_conf() -> Result<()> {
+    let mut cluster = pair()?;
     let refused = change(&cluster, "    token: ", "    consensus: 9000\n    token: ")?;
     let reason = "totem.consensus is not needed: it follows from the token";
     ensure!(printed(&refused).contains(reason), "{}", printed(&refused));
@@ -46,4 +52,49 @@ fn a_node_is_added_by_corosync_conf() -> Result<()> {
     cluster.node_mut(3)?.start()?;
     cluster.wait_formed(&[1, 2, 3], BOUND)?;
     Ok(())
+}
+
+/// Writes the key file of both nodes, as pcs does, and asks node 1 for a reload.
+fn send_key(cluster: &Cluster, key: &[u8]) -> Result<Output> {
+    for number in [1, 2] {
+        fs::write(cluster.node(number)?.keyfile(), key)?;
+    }
+    Ok(on_cman(cluster, "corosync-cfgtool")?.arg("-R").output()?)
+}
+
+fn restart(cluster: &mut Cluster, number: usize) -> Result<()> {
+    cluster.node_mut(number)?.stop(BOUND)?;
+    cluster.node_mut(number)?.start()?;
+    cluster.wait_formed(&[1, 2], BOUND).map(drop)
+}
+
+#[test]
+fn a_key_of_a_tool_comes_into_force() -> Result<()> {
+    let mut cluster = pair()?;
+    // A playbook sends the same file at each run.
+    for _ in 0..2 {
+        let sent = send_key(&cluster, &[0x80; 160])?;
+        ensure!(sent.status.success(), "{}", printed(&sent));
+        let in_force = fs::read_to_string(cluster.node(1)?.keyfile())?;
+        ensure!(in_force.starts_with(&format!("cman-key-1 {} ", "80".repeat(32))), "{in_force}");
+        restart(&mut cluster, 2)?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_refused_key_is_replaced_by_the_one_in_use() -> Result<()> {
+    let mut cluster = pair()?;
+    let keyfile = cluster.node(1)?.keyfile();
+    let in_use = fs::read(&keyfile)?;
+    cluster.node_mut(2)?.stop(BOUND)?;
+    let absent = format!("{} is none", Lab::name(2));
+    for (key, reason) in [([0x80; 160], &*absent), ([b'a'; 160], "not a cman key file")] {
+        let sent = send_key(&cluster, &key)?;
+        ensure!(!sent.status.success() && printed(&sent).contains(reason), "{}", printed(&sent));
+        ensure!(fs::read(&keyfile)? == in_use, "the key file is not restored");
+    }
+    cluster.node(1)?.give_key(cluster.node(2)?)?;
+    cluster.node_mut(2)?.start()?;
+    restart(&mut cluster, 1)
 }

@@ -1,0 +1,84 @@
+//! Proposes a key that a tool has written into the key file, as `pcs cluster authkey corosync` does
+//! on all nodes before it requests a reload on one of them.
+//!
+//! The key comes into force by a rotation, which also rewrites the key file of each member. If that
+//! fails, this node gets its earlier file back, because it could not rejoin with the new one. pcs
+//! then requests the reload on the next node, which does the same.
+
+use super::proposal::{propose, refusal_text};
+use crate::{
+    blocking::in_thread, client_queue::error_replies::error_reply, configuration::parse_content,
+    context::Context,
+};
+use cman_crypto::ClusterKey;
+use cman_edit::EditableFile;
+use cman_ipc::{ErrorCode, Reply};
+use std::fs;
+
+/// Runs `reload`, and then proposes the key in the key file if the cluster uses another one.
+pub(crate) async fn propose_after(context: &Context, reload: impl Future<Output = Reply>) -> Reply {
+    // A new configuration rewrites the key file, so the key is read first.
+    let (keys, path) = (context.keys.clone(), context.keys.path());
+    let key = match in_thread(move || keys.replacement()).await {
+        Ok(Some(key)) => key,
+        Ok(None) => return reload.await,
+        Err(error) => return refuse(context, &error.to_string()).await,
+    };
+    let proposed = match reload.await {
+        Reply::Error(error) => Err(error.text),
+        // The new configuration has another key file, or none.
+        reply if context.keys.path() != path => return reply,
+        _ => propose_key(context, key).await,
+    };
+    match proposed {
+        Ok(()) => Reply::Done,
+        Err(why) => refuse(context, &why).await,
+    }
+}
+
+async fn propose_key(context: &Context, key: ClusterKey) -> Result<(), String> {
+    check_all_are_members(context).await?;
+    tracing::info!("the key file has another key, so this node proposes it");
+    let present = context.configuration.state().content().to_vec();
+    let (keys, path) = (context.keys.clone(), context.configuration.path().to_owned());
+    let staged = in_thread(move || {
+        let present = EditableFile::read("cluster.conf", &present).map_err(|it| it.to_string())?;
+        let raised = cman_edit::raise_version(&present).map_err(|it| it.to_string())?;
+        let (parsed, content) = parse_content(&path, raised.bytes).map_err(|it| it.refusal())?;
+        let waiting = keys.stage(key, &content);
+        let waiting = waiting.map_err(|error| format!("the new key cannot be stored: {error}"))?;
+        Ok::<_, String>((parsed, content, waiting))
+    });
+    let (parsed, content, waiting) = staged.await?;
+    let proposed = propose(context, parsed, content).await;
+    // A switch to a new key has removed the file already.
+    let _gone = in_thread(move || waiting.map(fs::remove_file)).await;
+    proposed.map_err(refusal_text)
+}
+
+/// A rotation gives the key an id (R-198), which the file of the tool lacks. So an absent node that
+/// has received this file could not rejoin, and the operator would not notice that.
+async fn check_all_are_members(context: &Context) -> Result<(), String> {
+    let view = context.engine.status().await.map_err(|error| error.to_string())?.status.view;
+    let config = context.configuration.config();
+    let is_absent = |id| view.as_ref().is_none_or(|view| view.member_of_node(id).is_none());
+    config.nodes.iter().find(|node| is_absent(node.id)).map_or(Ok(()), |node| {
+        Err(format!(
+            "a reload changes it only while all nodes are members, but {} is none",
+            node.name
+        ))
+    })
+}
+
+async fn refuse(context: &Context, why: &str) -> Reply {
+    let keys = context.keys.clone();
+    let state = match in_thread(move || keys.restore_file()).await {
+        Ok(()) => "the key file of this node is as before".to_owned(),
+        Err(error) => format!("the key file of this node cannot be restored: {error}"),
+    };
+    let text = format!("the key of the cluster stays: {why}; {state}");
+    tracing::warn!("{text}");
+    let advice = "a node that has received the new file cannot rejoin with it: reload on each \
+                  member, and copy the key file of a member to each other node";
+    error_reply(ErrorCode::Failed, text, advice)
+}
