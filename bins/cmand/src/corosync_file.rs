@@ -58,7 +58,8 @@ pub(crate) struct TakenOver {
     /// The content before; `None` if there was no file.
     old: Option<Vec<u8>>,
     new: Vec<u8>,
-    /// What was not taken over, one sentence each.
+    /// What has no equivalent, one sentence each. A new cluster does without that, and a change is
+    /// refused as a whole.
     pub(crate) lost: Vec<String>,
 }
 
@@ -98,10 +99,12 @@ impl CorosyncFile {
                 converted
             }
             (Some(present), Some(written)) => {
-                let present = EditableFile::read(&config.to_string_lossy(), present);
-                let (present, written) = (present.map_err(text)?, self.file(&written)?);
-                let merged = apply_corosync(&present, &written, &edited).map_err(text)?;
-                (merged.bytes, self.new_losses(merged.notes))
+                let file = EditableFile::read(&config.to_string_lossy(), present);
+                let (file, written) = (file.map_err(text)?, self.file(&written)?);
+                let merged = apply_corosync(&file, &written, &edited).map_err(text)?;
+                let lost = self.new_losses(merged.notes);
+                // The other nodes refuse this change, so no part of it may come into force.
+                (if lost.is_empty() { merged.bytes } else { present.clone() }, lost)
             }
             // The file is older than this daemon, and `write` keeps it.
             _ => return Ok(None),
@@ -143,6 +146,9 @@ impl CorosyncFile {
         }
         match self.take_over(config, Moment::Start) {
             Ok(None) => {}
+            Ok(Some(TakenOver { old, new, lost })) if old.as_ref() == Some(&new) => {
+                self.refuse(&format!("is not used: {}", lost.join("; ")));
+            }
             Ok(Some(TakenOver { lost, .. })) => {
                 tracing::info!("{path} was taken over into {}", config.display());
                 if !lost.is_empty() {
@@ -475,6 +481,20 @@ mod tests {
         machine.file.restore().unwrap();
         assert!(machine.text("corosync/corosync.conf.old").contains("consensus: 9000"));
         assert_eq!(machine.take_over(), Ok(None));
+    }
+
+    #[test]
+    fn a_start_takes_over_no_part_of_a_refused_change() {
+        let machine = Machine::new();
+        let config = machine.path("cluster/cluster.conf");
+        fs::write(&config, CLUSTER).unwrap();
+        machine.file.write(CLUSTER.as_bytes(), None).unwrap();
+        let written = machine.text("corosync/corosync.conf");
+        machine.edit("token: 1800", "token: 2500\n    consensus: 9000");
+        machine.file.take_over_at_start(&config).unwrap();
+        assert_eq!(machine.text("cluster/cluster.conf"), CLUSTER);
+        assert_eq!(machine.text("corosync/corosync.conf"), written);
+        assert!(machine.text("corosync/corosync.conf.old").contains("token: 2500"));
     }
 
     #[test]

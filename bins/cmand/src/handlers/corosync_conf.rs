@@ -19,10 +19,15 @@ const OWN_FILES: u64 = 0;
 /// Handles the request that all members use a version. With [`OWN_FILES`], what was changed in
 /// `corosync.conf` and in the key file is proposed too.
 pub(crate) async fn set_version(context: &Context, version: u64) -> Reply {
-    match context.startup.corosync_file.clone().filter(|_| version == OWN_FILES) {
+    let reply = match context.startup.corosync_file.clone().filter(|_| version == OWN_FILES) {
         Some(file) => replaced_key::propose_after(context, propose_changes(context, file)).await,
         None => config_changes::set_version(context, version).await,
+    };
+    if version == OWN_FILES {
+        let error = if let Reply::Error(error) = &reply { Some(&*error.text) } else { None };
+        context.key_map.set_reload_error(error);
     }
+    reply
 }
 
 /// If the changes are refused, `corosync.conf` and `cluster.conf` are as before.

@@ -17,6 +17,10 @@ pub(super) const WAITS_FOR_ALL: &str = "runtime.votequorum.wait_for_all_status";
 const TOTEM_RELOADS: &str = "config.totemconfig_reload_in_progress";
 const RELOADS: &str = "config.reload_in_progress";
 
+/// Why the last reload has failed. Since corosync 3.1.9, `corosync-cfgtool -R` takes its exit status
+/// from this key, and not from the reply.
+pub(super) const RELOAD_ERROR: &str = "config.reload_error_message";
+
 /// The changes before those of a new configuration.
 pub(super) fn reload_begins() -> Vec<Change> {
     [TOTEM_RELOADS, RELOADS].map(|key| (key.to_owned(), Some(1_u8.into()))).into()

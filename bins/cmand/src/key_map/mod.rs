@@ -73,6 +73,11 @@ impl SharedKeyMap {
         self.0.lock().apply(vec![(KEY_FILE.to_owned(), value)]);
     }
 
+    /// Shows why the last reload on this node has failed; `None` after a success.
+    pub(crate) fn set_reload_error(&self, error: Option<&str>) {
+        self.0.lock().apply(vec![(content::RELOAD_ERROR.to_owned(), error.map(Value::from))]);
+    }
+
     /// Stores the members of a new view. `further` returns the addresses of a node on further links
     /// for its address on the first one.
     pub(crate) fn on_view(&self, view: &View, further: impl Fn(IpAddr) -> Vec<IpAddr>) {

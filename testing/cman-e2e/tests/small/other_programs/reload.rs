@@ -20,6 +20,12 @@ fn change(cluster: &Cluster, old: &str, new: &str) -> Result<Output> {
     Ok(on_cman(cluster, "corosync-cfgtool")?.arg("-R").output()?)
 }
 
+/// What makes the `corosync-cfgtool -R` of later releases fail.
+fn reload_error(cluster: &Cluster) -> Result<String> {
+    let key = ["-g", "config.reload_error_message"];
+    Ok(printed(&on_cman(cluster, "corosync-cmapctl")?.args(key).output()?))
+}
+
 /// Two members that keep a `corosync.conf`, and a third machine.
 fn pair() -> Result<Cluster> {
     let conf = Conf::new(2);
@@ -40,12 +46,14 @@ fn a_node_is_added_by_corosync_conf() -> Result<()> {
     let refused = change(&cluster, "    token: ", "    consensus: 9000\n    token: ")?;
     let reason = "totem.consensus is not needed: it follows from the token";
     ensure!(printed(&refused).contains(reason), "{}", printed(&refused));
+    ensure!(reload_error(&cluster)?.contains(reason), "{}", reload_error(&cluster)?);
     let name = Lab::name(3);
     let node = format!(
         "nodelist {{\n    node {{\n        ring0_addr: {name}\n        nodeid: 3\n    }}\n"
     );
     let added = change(&cluster, "nodelist {\n", &node)?;
     ensure!(added.status.success(), "{}", printed(&added));
+    ensure!(reload_error(&cluster)?.contains("CS_ERR_NOT_EXIST"), "{}", reload_error(&cluster)?);
     // A tool sends the file to the new node, which has no other configuration.
     fs::copy(path(&cluster, 1)?, path(&cluster, 3)?)?;
     fs::remove_file(cluster.node(3)?.config())?;
