@@ -6,6 +6,7 @@ use crate::{
     client_queue::large_messages::LargeMessageSlots,
     configuration::{Configuration, cluster_keys::ClusterKeys},
     corosync_file::CorosyncFile,
+    corosync_users,
     dirty_flag::DirtyFlag,
     engine::{
         EngineHandle,
@@ -91,6 +92,13 @@ impl Context {
         if let Err(error) = in_thread(move || file.write(&content, key.as_deref())).await {
             tracing::warn!("corosync.conf, which other tools read, cannot be written: {error}");
         }
+    }
+
+    /// Admits the users and groups that the files beside `corosync.conf` name now.
+    pub(crate) async fn read_corosync_users(&self) {
+        let Some(file) = &self.startup.corosync_file else { return };
+        let directory = file.users_dir();
+        self.key_map.set_users(in_thread(move || corosync_users::read(&directory)).await);
     }
 
     /// The multicast group in use; `None` with unicast only.

@@ -337,6 +337,11 @@ impl CorosyncFile {
         }
     }
 
+    /// The directory with the files that admit users and groups.
+    pub(crate) fn users_dir(&self) -> PathBuf {
+        self.path.with_file_name("uidgid.d")
+    }
+
     fn authkey(&self) -> PathBuf {
         self.path.with_file_name("authkey")
     }

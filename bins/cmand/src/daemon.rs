@@ -82,6 +82,7 @@ pub(crate) fn run(args: &Args, log: &Log, pipe: &mut StartupPipe) -> Result<Outc
     let outcome = runtime.block_on(async {
         announce(&context);
         context.write_corosync_file().await;
+        context.read_corosync_users().await;
         systemd.ready();
         if args.detached {
             tool_stderr = daemonize::detach(log, args.tied)?;

@@ -31,6 +31,7 @@
 //! | [`missing_requests`] | the members whose keeper does not request a service |
 //! | [`removal_mark`] | tells the keeper of services that this node was removed |
 //! | [`corosync_file`] | the `corosync.conf` that other tools show and change |
+//! | [`corosync_users`] | the users and groups that files beside it admit |
 //! | [`dirty_flag`] | whether clients of this node carry state that must not be merged |
 //! | [`start_error`] | why a daemon does not start |
 //! | [`configuration`] | the configuration in force, its successors, and the cluster's keys |
@@ -56,6 +57,7 @@ mod companion;
 mod configuration;
 mod context;
 mod corosync_file;
+mod corosync_users;
 mod daemon;
 mod dirty_flag;
 mod disk;

@@ -64,8 +64,8 @@ mod witness;
 pub use cman_config::EditableFile;
 pub use compare::{Difference, differences, for_each_difference};
 pub use corosync::{
-    Converted, NotConverted, apply_corosync, from_corosync, is_same_corosync, repeat_corosync,
-    to_corosync,
+    Converted, NotConverted, apply_corosync, corosync_users, from_corosync, is_same_corosync,
+    repeat_corosync, to_corosync,
 };
 pub use draft::{Edited, NumberedNode, raise_version};
 pub use error::EditError;

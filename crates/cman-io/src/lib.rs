@@ -31,6 +31,7 @@
 //! | [`process_tree`] | ends all descendants of a process with it |
 //! | [`control_group`] | lists and kills the processes of a control group |
 //! | [`watchdog`] | the device that resets the machine |
+//! | [`accounts`] | the ids of users and groups |
 //! | [`privileges`] | whether the process has more rights than its user |
 #![deny(
     unsafe_op_in_unsafe_fn,
@@ -38,6 +39,7 @@
     clippy::undocumented_unsafe_blocks
 )]
 
+pub mod accounts;
 pub mod clock;
 pub mod control_group;
 #[cfg(feature = "direct-disk")]

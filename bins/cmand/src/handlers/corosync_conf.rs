@@ -20,7 +20,10 @@ const OWN_FILES: u64 = 0;
 /// `corosync.conf` and in the key file is proposed too.
 pub(crate) async fn set_version(context: &Context, version: u64) -> Reply {
     let reply = match context.startup.corosync_file.clone().filter(|_| version == OWN_FILES) {
-        Some(file) => replaced_key::propose_after(context, propose_changes(context, file)).await,
+        Some(file) => {
+            context.read_corosync_users().await;
+            replaced_key::propose_after(context, propose_changes(context, file)).await
+        }
         None => config_changes::set_version(context, version).await,
     };
     if version == OWN_FILES {

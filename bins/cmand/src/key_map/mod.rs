@@ -42,6 +42,8 @@ struct Inner {
     view: Option<View>,
     /// The names of the keys of the configuration.
     configured: BTreeSet<String>,
+    /// The names of the keys that admit the users and groups of `uidgid.d`.
+    users: BTreeSet<String>,
     /// The clients that have trackers.
     clients: BTreeMap<u64, Arc<ClientQueue>>,
 }
@@ -134,6 +136,16 @@ impl SharedKeyMap {
     /// Changes a key for the daemon.
     pub(crate) fn set_by_daemon(&self, key: &str, value: Value) {
         self.0.lock().apply(vec![(key.to_owned(), Some(value))]);
+    }
+
+    /// Sets the keys that admit the users and groups of `uidgid.d`, and removes the earlier ones.
+    pub(crate) fn set_users(&self, keys: BTreeSet<String>) {
+        let mut inner = self.0.lock();
+        let removed = inner.users.difference(&keys).map(|key| (key.clone(), None));
+        let added = keys.difference(&inner.users).map(|key| (key.clone(), Some(1_u8.into())));
+        let changes = removed.chain(added).collect();
+        inner.apply(changes);
+        inner.users = keys;
     }
 
     /// Whether the map permits a user or its group to use this daemon.
@@ -323,6 +335,15 @@ mod tests {
         set("uidgid.gid.107", 2, 1).unwrap();
         assert!(map.permits(108, 107) && !map.permits(107, 108));
         assert_eq!(set("uidgid.config.uid.0", 2, 1), Err(KeyError::ReadOnly));
+    }
+
+    #[test]
+    fn users_of_files_are_permitted_until_their_file_is_gone() {
+        let map = map();
+        map.set_users(["uidgid.config.uid.108", "uidgid.config.gid.7"].map(str::to_owned).into());
+        assert!(map.permits(108, 1) && map.permits(1, 7) && !map.permits(7, 108));
+        map.set_users(["uidgid.config.gid.7".to_owned()].into());
+        assert!(!map.permits(108, 1) && map.permits(1, 7));
     }
 
     #[test]

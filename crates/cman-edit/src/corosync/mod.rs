@@ -8,6 +8,7 @@
 //! | [`to`] | from a `cluster.conf` |
 //! | [`changes`] | changes of a `corosync.conf`, taken over into its `cluster.conf` |
 //! | [`device`] | the quorum device, in both directions |
+//! | [`users`] | the users and groups in `uidgid.d` |
 //!
 //! Settings that a file leaves out keep the default of the program that reads it. The exceptions
 //! are those that would change how the nodes reach each other: encryption, and the token.
@@ -19,10 +20,12 @@ mod from_nodes;
 mod sections;
 mod settings;
 mod to;
+mod users;
 
 pub use changes::{apply_corosync, is_same_corosync, repeat_corosync};
 pub use from::from_corosync;
 pub use to::to_corosync;
+pub use users::corosync_users;
 
 /// A converted configuration.
 #[derive(Clone, PartialEq, Eq, Debug)]
