@@ -117,6 +117,38 @@ fn authentication_stays_on() {
 }
 
 #[test]
+fn encryption_that_depends_on_the_release_is_listed() {
+    for (totem, is_listed) in [
+        ("", true),
+        ("transport: knet", true),
+        ("transport: udpu", false),
+        ("secauth: off", false),
+        ("crypto_cipher: none\n crypto_hash: none", false),
+    ] {
+        let listed = from_corosync(&file(&pair(totem, ""))).unwrap().not_converted;
+        let is_note = |reason: &str| reason.contains("NOT encrypted");
+        assert_eq!(listed.iter().any(|it| is_note(&it.reason)), is_listed, "{totem}");
+    }
+}
+
+#[test]
+fn the_class_of_service_is_converted() {
+    for (value, number) in
+        [("0", 0), ("40", 40), ("cs6", 48), ("af11", 10), ("af43", 38), ("ef", 46)]
+    {
+        let text = pair(&format!("secauth: on\n ip_dscp: {value}"), "");
+        let (parsed, settings) = taken_over(&text);
+        assert_eq!((parsed.config.dscp, settings.len()), (Some(number), 0), "{value}");
+        let back = to_corosync(&file(&from_corosync(&file(&text)).unwrap().text)).unwrap();
+        assert!(back.text.contains(&format!("    ip_dscp: {number}\n")), "{}", back.text);
+        assert_eq!(back.not_converted, []);
+    }
+    let unknown = from_corosync(&file(&pair("ip_dscp: af51", ""))).unwrap().text;
+    let error = parse("cluster.conf", unknown.as_bytes()).unwrap_err().to_string();
+    assert!(error.contains("af51"), "{error}");
+}
+
+#[test]
 fn the_way_of_messages_is_taken_over() {
     for (totem, mode, listed) in [
         ("link_mode: passive", LinkMode::Passive, 0),
@@ -125,7 +157,7 @@ fn the_way_of_messages_is_taken_over() {
         ("rrp_mode: none", LinkMode::Active, 0),
         ("link_mode: rr", LinkMode::Active, 1),
     ] {
-        let (parsed, settings) = taken_over(&pair(totem, ""));
+        let (parsed, settings) = taken_over(&pair(&format!("secauth: on\n{totem}"), ""));
         assert_eq!((parsed.config.link_mode, settings.len()), (mode, listed), "{settings:?}");
     }
 }
@@ -170,7 +202,7 @@ fn members_of_version_1_become_nodes() {
 /// Such an id is the number of an IPv4 address.
 #[test]
 fn ids_that_programs_cannot_use_are_replaced() {
-    let text = pair("", "").replace("nodeid: 4", "nodeid: 3232235521");
+    let text = pair("secauth: on", "").replace("nodeid: 4", "nodeid: 3232235521");
     let (Parsed { config, .. }, settings) = taken_over(&text);
     assert_eq!(config.nodes.iter().map(|node| node.id.get()).collect::<Vec<_>>(), [1, 7]);
     assert_eq!(settings, ["nodelist.node.nodeid"]);
@@ -197,7 +229,7 @@ fn a_quorum_device_is_taken_over_without_its_heuristics() {
     let converted = from_corosync(&file(&pair("", quorum))).unwrap();
     let quorumd = "<quorumd model=\"net\" votes=\"1\" host=\"arbiter\" algorithm=\"ffsplit\"/>";
     assert!(converted.text.contains(quorumd), "{}", converted.text);
-    let (Parsed { config, disk_votes, .. }, settings) = taken_over(&pair("", quorum));
+    let (Parsed { config, disk_votes, .. }, settings) = taken_over(&pair("secauth: on", quorum));
     assert_eq!((config.two_node, config.expected_votes, disk_votes), (false, 3, 1));
     assert_eq!(settings, ["quorum.device.heuristics", "quorum.two_node"]);
     let back = to_corosync(&file(&converted.text)).unwrap();

@@ -18,6 +18,10 @@ const TOKEN_BEFORE_3_MS: u64 = 1000;
 /// multicasts unless its file says so, and versions 1 and 2 do both.
 const BEFORE_3: [&str; 6] =
     ["aisexec", "amf", "compatibility", "service", "totem.interface.member", "totem.vsftype"];
+/// The notes for a file without a setting about encryption.
+const DEFAULT_BEFORE_3: &str = "is not given: datagrams are authenticated, as by corosync 1 and 2";
+const DEFAULT_OF_3: &str = "is not given: datagrams are NOT encrypted, as by corosync up to 3.1.10; \
+                            later releases encrypt, so write `secauth: on` or `secauth: off`";
 
 /// Converts a `corosync.conf` into a `cluster.conf`. The result may lack what a cluster needs, such
 /// as nodes: [`cman_config::parse`] checks it.
@@ -115,7 +119,8 @@ fn cman(
     cman = cman
         .with_some("port", interface("mcastport"))
         .with_some("transport", (!is_multicast).then_some("udpu"))
-        .with_some("link_mode", link_mode(totem, not_converted));
+        .with_some("link_mode", link_mode(totem, not_converted))
+        .with_some("ip_dscp", totem.value("ip_dscp").map(dscp));
     cman = if is_authenticated(source, not_converted) {
         cman.with("keyfile", totem.value("keyfile").unwrap_or(KEY_FILE))
     } else {
@@ -153,9 +158,11 @@ fn is_authenticated(source: &Source, not_converted: &mut Vec<NotConverted>) -> b
     let default = given.map_or(source.is_before_3, is_on);
     let uses = |key| totem.value(key).map(is_on);
     let uses = [uses("crypto_hash"), uses("crypto_cipher")];
-    if given.is_none() && default && uses == [None, None] {
-        let reason = "is not given: datagrams are authenticated, as by corosync 1 and 2";
-        not_converted.push(NotConverted::new("totem.secauth", reason));
+    if given.is_none() && uses == [None, None] {
+        // The default depends on the release of corosync. Since version 3, only knet encrypts.
+        let is_knet = totem.value("transport").is_none_or(|transport| transport == "knet");
+        let reason = if default { Some(DEFAULT_BEFORE_3) } else { is_knet.then_some(DEFAULT_OF_3) };
+        not_converted.extend(reason.map(|reason| NotConverted::new("totem.secauth", reason)));
     }
     let is_authenticated = uses.iter().any(|uses| uses.unwrap_or(default));
     if is_authenticated && totem.value("keyfile").is_none() && totem.value("key").is_some() {
@@ -164,6 +171,20 @@ fn is_authenticated(source: &Source, not_converted: &mut Vec<NotConverted>) -> b
         not_converted.push(NotConverted::new("totem.key", reason));
     }
     is_authenticated
+}
+
+/// The number of a class of service, which corosync also accepts by its name (RFC 2474, 2597 and
+/// 3246). Other values stay as they are, for the message of the check.
+fn dscp(value: &str) -> String {
+    let number = match *value.as_bytes() {
+        [b'c', b's', class @ b'0'..=b'7'] => 8 * (class - b'0'),
+        [b'a', b'f', class @ b'1'..=b'4', drop @ b'1'..=b'3'] => {
+            8 * (class - b'0') + 2 * (drop - b'0')
+        }
+        [b'e', b'f'] => 46,
+        _ => return value.to_owned(),
+    };
+    number.to_string()
 }
 
 /// How messages travel if there are several networks.

@@ -45,6 +45,7 @@ const TOTEM: &[&str] = &[
     "token_coefficient",
     "link_mode",
     "rrp_mode",
+    "ip_dscp",
     "secauth",
     "crypto_cipher",
     "crypto_hash",

@@ -27,6 +27,7 @@ const CMAN: &[&str] = &[
     "broadcast",
     "encryption",
     "expected_votes",
+    "ip_dscp",
     "keyfile",
     "link_mode",
     "port",
@@ -117,6 +118,7 @@ fn totem(config: &Config, networks: &[usize], is_multicast: bool) -> Element {
         .with("token", config.token.as_millis())
         .with("token_coefficient", 0)
         .with_some("link_mode", link_mode)
+        .with_some("ip_dscp", config.dscp)
         .with("crypto_cipher", cipher)
         .with("crypto_hash", hash)
         .with_some("keyfile", config.encryption.then_some(keyfile));
