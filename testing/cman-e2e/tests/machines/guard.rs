@@ -56,3 +56,19 @@ fn the_guard_stops_a_service_starts_it_again_and_ends_last() -> Result<()> {
     ensure!(!guard.is_empty(), "the guard ended before the service");
     machines.run(2, "apt-get purge --yes cmand && ! pidof cman-guard").map(drop)
 }
+
+#[test]
+fn the_guard_runs_again_after_a_soft_reboot() -> Result<()> {
+    let machines = cluster(1)?;
+    // systemd has it since version 254.
+    if machines.run(1, "systemctl cat soft-reboot.target").is_err() {
+        return Ok(());
+    }
+    let wait = |script: &str| machines.wait(script, SOON, || Ok(machines.run(1, script).is_ok()));
+    machines.run(1, PREPARE)?;
+    wait("cman node show | grep 'protected programs that run: database'")?;
+    let before = machines.run(1, "pkill -KILL worker; pidof cman-guard")?;
+    machines.run(1, "systemctl soft-reboot")?;
+    wait(&format!("pidof cman-guard && ! kill -0 {}", before.trim()))?;
+    wait("cman node show | grep 'protected programs that run: database'")
+}
