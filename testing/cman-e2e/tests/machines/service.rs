@@ -45,7 +45,31 @@ fn systemd_runs_the_daemon() -> Result<()> {
     machines.run(1, "! ls /run/cman/cman.sock && test $(systemctl is-failed cman) = inactive")?;
     // `kill` explains itself when it is called without a process.
     machines.run(1, "! journalctl --boot --unit cman | grep -i usage")?;
+    machines.run(1, "! journalctl --boot --unit cman | grep CMAND_OPTIONS")?;
     Ok(())
+}
+
+/// The kernel of a container is that of its host, so a variable stands in for its command line.
+const NOCLUSTER: &str = r#"set -e
+holds() { SYSTEMD_PROC_CMDLINE=$1 systemd-analyze condition --unit="$2.service"; }
+for libraries in disable enable; do
+    cman-libraries $libraries
+    for unit in cman cman-fence cman-guard cman-services cman-witness; do
+        holds quiet $unit
+        if holds nocluster $unit; then exit 1; fi
+    done
+done
+holds quiet corosync
+if holds nocluster corosync; then exit 1; fi
+systemctl stop cman
+cd /etc/systemd/system; mkdir cman.service.d
+printf '[Unit]\nConditionKernelCommandLine=nocluster\n' >cman.service.d/test.conf
+systemctl daemon-reload
+cman start 2>&1 | grep 'systemd has skipped'"#;
+
+#[test]
+fn nocluster_keeps_a_machine_out_of_the_cluster() -> Result<()> {
+    cluster(1)?.run(1, NOCLUSTER).map(drop)
 }
 
 #[test]

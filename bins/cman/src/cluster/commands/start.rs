@@ -94,7 +94,7 @@ fn start(
         if was_active && common.connect().is_err_and(|error| error.is_not_running()) {
             return Err(unit::without_socket());
         }
-        return if status.success() { Ok(()) } else { Err(unit::failure()) };
+        return if status.success() { unit::check_not_skipped() } else { Err(unit::failure()) };
     }
     let mut child = command(common, args)
         // The pipe closes when this tool is killed. The daemon then ends too.

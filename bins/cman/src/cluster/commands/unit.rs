@@ -57,6 +57,18 @@ pub(super) fn failure() -> Failure {
     }
 }
 
+/// A start also succeeds if systemd skips the unit.
+pub(super) fn check_not_skipped() -> Result<(), Failure> {
+    if is_active() || show("ConditionResult").as_deref() != Some("no") {
+        return Ok(());
+    }
+    Err(Failure::new(
+        format!("The cluster daemon did not start: systemd has skipped {UNIT}."),
+        "`systemctl status cman` shows the reason: a missing configuration, or `nocluster` on the \
+         command line of the kernel.",
+    ))
+}
+
 /// Whether the unit runs. A start then succeeds without doing anything.
 pub(super) fn is_active() -> bool {
     show("ActiveState").is_some_and(|state| state == "active")
