@@ -17,8 +17,8 @@ pub(super) const WAITS_FOR_ALL: &str = "runtime.votequorum.wait_for_all_status";
 const TOTEM_RELOADS: &str = "config.totemconfig_reload_in_progress";
 const RELOADS: &str = "config.reload_in_progress";
 
-/// Why the last reload has failed. Since corosync 3.1.9, `corosync-cfgtool -R` takes its exit status
-/// from this key, and not from the reply.
+/// Why the last reload has failed. Since corosync 3.1.9, `corosync-cfgtool -R` takes its exit
+/// status from this key, and not from the reply.
 pub(super) const RELOAD_ERROR: &str = "config.reload_error_message";
 
 /// The changes before those of a new configuration.

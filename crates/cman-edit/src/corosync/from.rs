@@ -20,8 +20,8 @@ const BEFORE_3: [&str; 6] =
     ["aisexec", "amf", "compatibility", "service", "totem.interface.member", "totem.vsftype"];
 /// The notes for a file without a setting about encryption.
 const DEFAULT_BEFORE_3: &str = "is not given: datagrams are authenticated, as by corosync 1 and 2";
-const DEFAULT_OF_3: &str = "is not given: datagrams are NOT encrypted, as by corosync up to 3.1.10; \
-                            later releases encrypt, so write `secauth: on` or `secauth: off`";
+const DEFAULT_OF_3: &str = "is not given: datagrams are NOT encrypted, as by corosync up to \
+                            3.1.10; later releases encrypt, so set it to `on` or `off`";
 
 /// Converts a `corosync.conf` into a `cluster.conf`. The result may lack what a cluster needs, such
 /// as nodes: [`cman_config::parse`] checks it.
