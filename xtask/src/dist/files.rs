@@ -54,6 +54,11 @@ const TEXTS: &[(&[Format], &str, &str)] = &[
         "packaging/pacemaker-guard.conf",
         "usr/lib/systemd/system/pacemaker.service.d/cman-guard.conf",
     ),
+    (
+        ALL,
+        "packaging/soft-reboot-guard.conf",
+        "usr/lib/systemd/system/systemd-soft-reboot.service.d/cman-guard.conf",
+    ),
     (ALL, "packaging/block-generator", "usr/lib/systemd/system-generators/cman-block"),
     (ALL, "packaging/corosync-generator", "usr/lib/systemd/system-generators/cman-corosync"),
     (ALL, "packaging/corosync.service", "usr/lib/cman/"),
