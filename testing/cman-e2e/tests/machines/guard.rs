@@ -68,7 +68,10 @@ fn the_guard_runs_again_after_a_soft_reboot() -> Result<()> {
     machines.run(1, PREPARE)?;
     wait("cman node show | grep 'protected programs that run: database'")?;
     let before = machines.run(1, "pkill -KILL worker; pidof cman-guard")?;
-    machines.run(1, "systemctl soft-reboot")?;
+    machines.run(1, "echo f /root/booted >/etc/tmpfiles.d/mark.conf")?;
+    machines.run(1, "systemctl --no-block soft-reboot")?;
+    // systemd stops all processes for a moment, and `nsenter` would then stop itself for ever.
+    machines.wait("the machine boots", SOON, || Ok(machines.path(1, "root/booted")?.exists()))?;
     wait(&format!("pidof cman-guard && ! kill -0 {}", before.trim()))?;
     wait("cman node show | grep 'protected programs that run: database'")
 }
