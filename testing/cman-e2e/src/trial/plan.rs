@@ -131,13 +131,16 @@ impl Event {
             // The service has no check, so nobody notices that.
             Action::Freeze(Program::Database) => self.lasts,
             Action::Kill(Program::Database) => Duration::ZERO,
-            Action::PowerCut | Action::Replacement if self.offset != 0 => Duration::ZERO,
+            // Either node of a pair may win.
+            Action::CableCut => takeover,
+            _ if self.offset != 0 => Duration::ZERO,
             // The others begin to wait when the reset has silenced the node.
             Action::Freeze(Program::Guard) | Action::Kill(Program::Guard) => {
                 watchdog::TIMEOUT + takeover
             }
-            Action::PowerCut | Action::Replacement | Action::CableCut => takeover,
-            Action::Freeze(_) | Action::Kill(_) => takeover,
+            Action::PowerCut | Action::Replacement | Action::Freeze(_) | Action::Kill(_) => {
+                takeover
+            }
             Action::StoreAway | Action::FullDisk | Action::Maintenance => Duration::ZERO,
             Action::Move | Action::Drain | Action::KeyRotation | Action::Reboot => Duration::ZERO,
         }
