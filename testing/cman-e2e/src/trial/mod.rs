@@ -89,11 +89,12 @@ impl Trial<'_> {
         let played = run.set_up().and_then(|()| run.play());
         // Two writers are the cause of whatever else has failed.
         let judged = run.one_writer().and(played).and_then(|()| run.in_time());
-        run.plot()?;
         if judged.is_err() {
             fs::write(self.output.join("journals.txt"), run.site.database.journals())?;
         }
-        judged.with_context(|| format!("seed {}; see {}", self.seed, self.output.display()))
+        judged
+            .and(run.plot())
+            .with_context(|| format!("seed {}; see {}", self.seed, self.output.display()))
     }
 }
 
@@ -127,7 +128,7 @@ impl Run<'_> {
             }
             let server = (self.site.database.holder()? - 1 + event.offset) % shape.servers() + 1;
             let role = if event.offset == 0 { "holder" } else { "standby" };
-            print!("{:.1?} on n{server} ({role}): ", event.lasts);
+            println!("{} on n{server}, the {role}, for {:.1?}", event.action, event.lasts);
             let (name, is_command) = (event.action.to_string(), event.action.is_command());
             self.record(name, is_command, event.outage_max(takeover), |site| {
                 actions::perform(site, &event, server, package)
@@ -163,7 +164,7 @@ impl Run<'_> {
         let time = since_start..self.began.elapsed();
         let outage = self.outage_since(start).with_context(|| format!("after {name}"))?;
         let outage_max = promised + self.trial.allowance;
-        println!("{name} at {since_start:.0?}, outage {outage:.1?} of at most {outage_max:.1?}");
+        println!("  {name} at {since_start:.0?}: outage {outage:.1?} of at most {outage_max:.1?}");
         self.records.push(Record { name, is_command, time, outage, outage_max });
         self.one_writer()
     }

@@ -49,7 +49,10 @@ fn draw_events(area: &Area<'_>, history: &History<'_>, rows: &[&str], end: f64) 
         .build_cartesian_2d(0.0..end, 0..rows.len())?;
     let label = |row: &usize| rows.get(*row).copied().unwrap_or_default().to_owned();
     let mut mesh = chart.configure_mesh();
-    mesh.max_light_lines(0).bold_line_style(BLACK.mix(0.08)).label_style(FONT);
+    mesh.max_light_lines(1)
+        .light_line_style(TRANSPARENT)
+        .bold_line_style(BLACK.mix(0.08))
+        .label_style(FONT);
     mesh.y_labels(rows.len() + 1).y_label_formatter(&label).draw()?;
     for record in history.records {
         let row = rows.iter().position(|name| *name == record.name).unwrap_or_default();
@@ -72,7 +75,10 @@ fn draw_outages(area: &Area<'_>, history: &History<'_>, end: f64) -> Result<()> 
         .y_label_area_size(LABELS_WIDTH)
         .build_cartesian_2d(0.0..end, 0.0..top)?;
     let mut mesh = chart.configure_mesh();
-    mesh.max_light_lines(0).bold_line_style(BLACK.mix(0.08)).label_style(FONT);
+    mesh.max_light_lines(1)
+        .light_line_style(TRANSPARENT)
+        .bold_line_style(BLACK.mix(0.08))
+        .label_style(FONT);
     mesh.x_desc("minutes").y_desc("outage and its limit, in s").draw()?;
     chart.draw_series(history.outages.iter().map(|outage| {
         let at = minutes(outage.start);
@@ -84,4 +90,30 @@ fn draw_outages(area: &Area<'_>, history: &History<'_>, end: f64) -> Result<()> 
         PathElement::new([(at - end / 300.0, limit), (at + end / 300.0, limit)], FAULT)
     }))?;
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_kind_of_event_has_a_row() {
+        let [start, end] = [3, 9].map(Duration::from_secs);
+        let names = ["power cut", "move", "power cut"];
+        let records = names.map(|name| Record {
+            name: name.to_owned(),
+            is_command: name == "move",
+            time: start..end,
+            outage: start,
+            outage_max: end,
+        });
+        let outages = [start..end, end..end];
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let history = History { records: &records, outages: &outages, resets: &[end] };
+        draw(file.path(), &history, end).unwrap();
+        let plot = std::fs::read_to_string(file.path()).unwrap();
+        for name in [RESET, "move", "power cut"] {
+            assert_eq!(plot.lines().filter(|line| *line == name).count(), 1, "{name}");
+        }
+    }
 }
