@@ -1,6 +1,6 @@
 //! `trial`: the command line of [`cman_e2e::trial`].
 
-use crate::{dist, machines, releases, repository};
+use crate::{dist, machines, releases, repository, sandbox::interrupt::Interrupt};
 use anyhow::Result;
 use cman_e2e::trial::{Shape, Trial};
 use std::time::Duration;
@@ -40,7 +40,8 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         release: release.as_deref(),
         output: &output,
     };
-    trial.run()?;
+    let interrupt = Interrupt::catch()?;
+    trial.run(|| interrupt.check())?;
     println!("{}", output.join("plot.svg").display());
     Ok(())
 }

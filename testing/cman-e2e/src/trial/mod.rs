@@ -76,17 +76,17 @@ struct Run<'a> {
 }
 
 impl Trial<'_> {
-    /// Prints each event, and draws the plot.
+    /// Prints each event, and draws the plot. An error of `go_on` ends it before the next event.
     ///
     /// # Errors
     /// Fails with two writers, a lost row, a late return, a refused command or a cluster that does
     /// not recover.
-    pub fn run(&self) -> Result<()> {
+    pub fn run(&self, go_on: impl Fn() -> Result<()>) -> Result<()> {
         fs::create_dir_all(self.output)?;
         let site = Site::new(self.shape, self.base, self.release.unwrap_or(self.package))?;
         let watch = OverlapWatch::start(site.machines(), &site.servers());
         let mut run = Run { trial: self, watch, site, began: Instant::now(), records: Vec::new() };
-        let played = run.set_up().and_then(|()| run.play());
+        let played = run.set_up().and_then(|()| run.play(go_on));
         // Two writers are the cause of whatever else has failed.
         let judged = run.one_writer().and(played).and_then(|()| run.in_time());
         if judged.is_err() {
@@ -115,7 +115,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    fn play(&mut self) -> Result<()> {
+    fn play(&mut self, go_on: impl Fn() -> Result<()>) -> Result<()> {
         let Trial { shape, seed, length, package, .. } = *self.trial;
         if self.trial.release.is_some() {
             self.upgrade()?;
@@ -123,6 +123,7 @@ impl Run<'_> {
         let takeover = self.site.promised_takeover()?;
         for event in plan::events(shape, seed) {
             sleep(event.after);
+            go_on()?;
             if self.began.elapsed() >= length {
                 break;
             }

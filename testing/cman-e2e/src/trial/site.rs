@@ -23,14 +23,14 @@ use std::{path::Path, time::Duration};
 /// The process of the job.
 pub(super) const JOB: &str = "trial-job";
 
-/// Each machine waits for the lock of a job that never ends.
+/// Each machine repeats a job that outlasts a takeover. A drain waits for its end.
 const JOB_UNIT: &str = "set -e; ln -s /bin/sleep /usr/local/bin/trial-job
 cat >/etc/systemd/system/job.service <<END
 [Unit]
 After=cman.service
 StartLimitIntervalSec=0
 [Service]
-ExecStart=cman run job -- trial-job infinity
+ExecStart=cman run job -- trial-job 30
 Restart=always
 RestartSec=1
 [Install]

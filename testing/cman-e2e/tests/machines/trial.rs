@@ -20,5 +20,5 @@ fn a_database_and_a_job_run_once_under_random_faults() -> Result<()> {
         release: None,
         output: &Path::new(env!("CARGO_TARGET_TMPDIR")).join("trial"),
     };
-    trial.run()
+    trial.run(|| Ok(()))
 }
