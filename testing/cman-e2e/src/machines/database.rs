@@ -64,7 +64,8 @@ pub struct Database {
     /// The servers, and then the machine of the client.
     pub machines: Machines,
     servers: Vec<usize>,
-    disk: SharedDisk,
+    /// The disk of the database.
+    pub disk: SharedDisk,
 }
 
 impl Database {

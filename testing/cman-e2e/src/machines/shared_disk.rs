@@ -3,6 +3,7 @@
 use super::Machines;
 use crate::{command::run, loop_device::LoopDevice};
 use anyhow::Result;
+use std::path::PathBuf;
 
 const SIZE_BYTES: u64 = 256 << 20;
 
@@ -12,6 +13,7 @@ const SIZE_BYTES: u64 = 256 << 20;
 pub struct SharedDisk {
     device: LoopDevice,
     name: String,
+    image: PathBuf,
 }
 
 impl SharedDisk {
@@ -38,8 +40,9 @@ impl SharedDisk {
     /// As for [`Self::attach`].
     pub fn attach_to(machines: &Machines, owners: &[usize], name: &str) -> Result<Self> {
         let image = machines.lab.directory().join(format!("{name}-disk"));
-        let disk = Self { device: LoopDevice::create(&image, SIZE_BYTES)?, name: name.to_owned() };
+        let device = LoopDevice::create(&image, SIZE_BYTES)?;
         run("mkfs.ext4", &["-q", &image.to_string_lossy()])?;
+        let disk = Self { device, name: name.to_owned(), image };
         disk.give_to(machines, owners).map(|()| disk)
     }
 
@@ -48,9 +51,21 @@ impl SharedDisk {
     /// # Errors
     /// Fails when a machine is off.
     pub fn give_to(&self, machines: &Machines, owners: &[usize]) -> Result<()> {
-        let Self { device, name } = self;
+        let Self { device, name, .. } = self;
         let script =
             format!("{} && ln -s /dev/{name} /{name}-disk", device.script_for_machine(name)?);
         machines.run_on(owners, &script).map(drop)
+    }
+
+    /// Replaces the device of a machine by one of its own on the same data. As with separate
+    /// kernels, the machine then cannot see a mount of the others, and a second mount does damage.
+    ///
+    /// # Errors
+    /// Fails without loop devices, or when the machine is off.
+    pub fn separate(&self, machines: &Machines, machine: usize) -> Result<LoopDevice> {
+        let (name, device) = (&self.name, LoopDevice::attach(&self.image, &[])?);
+        let remove = format!("rm /dev/{name} $(grep -l '^b /dev/{name} ' /etc/tmpfiles.d/*)");
+        machines.run(machine, &format!("{remove} && {}", device.script_for_machine(name)?))?;
+        Ok(device)
     }
 }

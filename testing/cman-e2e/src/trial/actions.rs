@@ -1,11 +1,12 @@
 //! Causes the faults, and gives the commands.
 
 use super::{
-    plan::{Action, Event},
+    plan::{Action, Event, Program},
     site::Site,
 };
-use crate::machines::database::WAIT_MAX;
+use crate::machines::{database::WAIT_MAX, watchdog};
 use anyhow::{Context, Result};
+use rustix::process::Signal;
 use std::{path::Path, thread::sleep};
 
 /// Not even a small file fits afterwards.
@@ -21,13 +22,16 @@ pub(super) fn perform(site: &mut Site, event: &Event, server: usize, package: &P
     match event.action {
         Action::PowerCut => site.database.cut_power(server).map(|()| hold()),
         Action::CableCut => cut(site, &[server], hold),
-        Action::Freeze(program) => {
-            signal(site, server, "STOP", program.pattern())?;
-            hold();
-            // The watchdog may have ended the machine, or the guard the program.
-            let _continued = signal(site, server, "CONT", program.pattern());
+        Action::Freeze(program) => freeze(site, server, program, hold),
+        Action::Hang => {
+            site.machines().signal_systemd(server, Signal::STOP)?;
+            freeze(site, server, Program::Daemon, hold)?;
+            let _continued = site.machines().signal_systemd(server, Signal::CONT);
             Ok(())
         }
+        // The reset belongs to this event, although the cluster may look healthy until then.
+        Action::Kill(Program::Guard) => signal(site, server, "KILL", Program::Guard.pattern())
+            .map(|()| sleep(watchdog::TIMEOUT + event.lasts)),
         Action::Kill(program) => signal(site, server, "KILL", program.pattern()).map(|()| hold()),
         Action::StoreAway => {
             site.set_store_away(true)?;
@@ -58,6 +62,14 @@ pub(super) fn perform(site: &mut Site, event: &Event, server: usize, package: &P
     }
 }
 
+fn freeze(site: &Site, server: usize, program: Program, hold: impl Fn()) -> Result<()> {
+    signal(site, server, "STOP", program.pattern())?;
+    hold();
+    // The watchdog may have ended the machine, or the guard the program.
+    let _continued = signal(site, server, "CONT", program.pattern());
+    Ok(())
+}
+
 fn signal(site: &Site, server: usize, signal: &str, pattern: &str) -> Result<()> {
     site.machines().run(server, &format!("pkill -{signal} -x '{pattern}'")).map(drop)
 }
@@ -78,7 +90,7 @@ fn replace(site: &mut Site, server: usize, other: usize, package: &Path) -> Resu
     site.database.renew(server)?;
     site.equip(server, package)?;
     let machines = site.machines();
-    // It is refused until the old machine is fenced.
+    // The survivor of a pair refuses it until the witness has recorded the loss.
     machines.repeat(other, &format!("cman --yes node replace n{server} >invitation"), WAIT_MAX)?;
     let invitation = machines.run(other, "cat invitation")?;
     let line = invitation.lines().find(|line| line.contains("cman join"));

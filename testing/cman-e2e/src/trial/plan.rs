@@ -28,15 +28,11 @@ pub(super) enum Program {
     Keeper,
     Guard,
     Witness,
-    /// Only the watchdog can stop the database then.
     AllOfCman,
     Database,
 }
 
 impl Program {
-    const ALL: [Self; 6] =
-        [Self::Daemon, Self::Keeper, Self::Guard, Self::Witness, Self::AllOfCman, Self::Database];
-
     /// A pattern for the names of the processes.
     pub(super) const fn pattern(self) -> &'static str {
         match self {
@@ -58,6 +54,9 @@ pub(super) enum Action {
     CableCut,
     Freeze(Program),
     Kill(Program),
+    /// The daemon and systemd are frozen, so only the reset unmounts the disk. The other faults end
+    /// the old writer before a successor could start even without fencing.
+    Hang,
     StoreAway,
     FullDisk,
     Move,
@@ -73,7 +72,11 @@ impl Action {
     /// Each action that this cluster knows, once.
     fn all(shape: Shape) -> Vec<Self> {
         let mut all = vec![Self::PowerCut, Self::CableCut, Self::StoreAway, Self::FullDisk];
-        all.extend(Program::ALL.into_iter().flat_map(|it| [Self::Freeze(it), Self::Kill(it)]));
+        let both = |program| [Self::Freeze(program), Self::Kill(program)];
+        let parts = [Program::Daemon, Program::Keeper, Program::Guard, Program::Witness];
+        all.extend(parts.into_iter().flat_map(both));
+        all.extend([Self::Hang, Self::Kill(Program::AllOfCman)]);
+        all.extend(both(Program::Database));
         all.extend([Self::Move, Self::Drain, Self::Maintenance, Self::KeyRotation]);
         all.extend([Self::Reboot, Self::Replacement]);
         let of_witness =
@@ -99,6 +102,7 @@ impl fmt::Display for Action {
             Self::Kill(program) => return write!(out, "{} killed", name(program)),
             Self::PowerCut => "power cut",
             Self::CableCut => "cable cut",
+            Self::Hang => "cmand, systemd frozen",
             Self::StoreAway => "store away",
             Self::FullDisk => "full disk",
             Self::Move => "move",
@@ -138,9 +142,8 @@ impl Event {
             Action::Freeze(Program::Guard) | Action::Kill(Program::Guard) => {
                 watchdog::TIMEOUT + takeover
             }
-            Action::PowerCut | Action::Replacement | Action::Freeze(_) | Action::Kill(_) => {
-                takeover
-            }
+            Action::PowerCut | Action::Replacement | Action::Hang => takeover,
+            Action::Freeze(_) | Action::Kill(_) => takeover,
             Action::StoreAway | Action::FullDisk | Action::Maintenance => Duration::ZERO,
             Action::Move | Action::Drain | Action::KeyRotation | Action::Reboot => Duration::ZERO,
         }

@@ -4,6 +4,7 @@ use super::plan::Shape;
 use crate::{
     command::run,
     lab::Lab,
+    loop_device::LoopDevice,
     machines::{
         Machines,
         database::{ADDRESS, Database, WAIT_MAX},
@@ -52,6 +53,8 @@ pub(super) struct Site {
     pub(super) database: Database,
     /// For `/var/lib/cman` of each server, so that it can become full.
     state_disks: Vec<SharedDisk>,
+    /// With a common device, the keeper would see the mount of another machine, and wait.
+    devices: Vec<LoopDevice>,
 }
 
 impl Site {
@@ -61,7 +64,8 @@ impl Site {
         let watchdogs = database.servers().iter().map(|&it| watchdog(&database.machines, it));
         let watchdogs = watchdogs.collect::<Result<_>>()?;
         let store = Store::start(shape, &database.machines)?;
-        let mut site = Self { watchdogs, store, database, state_disks: Vec::new() };
+        let mut site =
+            Self { watchdogs, store, database, state_disks: Vec::new(), devices: Vec::new() };
         site.servers().into_iter().try_for_each(|server| site.equip(server, package))?;
         site.database.form_cluster()?;
         Ok(site)
@@ -83,6 +87,7 @@ impl Site {
     /// Gives a new server the package, its devices and the job.
     pub(super) fn equip(&mut self, server: usize, package: &Path) -> Result<()> {
         let machines = &self.database.machines;
+        self.devices.push(self.database.disk.separate(machines, server)?);
         let name = format!("state{}", self.state_disks.len());
         self.state_disks.push(SharedDisk::attach_to(machines, &[server], &name)?);
         let outside = Lab::address(self.database.client());
