@@ -95,7 +95,7 @@ fn watch(
         }
         match pipe.read(&mut buffer) {
             Ok(0) => timer.closed(Instant::now()),
-            read => timer.is_open(&buffer[..read.unwrap_or(0)], Instant::now()),
+            read => timer.held_open(&buffer[..read.unwrap_or(0)], Instant::now()),
         }
         if timer.renewed.is_some() && systemd.is_none() {
             systemd = first_process_in(namespace).ok().flatten();
@@ -123,7 +123,7 @@ struct Timer {
 
 impl Timer {
     /// The opening starts the timer, and each write renews it.
-    fn is_open(&mut self, written: &[u8], now: Instant) {
+    fn held_open(&mut self, written: &[u8], now: Instant) {
         if !self.is_open || !written.is_empty() {
             (self.renewed, self.may_stop) = (Some(now), written.ends_with(b"V"));
         }
@@ -152,8 +152,8 @@ mod tests {
         let at = |seconds| start + Duration::from_secs(seconds);
         for (written, expires) in [(&b"1V"[..], false), (b"V1", true)] {
             let mut timer = Timer::default();
-            timer.is_open(written, at(0));
-            timer.is_open(b"", at(1));
+            timer.held_open(written, at(0));
+            timer.held_open(b"", at(1));
             assert!(!timer.has_expired(at(4)) && timer.has_expired(at(5)));
             timer.closed(at(2));
             timer.closed(at(3));
