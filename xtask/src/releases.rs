@@ -31,7 +31,7 @@ struct Releases {
 }
 
 /// A version that people use.
-#[derive(PartialEq, Eq, Debug, Deserialize)]
+#[derive(Debug, Deserialize)]
 pub(crate) struct Release {
     version: String,
     pub(crate) commit: String,
@@ -58,9 +58,14 @@ pub(crate) fn named(version: &str) -> Result<Release> {
     found.with_context(|| format!("{FILE} names no release {version}"))
 }
 
-/// The oldest release with which these sources form a cluster.
+/// The releases with which these sources form a cluster, oldest first.
+pub(crate) fn mixing() -> Result<Vec<Release>> {
+    Ok(read()?.release.into_iter().filter(|release| release.version != BEFORE_MIXING).collect())
+}
+
+/// The oldest of them.
 pub(crate) fn first_mixing() -> Result<Release> {
-    let found = read()?.release.into_iter().find(|release| release.version != BEFORE_MIXING);
+    let found = mixing()?.into_iter().next();
     found.with_context(|| format!("{FILE} names no release after {BEFORE_MIXING}"))
 }
 
@@ -91,7 +96,7 @@ impl Release {
     }
 
     /// A directory with the optimised programs of these packages. They are built in the target
-    /// directory of the checkout, which has their dependencies, and overwrite its programs there.
+    /// directory of the checkout, and overwrite its programs there.
     pub(crate) fn programs(&self, packages: &[&str]) -> Result<PathBuf> {
         let kept = directory().join(&self.commit);
         if kept.exists() {
