@@ -12,7 +12,7 @@ pub(crate) struct Options {
     arguments: Vec<String>,
 }
 
-/// The simulator with these arguments: release speed, assertions on.
+/// The simulator with these arguments, and with assertions.
 pub(crate) fn command(arguments: &[&str]) -> Command {
     repository::checked_program("cman-sim", arguments)
 }

@@ -38,6 +38,7 @@ use crate::{
 use anyhow::{Context, Result};
 use cman_e2e::command::run as run_command;
 use programs::Programs;
+pub(crate) use programs::build_programs;
 use rustix::fs::Mode;
 use std::{
     fs,
@@ -104,7 +105,7 @@ pub(crate) struct Build {
 
 /// The package that is installed.
 pub(crate) const RELEASE: Build =
-    Build { programs: "release", libraries: capi::INSTALLED, directory: "dist", compression: 6 };
+    Build { programs: "release", libraries: capi::INSTALLED, directory: "dist", compression: 2 };
 
 /// The same package with assertions, built in the profile of all tests.
 pub(crate) const TESTED: Build = Build {
