@@ -1,6 +1,9 @@
 //! Builds and installs the programs of the comparison.
 
-use crate::{capi, packages::Need, releases, repository, sandbox::interrupt::Interrupt};
+use crate::{
+    capi, dist, packages::Need, releases, repository, sandbox::interrupt::Interrupt,
+    toolchain::Toolchain,
+};
 use anyhow::{Context, Result, ensure};
 use cman_e2e::node;
 use std::{
@@ -61,10 +64,9 @@ pub(crate) fn build_ours(interrupt: &Interrupt) -> Result<node::Programs> {
     if std::env::var_os("CMAN_BIN_DIR").is_some() {
         return node::Programs::find();
     }
-    println!("building cmand, cman, cman-services and cman_bench");
-    let mut cargo = repository::cargo();
-    cargo.args(["build", "--release", "-p", "cmand", "-p", "cman", "-p", "cman_bench"]);
-    cargo.args(["-p", "cman-keeper"]);
+    let mut cargo = dist::build_programs(Toolchain::Host, &dist::RELEASE)?;
+    // The package has a link of this name.
+    cargo.args(["--bin", "cman_tool"]);
     ensure!(interrupt.run(&mut cargo)?.success(), "the build failed");
     node::Programs::in_directory(&repository::target().join("release"))
 }

@@ -8,7 +8,10 @@ use crate::{
 };
 use anyhow::{Context, Result, ensure};
 use cman_e2e::command::run as run_command;
-use std::path::{Path, PathBuf};
+use std::{
+    path::{Path, PathBuf},
+    process::Command,
+};
 
 /// The results of one toolchain.
 #[derive(Debug)]
@@ -28,17 +31,7 @@ impl Programs {
         if toolchain != Toolchain::Host {
             packages::ensure(&[("patchelf", "patchelf")])?;
         }
-        let mut cargo = if how.programs == repository::PROFILE {
-            repository::build(&[])
-        } else {
-            let mut cargo = toolchain.cargo(&["build", "--profile", how.programs])?;
-            // Without the other packages, no feature for tests is built in.
-            let package = |name| if name == "cman-services" { "cman-keeper" } else { name };
-            cargo.args(files::PROGRAMS.iter().flat_map(|&name| ["--package", package(name)]));
-            cargo
-        };
-        cargo.args(files::PROGRAMS.iter().flat_map(|name| ["--bin", name]));
-        in_terminal(&mut cargo).context("the programs do not build")?;
+        in_terminal(&mut build_programs(toolchain, how)?).context("the programs do not build")?;
         let directory = toolchain.output(how.programs);
         let libraries = capi::build_with(toolchain, how.libraries)?;
         if toolchain != Toolchain::Host {
@@ -55,6 +48,21 @@ impl Programs {
         };
         Ok(Self { toolchain, directory, libraries, native_cman })
     }
+}
+
+/// The command that builds the programs of a package.
+pub(crate) fn build_programs(toolchain: Toolchain, how: &Build) -> Result<Command> {
+    let mut cargo = if how.programs == repository::PROFILE {
+        repository::build(&[])
+    } else {
+        let mut cargo = toolchain.cargo(&["build", "--profile", how.programs])?;
+        // Without the other packages, no feature for tests is built in.
+        let package = |name| if name == "cman-services" { "cman-keeper" } else { name };
+        cargo.args(files::PROGRAMS.iter().flat_map(|&name| ["--package", package(name)]));
+        cargo
+    };
+    cargo.args(files::PROGRAMS.iter().flat_map(|name| ["--bin", name]));
+    Ok(cargo)
 }
 
 fn make_portable(file: &Path) -> Result<()> {
