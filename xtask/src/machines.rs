@@ -79,16 +79,15 @@ const OPTIONS: &[&str] = &[
     // Only the tests of pcs and of the quorum device start these.
     "--customize-hook=systemctl --root=\"$1\" mask \
      corosync-qnetd pacemaker pcsd pcsd-ruby ssh",
-    // Without a configuration it fails and starts again, on a slow machine without an end. The
-    // first boot enables all units that no preset disables.
+    // Only their tests start these, because they use much processor time. The first boot enables
+    // all units that no preset disables. The pattern covers sockets, and `corosync-qdevice`.
+    // MariaDB brings rsync.
     "--customize-hook=mkdir -p \"$1/etc/systemd/system-preset\" && \
-     echo disable corosync-qdevice.service >\"$1/etc/systemd/system-preset/50-tests.preset\"",
-    // Only the tests of services start these. The pattern covers sockets. MariaDB brings rsync.
-    "--customize-hook=for name in haproxy mariadb nginx postgresql redis-server rsync; do \
+     for name in corosync haproxy mariadb nginx postgresql redis-server rsync; do \
      systemctl --root=\"$1\" disable $name && \
      echo \"disable $name*\" >>\"$1/etc/systemd/system-preset/50-tests.preset\"; done",
-    // With its example of a configuration, corosync starts at each boot and spins for up to 2 s.
-    // At real-time priority, that would pause the daemons of all other tests.
+    // With its example of a configuration, corosync spins for up to 2 s after its start. At
+    // real-time priority, that would pause the daemons of all other tests.
     "--customize-hook=printf 'system {\\n\\tsched_rr: no\\n}\\n' \
      >>\"$1/etc/corosync/corosync.conf\"",
     "--customize-hook=rm -f \"$1/etc/apt/sources.list\" \"$1/etc/resolv.conf\"",
@@ -154,7 +153,7 @@ enum Action {
         #[arg(long)]
         long: bool,
     },
-    /// Upgrade clusters from the last release, from 0.2.0 and from 0.1.0, which are built first
+    /// Upgrade clusters from each release, which is built first
     Upgrade {
         /// Only upgrade node by node, and from this package
         #[arg(long, value_name = "PACKAGE")]
@@ -301,8 +300,7 @@ fn upgrade(from: Option<&Path>) -> Result<()> {
     let release = releases::last_before_mixing()?;
     let versions = format!("{} {}", release.wire_version, releases::wire_version()?);
     in_terminal(tests.env(STOP_RELEASE, release.package()?).env(STOP_WIRE_VERSIONS, versions))?;
-    let last = releases::last()?;
-    if last == releases::first_mixing()? { Ok(()) } else { from_any(last.package()?) }
+    releases::mixing()?.iter().skip(1).try_for_each(|release| from_any(release.package()?))
 }
 
 /// Builds the package of the oldest release that mixes, and tells the tests where it is.

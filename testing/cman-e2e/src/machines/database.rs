@@ -44,8 +44,6 @@ echo host all all $client/32 trust >>/etc/postgresql/17/main/pg_hba.conf
 systemctl mask pg_receivewal@17-main pg_basebackup@.timer pg_compresswal@.timer pg_dump@.timer
 chmod +x /usr/sbin/fence_mock";
 
-const STOP_COROSYNC: &str = "systemctl mask --no-reload --now corosync";
-
 /// The section of the guide whose title begins so.
 fn section(title: &str) -> Result<Section> {
     let section = page::read(GUIDE)?.into_iter().find(|it| it.title.starts_with(title));
@@ -79,7 +77,6 @@ impl Database {
         let machines = Machines::new(Lab::new(outside)?, base);
         machines.share_directory()?;
         machines.boot(&machines.all())?;
-        machines.run_on(&machines.all(), STOP_COROSYNC)?;
         let disk = SharedDisk::attach(&machines)?;
         let client = SqlClient::start(&machines.lab, outside, format!("{ADDRESS}:5432").parse()?)?;
         let database = Self { client, machines, servers, disk };
@@ -105,7 +102,6 @@ impl Database {
     pub fn renew(&self, server: usize) -> Result<()> {
         self.machines.renew(server)?;
         self.restore_power(server)?;
-        self.machines.run(server, STOP_COROSYNC)?;
         self.disk.give_to(&self.machines, &[server])?;
         self.set_up(&[server])
     }

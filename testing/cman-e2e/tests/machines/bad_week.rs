@@ -90,7 +90,6 @@ fn hand_out_keys(machines: &mut Machines, machine: usize) -> Result<()> {
 /// Boots new machines with what the manual requires. Each web server answers with its name.
 fn set_up(machines: &Machines, new: &[usize]) -> Result<()> {
     machines.boot(new)?;
-    machines.run_on(new, "systemctl mask --no-reload --now corosync")?;
     machines.install(new, &from_environment(PACKAGE)?)?;
     let script = format!(
         "{FAKE_WATCHDOG}

@@ -189,7 +189,10 @@ fn its_commands_work_as_printed() -> Result<()> {
 
 #[test]
 fn the_tutorial_shows_what_its_commands_print() -> Result<()> {
-    follow_tutorial(installed(3)?)
+    let machines = installed(3)?;
+    // Where Debian's corosync is installed, it runs with an example of a configuration.
+    machines.run(1, "systemctl enable --now corosync")?;
+    follow_tutorial(machines)
 }
 
 /// Follows the tutorial on three machines that have cman.

@@ -6,6 +6,7 @@ use anyhow::{Result, ensure};
 #[test]
 fn an_upgrade_of_corosync_leaves_the_node_in_the_cluster() -> Result<()> {
     let machines = cluster(1)?;
+    machines.run(1, "systemctl enable --now corosync")?;
     machines.run(1, "cman-libraries enable && systemctl start corosync")?;
     let before = daemon(&machines, 1)?;
     machines.run(1, "systemctl restart corosync")?;
@@ -47,7 +48,7 @@ fn the_daemon_starts_after_the_service_that_brings_its_configuration() -> Result
     let conf = "totem {\\n cluster_name: a\\n secauth: on\\n}\\n\
         nodelist {\\n node {\\n nodeid: 1\\n name: n1\\n ring0_addr: 10.77.0.1\\n }\\n}\\n";
     let unit = "/etc/systemd/system/pve-cluster.service";
-    machines.run(1, "systemctl stop corosync && rm /etc/corosync/corosync.conf")?;
+    machines.run(1, "systemctl enable corosync && rm /etc/corosync/corosync.conf")?;
     machines.run(1, "corosync-keygen -l && cman-libraries enable")?;
     machines.run(1, &format!("printf '{conf}' >corosync.conf"))?;
     machines.run(1, &format!("printf \"{BRINGS_CONFIGURATION}\" >{unit}"))?;

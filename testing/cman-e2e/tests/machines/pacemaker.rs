@@ -9,7 +9,7 @@ use crate::{
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     attempt::expect_words,
-    machines::{Machines, PACKAGE, START_PACEMAKER, from_environment},
+    machines::{Machines, PACKAGE, START_PACEMAKER, from_environment, watchdog::FAKE_WATCHDOG},
     page::{self, Place, Section},
 };
 use std::time::Duration;
@@ -23,21 +23,8 @@ const SETTLED: Duration = Duration::from_secs(180);
 const HAS_ADDRESS: &str = "ip -o address | grep -F ' 10.77.0.50/24 '";
 const ALL_ONLINE: &str = "crm_mon --one-shot | grep -F 'Online: [ n1 n2 n3 ]'";
 
-/// The machines run corosync with Debian's example of a configuration.
-const STOP_EXAMPLE: &str = "systemctl stop corosync && systemctl unmask pacemaker";
-
-/// The watchdog is a file in the container's own `/dev`, which `strace` lets accept the requests of
-/// a driver.
-const WATCHDOG: &str = "set -eC
-: >/dev/watchdog
-test -f /dev/watchdog
-mkdir /etc/systemd/system/cman-guard.service.d
-cat >/etc/systemd/system/cman-guard.service.d/test.conf <<END
-[Service]
-ExecStart=
-ExecStart=strace -D -o /dev/null -e inject=ioctl:retval=0 -P /dev/watchdog cman-guard --service
-END
-systemctl daemon-reload";
+/// Debian enables corosync, but the base of the machines does not.
+const AS_INSTALLED: &str = "systemctl enable corosync && systemctl unmask pacemaker";
 
 const RESOURCE: &str = "set -e
 pcs property set stonith-enabled=false
@@ -99,8 +86,8 @@ fn bears_announced_outage(machines: &mut Machines) -> Result<()> {
 #[test]
 fn the_address_moves_after_fencing() -> Result<()> {
     let mut machines = installed(4)?;
-    machines.run_on(&machines.all(), STOP_EXAMPLE)?;
-    machines.run_on(&WORKERS, WATCHDOG)?;
+    machines.run_on(&machines.all(), AS_INSTALLED)?;
+    machines.run_on(&WORKERS, FAKE_WATCHDOG)?;
     let invitations = machines.run(1, "cman init alpha n1 n2 n3 n4 --votes-only n4")?;
     let lines = invitations.lines().filter(|line| line.contains("cman join"));
     (2..).zip(lines).try_for_each(|(machine, line)| machines.run(machine, line).map(drop))?;
@@ -132,7 +119,7 @@ fn a_cluster_moves_from_corosync_and_back_and_keeps_its_address() -> Result<()> 
     let machines = Machines::boot_new(3)?;
     let package = from_environment(PACKAGE)?;
     WORKERS.into_iter().try_for_each(|machine| machines.copy(machine, &package, "root"))?;
-    machines.run_on(&WORKERS, STOP_EXAMPLE)?;
+    machines.run_on(&WORKERS, AS_INSTALLED)?;
     // At real-time priority, the start of corosync would pause the daemons of other tests.
     let settings = "MORE_SETTINGS='system {\nsched_rr: no\n}'";
     machines.run_on(&WORKERS, &format!("{settings}\n{START_PACEMAKER}"))?;

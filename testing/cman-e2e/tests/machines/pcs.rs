@@ -3,8 +3,8 @@
 use crate::{installed, wait_for_members};
 use anyhow::{Result, ensure};
 
-/// The machines run corosync with Debian's example of a configuration. For pcs that is a cluster.
-const PREPARE: &str = "systemctl stop corosync
+/// Debian enables corosync, with an example of a configuration. For pcs that is a cluster.
+const PREPARE: &str = "systemctl enable corosync
     systemctl unmask pacemaker pcsd pcsd-ruby
     cman-libraries enable
     rm /etc/corosync/corosync.conf

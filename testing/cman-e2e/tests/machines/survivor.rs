@@ -34,7 +34,6 @@ fn the_service_returns_after_a_power_failure_and_after_a_boot_of_the_survivor() 
     let machines = Machines::new(Lab::new(2)?, &from_environment(BASE)?);
     machines.share_directory()?;
     machines.boot(&PAIR)?;
-    machines.run_on(&PAIR, "systemctl mask --no-reload --now corosync")?;
     machines.install(&PAIR, &from_environment(PACKAGE)?)?;
     machines.configure(&Conf::new(2))?;
     machines.run_on(&PAIR, &format!("{FAKE_WATCHDOG}\n{PREPARE}"))?;

@@ -11,7 +11,7 @@ use std::{path::PathBuf, time::Duration};
 const PREPARE_PACEMAKER: &str = "set -e
 command -v modprobe || ln -s /bin/true /usr/sbin/modprobe
 mkdir -p /srv/db
-systemctl unmask corosync pacemaker
+systemctl unmask pacemaker
 systemctl enable corosync pacemaker";
 
 /// The service of the guide. `pcs` adds the operations that the agents advertise. The stickiness

@@ -40,8 +40,6 @@ impl Site {
             Machines::new(Lab::new(3)?, &from_environment(BASE)?).with_unified_groups(&[2]);
         let all = machines.all();
         machines.boot(&all)?;
-        // It would use processor time for minutes.
-        machines.run_on(&all, "systemctl mask --no-reload --now corosync")?;
         machines.run(2, "test -e /sys/fs/cgroup/cgroup.controllers")?;
         machines.install(&all, &from_environment(PACKAGE)?)?;
         machines.configure(&Conf::new(3))?;
