@@ -120,7 +120,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     },
     Scenario {
         name: "peer",
-        about: "a guest is killed with corosync: the others resume after three times as long",
+        about: "a guest is killed with cman and with corosync: when do the others resume?",
         run: peer::run,
     },
 ];
