@@ -1,9 +1,9 @@
 //! `trial`: the command line of [`cman_e2e::trial`].
 
 use crate::{dist, machines, releases, repository, sandbox::interrupt::Interrupt};
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use cman_e2e::trial::{Shape, Trial};
-use std::time::Duration;
+use std::{thread, time::Duration};
 
 /// The time for the stop and the start of PostgreSQL, with its recovery, on a quiet machine.
 const ALLOWANCE: Duration = Duration::from_secs(3);
@@ -11,8 +11,9 @@ const ALLOWANCE: Duration = Duration::from_secs(3);
 /// Options of `cargo xtask trial`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
-    /// The cluster
-    shape: Shape,
+    /// The clusters, which run side by side
+    #[arg(required = true)]
+    shapes: Vec<Shape>,
     /// How long events are drawn
     #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=600))]
     minutes: u64,
@@ -24,24 +25,37 @@ pub(crate) struct Options {
     no_upgrade: bool,
 }
 
-/// Runs one trial, and prints where its plot is.
+/// Runs the trials, and prints where their plots are.
 pub(crate) fn run(options: &Options) -> Result<()> {
-    let Options { shape, minutes, seed, no_upgrade } = *options;
+    let Options { ref shapes, minutes, seed, no_upgrade } = *options;
     machines::ensure()?;
     let release = (!no_upgrade).then(|| releases::named("0.3.0")?.package()).transpose()?;
-    let output = repository::target().join(format!("trial/{shape:?}-{seed}").to_lowercase());
-    let trial = Trial {
-        shape,
-        seed,
-        length: Duration::from_secs(60 * minutes),
-        allowance: ALLOWANCE,
-        base: &machines::base(&[])?,
-        package: &machines::package(&dist::RELEASE)?,
-        release: release.as_deref(),
-        output: &output,
-    };
+    let (base, package) = (machines::base(&[])?, machines::package(&dist::RELEASE)?);
     let interrupt = Interrupt::catch()?;
-    trial.run(|| interrupt.check())?;
-    println!("{}", output.join("plot.svg").display());
+    let has_passed = |shape: Shape| {
+        let output = repository::target().join(format!("trial/{shape}-{seed}"));
+        let trial = Trial {
+            shape,
+            seed,
+            length: Duration::from_secs(60 * minutes),
+            allowance: ALLOWANCE,
+            base: &base,
+            package: &package,
+            release: release.as_deref(),
+            output: &output,
+        };
+        let outcome = trial.run(|| interrupt.check());
+        // At once, because the other trials go on.
+        match &outcome {
+            Ok(()) => println!("{shape}: passed; see {}", output.join("plot.svg").display()),
+            Err(why) => eprintln!("{shape}: FAILED: {why:#}"),
+        }
+        outcome.is_ok()
+    };
+    let passed = thread::scope(|scope| {
+        let trials: Vec<_> = shapes.iter().map(|it| scope.spawn(|| has_passed(*it))).collect();
+        trials.into_iter().filter_map(|trial| trial.join().ok()).filter(|passed| *passed).count()
+    });
+    ensure!(passed == shapes.len(), "{passed} of {} trials passed", shapes.len());
     Ok(())
 }

@@ -1,6 +1,7 @@
-//! Finds processes and mounts that are on two machines at once, without asking cman or systemd.
+//! Finds processes, mounts and addresses that are on two machines at once, without asking cman or
+//! systemd.
 //!
-//! A *trace* is the name of a process, or the directory of a mount.
+//! A *trace* is the name of a process, the directory of a mount, or an IPv4 address.
 
 use super::{Machines, first_process_in, is_running};
 use rustix::process::Pid;
@@ -108,8 +109,17 @@ impl Reader {
         let mounts = mounts.lines().filter_map(|line| line.split(' ').nth(1)).map(str::to_owned);
         let entries =
             fs::read_dir(format!("/proc/{pid}/root/proc")).into_iter().flatten().flatten();
-        entries.filter_map(|entry| living_process(&entry)).chain(mounts).collect()
+        let routes = fs::read_to_string(format!("/proc/{pid}/net/fib_trie")).unwrap_or_default();
+        let processes = entries.filter_map(|entry| living_process(&entry));
+        processes.chain(mounts).chain(own_addresses(&routes)).collect()
     }
+}
+
+/// In the kernel's tree of routes, the line after an address says whether it is local.
+fn own_addresses(routes: &str) -> impl Iterator<Item = String> {
+    let pairs = routes.lines().map(str::trim).zip(routes.lines().skip(1));
+    let local = pairs.filter(|(_, next)| next.trim() == "/32 host LOCAL");
+    local.filter_map(|(line, _)| line.strip_prefix("|-- ")).map(str::to_owned)
 }
 
 fn living_process(entry: &fs::DirEntry) -> Option<String> {

@@ -1,8 +1,9 @@
 //! A trial in the manner of Jepsen: a client writes to PostgreSQL, and a job runs under `cman run`,
 //! while a seed chooses faults and commands.
 //!
-//! The judge sees only the client, the processes and the mounts. Two writers or a lost row end the
-//! trial. An outage that is longer than promised is recorded, and fails it at the end.
+//! The judge sees only the client, the processes, the mounts and the addresses. Two writers or a
+//! lost row end the trial. A needless reset, or an outage that is longer than promised, is
+//! recorded, and fails it at the end.
 //!
 //! | module | content |
 //! |---|---|
@@ -21,13 +22,14 @@ mod upgrade;
 pub use plan::Shape;
 
 use crate::machines::{
-    database::{TRACES, WAIT_MAX},
+    database::{ADDRESS, TRACES, WAIT_MAX},
     overlaps::{OverlapWatch, Reader},
 };
 use anyhow::{Context, Result, bail, ensure};
+use plan::{Action, Limits};
 use site::{JOB, Site};
 use std::{
-    fs,
+    fmt, fs,
     ops::Range,
     path::Path,
     thread::sleep,
@@ -62,8 +64,20 @@ struct Record {
     is_command: bool,
     /// From the beginning of the trial.
     time: Range<Duration>,
+    /// The sum of all outages since the end of the last record.
     outage: Duration,
     outage_max: Duration,
+    /// The servers that their watchdogs have reset without need.
+    needless_resets: Vec<usize>,
+}
+
+impl fmt::Display for Record {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { name, time, outage, outage_max, .. } = self;
+        let start = time.start.as_secs();
+        write!(out, "{name} at {start}s: outage {outage:.1?} of at most {outage_max:.1?}")?;
+        self.needless_resets.iter().try_for_each(|server| write!(out, "; n{server} was reset"))
+    }
 }
 
 /// A trial that runs.
@@ -72,6 +86,8 @@ struct Run<'a> {
     watch: OverlapWatch,
     site: Site,
     began: Instant,
+    /// The end of the last record.
+    judged_until: Instant,
     records: Vec<Record>,
 }
 
@@ -79,22 +95,23 @@ impl Trial<'_> {
     /// Prints each event, and draws the plot. An error of `go_on` ends it before the next event.
     ///
     /// # Errors
-    /// Fails with two writers, a lost row, a late return, a refused command or a cluster that does
-    /// not recover.
+    /// Fails with two writers, a lost row, a late return, a needless reset, a refused command or a
+    /// cluster that does not recover.
     pub fn run(&self, go_on: impl Fn() -> Result<()>) -> Result<()> {
         fs::create_dir_all(self.output)?;
         let site = Site::new(self.shape, self.base, self.release.unwrap_or(self.package))?;
         let watch = OverlapWatch::start(site.machines(), &site.servers());
-        let mut run = Run { trial: self, watch, site, began: Instant::now(), records: Vec::new() };
+        let (began, records) = (Instant::now(), Vec::new());
+        let mut run = Run { trial: self, watch, site, began, judged_until: began, records };
         let played = run.set_up().and_then(|()| run.play(go_on));
         // Two writers are the cause of whatever else has failed.
-        let judged = run.one_writer().and(played).and_then(|()| run.in_time());
+        let judged = run.one_writer().and(played).and_then(|()| run.within_limits());
         if judged.is_err() {
             fs::write(self.output.join("journals.txt"), run.site.database.journals())?;
         }
-        judged
-            .and(run.plot())
-            .with_context(|| format!("seed {}; see {}", self.seed, self.output.display()))
+        judged.and(run.plot()).with_context(|| {
+            format!("{}, seed {}; see {}", self.shape, self.seed, self.output.display())
+        })
     }
 }
 
@@ -112,6 +129,7 @@ impl Run<'_> {
         site.database.begin_writing()?;
         site.recover()?;
         self.began = Instant::now();
+        self.judged_until = self.began;
         Ok(())
     }
 
@@ -129,26 +147,35 @@ impl Run<'_> {
             }
             let server = (self.site.database.holder()? - 1 + event.offset) % shape.servers() + 1;
             let role = if event.offset == 0 { "holder" } else { "standby" };
-            println!("{} on n{server}, the {role}, for {:.1?}", event.action, event.lasts);
+            println!("{shape}: {} on n{server}, the {role}, for {:.1?}", event.action, event.lasts);
             let (name, is_command) = (event.action.to_string(), event.action.is_command());
-            self.record(name, is_command, event.outage_max(takeover), |site| {
+            self.record(name, is_command, &event.limits(shape, server, takeover), |site| {
                 actions::perform(site, &event, server, package)
             })?;
         }
         let resets: usize = self.site.watchdogs.iter().map(|it| it.resets().len()).sum();
         let (events, rows) = (self.records.len(), self.site.database.check_rows()?);
-        println!("{events} events, {resets} resets; all {rows} acknowledged rows are there");
+        println!(
+            "{shape}: {events} events, {resets} resets; all {rows} acknowledged rows are there"
+        );
+        let mut left_out: Vec<_> = Action::all(shape).iter().map(Action::to_string).collect();
+        left_out.retain(|name| self.records.iter().all(|record| record.name != *name));
+        if !left_out.is_empty() {
+            println!("{shape}: the time was too short for: {}", left_out.join("; "));
+        }
         Ok(())
     }
 
     fn upgrade(&mut self) -> Result<()> {
         let (package, name) = (self.trial.package, || "upgrade".to_owned());
+        let nothing = &Limits::default();
         for server in self.site.servers() {
-            self.record(name(), true, Duration::ZERO, |it| upgrade::upgrade(it, server, package))?;
+            self.record(name(), true, nothing, |site| upgrade::upgrade(site, server, package))?;
         }
-        self.record(name(), true, Duration::ZERO, |site| upgrade::use_new_features(site))?;
+        self.record(name(), true, nothing, |site| upgrade::use_new_features(site))?;
         // The administrator stops the service, so cman promises no time.
-        self.record(name(), true, WAIT_MAX, |site| upgrade::use_steps(site))
+        let stop = &Limits { outage: WAIT_MAX, resets: Vec::new() };
+        self.record("service redefined".to_owned(), true, stop, |site| upgrade::use_steps(site))
     }
 
     /// Performs an event, lets the cluster recover, and judges what has happened meanwhile.
@@ -156,34 +183,42 @@ impl Run<'_> {
         &mut self,
         name: String,
         is_command: bool,
-        promised: Duration,
+        limits: &Limits,
         perform: impl FnOnce(&mut Site) -> Result<()>,
     ) -> Result<()> {
-        let start = Instant::now();
-        let since_start = start - self.began;
+        let start = self.began.elapsed();
         perform(&mut self.site).with_context(|| name.clone())?;
-        let time = since_start..self.began.elapsed();
-        let outage = self.outage_since(start).with_context(|| format!("after {name}"))?;
-        let outage_max = promised + self.trial.allowance;
-        println!("  {name} at {since_start:.0?}: outage {outage:.1?} of at most {outage_max:.1?}");
-        self.records.push(Record { name, is_command, time, outage, outage_max });
+        let time = start..self.began.elapsed();
+        self.recover().with_context(|| format!("after {name}"))?;
+        let since = std::mem::replace(&mut self.judged_until, Instant::now());
+        let outages = self.site.database.outages_since(since);
+        let outage = outages.iter().map(|it| it.end - it.start).sum();
+        let outage_max = limits.outage + self.trial.allowance;
+        let mut needless_resets = self.site.reset_since(since);
+        needless_resets.retain(|server| !limits.resets.contains(server));
+        let record = Record { name, is_command, time, outage, outage_max, needless_resets };
+        println!("{}:   {record}", self.trial.shape);
+        self.records.push(record);
         self.one_writer()
     }
 
-    fn outage_since(&self, start: Instant) -> Result<Duration> {
+    /// Waits until the client writes and the job runs, and checks the rows.
+    fn recover(&self) -> Result<()> {
         let Site { database, .. } = &self.site;
         self.site.recover()?;
         database.wait_for_row()?;
         database.check_rows()?;
-        let has_job = |&server| Reader::new(&database.machines, server).traces().contains(JOB);
-        let runs = || Ok(database.servers().iter().any(has_job));
-        database.machines.wait("the job runs", WAIT_MAX, runs)?;
-        let outages = database.outages_since(start);
-        Ok(outages.iter().map(|it| it.end - it.start).max().unwrap_or_default())
+        // Otherwise the judge could be blind.
+        for trace in traces() {
+            let has_it = |&server| Reader::new(&database.machines, server).traces().contains(trace);
+            let is_there = || Ok(database.servers().iter().any(has_it));
+            database.machines.wait(&format!("a server has {trace}"), WAIT_MAX, is_there)?;
+        }
+        Ok(())
     }
 
     fn one_writer(&self) -> Result<()> {
-        for trace in TRACES.into_iter().chain([JOB]) {
+        for trace in traces() {
             if let Some(time) = self.watch.take_overlap(trace) {
                 bail!("two writers: {trace} was on two machines for {time:?}");
             }
@@ -191,9 +226,10 @@ impl Run<'_> {
         Ok(())
     }
 
-    fn in_time(&self) -> Result<()> {
-        let late: Vec<_> = self.records.iter().filter(|it| it.outage > it.outage_max).collect();
-        ensure!(late.is_empty(), "the service was back later than promised: {late:#?}");
+    fn within_limits(&self) -> Result<()> {
+        let is_beyond = |it: &&Record| it.outage > it.outage_max || !it.needless_resets.is_empty();
+        let beyond: Vec<_> = self.records.iter().filter(is_beyond).map(Record::to_string).collect();
+        ensure!(beyond.is_empty(), "these events cost more than promised:\n{}", beyond.join("\n"));
         Ok(())
     }
 
@@ -207,4 +243,9 @@ impl Run<'_> {
         let history = plot::History { records: &self.records, outages: &outages, resets: &resets };
         plot::draw(&self.trial.output.join("plot.svg"), &history, self.began.elapsed())
     }
+}
+
+/// What at most one server may have.
+fn traces() -> impl Iterator<Item = &'static str> {
+    TRACES.into_iter().chain([ADDRESS, JOB])
 }

@@ -4,6 +4,9 @@ use crate::machines::watchdog;
 use fastrand::Rng;
 use std::{fmt, time::Duration};
 
+/// Longer than a takeover, so that a successor that does not wait for the fencing would start.
+const HANG_MIN: Duration = Duration::from_secs(15);
+
 /// What the cluster consists of.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
 pub enum Shape {
@@ -18,6 +21,12 @@ pub enum Shape {
 impl Shape {
     pub(super) const fn servers(self) -> usize {
         if matches!(self, Self::Three) { 3 } else { 2 }
+    }
+}
+
+impl fmt::Display for Shape {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str(&format!("{self:?}").to_lowercase())
     }
 }
 
@@ -70,7 +79,7 @@ pub(super) enum Action {
 
 impl Action {
     /// Each action that this cluster knows, once.
-    fn all(shape: Shape) -> Vec<Self> {
+    pub(super) fn all(shape: Shape) -> Vec<Self> {
         let mut all = vec![Self::PowerCut, Self::CableCut, Self::StoreAway, Self::FullDisk];
         let both = |program| [Self::Freeze(program), Self::Kill(program)];
         let parts = [Program::Daemon, Program::Keeper, Program::Guard, Program::Witness];
@@ -101,7 +110,7 @@ impl fmt::Display for Action {
             Self::Freeze(program) => return write!(out, "{} frozen", name(program)),
             Self::Kill(program) => return write!(out, "{} killed", name(program)),
             Self::PowerCut => "power cut",
-            Self::CableCut => "cable cut",
+            Self::CableCut => "cut off",
             Self::Hang => "cmand, systemd frozen",
             Self::StoreAway => "store away",
             Self::FullDisk => "full disk",
@@ -127,25 +136,42 @@ pub(super) struct Event {
     pub(super) after: Duration,
 }
 
+/// What an event may cost.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(super) struct Limits {
+    /// Without the stop and start of the database.
+    pub(super) outage: Duration,
+    /// The servers that their watchdogs may reset.
+    pub(super) resets: Vec<usize>,
+}
+
 impl Event {
-    /// The longest outage that this event may cause, without the stop and start of the database.
-    /// `takeover` is the time that `cman config explain` promises.
-    pub(super) fn outage_max(&self, takeover: Duration) -> Duration {
+    /// `server` is the one that the event hits, and `takeover` is the time that
+    /// `cman config explain` promises.
+    pub(super) fn limits(&self, shape: Shape, server: usize, takeover: Duration) -> Limits {
+        use Action::{Freeze, Kill};
+        let loss = |outage| {
+            let outage = if self.offset == 0 { outage } else { Duration::ZERO };
+            Limits { outage, resets: vec![server] }
+        };
         match self.action {
             // The service has no check, so nobody notices that.
-            Action::Freeze(Program::Database) => self.lasts,
-            Action::Kill(Program::Database) => Duration::ZERO,
-            // Either node of a pair may win.
-            Action::CableCut => takeover,
-            _ if self.offset != 0 => Duration::ZERO,
-            // The others begin to wait when the reset has silenced the node.
-            Action::Freeze(Program::Guard) | Action::Kill(Program::Guard) => {
-                watchdog::TIMEOUT + takeover
+            Freeze(Program::Database) => Limits { outage: self.lasts, resets: Vec::new() },
+            Kill(Program::Database | Program::Witness) | Freeze(Program::Witness) => {
+                Limits::default()
             }
-            Action::PowerCut | Action::Replacement | Action::Hang => takeover,
-            Action::Freeze(_) | Action::Kill(_) => takeover,
-            Action::StoreAway | Action::FullDisk | Action::Maintenance => Duration::ZERO,
-            Action::Move | Action::Drain | Action::KeyRotation | Action::Reboot => Duration::ZERO,
+            // Either node of a pair may win.
+            Action::CableCut if shape != Shape::Three => {
+                Limits { outage: takeover, resets: vec![1, 2] }
+            }
+            // The others begin to wait when the reset has silenced the node.
+            Freeze(Program::Guard) | Kill(Program::Guard) => loss(watchdog::TIMEOUT + takeover),
+            Action::PowerCut | Action::CableCut | Action::Replacement => loss(takeover),
+            Action::Hang | Freeze(_) | Kill(_) => loss(takeover),
+            Action::StoreAway | Action::FullDisk | Action::Maintenance => Limits::default(),
+            Action::Move | Action::Drain | Action::KeyRotation | Action::Reboot => {
+                Limits::default()
+            }
         }
     }
 }
@@ -161,11 +187,13 @@ pub(super) fn events(shape: Shape, seed: u64) -> impl Iterator<Item = Event> {
         let action = round.pop()?;
         let is_of_database =
             matches!(action, Action::Freeze(Program::Database) | Action::Kill(Program::Database));
-        let hits_holder = random.u8(..3) != 0 || is_of_database;
+        let is_hang = action == Action::Hang;
+        let hits_holder = random.u8(..3) != 0 || is_of_database || is_hang;
+        let shortest = if is_hang { HANG_MIN } else { Duration::ZERO };
         Some(Event {
             action,
             offset: if hits_holder { 0 } else { random.usize(1..shape.servers()) },
-            lasts: Duration::from_millis(random.u64(500..25_000)),
+            lasts: Duration::from_millis(random.u64(500..25_000)).max(shortest),
             after: Duration::from_millis(random.u64(..5_000)),
         })
     })
@@ -184,6 +212,8 @@ mod tests {
             let all = Action::all(shape);
             assert_eq!(all.len(), count);
             assert!(all.iter().all(|action| round(1).iter().any(|it| it.action == *action)));
+            let hang = round(1).into_iter().find(|it| it.action == Action::Hang).unwrap();
+            assert!(hang.offset == 0 && hang.lasts >= HANG_MIN, "it alone needs the fencing");
         }
     }
 }

@@ -106,6 +106,7 @@ mod tests {
             time: start..end,
             outage: start,
             outage_max: end,
+            needless_resets: Vec::new(),
         });
         let outages = [start..end, end..end];
         let file = tempfile::NamedTempFile::new().unwrap();

@@ -19,7 +19,10 @@ use crate::{
     },
 };
 use anyhow::{Context, Result};
-use std::{path::Path, time::Duration};
+use std::{
+    path::Path,
+    time::{Duration, Instant},
+};
 
 /// The process of the job.
 pub(super) const JOB: &str = "trial-job";
@@ -131,6 +134,12 @@ impl Site {
             Store::Disk(disk) => disk.set_hanging(is_away)?,
         }
         Ok(())
+    }
+
+    /// The servers that their watchdogs have reset since a moment.
+    pub(super) fn reset_since(&self, moment: Instant) -> Vec<usize> {
+        let was_reset = |watchdog: &Watchdog| watchdog.resets().last() >= Some(&moment);
+        (1..).zip(&self.watchdogs).filter(|(_, it)| was_reset(it)).map(|(it, _)| it).collect()
     }
 
     /// The time after which `cman config explain` promises that a silent node is fenced.
