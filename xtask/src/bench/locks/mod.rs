@@ -21,7 +21,7 @@ use crate::{
     packages::{self, Need},
     sandbox::interrupt::Interrupt,
 };
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use cman_e2e::cost::median;
 use site::System;
 use takeover::{Fault, Round, Work};
@@ -94,6 +94,7 @@ pub(crate) fn measure(plan: &Plan, interrupt: &Interrupt) -> Result<()> {
             let ours = play(System::Cman)?;
             let theirs = if fault == Fault::Move { Vec::new() } else { play(peer)? };
             print_takeover(work, fault, &ours, &theirs);
+            ensure!(overlaps(&ours) == 0, "cman had two holders");
         }
     }
     Ok(())

@@ -2,7 +2,7 @@
 
 use super::{cost::IDLE_PERCENT_MAX, print_row, spread, verdict};
 use crate::{dist, machines, sandbox::interrupt::Interrupt};
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use cman_e2e::{
     conf::Conf,
     lab::Lab,
@@ -37,7 +37,8 @@ pub(super) fn measure(rounds: u16, interrupt: &Interrupt) -> Result<()> {
     let gaps = cuts.collect::<Result<Vec<_>>>()?;
 
     print_row(&format!("\n{COUNT} units that ignore SIGTERM"), "cman", "", "", "goal");
-    let goal = verdict("no overlap", gaps.iter().all(|gap| *gap > 0.0));
+    let is_safe = gaps.iter().all(|gap| *gap > 0.0);
+    let goal = verdict("no overlap", is_safe);
     print_row("gap after a cut, seconds", &spread(&gaps), "", "", &goal);
     for (role, (keeper, systemd)) in ["holder", "standby"].into_iter().zip(idle) {
         let sum = keeper + systemd;
@@ -45,5 +46,6 @@ pub(super) fn measure(rounds: u16, interrupt: &Interrupt) -> Result<()> {
         let goal = verdict(&IDLE_PERCENT_MAX.to_string(), sum < IDLE_PERCENT_MAX);
         print_row(&format!("idle {role}, % of a core"), &cell, "", "", &goal);
     }
+    ensure!(is_safe, "units ran on two machines at once");
     Ok(())
 }
