@@ -151,6 +151,8 @@ fn unless_missing<T>(error: io::Error, nothing: T) -> io::Result<T> {
 mod tests {
     use super::*;
 
+    const RELEASE_0_4_0: &str = include_str!("../../../testing/releases/0.4.0/service-record");
+
     #[test]
     fn a_record_of_release_0_3_0_is_read() {
         let directory = tempfile::tempdir().unwrap();
@@ -185,6 +187,8 @@ mod tests {
                 Extent { members: vec!["a".into(), "b".into()], control_groups: vec!["/a".into()] };
             records.write(&work, 7, &extent).unwrap();
             assert_eq!(directory.path().join("guard/service-db").exists(), fencing);
+            let written = fs::read_to_string(records.directory.join("db")).unwrap();
+            assert_eq!(written.replace("'off'", "'on'"), RELEASE_0_4_0);
             assert_eq!(records.left_over().unwrap(), [(work, extent)]);
             records.remove("db").unwrap();
             assert_eq!(records.left_over().unwrap(), []);

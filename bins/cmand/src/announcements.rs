@@ -262,14 +262,31 @@ mod tests {
         Announcement { release: Some("0.2.0".into()), device: Some(device), ..paths }
     }
 
+    fn assert_alike(sample: &Announcement, stored: &str) {
+        let digits: String = stored.lines().filter(|line| !line.starts_with('#')).collect();
+        let bytes = sample.encode();
+        assert_eq!(data_encoding::HEXLOWER.encode(&bytes), digits);
+        assert_eq!(&Announcement::decode(&bytes), sample);
+    }
+
     /// AN-02
     #[test]
     fn the_announcement_of_release_0_2_0_is_read_and_written_alike() {
-        let stored = include_str!("../../../testing/releases/0.2.0/announcement.txt");
-        let digits: String = stored.lines().filter(|line| !line.starts_with('#')).collect();
-        let bytes = data_encoding::HEXLOWER.decode(digits.as_bytes()).unwrap();
-        assert_eq!(Announcement::decode(&bytes), full());
-        assert_eq!(full().encode(), bytes);
+        assert_alike(&full(), include_str!("../../../testing/releases/0.2.0/announcement.txt"));
+    }
+
+    /// AN-02
+    #[test]
+    fn the_announcement_of_release_0_4_0_is_read_and_written_alike() {
+        let [normal_in, grants_in, witness_in, removal_in] = [1, 2, 3, 4].map(Duration::from_secs);
+        let late = [id(2), id(3)].into_iter().collect();
+        let sample = Announcement {
+            problems: vec![AnnouncedProblem { code: "code".into(), text: "text".into() }],
+            prepared_for: Some(7),
+            waits: Waits { normal_in, grants_in, witness_in, removal_in, late },
+            ..Announcement::default()
+        };
+        assert_alike(&sample, include_str!("../../../testing/releases/0.4.0/announcement.txt"));
     }
 
     /// AN-02

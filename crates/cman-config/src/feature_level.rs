@@ -223,17 +223,24 @@ mod tests {
         paths
     }
 
-    /// CF-10: a new setting belongs into [`Levels::SUPPORTED`], never into the stored list.
+    /// CF-10: a new setting belongs into [`Levels::SUPPORTED`] with a new level, never into a
+    /// stored list.
     #[test]
-    fn each_setting_that_release_0_2_0_ignores_needs_a_level() {
-        let is_later = |path: &String| {
-            let mut later = Levels::SUPPORTED.settings.iter();
-            later.any(|it| format!("{path}/").starts_with(&format!("{}/", it.path)))
-        };
-        let mut first = settings("", &CLUSTER);
-        first.retain(|path| !is_later(path));
-        let stored = include_str!("../../../testing/releases/0.2.0/settings.txt");
-        let stored: BTreeSet<_> = stored.lines().filter(|line| !line.starts_with('#')).collect();
-        assert_eq!(first.iter().map(String::as_str).collect::<BTreeSet<_>>(), stored);
+    fn each_setting_that_a_release_ignores_needs_a_higher_level() {
+        let releases = [
+            (FeatureLevel::FIRST, include_str!("../../../testing/releases/0.2.0/settings.txt")),
+            (FeatureLevel::THIRD, include_str!("../../../testing/releases/0.4.0/settings.txt")),
+        ];
+        let mut stored = BTreeSet::new();
+        for (level, added) in releases {
+            let is_later = |path: &String| {
+                let mut later = Levels::SUPPORTED.settings.iter().filter(|it| it.level > level);
+                later.any(|it| format!("{path}/").starts_with(&format!("{}/", it.path)))
+            };
+            let mut read = settings("", &CLUSTER);
+            read.retain(|path| !is_later(path));
+            stored.extend(added.lines().filter(|line| !line.starts_with('#')));
+            assert_eq!(read.iter().map(String::as_str).collect::<BTreeSet<_>>(), stored);
+        }
     }
 }

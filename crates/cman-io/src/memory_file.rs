@@ -63,6 +63,7 @@ mod tests {
         assert_eq!(load(dir, 5).unwrap(), b"content");
         assert_eq!(load(dir, 6).unwrap(), b"");
         let good = fs::read(&path).unwrap();
+        assert_eq!(good, fs::read("../../testing/releases/0.4.0/fencing").unwrap());
         for at in 0..good.len() {
             let mut bytes = good.clone();
             bytes[at] ^= 1;

@@ -90,6 +90,8 @@ mod tests {
             wins: Some(vec![1, 0, 2]),
             steps: 4,
         };
+        let stored = include_str!("../../../testing/releases/0.4.0/witness-report");
+        assert_eq!(String::from_utf8(report.encode()).unwrap(), stored);
         assert_eq!(Report::decode(&report.encode(), "ab12"), Some(report.clone()));
         assert_eq!(Report::decode(&report.encode(), "other"), None);
         assert_eq!(Report::decode(b"\xff", "ab12"), None);

@@ -203,3 +203,25 @@ fn read<T: DeserializeOwned>(file: &Path) -> Option<T> {
 fn write(file: &Path, value: &impl Serialize) -> io::Result<()> {
     replace_file::write(file, &serde_json::to_vec(value)?, 0o600)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::Value;
+
+    /// The keeper of a later release has to stop what this one has started.
+    #[test]
+    fn the_files_of_release_0_4_0_are_read_and_written_alike() {
+        let store = Store("../../testing/releases/0.4.0/steps".into());
+        let written = [
+            (store.0.join(LIST), serde_json::to_value(store.list())),
+            (store.0.join(UNITS), serde_json::to_value(store.units())),
+            (store.file(0, TRACE), serde_json::to_value(store.trace(0))),
+            (store.file(2, FAILURE), serde_json::to_value(store.progress(2).start_problem)),
+            (store.file(2, TIMEOUTS), serde_json::to_value(store.timeouts(2))),
+        ];
+        for (file, value) in written {
+            assert_eq!(value.unwrap(), read::<Value>(&file).unwrap(), "{}", file.display());
+        }
+    }
+}

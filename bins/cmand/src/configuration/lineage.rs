@@ -96,6 +96,16 @@ mod tests {
     }
 
     #[test]
+    fn the_lineage_of_release_0_4_0_is_read_and_written_alike() {
+        let stored = include_str!("../../../../testing/releases/0.4.0/lineage");
+        let (first, second) = (config(1, "a"), config(2, "a"));
+        let lineage = Lineage::of(&first, b"").followed_by(&second);
+        let sent = lineage.attached_to(b"", FeatureLevel::THIRD);
+        assert_eq!(String::from_utf8(sent).unwrap(), format!("<!-- cman-lineage {stored}-->"));
+        assert_eq!(Lineage::of(&second, stored.as_bytes()), lineage);
+    }
+
+    #[test]
     fn it_travels_from_the_third_level_on_and_leaves_the_file_as_it_is() {
         let (first, second, file) = (config(1, "a"), config(2, "a"), b"<cluster/><!-- own -->");
         let lineage = Lineage::of(&first, b"damaged").followed_by(&second);

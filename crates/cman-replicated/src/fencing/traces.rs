@@ -1,5 +1,8 @@
 //! What the members have stored about nodes, and how it enters the record (FR-17, FR-19).
 
+#[cfg(test)]
+mod release_tests;
+
 use super::{
     Absence, Fate, FenceRecord, GuardPromise,
     state_machine::{Replicated, merge},

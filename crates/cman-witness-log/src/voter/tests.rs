@@ -232,7 +232,8 @@ fn the_vote_outlasts_a_maintenance_and_the_log_forgets_its_times() {
 fn a_closed_log_cannot_be_taken() {
     let (mut bench, alone) = (Bench::new(), question(5, "1"));
     bench.run(&alone);
-    bench.log.push(CLOSING_MARK.to_vec());
+    // As release 0.4.0 writes it.
+    bench.log.push(b"cman witness closed\n".to_vec());
     assert_eq!(bench.run(&alone), "w");
     bench.restart(false);
     bench.voter.take();

@@ -88,3 +88,16 @@ fn unpack(packed: impl Read) -> io::Result<ClusterFiles> {
     };
     Ok(ClusterFiles { config: file(CONFIG)?, key: file(KEY)? })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_backup_of_release_0_4_0_is_read() {
+        let files = read(Path::new("../../testing/releases/0.4.0/backup")).unwrap();
+        let config = cman_config::parse(CONFIG, &files.config).unwrap().config;
+        assert_eq!((&*config.cluster_name, config.nodes.len()), ("alpha", 2));
+        assert!(files.key.starts_with(b"cman-key-1 000102"));
+    }
+}
