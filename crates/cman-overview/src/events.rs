@@ -7,7 +7,7 @@ use crate::{
 };
 use cman_client::ipc::{
     Event, EventMessage, NodeStatus,
-    event::{ChangeReason, ShutdownEvent, ViewEvent},
+    event::{ChangeReason, ConfigEvent, ShutdownEvent, ViewEvent},
 };
 use cman_types::NodeId;
 pub use cman_types::text::one_line;
@@ -55,7 +55,11 @@ pub fn crash(message: &EventMessage) -> Option<String> {
 /// What happened, with the names of the nodes, also if an earlier release has recorded it.
 #[must_use]
 pub fn named(event: &Event, nodes: &[NodeStatus]) -> String {
-    with_names(&what(event, nodes), nodes)
+    match event {
+        // These have no ids, and may quote what users have written.
+        Event::Service(_) | Event::Config(ConfigEvent { other: None, .. }) => what(event, nodes),
+        _ => with_names(&what(event, nodes), nodes),
+    }
 }
 
 /// The configured name of a node, or its number.
@@ -147,4 +151,18 @@ pub fn reasons(event: &ViewEvent, nodes: &[NodeStatus]) -> String {
 
 fn with_text(head: String, text: &str) -> String {
     if text.is_empty() { head } else { format!("{head}: {text}") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use cman_client::fake_daemon::member_node;
+
+    #[test]
+    fn the_words_of_a_user_stay() {
+        let text = "maintenance (rack node 1)".to_owned();
+        let event = Event::Config(ConfigEvent { config_version: 2, other: None, text });
+        let shown = named(&event, &[member_node(NodeId::MIN, "db-a")]);
+        assert_eq!(shown, "configuration 2: maintenance (rack node 1)");
+    }
 }

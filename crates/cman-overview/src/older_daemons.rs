@@ -110,6 +110,8 @@ mod tests {
             ("node 1 left: detected by node 11", "db-a left: detected by db-b"),
             ("node 12, node id 1, this node", "node 12, node id 1, this node"),
             ("node ", "node "),
+            ("node 1.2.3.4, node 1-a, node 1::2", "node 1.2.3.4, node 1-a, node 1::2"),
+            ("node 1: lost by node 11.", "db-a: lost by db-b."),
             ("lost contact with coordinator 11", "lost contact with coordinator db-b"),
         ] {
             assert_eq!(with_names(text, &nodes), expected);

@@ -10,7 +10,8 @@ pub fn with_names<'a>(text: &str, name_of: impl Fn(NodeId) -> Option<&'a str>) -
         let mut named = parts.next().unwrap_or_default().to_owned();
         for part in parts {
             let (id, rest) = part.split_at(part.bytes().take_while(u8::is_ascii_digit).count());
-            match id.parse().ok().and_then(NodeId::new).and_then(&name_of) {
+            let id = id.parse().ok().and_then(NodeId::new).filter(|_| !continues_name(rest));
+            match id.and_then(&name_of) {
                 Some(name) => named.extend([kept, name, rest]),
                 None => named.extend([word, part]),
             }
@@ -18,6 +19,11 @@ pub fn with_names<'a>(text: &str, name_of: impl Fn(NodeId) -> Option<&'a str>) -
         named
     };
     replace(&replace(text, "coordinator ", "coordinator "), "node ", "")
+}
+
+/// Whether the digits before this text begin a name, as in `10.77.1.10` or `1st`.
+fn continues_name(rest: &str) -> bool {
+    rest.trim_start_matches(['.', ':', '-', '_']).starts_with(char::is_alphanumeric)
 }
 
 /// Escapes the characters that a terminal would interpret, except for line breaks.
