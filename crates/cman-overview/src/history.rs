@@ -14,6 +14,9 @@ pub use cman_verdict::words::name;
 use cman_verdict::words::some;
 use std::collections::BTreeMap;
 
+/// The most nodes that the sentence about missing logs names.
+const GAPS_NAMED_MAX: usize = 8;
+
 /// Members install a view within this time, so it shows no smaller differences of their clocks.
 /// Changes of their own states within it appear as one.
 const INSTALL_TIME_NS: u64 = 250_000_000;
@@ -86,7 +89,12 @@ pub fn missing(
         (Gap::NoAnswer, false) => format!("{name} does not answer"),
         (Gap::NotAsked, false) => format!("{name} was not asked"),
     };
-    let list = gaps.iter().map(describe).collect::<Vec<_>>().join(", ");
+    let mut list: Vec<_> = gaps.iter().map(describe).collect();
+    if !is_classic && list.len() > GAPS_NAMED_MAX {
+        list.truncate(GAPS_NAMED_MAX);
+        list.push(format!("and {} more did not report", gaps.len() - GAPS_NAMED_MAX));
+    }
+    let list = list.join(", ");
     match gaps.len() {
         0 => None,
         _ if is_classic => Some(format!("The records of {list} are missing.")),
@@ -196,6 +204,13 @@ mod tests {
 
     fn id(id: u32) -> NodeId {
         NodeId::new(id).unwrap()
+    }
+
+    #[test]
+    fn many_missing_logs_are_counted() {
+        let node = |it| cman_client::fake_daemon::member_node(id(it), &format!("n{it}"));
+        let sentence = missing(&[], &(1..=500).map(node).collect::<Vec<_>>(), false).unwrap();
+        assert!(sentence.contains("492 more") && sentence.len() < 300, "{sentence}");
     }
 
     fn view(epoch: u64) -> Event {
