@@ -109,10 +109,16 @@ impl Node {
         self.services.open_fencings().map(shown)
     }
 
+    /// The last fencing of a node, also if that was before its last failure.
+    #[must_use]
+    pub fn fence_record(&self, node: NodeId) -> Option<&FenceRecord> {
+        self.services.fenced(node)
+    }
+
     /// The last fencing of a node, if it did not go down again since.
     #[must_use]
     pub fn last_fencing(&self, node: NodeId) -> Option<&FenceRecord> {
-        self.services.fenced(node).filter(|record| record.fenced)
+        self.fence_record(node).filter(|record| record.fenced)
     }
 
     /// Whether a node has bound a port; this node if `node` is `None`. For this node the result is

@@ -79,6 +79,8 @@ pub(crate) enum EngineCommand {
     /// The interface with this node's address was recreated, so multicast must be set up again.
     InterfaceRecreated(Interface),
     Status(oneshot::Sender<Snapshot>),
+    /// Clients ask this for each node, so it must not cost a whole status.
+    FenceRecord(NodeId, oneshot::Sender<Option<FenceRecord>>),
     /// The disk thread wrote the state file, or failed to.
     StateStored(VoteVersion),
     /// The disk thread wrote the memory with this number.
@@ -180,6 +182,13 @@ pub(crate) struct EngineHandle {
 impl EngineHandle {
     pub(crate) async fn status(&self) -> Result<Snapshot, EngineError> {
         self.request(EngineCommand::Status).await
+    }
+
+    pub(crate) async fn fence_record(
+        &self,
+        node: NodeId,
+    ) -> Result<Option<FenceRecord>, EngineError> {
+        self.request(|answer| EngineCommand::FenceRecord(node, answer)).await
     }
 
     /// Runs a command of the node. The inner error is the node's refusal.

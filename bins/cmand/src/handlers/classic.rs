@@ -43,7 +43,8 @@ pub(crate) async fn handle(
         }
         ClassicRequest::DeviceGet => quorum_device::status(context).await,
         ClassicRequest::FenceGet { node } => {
-            Ok(fencing::last_fencing(context.engine.status().await?.status, node))
+            let record = context.engine.fence_record(node).await?;
+            Ok(fencing::last_fencing(&context.configuration.config(), node, record))
         }
         ClassicRequest::FenceOpen => {
             let status = context.engine.status().await?.status;

@@ -18,9 +18,9 @@ use cman_types::NodeId;
 const DAEMON_ENDED: &str = "ended";
 
 /// The reply to a request for the last fencing of a node.
-pub(super) fn last_fencing(status: Status, node: NodeId) -> Reply {
-    match status.nodes.into_iter().find(|found| found.id == node) {
-        Some(found) => Reply::Fence(found.fenced.map(fence_status).unwrap_or_default()),
+pub(super) fn last_fencing(config: &Config, node: NodeId, record: Option<FenceRecord>) -> Reply {
+    match config.node(node) {
+        Some(_) => Reply::Fence(record.map(fence_status).unwrap_or_default()),
         None => {
             let text = format!("there is no node {node} in the configuration");
             error_reply(ErrorCode::NotFound, text, "see `cman node list`")

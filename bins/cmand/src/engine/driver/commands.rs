@@ -61,6 +61,9 @@ impl NodeDriver {
                 };
                 let _gave_up = answer.send(snapshot);
             }
+            EngineCommand::FenceRecord(node, answer) => {
+                let _gave_up = answer.send(self.node.fence_record(node).cloned());
+            }
             EngineCommand::PrepareNetwork { id, config, answer } => {
                 let _gave_up = answer.send(self.network.prepare(id, &config));
             }
