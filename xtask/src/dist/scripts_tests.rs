@@ -87,6 +87,30 @@ fn an_installation_starts_the_service_and_an_upgrade_does_not() {
     assert_eq!(fs::read_dir(system.root.join("run")).unwrap().count(), 1, "only systemd's");
 }
 
+#[test]
+fn a_release_without_blocks_starts_no_unit_of_a_service_at_boot() {
+    let system = System::new("downgrade");
+    let file = |name: &str| system.root.join("etc").join(name);
+    let (list, boot) =
+        (file("cluster/blocked-units"), file("systemd/system/multi-user.target.wants"));
+    let links = [
+        boot.join("app.service"),
+        boot.join("other.service"),
+        file("systemd/system/app.target.wants/app.service"),
+    ];
+    for link in &links {
+        fs::create_dir_all(link.parent().unwrap()).unwrap();
+        symlink("/unit", link).unwrap();
+    }
+    fs::create_dir(file("cluster")).unwrap();
+    fs::write(&list, "# units\napp.service web\n").unwrap();
+    let remain = || (links.each_ref().map(|link| link.is_symlink()), list.exists());
+    system.script("prerm", &["upgrade", "0.4.0+1"]);
+    assert_eq!(remain(), ([true; 3], true));
+    system.script("prerm", &["upgrade", "0.3.0+1"]);
+    assert_eq!(remain(), ([false, true, true], false));
+}
+
 /// The library that a program of this system gets under this name.
 fn first_library(system: &System, name: &str) -> Option<String> {
     let root = system.root.to_str().unwrap();
