@@ -113,10 +113,12 @@ fn forgotten(world: &mut World, prng: &mut Prng) -> Applicable {
     let majority: Vec<usize> = second.iter().copied().chain([voter]).collect();
     world.cut(&between(&first, &majority));
     let within = token(world) * 4;
-    let apart = |world: &World| {
-        together(world, &majority) && together(world, &first) && all_claim(world, &majority)
-    };
-    if !wait_for(world, within, apart)? {
+    let goes_on = |world: &World| together(world, &majority) && all_claim(world, &majority);
+    if !wait_for(world, within, goes_on)? {
+        return Ok(false);
+    }
+    // The other side waits for its silent members. The voter may come during that time.
+    if prng.below(2) == 0 && !wait_for(world, within * 5, |world| together(world, &first))? {
         return Ok(false);
     }
     // The rejoin delay on the side that lost the voter is over.
