@@ -53,7 +53,7 @@ pub struct Trial<'a> {
     pub package: &'a Path,
     /// The package of release 0.3.0, if the trial begins with the upgrade from it.
     pub release: Option<&'a Path>,
-    /// The directory for `plot.svg`, and for `journals.txt` after a failure.
+    /// The directory for `plot.svg` and `journals.txt`.
     pub output: &'a Path,
 }
 
@@ -106,9 +106,7 @@ impl Trial<'_> {
         let played = run.set_up().and_then(|()| run.play(go_on));
         // Two writers are the cause of whatever else has failed.
         let judged = run.one_writer().and(played).and_then(|()| run.within_limits());
-        if judged.is_err() {
-            fs::write(self.output.join("journals.txt"), run.site.database.journals())?;
-        }
+        fs::write(self.output.join("journals.txt"), run.site.database.journals())?;
         judged.and(run.plot()).with_context(|| {
             format!("{}, seed {}; see {}", self.shape, self.seed, self.output.display())
         })
