@@ -151,7 +151,7 @@ impl Services {
         self.ports.on_nodes_lost(&kept);
         self.barriers.on_view(&kept, any_lost, &mut self.out);
         self.storing.on_view(info.view.id.epoch);
-        self.fencing.on_view(now, info, kept.len() < info.view.members.len());
+        self.fencing.on_view(now, info, kept.len() < info.view.members.len(), self.locks.rules());
         self.announcements.on_nodes_lost(&kept, &mut self.out);
         self.locks.token_floor.on_view(info.view, self.locks.me);
         (self.epoch, self.level) = (info.view.id.epoch, info.level);

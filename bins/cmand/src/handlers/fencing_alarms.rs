@@ -104,22 +104,32 @@ fn held_back(status: &Status, config: &Config) -> impl Iterator<Item = Problem> 
 
 /// A guard that has stopped the programs leaves the machine running, which is no fault.
 fn survived(node: &NodeStatus, config: &Config, fencing: &Fencing) -> Option<Problem> {
-    let record = node.fenced.as_ref().filter(|_| node.presence.mark == Some(Mark::Survived))?;
-    let (name, agent) = (name(node.id, config), String::from_utf8_lossy(&record.agent));
-    if cman_settings::has_useless_device(node, fencing) {
-        let text =
-            format!("{name} was fenced by {agent}, but still runs: its fence device does not work");
-        let problem = Problem::new(ProblemCode::FencingSurvived, text);
-        return Some(problem.advising(". Repair it, and try", format!("cman fence now {name}")));
-    }
-    (agent != GUARD_AGENT).then(|| {
-        let text = format!(
+    node.presence.mark.filter(|mark| *mark == Mark::Survived)?;
+    let name = name(node.id, config);
+    let text = match node.fenced.as_ref().map(|record| String::from_utf8_lossy(&record.agent)) {
+        Some(agent) if cman_settings::has_useless_device(node, fencing) => {
+            let text = format!(
+                "{name} was fenced by {agent}, but still runs: its fence device does not work"
+            );
+            let problem = Problem::new(ProblemCode::FencingSurvived, text);
+            return Some(
+                problem.advising(". Repair it, and try", format!("cman fence now {name}")),
+            );
+        }
+        Some(agent) if agent == GUARD_AGENT => return None,
+        Some(agent) => format!(
             "{name} was fenced by {agent}, but still runs: it has no storage, or its fence device \
              does not work. Restart {name}"
-        );
-        Problem::new(ProblemCode::FencingSurvived, text)
-            .advising(", or run", format!("cman fence unfence {name}"))
-    })
+        ),
+        None => {
+            format!(
+                "{name} returned after an attempt to fence it, and may have no storage. \
+                 Restart {name}"
+            )
+        }
+    };
+    let problem = Problem::new(ProblemCode::FencingSurvived, text);
+    Some(problem.advising(", or run", format!("cman fence unfence {name}")))
 }
 
 fn unguarded(

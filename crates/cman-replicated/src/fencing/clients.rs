@@ -6,6 +6,7 @@ use super::{
 };
 use crate::{
     ClientEvent,
+    locks::LockRules,
     message::{AllSnapshots, FenceOperation, Message},
     output::{Outbox, Session, ViewInfo},
 };
@@ -33,6 +34,8 @@ pub(crate) struct Fencing {
     pub(crate) guard_waits: GuardWaits,
     /// Whether this node was unfenced since its daemon started (FR-15).
     pub(super) is_unfenced: bool,
+    /// The absent incarnations whose fencing any member has claimed since their loss.
+    targets: BTreeMap<NodeId, MemberId>,
     /// The guards whose withdrawal was delivered, and is not stored yet (FR-18).
     withdrawals: Vec<(Session, FenceEvent)>,
     /// The clients that wait for the delivery of this node's operations.
@@ -55,6 +58,7 @@ impl Fencing {
             state: Replicated::default(),
             guard_waits: GuardWaits::default(),
             is_unfenced: false,
+            targets: BTreeMap::new(),
             withdrawals: Vec::new(),
             pending: BTreeMap::new(),
             claims: BTreeMap::new(),
@@ -64,9 +68,23 @@ impl Fencing {
         }
     }
 
-    pub(crate) fn on_view(&mut self, now: Instant, info: &ViewInfo<'_>, is_merge: bool) {
+    pub(crate) fn on_view(
+        &mut self,
+        now: Instant,
+        info: &ViewInfo<'_>,
+        is_merge: bool,
+        rules: &LockRules,
+    ) {
         self.guard_waits.on_view(now, &self.state);
         self.state.on_view(info, is_merge);
+        for member in info.view.ids() {
+            // An agent may have taken its storage without a report (FR-15).
+            let was_target = self.targets.remove(&member.node) == Some(member);
+            if was_target && rules.unfencing.contains(member.node) && rules.pair.is_none() {
+                self.state.known.present.entry(member.node).or_default().mark =
+                    Some(Mark::Survived);
+            }
+        }
     }
 
     pub(crate) fn snapshot(&self) -> Snapshot {
@@ -206,12 +224,19 @@ impl Fencing {
         let ends = matches!(step, FenceStep::Done { .. } | FenceStep::Failed { .. });
         let withdraws = step == FenceStep::Guarded { guard: None };
         self.is_unfenced |= node == self.me && reports_access(&step);
+        if step == FenceStep::Unfenced {
+            self.targets.remove(&node);
+        }
         let result = self.state.apply(sender, node, step).map_err(|error| match error {
             FenceError::AlreadyFenced if self.guard_waits.waits_for(node) => {
                 FenceError::Running { by: self.me }
             }
             error => error,
         });
+        if starts && result.is_ok() {
+            let last = self.state.known.absent.get(&node).and_then(|absence| absence.last);
+            self.targets.extend(last.map(|member| (node, member)));
+        }
         let mark = self.state.known.present.get(&node).and_then(|presence| presence.mark);
         if ends && node == self.me && mark == Some(Mark::Fenced) {
             self.survives_at = Instant::ZERO;

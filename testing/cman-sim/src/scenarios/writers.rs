@@ -43,9 +43,10 @@ pub(super) fn all() -> Vec<Scenario> {
     let storage = Cluster { unfences: true, feature_level: FeatureLevel::SECOND, ..three.clone() };
     let pair = stored(witness::cluster(2, three.token, PERIOD));
     let device = Cluster { device_configured: true, ..pair.clone() };
-    let cases: [(&str, &str, &Cluster, PlainPlay); 15] = [
+    let cases: [(&str, &str, &Cluster, PlainPlay); 16] = [
         ("left-over", "a new daemon finds a unit, and stays fenced", &storage, left_over),
         ("no-storage", "a fenced standby returns", &storage, no_storage),
+        ("interrupted", "a standby returns after an agent without a result", &storage, interrupted),
         ("device-returns", "the victim of a guard has had quorum again", &device, device_returns),
         ("removed", "a lost holder is deleted, and the others restart", &three, removed),
         ("forgotten", "the others restart, and fence no unknown node", &three, forgotten),
@@ -150,6 +151,22 @@ fn left_over(world: &mut World) -> Check {
     expect(world, !may_unfence(world), "it stays fenced while the unit runs")?;
     world.client_request(2, SESSION, LockRequest::Sweep { remaining: Vec::new() });
     until(world, LONG, "it unfences itself", may_unfence)
+}
+
+/// FR-15
+fn interrupted(world: &mut World) -> Check {
+    begin(world)?;
+    split(world, &[2]);
+    wait_for_quorum(world, &[0, 1])?;
+    report(world, 0, 2, FenceStep::Start { if_lost: true })?;
+    report(world, 0, 2, FenceStep::Failed { problem: "killed".into() })?;
+    world.heal();
+    wait_for_quorum(world, &[0, 1, 2])?;
+    (0..3).try_for_each(|on| knows(world, on, 2, |it| it.is_fenced_member))?;
+    request(world, 2, 0, LockKind::FencedUnit);
+    waits(world, 2, LONG)?;
+    report(world, 2, 2, FenceStep::Unfenced)?;
+    starts(world, 2)
 }
 
 /// FR-15
