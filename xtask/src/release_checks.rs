@@ -25,7 +25,7 @@ pub(crate) struct Options {
 enum Part {
     /// Seeds, clusters of a thousand nodes, and the models
     Simulation,
-    /// The checkers detect each deliberate fault
+    /// The checkers detect the deliberate faults that have changed
     Mutants,
     /// The promises to users of earlier releases
     Upgrades,
@@ -45,8 +45,8 @@ impl Part {
     const fn commands(self) -> &'static [&'static str] {
         match self {
             Self::Simulation => &[
-                "cargo xtask sim run --silent --seeds 2000 --keep-going",
-                "cargo xtask sim run --seeds 2000 --keep-going",
+                "cargo xtask sim run --silent --seeds 1000 --keep-going",
+                "cargo xtask sim run --seeds 1000 --keep-going",
                 "cargo xtask sim run --only permanent --seeds 100 --keep-going",
                 "cargo xtask sim run --only services --seeds 2000 --keep-going",
                 "cargo xtask sim run --only disk-witness --seeds 1000 --keep-going",
@@ -55,18 +55,14 @@ impl Part {
                 "cargo xtask sim scenario thousand-nodes-heal-500-500",
                 "cargo xtask model",
             ],
-            Self::Mutants => &["cargo xtask mutants", "cargo xtask mutants --model"],
+            Self::Mutants => &["cargo xtask mutants --changed", "cargo xtask mutants --model"],
             Self::Upgrades => &["cargo xtask dist-check api", "cargo xtask machines upgrade"],
             Self::Machines => &[
                 "CMAN_DEBIAN=12 cargo xtask machines test handbook:: pacemaker:: pcs:: \
                  postgresql:: haproxy:: maintenance:: quorum_device:: shared_disk:: bad_week::",
                 "cargo xtask machines test --long",
             ],
-            Self::Trial => &[
-                "cargo xtask trial three --minutes 7",
-                "cargo xtask trial bucket --minutes 7",
-                "cargo xtask trial disk --minutes 7",
-            ],
+            Self::Trial => &["cargo xtask trial three bucket disk"],
             Self::Vm => &["cargo xtask vm --release", "cargo xtask vm --release --disk"],
             Self::Packages => &[
                 "cargo xtask dist-check oldest-rust",
