@@ -83,7 +83,8 @@ impl Deployment<'_> {
             self.toggle_maintenance(on)?;
             self.pass_up_to(OUTAGE_MIN / 4)?;
         }
-        one_of(&mut self.prng, &[Self::disturb, Self::cut_off, Self::lose_for_good])(self, victim)?;
+        let faults = [Self::disturb, Self::cut_off, Self::lose_for_good];
+        one_of(&mut self.prng, &faults)(self, victim)?;
         self.pass_up_to(OUTAGE_MIN * 5)
     }
 
