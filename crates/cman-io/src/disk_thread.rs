@@ -1,6 +1,6 @@
 //! A thread that writes the state file, so that view changes never wait for the disk.
 
-use crate::lock::Lock;
+use crate::{lock::Lock, state_file::StoredState};
 use std::{
     io,
     sync::{
@@ -19,7 +19,7 @@ const STACK_BYTES: usize = 128 << 10;
 /// Writes states in the background. Only the newest state matters: a state that is replaced before
 /// its turn is never written.
 #[derive(Debug)]
-pub struct DiskThread<T> {
+pub struct DiskThread<T = StoredState> {
     slot: Arc<Lock<Slot<T>>>,
     thread: Thread,
     /// The thread sends here when nothing is left to write.
@@ -96,7 +96,7 @@ fn next_state<T>(slot: &Lock<Slot<T>>, failed: Option<T>) -> Option<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state_file::{StateError, StoredState, load, store};
+    use crate::state_file::{StateError, load, store};
     use cman_types::{Epoch, Incarnation};
     use std::sync::mpsc::channel;
 

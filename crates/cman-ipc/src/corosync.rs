@@ -69,20 +69,6 @@ messages! {
             /// When the vote was confirmed, by `CLOCK_BOOTTIME`; not after the question was asked.
             confirmed_at_ns: u64,
         } = 0x006b => WITNESS_VOTE,
-        /// The same with what feature level 3 adds.
-        WitnessVoteWithTerms {
-            /// The ring.
-            ring: WitnessRing,
-            /// When the vote was confirmed.
-            confirmed_at_ns: u64,
-            /// A new vote does not count before this time.
-            clear_at_ns: u64,
-            /// No other node can get the vote. The node keeps it without further requests, also
-            /// after the end of this connection.
-            is_sole: bool,
-        } = 0x006c => WITNESS_VOTE_WITH_TERMS,
-        /// A sole vote becomes an ordinary one that was confirmed now -> `Done`.
-        WitnessShare = 0x006d => WITNESS_SHARE,
         /// Vote on a shutdown of this node that another client requests -> `Done`. The client
         /// receives [`Notice::TryShutdown`](crate::Notice::TryShutdown) and answers with
         /// [`ShutdownReply`](crate::ClassicRequest::ShutdownReply). A client that ends this agrees.
@@ -145,6 +131,20 @@ messages! {
             /// Its number.
             track: u64,
         } = 0x0076 => KEY_UNTRACK,
+        /// [`WitnessVote`](Self::WitnessVote) with what feature level 3 adds.
+        WitnessVoteWithTerms {
+            /// The ring.
+            ring: WitnessRing,
+            /// When the vote was confirmed.
+            confirmed_at_ns: u64,
+            /// A new vote does not count before this time.
+            clear_at_ns: u64,
+            /// No other node can get the vote. The node keeps it without further requests, also
+            /// after the end of this connection.
+            is_sole: bool,
+        } = 0x006c => WITNESS_VOTE_WITH_TERMS,
+        /// A sole vote becomes an ordinary one that was confirmed now -> `Done`.
+        WitnessShare = 0x006d => WITNESS_SHARE,
     } kinds in request_kinds
 }
 

@@ -5,7 +5,8 @@ use cman_types::NodeId;
 use core::fmt;
 use serde::{Deserialize, Serialize};
 
-const NOT_UNFENCED: &str = "it is not unfenced yet";
+/// The fence service reports a problem that begins with this until its node is unfenced.
+pub const NOT_UNFENCED: &str = "it is not unfenced yet";
 const STILL_FENCES: &str = "it can fence each member, but ";
 
 /// What the fence service reports about its node (FR-12). It travels as the text that `Display`
