@@ -47,12 +47,26 @@ impl Engine {
     pub(crate) fn holds_back_ballot(&mut self, now: Instant, draft: &ProposalDraft) -> bool {
         let members: Vec<MemberId> = draft.members.iter().map(|member| member.id).collect();
         let is_requested = draft.changes.0.iter().any(|change| change.reason.is_requested());
-        let holds = !is_requested && self.waits_for_silent(now, &members, &draft.stopped);
+        let sides = [self.with_candidates(now, &members), members];
+        let holds = !is_requested
+            && sides.iter().any(|side| self.waits_for_silent(now, side, &draft.stopped));
         if holds && !self.is_candidate() {
             let why = "it has no quorum without the silent members";
             self.become_candidate(now, self.cfg.timing.listen_after_loss(), why);
         }
         holds
+    }
+
+    /// A hub sees only the members that reply. Its side also has those that already wait as
+    /// candidates. A candidate has probed them, so its ballot names its whole side.
+    fn with_candidates(&self, now: Instant, members: &[MemberId]) -> Vec<MemberId> {
+        let valid = now.before(self.hello_window());
+        let waits = |id: &MemberId| {
+            let received = self.admission.hellos.get(&id.node);
+            received.is_some_and(|it| it.at >= valid && it.hello.kind == HelloKind::Candidate)
+        };
+        let waiting = self.running_members().filter(|id| !self.is_candidate() && waits(id));
+        members.iter().copied().chain(waiting).collect()
     }
 
     /// Begins or continues the wait if a view of `side` has no quorum for lack of silent members.
