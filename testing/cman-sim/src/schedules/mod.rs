@@ -84,7 +84,8 @@ pub const ALL: [Schedule; 33] = [
 ];
 
 /// Schedules that few clusters can play. They have three chances in the draw instead of one.
-const RARELY_POSSIBLE: [Schedule; 9] = [
+const RARELY_POSSIBLE: [Schedule; 10] = [
+    removed::GIVEN_UP_ELSEWHERE,
     removed::OLDER_BASIS,
     removed::HALVES,
     growth::BACK_AT_ONCE,
