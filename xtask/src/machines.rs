@@ -268,7 +268,7 @@ pub(crate) fn package(how: &dist::Build) -> Result<PathBuf> {
 }
 
 /// Builds the packages of this checkout, and tells the tests where they are.
-pub(crate) fn add_packages(tests: &mut Command) -> Result<()> {
+fn add_packages(tests: &mut Command) -> Result<()> {
     let packages = Order::for_host(&Format::ALL).build(&dist::TESTED)?;
     tests.envs([PACKAGE, RPM, TARBALL].into_iter().zip(packages));
     Ok(())

@@ -96,7 +96,7 @@ fn only_the_rest_of_a_killed_owner_is_removed() -> Result<()> {
     Ok(())
 }
 
-/// The simulator plays these cases, too. Here they are measured, by `cargo xtask test --all`.
+/// The simulator plays these cases, too. Here they are measured, by `cargo xtask test --long`.
 mod measured {
     use super::*;
 

@@ -13,13 +13,14 @@ mod simulations;
 mod suites;
 
 use crate::{
-    capi, machines,
+    capi, dist, machines,
     namespaces::Namespaces,
     packages,
     repository::{self, PROFILE, cargo_with},
     runner::{Counting, Runner},
 };
 use anyhow::{Result, anyhow, ensure};
+use cman_e2e::machines::PACKAGE;
 use rustix::fs::{StatVfsMountFlags, statvfs};
 use std::process::{Command, ExitCode};
 use suites::Selection;
@@ -39,6 +40,9 @@ pub(crate) struct TestOptions {
     /// Leave out the tests with real daemons
     #[arg(long, conflicts_with_all = ["all", "rest"])]
     quick: bool,
+    /// Run only the tests with real daemons that take too long for CI
+    #[arg(long, conflicts_with_all = ["all", "rest", "quick"])]
+    long: bool,
 }
 
 /// Options of `cargo xtask check`.
@@ -88,7 +92,10 @@ pub(crate) fn test(options: &TestOptions) -> ExitCode {
         selection.leave_out_unavailable(runner);
         nextest::ensure()?;
         build(runner)?;
-        if !options.rest {
+        if options.long {
+            let namespaces = daemons_available()?;
+            suites::LONG.run(runner, &selection, |tests| Ok(namespaces.wrap(tests)))?;
+        } else if !options.rest {
             own_tests(runner, options, selection.clone())?;
         }
         if has_rest {
@@ -96,7 +103,7 @@ pub(crate) fn test(options: &TestOptions) -> ExitCode {
         }
         ensure!(
             runner.has_run_tests(),
-            "no test of this size has such a name: try a shorter part of it, or --all"
+            "no test of this size has such a name: try a shorter part of it, --all or --long"
         );
         Ok(())
     })
@@ -162,9 +169,8 @@ fn further_tests(runner: &mut Runner, options: &TestOptions, selection: &Selecti
     runner.finish(base).and(simulated)?;
     suites::OTHER_PROGRAMS.run(runner, selection, |mut tests| {
         machines::add_release(&mut tests)?;
-        machines::add_packages(&mut tests)?;
+        tests.env(PACKAGE, dist::deb(&dist::TESTED)?);
         machines::add_base(&mut tests)?;
         Ok(tests)
-    })?;
-    suites::UNDER_LOAD.run(runner, selection, Ok)
+    })
 }

@@ -33,7 +33,7 @@ pub(super) const WITHOUT_DAEMONS: Suite = Suite {
 /// There are many more threads than processors, because these tests mostly wait.
 pub(super) const SIDE_BY_SIDE: Suite = Suite {
     name: "tests with real daemons",
-    filter: "binary(small) - test(/^other_programs::/)",
+    filter: "binary(small) - test(/^other_programs::|::long::/)",
     threads: "16",
     again: OWN,
 };
@@ -48,7 +48,7 @@ pub(super) const ALONE: Suite = Suite {
 pub(super) const OTHER_PROGRAMS: Suite = Suite {
     name: "the package on machines, and the programs of others",
     // The others need further builds: `machines upgrade` and `dist-check` run them.
-    filter: "(binary(machines) - test(/^(upgrade::from_0_1_0|portable::|from_source::)/)) \
+    filter: "(binary(machines) - test(/^(upgrade::from_0_1_0|(formats|portable|from_source)::)/)) \
              | test(/^other_programs::/)",
     threads: "6",
     again: FURTHER,
@@ -57,11 +57,11 @@ pub(super) const OTHER_PROGRAMS: Suite = Suite {
 pub(super) const MODELS: Suite =
     Suite { name: "models", filter: "package(cman-model)", threads: "2", again: FURTHER };
 
-pub(super) const UNDER_LOAD: Suite = Suite {
-    name: "measurements with real daemons",
-    filter: "binary(alone) & test(/^measured::/)",
+pub(super) const LONG: Suite = Suite {
+    name: "measurements and long waits with real daemons",
+    filter: "(binary(alone) & test(/^measured::/)) | (binary(small) & test(/::long::/))",
     threads: "1",
-    again: FURTHER,
+    again: "cargo xtask test --long NAME",
 };
 
 /// These few scenarios take as long as all others together.

@@ -94,18 +94,22 @@ fn no_successor_and_no_change_cuts_a_stop_time_short() -> Result<()> {
     cluster.wait_until("the service is removed", SOON, is_removed).map(drop)
 }
 
-/// LK-09
-#[test]
-#[ignore = "it outlasts a limit of 100 s"]
-fn a_node_leaves_in_order_after_a_slow_stop() -> Result<()> {
-    let mut cluster = with_locks(3)?;
-    let (mut keeper, id) = hold_unit(&cluster, 3)?;
-    cluster.node(3)?.signal(Signal::TERM)?;
-    ensure!(keeper.next_event(Some(SOON))?.is_some_and(|it| it.change == LockChange::Revoked));
-    let event = keeper.next_event(Some(Duration::from_secs(110)))?;
-    ensure!(event.is_none(), "{event:?}");
-    keeper.release(id)?;
-    ensure!(cluster.node_mut(3)?.wait_exit(SOON)?.success());
-    ensure!(!cluster.node(3)?.log().contains("counts as lost"), "{}", cluster.log_tails());
-    Ok(())
+/// These outlast a limit of 100 s, so only `cargo xtask test --long` runs them.
+mod long {
+    use super::*;
+
+    /// LK-09
+    #[test]
+    fn a_node_leaves_in_order_after_a_slow_stop() -> Result<()> {
+        let mut cluster = with_locks(3)?;
+        let (mut keeper, id) = hold_unit(&cluster, 3)?;
+        cluster.node(3)?.signal(Signal::TERM)?;
+        ensure!(keeper.next_event(Some(SOON))?.is_some_and(|it| it.change == LockChange::Revoked));
+        let event = keeper.next_event(Some(Duration::from_secs(110)))?;
+        ensure!(event.is_none(), "{event:?}");
+        keeper.release(id)?;
+        ensure!(cluster.node_mut(3)?.wait_exit(SOON)?.success());
+        ensure!(!cluster.node(3)?.log().contains("counts as lost"), "{}", cluster.log_tails());
+        Ok(())
+    }
 }
