@@ -36,8 +36,8 @@ impl Debian {
         }
     }
 
-    /// Gives a script for Debian 13 the version of PostgreSQL of this release, as the guides tell
-    /// their readers to do.
+    /// Gives a script for Debian 13, or its output, the version of PostgreSQL of this release, as
+    /// the guides tell their readers to do.
     #[must_use]
     pub fn adapt(self, script: &str) -> String {
         let places = ["postgresql-17", "postgresql/17/", "@17-main", " 17 main"];

@@ -5,7 +5,7 @@ use crate::{SOON, cluster, installed, wait_for_members};
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     lab::Lab,
-    machines::{Machines, PACKAGE, from_environment, watchdog::FAKE_WATCHDOG},
+    machines::{Machines, PACKAGE, debian::Debian, from_environment, watchdog::FAKE_WATCHDOG},
     page::{self, Place, Section},
     witness::{Kind, relay::Relay, servers},
 };
@@ -99,10 +99,11 @@ impl Reader {
         let looks = ["cman status", "cman why", "cman service list"]
             .iter()
             .any(|it| section.script.starts_with(it));
+        let shown = Debian::chosen()?.adapt(shown);
         let end = Instant::now() + SOON;
         loop {
             let printed = self.run(section)?;
-            let Some(line) = missing_line(shown, &printed) else { return Ok(()) };
+            let Some(line) = missing_line(&shown, &printed) else { return Ok(()) };
             let title = &section.title;
             ensure!(looks && Instant::now() < end, "{title:?} shows {line:?}, but:\n{printed}");
         }
