@@ -34,6 +34,9 @@ pub(crate) const NEEDS: &[packages::Need] = &[
     ("nsenter", "util-linux"),
 ];
 
+/// Tests on machines mostly wait, so there are more of them than processors.
+pub(crate) const TESTS_AT_ONCE: &str = "6";
+
 /// The packages of each machine besides the essential ones. The tests need corosync and needrestart
 /// because they look after services too, and pcs because it manages clusters. The quorum device of
 /// corosync is set up by `ssh`. The guide for a service uses nginx and curl. `rpm` installs
@@ -149,7 +152,7 @@ enum Action {
     /// Run the tests of the installed package whose names contain one of these words, or all
     Test {
         words: Vec<String>,
-        /// Run only the tests that take too long for CI, one at a time
+        /// Run only the tests that take too long for CI
         #[arg(long)]
         long: bool,
     },
@@ -284,7 +287,7 @@ pub(crate) fn add_base(tests: &mut Command) -> Result<()> {
 fn test(words: &[String], long: bool) -> Result<()> {
     let mut tests = tests("not test(/^(upgrade::from_|portable::|from_source::)/)")?;
     if long {
-        tests.args(["--run-ignored", "only", "--no-capture"]);
+        tests.args(["--run-ignored", "only", "--success-output", "final"]);
     }
     in_terminal(tests.args(words))
 }
@@ -314,6 +317,7 @@ pub(crate) fn plain_tests(filter: &str) -> Result<Command> {
     nextest::ensure()?;
     let mut tests = nextest::command();
     tests.args(["--filterset", &format!("binary(machines) & ({filter})")]);
+    tests.args(["--test-threads", TESTS_AT_ONCE]);
     add_base(&mut tests)?;
     Ok(tests)
 }

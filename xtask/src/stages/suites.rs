@@ -2,6 +2,7 @@
 
 use super::nextest;
 use crate::{
+    machines,
     packages::{self, Need},
     repository::cargo_with,
     runner::Runner,
@@ -50,7 +51,7 @@ pub(super) const OTHER_PROGRAMS: Suite = Suite {
     // The others need further builds: `machines upgrade` and `dist-check` run them.
     filter: "(binary(machines) - test(/^(upgrade::from_0_1_0|(formats|portable|from_source)::)/)) \
              | test(/^other_programs::/)",
-    threads: "6",
+    threads: machines::TESTS_AT_ONCE,
     again: FURTHER,
 };
 
