@@ -44,7 +44,8 @@ impl ManyUnits {
     pub fn add(machines: &Machines, count: usize) -> Result<Self> {
         let units = Self { count, holder: 1 };
         machines.run_on(&[1, 2], UNIT)?;
-        machines.repeat(1, "test $(cman_tool nodes | grep -c ' M ') = 3", START_MAX)?;
+        let is_whole = "cman_tool wait -q -t 1 && test $(cman_tool nodes | grep -c ' M ') = 3";
+        machines.repeat(1, is_whole, START_MAX)?;
         machines.run(1, &format!("count={count}; {ADD}"))?;
         units.wait_for_holder(machines)?;
         machines.run(1, "cman node resume n2")?;
