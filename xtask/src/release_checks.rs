@@ -33,7 +33,7 @@ enum Part {
     Machines,
     /// A database under random faults, judged from outside
     Trial,
-    /// GFS2, LVM, NFS and real watchdogs
+    /// GFS2, LVM, PostgreSQL and real watchdogs
     Vm,
     /// The ways in which cman reaches its users
     Packages,
@@ -61,9 +61,17 @@ impl Part {
                 "CMAN_DEBIAN=12 cargo xtask machines test handbook:: pacemaker:: pcs:: \
                  postgresql:: haproxy:: maintenance:: quorum_device:: shared_disk:: bad_week::",
                 "cargo xtask machines test --long",
+                "cargo xtask test --long",
             ],
-            Self::Trial => &["cargo xtask trial three bucket disk"],
-            Self::Vm => &["cargo xtask vm --release", "cargo xtask vm --release --disk"],
+            Self::Trial => &["cargo xtask trial --minutes 10 three bucket disk"],
+            // A run ends at its first failure, so the scenarios are divided among several.
+            Self::Vm => &[
+                "cargo xtask vm --release --only flock --only fcntl --only killed \
+                 --only disconnected --only outage --only maintenance --only survivors \
+                 --only guard --only paused --only coordinator --only restart --only poweroff",
+                "cargo xtask vm --release --only links --only volumes --only peer",
+                "cargo xtask vm --release --disk",
+            ],
             Self::Packages => &[
                 "cargo xtask dist-check oldest-rust",
                 "cargo xtask dist-check crates",
