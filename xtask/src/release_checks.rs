@@ -68,8 +68,8 @@ impl Part {
             Self::Vm => &[
                 "cargo xtask vm --release --only flock --only fcntl --only killed \
                  --only disconnected --only outage --only maintenance --only survivors \
-                 --only guard --only paused --only coordinator --only restart --only poweroff",
-                "cargo xtask vm --release --only links --only volumes --only peer",
+                 --only guard --only paused --only coordinator --only restart",
+                "cargo xtask vm --release --only poweroff --only links --only volumes --only peer",
                 "cargo xtask vm --release --disk",
             ],
             Self::Packages => &[
