@@ -65,12 +65,14 @@ impl Runner {
     fn print_lists(&mut self) {
         self.results.sort_by(|one, other| other.seconds.total_cmp(&one.seconds));
         let line = |test: &TestResult| format!("{:5.1} s  {}", test.seconds, test.name);
+        let with_error =
+            |test: &TestResult| [&[line(test)], &*test.error].concat().join("\n      ");
         let results = || self.results.iter();
         let lists: [(&str, Vec<String>); 4] = [
             ("slowest tests", results().take(SLOWEST).map(line).collect()),
             ("needed a second attempt", results().filter(|it| it.was_repeated).map(line).collect()),
             ("left out", self.left_out.clone()),
-            ("failed", results().filter(|it| !it.passed).map(line).collect()),
+            ("failed", results().filter(|it| !it.passed).map(with_error).collect()),
         ];
         for (heading, lines) in lists.iter().filter(|(_, lines)| !lines.is_empty()) {
             println!("\n{heading}:\n  {}", lines.join("\n  "));

@@ -19,6 +19,8 @@ pub(crate) struct TestResult {
     pub(crate) passed: bool,
     /// Whether it passed only at its second attempt.
     pub(crate) was_repeated: bool,
+    /// The last lines of its error, if it failed.
+    pub(crate) error: Vec<String>,
 }
 
 impl AddAssign for TestCounts {

@@ -17,6 +17,9 @@ use std::{
 const NEXTEST: Tool =
     Tool { name: "cargo-nextest", accepted: "cargo-nextest", version: "0.9.143", options: &[] };
 
+/// An error ends with its cause, which is seldom longer than this.
+const ERROR_LINES_MAX: usize = 12;
+
 /// Builds nextest in the target directory, unless the machine has it.
 pub(crate) fn ensure() -> Result<()> {
     // Nextest needs the manifests of all dependencies, and may run without a network.
@@ -58,10 +61,21 @@ fn read_report(text: &str) -> Result<Vec<TestResult>> {
         seconds: test.attribute("time").and_then(|time| time.parse().ok()).unwrap_or_default(),
         passed: !has(test, &["failure", "error"]),
         was_repeated: has(test, &["flakyFailure", "flakyError"]),
+        error: end_of_error(test),
     };
     let document = Document::parse(text).context("cannot read the report of nextest")?;
     let tests = document.descendants().filter(|node| node.has_tag_name("testcase"));
     Ok(tests.filter(|test| !has(*test, &["skipped"])).map(result).collect())
+}
+
+/// The last lines that a failed attempt has printed before its backtrace. The report has no output
+/// of attempts that passed.
+fn end_of_error(test: Node<'_, '_>) -> Vec<String> {
+    let errors = test.descendants().find(|node| node.has_tag_name("system-err"));
+    let lines = errors.and_then(|node| node.text()).unwrap_or_default().lines().map(str::trim_end);
+    let lines = lines.take_while(|line| !line.eq_ignore_ascii_case("stack backtrace:"));
+    let mut lines: Vec<_> = lines.filter(|line| !line.is_empty()).map(str::to_owned).collect();
+    lines.split_off(lines.len().saturating_sub(ERROR_LINES_MAX))
 }
 
 #[cfg(test)]
@@ -81,5 +95,16 @@ mod tests {
             seen,
             [("a", 1.5, true, false), ("b", 2.0, true, true), ("c", 3.0, false, false)]
         );
+    }
+
+    #[test]
+    fn a_failure_keeps_its_cause_and_drops_its_backtrace() {
+        let report = format!(
+            "<testcase><failure/><system-err>{}\ncause\n\nStack backtrace:\n 0: main</system-err>\
+             </testcase>",
+            "journal\n".repeat(100)
+        );
+        let error = read_report(&report).unwrap().remove(0).error;
+        assert_eq!((error.len(), error.last().unwrap().as_str()), (ERROR_LINES_MAX, "cause"));
     }
 }
