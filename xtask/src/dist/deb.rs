@@ -48,7 +48,8 @@ pub(super) fn make(job: &Job<'_>) -> Result<PathBuf> {
     run("dh_gencontrol", &["--", &format!("-DArchitecture={architecture}")])?;
     run("dh_md5sums", &[])?;
     let destination = format!("--destdir={}", job.output.display());
-    let kind = if job.compression == 1 { "-Zgzip" } else { "-Zxz" };
+    // The tests install their package on some 200 machines, and zstd unpacks fastest.
+    let kind = if job.compression == 1 { "-Zzstd" } else { "-Zxz" };
     run("dh_builddeb", &[&destination, "--", kind, &format!("-z{}", job.compression)])?;
     Ok(job.output.join(format!("cmand_{}_{architecture}.deb", job.version)))
 }
