@@ -102,6 +102,8 @@ fn maintain(site: &Site) -> Result<()> {
     site.wait_listed("db", ".*database.service")?;
     ensure!(!site.has(1, "database") && !site.has(1, "export"), "a stopped step runs");
     site.run(1, "systemctl start database")?;
+    // The command may return before the process of the unit has its name.
+    site.only_on(1, &["database"])?;
     site.undisturbed(1, "database", || {
         site.cman("--yes maintenance end")?;
         site.only_on(1, TRACES)?;
