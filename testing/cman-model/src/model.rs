@@ -12,7 +12,8 @@ use crate::{
     world::{TOKEN, World},
 };
 
-/// How long the running nodes may take to form one view when nothing fails any more.
+/// How long the running nodes may take to form one view and to deliver their own messages when
+/// nothing fails any more.
 const HEALING: Duration = Duration::from_secs(TOKEN.as_secs() * 30);
 
 /// How often each may happen.
@@ -121,7 +122,11 @@ impl Model for ViewChange {
                 next.left.passes -= 1;
                 next.world.pass();
             }
-            Action::Heal => next.healed = Some(next.world.run_until(HEALING, World::is_one_view)),
+            Action::Heal => {
+                // A message of the new view may just have been lost, and needs time to be repaired.
+                next.world.run_until(HEALING, |it| it.is_one_view() && it.has_own_messages());
+                next.healed = Some(next.world.is_one_view());
+            }
         }
         Some(next)
     }

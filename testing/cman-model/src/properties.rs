@@ -22,7 +22,9 @@ pub(crate) fn all() -> Vec<Property<ViewChange>> {
         ("no message twice, none invented", |_, state| each_once(&state.world)),
         ("in the view in which it was sent", |_, state| in_its_view(&state.world)),
         ("one quorum", |_, state| one_quorum(&state.world)),
-        ("own messages are delivered", |_, state| own_delivered(state)),
+        ("own messages are delivered", |_, state| {
+            state.healed.is_none() || state.world.has_own_messages()
+        }),
         ("the living find together", |_, state| state.healed != Some(false)),
     ];
     let always = always.map(|(name, condition)| Property::always(name, condition));
@@ -117,19 +119,6 @@ fn one_quorum(world: &World) -> bool {
     };
     let alone = |a: usize, b: usize| !has(a, b) && !has(b, a);
     !acting.iter().any(|&a| acting.iter().any(|&b| a < b && alone(a, b)))
-}
-
-/// Nodes that run to the end have delivered their own messages.
-fn own_delivered(state: &State) -> bool {
-    let world = &state.world;
-    let delivered = |&(index, content): &(usize, u8)| {
-        let own = (node_id(index), content);
-        periods(&world.nodes[index].history)
-            .iter()
-            .any(|period| period.delivered().any(|m| m == own))
-    };
-    let runs = |(index, _): &&(usize, u8)| world.engine(*index).is_some();
-    state.healed.is_none() || world.sent.iter().filter(runs).all(delivered)
 }
 
 /// At least two running nodes work in a view that did not exist at the start.

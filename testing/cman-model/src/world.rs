@@ -17,7 +17,7 @@ use std::{
 
 use crate::{
     fault::Fault,
-    history::Observation,
+    history::{Observation, ViewPeriod, periods},
     packet::{NodeIndex, Packet, is_explored, subject},
 };
 
@@ -283,6 +283,16 @@ impl World {
         });
         let Some(first) = views.next() else { return true };
         first.as_ref().is_some_and(|(_, nodes)| *nodes == living) && views.all(|view| view == first)
+    }
+
+    /// Whether all running nodes have delivered the messages that they sent.
+    #[must_use]
+    pub fn has_own_messages(&self) -> bool {
+        let mut sent = self.sent.iter().filter(|(index, _)| self.engine(*index).is_some());
+        sent.all(|&(index, content)| {
+            let periods = periods(&self.nodes[index].history);
+            periods.iter().flat_map(ViewPeriod::delivered).any(|it| it == (node_id(index), content))
+        })
     }
 
     // --- the machinery ----------------------------------------------------------------------
