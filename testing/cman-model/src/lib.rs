@@ -1,5 +1,5 @@
-//! A model checker over the engine of the daemon: all interleavings of one view change, and all
-//! possible changes to the votes of a few nodes.
+//! A model checker over the engine of the daemon: all interleavings of one view change, and
+//! changes to the votes of a few nodes.
 //!
 //! The simulator runs long random tests. This crate explores the most fragile moment completely:
 //! from a fixed start with two messages in transit it tries every order in which frames arrive or

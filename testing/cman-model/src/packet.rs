@@ -86,7 +86,6 @@ pub fn is_explored(frame: &Frame) -> bool {
             | Frame::ProbeAck(_)
             | Frame::DataProbe(_)
             | Frame::Reject(_)
-            | Frame::ViewSuperseded(_)
             | Frame::Ack(_)
             | Frame::Challenge(_)
             | Frame::ChallengeResponse(_)

@@ -114,6 +114,7 @@ fn about_to_evict(fault: Fault) -> World {
     world.command(0, |engine, now| engine.evict_unsynced(now, &[node_id(2)].into_iter().collect()));
     to_proposal(&mut world, TOKEN);
     send_messages(&mut world);
+    assert!(world.pass(), "the proposal is not sent");
     world
 }
 

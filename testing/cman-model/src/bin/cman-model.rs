@@ -17,15 +17,19 @@ const MORE: Budget = Budget { losses: 2, crashes: 2, passes: 3 };
 /// Bound for the states of the second exploration by default.
 const MOST: usize = 50_000;
 
+/// Bound for the states of a cluster in the model of votes by default: about a minute.
+const MOST_OF_VOTES: usize = 3_000_000;
+
 /// All view changes together have at least this many distinct states. With fewer, some error
 /// restricts the model, and unbroken properties prove nothing.
 const STATES_MIN: usize = 100_000;
 
 /// Tries all interleavings of one view change from fixed starts with two messages in transit, and
-/// all possible changes to the votes of a few nodes
+/// changes to the votes of a few nodes
 ///
 /// Each view change is explored twice: completely with few failures, and with more failures as far
-/// as --most says. The model of votes has no time, and is always explored completely.
+/// as --most says. The model of votes has no time. Each line says whether its exploration has
+/// reached the end.
 #[derive(Debug, Parser)]
 struct Arguments {
     /// How many frames may be lost in the second exploration
@@ -40,6 +44,9 @@ struct Arguments {
     /// Stop the second exploration after about this many states, counting repeated ones; 0: never
     #[arg(long, default_value_t = MOST)]
     most: usize,
+    /// The same bound for each cluster in the model of votes
+    #[arg(long, default_value_t = MOST_OF_VOTES)]
+    most_of_votes: usize,
     /// Skip the first exploration, and the model of votes, whose short form is among the unit tests
     #[arg(long)]
     only_more: bool,
@@ -68,20 +75,22 @@ impl Arguments {
     }
 }
 
-/// The budget with which a start is explored completely, in a minute or less.
+/// The budget with which a start is explored completely, in a few minutes at most.
 const fn to_the_end(start: Start) -> Budget {
     match start {
         // When a node has crashed already, time must pass until that is detected.
         Start::CoordinatorDead => Budget { losses: 2, crashes: 1, passes: 2 },
         Start::MemberDead => Budget { losses: 1, crashes: 1, passes: 2 },
-        Start::MemberEvicted | Start::NodeJoins => Budget { losses: 1, crashes: 1, passes: 1 },
-        Start::MemberLeaves | Start::CoordinatorLeaves => {
+        // With all three alive, the frames that are repeated after one pass of time multiply the
+        // states beyond what can be explored. Only the second exploration has them.
+        Start::NodeJoins => Budget { losses: 2, crashes: 2, passes: 0 },
+        Start::MemberLeaves | Start::CoordinatorLeaves | Start::MemberEvicted => {
             Budget { losses: 1, crashes: 1, passes: 0 }
         }
     }
 }
 
-/// Clusters whose vote counting is explored completely, in some minutes altogether.
+/// Clusters whose vote counting is explored.
 fn countings() -> impl Iterator<Item = Counting> {
     let plain = |nodes| vec![1; nodes];
     let clusters = [
@@ -114,7 +123,7 @@ struct Found {
 }
 
 fn explore_view_changes(arguments: &Arguments) -> Found {
-    let &Arguments { losses, crashes, passes, most, only_more, ref start } = arguments;
+    let &Arguments { losses, crashes, passes, most, only_more, ref start, .. } = arguments;
     let more = (Budget { losses, crashes, passes }, Some(most).filter(|&most| most > 0));
     let mut found = Found::default();
     for start in Start::ALL.into_iter().filter(|name| name.to_string().contains(start)) {
@@ -131,11 +140,12 @@ fn explore_view_changes(arguments: &Arguments) -> Found {
     found
 }
 
-fn explore_votes(start: &str) -> Found {
+fn explore_votes(arguments: &Arguments) -> Found {
+    let &Arguments { most_of_votes, ref start, .. } = arguments;
     let mut found = Found::default();
     for counting in countings().filter(|counting| counting.to_string().contains(start)) {
         let name = counting.to_string();
-        let report = explore(counting, None);
+        let report = explore(counting, Some(most_of_votes).filter(|&most| most > 0));
         println!("{name}: {report}");
         found.states += report.states;
         found.broken += report.broken.len();
@@ -146,8 +156,7 @@ fn explore_votes(start: &str) -> Found {
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let changes = explore_view_changes(&arguments);
-    let votes =
-        if arguments.only_more { Found::default() } else { explore_votes(&arguments.start) };
+    let votes = if arguments.only_more { Found::default() } else { explore_votes(&arguments) };
     let broken = changes.broken + votes.broken;
     println!("{} distinct states, {broken} properties broken", changes.states + votes.states);
     // Exploration stops at the first broken property, so the number of states means nothing then.

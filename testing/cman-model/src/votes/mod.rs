@@ -2,7 +2,7 @@
 //! restart, give up their votes and get other votes.
 //!
 //! Views are installed at once, promises hold, and a lease ends with its grants. The rest is the
-//! vote counting of `cman-quorum`. With few nodes it has so few states that all of them can be
+//! vote counting of `cman-quorum`. The smaller clusters have so few states that all of them can be
 //! visited. The simulator needs hours for errors that appear here in seconds, because it simulates
 //! everything else as well.
 
