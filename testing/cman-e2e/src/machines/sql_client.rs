@@ -7,7 +7,7 @@ use crate::lab::Lab;
 use anyhow::{Context, Result, ensure};
 use std::{
     collections::BTreeSet,
-    io::{Read, Write},
+    io::{ErrorKind, Read, Write},
     net::{SocketAddr, TcpStream},
     ops::Range,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -50,8 +50,8 @@ impl SqlClient {
         let write = move || {
             for (number, rows) in (1..).map_while(|number| Some((number, weak.upgrade()?))) {
                 let sent = Instant::now();
-                if insert(server, number).is_ok() {
-                    lock(&rows).push(Row { number, sent, acknowledged: Instant::now() });
+                if let Ok(acknowledged) = insert(server, number) {
+                    lock(&rows).push(Row { number, sent, acknowledged });
                 }
                 thread::sleep(INTERVAL);
             }
@@ -99,21 +99,59 @@ fn lock(rows: &Mutex<Vec<Row>>) -> MutexGuard<'_, Vec<Row>> {
     rows.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Connects, inserts one row, and disconnects.
-fn insert(server: SocketAddr, number: u64) -> Result<()> {
+/// Connects, inserts one row, and disconnects. Returns the time of the acknowledgement.
+fn insert(server: SocketAddr, number: u64) -> Result<Instant> {
     let query = format!("INSERT INTO numbers VALUES ({number})\0");
     let session = [message(b"", STARTUP)?, message(b"Q", query.as_bytes())?, message(b"X", b"")?];
     let mut stream = TcpStream::connect_timeout(&server, CONNECT_TIMEOUT)?;
     stream.set_read_timeout(Some(ANSWER_TIMEOUT))?;
     stream.write_all(&session.concat())?;
-    let mut answer = Vec::new();
-    // An acknowledgement also counts if the connection breaks after it.
-    let _ended = stream.read_to_end(&mut answer);
-    let is_committed = answer.windows(COMMITTED.len()).any(|part| part == COMMITTED);
-    is_committed.then_some(()).context("the row is not acknowledged")
+    await_acknowledgement(stream).context("the row is not acknowledged")
+}
+
+/// Reads to the end. An acknowledgement counts when it arrives: a server that dies after it never
+/// ends the connection, and the wait for that end belongs to the outage.
+fn await_acknowledgement(mut stream: impl Read) -> Option<Instant> {
+    let (mut answer, mut buffer, mut acknowledged) = (Vec::new(), [0; 1024], None);
+    loop {
+        match stream.read(&mut buffer) {
+            Ok(length @ 1..) => answer.extend_from_slice(&buffer[..length]),
+            Err(error) if error.kind() == ErrorKind::Interrupted => {}
+            _ => return acknowledged,
+        }
+        if answer.windows(COMMITTED.len()).any(|part| part == COMMITTED) {
+            acknowledged.get_or_insert_with(Instant::now);
+        }
+    }
 }
 
 fn message(kind: &[u8], body: &[u8]) -> Result<Vec<u8>> {
     let length = u32::try_from(size_of::<u32>() + body.len())?;
     Ok([kind, &length.to_be_bytes(), body].concat())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io;
+
+    /// A connection whose server has died. It notes when the wait for it began.
+    struct Silent(Option<Instant>);
+
+    impl Read for Silent {
+        fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
+            self.0 = Some(Instant::now());
+            thread::sleep(Duration::from_millis(1));
+            Err(ErrorKind::TimedOut.into())
+        }
+    }
+
+    #[test]
+    fn the_silence_after_an_acknowledgement_does_not_postpone_it() {
+        let (first, second) = COMMITTED.split_at(5);
+        let mut silent = Silent(None);
+        assert_eq!(await_acknowledgement(first.chain(&mut silent)), None);
+        let acknowledged = await_acknowledgement(first.chain(second).chain(&mut silent));
+        assert!(acknowledged.unwrap() <= silent.0.unwrap());
+    }
 }
