@@ -21,6 +21,9 @@ const GUIDE: &str = include_str!("../../../../../docs/manual/ctdb.md");
 /// An election and a recovery of CTDB take some ten seconds.
 const BOUND: Duration = Duration::from_secs(90);
 
+/// What `ctdb status` prints after a recovery.
+const RECOVERED: &str = "Recovery mode:NORMAL";
+
 /// A `ctdbd` whose files are all in the lab.
 struct Ctdbd {
     child: Child,
@@ -87,7 +90,7 @@ fn leader_of(cluster: &Cluster, nodes: &[usize]) -> Result<usize> {
             let status = bounded(command(cluster, *node, "ctdb")?.arg("status"), BOUND)?;
             let status = String::from_utf8(status.stdout)?;
             // CTDB counts from 0.
-            let expected = ["Recovery mode:NORMAL".to_owned(), format!("Leader:{}", leader - 1)];
+            let expected = [RECOVERED.to_owned(), format!("Leader:{}", leader - 1)];
             ensure!(expected.iter().all(|line| status.contains(line)), "n{node}: {status}");
         }
         Ok(nodes.contains(&leader))
@@ -119,11 +122,13 @@ fn the_leader_of_ctdb_follows_the_lock() -> Result<()> {
     })?;
     cluster.lab_mut().heal()?;
     cluster.wait_formed(&[1, 2, 3], BOUND)?;
-    // A request that comes too early has no effect.
+    // A request that comes too early has no effect, although the next status may show no ban. Only
+    // the end of the recovery proves that the ban is over.
     cluster.wait_until("the former leader is not banned", BOUND, |cluster| {
         succeeds(command(cluster, first, "ctdb")?.arg("unban"))?;
         let status = bounded(command(cluster, first, "ctdb")?.arg("status"), BOUND)?;
-        Ok(!String::from_utf8(status.stdout)?.contains("BANNED"))
+        let status = String::from_utf8(status.stdout)?;
+        Ok(status.contains(RECOVERED) && !status.contains("BANNED"))
     })?;
     let second = leader_of(&cluster, &[1, 2, 3])?;
 
