@@ -162,9 +162,9 @@ enum Action {
         #[arg(long, value_name = "PACKAGE")]
         from: Option<PathBuf>,
     },
-    /// Make the file system with which machines begin
+    /// Make the file system with which machines begin, and the package from which they upgrade
     #[command(hide = true)]
-    Base,
+    Prepare,
 }
 
 /// Names of network namespaces are file names.
@@ -194,7 +194,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         Action::Up { count, plain, include } => up(&prefix, usize::from(*count), *plain, include),
         Action::Test { words, long } => test(words, *long),
         Action::Upgrade { from } => upgrade(from.as_deref()),
-        Action::Base => base(&[]).map(drop),
+        Action::Prepare => base(&[]).and_then(|_| releases::first_mixing()?.package()).map(drop),
         Action::Down => {
             drop(find(&prefix)?);
             Ok(())
@@ -257,11 +257,11 @@ pub(crate) fn base(include: &[String]) -> Result<PathBuf> {
     fresh::kept(&repository::target().join(name), debian, &packages, OPTIONS)
 }
 
-/// The command that makes it, as a stage of its own.
-pub(crate) fn make_base() -> Command {
+/// The command that makes what [`add_base`] and [`add_release`] need, as a stage of its own.
+pub(crate) fn prepare() -> Command {
     // The build of the tests has replaced the file of this process.
     let mut command = Command::new(repository::target().join(repository::PROFILE).join("xtask"));
-    command.args(["machines", "base"]);
+    command.args(["machines", "prepare"]);
     command
 }
 

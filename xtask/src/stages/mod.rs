@@ -162,11 +162,13 @@ fn daemons_available() -> Result<Namespaces> {
 /// The tests that take long, or need root and the programs of others.
 fn further_tests(runner: &mut Runner, options: &TestOptions, selection: &Selection) -> Result<()> {
     packages::ensure(&[machines::NEEDS, packages::OTHER_PROGRAMS].concat())?;
-    // It mostly waits for the disk and for packages of Debian.
-    let base = Runner::start("file system of the machines", Counting::One, machines::make_base());
+    // It uses the processors while the simulator waits for its longest seeds. The simulator has
+    // its own clock, but the tests of the models have a time limit.
+    let name = "file system of the machines, and the package of a release";
+    let preparation = Runner::start(name, Counting::One, machines::prepare());
     let simulated = if options.name.is_none() { simulations::long(runner) } else { Ok(()) };
-    let simulated = simulated.and_then(|()| suites::MODELS.run(runner, selection, Ok));
-    runner.finish(base).and(simulated)?;
+    runner.finish(preparation).and(simulated)?;
+    suites::MODELS.run(runner, selection, Ok)?;
     suites::OTHER_PROGRAMS.run(runner, selection, |mut tests| {
         machines::add_release(&mut tests)?;
         tests.env(PACKAGE, dist::deb(&dist::TESTED)?);
