@@ -11,7 +11,7 @@ use cman_client::{
     locks::{LockName, MoveTarget},
 };
 use cman_config::Parsed;
-use cman_keeper_core::Reading;
+use cman_service::Reading;
 use std::{path::Path, sync::Mutex, thread, time::Duration};
 
 /// The pause before the next attempt to reach the daemon.

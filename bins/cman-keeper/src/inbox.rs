@@ -3,7 +3,7 @@
 use crate::check::Outcome;
 use cman_client::LockSession;
 use cman_io::{lock::Lock, waker::Waker};
-use cman_keeper_core::{Input, Peers, Reading, inquiry::Line};
+use cman_service::{Input, Peers, Reading, inquiry::Line};
 use cman_types::lock::LockName;
 use std::{
     collections::{BTreeMap, VecDeque},

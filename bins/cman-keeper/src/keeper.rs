@@ -15,7 +15,7 @@ use cman_client::locks::{LockChange, LockEvent};
 use cman_io::{
     clock, control_group::ControlGroup, kill_timer::KillTimer, lock_file::LockFile, sched,
 };
-use cman_keeper_core::{Action, Agenda, Input, Service, Work};
+use cman_service::{Action, Agenda, Input, Service, Work};
 use cman_types::Instant;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use signal_hook::{

@@ -1,6 +1,6 @@
 //! `cman-services`, the keeper: it requests the lock of each service, and runs the address and the
 //! unit while this node holds it. `docs/spec/keeper.md` has the rules, and
-//! [`cman_keeper_core`] makes the decisions.
+//! [`cman_service`] makes the decisions.
 //!
 //! | module | content |
 //! |---|---|

@@ -1,6 +1,6 @@
 //! The mounts of the kernel.
 
-use cman_keeper_core::units::Mount;
+use cman_service::units::Mount;
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
     fs::{Mode, OFlags, open},

@@ -3,7 +3,7 @@
 
 use cman_client::ipc::paths::{GUARDED_SERVICE_PREFIX, PERMITS_DIR, SERVICES_DIR};
 use cman_config::ServiceAddress;
-use cman_keeper_core::{Service, Work};
+use cman_service::{Service, Work};
 use cman_types::lock::STOP_TIME;
 use std::{
     fs, io,

@@ -16,7 +16,7 @@ use cman_client::{
 };
 use cman_config::{ReadyCheck, ServiceCheck};
 use cman_io::{clock, control_group::ControlGroup};
-use cman_keeper_core::{Action, Input, Service};
+use cman_service::{Action, Input, Service};
 use cman_types::Instant;
 use rustix::process::Signal;
 use std::{io, path::PathBuf, thread, time::Duration};

@@ -13,7 +13,7 @@ use cman_client::{
 };
 use cman_config::ServiceAddress;
 use cman_io::{clock, lease_page::LeaseReader, lock::Lock};
-use cman_keeper_core::{
+use cman_service::{
     Input, Peers,
     inquiry::{self, Line, Question},
 };

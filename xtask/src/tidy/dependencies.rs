@@ -72,7 +72,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "cman-keeper-core",
+        "cman-service",
         &["cman-types", "cman-config", "roxmltree", "serde", "serde_json", "cman-ipc"],
     ),
     ("cman-keymap", &["thiserror"]),

@@ -32,7 +32,7 @@ const LOGIC: &[&str] = &[
     "cman-edit",
     "cman-settings",
     "cman-verdict",
-    "cman-keeper-core",
+    "cman-service",
     "cman-keymap",
     "cman-witness-log",
 ];

@@ -7,7 +7,7 @@ use crate::{
 };
 use cman_config::Agent;
 use cman_io::{clock, waker::Waker};
-use cman_keeper_core::steps::{
+use cman_service::steps::{
     Finding, StepList,
     ocf::{self, Metadata, Timeouts},
 };

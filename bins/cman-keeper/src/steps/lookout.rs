@@ -3,7 +3,7 @@
 use super::device::Device;
 use crate::users::{self, Files};
 use cman_io::waker::Waker;
-use cman_keeper_core::steps::StepList;
+use cman_service::steps::StepList;
 use cman_types::text::one_line;
 use std::{
     fs, io,

@@ -7,7 +7,7 @@ use super::{
 use crate::mounts::{self, Entry};
 use cman_config::Mount;
 use cman_io::{clock, waker::Waker};
-use cman_keeper_core::{
+use cman_service::{
     steps::{Finding, StepList},
     units::is_system_directory,
 };

@@ -10,7 +10,7 @@ use super::{
 };
 use cman_config::{Agent, Mount, Step};
 use cman_io::waker::Waker;
-use cman_keeper_core::steps::{Finding, Operation, StepList, ocf};
+use cman_service::steps::{Finding, Operation, StepList, ocf};
 use cman_types::text::one_line;
 use signal_hook::{consts::SIGTERM, iterator::Signals};
 use std::{num::NonZeroUsize, path::PathBuf, thread};

@@ -4,7 +4,7 @@ use super::device::Device;
 use crate::records::remove_file;
 use cman_client::ipc::paths::PERMITS_DIR;
 use cman_io::replace_file;
-use cman_keeper_core::{
+use cman_service::{
     steps::{Paths, Progress, StepList, mount_link, ocf::Timeouts, unit_files},
     units::Composition,
 };

@@ -10,7 +10,7 @@ use super::{
 use crate::{log, mounts::Mounts};
 use cman_config::Step;
 use cman_io::{clock, waker::Waker};
-use cman_keeper_core::{
+use cman_service::{
     steps::{Finding, Operation, Schedule, StepList, Task},
     units::{Composition, Observation},
 };

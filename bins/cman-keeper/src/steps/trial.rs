@@ -9,7 +9,7 @@ use super::{
 };
 use cman_config::{Agent, Mount, Step};
 use cman_io::{clock, waker::Waker};
-use cman_keeper_core::{
+use cman_service::{
     inquiry::ANSWER_TIME_MAX,
     steps::{Finding, StepList, Trial},
 };

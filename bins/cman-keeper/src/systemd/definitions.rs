@@ -4,7 +4,7 @@ use super::{
     Error,
     manager::{Manager, UNIT},
 };
-use cman_keeper_core::units::{Catalog, CommandLine, Definition, Dependencies, Mount, UnitState};
+use cman_service::units::{Catalog, CommandLine, Definition, Dependencies, Mount, UnitState};
 use std::collections::BTreeMap;
 use zvariant::{OwnedValue, Value};
 

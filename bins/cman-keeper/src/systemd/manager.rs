@@ -4,7 +4,7 @@ use super::{
     bus::{Bus, Error, Message},
     definitions::Properties,
 };
-use cman_keeper_core::units::{Activity, Boot, Job, UnitState};
+use cman_service::units::{Activity, Boot, Job, UnitState};
 use rustix::event::PollFd;
 use serde::Serialize;
 use std::collections::BTreeMap;

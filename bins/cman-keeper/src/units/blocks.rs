@@ -4,7 +4,7 @@
 //! that the configuration names. The first member of a service is the real name of that unit.
 
 use cman_io::replace_file;
-use cman_keeper_core::units::{Composition, Former};
+use cman_service::units::{Composition, Former};
 use std::{
     fs, io,
     path::{Path, PathBuf},

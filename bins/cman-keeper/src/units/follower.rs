@@ -16,7 +16,7 @@ use crate::{
     systemd::{Change, Definitions, Error, Manager, Reading},
 };
 use cman_io::{clock, waker::Waker};
-use cman_keeper_core::{
+use cman_service::{
     Input,
     inquiry::Line,
     steps::{StepList, Trial},

@@ -13,7 +13,7 @@ mod tracked;
 use crate::{inbox::Outbox, steps::Stores};
 use cman_config::Step;
 use cman_io::waker::Waker;
-use cman_keeper_core::{inquiry::Line, steps::Trial};
+use cman_service::{inquiry::Line, steps::Trial};
 use std::{
     io,
     path::PathBuf,

@@ -9,7 +9,7 @@ use crate::{
     users,
 };
 use cman_io::control_group::ControlGroup;
-use cman_keeper_core::units::{
+use cman_service::units::{
     Activity, Composition, Former, Member, Observation, UnitState, mount_unit,
 };
 use rustix::process::{Pid, Signal, kill_process};

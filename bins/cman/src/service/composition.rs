@@ -3,7 +3,7 @@
 use super::inquiry::Answers;
 use crate::ui::Answer;
 use cman_config::ServiceConfig;
-use cman_keeper_core::inquiry::Line;
+use cman_service::inquiry::Line;
 use cman_types::{NodeId, lock::STOP_TIME};
 use serde::Serialize;
 use std::{

@@ -3,7 +3,7 @@
 use crate::ui::Common;
 use cman_cli::Failure;
 use cman_client::{LockSession, Socket};
-use cman_keeper_core::inquiry::{self, ANSWER_TIME_MAX, Line, Question};
+use cman_service::inquiry::{self, ANSWER_TIME_MAX, Line, Question};
 use cman_types::NodeId;
 use std::{
     collections::BTreeMap,

@@ -4,7 +4,7 @@ use super::{Goal, Services, inquiry, listing::Snapshot};
 use crate::ui::{Answer, deadline::timed_out};
 use cman_cli::Failure;
 use cman_config::{Config, Maintenance};
-use cman_keeper_core::inquiry::Question;
+use cman_service::inquiry::Question;
 use cman_types::NodeSet;
 use cman_verdict::words::listed;
 use serde::Serialize;

@@ -25,7 +25,7 @@ use cman_cli::Failure;
 use cman_client::{Connection, ipc::fencing::Standing};
 use cman_config::{Config, ServiceConfig, Step, shown};
 use cman_edit::{EditError, EditableFile, Edited};
-use cman_keeper_core::inquiry::Question;
+use cman_service::inquiry::Question;
 use cman_submit::Cluster;
 use cman_types::holder_state::HolderState;
 use composition::Description;

@@ -11,7 +11,7 @@ use cman_client::{
     locks::{LockName, MoveTarget},
 };
 use cman_config::{Config, ServiceConfig};
-use cman_keeper_core::inquiry::Question;
+use cman_service::inquiry::Question;
 use cman_types::NodeId;
 use std::time::{Duration, Instant};
 

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::ui::Answer;
 use cman_cli::Failure;
-use cman_keeper_core::inquiry::Question;
+use cman_service::inquiry::Question;
 use cman_types::NodeId;
 
 impl Services<'_> {

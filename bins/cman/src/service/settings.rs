@@ -10,7 +10,7 @@ use crate::{
 use cman_cli::Failure;
 use cman_config::{Config, SERVICE_NEEDS, ServiceConfig, Step};
 use cman_edit::{EditableFile, Edited, NewService};
-use cman_keeper_core::Work;
+use cman_service::Work;
 use std::net::IpAddr;
 
 impl Services<'_> {

@@ -5,7 +5,7 @@ use super::{
 };
 use cman_cli::Failure;
 use cman_config::{Config, ServiceConfig};
-use cman_keeper_core::{
+use cman_service::{
     inquiry::Question,
     steps::{StepList, Trial},
 };

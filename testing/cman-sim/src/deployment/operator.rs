@@ -15,12 +15,12 @@ use crate::{
 };
 use cman_config::{ServiceConfig, combinations::FenceKind};
 use cman_edit::{EditError, EditableFile, Edited};
-use cman_keeper_core::Work;
 use cman_node::{Command, FenceRequest, FenceStep, Session};
 use cman_replicated::{
     LockRequest,
     fencing::{FORMER_MACHINE, Standing},
 };
+use cman_service::Work;
 use cman_types::{
     NodeId, VoteChange,
     lock::{LockName, MoveTarget},

@@ -2,11 +2,11 @@
 //! operator gives the command for it, and never a false one.
 
 use cman_config::{Parsed, ServiceConfig, combinations::Arbiter};
-use cman_keeper_core::{Plan, Work};
 use cman_replicated::{
     fencing::Standing,
     locks::{Hindrance, ListedLock},
 };
+use cman_service::{Plan, Work};
 use cman_types::NodeId;
 use core::time::Duration;
 use std::collections::BTreeSet;

@@ -14,7 +14,7 @@ use crate::{
 };
 use cman_config::{Agent, Covered, Maintenance, Mount, ServiceConfig, Step};
 use cman_edit::NewService;
-use cman_keeper_core::{Plan, Work};
+use cman_service::{Plan, Work};
 use core::time::Duration;
 
 /// Each keeper has noticed a change of the configuration or of its readiness within this time.

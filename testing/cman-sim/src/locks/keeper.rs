@@ -1,9 +1,7 @@
 //! `cman-services` on a simulated machine. [`Agenda`] and [`Service`] make all decisions.
 
-use cman_keeper_core::{
-    Action, Agenda, Input, Peers, Plan, Reading, Service, Work, units::UnitState,
-};
 use cman_replicated::{LockEvent, LockOutcome, LockRequest, locks::Grant};
+use cman_service::{Action, Agenda, Input, Peers, Plan, Reading, Service, Work, units::UnitState};
 use cman_types::{
     ConfigId, Instant,
     lock::{LockKind, LockName, LockTerms, MoveTarget},

@@ -18,9 +18,9 @@ pub(crate) mod steps;
 pub(crate) mod system;
 
 use cman_config::{ServiceAddress, Step};
-use cman_keeper_core::{Plan, Work};
 use cman_node::Command;
 use cman_replicated::{LockOutcome, locks::StopTime};
+use cman_service::{Plan, Work};
 use cman_types::{
     FeatureLevel, Instant, Prng,
     lock::{LockKind, LockName, STOP_TIME},

@@ -1,7 +1,7 @@
 //! The steps of one service under systemd. Each requires the one before it.
 
 use cman_config::Step;
-use cman_keeper_core::{
+use cman_service::{
     Work,
     units::{Activity, Job, Member, Observation, UnitState},
 };

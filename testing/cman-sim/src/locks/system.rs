@@ -1,7 +1,7 @@
 //! The kernel and the systemd of one machine: what really runs there.
 
 use cman_config::Step;
-use cman_keeper_core::Work;
+use cman_service::Work;
 use cman_types::Instant;
 use core::{net::IpAddr, time::Duration};
 
