@@ -3,7 +3,7 @@
 use cman_order::{Message, SendError, Stats as StreamStats};
 use cman_proto::event::{Deliver, ViewChange};
 use cman_replicated::{
-    BarrierName, BarrierRegistration, ClientError, ClientRequest, FenceRecord, FenceWork,
+    BarrierName, BarrierRegistration, ClientError, ClientRequest, FenceProgress, FenceRecord,
     GroupName, Output, PortSet, Process, Session, ViewInfo,
 };
 use cman_types::{ConfigId, FeatureLevel, Instant, NodeId};
@@ -66,7 +66,7 @@ impl Node {
         self.report_quorum(now);
         self.cancel_wait_for_victim(now, &request);
         // During a sync all members would have to hold back the message.
-        if request.is_message() && self.services.is_syncing() {
+        if request.is_message() && self.replicated.is_syncing() {
             debug!("holds back the message of a client: the members still exchange their state");
             self.queue_ready_wanted = true;
             return Err(Refused::Full);
@@ -79,7 +79,7 @@ impl Node {
         {
             return Err(Refused::NoNode(request.node));
         }
-        let answer = self.services.on_client(now, session, request).map_err(Refused::Client);
+        let answer = self.replicated.on_client(now, session, request).map_err(Refused::Client);
         self.collect(now);
         answer
     }
@@ -87,32 +87,32 @@ impl Node {
     /// Ends the session of a client.
     pub fn close_session(&mut self, now: Instant, session: Session) {
         self.report_quorum(now);
-        self.services.close_session(now, session);
+        self.replicated.close_session(now, session);
         self.collect(now);
     }
 
     /// The members of a group, sorted.
     #[must_use]
     pub fn group_members(&self, group: &GroupName) -> &[Process] {
-        self.services.members(group)
+        self.replicated.members(group)
     }
 
     /// All groups that have members.
     pub fn groups(&self) -> impl Iterator<Item = (&GroupName, &[Process])> {
-        self.services.groups()
+        self.replicated.groups()
     }
 
     /// The nodes that have to be fenced, ascending. One for which that has failed is shown so until
     /// an attempt succeeds.
-    pub fn open_fencings(&self) -> impl Iterator<Item = (NodeId, &FenceWork)> {
-        let shown = |(node, work)| (node, self.services.fencing_failure(node).unwrap_or(work));
-        self.services.open_fencings().map(shown)
+    pub fn open_fencings(&self) -> impl Iterator<Item = (NodeId, &FenceProgress)> {
+        let shown = |(node, work)| (node, self.replicated.fencing_failure(node).unwrap_or(work));
+        self.replicated.open_fencings().map(shown)
     }
 
     /// The last fencing of a node, also if that was before its last failure.
     #[must_use]
     pub fn fence_record(&self, node: NodeId) -> Option<&FenceRecord> {
-        self.services.fenced(node)
+        self.replicated.fenced(node)
     }
 
     /// The last fencing of a node, if it did not go down again since.
@@ -128,7 +128,7 @@ impl Node {
     /// The bound ports of the node are unknown.
     pub fn is_bound(&self, node: Option<NodeId>, port: u8) -> Result<bool, PortUnknown> {
         let Some(node) = node.filter(|node| *node != self.me.node) else {
-            return Ok(self.services.is_bound_here(port));
+            return Ok(self.replicated.is_bound_here(port));
         };
         if !self.is_configured(node) {
             return Err(PortUnknown::NoNode(node));
@@ -136,7 +136,7 @@ impl Node {
         if self.engine.view().and_then(|view| view.member_of_node(node)).is_none() {
             return Err(PortUnknown::NotMember(node));
         }
-        let ports = self.services.ports(node).ok_or(PortUnknown::NotYet(node))?;
+        let ports = self.replicated.ports(node).ok_or(PortUnknown::NotYet(node))?;
         Ok(ports.contains(port))
     }
 
@@ -154,34 +154,34 @@ impl Node {
 
     /// The registrations of all barriers by node; for checkers.
     pub fn barriers(&self) -> impl Iterator<Item = (&BarrierName, NodeId, BarrierRegistration)> {
-        self.services.barriers()
+        self.replicated.barriers()
     }
 
     /// The ports that this node has bound, ascending; port 0 is always among them.
     pub fn ports_bound(&self) -> impl Iterator<Item = u8> {
-        (0..=u8::MAX).filter(|port| self.services.is_bound_here(*port))
+        (0..=u8::MAX).filter(|port| self.replicated.is_bound_here(*port))
     }
 
     /// The bound ports of all nodes for which they are known; for checkers.
     pub fn all_ports(&self) -> impl Iterator<Item = (NodeId, &PortSet)> {
-        self.services.all_ports()
+        self.replicated.all_ports()
     }
 
     /// Group members on nodes that are not in the view; always empty. For checkers.
     pub fn stale_group_entries(&self) -> impl Iterator<Item = (&GroupName, Process)> {
-        self.services.stale_entries()
+        self.replicated.stale_entries()
     }
 
     /// Whether the members of the view still exchange the state of their services; for checkers.
     #[must_use]
     pub const fn is_syncing(&self) -> bool {
-        self.services.is_syncing()
+        self.replicated.is_syncing()
     }
 
     /// The feature level by which the services work in the view (G-26).
     #[must_use]
     pub const fn feature_level(&self) -> FeatureLevel {
-        self.services.feature_level()
+        self.replicated.feature_level()
     }
 
     /// Statistics of the message stream of the view; `None` before the first view.
@@ -195,7 +195,7 @@ impl Node {
         if self.setup.observe {
             self.events.push_back(Event::Deliver(deliver.clone()));
         }
-        self.services.on_deliver(deliver.sender, deliver.payload);
+        self.replicated.on_deliver(deliver.sender, deliver.payload);
     }
 
     /// Tells the services about a new view, after all messages of the old one.
@@ -203,7 +203,7 @@ impl Node {
         let in_order = |change: &&Change| {
             matches!(change.reason, MembershipReason::Left | MembershipReason::Removed)
 // A node that is deleted leaves without waiting for its units (FR-16).
-&& (self.is_configured(change.node) || !self.services.may_write(change.node))
+&& (self.is_configured(change.node) || !self.replicated.may_write(change.node))
         };
         let departed: Vec<NodeId> =
             change.changes.iter().filter(in_order).map(|change| change.node).collect();
@@ -212,9 +212,9 @@ impl Node {
         let next = self.next_config.as_ref();
         let next = next.filter(|next| Some(next.cluster.id) == change.configuration);
         let level = next.unwrap_or(&self.setup.config).cluster.feature_level;
-        self.services
+        self.replicated
             .set_needs_device(!self.engine.votes().is_majority(&view.nodes().collect(), 0));
-        self.services.on_view(now, &ViewInfo { view, transitional, departed: &departed, level });
+        self.replicated.on_view(now, &ViewInfo { view, transitional, departed: &departed, level });
         // Groups report their lost members before the view event.
         self.poll_services(now);
     }
@@ -222,7 +222,7 @@ impl Node {
     /// Handles the outputs of the services. Returns whether there were any.
     pub(crate) fn poll_services(&mut self, now: Instant) -> bool {
         let mut any = false;
-        while let Some(out) = self.services.poll() {
+        while let Some(out) = self.replicated.poll() {
             any = true;
             match out {
                 Output::Client { session, event } => {

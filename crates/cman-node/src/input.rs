@@ -4,7 +4,7 @@ use bytes::Bytes;
 use cman_quorum::{ClusterConfig, DeviceError};
 use cman_replicated::{
     LockRules,
-    fencing::Sighting,
+    fencing::LastSeen,
     locks::{StopTime, WorkId},
 };
 use cman_types::{
@@ -164,7 +164,7 @@ pub struct Setup {
     /// The locks of the units that former incarnations may have left running (LK-07).
     pub inherited_locks: Vec<LockName>,
     /// In which views former incarnations saw the other nodes last (FR-13).
-    pub sightings: Vec<Sighting>,
+    pub last_seen: Vec<LastSeen>,
     /// Tells this machine from others that have had its node id. It outlasts a boot (FR-16).
     pub machine: u64,
     /// The last [`Event::Remember`](crate::Event::Remember) that reached the disk; empty if none.
@@ -198,7 +198,7 @@ impl Setup {
             vote_state: VoteState::default(),
             abstains: false,
             inherited_locks: Vec::new(),
-            sightings: Vec::new(),
+            last_seen: Vec::new(),
             machine: 0,
             memory: Bytes::new(),
             observe: false,

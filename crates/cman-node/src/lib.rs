@@ -35,8 +35,8 @@ pub use cman_proto::event::{Deliver, Rejection};
 pub use cman_quorum::{ClusterConfig, DeviceError, Safeguards, Timing, VoteChangeError, VoteRules};
 pub use cman_replicated::{
     BarrierChange, BarrierError, BarrierEvent, BarrierName, BarrierOptions, BarrierRegistration,
-    BarrierRequest, ClientError, ClientEvent, ClientRequest, FenceError, FenceEvent, FenceRecord,
-    FenceRequest, FenceStep, FenceWork, GroupError, GroupEvent, GroupMessage, GroupName,
+    BarrierRequest, ClientError, ClientEvent, ClientRequest, FenceError, FenceEvent, FenceProgress,
+    FenceRecord, FenceRequest, FenceStep, GroupError, GroupEvent, GroupMessage, GroupName,
     GroupRequest, PortError, PortEvent, PortRequest, PortSet, Process, Session,
 };
 pub use cman_wire::{WIRE_VERSIONS, frame::ConfigFile};

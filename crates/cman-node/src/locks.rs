@@ -6,21 +6,21 @@ use cman_types::Instant;
 
 impl Node {
     pub(crate) fn start_locks(&mut self) {
-        self.services.set_lock_rules(self.setup.config.lock_rules());
-        self.services.recall(self.setup.sightings.clone());
+        self.replicated.set_lock_rules(self.setup.config.lock_rules());
+        self.replicated.set_last_seen(self.setup.last_seen.clone());
         for name in &self.setup.inherited_locks {
-            self.services.inherit_lock(name.clone());
+            self.replicated.inherit_lock(name.clone());
         }
     }
 
     /// Starts the view that the tokens need, and returns whether it did (LK-02, LK-14).
     pub(crate) fn renew_tokens(&mut self, now: Instant) -> bool {
-        self.services.needed_epoch().is_some_and(|lowest| self.engine.renew_view(now, lowest))
+        self.replicated.needed_epoch().is_some_and(|lowest| self.engine.renew_view(now, lowest))
     }
 
     pub(crate) fn hand_over_locks(&mut self) {
         self.is_handing_over = true;
-        self.services.hand_over_locks();
+        self.replicated.hand_over_locks();
     }
 
     /// Nobody fences a node that has left in order, so no unit may run on it (LK-09).
@@ -29,7 +29,7 @@ impl Node {
             let name = unit.name.service().unwrap_or(unit.name.as_str());
             return Err(CommandError::Refused(format!("the service {name} has not stopped here")));
         }
-        self.services.hand_over_locks();
+        self.replicated.hand_over_locks();
         self.engine.leave(now, remove);
         Ok(())
     }
@@ -37,36 +37,36 @@ impl Node {
     /// The requests of all members for the locks whose names begin with `prefix`.
     #[must_use]
     pub fn locks(&self, now: Instant, prefix: &str) -> Vec<ListedLock> {
-        self.services.locks(now, prefix)
+        self.replicated.locks(now, prefix)
     }
 
     /// The locks under which work may run on this node.
     pub fn held_locks(&self) -> impl Iterator<Item = &LockTerms> {
-        self.services.held_locks()
+        self.replicated.held_locks()
     }
 
     /// Where the work of services may run.
     #[must_use]
     pub fn service_holders(&self, now: Instant) -> ServiceHolders {
-        self.services.service_holders(now)
+        self.replicated.service_holders(now)
     }
 
     /// Whether a unit may run on this node, and a connected keeper is responsible for it (LK-09).
     #[must_use]
     pub fn has_attended_unit(&self) -> bool {
-        self.services.has_attended_unit()
+        self.replicated.has_attended_unit()
     }
 
     /// The tenure of this node's grants, for the published page; `None` without quorum. The caller
     /// publishes it before [`Node::lease_deadline`] (LK-03).
     #[must_use]
     pub fn tenure(&self) -> Option<u64> {
-        self.services.tenure()
+        self.replicated.tenure()
     }
 
     /// A number that changes whenever the locks of services may have changed.
     #[must_use]
     pub const fn service_changes(&self) -> u64 {
-        self.services.service_changes()
+        self.replicated.service_changes()
     }
 }

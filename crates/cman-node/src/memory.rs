@@ -27,20 +27,20 @@ impl Node {
     pub(crate) fn keep_memory(&mut self, now: Instant) {
         let has_rivals = self.setup.config.cluster.rules.two_node || self.engine.has_declaration();
         let count = Count { votes: self.engine.votes(), has_rivals, has_witness: self.has_witness };
-        self.services.keep_memory(now, &count);
+        self.replicated.keep_memory(now, &count);
     }
 
     /// The fenced work that may run on machines that are no members (FR-16).
     #[must_use]
     pub fn writers(&self) -> Vec<(NodeId, LockName)> {
-        self.services.writers()
+        self.replicated.writers()
     }
 
     /// The node ids of the machines that may be writing, and that no fence method reaches any more.
     pub(crate) fn former_machines(&self) -> NodeSet {
         let writers = self.writers().into_iter().map(|(node, _)| node);
         let removed = writers.filter(|node| !self.is_configured(*node));
-        removed.chain(self.services.replaced_writers()).collect()
+        removed.chain(self.replicated.replaced_writers()).collect()
     }
 
     /// Whether the machine exists that a request is about (FR-02).

@@ -16,7 +16,7 @@ use crate::{
 use cman_crypto::Cipher;
 use cman_proto::{Config, Engine, Via, event::Event as EngineEvent};
 use cman_quorum::{DeviceWatch, ViewVotes};
-use cman_replicated::Services;
+use cman_replicated::ReplicatedState;
 use cman_types::{Epoch, Instant, Member, MemberId, NodeId, NodeSet, Prng, ViewId, VoteVersion};
 use cman_wire::Frame;
 use core::net::SocketAddr;
@@ -47,7 +47,7 @@ pub struct Node {
     /// The first view with these members; see [`ViewEvent::ring`](crate::ViewEvent::ring).
     pub(crate) ring: Option<ViewId>,
     pub(crate) shown: ShownViews,
-    pub(crate) services: Services,
+    pub(crate) replicated: ReplicatedState,
     /// A client was refused during a sync and has to be notified of its end.
     pub(crate) queue_ready_wanted: bool,
     pub(crate) transmits: VecDeque<Transmit>,
@@ -108,7 +108,7 @@ impl Node {
             members: BTreeSet::new(),
             ring: None,
             shown: ShownViews::default(),
-            services: Services::new(me, timing.token),
+            replicated: ReplicatedState::new(me, timing.token),
             queue_ready_wanted: false,
             transmits: VecDeque::new(),
             events: VecDeque::new(),
@@ -133,8 +133,8 @@ impl Node {
             setup,
         };
         node.apply_timing();
-        node.services.restore(node.setup.machine, &node.setup.memory, !node.setup.abstains);
-        node.services.set_wall_clock(now, node.setup.wall_seconds);
+        node.replicated.restore(node.setup.machine, &node.setup.memory, !node.setup.abstains);
+        node.replicated.set_wall_clock(now, node.setup.wall_seconds);
         node.start_locks();
         node.update_session_peers(now);
         node.collect(now);
@@ -191,8 +191,8 @@ impl Node {
         self.engine.set_view_demand(self.view_demand());
         self.engine.handle_timeout(now);
         self.probe_paths(now);
-        if self.services.due() <= now {
-            self.services.on_timeout(now);
+        if self.replicated.due() <= now {
+            self.replicated.on_timeout(now);
         }
         self.collect(now);
     }
@@ -262,11 +262,11 @@ impl Node {
                 Ok(())
             }
             Command::Remembered { number } => {
-                self.services.on_remembered(number);
+                self.replicated.on_remembered(number);
                 Ok(())
             }
             Command::SetWallClock { seconds } => {
-                self.services.set_wall_clock(now, seconds);
+                self.replicated.set_wall_clock(now, seconds);
                 Ok(())
             }
             Command::RemoveSilent => {
@@ -288,7 +288,7 @@ impl Node {
     fn announce(&mut self, value: bytes::Bytes) -> Result<(), CommandError> {
         let size = value.len();
         let refusal = || format!("{size} bytes are too many for an announcement");
-        self.services.announce(value).ok_or_else(refusal).map_err(CommandError::Refused)
+        self.replicated.announce(value).ok_or_else(refusal).map_err(CommandError::Refused)
     }
 
     fn kill(&mut self, now: Instant, node: NodeId, because: &str) -> Result<(), CommandError> {
@@ -319,7 +319,7 @@ impl Node {
     /// When to call [`Node::handle_timeout`] at the latest.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
-        let services = self.services.due().min(self.device.due()).min(self.paths.due());
+        let services = self.replicated.due().min(self.device.due()).min(self.paths.due());
         let mut due = self.engine.poll_timeout().min(services);
         if let Some(session_layer) = self.session_layer.poll_timeout() {
             due = due.min(session_layer);
@@ -352,7 +352,7 @@ impl Node {
             while let Some(event) = self.engine.poll_event() {
                 self.handle_engine_event(now, event, &mut batches);
             }
-            self.services.on_lease(now, self.engine.lease_end());
+            self.replicated.on_lease(now, self.engine.lease_end());
             self.keep_memory(now);
             if !self.poll_services(now) && !self.renew_tokens(now) && !self.cast_sole_vote(now) {
                 break;
@@ -422,7 +422,7 @@ impl Node {
 
     /// Reports a change of quorum before anything else happens, and a change of votes.
     pub(crate) fn report_quorum(&mut self, now: Instant) {
-        self.services.on_lease(now, self.engine.lease_end());
+        self.replicated.on_lease(now, self.engine.lease_end());
         let quorate = self.engine.is_quorate(now);
         let same = quorate == self.reported_quorate;
         let &ViewVotes { present: votes, expected, needed, .. } = self.engine.votes();

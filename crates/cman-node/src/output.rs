@@ -4,7 +4,7 @@ use bytes::Bytes;
 use cman_proto::event::{Deliver, Rejection};
 use cman_quorum::VoteChangeError;
 use cman_replicated::{
-    ClientEvent, FenceRecord, FenceWork, GroupEvent, Session,
+    ClientEvent, FenceProgress, FenceRecord, GroupEvent, Session,
     fencing::{FencingStatus, Presence},
     locks::LockConflict,
 };
@@ -312,9 +312,9 @@ pub struct NodeStatus {
     /// Its last fencing, if it is known.
     pub fenced: Option<FenceRecord>,
     /// What the members do about it, if it has to be fenced.
-    pub fencing: Option<FenceWork>,
+    pub fencing: Option<FenceProgress>,
     /// The last failure of that, also while another attempt runs.
-    pub fencing_failure: Option<FenceWork>,
+    pub fencing_failure: Option<FenceProgress>,
     /// Its guard, its fence service, and whether it was fenced as a member.
     pub presence: Presence,
     /// The paths to it, if it is a member and there are several links.

@@ -73,7 +73,7 @@ impl Node {
             self.warn(text);
         }
         self.apply_timing();
-        self.services.set_lock_rules(self.setup.config.lock_rules());
+        self.replicated.set_lock_rules(self.setup.config.lock_rules());
         self.setup.address.set_port(port);
         self.update_session_peers(now);
         self.votes_recounted = true;
@@ -84,7 +84,7 @@ impl Node {
     /// Passes the times of the configuration to the parts beside the engine.
     pub(crate) fn apply_timing(&mut self) {
         let timing = self.setup.config.cluster.timing;
-        self.services.set_tokens(timing.base_token, timing.token);
+        self.replicated.set_tokens(timing.base_token, timing.token);
         self.session_layer.set_timing(timing);
         self.paths.set_token(timing.base_token);
     }

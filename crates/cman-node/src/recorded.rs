@@ -9,7 +9,7 @@ use crate::{
 use bytes::Bytes;
 use cman_quorum::ClusterConfig;
 use cman_replicated::{
-    fencing::Sighting,
+    fencing::LastSeen,
     locks::{StopTime, WorkId},
 };
 use cman_types::{Epoch, Incarnation, Instant, NodeId, NodeSet, Salt, VoteState, lock::LockName};
@@ -36,7 +36,7 @@ record!(Setup {
     vote_state: VoteState,
     abstains: bool,
     inherited_locks: Vec<LockName>,
-    sightings: Vec<Sighting>,
+    last_seen: Vec<LastSeen>,
     machine: u64,
     memory: Bytes,
     observe: bool,

@@ -37,7 +37,7 @@ impl Node {
         Status {
             fencing: self.fencing_status(now),
             former_machines: self.former_machines().iter().collect(),
-            awaited_disks: self.services.awaited_disks(now).iter().collect(),
+            awaited_disks: self.replicated.awaited_disks(now).iter().collect(),
             state: self.state(),
             me: self.me,
             view: engine.view().cloned(),
@@ -81,9 +81,9 @@ impl Node {
             epoch: view.map_or(0, |view| view.id.epoch.0),
             quorate: self.engine.is_quorate(now),
             expected_votes: self.engine.votes().expected,
-            is_synced: view.is_some() && !self.services.is_syncing(),
-            is_settled: self.services.is_fencing_settled(),
-            nodes: nodes.map(|node| self.services.fencing_of(node)).collect(),
+            is_synced: view.is_some() && !self.replicated.is_syncing(),
+            is_settled: self.replicated.is_fencing_settled(),
+            nodes: nodes.map(|node| self.replicated.fencing_of(node)).collect(),
         }
     }
 
@@ -211,10 +211,10 @@ impl Node {
                 engine.rejoin_delayed_until(now, node).filter(|_| member.is_none())
             },
             last_evidence: report.last_evidence,
-            fenced: self.services.fenced(node).cloned(),
-            fencing: self.services.open_fencing(node).cloned(),
-            fencing_failure: self.services.fencing_failure(node).cloned(),
-            presence: self.services.presence(node),
+            fenced: self.replicated.fenced(node).cloned(),
+            fencing: self.replicated.open_fencing(node).cloned(),
+            fencing_failure: self.replicated.fencing_failure(node).cloned(),
+            presence: self.replicated.presence(node),
             paths: self.paths.status(node),
         }
     }

@@ -333,7 +333,7 @@ pub(crate) mod tests {
             config_content: "<cluster/>".into(),
             config_agreed: true,
             inherited_locks: Vec::new(),
-            sightings: Vec::new(),
+            last_seen: Vec::new(),
             machine: 7,
             memory: "memory".into(),
             observe: false,

@@ -5,7 +5,7 @@
 //! `cargo run --release -p cman-replicated --example message_cost`
 
 use bytes::Bytes;
-use cman_replicated::{GroupName, GroupRequest, Output, Services, Session, ViewInfo};
+use cman_replicated::{GroupName, GroupRequest, Output, ReplicatedState, Session, ViewInfo};
 use cman_types::{Epoch, Incarnation, Instant, Member, MemberId, NodeId, Salt, View, ViewId};
 use std::{error::Error, fs, hint::black_box, time};
 
@@ -20,7 +20,7 @@ fn main() -> Result<(), Box<dyn Error>> {
 fn cost(size: usize) -> Result<u64, Box<dyn Error>> {
     let node = NodeId::new(1).ok_or("a node id is not 0")?;
     let me = MemberId { node, incarnation: Incarnation(1), salt: Salt([7; 16]) };
-    let mut services = Services::new(me, time::Duration::from_secs(2));
+    let mut services = ReplicatedState::new(me, time::Duration::from_secs(2));
     let id = ViewId { epoch: Epoch(1), coordinator: me };
     let members = vec![Member { id: me, address: ([127, 0, 0, 1], 5405).into() }];
     let view = View { id, members };
@@ -66,7 +66,7 @@ fn processor_time() -> Result<u64, Box<dyn Error>> {
     Ok(statistics.split(' ').next().unwrap_or_default().parse()?)
 }
 
-fn deliver_all(services: &mut Services, me: MemberId) {
+fn deliver_all(services: &mut ReplicatedState, me: MemberId) {
     while let Some(out) = services.poll() {
         if let Output::Multicast { payload, .. } = out {
             services.on_deliver(me, payload);

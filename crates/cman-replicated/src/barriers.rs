@@ -16,7 +16,7 @@ pub(crate) use registrations::{NodeRegistrations, RegistrationOp};
 pub use request::{BarrierChange, BarrierError, BarrierEvent, BarrierOptions, BarrierRequest};
 
 use crate::{
-    Services,
+    ReplicatedState,
     message::{AllSnapshots, BarrierOperation, Message},
     output::{Outbox, Session},
 };
@@ -40,7 +40,7 @@ pub(crate) struct Barriers {
     sent: u64,
 }
 
-impl Services {
+impl ReplicatedState {
     /// All barrier registrations by name and node, as of the last delivered message.
     pub fn barriers(&self) -> impl Iterator<Item = (&BarrierName, NodeId, BarrierRegistration)> {
         let mut all: Vec<_> = self.barriers.registrations.all().collect();

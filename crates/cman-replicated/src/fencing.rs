@@ -34,14 +34,14 @@ use cman_types::{NodeId, NodeSet};
 use cman_wire::{choice, record};
 use core::time::Duration;
 
-pub use absence::FenceWork;
+pub use absence::FenceProgress;
 pub(crate) use absence::{Absence, Fate};
 pub(crate) use clients::Fencing;
 pub use cman_ipc::fencing::{FORMER_MACHINE, FencingStatus, NodeFencing, Standing};
 pub use decision::{Decision, Revoked};
 pub use presence::{GuardPromise, Mark, Presence};
+pub use recollection::LastSeen;
 pub(crate) use recollection::Recollection;
-pub use recollection::Sighting;
 pub use record::FenceRecord;
 pub(crate) use state_machine::Snapshot;
 pub use storing::Votes;

@@ -8,7 +8,7 @@ pub use cman_ipc::{GroupConfig, GroupEvent, GroupMessage};
 pub use request::{GroupError, GroupRequest};
 
 use crate::{
-    Services,
+    ReplicatedState,
     message::{AllSnapshots, GroupOperation, MEMBERSHIPS_MAX, Membership, Message},
     output::{Outbox, Session},
 };
@@ -33,7 +33,7 @@ pub(crate) struct Groups {
     own: usize,
 }
 
-impl Services {
+impl ReplicatedState {
     /// The members of any group, sorted, as of the last delivered message.
     #[must_use]
     pub fn members(&self, group: &GroupName) -> &[Process] {

@@ -1,5 +1,5 @@
 //! Replicated services over the ordered stream: all members of a view apply the same operations in
-//! the same order, and so have the same state. `docs/spec/services.md` specifies what all
+//! the same order, and so have the same state. `docs/spec/replicated-state.md` specifies what all
 //! services share, and each one has a page beside it. Code and tests cite their rules.
 //!
 //! The crate does no I/O, reads no clock and uses no random numbers. The caller passes in views,
@@ -8,7 +8,7 @@
 //!
 //! | module | what |
 //! |---|---|
-//! | [`services`] | [`Services`] combines the rest: `on_*` in, [`Services::poll`] out |
+//! | [`state`] | [`ReplicatedState`] combines the rest: `on_*` in, [`ReplicatedState::poll`] out |
 //! | [`client`] | requests, events and errors of clients |
 //! | [`output`] | the inputs and outputs: [`ViewInfo`], [`Session`], [`Output`] |
 //! | `sync` | synchronizes members that come from different views |
@@ -21,16 +21,16 @@
 //! | [`ports`] | bound ports, and messages to ports |
 //!
 //! To add a service: add a variant to each type in [`client`] and to `message::Message`, a field
-//! with a new tag to `message::Snapshots`, and call the service wherever [`Services`] calls all
+//! with a new tag to `message::Snapshots`, and call the service wherever [`ReplicatedState`] calls all
 //! others. Earlier releases ignore both, so the service needs a new feature level, and refuses its
-//! clients below it: see [`Services::feature_level`].
+//! clients below it: see [`ReplicatedState::feature_level`].
 //!
 //! Invariants: (1) members that stayed together since a sync have the same state after the same
 //! deliveries; (2) groups, ports and barriers contain only nodes that are members of the view:
-//! [`Services::stale_entries`] is empty; (3) an aborted sync has changed nothing.
+//! [`ReplicatedState::stale_entries`] is empty; (3) an aborted sync has changed nothing.
 //!
 //! ```
-//! use cman_replicated::{GroupName, GroupRequest, Output, Services, Session, ViewInfo};
+//! use cman_replicated::{GroupName, GroupRequest, Output, ReplicatedState, Session, ViewInfo};
 //! use cman_types::{
 //!     Epoch, FeatureLevel, Incarnation, Instant, Member, MemberId, NodeId, Salt, View, ViewId,
 //! };
@@ -38,7 +38,7 @@
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! # let node = NodeId::new(1).ok_or("not a node id")?;
 //! let me = MemberId { node, incarnation: Incarnation(1), salt: Salt::default() };
-//! let mut services = Services::new(me, std::time::Duration::from_secs(2));
+//! let mut services = ReplicatedState::new(me, std::time::Duration::from_secs(2));
 //!
 //! // In a view of this node alone there is nothing to synchronize.
 //! let id = ViewId { epoch: Epoch(1), coordinator: me };
@@ -72,7 +72,7 @@ pub mod locks;
 mod message;
 pub mod output;
 pub mod ports;
-pub mod services;
+pub mod state;
 mod sync;
 
 pub use barriers::{
@@ -80,9 +80,9 @@ pub use barriers::{
 };
 pub use client::{ClientError, ClientEvent, ClientRequest};
 pub use cman_types::{BarrierName, GroupName, Process, group::Reason};
-pub use fencing::{FenceError, FenceEvent, FenceRecord, FenceRequest, FenceStep, FenceWork};
+pub use fencing::{FenceError, FenceEvent, FenceProgress, FenceRecord, FenceRequest, FenceStep};
 pub use groups::{GroupConfig, GroupError, GroupEvent, GroupMessage, GroupRequest};
 pub use locks::{LockError, LockEvent, LockOutcome, LockRequest, LockRules};
 pub use output::{Output, Session, ViewInfo};
 pub use ports::{PortError, PortEvent, PortRequest, PortSet};
-pub use services::Services;
+pub use state::ReplicatedState;

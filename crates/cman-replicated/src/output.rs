@@ -56,7 +56,7 @@ pub enum Output {
         event: GroupEvent,
     },
     /// Send a message in the ordered stream. The stream must accept it. To limit clients, check for
-    /// space *before* [`crate::Services::on_client`], each call of which sends at most one message.
+    /// space *before* [`crate::ReplicatedState::on_client`], each call of which sends at most one message.
     Multicast {
         /// The message.
         payload: Bytes,
@@ -85,7 +85,7 @@ pub enum Output {
     },
     /// Tell the operator that a lock had two holders (LK-11).
     LockConflict(LockConflict),
-    /// Write this to disk, and call [`crate::Services::on_remembered`] (FR-18).
+    /// Write this to disk, and call [`crate::ReplicatedState::on_remembered`] (FR-18).
     Remember {
         /// Grows with each write.
         number: u64,

@@ -9,7 +9,7 @@ pub use request::{PortError, PortEvent, PortRequest};
 pub use set::PortSet;
 
 use crate::{
-    ClientEvent, Services,
+    ClientEvent, ReplicatedState,
     message::{AllSnapshots, Message, PortOperation},
     output::{Outbox, Session},
 };
@@ -29,7 +29,7 @@ pub(crate) struct Ports {
     binders: Binders,
 }
 
-impl Services {
+impl ReplicatedState {
     /// The bound ports of a node, as of the last delivered message. `None` if the node is not a
     /// member of the view or its snapshot has not arrived (PT-12).
     #[must_use]

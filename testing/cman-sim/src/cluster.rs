@@ -260,7 +260,7 @@ impl Cluster {
             config_content: "".into(),
             config_agreed: true,
             inherited_locks: Vec::new(),
-            sightings: Vec::new(),
+            last_seen: Vec::new(),
             machine: 0,
             memory: Default::default(),
             observe: true,

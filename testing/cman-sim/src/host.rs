@@ -285,7 +285,7 @@ pub struct Host {
     /// Grows when another machine takes its place (FR-16).
     pub machine: u64,
     /// The last view in which a node of this host saw each node, as its history shows (FR-13).
-    pub sightings: BTreeMap<NodeId, cman_types::Epoch>,
+    pub last_seen: BTreeMap<NodeId, cman_types::Epoch>,
     /// The locks of the units that may run here, which a new daemon inherits (LK-07).
     pub unit_files: BTreeSet<cman_types::lock::LockName>,
 }
@@ -334,7 +334,7 @@ impl Host {
             observed: true,
             unit_files: BTreeSet::new(),
             machine: 0,
-            sightings: BTreeMap::new(),
+            last_seen: BTreeMap::new(),
         }
     }
 

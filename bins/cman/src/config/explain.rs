@@ -8,7 +8,7 @@ use crate::{
         explain_fencing::{self, FencingJson},
         files,
         options::Explain,
-        survival::{Electorate, Fate},
+        survival::{Electorate, Survival},
     },
     ui::{Answer, json::Schema},
 };
@@ -172,7 +172,7 @@ fn votes_of(votes: u32) -> String {
 /// What the votes permit, after the weak point if services, fencing or a fault permit less.
 fn losses(config: &Config, electorate: &Electorate, facts: &Redundancy) -> String {
     let (loss, by_votes) = (Loss::smallest(facts), losses_by_votes(config, electorate));
-    if Some(loss.reserve()) >= electorate.losses_survived(Fate::NeedsDisk) {
+    if Some(loss.reserve()) >= electorate.losses_survived(Survival::NeedsTieBreaker) {
         return by_votes;
     }
     let weak_point = if loss.nodes.is_empty() && !loss.stopped.is_empty() {
@@ -191,7 +191,7 @@ fn losses(config: &Config, electorate: &Electorate, facts: &Redundancy) -> Strin
 
 fn losses_by_votes(config: &Config, electorate: &Electorate) -> String {
     let heaviest = names(config, &electorate.heaviest().into_iter().collect());
-    let may_fail = |fate| match electorate.losses_survived(fate) {
+    let may_fail = |survival| match electorate.losses_survived(survival) {
         None => "the cluster has no quorum as it is".to_owned(),
         Some(0) => format!("the loss of one node, such as {heaviest}, stops the cluster"),
         Some(1) if config.survivor_acts => {
@@ -203,8 +203,8 @@ fn losses_by_votes(config: &Config, electorate: &Electorate) -> String {
         Some(1) => "any 1 node may fail".to_owned(),
         Some(losses) => format!("any {losses} nodes may fail"),
     };
-    let without_disk = may_fail(Fate::Continues);
-    let with_disk = may_fail(Fate::NeedsDisk);
+    let without_disk = may_fail(Survival::Continues);
+    let with_disk = may_fail(Survival::NeedsTieBreaker);
     let is_idle = config.voting_witness().is_some() && with_disk == without_disk;
     if electorate.disk_votes == 0 || is_idle {
         return without_disk;
@@ -295,7 +295,7 @@ struct Question {
 struct Part {
     members: NodeSet,
     /// What the votes permit.
-    fate: Fate,
+    survival: Survival,
     /// What the loss of all other members stops.
     loss: Loss,
 }
@@ -334,15 +334,15 @@ impl Question {
         parts.retain(|part| !part.is_empty());
         let loser =
             explain_fencing::pair(parsed).filter(|_| parts.len() > 1).map(|(_, it, _)| it.id);
-        let fate = |part: &NodeSet| {
+        let survival = |part: &NodeSet| {
             if loser.is_some_and(|it| part.contains(it)) {
-                Fate::Stops
+                Survival::Stops
             } else {
-                electorate.fate(part)
+                electorate.survival(part)
             }
         };
         let part = |members: NodeSet| Part {
-            fate: fate(&members),
+            survival: survival(&members),
             loss: Loss::of(facts, electorate.present.without(&members)),
             members,
         };
@@ -351,7 +351,7 @@ impl Question {
     }
 
     fn survives(&self) -> bool {
-        self.parts.iter().any(|part| part.fate > Fate::Stops && part.loss.is_survived())
+        self.parts.iter().any(|part| part.survival > Survival::Stops && part.loss.is_survived())
     }
 
     fn text(&self, config: &Config, electorate: &Electorate) -> String {
@@ -363,18 +363,18 @@ impl Question {
             (false, _) => format!("the loss of {} with this partition", names(config, &self.lost)),
         };
         let mut text = format!("{cluster} {answer} {what}.\n");
-        for Part { members: part, fate, loss } in &self.parts {
+        for Part { members: part, survival, loss } in &self.parts {
             let votes = electorate.votes(part, 0);
-            let outcome = match fate {
-                Fate::Continues if config.survivor_acts && !votes.eligible => {
+            let outcome = match survival {
+                Survival::Continues if config.survivor_acts && !votes.eligible => {
                     "continues when it has fenced the other node"
                 }
-                Fate::Continues => "continues",
-                Fate::NeedsDisk if config.voting_witness().is_some() => {
+                Survival::Continues => "continues",
+                Survival::NeedsTieBreaker if config.voting_witness().is_some() => {
                     "continues if it has the witness"
                 }
-                Fate::NeedsDisk => "continues if it has the quorum disk",
-                Fate::Stops => "stops",
+                Survival::NeedsTieBreaker => "continues if it has the quorum disk",
+                Survival::Stops => "stops",
             };
             text.push_str(&format!(
                 "{}: {outcome}, with {} of the {} that quorum takes\n",
@@ -382,12 +382,13 @@ impl Question {
                 votes_of(votes.present),
                 votes.needed
             ));
-            if *fate > Fate::Stops && !loss.is_survived() {
+            if *survival > Survival::Stops && !loss.is_survived() {
                 let effect = effect(loss, |id| name(config, id));
                 text.push_str(&format!("But as things are, this {effect}.\n"));
             }
         }
-        let continuing = self.parts.iter().filter(|part| part.fate == Fate::Continues).count();
+        let continuing =
+            self.parts.iter().filter(|part| part.survival == Survival::Continues).count();
         if continuing > 1 {
             text.push_str("More than one part continues: fencing has to decide between them.\n");
         }
@@ -451,14 +452,14 @@ fn as_json(
     let named = |loss: &Loss| LossJson::new(loss, |id| name(config, id));
     let (all, weak_point) = (electorate.votes(&electorate.present, 0), Loss::smallest(facts));
     let parts = question.into_iter().flat_map(|question| &question.parts);
-    let parts = parts.map(|Part { members, fate, loss }| PartJson {
+    let parts = parts.map(|Part { members, survival, loss }| PartJson {
         members: ids(members),
         votes: electorate.votes(members, 0).present,
-        quorate: *fate == Fate::Continues,
-        quorate_with_disk: *fate >= Fate::NeedsDisk,
+        quorate: *survival == Survival::Continues,
+        quorate_with_disk: *survival >= Survival::NeedsTieBreaker,
         loss: named(loss),
     });
-    let losses_survived_with_disk = electorate.losses_survived(Fate::NeedsDisk);
+    let losses_survived_with_disk = electorate.losses_survived(Survival::NeedsTieBreaker);
     Json {
         schema: Schema,
         file: file.to_owned(),
@@ -469,7 +470,7 @@ fn as_json(
         needed: all.needed,
         may_fail: losses_survived_with_disk.map_or(0, |_| weak_point.reserve()),
         weak_point: named(&weak_point),
-        losses_survived: electorate.losses_survived(Fate::Continues),
+        losses_survived: electorate.losses_survived(Survival::Continues),
         losses_survived_with_disk,
         token_ms: config.token_in_force().as_millis(),
         round_trip_us: farthest.map(|it| it.round_trip.as_micros()),

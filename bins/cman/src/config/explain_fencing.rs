@@ -3,7 +3,7 @@
 
 use crate::config::{
     explain::{timing, view_by_witness},
-    survival::{Electorate, Fate},
+    survival::{Electorate, Survival},
 };
 use cman_config::{Config, FenceDevice, GUARD_AGENT, GuardConfig, NodeConfig, Parsed, shown};
 use cman_quorum::guard::Guard;
@@ -67,8 +67,8 @@ fn takeover_time(parsed: &Parsed) -> Option<Duration> {
 /// The time from the failure of a node to the view without it.
 fn view_time(parsed: &Parsed) -> Duration {
     let (config, electorate) = (&parsed.config, Electorate::new(parsed, None));
-    let needs_witness =
-        config.voting_witness().is_some() && electorate.losses_survived(Fate::Continues) == Some(0);
+    let needs_witness = config.voting_witness().is_some()
+        && electorate.losses_survived(Survival::Continues) == Some(0);
     if needs_witness { view_by_witness(config) } else { config.token_in_force() }
 }
 
@@ -98,8 +98,12 @@ pub(crate) fn takeover(parsed: &Parsed) -> String {
         config.nodes.iter().find(|it| !it.votes_only && fencing.devices(it.id).next().is_none());
     let exception = unfenced
         .map(|it| format!("; a node without a method, such as {}, never is", shown(&it.name)));
-    let fate = if config.voting_witness().is_some() { Fate::NeedsDisk } else { Fate::Continues };
-    let is_fragile = Electorate::new(parsed, None).losses_survived(fate) == Some(0);
+    let survival = if config.voting_witness().is_some() {
+        Survival::NeedsTieBreaker
+    } else {
+        Survival::Continues
+    };
+    let is_fragile = Electorate::new(parsed, None).losses_survived(survival) == Some(0);
     let quorum = if is_fragile { ", but only if quorum remains without it" } else { "" };
     format!(
         "a silent node is fenced after up to {}{agent}{quorum}{}",
@@ -190,7 +194,10 @@ mod tests {
             let parsed = parse(r#"<cman two_node="1" expected_votes="1"/>"#, "fence_x", &delays);
             let json = as_json(&parsed);
             assert_eq!((json.survivor, json.takeover_ms), (Some(survivor), Some(takeover_ms)));
-            assert_eq!(Electorate::new(&parsed, None).losses_survived(Fate::Continues), Some(1));
+            assert_eq!(
+                Electorate::new(&parsed, None).losses_survived(Survival::Continues),
+                Some(1)
+            );
         }
     }
 

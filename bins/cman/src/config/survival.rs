@@ -24,11 +24,11 @@ pub(crate) struct Electorate {
 
 /// What becomes of a part of the cluster.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) enum Fate {
+pub(crate) enum Survival {
     /// It has no quorum.
     Stops,
-    /// It has quorum if the quorum disk works, and belongs to it.
-    NeedsDisk,
+    /// It has quorum if the quorum disk or the witness works, and votes for it.
+    NeedsTieBreaker,
     /// It has quorum.
     Continues,
 }
@@ -98,15 +98,15 @@ impl Electorate {
     }
 
     /// What becomes of these nodes if they lose all others at once.
-    pub(crate) fn fate(&self, nodes: &NodeSet) -> Fate {
+    pub(crate) fn survival(&self, nodes: &NodeSet) -> Survival {
         if nodes.is_empty() {
-            Fate::Stops
+            Survival::Stops
         } else if self.votes(nodes, 0).eligible || (self.survivor_acts && self.had_quorum) {
-            Fate::Continues
+            Survival::Continues
         } else if self.disk_votes > 0 && self.votes(nodes, self.disk_votes).eligible {
-            Fate::NeedsDisk
+            Survival::NeedsTieBreaker
         } else {
-            Fate::Stops
+            Survival::Stops
         }
     }
 
@@ -139,14 +139,14 @@ impl Electorate {
         self.by_votes().first().copied()
     }
 
-    /// How many nodes may fail, whichever they are, so that the others have at least this fate. The
+    /// How many nodes may fail, whichever they are, so that the others have at least this survival. The
     /// worst case is the loss of those with the most votes. `None` if even all of them have no
     /// quorum.
-    pub(crate) fn losses_survived(&self, fate: Fate) -> Option<usize> {
+    pub(crate) fn losses_survived(&self, survival: Survival) -> Option<usize> {
         let nodes = self.by_votes();
         let survives =
-            |lost: &usize| self.fate(&nodes.iter().skip(*lost).copied().collect()) >= fate;
-        // Fewer nodes never have a better fate, so a binary search finds the limit.
+            |lost: &usize| self.survival(&nodes.iter().skip(*lost).copied().collect()) >= survival;
+        // Fewer nodes never have a better survival, so a binary search finds the limit.
         let losses: Vec<usize> = (0..nodes.len()).collect();
         losses.partition_point(survives).checked_sub(1)
     }
@@ -165,7 +165,7 @@ impl Electorate {
             part.insert(node);
             *votes += u64::from(rules.votes_of(node));
         }
-        let stops = |part: &NodeSet| !part.is_empty() && self.fate(part) == Fate::Stops;
+        let stops = |part: &NodeSet| !part.is_empty() && self.survival(part) == Survival::Stops;
         (stops(&left) && stops(&right)).then_some((left, right))
     }
 }
@@ -201,7 +201,7 @@ mod tests {
     fn a_majority_survives() {
         for (nodes, losses) in [(1, 0), (2, 0), (3, 1), (4, 1), (5, 2), (7, 3)] {
             let equal = electorate("", &vec![1; nodes]);
-            assert_eq!(equal.losses_survived(Fate::Continues), Some(losses), "{nodes}");
+            assert_eq!(equal.losses_survived(Survival::Continues), Some(losses), "{nodes}");
             assert_eq!(equal.stalemate().is_some(), nodes % 2 == 0, "{nodes}");
         }
     }
@@ -218,19 +218,19 @@ mod tests {
     #[test]
     fn the_worst_loss_counts() {
         let unequal = electorate("", &[3, 1, 1, 1]);
-        assert_eq!(unequal.losses_survived(Fate::Continues), Some(0));
-        assert_eq!(unequal.fate(&set(&[1, 2])), Fate::Continues);
-        assert_eq!(unequal.fate(&set(&[2, 3, 4])), Fate::Stops);
+        assert_eq!(unequal.losses_survived(Survival::Continues), Some(0));
+        assert_eq!(unequal.survival(&set(&[1, 2])), Survival::Continues);
+        assert_eq!(unequal.survival(&set(&[2, 3, 4])), Survival::Stops);
         assert_eq!(unequal.stalemate(), Some((set(&[1]), set(&[2, 3, 4]))));
     }
 
     #[test]
     fn either_of_two_nodes_continues_with_two_node() {
         let pair = electorate("<cman two_node=\"1\" expected_votes=\"1\"/>", &[1, 1]);
-        assert_eq!(pair.losses_survived(Fate::Continues), Some(1));
+        assert_eq!(pair.losses_survived(Survival::Continues), Some(1));
         assert_eq!(
-            (pair.fate(&set(&[1])), pair.fate(&set(&[2]))),
-            (Fate::Continues, Fate::Continues)
+            (pair.survival(&set(&[1])), pair.survival(&set(&[2]))),
+            (Survival::Continues, Survival::Continues)
         );
     }
 
@@ -243,7 +243,7 @@ mod tests {
         // After `cman_tool expected -e 1`, and the return of all nodes.
         let running = Membership { members, votes, expected_votes: 1, quorate: true };
         let electorate = Electorate::new(&parsed, Some(&running));
-        assert_eq!(electorate.losses_survived(Fate::Continues), Some(1));
+        assert_eq!(electorate.losses_survived(Survival::Continues), Some(1));
     }
 
     #[test]
@@ -255,7 +255,7 @@ mod tests {
         let mut running =
             Membership { members: set(&[1, 2]), votes, expected_votes: 3, quorate: false };
         let survived = |running: &Membership| {
-            Electorate::new(&parsed, Some(running)).losses_survived(Fate::Continues)
+            Electorate::new(&parsed, Some(running)).losses_survived(Survival::Continues)
         };
         assert_eq!(survived(&running), None);
         running.quorate = true;
@@ -265,8 +265,8 @@ mod tests {
     #[test]
     fn a_quorum_disk_helps_one_part() {
         let with_disk = electorate("<quorumd votes=\"1\"/>", &[1, 1]);
-        assert_eq!(with_disk.fate(&set(&[1])), Fate::NeedsDisk);
-        assert_eq!(with_disk.losses_survived(Fate::NeedsDisk), Some(1));
-        assert_eq!(with_disk.losses_survived(Fate::Continues), Some(0));
+        assert_eq!(with_disk.survival(&set(&[1])), Survival::NeedsTieBreaker);
+        assert_eq!(with_disk.losses_survived(Survival::NeedsTieBreaker), Some(1));
+        assert_eq!(with_disk.losses_survived(Survival::Continues), Some(0));
     }
 }

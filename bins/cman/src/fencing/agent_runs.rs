@@ -27,9 +27,9 @@ use std::{
 /// How long an agent may take to describe itself.
 const DESCRIPTION_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Everything that work on a node needs.
+/// Runs the fence agents for one node, and collects their results in a report.
 #[derive(Debug)]
-pub(crate) struct Work<'a> {
+pub(crate) struct AgentRunner<'a> {
     pub(crate) request: &'a Request,
     pub(crate) target: &'a Target,
     pub(crate) signals: &'a Signals,
@@ -39,7 +39,7 @@ pub(crate) struct Work<'a> {
     pub(crate) report: Report,
 }
 
-impl Work<'_> {
+impl AgentRunner<'_> {
     /// Adds a step to the report, and does not run it.
     pub(crate) fn plan(&mut self, step: StepReport) {
         if !is_installed(&step.agent) {

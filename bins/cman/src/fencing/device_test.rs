@@ -1,7 +1,7 @@
 //! Tests the fence devices of several nodes, without fencing any.
 
 use super::{
-    agent_runs::Work,
+    agent_runs::AgentRunner,
     claim,
     report::{Report, StepReport},
     request::Request,
@@ -121,9 +121,10 @@ fn ask(
         }
         let (mut target, report) = (Target::of(parsed, node), Report::new(node, false));
         only.into_iter().for_each(|is_meant| target.keep_methods_with(is_meant));
-        let mut work = Work { request, target: &target, signals, messages, caller: None, report };
-        let result = work.status().and_then(|()| check_state(&work));
-        let mut report = work.report;
+        let mut runner =
+            AgentRunner { request, target: &target, signals, messages, caller: None, report };
+        let result = runner.status().and_then(|()| check_state(&runner));
+        let mut report = runner.report;
         (report.request, report.done) = ("status", result.is_ok());
         tested.text.extend(report.steps.iter().map(|step| line(&node.name, step)));
         match result {
@@ -140,11 +141,11 @@ fn ask(
 }
 
 /// A device that reports a member as off controls another machine, and would fence that one.
-fn check_state(work: &Work<'_>) -> Result<(), Failure> {
-    let is_member = work.state().is_some_and(|it| it.standing == Standing::Member);
-    let off = work.report.steps.iter().find(|step| is_member && step.state == Some("off"));
+fn check_state(runner: &AgentRunner<'_>) -> Result<(), Failure> {
+    let is_member = runner.state().is_some_and(|it| it.standing == Standing::Member);
+    let off = runner.report.steps.iter().find(|step| is_member && step.state == Some("off"));
     off.map_or(Ok(()), |StepReport { device, .. }| {
-        let name = &work.target.node.name;
+        let name = &runner.target.node.name;
         let sentence = format!("{device} reports {name} as off, but it runs: is the port right?");
         Err(Failure::new(sentence, ""))
     })

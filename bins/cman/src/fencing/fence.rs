@@ -2,7 +2,7 @@
 
 use crate::fencing::{
     agent::{CHECK_INTERVAL, Moment, Outcome, Supervisor},
-    agent_runs::{Work, describe},
+    agent_runs::{AgentRunner, describe},
     claim::Claim,
     plan::{self, Step},
     record::Fencing,
@@ -30,7 +30,7 @@ impl Supervisor for PowerReturn<'_> {
     }
 }
 
-impl<'a> Work<'a> {
+impl<'a> AgentRunner<'a> {
     /// Fences the node by the first method that succeeds, and reports it to all members.
     pub(crate) fn fence(&mut self, mut claim: Claim) -> Result<(), Failure> {
         let target = self.target;

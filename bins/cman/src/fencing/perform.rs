@@ -1,7 +1,7 @@
 //! Carries out a request for one node, and reports its result.
 
 use super::{
-    agent_runs::Work,
+    agent_runs::AgentRunner,
     report::Report,
     request::{Action, Origin, Request},
     signals::{self, Signals},
@@ -32,15 +32,16 @@ pub(crate) fn report(
 ) -> Result<Report, Failure> {
     let (target, signals) = prepare(request, caller.is_some())?;
     let report = Report::new(&target.node, request.dry_run);
-    let mut work = Work { request, target: &target, signals: &signals, messages, caller, report };
+    let mut runner =
+        AgentRunner { request, target: &target, signals: &signals, messages, caller, report };
     let (name, result) = match request.action {
-        Action::Unfence => ("unfence", work.unfence_on_request()),
-        Action::Status => ("status", work.status()),
-        Action::Fence if request.dry_run => ("fence", work.plan_fence()),
-        Action::Fence => ("fence", work.fence_on_request()),
-        Action::Confirm => ("fence", work.acknowledge()),
+        Action::Unfence => ("unfence", runner.unfence_on_request()),
+        Action::Status => ("status", runner.status()),
+        Action::Fence if request.dry_run => ("fence", runner.plan_fence()),
+        Action::Fence => ("fence", runner.fence_on_request()),
+        Action::Confirm => ("fence", runner.acknowledge()),
     };
-    let mut report = work.report;
+    let mut report = runner.report;
     report.request = name;
     match result {
         Ok(()) => report.done = !request.dry_run,

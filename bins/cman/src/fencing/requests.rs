@@ -2,7 +2,7 @@
 
 use crate::fencing::{
     agent::CHECK_INTERVAL,
-    agent_runs::Work,
+    agent_runs::AgentRunner,
     claim::{self, Claim, Refusal},
     record,
     request::Origin,
@@ -11,7 +11,7 @@ use cman_cli::Failure;
 use cman_replicated::fencing::{Decision, FencingStatus, NodeFencing, Standing};
 use std::io::{self, IsTerminal};
 
-impl Work<'_> {
+impl AgentRunner<'_> {
     /// Fences the node. An agent waits for another program that is doing that; an administrator
     /// does not.
     pub(crate) fn fence_on_request(&mut self) -> Result<(), Failure> {

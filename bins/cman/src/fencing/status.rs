@@ -2,7 +2,7 @@
 
 use crate::fencing::{
     agent::{Outcome, Supervisor, always, is_installed, knows_metadata, missing},
-    agent_runs::{Work, describe},
+    agent_runs::{AgentRunner, describe},
     report::StepReport,
     request::Origin,
 };
@@ -24,7 +24,7 @@ pub(crate) enum Answer {
     Failed,
 }
 
-impl Work<'_> {
+impl AgentRunner<'_> {
     /// Asks each device of the node for its state.
     pub(crate) fn status(&mut self) -> Result<(), Failure> {
         let target = self.target;

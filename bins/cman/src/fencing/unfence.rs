@@ -2,7 +2,7 @@
 
 use crate::fencing::{
     agent::{Supervisor, always},
-    agent_runs::Work,
+    agent_runs::AgentRunner,
     claim,
     report::StepReport,
 };
@@ -10,7 +10,7 @@ use cman_cli::Failure;
 use cman_replicated::fencing::Standing;
 use std::time::Duration;
 
-impl Work<'_> {
+impl AgentRunner<'_> {
     /// Unfences the node for an administrator or a program. The members learn of it first, so that
     /// none takes a node with access for fenced (FR-03).
     pub(crate) fn unfence_on_request(&mut self) -> Result<(), Failure> {

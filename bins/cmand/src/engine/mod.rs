@@ -17,7 +17,7 @@ use cman_io::{
 };
 use cman_ipc::{ErrorCode, ErrorReply, Reply};
 use cman_node::{
-    Command, CommandError, Event, FenceRecord, FenceWork, Status, StreamStats, VoteChangeError,
+    Command, CommandError, Event, FenceProgress, FenceRecord, Status, StreamStats, VoteChangeError,
 };
 use cman_record::Chunk;
 use cman_replicated::locks::ServiceHolders;
@@ -130,7 +130,7 @@ pub(crate) enum EngineEvent {
 #[derive(Debug)]
 pub(crate) enum FencingStep {
     /// It has to be fenced, in this state.
-    Open(FenceWork),
+    Open(FenceProgress),
     /// It was fenced.
     Done(FenceRecord),
 }

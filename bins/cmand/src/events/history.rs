@@ -13,7 +13,7 @@ use cman_ipc::{
     Decoder, Message, encode,
     event::{Event, EventMessage, ShutdownEvent},
 };
-use cman_replicated::fencing::Sighting;
+use cman_replicated::fencing::LastSeen;
 use data_encoding::BASE64;
 use std::{
     collections::BTreeMap,
@@ -75,14 +75,14 @@ impl History {
     }
 
     /// The last view of each node that the events show (FR-13).
-    pub(crate) fn sightings(&self) -> Vec<Sighting> {
+    pub(crate) fn last_seen(&self) -> Vec<LastSeen> {
         let mut last = BTreeMap::new();
         for message in self.latest().iter().filter_map(|event| event_of(event)) {
             if let Event::View(view) = message.event {
                 last.extend(view.members.into_iter().map(|node| (node, view.epoch)));
             }
         }
-        last.into_iter().map(|(node, epoch)| Sighting { node, epoch }).collect()
+        last.into_iter().map(|(node, epoch)| LastSeen { node, epoch }).collect()
     }
 
     /// Writes events soon after they happen, until it is aborted.

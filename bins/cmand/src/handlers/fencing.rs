@@ -10,7 +10,7 @@ use cman_ipc::{
     fencing::{CheckResult, FencingStatus, Standing},
     nodes::Fenced,
 };
-use cman_node::{FenceRecord, FenceWork, NodeStatus, Status};
+use cman_node::{FenceProgress, FenceRecord, NodeStatus, Status};
 use cman_settings::guard_ms;
 use cman_types::NodeId;
 
@@ -73,11 +73,11 @@ pub(super) fn open_fencings(status: &Status, config: &Config) -> Vec<OpenFencing
     status.nodes.iter().filter_map(open).collect()
 }
 
-pub(super) fn open_fencing(node: NodeId, work: &FenceWork) -> OpenFencing {
+pub(super) fn open_fencing(node: NodeId, work: &FenceProgress) -> OpenFencing {
     let (state, by, problem) = match work {
-        FenceWork::Requested => (FencingState::Requested, None, String::new()),
-        FenceWork::Running { by, .. } => (FencingState::Running, Some(by.node), String::new()),
-        FenceWork::Failed { by, problem } => {
+        FenceProgress::Requested => (FencingState::Requested, None, String::new()),
+        FenceProgress::Running { by, .. } => (FencingState::Running, Some(by.node), String::new()),
+        FenceProgress::Failed { by, problem } => {
             let problem = String::from_utf8_lossy(problem).into_owned();
             (FencingState::Failed, Some(*by), problem)
         }

@@ -7,7 +7,7 @@ use cman_ipc::{
     problems::{Problem, ProblemCode, confirm_off},
     status::{GUARD_NOTE, LEVEL_NOTE, RESET_ALARM},
 };
-use cman_node::{FenceWork, NodeStatus, Status};
+use cman_node::{FenceProgress, NodeStatus, Status};
 use cman_replicated::fencing::Mark;
 use cman_settings::guard_ms;
 use cman_types::FeatureLevel;
@@ -58,18 +58,18 @@ fn open(context: &Context, status: &Status, config: &Config) -> Vec<Problem> {
     let is_automatic = |node| context.configuration.state().fences_automatically(node);
     let open = status.nodes.iter().filter_map(|node| {
         let work = node.fencing_failure.as_ref().or(node.fencing.as_ref())?;
-        let is_shown = *work != FenceWork::Requested || is_automatic(node.id);
+        let is_shown = *work != FenceProgress::Requested || is_automatic(node.id);
         let text = is_shown.then(|| sentence(context, &open_fencing(node.id, work), config))?;
         let command = confirm_off(&[name(node.id, config)]);
         let problem = match work {
-            FenceWork::Requested => {
+            FenceProgress::Requested => {
                 let text = format!("{text}, which waits for post_join_delay after a join");
                 Problem::new(ProblemCode::FencingOpen, text).advising(IF_OFF, command)
             }
-            FenceWork::Running { .. } => {
+            FenceProgress::Running { .. } => {
                 Problem::new(ProblemCode::FencingOpen, text).advising(IF_OFF, command)
             }
-            FenceWork::Failed { .. } => {
+            FenceProgress::Failed { .. } => {
                 Problem::new(ProblemCode::FencingFailed, text).with_command(command)
             }
         };

@@ -39,7 +39,7 @@ pub(crate) fn setup(
         boot_id: &prepared.boot_id,
         system_start: clock::system_start(),
     };
-    let sightings = history.sightings();
+    let last_seen = history.last_seen();
     let keys = prepared.keys.ids();
     let parsed = Parsed { config: config.clone(), ..selection.config.clone() };
     let id = prepared.keys.identify(&parsed);
@@ -64,7 +64,7 @@ pub(crate) fn setup(
         config_content: prepared.keys.seal(&content).map_err(StartError::Random)?.into(),
         config_agreed: selection.agreed,
         inherited_locks: inherited_locks(run_dir),
-        sightings: sightings.into_iter().filter(|it| config.node(it.node).is_some()).collect(),
+        last_seen: last_seen.into_iter().filter(|it| config.node(it.node).is_some()).collect(),
         machine: machine(),
         memory: memory(state_dir, state.cluster).into(),
         observe: false,

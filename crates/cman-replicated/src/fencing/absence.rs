@@ -17,7 +17,7 @@ pub(crate) struct Absence {
     /// The guard that the node had (FR-09).
     pub(crate) guard: Option<GuardPromise>,
     /// The last attempt that failed. It stays while another one runs.
-    pub(crate) failure: Option<FenceWork>,
+    pub(crate) failure: Option<FenceProgress>,
     /// Whether the node was not lost when a client claimed it, so that nobody continues that work.
     pub(crate) is_optional: bool,
 }
@@ -27,7 +27,7 @@ record!(Absence {
     last: Option<MemberId>,
     fate: Fate,
     guard: Option<GuardPromise>,
-    failure: Option<FenceWork>,
+    failure: Option<FenceProgress>,
     is_optional: bool,
 });
 
@@ -38,7 +38,7 @@ impl Item<'_> for Absence {
 
 impl Absence {
     /// What has to be done.
-    pub(crate) const fn work(&self) -> Option<&FenceWork> {
+    pub(crate) const fn work(&self) -> Option<&FenceProgress> {
         match &self.fate {
             Fate::Open(work) => Some(work),
             Fate::Fenced | Fate::Left => None,
@@ -48,7 +48,7 @@ impl Absence {
     /// The member whose client fences the node.
     pub(crate) const fn claimant(&self) -> Option<MemberId> {
         match self.work() {
-            Some(FenceWork::Running { by }) => Some(*by),
+            Some(FenceProgress::Running { by }) => Some(*by),
             _ => None,
         }
     }
@@ -80,11 +80,11 @@ impl Absence {
 }
 
 /// What became of an absent node. Of two reports about the same loss, the greater one counts. So
-/// the order of the variants and fields here and in [`FenceWork`] is the same in all releases.
+/// the order of the variants and fields here and in [`FenceProgress`] is the same in all releases.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) enum Fate {
     /// It has to be fenced.
-    Open(FenceWork),
+    Open(FenceProgress),
     /// It was fenced.
     Fenced,
     /// It left in order, or was unfenced.
@@ -95,13 +95,13 @@ choice!(Fate { 0 = Open(work), 1 = Fenced, 2 = Left });
 
 impl Default for Fate {
     fn default() -> Self {
-        Self::Open(FenceWork::Requested)
+        Self::Open(FenceProgress::Requested)
     }
 }
 
 /// The state of a fencing that is not done (FR-06).
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub enum FenceWork {
+pub enum FenceProgress {
     /// Nobody fences the node yet.
     Requested,
     /// The last attempt failed.
@@ -118,4 +118,4 @@ pub enum FenceWork {
     },
 }
 
-choice!(FenceWork { 0 = Requested, 1 = Failed { by, problem }, 2 = Running { by } });
+choice!(FenceProgress { 0 = Requested, 1 = Failed { by, problem }, 2 = Running { by } });

@@ -1,12 +1,12 @@
 //! What a node knows about fencing.
 
 use super::{
-    Fate, FenceRecord, FenceWork, GuardPromise, NodeFencing, Presence, Snapshot, Standing,
+    Fate, FenceProgress, FenceRecord, GuardPromise, NodeFencing, Presence, Snapshot, Standing,
 };
-use crate::Services;
+use crate::ReplicatedState;
 use cman_types::{NodeId, lock::LockName};
 
-impl Services {
+impl ReplicatedState {
     const fn fencing_state(&self) -> &Snapshot {
         &self.fencing.state.known
     }
@@ -70,19 +70,19 @@ impl Services {
 
     /// What the members do about a node that has to be fenced.
     #[must_use]
-    pub fn open_fencing(&self, node: NodeId) -> Option<&FenceWork> {
+    pub fn open_fencing(&self, node: NodeId) -> Option<&FenceProgress> {
         self.fencing_state().absent.get(&node)?.work()
     }
 
     /// The last failure of the open fencing of a node, also while another attempt runs.
     #[must_use]
-    pub fn fencing_failure(&self, node: NodeId) -> Option<&FenceWork> {
+    pub fn fencing_failure(&self, node: NodeId) -> Option<&FenceProgress> {
         let absence = self.fencing_state().absent.get(&node)?;
         absence.work().and(absence.failure.as_ref())
     }
 
     /// The nodes that have to be fenced.
-    pub fn open_fencings(&self) -> impl Iterator<Item = (NodeId, &FenceWork)> {
+    pub fn open_fencings(&self) -> impl Iterator<Item = (NodeId, &FenceProgress)> {
         let absent = self.fencing_state().absent.iter();
         absent.filter_map(|(node, absence)| Some((*node, absence.work()?)))
     }

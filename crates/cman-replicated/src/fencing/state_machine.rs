@@ -1,8 +1,8 @@
 //! The replicated state of fencing. It depends only on views and delivered operations.
 
 use super::{
-    Absence, FORMER_MACHINE, Fate, FenceError, FenceRecord, FenceStep, FenceWork, Mark, Presence,
-    recollection, traces::Recalled, work::Works,
+    Absence, FORMER_MACHINE, Fate, FenceError, FenceProgress, FenceRecord, FenceStep, Mark,
+    Presence, recollection, traces::Recalled, work::Works,
 };
 use crate::{message::AllSnapshots, output::ViewInfo};
 use bytes::Bytes;
@@ -186,13 +186,15 @@ impl Replicated {
     fn start(&mut self, sender: MemberId, node: NodeId, if_lost: bool) -> Result<(), FenceError> {
         match self.known.absent.get(&node).map(|absence| &absence.fate) {
             Some(Fate::Fenced) => Err(FenceError::AlreadyFenced),
-            Some(Fate::Open(FenceWork::Running { by })) => Err(FenceError::Running { by: by.node }),
+            Some(Fate::Open(FenceProgress::Running { by })) => {
+                Err(FenceError::Running { by: by.node })
+            }
             None | Some(Fate::Left) if if_lost => Err(FenceError::NotLost),
             before => {
                 // Until the cluster has settled, an unknown node may have to be fenced (FR-08).
                 let is_optional = before.map_or(self.known.is_settled, |it| *it == Fate::Left);
                 let absence = self.absence(node);
-                absence.fate = Fate::Open(FenceWork::Running { by: sender });
+                absence.fate = Fate::Open(FenceProgress::Running { by: sender });
                 absence.is_optional = is_optional;
                 Ok(())
             }
@@ -211,7 +213,7 @@ impl Replicated {
         let absence = self.known.absent.get_mut(&node);
         let Some(absence) = absence.filter(|it| it.claimant() == Some(sender)) else { return };
         let failure =
-            (!problem.is_empty()).then_some(FenceWork::Failed { by: sender.node, problem });
+            (!problem.is_empty()).then_some(FenceProgress::Failed { by: sender.node, problem });
         absence.fate = failure.clone().map(Fate::Open).unwrap_or_default();
         absence.failure = failure.or(absence.failure.take());
     }

@@ -2,11 +2,11 @@
 //! other members (FR-18).
 
 use super::{
-    Sighting,
+    LastSeen,
     traces::{Belief, Memory},
     work::{Holdings, Work},
 };
-use crate::{Services, message::Message, output::Output};
+use crate::{ReplicatedState, message::Message, output::Output};
 use bytes::Bytes;
 use cman_types::{Epoch, FeatureLevel, Instant, NodeId, NodeSet};
 use cman_wire::{Field, choice, field::read_all};
@@ -80,7 +80,7 @@ impl Storing {
     }
 }
 
-impl Services {
+impl ReplicatedState {
     /// Sets the machine of this node, and the last [`Output::Remember`] that reached its disk. Call
     /// it before the first view. `has_vote`: whether it has the rest of its state, too.
     pub fn restore(&mut self, machine: u64, stored: &[u8], has_vote: bool) {
@@ -114,10 +114,10 @@ impl Services {
         self.has_memory() && !recalled.is_judged && !recalled.forgetful.is_empty()
     }
 
-    /// The sightings that follow from the memory (FR-13).
-    pub(crate) fn stored_sightings(&self) -> Vec<Sighting> {
+    /// The last_seen that follow from the memory (FR-13).
+    pub(crate) fn stored_sightings(&self) -> Vec<LastSeen> {
         let traces = self.fencing.state.recalled.traces.iter();
-        traces.map(|(&node, trace)| Sighting { node, epoch: Epoch(trace.period) }).collect()
+        traces.map(|(&node, trace)| LastSeen { node, epoch: Epoch(trace.period) }).collect()
     }
 
     pub(crate) fn on_memory_operation(&mut self, sender: NodeId, operation: MemoryOperation) {

@@ -4,7 +4,7 @@ use super::{
     Entry, Hindrance, ListedLock, LockTerms,
     gate::{FencingFacts, Gate},
 };
-use crate::Services;
+use crate::ReplicatedState;
 use cman_types::{Epoch, Instant, NodeId, NodeSet, lock::SERVICE_PREFIX};
 use core::time::Duration;
 
@@ -28,7 +28,7 @@ pub struct ServiceHolders {
     pub replaced: NodeSet,
 }
 
-impl Services {
+impl ReplicatedState {
     /// The requests of all members for the locks whose names begin with `prefix`.
     #[must_use]
     pub fn locks(&self, now: Instant, prefix: &str) -> Vec<ListedLock> {

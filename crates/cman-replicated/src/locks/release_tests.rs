@@ -3,7 +3,7 @@
 
 use super::*;
 use crate::{
-    fencing::{Recollection, Sighting},
+    fencing::{LastSeen, Recollection},
     message::{
         Message, Snapshots,
         release_tests::{assert_alike, empty_snapshots},
@@ -57,8 +57,8 @@ fn the_messages_of_release_0_3_0_are_read_and_written_alike() {
         ("lock-move-elsewhere", to(MoveTarget::Elsewhere)),
         ("lock-move-here", to(MoveTarget::HereIfBetter)),
     ];
-    let sightings = vec![Sighting { node: node(), epoch: Epoch(2) }];
-    let recollection = Some(Recollection { quorate_in: Epoch(3), sightings });
+    let last_seen = vec![LastSeen { node: node(), epoch: Epoch(2) }];
+    let recollection = Some(Recollection { quorate_in: Epoch(3), last_seen });
     let snapshots = Snapshots { locks: requests(), recollection, ..empty_snapshots() };
     let mut samples = operations.map(|(name, it)| (name, Message::Lock(it))).to_vec();
     samples.push(("snapshot-locks", Message::Snapshots(Box::new(snapshots))));

@@ -3,7 +3,7 @@
 use super::*;
 use crate::{
     barriers::BarrierRegistration,
-    fencing::{Absence, Fate, FenceRecord, FenceStep, FenceWork, GuardPromise, Mark, Presence},
+    fencing::{Absence, Fate, FenceProgress, FenceRecord, FenceStep, GuardPromise, Mark, Presence},
 };
 use cman_types::{Epoch, Incarnation, MemberId, Salt};
 use cman_wire::field::read_all;
@@ -23,23 +23,24 @@ fn member(id: u32) -> MemberId {
 
 /// All fates, in the order in which they prevail when members combine their reports (FR-05).
 fn fates() -> [Fate; 8] {
-    let failed = |by, problem| FenceWork::Failed { by: node(by), problem: Bytes::from(problem) };
+    let failed =
+        |by, problem| FenceProgress::Failed { by: node(by), problem: Bytes::from(problem) };
     [
-        Fate::Open(FenceWork::Requested),
+        Fate::Open(FenceProgress::Requested),
         Fate::Open(failed(1, "b")),
         Fate::Open(failed(2, "a")),
         Fate::Open(failed(2, "b")),
-        Fate::Open(FenceWork::Running {
+        Fate::Open(FenceProgress::Running {
             by: MemberId { incarnation: Incarnation(3), ..member(1) },
         }),
-        Fate::Open(FenceWork::Running { by: member(2) }),
+        Fate::Open(FenceProgress::Running { by: member(2) }),
         Fate::Fenced,
         Fate::Left,
     ]
 }
 
 fn fencing_snapshot() -> fencing::Snapshot {
-    let failure = Some(FenceWork::Failed { by: node(3), problem: "no answer".into() });
+    let failure = Some(FenceProgress::Failed { by: node(3), problem: "no answer".into() });
     let absence = |fate| Absence {
         period: 4,
         last: Some(member(8)),

@@ -3,7 +3,7 @@
 use crate::cluster::{Cluster, node_id};
 use bytes::Bytes;
 use cman_replicated::{
-    ClientError, ClientEvent, FenceError, FenceEvent, FenceRequest, FenceStep, FenceWork,
+    ClientError, ClientEvent, FenceError, FenceEvent, FenceProgress, FenceRequest, FenceStep,
     fencing::{CLAIM_TIMEOUT, GuardPromise, Mark, Standing},
 };
 use cman_types::NodeSet;
@@ -35,7 +35,7 @@ fn failed(problem: &'static str) -> FenceStep {
 }
 
 /// What each node has open about another one.
-fn open(cluster: &Cluster, of: u32) -> Option<FenceWork> {
+fn open(cluster: &Cluster, of: u32) -> Option<FenceProgress> {
     let found = |id: &u32| {
         let mut open = cluster.nodes[id].services.open_fencings();
         open.find(|(node, _)| *node == node_id(of)).map(|(_, work)| work.clone())
@@ -210,7 +210,7 @@ fn a_lost_node_has_to_be_fenced_and_one_that_left_has_not() {
     let mut cluster = Cluster::formed(4);
     cluster.crash(4);
     cluster.view(&[1, 2, 3]);
-    assert_eq!(open(&cluster, 4), Some(FenceWork::Requested));
+    assert_eq!(open(&cluster, 4), Some(FenceProgress::Requested));
     cluster.crash(3);
     cluster.view_departed(&[1, 2], &[node_id(3)]);
     assert_eq!(open(&cluster, 3), None);
@@ -222,7 +222,7 @@ fn a_lost_node_has_to_be_fenced_and_one_that_left_has_not() {
     cluster.run();
     cluster.crash(3);
     cluster.view(&[1, 2]);
-    assert_eq!(open(&cluster, 3), Some(FenceWork::Requested));
+    assert_eq!(open(&cluster, 3), Some(FenceProgress::Requested));
     cluster.start(3);
     cluster.view(&[1, 2, 3]);
     cluster.run();
@@ -239,10 +239,10 @@ fn one_client_fences_a_node() {
     let taken = Err(FenceError::Running { by: node_id(2) });
     assert_eq!(result(&mut cluster, 1, 4, START), taken);
     assert_eq!(result(&mut cluster, 1, 4, failed("not mine")), Ok(()));
-    assert!(matches!(open(&cluster, 4), Some(FenceWork::Running { .. })));
+    assert!(matches!(open(&cluster, 4), Some(FenceProgress::Running { .. })));
     assert_eq!(result(&mut cluster, 2, 4, failed("no answer")), Ok(()));
     let problem = Bytes::from_static(b"no answer");
-    assert_eq!(open(&cluster, 4), Some(FenceWork::Failed { by: node_id(2), problem }));
+    assert_eq!(open(&cluster, 4), Some(FenceProgress::Failed { by: node_id(2), problem }));
     assert_eq!(result(&mut cluster, 1, 4, START), Ok(()));
     note(&mut cluster, 1, 4, 1000);
     cluster.run();
@@ -259,16 +259,16 @@ fn another_client_continues() {
     assert_eq!(result(&mut cluster, 2, 4, START), Ok(()));
     cluster.close(2, 1);
     cluster.run();
-    assert_eq!(open(&cluster, 4), Some(FenceWork::Requested));
+    assert_eq!(open(&cluster, 4), Some(FenceProgress::Requested));
     request(&mut cluster, 2, 4, START).unwrap();
     cluster.close(2, 1);
     cluster.run();
-    assert_eq!(open(&cluster, 4), Some(FenceWork::Requested));
+    assert_eq!(open(&cluster, 4), Some(FenceProgress::Requested));
     assert_eq!(result(&mut cluster, 3, 4, START), Ok(()));
     cluster.crash(3);
     cluster.view(&[1, 2]);
-    assert_eq!(open(&cluster, 4), Some(FenceWork::Requested));
-    assert_eq!(open(&cluster, 3), Some(FenceWork::Requested));
+    assert_eq!(open(&cluster, 4), Some(FenceProgress::Requested));
+    assert_eq!(open(&cluster, 3), Some(FenceProgress::Requested));
 }
 
 /// FR-03: its next failure is another one.
@@ -285,7 +285,7 @@ fn a_machine_that_runs_again_before_its_agent_ends_is_not_fenced_for_later() {
     cluster.run();
     cluster.crash(3);
     cluster.view(&[1, 2]);
-    assert_eq!(open(&cluster, 3), Some(FenceWork::Requested));
+    assert_eq!(open(&cluster, 3), Some(FenceProgress::Requested));
 }
 
 /// FR-05: partitions that meet agree, and know nothing open about members.
@@ -298,7 +298,7 @@ fn open_fencings_are_merged() {
     assert_eq!(result(&mut cluster, 2, 4, START), Ok(()));
     cluster.view(&[1, 2, 3]);
     cluster.run();
-    assert!(matches!(open(&cluster, 4), Some(FenceWork::Running { .. })));
+    assert!(matches!(open(&cluster, 4), Some(FenceProgress::Running { .. })));
     assert_eq!(open(&cluster, 1), None);
     cluster.view(&[1]);
     cluster.view(&[2, 3]);
@@ -329,7 +329,7 @@ fn unknown_nodes_are_named_once() {
         |ids: &[u32]| FenceStep::Settle { unknown: ids.iter().map(|id| node_id(*id)).collect() };
     assert_eq!(result(&mut cluster, 1, 1, settle(&[2, 3])), Ok(()));
     assert_eq!(open(&cluster, 2), None, "a member");
-    assert_eq!(open(&cluster, 3), Some(FenceWork::Requested));
+    assert_eq!(open(&cluster, 3), Some(FenceProgress::Requested));
     cluster.start(3);
     cluster.view(&[1, 2, 3]);
     cluster.run();
@@ -363,7 +363,7 @@ fn a_member_that_was_stopped_does_not_know_what_was_done() {
     cluster.view(&[1, 2, 4]);
     cluster.run();
     assert_eq!(open(&cluster, 3), None);
-    assert!(matches!(open(&cluster, 5), Some(FenceWork::Running { .. })));
+    assert!(matches!(open(&cluster, 5), Some(FenceProgress::Running { .. })));
 }
 
 /// FR-05: a member knows when its clients have ended a fencing.

@@ -5,7 +5,7 @@ use crate::cluster::{Cluster, node_id, process};
 use bytes::Bytes;
 use cman_replicated::{
     BarrierName, BarrierOptions, BarrierRequest, FenceRequest, FenceStep, GroupRequest, Output,
-    PortRequest, Services, Session,
+    PortRequest, ReplicatedState, Session,
 };
 use cman_types::{Instant, Prng};
 use proptest::{collection::vec, prelude::*};
@@ -213,7 +213,7 @@ fn memberships_are_bounded() {
 #[test]
 fn a_state_is_a_value() {
     let mut cluster = with_members(true);
-    let hash = |services: &Services| {
+    let hash = |services: &ReplicatedState| {
         let mut hasher = DefaultHasher::new();
         services.hash(&mut hasher);
         hasher.finish()

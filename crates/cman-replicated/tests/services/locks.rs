@@ -2,7 +2,7 @@
 
 use crate::cluster::node_id;
 use cman_replicated::{
-    ClientEvent, LockOutcome, LockRequest, LockRules, Output, Services, Session, ViewInfo,
+    ClientEvent, LockOutcome, LockRequest, LockRules, Output, ReplicatedState, Session, ViewInfo,
     locks::{LockName, LockTerms},
 };
 use cman_types::{Epoch, FeatureLevel, Incarnation, Instant, Member, MemberId, Salt, View, ViewId};
@@ -13,13 +13,13 @@ fn member(id: u32) -> MemberId {
 }
 
 /// Two members that have installed a view, and each requested the lock.
-fn requesting(is_second_occupied: bool) -> [Services; 2] {
+fn requesting(is_second_occupied: bool) -> [ReplicatedState; 2] {
     let address = ([10, 0, 0, 1], 5405).into();
     let members = [1, 2].map(|id| Member { id: member(id), address }).into();
     let view = View { id: ViewId { epoch: Epoch(1), coordinator: member(1) }, members };
     let level = FeatureLevel::SECOND;
     [1, 2].map(|id| {
-        let mut services = Services::new(member(id), Duration::from_secs(2));
+        let mut services = ReplicatedState::new(member(id), Duration::from_secs(2));
         services.set_lock_rules(LockRules { level, ..LockRules::default() });
         let info = ViewInfo { view: &view, transitional: &[node_id(id)], departed: &[], level };
         services.on_view(Instant::ZERO, &info);

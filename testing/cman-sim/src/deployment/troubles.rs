@@ -186,7 +186,7 @@ impl Deployment<'_> {
         self.world.log(host, || "is installed anew".to_owned());
         self.world.reinstall(host, file);
         self.world.hosts[host].machine += 1;
-        self.world.hosts[host].sightings.clear();
+        self.world.hosts[host].last_seen.clear();
     }
 
     /// A machine of a whole cluster is installed anew. Its hand-made file has a higher version, and

@@ -129,7 +129,7 @@ impl World {
 
     fn handle_view(&mut self, index: usize, event: &ViewEvent) -> Check {
         self.report_ring(index, event.ring);
-        self.hosts[index].sightings.extend(event.view.nodes().map(|it| (it, event.view.id.epoch)));
+        self.hosts[index].last_seen.extend(event.view.nodes().map(|it| (it, event.view.id.epoch)));
         if let Some(running) = &mut self.hosts[index].running {
             running.config_of_view = Some(running.node.config_id());
         }

@@ -1,7 +1,7 @@
 //! Starts of nodes.
 
 use cman_node::{Command, ConfigSource, FoundState, Links, Node, Setup};
-use cman_replicated::fencing::Sighting;
+use cman_replicated::fencing::LastSeen;
 use cman_types::{Incarnation, MemberId, NodeId, Prng, Salt};
 use std::{collections::BTreeMap, rc::Rc, sync::Arc};
 
@@ -59,10 +59,10 @@ impl World {
             config_content,
             config_agreed: host.config_agreed,
             abstains,
-            sightings: host
-                .sightings
+            last_seen: host
+                .last_seen
                 .iter()
-                .map(|(&node, &epoch)| Sighting { node, epoch })
+                .map(|(&node, &epoch)| LastSeen { node, epoch })
                 .collect(),
             machine: host.machine,
             memory: content.map(|content| content.memory.clone().into()).unwrap_or_default(),

@@ -3,7 +3,7 @@
 use crate::{
     fencing::{
         agent::{Moment, Supervisor, is_installed},
-        agent_runs::Work,
+        agent_runs::AgentRunner,
         claim::{self, Claim},
         report::Report,
         request::Request,
@@ -50,9 +50,9 @@ impl Jobs<'_> {
         Some(Target::of(parsed, parsed.config.node(node)?))
     }
 
-    fn work<'w>(&'w self, target: &'w Target, messages: &'w Messages) -> Work<'w> {
+    fn runner<'w>(&'w self, target: &'w Target, messages: &'w Messages) -> AgentRunner<'w> {
         let Self { request, signals, .. } = *self;
-        Work { request, target, signals, messages, caller: None, report: Report::default() }
+        AgentRunner { request, target, signals, messages, caller: None, report: Report::default() }
     }
 
     /// Ends agents when this does not hold, or when the daemon does not answer.
@@ -74,11 +74,12 @@ impl Jobs<'_> {
         let is_unknown = decision.victim().incarnation == 0;
         let why = if is_unknown { "has not joined since the cluster started" } else { "was lost" };
         self.messages.write(&format!("{} {why}, and is fenced now.", target.node.name));
-        let mut work = self.work(&target, self.messages);
-        let result = work.fence(claim);
-        let text = result.as_ref().map_or_else(ToString::to_string, |()| work.report.text.clone());
+        let mut runner = self.runner(&target, self.messages);
+        let result = runner.fence(claim);
+        let text =
+            result.as_ref().map_or_else(ToString::to_string, |()| runner.report.text.clone());
         self.messages.write(text.trim_end());
-        result.is_err() && !work.report.was_revoked
+        result.is_err() && !runner.report.was_revoked
     }
 
     /// Whether the devices of some method of a node answer. All methods are asked at once, because
@@ -121,15 +122,15 @@ impl Jobs<'_> {
             Ok(devices) => devices,
             Err(reason) => return Some(format!("method {} cannot be used: {reason}", method.name)),
         };
-        let mut work = self.work(target, &SILENT);
+        let mut runner = self.runner(target, &SILENT);
         devices.iter().find_map(|device| {
             let (name, agent) = (device.name(), device.agent());
             if !is_installed(agent) {
                 return Some(format!("the agent {agent} is not installed"));
             }
             // The daemon knows the guards itself.
-            match (agent != GUARD_AGENT).then(|| work.ask(method, device, supervisor))? {
-                Answer::Failed => Some(work.report.last_problem()),
+            match (agent != GUARD_AGENT).then(|| runner.ask(method, device, supervisor))? {
+                Answer::Failed => Some(runner.report.last_problem()),
                 Answer::Off if must_be_on() => {
                     Some(format!("{name} reports it as off, but it runs"))
                 }
@@ -187,8 +188,8 @@ impl Jobs<'_> {
     /// Gives this node access to its storage. The error is the reason for a failure.
     pub(super) fn unfence(&self) -> Result<(), String> {
         let Some(target) = self.target(self.own) else { return Ok(()) };
-        let mut work = self.work(&target, self.messages);
-        let result = work.unfence(&mut self.as_long_as(FencingStatus::may_unfence));
+        let mut runner = self.runner(&target, self.messages);
+        let result = runner.unfence(&mut self.as_long_as(FencingStatus::may_unfence));
         result.map_err(|failure| failure.sentence.trim_end_matches('.').to_owned())
     }
 }

@@ -22,7 +22,7 @@ use cman_io::{
     udp::{self, EmptySockets, Pending},
     waker::Waker,
 };
-use cman_node::{FenceWork, Lane, Node, VoteChangeError};
+use cman_node::{FenceProgress, Lane, Node, VoteChangeError};
 use cman_record::{Record, Recorder, record::clear_header_of};
 use cman_types::{Incarnation, Instant, NodeId};
 use std::{
@@ -77,7 +77,7 @@ pub(crate) struct Progress {
     /// The ports of clients that were last reported as bound.
     ports: BTreeSet<u8>,
     /// The nodes that were last reported as having to be fenced.
-    fencings: BTreeMap<NodeId, FenceWork>,
+    fencings: BTreeMap<NodeId, FenceProgress>,
     /// What [`Node::service_changes`] was at the last report.
     service_changes: u64,
     /// Clients that wait for a change of votes, by ticket.

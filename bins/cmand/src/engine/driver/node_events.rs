@@ -4,7 +4,7 @@ use super::NodeDriver;
 use crate::engine::{EngineEvent, FencingStep, Outcome};
 use cman_io::state_file::{FirstReleaseVotes, StoredState};
 use cman_ipc::Message;
-use cman_node::{Event, FenceWork, LastWill, Store};
+use cman_node::{Event, FenceProgress, LastWill, Store};
 use cman_record::Record;
 use cman_types::NodeId;
 
@@ -99,8 +99,8 @@ impl NodeDriver {
         let now = self.node.open_fencings().map(|(node, work)| (node, work.clone())).collect();
         let before = std::mem::replace(&mut self.progress.fencings, now);
         // Attempts are repeated for hours. They must not displace all other events.
-        let is_new = |(node, work): &(&NodeId, &FenceWork)| match before.get(node) {
-            Some(FenceWork::Failed { .. }) => !matches!(work, FenceWork::Failed { .. }),
+        let is_new = |(node, work): &(&NodeId, &FenceProgress)| match before.get(node) {
+            Some(FenceProgress::Failed { .. }) => !matches!(work, FenceProgress::Failed { .. }),
             before => before != Some(work),
         };
         let changed = self.progress.fencings.iter().filter(is_new);

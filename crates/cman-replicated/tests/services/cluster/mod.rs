@@ -10,7 +10,7 @@ use bytes::Bytes;
 use client::Clients;
 use cman_replicated::{
     ClientError, ClientEvent, ClientRequest, GroupError, GroupName, GroupRequest, Output, Process,
-    Services, Session, ViewInfo,
+    ReplicatedState, Session, ViewInfo,
 };
 use cman_types::{Epoch, Incarnation, Instant, Member, MemberId, NodeId, Prng, Salt, View, ViewId};
 use core::time::Duration;
@@ -41,7 +41,7 @@ pub(crate) struct Stream {
 #[derive(Debug)]
 pub(crate) struct Node {
     pub(crate) id: MemberId,
-    pub(crate) services: Services,
+    pub(crate) services: ReplicatedState,
     pub(crate) clients: Clients,
     pub(crate) queue: VecDeque<Bytes>,
     /// The view it is in, and how much of its sequence it delivered.
@@ -87,7 +87,7 @@ pub(crate) struct Cluster {
 }
 
 /// A hash of the state that all synchronised nodes share, without groups.
-fn state_of(services: &Services) -> u64 {
+fn state_of(services: &ReplicatedState) -> u64 {
     let mut hasher = DefaultHasher::new();
     services.barriers().for_each(|registration| registration.hash(&mut hasher));
     services.all_fenced().for_each(|record| record.hash(&mut hasher));
@@ -142,7 +142,7 @@ impl Cluster {
         let id_of_life = MemberId { node: node_id(id), incarnation, salt: Salt([7; 16]) };
         let node = Node {
             id: id_of_life,
-            services: Services::new(id_of_life, TOKEN),
+            services: ReplicatedState::new(id_of_life, TOKEN),
             clients: Clients::new(node_id(id)),
             queue: VecDeque::new(),
             stream: None,

@@ -11,7 +11,7 @@ use cman_ipc::{
     classic::{BarrierChange, PORT_MESSAGE_MAX},
 };
 use cman_node::Refused;
-use cman_replicated::{ClientEvent, Output, Services, Session as Id, ViewInfo};
+use cman_replicated::{ClientEvent, Output, ReplicatedState, Session as Id, ViewInfo};
 use cman_types::{BarrierName, Epoch, Incarnation, Instant, Member, MemberId, Salt, View, ViewId};
 use std::sync::atomic::Ordering;
 use tokio::sync::oneshot;
@@ -19,7 +19,7 @@ use tokio::sync::oneshot;
 /// The services of a node that is alone in its view.
 struct Alone {
     me: MemberId,
-    services: Services,
+    services: ReplicatedState,
     switches: Arc<Switches>,
     outputs: Vec<(Id, ClientEvent)>,
 }
@@ -27,7 +27,7 @@ struct Alone {
 impl Alone {
     fn new(switches: Arc<Switches>) -> Self {
         let me = MemberId { node: node(), incarnation: Incarnation(1), salt: Salt::default() };
-        let mut services = Services::new(me, Duration::from_secs(2));
+        let mut services = ReplicatedState::new(me, Duration::from_secs(2));
         let id = ViewId { epoch: Epoch(1), coordinator: me };
         let address = (Ipv4Addr::LOCALHOST, 5405).into();
         let view = View { id, members: vec![Member { id: me, address }] };

@@ -4,7 +4,7 @@ use crate::{
     announcements::Announcements,
     barriers::Barriers,
     client::{ClientError, ClientRequest},
-    fencing::{FenceStep, Fencing, Recollection, Sighting, Standing, Storing},
+    fencing::{FenceStep, Fencing, LastSeen, Recollection, Standing, Storing},
     groups::Groups,
     locks::{FencingFacts, LockName, LockRules, Locks},
     message::{Message, Snapshots},
@@ -23,7 +23,7 @@ use core::time::Duration;
 /// The state of each service depends only on views and delivered messages. So members that deliver
 /// the same messages have the same state (G-02). The module of a service has the queries for it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub struct Services {
+pub struct ReplicatedState {
     announcements: Announcements,
     pub(crate) barriers: Barriers,
     pub(crate) fencing: Fencing,
@@ -40,7 +40,7 @@ pub struct Services {
     pub(crate) out: Outbox,
 }
 
-impl Services {
+impl ReplicatedState {
     /// Creates the services of `me`, before its first view. `sync_time_max` is the time that a
     /// member has for its snapshot before the coordinator removes it: the token.
     #[must_use]
@@ -80,8 +80,8 @@ impl Services {
     }
 
     /// Sets in which views former incarnations of this node saw the other nodes last (FR-13).
-    pub fn recall(&mut self, sightings: Vec<Sighting>) {
-        self.recollection.sightings = sightings;
+    pub fn set_last_seen(&mut self, last_seen: Vec<LastSeen>) {
+        self.recollection.last_seen = last_seen;
     }
 
     /// Sets the wall clock, which the tokens of locks follow (LK-14).
@@ -158,7 +158,7 @@ impl Services {
         let view = info.view.id;
         if self.sync.start(now, view) {
             if self.has_memory() {
-                self.recollection.sightings = self.stored_sightings();
+                self.recollection.last_seen = self.stored_sightings();
             }
             let snapshots = Snapshots {
                 view,
