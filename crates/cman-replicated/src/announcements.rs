@@ -128,7 +128,7 @@ mod tests {
             ports: crate::PortSet::default(),
             announcement: member_with.own.clone(),
             locks: Vec::new(),
-            recollection: None,
+            view_history: None,
             memory: None,
         };
         first.on_synced(&[(node(1), of(&first)), (node(2), of(&second))].into(), &mut out);

@@ -1,33 +1,95 @@
-//! Fencing: the last fencing of each node, with its time and agent, and the nodes that somebody has
-//! to fence. Specified in `docs/spec/fencing.md`.
+//! Which nodes have to be fenced, and which were.
+//!
+//! A node that drops out of the view may still be writing to a shared disk. Before another node
+//! takes over its work, it has to be *fenced*: switched off, cut off from the storage, or stopped
+//! by its *guard*, a local program with a watchdog that promises to do so within a known time.
+//! This module only keeps the books. Clients such as `cman fence automatic` run the fence agents
+//! and report here, and the locks wait for the result. Numbers such as FR-01 refer to
+//! `docs/spec/fencing.md`.
+//!
+//! # The states of a node
+//!
+//! ```text
+//!             joins                leaves cleanly
+//!  Unknown ─────────▶ Member ─────────────────────────────▶ Left
+//!     │                 │                                    ▲
+//!     │                 │ drops out of the view              │ is unfenced
+//!     │                 ▼                                    │
+//!     └──────────────▶ Lost ─────────────────────────────▶ Fenced
+//!   does not join in            a client reports success
+//!   time, or held locks
+//! ```
+//!
+//! A node becomes a member again from any state by joining. *Fenced* and *left* nodes are *off*:
+//! their work may start elsewhere. A *lost* node blocks that. So does an *unknown* one, until a
+//! client has *settled* the start of the cluster by naming those that have to be fenced.
+//!
+//! A client *claims* a lost node before it runs an agent, so that only one does
+//! ([`FenceProgress`]). A member can be fenced too, before its loss is noticed ([`Mark`]).
+//!
+//! A node can be lost, return and be lost again while one agent runs. So every fact carries the
+//! *period* that it is about: the epoch of the last view that any node joined while this node was
+//! a member. A fact about an earlier period proves nothing about a later one.
+//!
+//! # What a node believes after a reboot
+//!
+//! The states above are the *live* state, which ends with the daemon. From feature level 3 on, each
+//! member also keeps a *memory* on its disk: a record of each node, and the locks under which each
+//! machine may be writing. That memory may be out of date. A node that it has as *fenced* may have
+//! come back and mounted the disk while this node was down. So bad news from a disk counts at once,
+//! and good news only when it is proven to be current:
+//!
+//! 1. The daemon starts with all other nodes *unknown*, whatever its memory contains. It does
+//!    believe that the machines which held locks may still be writing.
+//! 2. When it meets other nodes, they exchange their live states and memories in a *sync*. For each
+//!    absent node the latest period wins. If the others kept running, this node gets their state.
+//! 3. Once there is quorum, the members decide how far they trust the stored records. Only members
+//!    with a *complete* memory count: one that was not lost, damaged or copied from elsewhere.
+//!
+//!    | those members are | stored *fenced* and *left* | stored promises of guards |
+//!    |---|---|---|
+//!    | a majority by themselves | trusted | trusted |
+//!    | a majority only with the witness | erased | trusted |
+//!    | neither, such as one node with `two_node` | erased | erased |
+//!
+//!    A majority suffices because a node starts to write only after a quorum has stored that, and a
+//!    majority overlaps every quorum. In the last row, a member with an incomplete memory also
+//!    turns the *fenced* and *left* nodes of the live state into *lost* ones.
+//! 4. A node that is still *unknown* becomes *lost* at once if it held locks. The others get time
+//!    to join, and then become *lost* unless the configuration spares them.
+//!
+//! For example, n3 of three nodes is fenced, and then n1 and n2 reboot. If both have their memory,
+//! n3 is still *fenced*, and services start without waiting for it. If n2 has lost that file, it
+//! might have worked with n3 while n1 was down, so n3 is fenced again.
+//!
+//! # Modules
 //!
 //! | module | what |
 //! |---|---|
-//! | `record` | the record of one node, and how two reports are combined |
-//! | `absence`, `presence` | what the members know about an absent node, and about a member |
-//! | `state_machine` | these for all nodes; handles operations, views and syncs |
-//! | `recollection` | which absent nodes were members later than the others know |
-//! | `work`, `traces` | what the members store: who may be writing, and the last state of each node |
-//! | `storing` | writes that, and waits for the disks of the others |
-//! | `guard_waits` | the wait for guards after a break of quorum |
-//! | `clients` | requests of this node's clients, and their claims |
-//! | `queries` | what a node knows |
-//! | [`automatic`] | which lost nodes a member fences without a request |
-//! | `decision` | whether a fencing that has begun may go on |
+//! | `absence`, `presence`, `record` | the data about an absent node, a member, and a fencing |
+//! | `state_machine` | the transitions of the diagram, and the sync of live states |
+//! | `memory`, `writers` | what is stored, and how it returns into the live state |
+//! | `persistence` | writes the memory, waits for the disks of the others, and proposes the trust |
+//! | `view_history` | finds returns of a node that no running daemon has seen |
+//! | `guard_waits` | waits for guards again after an interruption of quorum |
+//! | `clients` | requests of this node's clients, and their timeouts |
+//! | `queries` | answers for the daemon and the locks |
+//! | [`automatic`] | for clients: which lost nodes to fence, and when |
+//! | `decision` | for clients: whether a fencing in progress may continue |
 
 mod absence;
 pub mod automatic;
 mod clients;
 mod decision;
 mod guard_waits;
+mod memory;
+mod persistence;
 mod presence;
 mod queries;
-mod recollection;
 mod record;
 mod state_machine;
-mod storing;
-mod traces;
-mod work;
+mod view_history;
+mod writers;
 
 use bytes::Bytes;
 use cman_types::{NodeId, NodeSet};
@@ -35,19 +97,19 @@ use cman_wire::{choice, record};
 use core::time::Duration;
 
 pub use absence::FenceProgress;
-pub(crate) use absence::{Absence, Fate};
+pub(crate) use absence::{Absence, AbsentState};
 pub(crate) use clients::Fencing;
 pub use cman_ipc::fencing::{FORMER_MACHINE, FencingStatus, NodeFencing, Standing};
 pub use decision::{Decision, Revoked};
+pub(crate) use memory::Memory;
+pub use persistence::Votes;
+pub(crate) use persistence::{MemoryOperation, Persistence};
 pub use presence::{GuardPromise, Mark, Presence};
-pub use recollection::LastSeen;
-pub(crate) use recollection::Recollection;
 pub use record::FenceRecord;
 pub(crate) use state_machine::Snapshot;
-pub use storing::Votes;
-pub(crate) use storing::{MemoryOperation, Storing};
-pub(crate) use traces::Memory;
-pub(crate) use work::{Holdings, Token};
+pub use view_history::LastSeen;
+pub(crate) use view_history::ViewHistory;
+pub(crate) use writers::{Holdings, Token};
 
 /// A claim, and the report of a fence service, end if the client does not repeat them in this time.
 pub const CLAIM_TIMEOUT: Duration = Duration::from_secs(15);
@@ -76,7 +138,8 @@ pub enum FenceStep {
         /// The fence agent, at most [`AGENT_MAX`] bytes.
         agent: Bytes,
         /// The membership period of the node when the fencing began (FR-01). By default that of a
-        /// claim on this node, or else the present one.
+        /// claim on this node, or else the present one. [`FORMER_MACHINE`] confirms instead that
+        /// the machines which had this node id earlier are off.
         period: Option<u64>,
     },
     /// The client is about to fence the node, and no other client may. This ends with the client,

@@ -124,7 +124,7 @@ pub(crate) struct Snapshots {
     pub(crate) announcement: Bytes,
     pub(crate) locks: Vec<locks::Entry>,
     /// From feature level 2 on.
-    pub(crate) recollection: Option<fencing::Recollection>,
+    pub(crate) view_history: Option<fencing::ViewHistory>,
     /// From feature level 3 on.
     pub(crate) memory: Option<fencing::Memory>,
 }
@@ -143,7 +143,7 @@ impl<'a> Field<'a> for Snapshots {
             ports,
             announcement,
             locks,
-            recollection,
+            view_history,
             memory,
         } = self;
         view.write(out);
@@ -156,8 +156,8 @@ impl<'a> Field<'a> for Snapshots {
         if !locks.is_empty() {
             write_tagged(7, locks, out);
         }
-        if let Some(recollection) = recollection {
-            write_tagged(8, recollection, out);
+        if let Some(view_history) = view_history {
+            write_tagged(8, view_history, out);
         }
         if let Some(memory) = memory {
             write_tagged(9, memory, out);
@@ -178,7 +178,7 @@ impl<'a> Field<'a> for Snapshots {
             fencing: services.get(4)?.unwrap_or_default(),
             announcement: Bytes::copy_from_slice(announcement),
             locks: services.get(7)?.unwrap_or_default(),
-            recollection: services.get(8)?,
+            view_history: services.get(8)?,
             memory: services.get(9)?,
         })
     }

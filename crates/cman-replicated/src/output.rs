@@ -56,7 +56,8 @@ pub enum Output {
         event: GroupEvent,
     },
     /// Send a message in the ordered stream. The stream must accept it. To limit clients, check for
-    /// space *before* [`crate::ReplicatedState::on_client`], each call of which sends at most one message.
+    /// space *before* [`crate::ReplicatedState::on_client`], each call of which sends at most one
+    /// message.
     Multicast {
         /// The message.
         payload: Bytes,

@@ -1,10 +1,10 @@
-//! Combines all services of a node.
+//! Combines all parts of the replicated state of a node.
 
 use crate::{
     announcements::Announcements,
     barriers::Barriers,
     client::{ClientError, ClientRequest},
-    fencing::{FenceStep, Fencing, LastSeen, Recollection, Standing, Storing},
+    fencing::{FenceStep, Fencing, LastSeen, Persistence, Standing, ViewHistory},
     groups::Groups,
     locks::{FencingFacts, LockName, LockRules, Locks},
     message::{Message, Snapshots},
@@ -17,7 +17,7 @@ use cman_types::{Epoch, FeatureLevel, Instant, MemberId};
 use cman_wire::field::read_all;
 use core::time::Duration;
 
-/// The replicated services of one incarnation of a node. Call `on_*`, then [`Self::poll`] until it
+/// The replicated state of one incarnation of a node. Call `on_*`, then [`Self::poll`] until it
 /// returns nothing; call [`Self::on_timeout`] at [`Self::due`].
 ///
 /// The state of each service depends only on views and delivered messages. So members that deliver
@@ -32,8 +32,8 @@ pub struct ReplicatedState {
     pub(crate) ports: Ports,
     pub(crate) sync: Sync,
     base_token: Duration,
-    pub(crate) storing: Storing,
-    recollection: Recollection,
+    pub(crate) persistence: Persistence,
+    view_history: ViewHistory,
     /// Those of the view.
     epoch: Epoch,
     level: FeatureLevel,
@@ -54,8 +54,8 @@ impl ReplicatedState {
             ports: Ports::new(me.node),
             sync: Sync::new(me, sync_time_max),
             base_token: sync_time_max,
-            storing: Storing::default(),
-            recollection: Recollection::default(),
+            persistence: Persistence::default(),
+            view_history: ViewHistory::default(),
             epoch: Epoch(0),
             level: FeatureLevel::FIRST,
             out: Outbox::default(),
@@ -81,7 +81,7 @@ impl ReplicatedState {
 
     /// Sets in which views former incarnations of this node saw the other nodes last (FR-13).
     pub fn set_last_seen(&mut self, last_seen: Vec<LastSeen>) {
-        self.recollection.last_seen = last_seen;
+        self.view_history.last_seen = last_seen;
     }
 
     /// Sets the wall clock, which the tokens of locks follow (LK-14).
@@ -103,7 +103,7 @@ impl ReplicatedState {
     /// node, when the services have the view to which the lease belongs.
     pub fn on_lease(&mut self, now: Instant, lease_end: Instant) {
         if now < lease_end && !self.is_syncing() {
-            self.recollection.quorate_in = self.epoch;
+            self.view_history.quorate_in = self.epoch;
         }
         if self.fencing.guard_waits.on_lease(now, now < lease_end) {
             self.follow_fencing();
@@ -114,7 +114,8 @@ impl ReplicatedState {
     /// Follows a change of the fencing record. The locks learn which absent nodes may still write
     /// (LK-05), or run a unit (LK-12).
     pub(crate) fn follow_fencing(&mut self) {
-        self.storing.has_changed = true;
+        self.fencing.assert_invariants();
+        self.persistence.schedule_write();
         self.fencing.update_guard_waits();
         if !self.has_memory() {
             self.fencing.answer_withdrawals(&mut self.out);
@@ -133,7 +134,7 @@ impl ReplicatedState {
         self.locks.set_absent(
             FencingFacts { unfenced, writers: self.writers(), lacks_storage: self.lacks_storage() },
             &holders,
-            !self.is_syncing() && self.level >= FeatureLevel::SECOND && !self.awaits_judgement(),
+            !self.is_syncing() && self.level >= FeatureLevel::SECOND && !self.awaits_trust(),
         );
     }
 
@@ -150,7 +151,7 @@ impl ReplicatedState {
         self.groups.on_nodes_lost(&kept, &mut self.out);
         self.ports.on_nodes_lost(&kept);
         self.barriers.on_view(&kept, any_lost, &mut self.out);
-        self.storing.on_view(info.view.id.epoch);
+        self.persistence.on_view(info.view.id.epoch);
         self.fencing.on_view(now, info, kept.len() < info.view.members.len(), self.locks.rules());
         self.announcements.on_nodes_lost(&kept, &mut self.out);
         self.locks.token_floor.on_view(info.view, self.locks.me);
@@ -158,7 +159,7 @@ impl ReplicatedState {
         let view = info.view.id;
         if self.sync.start(now, view) {
             if self.has_memory() {
-                self.recollection.last_seen = self.stored_sightings();
+                self.view_history.last_seen = self.stored_last_seen();
             }
             let snapshots = Snapshots {
                 view,
@@ -168,8 +169,8 @@ impl ReplicatedState {
                 ports: self.ports.snapshot(),
                 announcement: self.announcements.own.clone(),
                 locks: self.locks.snapshot(),
-                recollection: (info.level >= FeatureLevel::SECOND)
-                    .then(|| self.recollection.clone()),
+                view_history: (info.level >= FeatureLevel::SECOND)
+                    .then(|| self.view_history.clone()),
                 memory: self.has_memory().then(|| self.memory()),
             };
             self.out.multicast(&Message::Snapshots(Box::new(snapshots)));
@@ -194,7 +195,7 @@ impl ReplicatedState {
             Message::Barrier(op) => self.barriers.on_operation(node, op, out),
             Message::Fence(op) => {
                 if matches!(op.request.step, FenceStep::Guarded { .. }) {
-                    self.storing.on_report();
+                    self.persistence.on_report();
                 }
                 self.fencing.on_operation(sender, op, out);
                 self.follow_fencing();

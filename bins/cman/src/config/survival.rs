@@ -139,14 +139,14 @@ impl Electorate {
         self.by_votes().first().copied()
     }
 
-    /// How many nodes may fail, whichever they are, so that the others have at least this survival. The
+    /// How many nodes may fail, whichever they are, so that the others fare at least this well. The
     /// worst case is the loss of those with the most votes. `None` if even all of them have no
     /// quorum.
     pub(crate) fn losses_survived(&self, survival: Survival) -> Option<usize> {
         let nodes = self.by_votes();
         let survives =
             |lost: &usize| self.survival(&nodes.iter().skip(*lost).copied().collect()) >= survival;
-        // Fewer nodes never have a better survival, so a binary search finds the limit.
+        // Fewer nodes never fare better, so a binary search finds the limit.
         let losses: Vec<usize> = (0..nodes.len()).collect();
         losses.partition_point(survives).checked_sub(1)
     }

@@ -6,26 +6,28 @@ use cman_types::{MemberId, NodeId, limits::NODES_MAX};
 use cman_wire::{choice, field::Item, record};
 use core::cmp::Ordering;
 
-/// The end of one membership period of a node. A member that a client fences has one, too.
-#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+/// The state of a node that is not a member. An *unknown* node has no such entry. A member has one
+/// only while a client is fencing it, to hold the claim.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Absence {
-    /// The period (FR-01); 0 if no member has seen the node.
+    /// The last period in which the node was a member; 0 if no member has seen it (FR-01).
     pub(crate) period: u64,
     /// The incarnation that was a member in it.
     pub(crate) last: Option<MemberId>,
-    pub(crate) fate: Fate,
+    pub(crate) state: AbsentState,
     /// The guard that the node had (FR-09).
     pub(crate) guard: Option<GuardPromise>,
     /// The last attempt that failed. It stays while another one runs.
     pub(crate) failure: Option<FenceProgress>,
-    /// Whether the node was not lost when a client claimed it, so that nobody continues that work.
+    /// Whether the node was not lost when a client claimed it. If that client gives up, no other
+    /// one has to finish the fencing.
     pub(crate) is_optional: bool,
 }
 
 record!(Absence {
     period: u64,
     last: Option<MemberId>,
-    fate: Fate,
+    state: AbsentState,
     guard: Option<GuardPromise>,
     failure: Option<FenceProgress>,
     is_optional: bool,
@@ -37,27 +39,52 @@ impl Item<'_> for Absence {
 }
 
 impl Absence {
-    /// What has to be done.
-    pub(crate) const fn work(&self) -> Option<&FenceProgress> {
-        match &self.fate {
-            Fate::Open(work) => Some(work),
-            Fate::Fenced | Fate::Left => None,
+    /// A node that has to be fenced, and about which only the period is known.
+    pub(crate) const fn lost(period: u64) -> Self {
+        Self {
+            period,
+            last: None,
+            state: AbsentState::MUST_BE_FENCED,
+            guard: None,
+            failure: None,
+            is_optional: false,
         }
+    }
+
+    /// How far the fencing has got, if the node is lost.
+    pub(crate) const fn progress(&self) -> Option<&FenceProgress> {
+        match &self.state {
+            AbsentState::Lost(progress) => Some(progress),
+            AbsentState::Fenced | AbsentState::Left => None,
+        }
+    }
+
+    pub(crate) const fn is_lost(&self) -> bool {
+        self.progress().is_some()
+    }
+
+    /// Whether the node was fenced or has left, so that its work has ended.
+    pub(crate) const fn is_off(&self) -> bool {
+        !self.is_lost()
+    }
+
+    pub(crate) const fn is_lost_and_unclaimed(&self) -> bool {
+        self.is_lost() && self.claimant().is_none()
     }
 
     /// The member whose client fences the node.
     pub(crate) const fn claimant(&self) -> Option<MemberId> {
-        match self.work() {
+        match self.progress() {
             Some(FenceProgress::Running { by }) => Some(*by),
             _ => None,
         }
     }
 
-    /// Forgets that a member fences the node, unless this is the report of that member: another one
-    /// may not know the end of it (FR-05).
+    /// Drops a claim that `member` reports for another member. It may have been cut off when that
+    /// claim ended (FR-05).
     pub(crate) fn reported_by(mut self, member: NodeId) -> Self {
         if self.claimant().is_some_and(|by| by.node != member) {
-            self.fate = Fate::default();
+            self.state = AbsentState::MUST_BE_FENCED;
         }
         self
     }
@@ -69,8 +96,9 @@ impl Absence {
             Ordering::Less => other,
             Ordering::Greater => self,
             Ordering::Equal => Self {
-                fate: self.fate.max(other.fate),
-                guard: self.guard.filter(|_| self.guard == other.guard),
+                state: self.state.max(other.state),
+                // If the reports differ, the guard may have withdrawn its promise.
+                guard: if self.guard == other.guard { self.guard } else { None },
                 failure: self.failure.max(other.failure),
                 is_optional: self.is_optional && other.is_optional,
                 ..self
@@ -82,24 +110,30 @@ impl Absence {
 /// What became of an absent node. Of two reports about the same loss, the greater one counts. So
 /// the order of the variants and fields here and in [`FenceProgress`] is the same in all releases.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub(crate) enum Fate {
+pub(crate) enum AbsentState {
     /// It has to be fenced.
-    Open(FenceProgress),
+    Lost(FenceProgress),
     /// It was fenced.
     Fenced,
-    /// It left in order, or was unfenced.
+    /// It left cleanly, or was unfenced.
     Left,
 }
 
-choice!(Fate { 0 = Open(work), 1 = Fenced, 2 = Left });
+choice!(AbsentState { 0 = Lost(progress), 1 = Fenced, 2 = Left });
 
-impl Default for Fate {
-    fn default() -> Self {
-        Self::Open(FenceProgress::Requested)
-    }
+impl AbsentState {
+    /// Lost, and no client is fencing it. This is the safe assumption whenever there is doubt.
+    pub(crate) const MUST_BE_FENCED: Self = Self::Lost(FenceProgress::Requested);
 }
 
-/// The state of a fencing that is not done (FR-06).
+/// How far the fencing of a lost node has got (FR-06).
+///
+/// ```text
+///              a client claims it            its agents fail
+///  Requested ─────────────────────▶ Running ─────────────────────▶ Failed
+///            ◀─────────────────────         ◀─────────────────────
+///              the client is gone            a client claims it
+/// ```
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum FenceProgress {
     /// Nobody fences the node yet.

@@ -1,7 +1,17 @@
 //! Decides which lost nodes a member fences by itself, and when (FR-11, INV-PATIENCE).
 //!
-//! All quorate members decide the same. The record lets one of them start (FR-07), and another one
-//! continues if that fails.
+//! All members with quorum reach the same decision. The claim lets only one of them start, and
+//! another one continues if that one fails (FR-07). Most of this module is about waiting: after a
+//! network outage the nodes return one by one, and the first must not fence the rest.
+//!
+//! The two nodes of a pair fence without quorum, so each could switch the other off. They first
+//! probe the fence devices, and then take turns. Larger clusters skip the probe.
+//!
+//! ```text
+//!  NeedsProbe ──▶ Probing ──▶ Ready ──▶ Fencing
+//!      ▲             │ no answer           │ the node is still lost
+//!      └─────────────┴─────────────────────┘
+//! ```
 
 use super::{Decision, FencingStatus, NodeFencing, Standing};
 use cman_types::{Instant, NodeId};
@@ -67,27 +77,72 @@ pub enum Action {
     ActTogether,
 }
 
+/// How an [`Action::Fence`] or an [`Action::Probe`] has ended.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum JobOutcome {
+    /// The job has succeeded, or was not needed because its claim was refused or revoked.
+    Finished,
+    /// The agents have failed, or the devices did not answer.
+    Failed,
+}
+
 /// One loss of a node.
 #[derive(Debug)]
 struct Loss {
     period: u64,
     /// Whether a running member has seen the node.
     was_seen: bool,
+    /// When the delay after the loss begins.
     noticed: Instant,
-    /// When a node joined last since the loss, and how many joins have counted.
-    joined: Option<(Instant, usize)>,
+    joins: Option<Joins>,
     /// The end of a pause.
     not_before: Instant,
     phase: Phase,
 }
 
+/// The joins of other nodes since a loss. Each suggests that the lost node may be about to follow.
+#[derive(Clone, Copy, Debug)]
+struct Joins {
+    last_at: Instant,
+    count: usize,
+}
+
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Phase {
-    /// One of two nodes has yet to reach the devices, and has tried since this time.
-    Unreached(Option<Instant>),
+    /// The devices have not answered yet. The time is the start of the first probe, if any.
+    NeedsProbe(Option<Instant>),
+    /// A probe is in progress. The time is the start of the first one.
     Probing(Instant),
+    /// The node is fenced as soon as all delays have passed.
     Ready,
     Fencing,
+}
+
+/// The quorum of this node.
+#[derive(Clone, Copy, Debug)]
+enum Quorum {
+    NotYet,
+    First { since: Instant },
+    Lost,
+    Regained { since: Instant },
+}
+
+impl Quorum {
+    const fn next(self, now: Instant, is_quorate: bool) -> Self {
+        match (self, is_quorate) {
+            (Self::NotYet, true) => Self::First { since: now },
+            (Self::Lost, true) => Self::Regained { since: now },
+            (Self::First { .. } | Self::Regained { .. }, false) => Self::Lost,
+            _ => self,
+        }
+    }
+
+    const fn since(self) -> Option<Instant> {
+        match self {
+            Self::First { since } | Self::Regained { since } => Some(since),
+            Self::NotYet | Self::Lost => None,
+        }
+    }
 }
 
 /// Decides for one member, as long as its daemon runs.
@@ -97,11 +152,10 @@ pub struct Automatic {
     pub settings: Settings,
     /// Whether the cluster may just have started, so that absent nodes may be in any state.
     is_start: bool,
-    /// The membership period of this node, and since when it is known.
-    period: (u64, Instant),
-    /// Since when this node has quorum.
-    quorate_since: Option<Instant>,
-    has_lost_quorum: bool,
+    /// The membership period of this node. It changes whenever any node joins.
+    period: u64,
+    last_join_at: Instant,
+    quorum: Quorum,
     losses: BTreeMap<NodeId, Loss>,
 }
 
@@ -112,9 +166,9 @@ impl Automatic {
         Self {
             settings,
             is_start,
-            period: (0, Instant::ZERO),
-            quorate_since: None,
-            has_lost_quorum: false,
+            period: 0,
+            last_join_at: Instant::ZERO,
+            quorum: Quorum::NotYet,
             losses: BTreeMap::new(),
         }
     }
@@ -122,14 +176,14 @@ impl Automatic {
     /// Decides what to do now. Call it after each event, and several times in a second while
     /// [`Self::is_busy`].
     pub fn decide(&mut self, now: Instant, status: &FencingStatus) -> Vec<Action> {
-        self.has_lost_quorum |= self.quorate_since.is_some() && !status.quorate;
-        self.quorate_since = status.quorate.then(|| self.quorate_since.unwrap_or(now));
+        self.quorum = self.quorum.next(now, status.quorate);
         if !status.is_synced {
             return Vec::new();
         }
         self.note_losses(now, status);
         let unclaimed = status.with(Standing::Lost).filter(|victim| !victim.is_claimed);
-        let mut actions: Vec<Action> = unclaimed.filter_map(|it| self.begin(now, it)).collect();
+        let mut actions: Vec<Action> =
+            unclaimed.filter_map(|victim| self.begin(now, victim)).collect();
         actions.extend(self.settle(now, status));
         actions.extend(self.votes_of_pair(status));
         actions
@@ -142,14 +196,16 @@ impl Automatic {
         is_starting || !self.losses.is_empty() || self.votes_of_pair(status).is_some()
     }
 
-    /// An attempt or a probe has ended. An attempt that was refused or revoked has not failed.
-    pub fn ended(&mut self, now: Instant, decision: &Decision, has_failed: bool) {
-        let (victim, first_phase) = (decision.victim(), self.first_phase());
+    /// Notes the end of an attempt or a probe, and schedules the next one.
+    pub fn ended(&mut self, now: Instant, decision: &Decision, outcome: JobOutcome) {
+        let victim = decision.victim();
+        let first_phase = self.first_phase();
+        let has_failed = outcome == JobOutcome::Failed;
         let loss = self.losses.get_mut(&victim.node).filter(|loss| loss.period == victim.period);
         let Some(loss) = loss else { return };
         let (phase, pause) = match (loss.phase, self.settings.pair) {
             (Phase::Probing(since), _) if has_failed => {
-                (Phase::Unreached(Some(since)), PROBE_TIME_MAX)
+                (Phase::NeedsProbe(Some(since)), PROBE_TIME_MAX)
             }
             // The network is back just now. The other node is about to rejoin, or to fence.
             (Phase::Probing(since), Some(turn)) if now.since(since) >= PROBE_TIME_MAX => {
@@ -157,22 +213,25 @@ impl Automatic {
             }
             (Phase::Probing(_), Some(turn)) => (Phase::Ready, turn.wait),
             _ if !has_failed => (first_phase, Duration::ZERO),
+            // The next attempt must not fall into the turn of the other node.
             (_, Some(turn)) => (first_phase, turn.round.saturating_sub(turn.wait + turn.delay)),
             (_, None) => (first_phase, RETRY_PAUSE),
         };
-        (loss.phase, loss.not_before) = (phase, now + pause);
+        loss.phase = phase;
+        loss.not_before = now + pause;
     }
 
     const fn first_phase(&self) -> Phase {
-        if self.settings.pair.is_some() { Phase::Unreached(None) } else { Phase::Ready }
+        if self.settings.pair.is_some() { Phase::NeedsProbe(None) } else { Phase::Ready }
     }
 
     fn note_losses(&mut self, now: Instant, status: &FencingStatus) {
         let period = status.of(status.node).map_or(0, |own| own.period);
-        if period != self.period.0 {
-            self.period = (period, now);
+        if period != self.period {
+            self.period = period;
+            self.last_join_at = now;
         }
-        let (mut before, (_, joined)) = (core::mem::take(&mut self.losses), self.period);
+        let mut before = core::mem::take(&mut self.losses);
         let lost = status.with(Standing::Lost);
         for victim in lost.filter(|victim| self.settings.fenceable.contains(&victim.node)) {
             let known = before.remove(&victim.node).filter(|loss| loss.period == victim.period);
@@ -181,18 +240,22 @@ impl Automatic {
                 period: victim.period,
                 was_seen: victim.incarnation != 0,
                 noticed: now + restart,
-                joined: None,
+                joins: None,
                 not_before: now,
                 phase: self.first_phase(),
             });
-            // A node that joins again and again must not put the fencing off for ever.
-            loss.joined = match loss.joined.filter(|_| status.quorate) {
-                Some((at, joins)) if at == joined || joins >= status.nodes.len() => {
-                    Some((at, joins))
+            let last_at = self.last_join_at;
+            match &mut loss.joins {
+                Some(joins) if status.quorate => {
+                    // A node that joins again and again must not put the fencing off for ever.
+                    if joins.last_at != last_at && joins.count < status.nodes.len() {
+                        joins.last_at = last_at;
+                        joins.count += 1;
+                    }
                 }
-                Some((_, joins)) => Some((joined, joins + 1)),
-                None => (period != victim.period).then_some((joined, 1)),
-            };
+                // The periods differ if any node has joined since the victim was lost.
+                joins => *joins = (period != victim.period).then_some(Joins { last_at, count: 1 }),
+            }
             self.losses.insert(victim.node, loss);
         }
     }
@@ -201,10 +264,12 @@ impl Automatic {
         if !self.is_due(now, self.losses.get(&victim.node)?) {
             return None;
         }
-        let decision = Decision::automatic(*victim, self.settings.pair.is_none());
+        let needs_quorum = self.settings.pair.is_none();
+        let decision = Decision::automatic(*victim, needs_quorum);
         let loss = self.losses.get_mut(&victim.node)?;
+        debug_assert_eq!(loss.period, victim.period, "the delays were those of this loss");
         let (phase, action) = match loss.phase {
-            Phase::Unreached(since) => {
+            Phase::NeedsProbe(since) => {
                 (Phase::Probing(since.unwrap_or(now)), Action::Probe(decision))
             }
             Phase::Ready => (Phase::Fencing, Action::Fence(decision)),
@@ -226,27 +291,32 @@ impl Automatic {
         if pair.is_some() && loss.was_seen {
             return true;
         }
-        let Some(quorate) = self.quorate_since else { return false };
-        let short = SHORT_GRACE.min(after_join);
-        let (since, grace) = match loss.joined {
-            // "Never" is about nodes that are absent when the cluster forms.
-            Some((at, _)) if after_join == Duration::MAX && loss.noticed > quorate + short => {
-                (at, short)
+        let Some(quorate_since) = self.quorum.since() else { return false };
+        let short_grace = SHORT_GRACE.min(after_join);
+        let was_lost_after_forming = loss.noticed > quorate_since + short_grace;
+        let (since, grace) = match (loss.joins, self.quorum) {
+            // A delay of "never" spares only the nodes that are absent when the cluster forms.
+            (Some(joins), _) if after_join == Duration::MAX && was_lost_after_forming => {
+                (joins.last_at, short_grace)
             }
-            Some((at, _)) => (at.max(quorate), after_join),
-            None if self.has_lost_quorum => (quorate, short),
-            None => (quorate, Duration::ZERO),
+            (Some(joins), _) => (joins.last_at.max(quorate_since), after_join),
+            // Whatever interrupted the quorum may also have cut off the lost node.
+            (None, Quorum::Regained { .. }) => (quorate_since, short_grace),
+            (None, _) => (quorate_since, Duration::ZERO),
         };
-        has_passed(quorate, after_loss) && has_passed(since, grace)
+        has_passed(quorate_since, after_loss) && has_passed(since, grace)
     }
 
     /// Names the unknown nodes when they have had time to join (FR-08).
     fn settle(&self, now: Instant, status: &FencingStatus) -> Option<Action> {
-        let since = self.quorate_since.filter(|_| !status.is_settled)?.max(self.period.1);
+        if status.is_settled {
+            return None;
+        }
+        let since = self.quorum.since()?.max(self.last_join_at);
         let Settings { fences_unknown, fenceable, after_join, .. } = &self.settings;
         let counts = |node: &NodeId| self.is_start && *fences_unknown && fenceable.contains(node);
         let unknown: Vec<_> =
-            status.with(Standing::Unknown).map(|it| it.node).filter(counts).collect();
+            status.with(Standing::Unknown).map(|unknown| unknown.node).filter(counts).collect();
         (unknown.is_empty() || now.since(since) >= *after_join).then_some(Action::Settle(unknown))
     }
 

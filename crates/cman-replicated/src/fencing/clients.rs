@@ -1,8 +1,12 @@
-//! The requests of this node's clients, and what ends with them or after a time.
+//! The requests of this node's clients.
+//!
+//! A request is multicast, applied by all members, and answered when it is delivered here. The
+//! shared state records only which *member* has a claim. This module tracks which of its clients
+//! that is, and gives the claim up when the client disconnects or hangs.
 
 use super::{
-    AGENT_MAX, CLAIM_TIMEOUT, FenceError, FenceEvent, FenceRequest, FenceStep, Mark, Snapshot,
-    guard_waits::GuardWaits, state_machine::Replicated,
+    AGENT_MAX, Absence, CLAIM_TIMEOUT, FenceError, FenceEvent, FenceRequest, FenceStep, Mark,
+    Snapshot, guard_waits::GuardWaits, state_machine::SharedState,
 };
 use crate::{
     ClientEvent,
@@ -16,21 +20,67 @@ use cman_types::{Instant, MemberId, NodeId};
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-/// A member has survived its fencing if it still runs after this many tokens (FR-03).
+/// A member has survived its fencing if it still runs after this many token timeouts (FR-03).
 const SURVIVAL_TOKENS: u32 = 2;
 
 /// A client that has to repeat its request in time.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-struct Holder {
+struct Client {
     session: Session,
     expires: Instant,
 }
 
-/// The fencing service of one node.
+/// The claim of one of this node's clients.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+struct LocalClaim {
+    client: Client,
+    /// The period of the victim when the claim was granted.
+    period: u64,
+    /// An expired claim is kept, because a late report of its client must name the right period.
+    is_given_up: bool,
+}
+
+impl LocalClaim {
+    const fn new(client: Client, period: u64) -> Self {
+        Self { client, period, is_given_up: false }
+    }
+}
+
+/// When this node reports that it has survived its own fencing.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+enum SurvivalTimer {
+    Off,
+    /// The fencing was just delivered. A delivery carries no time, so the timer starts at the next
+    /// timeout, which is due at once.
+    Starting,
+    Until(Instant),
+}
+
+/// What a delivered step means for the client that sent it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum StepKind {
+    Claim,
+    EndOfAttempt,
+    GuardWithdrawal,
+    Other,
+}
+
+impl StepKind {
+    const fn of(step: &FenceStep) -> Self {
+        match step {
+            FenceStep::Start { .. } => Self::Claim,
+            FenceStep::Done { .. } | FenceStep::Failed { .. } => Self::EndOfAttempt,
+            FenceStep::Guarded { guard: None } => Self::GuardWithdrawal,
+            _ => Self::Other,
+        }
+    }
+}
+
+/// The shared fencing state, and what only this node keeps beside it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Fencing {
     pub(super) me: NodeId,
-    pub(super) state: Replicated,
+    pub(super) state: SharedState,
     pub(crate) guard_waits: GuardWaits,
     /// Whether this node was unfenced since its daemon started (FR-15).
     pub(super) is_unfenced: bool,
@@ -39,14 +89,12 @@ pub(crate) struct Fencing {
     /// The guards whose withdrawal was delivered, and is not stored yet (FR-18).
     withdrawals: Vec<(Session, FenceEvent)>,
     /// The clients that wait for the delivery of this node's operations.
-    pending: BTreeMap<u64, Holder>,
-    /// The nodes that clients of this node fence, and the periods in which they began.
-    claims: BTreeMap<NodeId, (Holder, u64)>,
+    pending: BTreeMap<u64, Client>,
+    /// The nodes that clients of this node are fencing.
+    claims: BTreeMap<NodeId, LocalClaim>,
     /// The fence service of this node, and its last report.
-    service: Option<(Holder, Bytes)>,
-    /// When this node reports that it has survived its fencing. A delivery has no time, so it is
-    /// [`Instant::ZERO`] until the next timeout.
-    survives_at: Instant,
+    service: Option<(Client, Bytes)>,
+    survival_timer: SurvivalTimer,
     /// The number of the last operation that this node sent.
     sent: u64,
 }
@@ -55,7 +103,7 @@ impl Fencing {
     pub(crate) fn new(me: NodeId) -> Self {
         Self {
             me,
-            state: Replicated::default(),
+            state: SharedState::default(),
             guard_waits: GuardWaits::default(),
             is_unfenced: false,
             targets: BTreeMap::new(),
@@ -63,7 +111,7 @@ impl Fencing {
             pending: BTreeMap::new(),
             claims: BTreeMap::new(),
             service: None,
-            survives_at: Instant::FAR,
+            survival_timer: SurvivalTimer::Off,
             sent: 0,
         }
     }
@@ -78,13 +126,17 @@ impl Fencing {
         self.guard_waits.on_view(now, &self.state);
         self.state.on_view(info, is_merge);
         for member in info.view.ids() {
-            // An agent may have taken its storage without a report (FR-15).
+            // An agent that failed or was killed may still have cut the node off from its storage.
+            // A pair is exempt: each node claims the other, so neither could work again (FR-15).
             let was_target = self.targets.remove(&member.node) == Some(member);
             if was_target && rules.unfencing.contains(member.node) && rules.pair.is_none() {
-                self.state.known.present.entry(member.node).or_default().mark =
-                    Some(Mark::Survived);
+                self.state.mark_as_survivor(member.node);
             }
         }
+    }
+
+    pub(crate) fn assert_invariants(&self) {
+        self.state.assert_invariants();
     }
 
     pub(crate) fn snapshot(&self) -> Snapshot {
@@ -115,40 +167,43 @@ impl Fencing {
         mut request: FenceRequest,
         out: &mut Outbox,
     ) -> Result<(), FenceError> {
-        let (node, size) = (request.node, request.step.text_bytes());
+        let node = request.node;
+        let size = request.step.text_bytes();
         if size > AGENT_MAX {
             return Err(FenceError::AgentTooLong { size });
         }
-        let holder = Holder { session, expires: now + CLAIM_TIMEOUT };
-        if self.handle_locally(holder, &mut request) {
+        let client = Client { session, expires: now + CLAIM_TIMEOUT };
+        if self.handle_locally(client, &mut request) {
             out.notify(Some(session), ClientEvent::Fence(FenceEvent { node, result: Ok(()) }));
         } else {
-            self.pending.insert(self.sent + 1, holder);
+            self.pending.insert(self.sent + 1, client);
             self.send(node, request.step, out);
         }
         Ok(())
     }
 
     /// Does the part of a request that concerns this node. Returns whether that is all.
-    fn handle_locally(&mut self, holder: Holder, request: &mut FenceRequest) -> bool {
+    fn handle_locally(&mut self, client: Client, request: &mut FenceRequest) -> bool {
         let node = request.node;
         let claim = self.claims.get(&node).copied();
-        let own = claim.filter(|(it, _)| it.session == holder.session).map(|(_, period)| period);
-        match (&mut request.step, own) {
-            (FenceStep::Start { .. }, Some(period)) if self.has_claim(node) => {
-                self.claims.insert(node, (holder, period));
+        let own_claim = claim.filter(|claim| claim.client.session == client.session);
+        match (&mut request.step, own_claim) {
+            // Repeating a claim only renews its timeout.
+            (FenceStep::Start { .. }, Some(claim)) if self.has_claim(node) => {
+                self.claims.insert(node, LocalClaim::new(client, claim.period));
                 true
             }
             // The claim may have passed to another client of this node.
             (FenceStep::Failed { .. }, None) => true,
             (FenceStep::Done { period, .. }, _) => {
                 // Programs that name no period may report on another connection than their claim.
-                let claimed = claim.map(|(_, period)| period);
+                let claimed = claim.map(|claim| claim.period);
                 *period = period.or(claimed).or(Some(self.state.period_of(node)));
                 false
             }
             (FenceStep::Checked { service: Some(problem) }, _) => {
-                let before = self.service.replace((holder, problem.clone()));
+                // The other members need the report only when it has changed.
+                let before = self.service.replace((client, problem.clone()));
                 before.is_some_and(|(_, before)| before == *problem)
             }
             _ => false,
@@ -157,13 +212,14 @@ impl Fencing {
 
     /// Whether the members know of a claim of this node.
     fn has_claim(&self, node: NodeId) -> bool {
-        let claimant = self.state.known.absent.get(&node).and_then(|it| it.claimant());
+        let claimant = self.state.live.absent.get(&node).and_then(Absence::claimant);
         claimant.is_some_and(|by| by.node == self.me)
     }
 
     fn send(&mut self, node: NodeId, step: FenceStep, out: &mut Outbox) {
         self.sent += 1;
-        // A guard ends, or a node gets access, as soon as this is delivered (FR-09, FR-03).
+        // A guard ends, or a node gets access, as soon as the client has its answer. So these steps
+        // are delivered only when all members have received them (FR-09, FR-03).
         let safe = matches!(step, FenceStep::Guarded { .. } | FenceStep::Unfenced);
         let request = FenceRequest { node, step };
         out.multicast_as(&Message::Fence(FenceOperation { number: self.sent, request }), safe);
@@ -175,40 +231,58 @@ impl Fencing {
 
     /// A report remains valid when its client is gone, but its claims end (FR-07).
     pub(crate) fn close_session(&mut self, session: Session, out: &mut Outbox) {
-        self.pending.retain(|_, holder| holder.session != session);
-        self.withdrawals.retain(|(its, _)| *its != session);
-        self.release(|holder| holder.session == session, out);
-        self.claims.retain(|_, (holder, _)| holder.session != session);
+        self.pending.retain(|_, client| client.session != session);
+        self.withdrawals.retain(|(guard, _)| *guard != session);
+        self.release(|client| client.session == session, out);
+        self.claims.retain(|_, claim| claim.client.session != session);
     }
 
-    /// Ends what these clients hold. The period of a claim stays for a report that comes late.
-    fn release(&mut self, has_ended: impl Fn(&Holder) -> bool, out: &mut Outbox) {
+    /// Gives up the claims of these clients, and withdraws their report as a fence service.
+    fn release(&mut self, has_ended: impl Fn(&Client) -> bool, out: &mut Outbox) {
         let mut ended = Vec::new();
-        for (node, (holder, _)) in self.claims.iter_mut().filter(|(_, (it, _))| has_ended(it)) {
-            if core::mem::replace(&mut holder.expires, Instant::FAR) != Instant::FAR {
-                ended.push(*node);
+        for (&node, claim) in &mut self.claims {
+            if !claim.is_given_up && has_ended(&claim.client) {
+                claim.is_given_up = true;
+                ended.push(node);
             }
         }
-        ended.into_iter().for_each(|node| self.give_up(node, out));
-        if self.service.take_if(|(holder, _)| has_ended(holder)).is_some() {
+        for node in ended {
+            self.give_up(node, out);
+        }
+        if self.service.take_if(|(client, _)| has_ended(client)).is_some() {
             self.send(self.me, FenceStep::Checked { service: None }, out);
         }
     }
 
     pub(crate) fn due(&self) -> Instant {
-        let claims = self.claims.values().map(|(holder, _)| holder.expires);
-        let service = self.service.iter().map(|(holder, _)| holder.expires);
-        claims.chain(service).fold(self.survives_at.min(self.guard_waits.due()), Instant::min)
+        let survival = match self.survival_timer {
+            SurvivalTimer::Off => Instant::FAR,
+            SurvivalTimer::Starting => Instant::ZERO,
+            SurvivalTimer::Until(end) => end,
+        };
+        let mut due = survival.min(self.guard_waits.due());
+        for claim in self.claims.values().filter(|claim| !claim.is_given_up) {
+            due = due.min(claim.client.expires);
+        }
+        if let Some((client, _)) = &self.service {
+            due = due.min(client.expires);
+        }
+        due
     }
 
-    /// Ends claims that were not renewed (FR-07, FR-12), and the mark of this node (FR-03).
+    /// Ends what clients have not renewed, so that one that hangs blocks no other (FR-07, FR-12).
+    /// Also reports when this node has outlived its own fencing (FR-03).
     pub(crate) fn on_timeout(&mut self, now: Instant, token: Duration, out: &mut Outbox) {
-        self.release(|holder| holder.expires <= now, out);
-        if self.survives_at == Instant::ZERO {
-            self.survives_at = now + token * SURVIVAL_TOKENS;
-        } else if self.survives_at <= now {
-            self.survives_at = Instant::FAR;
-            self.send(self.me, FenceStep::Survived, out);
+        self.release(|client| client.expires <= now, out);
+        match self.survival_timer {
+            SurvivalTimer::Starting => {
+                self.survival_timer = SurvivalTimer::Until(now + token * SURVIVAL_TOKENS);
+            }
+            SurvivalTimer::Until(end) if end <= now => {
+                self.survival_timer = SurvivalTimer::Off;
+                self.send(self.me, FenceStep::Survived, out);
+            }
+            SurvivalTimer::Until(_) | SurvivalTimer::Off => {}
         }
     }
 
@@ -220,51 +294,74 @@ impl Fencing {
         out: &mut Outbox,
     ) {
         let FenceOperation { number, request: FenceRequest { node, step } } = operation;
-        let starts = matches!(step, FenceStep::Start { .. });
-        let ends = matches!(step, FenceStep::Done { .. } | FenceStep::Failed { .. });
-        let withdraws = step == FenceStep::Guarded { guard: None };
-        self.is_unfenced |= node == self.me && reports_access(&step);
+        let kind = StepKind::of(&step);
+        if node == self.me && reports_access(&step) {
+            self.is_unfenced = true;
+        }
         if step == FenceStep::Unfenced {
             self.targets.remove(&node);
         }
         let result = self.state.apply(sender, node, step).map_err(|error| match error {
+            // The client must not rely on that fencing before the guard has had its time (FR-14).
             FenceError::AlreadyFenced if self.guard_waits.waits_for(node) => {
                 FenceError::Running { by: self.me }
             }
             error => error,
         });
-        if starts && result.is_ok() {
-            let last = self.state.known.absent.get(&node).and_then(|absence| absence.last);
-            self.targets.extend(last.map(|member| (node, member)));
+
+        if kind == StepKind::Claim
+            && result.is_ok()
+            && let Some(victim) = self.state.live.absent.get(&node).and_then(|absence| absence.last)
+        {
+            self.targets.insert(node, victim);
         }
-        let mark = self.state.known.present.get(&node).and_then(|presence| presence.mark);
-        if ends && node == self.me && mark == Some(Mark::Fenced) {
-            self.survives_at = Instant::ZERO;
+        if kind == StepKind::EndOfAttempt
+            && node == self.me
+            && self.state.mark_of(node) == Some(Mark::Fenced)
+        {
+            self.survival_timer = SurvivalTimer::Starting;
         }
-        if sender.node != self.me {
+        if sender.node == self.me {
+            self.answer(number, kind, FenceEvent { node, result }, out);
+        }
+    }
+
+    /// Completes an operation that this node has sent.
+    fn answer(&mut self, number: u64, kind: StepKind, event: FenceEvent, out: &mut Outbox) {
+        let node = event.node;
+        let is_granted_claim = kind == StepKind::Claim && event.result.is_ok();
+        let Some(client) = self.pending.remove(&number) else {
+            // The client has disconnected, and its claim would block all others.
+            if is_granted_claim {
+                self.give_up(node, out);
+            }
             return;
-        }
-        let (client, started) = (self.pending.remove(&number), starts && result.is_ok());
-        match client {
-            Some(it) if started => _ = self.claims.insert(node, (it, self.state.period_of(node))),
-            Some(_) if ends && !self.has_claim(node) => _ = self.claims.remove(&node),
-            // The client that wanted to fence the node is gone.
-            None if started => self.give_up(node, out),
+        };
+        match kind {
+            StepKind::Claim if is_granted_claim => {
+                self.claims.insert(node, LocalClaim::new(client, self.state.period_of(node)));
+            }
+            StepKind::EndOfAttempt if !self.has_claim(node) => {
+                self.claims.remove(&node);
+            }
+            StepKind::GuardWithdrawal => {
+                // The guard must keep running until its promise is gone from the disks of the
+                // others, or they would rely on it after a reboot (FR-18).
+                self.withdrawals.push((client.session, event));
+                return;
+            }
             _ => {}
         }
-        let session = client.map(|holder| holder.session);
-        let event = FenceEvent { node, result };
-        match session {
-            Some(session) if withdraws => self.withdrawals.push((session, event)),
-            _ => out.notify(session, ClientEvent::Fence(event)),
-        }
+        out.notify(Some(client.session), ClientEvent::Fence(event));
     }
 }
 
 /// Whether the node of this step has its storage.
 fn reports_access(step: &FenceStep) -> bool {
     match step {
-        FenceStep::Checked { service: Some(it) } => !CheckResult::from_report(it).needs_unfencing(),
+        FenceStep::Checked { service: Some(report) } => {
+            !CheckResult::from_report(report).needs_unfencing()
+        }
         step => *step == FenceStep::Unfenced,
     }
 }

@@ -1,6 +1,11 @@
-//! The wait of this node for the guards of nodes that may have had quorum again (FR-14).
+//! Waits for the guards of absent nodes again after this node's quorum was interrupted.
+//!
+//! A guard ends programs, not the machine. A node that was fenced by its guard keeps running, and
+//! starts its programs again as soon as it has quorum, which can happen whenever this node has
+//! none. So this node takes it for off only after it has itself had quorum, without interruption,
+//! for as long as the guard needs. Each node measures that by its own clock (FR-14).
 
-use super::{Absence, Fate, state_machine::Replicated};
+use super::{Absence, AbsentState, state_machine::SharedState};
 use cman_types::{Instant, NodeId, NodeSet};
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -11,13 +16,14 @@ pub(crate) struct GuardWaits {
     /// The time of the present input.
     now: Instant,
     quorate_since: Option<Instant>,
-    /// Whether the members are no majority without the quorum device.
+    /// Whether the members are not a majority without the quorum device.
     pub(crate) needs_device: bool,
     /// When a view with each node has last ended.
     member_until: BTreeMap<NodeId, Instant>,
-    /// The nodes that were members or lost in this stretch, and since the last merge.
-    followed: NodeSet,
-    /// The waits that run, with their ends.
+    /// The nodes that were members or lost in this stretch, and since the last sync. If one of
+    /// them is off now, this node has seen it happen.
+    observed: NodeSet,
+    /// When each wait in progress ends.
     ends: BTreeMap<NodeId, Instant>,
 }
 
@@ -27,38 +33,51 @@ impl GuardWaits {
         self.now = now;
         let has_changed = is_quorate != self.quorate_since.is_some();
         if has_changed {
-            (self.quorate_since, self.followed) = (is_quorate.then_some(now), NodeSet::new());
+            self.quorate_since = is_quorate.then_some(now);
+            self.observed = NodeSet::new();
         }
         has_changed || self.due() <= now
     }
 
-    /// The view of `state` ends.
-    pub(super) fn on_view(&mut self, now: Instant, state: &Replicated) {
+    /// Notes the end of a view. Call it while `state` still has the old members.
+    pub(super) fn on_view(&mut self, now: Instant, state: &SharedState) {
         self.member_until.extend(state.members.keys().map(|node| (*node, now)));
     }
 
-    /// What other members report may be from before the break.
+    /// Forgets what was observed, because a sync may bring in facts from before the interruption.
     pub(super) fn on_synced(&mut self) {
-        self.followed = NodeSet::new();
+        self.observed = NodeSet::new();
     }
 
-    pub(super) fn update(&mut self, state: &Replicated) {
-        let lost = state.known.absent.iter().filter(|(_, it)| it.work().is_some());
-        for node in state.members.keys().chain(lost.map(|(node, _)| node)) {
-            self.followed.insert(*node);
+    pub(super) fn update(&mut self, state: &SharedState) {
+        for &node in state.members.keys() {
+            self.observed.insert(node);
         }
-        let off = state.known.absent.iter().filter(|(_, it)| it.work().is_none());
-        self.ends =
-            off.filter_map(|(&node, it)| Some((node, self.end(node, it, state)?))).collect();
+        self.ends.clear();
+        for (&node, absence) in &state.live.absent {
+            if absence.is_lost() {
+                self.observed.insert(node);
+            } else if let Some(end) = self.end_of_wait(node, absence, state) {
+                self.ends.insert(node, end);
+            }
+        }
     }
 
-    fn end(&self, node: NodeId, absence: &Absence, state: &Replicated) -> Option<Instant> {
-        let runs_on = absence.fate == Fate::Fenced && state.is_fenced_by_guard(node);
-        let may_have_returned = self.needs_device && !self.followed.contains(node);
-        let guard = absence.guard.filter(|_| runs_on || may_have_returned)?;
+    /// Until when this node waits for the guard of a node that is off; `None` if it does not wait.
+    fn end_of_wait(&self, node: NodeId, absence: &Absence, state: &SharedState) -> Option<Instant> {
+        let is_still_running =
+            absence.state == AbsentState::Fenced && state.is_fenced_by_guard(node);
+        // With a quorum device, the node may have started again and had quorum without any of the
+        // present members. A real majority would include a member that saw it return.
+        let may_have_returned = self.needs_device && !self.observed.contains(node);
+        if !is_still_running && !may_have_returned {
+            return None;
+        }
+        let guard = absence.guard?;
         let absent_since = self.member_until.get(&node).copied().unwrap_or_default();
         let since = self.quorate_since?.max(absent_since);
-        Some(since + Duration::from_millis(guard.within_ms.into())).filter(|end| self.now < *end)
+        let end = since + Duration::from_millis(guard.within_ms.into());
+        (self.now < end).then_some(end)
     }
 
     pub(crate) fn waits_for(&self, node: NodeId) -> bool {

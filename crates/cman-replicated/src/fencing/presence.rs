@@ -18,7 +18,7 @@ pub struct Presence {
 
 record!(
     Presence { mark: Option<Mark>, guard: Option<GuardPromise>, service: Option<Bytes> },
-    |it| it.service.as_ref().is_none_or(|problem| problem.len() <= AGENT_MAX)
+    |presence| presence.service.as_ref().is_none_or(|problem| problem.len() <= AGENT_MAX)
 );
 
 impl Item<'_> for Presence {
@@ -26,12 +26,12 @@ impl Item<'_> for Presence {
     const COUNT_MAX: usize = NODES_MAX;
 }
 
-/// A member was fenced.
+/// Marks a node that is a member although it was fenced.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Mark {
-    /// Just now, so that its loss may not be detected yet.
+    /// It was fenced just now. When it drops out of the view, it need not be fenced again.
     Fenced,
-    /// It still runs, so that fencing does not count for its loss.
+    /// It has kept running. When it drops out of the view, it has to be fenced again.
     Survived,
 }
 

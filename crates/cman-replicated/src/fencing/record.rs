@@ -16,7 +16,9 @@ pub struct FenceRecord {
     pub fenced: bool,
 }
 
-record!(FenceRecord { at: u64, agent: Bytes, fenced: bool }, |it| it.agent.len() <= AGENT_MAX);
+record!(FenceRecord { at: u64, agent: Bytes, fenced: bool }, |record| {
+    record.agent.len() <= AGENT_MAX
+});
 
 impl Item<'_> for FenceRecord {
     const LIST: &'static str = "fencing records";

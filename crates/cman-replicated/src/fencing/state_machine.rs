@@ -1,8 +1,8 @@
 //! The replicated state of fencing. It depends only on views and delivered operations.
 
 use super::{
-    Absence, FORMER_MACHINE, Fate, FenceError, FenceProgress, FenceRecord, FenceStep, Mark,
-    Presence, recollection, traces::Recalled, work::Works,
+    Absence, AbsentState, FORMER_MACHINE, FenceError, FenceProgress, FenceRecord, FenceStep, Mark,
+    Presence, memory::StoredRecords, view_history, writers::Writers,
 };
 use crate::{message::AllSnapshots, output::ViewInfo};
 use bytes::Bytes;
@@ -11,11 +11,13 @@ use cman_types::{Epoch, MemberId, NodeId, NodeSet, limits::NODES_MAX};
 use cman_wire::record;
 use std::collections::BTreeMap;
 
-/// What a member knows about all nodes, because fenced ones cannot send their own state.
+/// The live state of all nodes. A member sends it in a sync, because absent nodes cannot report
+/// their own state.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Snapshot {
+    /// The last fencing of each node.
     pub(crate) records: BTreeMap<NodeId, FenceRecord>,
-    /// The nodes that are no members any more, and members that a client fences.
+    /// The nodes that are no longer members, and members that a client is fencing.
     pub(crate) absent: BTreeMap<NodeId, Absence>,
     /// The members about which something is known.
     pub(crate) present: BTreeMap<NodeId, Presence>,
@@ -30,18 +32,20 @@ record!(Snapshot {
     is_settled: bool,
 });
 
-/// The same at all synchronized members (G-02).
+/// The part of fencing that is the same at all synchronized members (G-02).
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(super) struct Replicated {
+pub(super) struct SharedState {
     pub(super) members: BTreeMap<NodeId, MemberId>,
     /// The membership period of all members: the epoch of the last view that nodes joined (FR-01).
     period: u64,
-    pub(super) known: Snapshot,
-    pub(super) recalled: Recalled,
-    pub(super) works: Works,
+    /// The state on which the cluster acts.
+    pub(super) live: Snapshot,
+    /// What the disks of the members contain about absent nodes. It may be out of date.
+    pub(super) stored: StoredRecords,
+    pub(super) writers: Writers,
 }
 
-impl Replicated {
+impl SharedState {
     pub(super) fn member(&self, node: NodeId) -> Option<MemberId> {
         self.members.get(&node).copied()
     }
@@ -49,15 +53,21 @@ impl Replicated {
     /// The present or last membership period of a node; 0 if none is known.
     pub(super) fn period_of(&self, node: NodeId) -> u64 {
         if self.members.contains_key(&node) {
-            return self.period;
+            self.period
+        } else if let Some(absence) = self.live.absent.get(&node) {
+            absence.period
+        } else {
+            self.stored.nodes.get(&node).map_or(0, |record| record.period)
         }
-        let recalled = || self.recalled.traces.get(&node).map_or(0, |trace| trace.period);
-        self.known.absent.get(&node).map_or_else(recalled, |absence| absence.period)
+    }
+
+    pub(super) fn mark_of(&self, node: NodeId) -> Option<Mark> {
+        self.live.present.get(&node)?.mark
     }
 
     /// Whether the last fencing of a node has only ended its programs.
     pub(super) fn is_fenced_by_guard(&self, node: NodeId) -> bool {
-        self.known.records.get(&node).is_some_and(|record| record.agent == GUARD_AGENT)
+        self.live.records.get(&node).is_some_and(|record| record.agent == GUARD_AGENT)
     }
 
     /// Handles a view. `is_merge`: whether its members come from different views.
@@ -67,58 +77,106 @@ impl Replicated {
         for gone in before.values().filter(|member| !info.view.contains(member)) {
             self.went_down(*gone, info.departed.contains(&gone.node));
         }
+        // The new period begins only now, because the nodes that went down keep the old one.
         if is_merge || before.is_empty() {
             self.period = info.view.id.epoch.0;
         }
-        // Each member has answered the proposer of this view, so it runs.
         for member in info.view.ids() {
-            let (node, is_back) = (&member.node, self.end_trace(member));
-            let is_marked = self.known.present.get(node).is_some_and(|it| it.mark.is_some());
-            if is_back || (is_marked && is_merge) {
-                self.known.present.entry(*node).or_default().mark = Some(Mark::Survived);
+            self.retire_record(member);
+            // A fencing counts only within its period, and this member has lived into the next.
+            if is_merge && self.mark_of(member.node).is_some() {
+                self.mark_as_survivor(member.node);
             }
         }
         self.normalize();
     }
 
-    /// An incarnation is no longer in the view (FR-04). It has to be fenced, unless it left in
-    /// order or was fenced just now (FR-06).
-    fn went_down(&mut self, gone: MemberId, has_left: bool) {
-        let Presence { mark, guard, .. } =
-            self.known.present.remove(&gone.node).unwrap_or_default();
-        let claimed = self.known.absent.remove(&gone.node).map(|absence| absence.fate);
-        let fate = match mark {
-            Some(Mark::Fenced) => Fate::Fenced,
-            _ if has_left => Fate::Left,
-            _ => claimed.unwrap_or_default(),
-        };
-        if let Some(record) = self.known.records.get_mut(&gone.node) {
-            record.fenced = fate == Fate::Fenced;
-        }
-        let absence =
-            Absence { period: self.period, last: Some(gone), fate, guard, ..Absence::default() };
-        self.known.absent.insert(gone.node, absence);
+    pub(super) fn mark_as_survivor(&mut self, node: NodeId) {
+        debug_assert!(self.members.contains_key(&node), "only members are marked");
+        self.update_member(node, |presence| presence.mark = Some(Mark::Survived));
     }
 
-    /// Only members have claims. A member need not be fenced, unless a client wants that. The
-    /// record of an absent node shows its fate, and its work ends with it (FR-16).
-    pub(super) fn normalize(&mut self) {
-        let Self { members, period, known: Snapshot { records, absent, .. }, works, .. } = self;
-        absent.retain(|node, absence| {
-            if absence.claimant().is_some_and(|by| members.get(&by.node) != Some(&by)) {
-                absence.fate = Fate::default();
-            }
-            if absence.is_optional && absence.work().is_some() && absence.claimant().is_none() {
-                absence.fate = Fate::Left;
-                return absence.last.is_some() && !members.contains_key(node);
-            }
-            !members.contains_key(node) || absence.claimant().is_some() && absence.period == *period
-        });
-        for (node, record) in records.iter_mut().filter(|(node, _)| !members.contains_key(node)) {
-            record.fenced = absent.get(node).is_some_and(|absence| absence.fate == Fate::Fenced);
+    /// Handles an incarnation that is no longer in the view. It has to be fenced, unless it left
+    /// cleanly or was fenced just now (FR-04, FR-06).
+    fn went_down(&mut self, gone: MemberId, has_left: bool) {
+        let presence = self.live.present.remove(&gone.node).unwrap_or_default();
+        let claimed = self.live.absent.remove(&gone.node);
+        let state = if presence.mark == Some(Mark::Fenced) {
+            AbsentState::Fenced
+        } else if has_left {
+            AbsentState::Left
+        } else if let Some(claimed) = claimed {
+            // A client began to fence the node while it was a member, and keeps its claim.
+            debug_assert!(claimed.claimant().is_some(), "a member is never fenced or left");
+            claimed.state
+        } else {
+            AbsentState::MUST_BE_FENCED
+        };
+        if let Some(record) = self.live.records.get_mut(&gone.node) {
+            record.fenced = state == AbsentState::Fenced;
         }
-        let is_off = |node| absent.get(&node).is_some_and(|absence| absence.work().is_none());
-        works.end(|node, work| !work.is_former && is_off(node));
+        let absence = Absence {
+            last: Some(gone),
+            state,
+            guard: presence.guard,
+            ..Absence::lost(self.period)
+        };
+        self.live.absent.insert(gone.node, absence);
+    }
+
+    /// Draws the consequences of a change, so that [`Self::assert_invariants`] holds again.
+    pub(super) fn normalize(&mut self) {
+        let Snapshot { records, absent, .. } = &mut self.live;
+        let members = &self.members;
+        absent.retain(|node, absence| {
+            // A claim ends when its member leaves the view, so that another can take over (FR-07).
+            if absence.claimant().is_some_and(|by| members.get(&by.node) != Some(&by)) {
+                absence.state = AbsentState::MUST_BE_FENCED;
+            }
+            // A member keeps its entry only for a claim that was made in the present period.
+            if members.contains_key(node) {
+                return absence.claimant().is_some() && absence.period == self.period;
+            }
+            // After an optional fencing was given up, the node is what it was before: left if it
+            // has ever been seen, and otherwise unknown.
+            if absence.is_optional && absence.is_lost_and_unclaimed() {
+                absence.state = AbsentState::Left;
+                return absence.last.is_some();
+            }
+            true
+        });
+
+        for (node, record) in records.iter_mut().filter(|(node, _)| !members.contains_key(node)) {
+            record.fenced =
+                absent.get(node).is_some_and(|absence| absence.state == AbsentState::Fenced);
+        }
+
+        // A node that is off has stopped writing. That proves nothing about a former machine with
+        // the same id (FR-16).
+        let is_off = |node| absent.get(&node).is_some_and(Absence::is_off);
+        self.writers.clear_if(|node, held| !held.is_former && is_off(node));
+    }
+
+    /// Checks what holds between any two inputs, whatever the disk or other members have supplied.
+    pub(super) fn assert_invariants(&self) {
+        let Snapshot { absent, present, .. } = &self.live;
+        let is_member = |node: &NodeId| self.members.contains_key(node);
+        let is_in_view = |member: MemberId| self.member(member.node) == Some(member);
+        let is_off = |node: NodeId| absent.get(&node).is_some_and(Absence::is_off);
+        debug_assert!(present.keys().all(is_member), "only members have a presence");
+        debug_assert!(!self.stored.nodes.keys().any(is_member), "members have no stored record");
+        debug_assert!(
+            absent.values().filter_map(Absence::claimant).all(is_in_view),
+            "only members hold claims"
+        );
+        debug_assert!(
+            absent.iter().all(|(node, absence)| !is_member(node) || absence.claimant().is_some()),
+            "a member has an absence only while a client is fencing it"
+        );
+        debug_assert!(
+            !self.writers.active_nodes().any(is_off),
+            "a node that is off holds no locks"
+        );
     }
 
     /// Applies the request of a client of any member.
@@ -129,19 +187,23 @@ impl Replicated {
         step: FenceStep,
     ) -> Result<(), FenceError> {
         match step {
-            FenceStep::Done { period: Some(FORMER_MACHINE), .. } => {
-                let is_absent = self.member(node).is_none();
-                self.works.end(|its, work| its == node && (work.is_former || is_absent));
-            }
-            FenceStep::Done { at, agent, period } => self.note(node, at, agent, period),
-            FenceStep::Start { if_lost } => self.start(sender, node, if_lost)?,
-            FenceStep::Failed { problem } => self.fail(sender, node, problem),
+            FenceStep::Done { period: Some(FORMER_MACHINE), .. } => self.confirm_former_off(node),
+            FenceStep::Done { at, agent, period } => self.record_fencing(node, at, agent, period),
+            FenceStep::Start { if_lost } => self.claim(sender, node, if_lost)?,
+            FenceStep::Failed { problem } => self.release_claim(sender, node, problem),
             FenceStep::Settle { unknown } => self.settle(&unknown),
-            FenceStep::Guarded { guard } => self.change(node, |it| it.guard = guard),
-            FenceStep::Checked { service } => self.change(sender.node, |it| it.service = service),
-            FenceStep::Survived => {
-                self.change(node, |it| it.mark = it.mark.and(Some(Mark::Survived)))
+            FenceStep::Guarded { guard } => {
+                self.update_member(node, |presence| presence.guard = guard);
             }
+            FenceStep::Checked { service } => {
+                self.update_member(sender.node, |presence| presence.service = service);
+            }
+            FenceStep::Survived => self.update_member(node, |presence| {
+                // An unfencing may have removed the mark in the meantime.
+                if presence.mark.is_some() {
+                    presence.mark = Some(Mark::Survived);
+                }
+            }),
             FenceStep::Unfenced => self.unfence(node),
         }
         self.normalize();
@@ -149,115 +211,147 @@ impl Replicated {
     }
 
     /// Changes what is known about a node, if it is a member.
-    fn change(&mut self, node: NodeId, change: impl FnOnce(&mut Presence)) {
+    fn update_member(&mut self, node: NodeId, update: impl FnOnce(&mut Presence)) {
         if self.members.contains_key(&node) {
-            change(self.known.present.entry(node).or_default());
+            update(self.live.present.entry(node).or_default());
         }
     }
 
-    pub(super) fn absence(&mut self, node: NodeId) -> &mut Absence {
-        let (period, guard) = (self.period_of(node), self.recalled.guard(node));
-        let unknown = || Absence { period, guard, ..Absence::default() };
-        self.known.absent.entry(node).or_insert_with(unknown)
+    /// The absence of a node. A node that has none yet becomes *lost*.
+    pub(super) fn absence_or_lost(&mut self, node: NodeId) -> &mut Absence {
+        let period = self.period_of(node);
+        let guard = self.stored.trusted_guard(node);
+        self.live.absent.entry(node).or_insert_with(|| Absence { guard, ..Absence::lost(period) })
+    }
+
+    /// Applies the operator's word that all machines with this id are off, except a member (FR-16).
+    fn confirm_former_off(&mut self, node: NodeId) {
+        let is_absent = self.member(node).is_none();
+        self.writers.clear_if(|writer, held| writer == node && (held.is_former || is_absent));
     }
 
     /// Records that a node was fenced (FR-03).
-    fn note(&mut self, node: NodeId, at: u64, agent: Bytes, period: Option<u64>) {
-        if !self.known.records.contains_key(&node) && self.known.records.len() >= NODES_MAX {
+    fn record_fencing(&mut self, node: NodeId, at: u64, agent: Bytes, period: Option<u64>) {
+        // The other members could not decode a snapshot with more records.
+        if !self.live.records.contains_key(&node) && self.live.records.len() >= NODES_MAX {
             return;
         }
-        self.known.records.insert(node, FenceRecord { at, agent, fenced: true });
-        // The node may have returned, and may even be lost again, before its agent has ended.
+        self.live.records.insert(node, FenceRecord { at, agent, fenced: true });
+        // The node may have returned, and may even be lost again, before its agent has ended. The
+        // report is then about an earlier period, and does not show that the node is off now.
         if period == Some(self.period_of(node)) {
-            self.absence(node).fate = Fate::Fenced;
-            self.change(node, |member| member.mark = Some(Mark::Fenced));
+            self.absence_or_lost(node).state = AbsentState::Fenced;
+            self.update_member(node, |presence| presence.mark = Some(Mark::Fenced));
         }
     }
 
-    /// The node gets access again, so that it does not count as fenced (FR-03).
+    /// The node gets access to its storage again, so it no longer counts as fenced (FR-03).
     fn unfence(&mut self, node: NodeId) {
-        self.change(node, |member| member.mark = None);
-        if let Some(absence) = self.known.absent.get_mut(&node).filter(|it| it.work().is_none()) {
-            absence.fate = Fate::Left;
+        self.update_member(node, |presence| presence.mark = None);
+        if let Some(absence) = self.live.absent.get_mut(&node)
+            && absence.is_off()
+        {
+            absence.state = AbsentState::Left;
         }
     }
 
     /// Lets one client at a time fence a node (FR-07).
-    fn start(&mut self, sender: MemberId, node: NodeId, if_lost: bool) -> Result<(), FenceError> {
-        match self.known.absent.get(&node).map(|absence| &absence.fate) {
-            Some(Fate::Fenced) => Err(FenceError::AlreadyFenced),
-            Some(Fate::Open(FenceProgress::Running { by })) => {
-                Err(FenceError::Running { by: by.node })
+    fn claim(&mut self, sender: MemberId, node: NodeId, if_lost: bool) -> Result<(), FenceError> {
+        let is_optional = match self.live.absent.get(&node).map(|absence| &absence.state) {
+            Some(AbsentState::Fenced) => return Err(FenceError::AlreadyFenced),
+            Some(AbsentState::Lost(FenceProgress::Running { by })) => {
+                return Err(FenceError::Running { by: by.node });
             }
-            None | Some(Fate::Left) if if_lost => Err(FenceError::NotLost),
-            before => {
-                // Until the cluster has settled, an unknown node may have to be fenced (FR-08).
-                let is_optional = before.map_or(self.known.is_settled, |it| *it == Fate::Left);
-                let absence = self.absence(node);
-                absence.fate = Fate::Open(FenceProgress::Running { by: sender });
-                absence.is_optional = is_optional;
-                Ok(())
-            }
+            Some(AbsentState::Lost(_)) => false,
+            None | Some(AbsentState::Left) if if_lost => return Err(FenceError::NotLost),
+            Some(AbsentState::Left) => true,
+            // Until the cluster has settled, an unknown node may have to be fenced (FR-08).
+            None => self.live.is_settled,
+        };
+        let absence = self.absence_or_lost(node);
+        absence.state = AbsentState::Lost(FenceProgress::Running { by: sender });
+        absence.is_optional = is_optional;
+        Ok(())
+    }
+
+    /// Ends the attempt of the sender, so that another client may begin. An empty `problem` means
+    /// that the client has given up without a failure (FR-07).
+    fn release_claim(&mut self, sender: MemberId, node: NodeId, problem: Bytes) {
+        let Some(absence) = self.live.absent.get_mut(&node) else { return };
+        if absence.claimant() != Some(sender) {
+            return;
+        }
+        if problem.is_empty() {
+            absence.state = AbsentState::MUST_BE_FENCED;
+        } else {
+            let failure = FenceProgress::Failed { by: sender.node, problem };
+            absence.state = AbsentState::Lost(failure.clone());
+            absence.failure = Some(failure);
         }
     }
 
-    /// Requests the fencing of unknown nodes, once after the start of the cluster (FR-08).
+    /// Turns these unknown nodes into lost ones. It happens only once after the cluster has
+    /// started, so that a node which is added later is not fenced during its installation (FR-08).
     fn settle(&mut self, unknown: &NodeSet) {
-        if !core::mem::replace(&mut self.known.is_settled, true) {
-            unknown.iter().for_each(|node| _ = self.absence(node));
+        if self.live.is_settled {
+            return;
+        }
+        self.live.is_settled = true;
+        for node in unknown.iter() {
+            self.absence_or_lost(node);
         }
     }
 
-    /// Ends the attempt of the sender, so that another client may begin (FR-07).
-    fn fail(&mut self, sender: MemberId, node: NodeId, problem: Bytes) {
-        let absence = self.known.absent.get_mut(&node);
-        let Some(absence) = absence.filter(|it| it.claimant() == Some(sender)) else { return };
-        let failure =
-            (!problem.is_empty()).then_some(FenceProgress::Failed { by: sender.node, problem });
-        absence.fate = failure.clone().map(Fate::Open).unwrap_or_default();
-        absence.failure = failure.or(absence.failure.take());
-    }
-
-    /// What `me` sends at a merge. A member does not know that it was fenced while it was away, so
-    /// the others report that.
+    /// What `me` sends in a sync. Each member reports its own presence. But it cannot tell that it
+    /// was fenced while it was away, so the others report its mark.
     pub(super) fn snapshot(&self, me: NodeId) -> Snapshot {
-        let mut snapshot = self.known.clone();
+        let mut snapshot = self.live.clone();
         snapshot.present.retain(|node, presence| *node == me || presence.mark.is_some());
         snapshot
     }
 
-    /// Combines what all members know (FR-05).
+    /// Rebuilds the state from the snapshots alone, so that all members get the same (FR-05).
     pub(super) fn on_synced(&mut self, all: AllSnapshots) {
-        self.known = Snapshot::default();
-        let unaccounted = recollection::unaccounted(&all);
+        self.live = Snapshot::default();
+        let seen_later = view_history::seen_after_last_quorum(&all);
         let mut memories = Vec::new();
         for (member, snapshots) in all {
-            memories.extend(snapshots.memory.map(|memory| (member, memory)));
-            let Snapshot { records, absent, present, is_settled } = snapshots.fencing;
-            self.known.is_settled |= is_settled;
-            for (node, reported) in present {
-                self.change(node, |known| {
-                    known.mark = known.mark.or(reported.mark);
-                    if node == member {
-                        *known = Presence { mark: known.mark, ..reported };
-                    }
-                });
+            self.merge_snapshot(member, snapshots.fencing);
+            if let Some(memory) = snapshots.memory {
+                memories.push((member, memory));
             }
-            merge(&mut self.known.records, records, FenceRecord::or_newer);
-            let absent = absent.into_iter().map(|(node, it)| (node, it.reported_by(member)));
-            merge(&mut self.known.absent, absent, Absence::combined);
         }
-        // Whether such a node has left or was fenced before says nothing any more (FR-13).
-        for (node, Epoch(period)) in unaccounted {
-            let absence = self.known.absent.get(&node);
-            let is_outdated = absence
-                .map_or(self.known.is_settled, |it| it.period < period && it.work().is_none());
+
+        // These nodes have been members without any running daemon noticing. It no longer matters
+        // that they had left, were fenced or were spared before that (FR-13).
+        for (node, Epoch(period)) in seen_later {
+            let is_outdated = match self.live.absent.get(&node) {
+                Some(absence) => absence.is_off() && absence.period < period,
+                None => self.live.is_settled,
+            };
             if is_outdated {
-                self.known.absent.insert(node, Absence { period, ..Absence::default() });
+                self.live.absent.insert(node, Absence::lost(period));
             }
         }
-        self.recall(memories);
+        self.merge_memories(memories);
         self.normalize();
+    }
+
+    fn merge_snapshot(&mut self, sender: NodeId, snapshot: Snapshot) {
+        let Snapshot { records, absent, present, is_settled } = snapshot;
+        self.live.is_settled |= is_settled;
+        for (node, reported) in present {
+            self.update_member(node, |presence| {
+                presence.mark = presence.mark.or(reported.mark);
+                if node == sender {
+                    presence.guard = reported.guard;
+                    presence.service = reported.service;
+                }
+            });
+        }
+        merge(&mut self.live.records, records, FenceRecord::or_newer);
+        let absent = absent.into_iter().map(|(node, absence)| (node, absence.reported_by(sender)));
+        merge(&mut self.live.absent, absent, Absence::combined);
     }
 }
 
@@ -268,10 +362,13 @@ pub(super) fn merge<T>(
     combine: fn(T, T) -> T,
 ) {
     for (node, report) in reports {
-        let stands = known.remove(&node).into_iter().fold(report, combine);
-        known.insert(node, stands);
+        let combined = match known.remove(&node) {
+            Some(earlier) => combine(report, earlier),
+            None => report,
+        };
+        known.insert(node, combined);
     }
-    // All members drop the same ones.
+    // The result has to fit into a snapshot again. All members drop the same entries.
     while known.len() > NODES_MAX {
         known.pop_last();
     }

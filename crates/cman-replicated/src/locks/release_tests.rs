@@ -3,7 +3,7 @@
 
 use super::*;
 use crate::{
-    fencing::{LastSeen, Recollection},
+    fencing::{LastSeen, ViewHistory},
     message::{
         Message, Snapshots,
         release_tests::{assert_alike, empty_snapshots},
@@ -58,8 +58,8 @@ fn the_messages_of_release_0_3_0_are_read_and_written_alike() {
         ("lock-move-here", to(MoveTarget::HereIfBetter)),
     ];
     let last_seen = vec![LastSeen { node: node(), epoch: Epoch(2) }];
-    let recollection = Some(Recollection { quorate_in: Epoch(3), last_seen });
-    let snapshots = Snapshots { locks: requests(), recollection, ..empty_snapshots() };
+    let view_history = Some(ViewHistory { quorate_in: Epoch(3), last_seen });
+    let snapshots = Snapshots { locks: requests(), view_history, ..empty_snapshots() };
     let mut samples = operations.map(|(name, it)| (name, Message::Lock(it))).to_vec();
     samples.push(("snapshot-locks", Message::Snapshots(Box::new(snapshots))));
     assert_alike(samples, STORED);

@@ -3,7 +3,9 @@
 use super::*;
 use crate::{
     barriers::BarrierRegistration,
-    fencing::{Absence, Fate, FenceProgress, FenceRecord, FenceStep, GuardPromise, Mark, Presence},
+    fencing::{
+        Absence, AbsentState, FenceProgress, FenceRecord, FenceStep, GuardPromise, Mark, Presence,
+    },
 };
 use cman_types::{Epoch, Incarnation, MemberId, Salt};
 use cman_wire::field::read_all;
@@ -21,30 +23,30 @@ fn member(id: u32) -> MemberId {
     MemberId { node: node(id), incarnation: Incarnation(2), salt: Salt([3; 16]) }
 }
 
-/// All fates, in the order in which they prevail when members combine their reports (FR-05).
-fn fates() -> [Fate; 8] {
+/// All states, in the order in which they prevail when members combine their reports (FR-05).
+fn absent_states() -> [AbsentState; 8] {
     let failed =
         |by, problem| FenceProgress::Failed { by: node(by), problem: Bytes::from(problem) };
     [
-        Fate::Open(FenceProgress::Requested),
-        Fate::Open(failed(1, "b")),
-        Fate::Open(failed(2, "a")),
-        Fate::Open(failed(2, "b")),
-        Fate::Open(FenceProgress::Running {
+        AbsentState::Lost(FenceProgress::Requested),
+        AbsentState::Lost(failed(1, "b")),
+        AbsentState::Lost(failed(2, "a")),
+        AbsentState::Lost(failed(2, "b")),
+        AbsentState::Lost(FenceProgress::Running {
             by: MemberId { incarnation: Incarnation(3), ..member(1) },
         }),
-        Fate::Open(FenceProgress::Running { by: member(2) }),
-        Fate::Fenced,
-        Fate::Left,
+        AbsentState::Lost(FenceProgress::Running { by: member(2) }),
+        AbsentState::Fenced,
+        AbsentState::Left,
     ]
 }
 
 fn fencing_snapshot() -> fencing::Snapshot {
     let failure = Some(FenceProgress::Failed { by: node(3), problem: "no answer".into() });
-    let absence = |fate| Absence {
+    let absence = |state| Absence {
         period: 4,
         last: Some(member(8)),
-        fate,
+        state,
         guard: GUARD,
         failure: failure.clone(),
         is_optional: true,
@@ -53,7 +55,7 @@ fn fencing_snapshot() -> fencing::Snapshot {
     let marks = [None, Some(Mark::Fenced), Some(Mark::Survived)];
     fencing::Snapshot {
         records: [(node(7), FenceRecord { at: 1, agent: "apc".into(), fenced: true })].into(),
-        absent: (10..).map(node).zip(fates().map(absence)).collect(),
+        absent: (10..).map(node).zip(absent_states().map(absence)).collect(),
         present: (1..).map(node).zip(marks.map(presence)).collect(),
         is_settled: true,
     }
@@ -68,7 +70,7 @@ pub(crate) fn empty_snapshots() -> Snapshots {
         ports: PortSet::default(),
         announcement: Bytes::new(),
         locks: Vec::new(),
-        recollection: None,
+        view_history: None,
         memory: None,
     }
 }
@@ -151,5 +153,5 @@ fn the_messages_of_release_0_2_0_are_read_and_written_alike() {
 /// FR-05: members of different releases must come to the same record.
 #[test]
 fn fates_keep_their_order() {
-    assert!(fates().is_sorted_by(|a, b| a < b));
+    assert!(absent_states().is_sorted_by(|a, b| a < b));
 }

@@ -3,7 +3,7 @@
 use super::*;
 use crate::{
     barriers::BarrierRegistration,
-    fencing::{Absence, Fate, FenceRecord, FenceStep, GuardPromise, Presence, Snapshot},
+    fencing::{Absence, AbsentState, FenceRecord, FenceStep, GuardPromise, Presence, Snapshot},
 };
 use cman_types::{Epoch, Incarnation, MemberId, Salt};
 use cman_wire::{WireError, field::read_all};
@@ -26,7 +26,7 @@ fn snapshots() -> Snapshots {
         is_optional: true,
         failure: None,
         period: 4,
-        fate: Fate::default(),
+        state: AbsentState::MUST_BE_FENCED,
         last: Some(coordinator),
         guard: GUARD,
     };
@@ -45,7 +45,7 @@ fn snapshots() -> Snapshots {
         ports: PortSet::default(),
         announcement: "value".into(),
         locks: Vec::new(),
-        recollection: None,
+        view_history: None,
         memory: None,
     }
 }

@@ -6,7 +6,7 @@ use cman_node::{ClientRequest, Command, FenceRequest, FenceStep, Session};
 use cman_quorum::guard::{Guard, Reset, ResetWait};
 use cman_replicated::fencing::{
     Decision, FencingStatus, Standing,
-    automatic::{Action, Automatic, Settings, Turn},
+    automatic::{Action, Automatic, JobOutcome, Settings, Turn},
 };
 use cman_types::{ConfigId, Epoch, MemberId, NodeId, VoteChange};
 use core::time::Duration;
@@ -134,7 +134,11 @@ impl Machines {
             let Some(end) = self.advance(world, on, attempt, status) else { return true };
             report(world, on, attempt, &end);
             if attempt.decision.is_automatic() {
-                service.automatic.ended(now, &attempt.decision, matches!(end, End::Failed));
+                let outcome = match end {
+                    End::Failed => JobOutcome::Failed,
+                    _ => JobOutcome::Finished,
+                };
+                service.automatic.ended(now, &attempt.decision, outcome);
             }
             false
         });

@@ -15,7 +15,7 @@ use crate::{
 };
 use cman_client::ipc::fencing::CheckResult;
 use cman_config::{FenceMethod, GUARD_AGENT, Parsed};
-use cman_replicated::fencing::{Decision, FencingStatus, Standing};
+use cman_replicated::fencing::{Decision, FencingStatus, Standing, automatic::JobOutcome};
 use cman_types::NodeId;
 use std::{
     sync::{
@@ -63,13 +63,13 @@ impl Jobs<'_> {
         }
     }
 
-    /// Fences a node, if no other program does. Returns whether that has failed.
-    pub(super) fn fence(&self, decision: Decision) -> bool {
+    /// Fences a node, if no other program does.
+    pub(super) fn fence(&self, decision: Decision) -> JobOutcome {
         let node = decision.victim().node;
-        let Some(target) = self.target(node) else { return true };
+        let Some(target) = self.target(node) else { return JobOutcome::Failed };
         let mut claim = Claim::new(&self.request.run_dir, node, Some(decision));
         if claim.take().is_err() || claim.check(Moment::Before).is_err() {
-            return false;
+            return JobOutcome::Finished;
         }
         let is_unknown = decision.victim().incarnation == 0;
         let why = if is_unknown { "has not joined since the cluster started" } else { "was lost" };
@@ -79,14 +79,18 @@ impl Jobs<'_> {
         let text =
             result.as_ref().map_or_else(ToString::to_string, |()| runner.report.text.clone());
         self.messages.write(text.trim_end());
-        result.is_err() && !runner.report.was_revoked
+        if result.is_ok() || runner.report.was_revoked {
+            JobOutcome::Finished
+        } else {
+            JobOutcome::Failed
+        }
     }
 
-    /// Whether the devices of some method of a node answer. All methods are asked at once, because
+    /// Checks that the devices of some method answer. All methods are asked at once, because
     /// the management board of a machine without power is silent for a long time.
-    pub(super) fn reach(&self, decision: Decision) -> bool {
+    pub(super) fn probe(&self, decision: Decision) -> JobOutcome {
         let node = decision.victim().node;
-        let Some(target) = self.target(node) else { return false };
+        let Some(target) = self.target(node) else { return JobOutcome::Failed };
         let is_reached = AtomicBool::new(false);
         let ask = |method: &FenceMethod| {
             let mut is_needed = self.as_long_as(|status| {
@@ -102,12 +106,14 @@ impl Jobs<'_> {
             let asking: Vec<_> = switches.map(|method| scope.spawn(|| ask(method))).collect();
             asking.into_iter().find_map(|thread| thread.join().ok().flatten())
         });
-        let is_reached = is_reached.into_inner();
+        if is_reached.into_inner() {
+            return JobOutcome::Finished;
+        }
         let mut claim = Claim::new(&self.request.run_dir, node, Some(decision));
-        if !is_reached && claim.check(Moment::Before).is_ok() && claim.take().is_ok() {
+        if claim.check(Moment::Before).is_ok() && claim.take().is_ok() {
             claim.report_failure(&problem.unwrap_or_default());
         }
-        is_reached
+        JobOutcome::Failed
     }
 
     /// Why a method would fail. `must_be_on`: whether the node is known to run.

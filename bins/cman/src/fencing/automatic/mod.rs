@@ -24,7 +24,7 @@ use cman_client::{Connection, Error, Events, Socket};
 use cman_io::clock;
 use cman_replicated::fencing::{
     Decision,
-    automatic::{Action, Automatic},
+    automatic::{Action, Automatic, JobOutcome},
 };
 use jobs::Jobs;
 use readiness::Readiness;
@@ -75,8 +75,8 @@ struct Watch<'scope, 'env> {
     content: Vec<u8>,
     /// `None` if the configuration does not switch it on.
     automatic: Option<Automatic>,
-    /// Attempts and probes. Each returns whether it has failed.
-    running: Vec<(Decision, ScopedJoinHandle<'scope, bool>)>,
+    /// The attempts and probes in progress.
+    running: Vec<(Decision, ScopedJoinHandle<'scope, JobOutcome>)>,
     readiness: Readiness<'scope>,
 }
 
@@ -157,7 +157,7 @@ impl<'scope, 'env> Watch<'scope, 'env> {
         let mut is_busy = self.readiness.advance(self.scope, &self.jobs, &status);
         if let Some(automatic) = &mut self.automatic {
             for (decision, job) in ended {
-                automatic.ended(now, &decision, job.join().unwrap_or(true));
+                automatic.ended(now, &decision, job.join().unwrap_or(JobOutcome::Failed));
             }
             let actions = automatic.decide(now, &status);
             is_busy |= automatic.is_busy(&status);
@@ -172,8 +172,14 @@ impl<'scope, 'env> Watch<'scope, 'env> {
     fn execute(&mut self, action: Action) -> Result<(), Error> {
         let jobs = self.jobs.clone();
         match action {
-            Action::Fence(it) => self.running.push((it, self.scope.spawn(move || jobs.fence(it)))),
-            Action::Probe(it) => self.running.push((it, self.scope.spawn(move || !jobs.reach(it)))),
+            Action::Fence(decision) => {
+                let job = self.scope.spawn(move || jobs.fence(decision));
+                self.running.push((decision, job));
+            }
+            Action::Probe(decision) => {
+                let job = self.scope.spawn(move || jobs.probe(decision));
+                self.running.push((decision, job));
+            }
             Action::Settle(unknown) => self.daemon.settle_fencing(jobs.own, unknown)?,
             Action::ActAlone => {
                 self.daemon.set_expected_votes(1)?;

@@ -97,9 +97,9 @@ impl Run {
     }
 
     #[track_caller]
-    fn probes_after(&mut self, span: u64, has_failed: bool) {
+    fn probes_after(&mut self, span: u64, outcome: JobOutcome) {
         let Action::Probe(decision) = self.after(span) else { panic!("no probe") };
-        self.automatic.ended(self.now, &decision, has_failed);
+        self.automatic.ended(self.now, &decision, outcome);
     }
 }
 
@@ -113,7 +113,7 @@ fn a_lost_node_is_fenced_after_the_delay_and_again_after_a_failure() {
     run.set(3, Standing::Lost);
     let decision = run.fences_after(2);
     run.quiet(50);
-    run.automatic.ended(run.now, &decision, true);
+    run.automatic.ended(run.now, &decision, JobOutcome::Failed);
     run.fences_after(15);
 }
 
@@ -215,10 +215,10 @@ fn a_decision_ends_with_its_reasons() {
 fn two_nodes_take_turns_and_the_survivor_acts() {
     for wait in [0, 10] {
         let mut run = Run::pair(wait);
-        run.probes_after(2, false);
+        run.probes_after(2, JobOutcome::Finished);
         let decision = run.fences_after(wait);
-        run.automatic.ended(run.now, &decision, true);
-        run.probes_after(20 - wait, false);
+        run.automatic.ended(run.now, &decision, JobOutcome::Failed);
+        run.probes_after(20 - wait, JobOutcome::Finished);
         run.fences_after(wait);
         run.set(2, Standing::Fenced);
         assert_eq!(run.after(0), Action::ActAlone);
@@ -231,8 +231,8 @@ fn two_nodes_take_turns_and_the_survivor_acts() {
 #[test]
 fn one_of_two_nodes_skips_a_turn_when_its_devices_were_out_of_reach() {
     let mut run = Run::pair(0);
-    run.probes_after(2, true);
-    run.probes_after(3, false);
+    run.probes_after(2, JobOutcome::Failed);
+    run.probes_after(3, JobOutcome::Finished);
     run.fences_after(17);
 }
 
@@ -242,7 +242,7 @@ fn slow_devices_do_not_move_the_turns_of_two_nodes() {
         let mut run = Run::pair(wait);
         let Action::Probe(decision) = run.after(2) else { panic!("no probe") };
         run.quiet(answered_after);
-        run.automatic.ended(run.now, &decision, false);
+        run.automatic.ended(run.now, &decision, JobOutcome::Finished);
         run.fences_after(turn - answered_after);
     }
 }

@@ -1,0 +1,271 @@
+//! What a member keeps on its disk, and how much of it the cluster trusts after a restart.
+//!
+//! The [parent module](super) explains the idea. [`SharedState::node_records`] produces what is
+//! stored, [`SharedState::merge_memories`] reads it back and applies the bad news, and
+//! [`SharedState::apply_trust`] applies or erases the good news.
+
+#[cfg(test)]
+mod release_tests;
+
+use super::{
+    Absence, AbsentState, FenceRecord, GuardPromise,
+    state_machine::{SharedState, merge},
+    writers::Writers,
+};
+use cman_types::{MemberId, NodeId, NodeSet, limits::NODES_MAX};
+use cman_wire::{choice, field::Item, record};
+use core::cmp::Ordering;
+use std::collections::BTreeMap;
+
+/// The fencing state that a member keeps on its disk. It sends the same to the others in a sync.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(crate) struct Memory {
+    /// The machine that wrote it.
+    pub(super) machine: u64,
+    /// Whether it contains everything that this node has ever acknowledged as stored. After a loss
+    /// of the file this is false until the node has caught up in a view with quorum.
+    pub(super) is_complete: bool,
+    pub(super) nodes: BTreeMap<NodeId, NodeRecord>,
+    pub(super) writers: Writers,
+}
+
+record!(Memory {
+    machine: u64,
+    is_complete: bool,
+    nodes: BTreeMap<NodeId, NodeRecord>,
+    writers: Writers,
+});
+
+/// The last known state of a node, as it is stored (FR-17).
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(crate) struct NodeRecord {
+    /// The last period in which the node was a member.
+    pub(super) period: u64,
+    /// Its incarnation in that period.
+    last: Option<MemberId>,
+    state: AbsentState,
+    guard: Option<GuardPromise>,
+    last_fencing: Option<FenceRecord>,
+}
+
+record!(NodeRecord {
+    period: u64,
+    last: Option<MemberId>,
+    state: AbsentState,
+    guard: Option<GuardPromise>,
+    last_fencing: Option<FenceRecord>,
+});
+
+impl Item<'_> for NodeRecord {
+    const LIST: &'static str = "traces";
+    const COUNT_MAX: usize = NODES_MAX;
+}
+
+impl NodeRecord {
+    /// Stands in for a node about which nothing is stored.
+    const NEVER_SEEN: Self = Self {
+        period: 0,
+        last: None,
+        state: AbsentState::MUST_BE_FENCED,
+        guard: None,
+        last_fencing: None,
+    };
+
+    /// Combines what two members have stored, by the rules of [`Absence::combined`].
+    fn combined(self, other: Self) -> Self {
+        match self.period.cmp(&other.period) {
+            Ordering::Less => other,
+            Ordering::Greater => self,
+            Ordering::Equal => Self {
+                period: self.period,
+                last: self.last.or(other.last),
+                state: self.state.max(other.state),
+                guard: if self.guard == other.guard { self.guard } else { None },
+                last_fencing: self.last_fencing.max(other.last_fencing),
+            },
+        }
+    }
+}
+
+/// Which parts of the stored records are certainly up to date (FR-19).
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(crate) enum Trust {
+    /// An absent node may have done anything since the records were written.
+    Nothing,
+    /// An absent node may be writing again, but the promise of its guard still holds.
+    Guards,
+    /// An absent node cannot have begun new work, so *fenced* and *left* hold as well.
+    All,
+}
+
+choice!(Trust { 0 = Nothing, 1 = Guards, 2 = All });
+
+/// The records of absent nodes, combined from the memories of all members at the last sync.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct StoredRecords {
+    pub(super) nodes: BTreeMap<NodeId, NodeRecord>,
+    /// The members whose memory was not complete.
+    pub(super) incomplete_members: NodeSet,
+    /// `None` until a member with quorum has decided. From then on, `nodes` contains only what is
+    /// trusted.
+    pub(super) trust: Option<Trust>,
+}
+
+impl StoredRecords {
+    /// The stored promise of a node's guard, once it is known to be up to date.
+    pub(super) fn trusted_guard(&self, node: NodeId) -> Option<GuardPromise> {
+        match self.trust {
+            Some(Trust::Guards | Trust::All) => self.nodes.get(&node)?.guard,
+            Some(Trust::Nothing) | None => None,
+        }
+    }
+}
+
+impl SharedState {
+    /// The records to store for all nodes.
+    pub(super) fn node_records(&self) -> BTreeMap<NodeId, NodeRecord> {
+        let mut records = BTreeMap::new();
+        for &node in self.live.absent.keys().chain(self.stored.nodes.keys()) {
+            records.insert(node, self.record_of_absent(node));
+        }
+        for (&node, &member) in &self.members {
+            // The record of a member matters only if that member is missing after a restart. It was
+            // running when it was last seen, so it is stored as lost.
+            let record = NodeRecord {
+                period: self.period_of(node),
+                last: Some(member),
+                state: AbsentState::MUST_BE_FENCED,
+                guard: self.live.present.get(&node).and_then(|presence| presence.guard),
+                last_fencing: None,
+            };
+            records.insert(node, record);
+        }
+        records.into_iter().take(NODES_MAX).collect()
+    }
+
+    /// The live state of an absent node, with the gaps filled from its stored record.
+    fn record_of_absent(&self, node: NodeId) -> NodeRecord {
+        let stored = self.stored.nodes.get(&node).cloned().unwrap_or(NodeRecord::NEVER_SEEN);
+        let Some(absence) = self.live.absent.get(&node) else { return stored };
+        // Claims and failed attempts mean nothing after a restart.
+        let state =
+            if absence.is_lost() { AbsentState::MUST_BE_FENCED } else { absence.state.clone() };
+        NodeRecord {
+            period: absence.period,
+            last: absence.last.or(stored.last),
+            state,
+            guard: if absence.last.is_some() { absence.guard } else { stored.guard },
+            last_fencing: self.live.records.get(&node).cloned(),
+        }
+    }
+
+    /// Drops the stored record of a node that is a member. If the very incarnation that was fenced
+    /// is back, the fencing has not ended it, and it is marked as a survivor (FR-03).
+    pub(super) fn retire_record(&mut self, member: MemberId) {
+        let record = self.record_of_absent(member.node);
+        self.stored.nodes.remove(&member.node);
+        if record.state == AbsentState::Fenced && record.last == Some(member) {
+            self.restore_last_fencing(member.node, record.last_fencing);
+            self.mark_as_survivor(member.node);
+        }
+    }
+
+    fn restore_last_fencing(&mut self, node: NodeId, last_fencing: Option<FenceRecord>) {
+        let report = last_fencing.map(|fencing| (node, fencing));
+        merge(&mut self.live.records, report, FenceRecord::or_newer);
+    }
+
+    /// Combines the memories of all members. Whatever makes the cluster more careful takes effect
+    /// at once, because it does no harm if it is out of date (FR-17).
+    pub(super) fn merge_memories(&mut self, memories: Vec<(NodeId, Memory)>) {
+        self.stored = StoredRecords::default();
+        self.writers = Writers::default();
+        let mut member_machines = Vec::new();
+        for (member, mut memory) in memories {
+            member_machines.push((member, memory.machine));
+            memory.nodes.retain(|node, _| !self.members.contains_key(node));
+            merge(&mut self.stored.nodes, memory.nodes, NodeRecord::combined);
+            self.writers.merge(memory.writers);
+            if !memory.is_complete {
+                self.stored.incomplete_members.insert(member);
+            }
+        }
+
+        self.writers.mark_ambiguous_as_former();
+        for machine in member_machines {
+            self.writers.set_member(machine);
+        }
+
+        for (node, record) in &self.stored.nodes {
+            let Some(absence) = self.live.absent.get_mut(node) else { continue };
+            // The node has been a member again since the running daemons last saw it.
+            if absence.period < record.period {
+                *absence = Absence::lost(record.period);
+            }
+            // One of the members may have seen the guard withdraw its promise.
+            if absence.guard != record.guard {
+                absence.guard = None;
+            }
+        }
+    }
+
+    /// Copies the trusted parts of the stored records into the live state (FR-19).
+    pub(super) fn apply_trust(&mut self, trust: Trust) {
+        debug_assert!(self.stored.trust.is_none(), "trust is decided once after each sync");
+        self.stored.trust = Some(trust);
+
+        // The member that has lost its memory may be the only one that saw a node return. So even
+        // what the running daemons have as fenced or left is in doubt.
+        if trust == Trust::Nothing && !self.stored.incomplete_members.is_empty() {
+            for absence in self.live.absent.values_mut().filter(|absence| absence.is_off()) {
+                absence.state = AbsentState::MUST_BE_FENCED;
+                absence.is_optional = false;
+            }
+        }
+
+        // Ignoring the untrusted parts would not be enough. They would be written to the disks of
+        // all members, where a later majority would find and trust them.
+        for record in self.stored.nodes.values_mut() {
+            if trust == Trust::Nothing {
+                record.guard = None;
+            }
+            if trust != Trust::All {
+                record.state = AbsentState::MUST_BE_FENCED;
+            }
+        }
+        for (node, record) in self.stored.nodes.clone() {
+            self.adopt_record(node, record);
+        }
+
+        // An absent writer must not stay unknown, because unknown nodes may be spared (FR-16).
+        let writers: Vec<NodeId> = self.writers.active_nodes().collect();
+        for node in writers {
+            if self.member(node).is_none() {
+                self.absence_or_lost(node).is_optional = false;
+            }
+        }
+        self.normalize();
+    }
+
+    fn adopt_record(&mut self, node: NodeId, record: NodeRecord) {
+        debug_assert!(self.member(node).is_none(), "only absent nodes have a stored record");
+
+        // The record neither interrupts a fencing in progress, nor undoes what was reported since
+        // the sync, such as an unfencing.
+        let may_replace = self.live.absent.get(&node).is_none_or(Absence::is_lost_and_unclaimed);
+        if may_replace && matches!(record.state, AbsentState::Fenced | AbsentState::Left) {
+            let absence = self.absence_or_lost(node);
+            absence.state = record.state;
+            absence.last = record.last;
+            absence.guard = record.guard;
+            self.restore_last_fencing(node, record.last_fencing);
+        }
+
+        // If no running daemon has seen the node, only the record has the promise of its guard.
+        if let Some(absence) = self.live.absent.get_mut(&node)
+            && absence.last.is_none()
+        {
+            absence.guard = record.guard;
+        }
+    }
+}
