@@ -7,6 +7,7 @@
 use crate::{
     code::Code,
     diagnostic::Findings,
+    service_settings,
     value::{self, Number},
 };
 use cman_types::FeatureLevel;
@@ -21,44 +22,47 @@ pub const LEVEL_ATTRIBUTE: &str = "feature_level";
 pub(crate) struct Levels {
     pub(crate) highest: FeatureLevel,
     /// All elements and attributes that were added after the first level.
-    pub(crate) settings: &'static [LaterSetting],
+    pub(crate) settings: fn() -> Vec<LaterSetting>,
 }
 
 /// An element or attribute that counts only from a level on.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub(crate) struct LaterSetting {
     /// Its place below `<cluster>`, such as `witness` or `clusternodes/clusternode/@site`.
-    pub(crate) path: &'static str,
+    pub(crate) path: String,
     pub(crate) level: FeatureLevel,
+}
+
+/// Everything that this release reads only from a certain level on.
+fn later_settings() -> Vec<LaterSetting> {
+    let mut later = vec![
+        LaterSetting::new("services", FeatureLevel::SECOND),
+        LaterSetting::new("clusternodes/clusternode/@drained", FeatureLevel::SECOND),
+        LaterSetting::new("witness", FeatureLevel::SECOND),
+    ];
+    // The entry for `services` covers the settings that services have had from the beginning.
+    for setting in service_settings::ALL {
+        if setting.level > FeatureLevel::SECOND {
+            let path = format!("services/service/@{}", setting.name);
+            later.push(LaterSetting { path, level: setting.level });
+        }
+    }
+    later.extend([
+        LaterSetting::new("services/service/address", FeatureLevel::THIRD),
+        LaterSetting::new("services/service/mount", FeatureLevel::THIRD),
+        LaterSetting::new("services/service/unit", FeatureLevel::THIRD),
+        LaterSetting::new("services/service/agent", FeatureLevel::THIRD),
+        LaterSetting::new("witness/@slots", FeatureLevel::THIRD),
+        LaterSetting::new("maintenance", FeatureLevel::THIRD),
+        LaterSetting::new("fencedevices/fencedevice/@options_file", FeatureLevel::THIRD),
+    ]);
+    later
 }
 
 impl Levels {
     /// Those of this release.
-    pub(crate) const SUPPORTED: Self = Self {
-        highest: FeatureLevel::HIGHEST,
-        settings: &[
-            LaterSetting { path: "services", level: FeatureLevel::SECOND },
-            LaterSetting { path: "clusternodes/clusternode/@drained", level: FeatureLevel::SECOND },
-            LaterSetting { path: "witness", level: FeatureLevel::SECOND },
-            LaterSetting { path: "services/service/@check_grace", level: FeatureLevel::THIRD },
-            LaterSetting { path: "services/service/@stop_time", level: FeatureLevel::THIRD },
-            LaterSetting { path: "services/service/@address_last", level: FeatureLevel::THIRD },
-            LaterSetting { path: "services/service/@ready", level: FeatureLevel::THIRD },
-            LaterSetting { path: "services/service/@ready_interval", level: FeatureLevel::THIRD },
-            LaterSetting { path: "services/service/@ready_timeout", level: FeatureLevel::THIRD },
-            LaterSetting { path: "services/service/@if_none_ready", level: FeatureLevel::THIRD },
-            LaterSetting { path: "services/service/address", level: FeatureLevel::THIRD },
-            LaterSetting { path: "services/service/mount", level: FeatureLevel::THIRD },
-            LaterSetting { path: "services/service/unit", level: FeatureLevel::THIRD },
-            LaterSetting { path: "services/service/agent", level: FeatureLevel::THIRD },
-            LaterSetting { path: "witness/@slots", level: FeatureLevel::THIRD },
-            LaterSetting { path: "maintenance", level: FeatureLevel::THIRD },
-            LaterSetting {
-                path: "fencedevices/fencedevice/@options_file",
-                level: FeatureLevel::THIRD,
-            },
-        ],
-    };
+    pub(crate) const SUPPORTED: Self =
+        Self { highest: FeatureLevel::HIGHEST, settings: later_settings };
 
     /// The level of a file. `None`, and reported, if it is not supported: then the meaning of the
     /// rest is unknown.
@@ -91,7 +95,7 @@ impl Levels {
         findings: &mut Findings<'_>,
     ) -> Option<String> {
         let mut text = None;
-        for setting in self.settings.iter().filter(|setting| setting.level > level) {
+        for setting in (self.settings)().iter().filter(|setting| setting.level > level) {
             for place in setting.places(root) {
                 setting.report(place.clone(), level, findings);
                 let text = text.get_or_insert_with(|| root.document().input_text().to_owned());
@@ -103,6 +107,10 @@ impl Levels {
 }
 
 impl LaterSetting {
+    fn new(path: &str, level: FeatureLevel) -> Self {
+        Self { path: path.to_owned(), level }
+    }
+
     /// Where the document has this setting.
     fn places(&self, root: Node<'_, '_>) -> Vec<Range<usize>> {
         let mut elements = vec![root];
@@ -141,13 +149,15 @@ mod tests {
     /// A release in which the guard and the votes of nodes are new.
     const LATER: Levels = Levels {
         highest: FeatureLevel(3),
-        settings: &[
-            LaterSetting { path: "guard", level: FeatureLevel(2) },
-            LaterSetting { path: "clusternodes/clusternode/@votes", level: FeatureLevel(3) },
-        ],
+        settings: || {
+            vec![
+                LaterSetting::new("guard", FeatureLevel(2)),
+                LaterSetting::new("clusternodes/clusternode/@votes", FeatureLevel(3)),
+            ]
+        },
     };
 
-    const FIRST: Levels = Levels { highest: FeatureLevel::FIRST, settings: &[] };
+    const FIRST: Levels = Levels { highest: FeatureLevel::FIRST, settings: Vec::new };
 
     fn parse(levels: Levels, level: &str, inside: &str) -> Result<Parsed, Diagnostics> {
         let text = format!(
@@ -190,7 +200,7 @@ mod tests {
     fn releases_with_and_without_a_setting_read_a_file_of_the_first_level_alike() {
         const SITES: Levels = Levels {
             highest: FeatureLevel(2),
-            settings: &[LaterSetting { path: "sites", level: FeatureLevel(2) }],
+            settings: || vec![LaterSetting::new("sites", FeatureLevel(2))],
         };
         let [old, new] = [FIRST, SITES].map(|it| parse(it, "", "<sites votes=\"2\"/>").unwrap());
         assert_eq!((&old.config, old.content_hash), (&new.config, new.content_hash));
@@ -223,7 +233,7 @@ mod tests {
         paths
     }
 
-    /// CF-10: a new setting belongs into [`Levels::SUPPORTED`] with a new level, never into a
+    /// CF-10: a new setting belongs into [`later_settings`] with a new level, never into a
     /// stored list.
     #[test]
     fn each_setting_that_a_release_ignores_needs_a_higher_level() {
@@ -234,7 +244,7 @@ mod tests {
         let mut stored = BTreeSet::new();
         for (level, added) in releases {
             let is_later = |path: &String| {
-                let mut later = Levels::SUPPORTED.settings.iter().filter(|it| it.level > level);
+                let mut later = later_settings().into_iter().filter(|it| it.level > level);
                 later.any(|it| format!("{path}/").starts_with(&format!("{}/", it.path)))
             };
             let mut read = settings("", &CLUSTER);

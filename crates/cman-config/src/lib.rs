@@ -34,6 +34,7 @@
 //! | `witness` | the deciding vote on storage: [`WitnessConfig`] |
 //! | `quorum_options` | options for quorum: [`TieBreaker`] |
 //! | `services`, `steps`, `read_services` | what runs on one node at a time: [`ServiceConfig`] |
+//! | [`service_settings`] | the table of the settings of a service |
 //! | `maintenance` | a planned outage, or work on a service: [`Maintenance`] |
 //! | `own_units` | the units of cman, which no service can have |
 //! | [`combinations`] | the tie-breakers and kinds of fencing with which services are simulated |
@@ -122,8 +123,8 @@ pub use read_services::node_names;
 pub use redact::redact;
 pub use secrets::has_secrets;
 pub use services::{
-    ADDRESSES_MAX, GENERATED_PREFIX, OTHER_NODES, ReadyCheck, SERVICE_NAME_MAX, SERVICE_NEEDS,
-    SERVICES_MAX, ServiceAddress, ServiceCheck, ServiceConfig,
+    ADDRESSES_MAX, GENERATED_PREFIX, OTHER_NODES, ReadyCheck, SERVICE_NAME_MAX, SERVICES_MAX,
+    ServiceAddress, ServiceCheck, ServiceConfig, settings as service_settings,
 };
 pub use steps::{Agent, Mount, STEPS_MAX, Step};
 pub use template::{escape, template};

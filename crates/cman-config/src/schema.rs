@@ -4,6 +4,8 @@
 //! everything except [`Fate::Read`] has no effect, and is reported. A new name also needs a level:
 //! see [`feature_level`](crate::feature_level).
 
+use crate::service_settings;
+
 /// The treatment of an element or attribute.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Fate {
@@ -186,28 +188,21 @@ static SERVICES: Element = Element { name: "services", children: &[Known(&SERVIC
 /// What runs on one node at a time.
 static SERVICE: Element = Element {
     name: "service",
-    attributes: &[
-        ("name", Read),
-        ("address", Read),
-        ("interface", Read),
-        ("unit", Read),
-        ("nodes", Read),
-        ("check", Read),
-        ("check_interval", Read),
-        ("check_timeout", Read),
-        ("check_grace", Read),
-        ("fencing", Read),
-        ("stop_time", Read),
-        ("failback", Read),
-        ("enabled", Read),
-        ("address_last", Read),
-        ("ready", Read),
-        ("ready_interval", Read),
-        ("ready_timeout", Read),
-        ("if_none_ready", Read),
-    ],
+    attributes: &SERVICE_ATTRIBUTES,
     children: &[Known(&ADDRESS), Known(&MOUNT), Known(&UNIT), Known(&AGENT)],
     ..REPEATED
+};
+
+/// The name of a service, followed by its settings.
+#[expect(clippy::indexing_slicing, reason = "a wrong index in a constant fails the build")]
+const SERVICE_ATTRIBUTES: [(&str, Fate); 1 + service_settings::ALL.len()] = {
+    let mut attributes = [("name", Read); 1 + service_settings::ALL.len()];
+    let mut index = 0;
+    while index < service_settings::ALL.len() {
+        attributes[1 + index] = (service_settings::ALL[index].name, Read);
+        index += 1;
+    }
+    attributes
 };
 
 static ADDRESS: Element =

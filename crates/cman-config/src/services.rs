@@ -1,5 +1,9 @@
 //! Services: addresses and steps that run on one node at a time.
 
+mod setting;
+mod setting_order;
+pub mod settings;
+
 use crate::{config::NodeConfig, fencing::Fencing, steps::Step};
 use cman_types::NodeId;
 use core::{fmt, net::IpAddr, time::Duration};
@@ -15,23 +19,6 @@ pub const OTHER_NODES: &str = "*";
 pub const ADDRESSES_MAX: usize = 32;
 /// The names of the units that the keeper generates begin with this.
 pub const GENERATED_PREFIX: &str = "cman-service-";
-
-/// Attributes of a service, each with the one without which it has no effect. Any step counts as
-/// `unit`.
-pub const SERVICE_NEEDS: [(&str, &str); 12] = [
-    ("interface", "address"),
-    ("fencing", "unit"),
-    ("failback", "nodes"),
-    ("check_interval", "check"),
-    ("check_timeout", "check"),
-    ("check_grace", "check"),
-    ("stop_time", "unit"),
-    ("address_last", "address"),
-    ("address_last", "unit"),
-    ("ready_interval", "ready"),
-    ("ready_timeout", "ready"),
-    ("if_none_ready", "ready"),
-];
 
 /// One service. It has at least one address or step.
 #[derive(Clone, PartialEq, Eq, Debug)]

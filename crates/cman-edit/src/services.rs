@@ -6,7 +6,11 @@ use crate::{
     error::EditError,
     find, maintenance, nodes,
 };
-use cman_config::{EditableFile, SERVICE_NEEDS, Step, node_names, shown};
+use cman_config::{
+    EditableFile, Step, node_names,
+    service_settings::{self, FENCING, Kind, Order, STOP_TIME, Setting, Value},
+    shown,
+};
 use cman_types::FeatureLevel;
 use roxmltree::Node;
 use std::{collections::BTreeSet, net::Ipv6Addr};
@@ -20,65 +24,37 @@ pub struct NewService<'a> {
     pub name: &'a str,
     /// All its addresses, each as `IP[/PREFIX][@INTERFACE]`.
     pub addresses: &'a [String],
-    /// Whether they come after the steps.
-    pub address_last: bool,
-    /// The interface for the addresses that name none.
-    pub interface: Option<&'a str>,
     /// All its steps.
     pub steps: &'a [Step],
     /// The nodes that may run it, the best one first; empty for all.
     pub nodes: &'a [String],
-    /// The command line that checks its health.
-    pub check: Option<&'a str>,
-    /// The seconds between two checks.
-    pub check_interval: Option<u32>,
-    /// The seconds that a check may take.
-    pub check_timeout: Option<u32>,
-    /// The seconds after a start in which failed checks do not count.
-    pub check_grace: Option<u32>,
-    /// The command line that makes a node a candidate.
-    pub ready: Option<&'a str>,
-    /// The seconds between two runs of it.
-    pub ready_interval: Option<u32>,
-    /// The seconds that a run may take.
-    pub ready_timeout: Option<u32>,
-    /// `stay` or `stop`.
-    pub if_none_ready: Option<&'a str>,
-    /// The seconds in which its unit ends after a lost lock.
-    pub stop_time: Option<u32>,
-    /// Whether a successor waits for fencing, if that is to be written.
-    pub fencing: Option<bool>,
-    /// Whether it returns to a better node.
-    pub failback: bool,
+    /// The settings that are not lists, in any order.
+    pub values: &'a [(&'a Setting, Value<'a>)],
 }
 
 impl NewService<'_> {
-    /// The attributes that are given, without the name.
-    pub fn attributes(&self) -> impl Iterator<Item = (&'static str, String)> {
-        let text = |value: Option<&str>| value.map(str::to_owned);
-        let number = |value: Option<u32>| value.map(|it| it.to_string());
-        let all = [
-            ("address", text(self.short_address())),
-            ("interface", text(self.interface)),
-            ("unit", text(self.short_step())),
-            ("nodes", (!self.nodes.is_empty()).then(|| self.nodes.join(","))),
-            ("check", text(self.check)),
-            ("check_interval", number(self.check_interval)),
-            ("check_timeout", number(self.check_timeout)),
-            ("check_grace", number(self.check_grace)),
-            ("address_last", number(self.address_last.then_some(1))),
-            ("ready", text(self.ready)),
-            ("ready_interval", number(self.ready_interval)),
-            ("ready_timeout", number(self.ready_timeout)),
-            ("if_none_ready", text(self.if_none_ready)),
-            ("fencing", text(self.fencing.map(|is_on| if is_on { "on" } else { "off" }))),
-            ("stop_time", number(self.stop_time)),
-            ("failback", number(self.failback.then_some(1))),
-        ];
-        all.into_iter().filter_map(|(name, value)| Some((name, value?)))
+    /// The value that is given for a setting.
+    #[must_use]
+    pub fn value(&self, setting: &Setting) -> Option<Value<'_>> {
+        self.values.iter().find(|(given, _)| given.name == setting.name).map(|&(_, value)| value)
     }
 
-    /// Whether a setting of [`SERVICE_NEEDS`] or another attribute is given.
+    /// The attributes that are given, without the name.
+    pub fn attributes(&self) -> impl Iterator<Item = (&'static str, String)> {
+        let settings = Order::File.settings().into_iter();
+        settings.filter_map(|setting| Some((setting.name, self.attribute_text(setting)?)))
+    }
+
+    fn attribute_text(&self, setting: &Setting) -> Option<String> {
+        match setting.kind {
+            Kind::Addresses => self.short_address().map(str::to_owned),
+            Kind::Steps => self.short_step().map(str::to_owned),
+            Kind::Nodes => (!self.nodes.is_empty()).then(|| self.nodes.join(",")),
+            _ => setting.attribute_text(self.value(setting)?),
+        }
+    }
+
+    /// Whether the setting with this name is written, as an attribute or as child elements.
     #[must_use]
     pub fn has(&self, setting: &str) -> bool {
         match setting {
@@ -106,9 +82,11 @@ impl NewService<'_> {
     }
 
     fn level(&self) -> FeatureLevel {
-        let later = ["check_grace", "stop_time", "address_last", "ready"];
-        let is_later = later.iter().any(|it| self.has(it)) || !self.children().is_empty();
-        if is_later { FeatureLevel::THIRD } else { FeatureLevel::SECOND }
+        let of_lists =
+            if self.children().is_empty() { FeatureLevel::SECOND } else { FeatureLevel::THIRD };
+        let written =
+            service_settings::ALL.iter().filter(|setting| self.attribute_text(setting).is_some());
+        written.map(|setting| setting.level).fold(of_lists, Ord::max)
     }
 }
 
@@ -168,10 +146,15 @@ pub fn change_service(
     let document = file.document()?;
     let root = document.root_element();
     let element = find_service(file, root, service.name)?;
-    let dependent = SERVICE_NEEDS.iter().filter(|(_, needed)| unset.contains(needed));
-    let mut gone: BTreeSet<_> = dependent.map(|it| it.0).chain(unset.iter().copied()).collect();
-    if service.fencing == Some(true) || gone.contains("fencing") {
-        gone.insert("stop_time");
+    let mut gone: BTreeSet<&str> = unset.iter().copied().collect();
+    for setting in service_settings::ALL {
+        if setting.needs.iter().any(|needed| unset.contains(&needed.name)) {
+            gone.insert(setting.name);
+        }
+    }
+    // A stop time has an effect only while fencing is off, and fencing is on by default.
+    if service.value(&FENCING) == Some(Value::Switch(true)) || gone.contains(FENCING.name) {
+        gone.insert(STOP_TIME.name);
     }
     let mut draft = Draft::new(file);
     for (list, kinds) in [("address", &["address"][..]), ("unit", &Step::KINDS)] {
@@ -290,7 +273,10 @@ pub(crate) fn find_service<'a, 'input>(
 mod tests {
     use super::*;
     use crate::{apply_corosync, remove_node, to_corosync};
-    use cman_config::Config;
+    use cman_config::{
+        Config,
+        service_settings::{CHECK, CHECK_GRACE, CHECK_INTERVAL, FAILBACK},
+    };
 
     fn file(bytes: &[u8]) -> EditableFile {
         EditableFile::read("cluster.conf", bytes).unwrap()
@@ -305,9 +291,10 @@ mod tests {
         let all = [(1, "n1"), (2, "n2"), (3, "n3"), (4, "n4")];
         let text = cman_config::template("alpha", &all, None);
         let nodes: Vec<_> = nodes.iter().map(ToString::to_string).collect();
-        let (addresses, check) = (&["10.0.0.9".to_owned()], Some("test \"$a\" < b && c"));
+        let addresses = &["10.0.0.9".to_owned()];
+        let values = &[(&CHECK, Value::Text("test \"$a\" < b && c"))];
         let service =
-            NewService { name: "web", addresses, nodes: &nodes, check, ..NewService::default() };
+            NewService { name: "web", addresses, nodes: &nodes, values, ..NewService::default() };
         add_service(&file(text.as_bytes()), &service).unwrap()
     }
 
@@ -334,11 +321,13 @@ mod tests {
         let web = NewService { name: "web", ..NewService::default() };
         let change = |old: &Edited, new, unset| change_service(&file(&old.bytes), &new, unset);
         let old = with_web(&["n2"]);
-        let slow = change(&old, NewService { check_interval: Some(9), ..web }, &[]).unwrap();
+        let values = &[(&CHECK_INTERVAL, Value::seconds(9))];
+        let slow = change(&old, NewService { values, ..web }, &[]).unwrap();
         let mut expected = config(&old).services;
         expected[0].check.as_mut().unwrap().interval = core::time::Duration::from_secs(9);
         assert_eq!(config(&slow).services, expected);
-        let plain = change(&slow, NewService { failback: true, ..web }, &["check"]).unwrap();
+        let values = &[(&FAILBACK, Value::Switch(true))];
+        let plain = change(&slow, NewService { values, ..web }, &["check"]).unwrap();
         assert!(!file(&plain.bytes).text().contains("check"));
         assert!(config(&plain).services[0].failback);
         assert_eq!(change(&plain, web, &["check"]).unwrap().bytes, plain.bytes);
@@ -354,7 +343,7 @@ mod tests {
                 name: "web",
                 addresses,
                 steps,
-                fencing: Some(false),
+                values: &[(&FENCING, Value::Switch(false))],
                 ..NewService::default()
             };
             let edited = change_service(&file(&old.bytes), &new, &[]).unwrap();
@@ -379,17 +368,20 @@ mod tests {
     /// CF-10
     #[test]
     fn only_its_times_need_the_third_level() {
-        let (steps, fencing, check) = (&[Step::Unit("app".to_owned())], Some(false), Some("true"));
-        let app = NewService { name: "app", steps, fencing, check, ..NewService::default() };
-        let added = |service| {
+        let steps = &[Step::Unit("app".to_owned())];
+        let added = |time| {
+            let mut values = vec![(&FENCING, Value::Switch(false)), (&CHECK, Value::Text("true"))];
+            values.extend(time);
+            let service =
+                NewService { name: "app", steps, values: &values, ..NewService::default() };
             let config = config(&add_service(&file(&with_web(&[]).bytes), &service).unwrap());
             let app = &config.services[1];
             let grace = app.check.as_ref().unwrap().grace;
             (config.feature_level.0, app.stop_time.as_secs(), grace.as_secs())
         };
-        assert_eq!(added(app), (2, 2, 30));
-        assert_eq!(added(NewService { stop_time: Some(15), ..app }), (3, 15, 30));
-        assert_eq!(added(NewService { check_grace: Some(0), ..app }), (3, 2, 0));
+        assert_eq!(added(None), (2, 2, 30));
+        assert_eq!(added(Some((&STOP_TIME, Value::seconds(15)))), (3, 15, 30));
+        assert_eq!(added(Some((&CHECK_GRACE, Value::seconds(0)))), (3, 2, 0));
     }
 
     #[test]

@@ -8,7 +8,10 @@ use crate::{
     ui::Answer,
 };
 use cman_cli::Failure;
-use cman_config::{Config, SERVICE_NEEDS, ServiceConfig, Step};
+use cman_config::{
+    Config, ServiceConfig, Step,
+    service_settings::{FENCING, Order, STOP_TIME, Setting, Value},
+};
 use cman_edit::{EditableFile, Edited, NewService};
 use cman_service::Work;
 use std::net::IpAddr;
@@ -203,31 +206,26 @@ fn refuse_unused(
     old: Option<&ServiceConfig>,
     unset: &[&str],
 ) -> Result<(), Failure> {
-    let kept = |name: &str| old.filter(|_| !unset.contains(&name));
-    let lacks = |name| !given.has(name) && !kept(name).is_some_and(|old| has(old, name));
-    if let Some((name, needed)) = SERVICE_NEEDS.iter().find(|it| given.has(it.0) && lacks(it.1)) {
-        let (option, needed) = (service_option(name), service_option(needed));
-        let sentence = format!("`{option}` has no effect in a service without `{needed}`.");
-        return Err(Failure::new(sentence, format!("Leave it out, or add `{needed}`.")));
+    let kept = |setting: &Setting| old.filter(|_| !unset.contains(&setting.name));
+    let will_have = |setting: &Setting| {
+        given.has(setting.name) || kept(setting).is_some_and(|old| setting.is_present_in(old))
+    };
+    for setting in Order::Validation.settings() {
+        if given.has(setting.name)
+            && let Some(needed) = setting.needs.iter().find(|needed| !will_have(needed))
+        {
+            let option = service_option(setting.name);
+            let needed = service_option(needed.name);
+            let sentence = format!("`{option}` has no effect in a service without `{needed}`.");
+            return Err(Failure::new(sentence, format!("Leave it out, or add `{needed}`.")));
+        }
     }
-    let old_fencing = kept("fencing").filter(|old| !old.steps.is_empty()).map(|old| old.fencing);
-    if given.stop_time.is_some() && given.fencing.or(old_fencing) != Some(false) {
+    let fencing = given.value(&FENCING).or_else(|| kept(&FENCING).and_then(FENCING.value_in));
+    if given.has(STOP_TIME.name) && fencing != Some(Value::Switch(false)) {
         return Err(Failure::new(
             "`--stop-time` has no effect in a service whose successor waits for fencing.",
             "Leave it out; or, if the unit writes no shared data, add `--fencing off`.",
         ));
     }
     Ok(())
-}
-
-/// Whether a service has one of the attributes that others need.
-fn has(service: &ServiceConfig, attribute: &str) -> bool {
-    match attribute {
-        "address" => !service.addresses.is_empty(),
-        "unit" => !service.steps.is_empty(),
-        "ready" => service.ready.is_some(),
-        "nodes" => !service.nodes.is_empty(),
-        "check" => service.check.is_some(),
-        _ => false,
-    }
 }

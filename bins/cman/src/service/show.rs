@@ -4,104 +4,103 @@ use super::{Services, composition::Description, find, listing::Snapshot, step_op
 use crate::ui::{Answer, json::Schema};
 use cman_cli::Failure;
 use cman_client::Error;
-use cman_config::{Config, OTHER_NODES, ServiceConfig, Step};
+use cman_config::{
+    Config, OTHER_NODES, ServiceConfig, Step,
+    service_settings::{INTERFACE, Kind, Order, Setting, Value},
+};
 use cman_overview::services::ServiceRow;
 use cman_types::text::one_line;
 use serde::Serialize;
+use serde_json::json;
 
 #[derive(Serialize)]
-struct Shown<'a> {
+struct Shown {
     schema: Schema,
     service: ServiceRow,
-    settings: Settings<'a>,
+    settings: serde_json::Value,
 }
 
-/// A setting that has no effect in this service is `None`. Times are seconds.
-#[derive(Serialize)]
+/// The settings of one service, with the defaults filled in.
 struct Settings<'a> {
-    /// The first address with its interface, and the first unit.
-    address: Option<String>,
-    interface: Option<&'a str>,
-    unit: Option<&'a str>,
-    addresses: Vec<String>,
-    address_last: bool,
-    steps: Vec<StepOption>,
+    service: &'a ServiceConfig,
     nodes: Vec<&'a str>,
-    failback: bool,
-    check: Option<&'a str>,
-    check_interval: Option<u64>,
-    check_timeout: Option<u64>,
-    check_grace: Option<u64>,
-    ready: Option<&'a str>,
-    ready_interval: Option<u64>,
-    ready_timeout: Option<u64>,
-    if_none_ready: Option<&'a str>,
-    fencing: Option<bool>,
-    stop_time: Option<u64>,
-    enabled: bool,
-}
-
-#[derive(Serialize)]
-struct StepOption {
-    kind: &'static str,
-    value: String,
 }
 
 impl<'a> Settings<'a> {
     fn new(service: &'a ServiceConfig, config: &'a Config) -> Self {
         let named = service.nodes.iter().filter_map(|&id| Some(config.node(id)?.name.as_str()));
-        let (check, ready, step) =
-            (service.check.as_ref(), service.ready.as_ref(), service.steps.first());
-        let option =
-            |step: &Step| StepOption { kind: step.kind(), value: step_options::text(step) };
-        Self {
-            address: service.ips().next().map(|ip| ip.to_string()),
-            interface: service.addresses.first().and_then(|it| it.interface.as_deref()),
-            unit: service.steps.iter().find_map(Step::unit),
-            addresses: service.addresses.iter().map(ToString::to_string).collect(),
-            address_last: service.address_last,
-            steps: service.steps.iter().map(option).collect(),
-            nodes: named.chain(service.admits_others.then_some(OTHER_NODES)).collect(),
-            failback: service.failback,
-            check: check.map(|it| it.command.as_str()),
-            check_interval: check.map(|it| it.interval.as_secs()),
-            check_timeout: check.map(|it| it.timeout.as_secs()),
-            check_grace: check.map(|it| it.grace.as_secs()),
-            ready: ready.map(|it| it.command.as_str()),
-            ready_interval: ready.map(|it| it.interval.as_secs()),
-            ready_timeout: ready.map(|it| it.timeout.as_secs()),
-            if_none_ready: ready.map(|it| if it.is_required { "stop" } else { "stay" }),
-            fencing: step.map(|_| service.fencing),
-            stop_time: step.filter(|_| !service.fencing).map(|_| service.stop_time.as_secs()),
-            enabled: service.enabled,
+        let mut nodes: Vec<_> = named.collect();
+        if service.admits_others {
+            nodes.push(OTHER_NODES);
+        }
+        Self { service, nodes }
+    }
+
+    fn json(&self) -> serde_json::Value {
+        let service = self.service;
+        // Scripts that expect only one address and one unit find the first ones here.
+        let mut object = json!({
+            "address": service.ips().next().map(|ip| ip.to_string()),
+            "interface": self.json_of(&INTERFACE),
+            "unit": service.steps.iter().find_map(Step::unit),
+        });
+        for setting in Order::Display.settings() {
+            let key = match setting.kind {
+                Kind::Addresses => "addresses",
+                Kind::Steps => "steps",
+                _ => setting.name,
+            };
+            object[key] = self.json_of(setting);
+        }
+        object
+    }
+
+    /// A setting that has no effect in this service is null. Times are seconds.
+    fn json_of(&self, setting: &Setting) -> serde_json::Value {
+        let step = |step: &Step| json!({ "kind": step.kind(), "value": step_options::text(step) });
+        match (setting.kind, (setting.value_in)(self.service)) {
+            (Kind::Addresses, _) => {
+                self.service.addresses.iter().map(ToString::to_string).collect()
+            }
+            (Kind::Steps, _) => self.service.steps.iter().map(step).collect(),
+            (Kind::Nodes, _) => json!(self.nodes),
+            (_, Some(Value::Text(text))) => json!(text),
+            (_, Some(Value::Time(time))) => json!(time.as_secs()),
+            (_, Some(Value::Switch(is_on))) => json!(is_on),
+            (_, None) => serde_json::Value::Null,
         }
     }
 
-    /// Each under the name of its option.
-    fn lines(&self) -> impl Iterator<Item = String> {
-        let time = |seconds: Option<u64>| seconds.map(|it| format!("{it}s"));
-        let switch = |is_on| if is_on { "on" } else { "off" }.to_owned();
-        let others = [
-            ("address-last", self.address_last.then(|| switch(true))),
-            ("nodes", Some(self.nodes.join(","))),
-            ("failback", Some(switch(self.failback))),
-            ("check", self.check.map(one_line)),
-            ("check-interval", time(self.check_interval)),
-            ("check-timeout", time(self.check_timeout)),
-            ("check-grace", time(self.check_grace)),
-            ("ready", self.ready.map(one_line)),
-            ("ready-interval", time(self.ready_interval)),
-            ("ready-timeout", time(self.ready_timeout)),
-            ("if-none-ready", self.if_none_ready.map(str::to_owned)),
-            ("fencing", self.fencing.map(switch)),
-            ("stop-time", time(self.stop_time)),
-        ];
-        let addresses = self.addresses.iter().map(|it| ("address", Some(it.clone())));
-        let steps = self.steps.iter().map(|it| (it.kind, Some(one_line(&it.value))));
-        addresses
-            .chain(steps)
-            .chain(others)
-            .filter_map(|(name, value)| Some(format!("  {name:<16}{}", value?)))
+    /// A line for each address, step and other setting, under the name of its option.
+    fn lines(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        let mut add = |name: &str, value: String| lines.push(format!("  {name:<16}{value}"));
+        for address in &self.service.addresses {
+            add("address", address.to_string());
+        }
+        for step in &self.service.steps {
+            add(step.kind(), one_line(&step_options::text(step)));
+        }
+        for setting in Order::Display.settings() {
+            if let Some(option) = setting.option
+                && let Some(text) = self.text_of(setting)
+            {
+                add(option.name, text);
+            }
+        }
+        lines
+    }
+
+    fn text_of(&self, setting: &Setting) -> Option<String> {
+        match (setting.kind, (setting.value_in)(self.service)) {
+            (Kind::Nodes, _) => Some(self.nodes.join(",")),
+            // The line of each address includes its interface.
+            (Kind::Interface, _) => None,
+            (Kind::Flag, Some(Value::Switch(false))) | (_, None) => None,
+            (_, Some(Value::Text(text))) => Some(one_line(text)),
+            (_, Some(Value::Time(time))) => Some(format!("{}s", time.as_secs())),
+            (_, Some(Value::Switch(is_on))) => Some(if is_on { "on" } else { "off" }.to_owned()),
+        }
     }
 }
 
@@ -121,7 +120,7 @@ impl Services<'_> {
         }
         lines.extend(service.obstacles.iter().map(|it| format!("It cannot run on {it}.")));
         lines.extend(units.overview(name));
-        let json = Shown { schema: Schema, service, settings };
+        let json = Shown { schema: Schema, service, settings: settings.json() };
         Ok(units.add_to(Answer::new(lines.join("\n") + "\n", json)))
     }
 }

@@ -2,7 +2,10 @@
 
 use super::step_options;
 use crate::config::wrong_options::service_option;
-use cman_config::{ServiceConfig, Step};
+use cman_config::{
+    ServiceConfig, Step,
+    service_settings::{self, Kind},
+};
 use cman_edit::{EditableFile, find};
 use std::collections::BTreeMap;
 
@@ -14,9 +17,8 @@ pub(super) fn command(old: Version<'_>, new: Version<'_>) -> Option<String> {
     let (name, lists) = (&old.1.name, lists(old.1, new.1));
     let (old, new) = (attributes(old.0, name)?, attributes(new.0, name)?);
     let changed = old.iter().filter(|(key, value)| new.get(*key) != Some(value));
-    let set = changed.map(|(key, value)| match key.as_str() {
-        "failback" | "address_last" => format!(" {}", service_option(key)),
-        _ => option(key, value),
+    let set = changed.map(|(key, value)| {
+        if is_flag(key) { format!(" {}", service_option(key)) } else { option(key, value) }
     });
     let added = new.keys().filter(|key| !old.contains_key(*key));
     let unset = added.map(|key| option("unset", &key.replace('_', "-")));
@@ -40,6 +42,15 @@ fn lists(old: &ServiceConfig, new: &ServiceConfig) -> Vec<String> {
     options
 }
 
+/// Whether the option for this attribute switches it on without a value.
+fn is_flag(attribute: &str) -> bool {
+    service_settings::ALL.iter().any(|setting| {
+        setting.name == attribute
+            && setting.option.is_some()
+            && matches!(setting.kind, Kind::Flag | Kind::Switch)
+    })
+}
+
 fn option(attribute: &str, value: &str) -> String {
     format!(" {} {}", service_option(attribute), quoted(value))
 }
@@ -50,8 +61,10 @@ fn attributes(file: &EditableFile, name: &str) -> Option<BTreeMap<String, String
     let services = find::listed(document.root_element(), "services", "service");
     let service = services.iter().find(|it| it.attribute("name") == Some(name))?;
     let all = service.attributes().map(|it| (it.name(), it.value().trim()));
-    let given = all.filter(|it| {
-        !matches!(it, (_, "") | ("address" | "unit", _) | ("failback" | "address_last", "0"))
+    let given = all.filter(|&attribute| match attribute {
+        (_, "") | ("address" | "unit", _) => false,
+        (name, "0") => !is_flag(name),
+        _ => true,
     });
     Some(given.map(|(key, value)| (key.to_owned(), value.to_owned())).collect())
 }

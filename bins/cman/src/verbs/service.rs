@@ -1,13 +1,16 @@
 //! `cman service`.
 
-use super::{cli::Global, node::configured_name, service_steps::StepOptions};
+use super::{cli::Global, node::configured_name, service_options::SettingOptions};
 use crate::{
     service::{Services, listing},
     ui::{Answer, duration},
 };
-use clap::{ArgGroup, Args, Subcommand, ValueEnum};
+use clap::{ArgGroup, Args, Subcommand};
 use cman_cli::Failure;
-use cman_config::Step;
+use cman_config::{
+    Step,
+    service_settings::{ADDRESS, NODES},
+};
 use cman_edit::NewService;
 use cman_types::lock::STOP_TIME;
 use std::time::Duration;
@@ -70,7 +73,7 @@ pub(super) struct Patience {
 #[command(group = work_options())]
 pub(super) struct Add {
     #[command(flatten)]
-    settings: Settings,
+    settings: SettingOptions,
     #[command(flatten)]
     service: Named,
 }
@@ -79,94 +82,16 @@ fn work_options() -> ArgGroup {
     ArgGroup::new("work").arg("address").args(Step::KINDS).required(true).multiple(true)
 }
 
-/// What `--unset` accepts: the options of [`Settings`].
-const OPTIONS: [&str; 18] = [
-    "address",
-    "interface",
-    "address-last",
-    "mount",
-    "unit",
-    "agent",
-    "nodes",
-    "failback",
-    "check",
-    "check-interval",
-    "check-timeout",
-    "check-grace",
-    "ready",
-    "ready-interval",
-    "ready-timeout",
-    "if-none-ready",
-    "fencing",
-    "stop-time",
-];
-
 #[derive(Args, Debug)]
 pub(super) struct Set {
     #[command(flatten)]
-    settings: Settings,
+    settings: SettingOptions,
     /// Remove these settings, or return them to their defaults
-    #[arg(long, value_name = "OPTION,...", value_delimiter = ',', value_parser = OPTIONS)]
+    #[arg(long, value_name = "OPTION,...", value_delimiter = ',')]
+    #[arg(value_parser = SettingOptions::name_parser())]
     unset: Vec<String>,
     #[command(flatten)]
     service: Named,
-}
-
-#[derive(Args, Debug)]
-struct Settings {
-    /// An address that moves with the service, as `IP[/PREFIX][@INTERFACE]`; may be repeated
-    #[arg(long)]
-    address: Vec<String>,
-    /// The interface for the addresses; by default the one in the subnet of each
-    #[arg(long, value_name = "NAME")]
-    interface: Option<String>,
-    /// Add the addresses after the steps, and remove them first
-    #[arg(long)]
-    address_last: bool,
-    #[command(flatten)]
-    steps: StepOptions,
-    /// Only these nodes, the best one first; a last `*` admits all others
-    #[arg(long, value_name = "NODE,...", value_delimiter = ',')]
-    nodes: Vec<String>,
-    /// Return to a better node when that has been ready for a minute
-    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "on")]
-    failback: Option<Switch>,
-    /// A command line for the shell; after three failures in a row the service moves
-    #[arg(long, value_name = "COMMAND")]
-    check: Option<String>,
-    /// The time between two checks; by default 2s
-    #[arg(long, value_name = "TIME", value_parser = duration::seconds)]
-    check_interval: Option<u32>,
-    /// The time that a check may take; by default 5s
-    #[arg(long, value_name = "TIME", value_parser = duration::seconds)]
-    check_timeout: Option<u32>,
-    /// The time after a start in which failed checks do not count; by default 30s with a unit
-    #[arg(long, value_name = "TIME", value_parser = duration::seconds)]
-    check_grace: Option<u32>,
-    /// A command line that each node runs; the service goes to a node where it succeeds
-    #[arg(long, value_name = "COMMAND")]
-    ready: Option<String>,
-    /// The time between two runs of `--ready`; by default 1s
-    #[arg(long, value_name = "TIME", value_parser = duration::seconds)]
-    ready_interval: Option<u32>,
-    /// The time that a run of `--ready` may take; by default 5s
-    #[arg(long, value_name = "TIME", value_parser = duration::seconds)]
-    ready_timeout: Option<u32>,
-    /// What the service does while no node is ready; by default it stays
-    #[arg(long, value_name = "ACTION", value_parser = ["stay", "stop"])]
-    if_none_ready: Option<String>,
-    /// Whether the unit waits until a lost node is fenced; by default on
-    #[arg(long)]
-    fencing: Option<Switch>,
-    /// With `--fencing off`: the time that the unit of a lost node has to stop; by default 2s
-    #[arg(long, value_name = "TIME", value_parser = duration::seconds)]
-    stop_time: Option<u32>,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
-enum Switch {
-    On,
-    Off,
 }
 
 impl Patience {
@@ -215,60 +140,48 @@ fn must_stop_first(global: &Global, name: &str) -> bool {
 }
 
 impl Add {
-    fn run(mut self, global: &Global) -> Result<Answer, Failure> {
+    fn run(self, global: &Global) -> Result<Answer, Failure> {
         let Named { name, patience } = &self.service;
-        let steps = self.settings.steps.parse()?;
-        patience.services(global).add(&self.settings.resolve(name, &steps, global))
+        let service = NewService {
+            name,
+            addresses: &self.settings.list(&ADDRESS),
+            steps: &self.settings.steps()?,
+            nodes: &node_names(&self.settings, global),
+            values: &self.settings.values(),
+        };
+        patience.services(global).add(&service)
     }
 }
 
 impl Set {
-    fn run(mut self, global: &Global) -> Result<Answer, Failure> {
+    fn run(self, global: &Global) -> Result<Answer, Failure> {
         let Named { name, patience } = &self.service;
-        if self.settings.failback == Some(Switch::Off) {
-            self.unset.push("failback".to_owned());
+        let given = NewService {
+            name,
+            addresses: &self.settings.list(&ADDRESS),
+            steps: &self.settings.steps()?,
+            nodes: &node_names(&self.settings, global),
+            values: &self.settings.values(),
+        };
+        let attribute = |option: &String| option.to_lowercase().replace('-', "_");
+        let mut unset: Vec<_> = self.unset.iter().map(attribute).collect();
+        // A value such as `--failback=off` is written by removing the attribute.
+        for &(setting, value) in given.values {
+            if setting.attribute_text(value).is_none() {
+                unset.push(setting.name.to_owned());
+            }
         }
-        let steps = self.settings.steps.parse()?;
-        let given = self.settings.resolve(name, &steps, global);
         let has_list = given.has("address") || given.has("unit");
-        if !has_list && given.attributes().next().is_none() && self.unset.is_empty() {
+        if !has_list && given.attributes().next().is_none() && unset.is_empty() {
             return Err(Failure::new("No setting is given.", "See `cman help service set`."));
         }
-        let attribute = |option: &String| option.to_lowercase().replace('-', "_");
-        let unset: Vec<_> = self.unset.iter().map(attribute).collect();
         patience.services(global).set(&given, &unset.iter().map(String::as_str).collect::<Vec<_>>())
     }
 }
 
-impl Settings {
-    /// Replaces ids of nodes by their names. The check of the configuration explains other words.
-    fn resolve<'a>(
-        &'a mut self,
-        name: &'a str,
-        steps: &'a [Step],
-        global: &Global,
-    ) -> NewService<'a> {
-        let cluster = global.cluster();
-        let configured = |node: String| configured_name(&cluster, &node).unwrap_or(node);
-        self.nodes = self.nodes.drain(..).map(configured).collect();
-        NewService {
-            name,
-            addresses: &self.address,
-            address_last: self.address_last,
-            interface: self.interface.as_deref(),
-            steps,
-            nodes: &self.nodes,
-            check: self.check.as_deref(),
-            check_interval: self.check_interval,
-            check_timeout: self.check_timeout,
-            check_grace: self.check_grace,
-            ready: self.ready.as_deref(),
-            ready_interval: self.ready_interval,
-            ready_timeout: self.ready_timeout,
-            if_none_ready: self.if_none_ready.as_deref(),
-            stop_time: self.stop_time,
-            fencing: self.fencing.map(|switch| switch == Switch::On),
-            failback: self.failback == Some(Switch::On),
-        }
-    }
+/// Replaces ids in `--nodes` by names. The check of the configuration explains other words.
+fn node_names(settings: &SettingOptions, global: &Global) -> Vec<String> {
+    let cluster = global.cluster();
+    let configured = |node: String| configured_name(&cluster, &node).unwrap_or(node);
+    settings.list(&NODES).into_iter().map(configured).collect()
 }

@@ -4,6 +4,7 @@ mod addresses;
 mod mounts;
 mod owners;
 mod steps;
+mod values;
 
 use crate::{
     code::Code,
@@ -11,28 +12,19 @@ use crate::{
     diagnostic::Findings,
     fencing::Fencing,
     services::{
-        OTHER_NODES, ReadyCheck, SERVICE_NAME_MAX, SERVICE_NEEDS, SERVICES_MAX, ServiceCheck,
-        ServiceConfig,
+        OTHER_NODES, ReadyCheck, SERVICE_NAME_MAX, SERVICES_MAX, ServiceCheck, ServiceConfig,
+        settings::{self, Order, Setting},
     },
     steps::Step,
     suggest::nearest,
     text::shown,
-    value::{
-        self, Number, Outside, attribute, child, children, choice, optional, span_of, tag_span,
-    },
+    value::{self, attribute, child, children, optional, span_of, tag_span},
 };
 use cman_types::{NodeId, lock::STOP_TIME};
-use core::{ops::Range, time::Duration};
+use core::ops::Range;
 use owners::Owners;
 use roxmltree::Node;
 use std::collections::{BTreeMap, BTreeSet};
-
-/// The longest of all times of a service, in seconds.
-const SECONDS_MAX: u64 = 3600;
-/// The default of `check_grace` for a unit, whose program may answer late. An address has none.
-const UNIT_GRACE_SECONDS: u64 = 30;
-
-const SWITCH: [(&str, bool); 2] = [("1", true), ("0", false)];
 
 /// A value, and where the file has it.
 type Placed<T> = (T, Range<usize>);
@@ -84,19 +76,15 @@ fn service(
         let help = "give it an address, a systemd unit such as nginx.service, or both";
         findings.report(Code::MissingAttribute, tag_span(element), message, help);
     }
-    for (given, needed) in SERVICE_NEEDS.into_iter().filter(|it| has(it.0) && !has(it.1)) {
-        let message = format!("`{given}` has no effect in a service without `{needed}`");
-        findings.report(Code::ServiceOptionUnused, span_of(element, given), message, "remove it");
-    }
+    report_unmet_needs(element, findings);
     let (nodes, admits_others) = nodes(element, by_name, findings);
-    let fencing = choice(element, "fencing", &[("on", true), ("off", false)], findings);
-    let fencing = has("unit") && fencing.unwrap_or(true);
+    let fencing = values::is_on(element, &settings::FENCING, findings) && has("unit");
     if fencing && has("stop_time") {
         let message = "`stop_time` has no effect in a service whose successor waits for fencing";
         let help = "remove it; or, if the unit writes no shared data, write fencing=\"off\"";
         findings.report(Code::ServiceOptionUnused, span_of(element, "stop_time"), message, help);
     }
-    let stop_time = stop_time(element, findings).filter(|_| has("unit") && !fencing);
+    let stop_time = values::time(element, &settings::STOP_TIME, findings);
     let (addresses, steps) = (addresses::read(element, findings), steps::read(element, findings));
     if let Some(name) = &name {
         let line = findings.line_of(element.range().start);
@@ -107,7 +95,7 @@ fn service(
             .for_each(|(it, at)| owners.claim("address", &it.ip.to_string(), at, findings));
         steps.iter().for_each(|(step, at)| owners.claim_step(step, at, findings));
     }
-    let address_last = choice(element, "address_last", &SWITCH, findings).unwrap_or(false);
+    let address_last = values::is_on(element, &settings::ADDRESS_LAST, findings);
     Some(ServiceConfig {
         addresses: addresses.into_iter().map(|(address, _)| address).collect(),
         address_last: address_last && has("address") && has("unit"),
@@ -117,14 +105,27 @@ fn service(
         admits_others,
         check: check(element, has("unit"), findings),
         fencing,
-        stop_time: stop_time.unwrap_or(STOP_TIME),
-        failback: choice(element, "failback", &SWITCH, findings).unwrap_or(false),
-        enabled: choice(element, "enabled", &SWITCH, findings).unwrap_or(true),
+        stop_time: if has("unit") && !fencing { stop_time } else { STOP_TIME },
+        failback: values::is_on(element, &settings::FAILBACK, findings),
+        enabled: values::is_on(element, &settings::ENABLED, findings),
         name: name?,
     })
 }
 
-/// Whether a service has a setting of [`SERVICE_NEEDS`].
+fn report_unmet_needs(service: Node<'_, '_>, findings: &mut Findings<'_>) {
+    for &Setting { name, needs, .. } in Order::Validation.settings() {
+        if !has(service, name) {
+            continue;
+        }
+        for needed in needs.iter().filter(|needed| !has(service, needed.name)) {
+            let message = format!("`{name}` has no effect in a service without `{}`", needed.name);
+            let span = span_of(service, name);
+            findings.report(Code::ServiceOptionUnused, span, message, "remove it");
+        }
+    }
+}
+
+/// Whether a service has a setting, as an attribute or as child elements.
 fn has(service: Node<'_, '_>, name: &str) -> bool {
     attribute(service, name).is_some_and(|it| !it.value().trim().is_empty())
         || name == "address" && child(service, name).is_some()
@@ -166,40 +167,26 @@ fn name(element: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<String> {
     None
 }
 
-fn stop_time(element: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<Duration> {
-    let help = "write the seconds that the unit may need to stop, such as 15";
-    seconds(STOP_TIME.as_secs(), help).of(element, "stop_time", findings).map(Duration::from_secs)
-}
-
-const fn seconds(least: u64, help: &'static str) -> Number<u64> {
-    Number { range: least..=SECONDS_MAX, outside: Outside::Refused, unit: " s", help }
-}
-
 fn check(
     element: Node<'_, '_>,
     has_unit: bool,
     findings: &mut Findings<'_>,
 ) -> Option<ServiceCheck> {
-    let mut time = |name, least, default, help| {
-        Duration::from_secs(seconds(least, help).of(element, name, findings).unwrap_or(default))
-    };
-    let interval = time("check_interval", 1, 2, "write the seconds between two checks, such as 2");
-    let timeout = time("check_timeout", 1, 5, "write the seconds that a check may take, such as 5");
-    let help = "write the seconds from a start until the check must pass, such as 30";
-    let grace = time("check_grace", 0, if has_unit { UNIT_GRACE_SECONDS } else { 0 }, help);
-    let command = optional(element, "check", findings)?.value().to_owned();
+    let interval = values::time(element, &settings::CHECK_INTERVAL, findings);
+    let timeout = values::time(element, &settings::CHECK_TIMEOUT, findings);
+    // A program may answer late after its start, but an address works at once.
+    let default = if has_unit { settings::CHECK_GRACE.default } else { None };
+    let grace = values::time(element, &Setting { default, ..settings::CHECK_GRACE }, findings);
+    let command = values::text(element, &settings::CHECK, findings)?.to_owned();
     Some(ServiceCheck { command, interval, timeout, grace })
 }
 
 fn ready(element: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<ReadyCheck> {
-    let mut time = |name, default, help| {
-        Duration::from_secs(seconds(1, help).of(element, name, findings).unwrap_or(default))
-    };
-    let interval = time("ready_interval", 1, "write the seconds between two runs, such as 1");
-    let timeout = time("ready_timeout", 5, "write the seconds that a run may take, such as 5");
-    let stops = choice(element, "if_none_ready", &[("stay", false), ("stop", true)], findings);
-    let command = optional(element, "ready", findings)?.value().to_owned();
-    Some(ReadyCheck { command, interval, timeout, is_required: stops.unwrap_or(false) })
+    let interval = values::time(element, &settings::READY_INTERVAL, findings);
+    let timeout = values::time(element, &settings::READY_TIMEOUT, findings);
+    let is_required = values::text(element, &settings::IF_NONE_READY, findings) == Some("stop");
+    let command = values::text(element, &settings::READY, findings)?.to_owned();
+    Some(ReadyCheck { command, interval, timeout, is_required })
 }
 
 /// The named nodes, and whether the others are admitted.

@@ -12,7 +12,10 @@ use crate::{
     },
     violation::{Check, Violation},
 };
-use cman_config::{Agent, Covered, Maintenance, Mount, ServiceConfig, Step};
+use cman_config::{
+    Agent, Covered, Maintenance, Mount, ServiceConfig, Step,
+    service_settings::{ADDRESS_LAST, FAILBACK, FENCING, IF_NONE_READY, READY, STOP_TIME, Value},
+};
 use cman_edit::NewService;
 use cman_service::{Plan, Work};
 use core::time::Duration;
@@ -56,19 +59,24 @@ impl Deployment<'_> {
         let steps = steps(index, fencing == Some(true));
         let steps = &steps[..fencing.map_or(0, |_| 1 + self.prng.index(STEPS_MAX))];
         let has_ready = self.once_in(3) != steps.is_empty();
-        let service = NewService {
-            name: &name,
-            addresses,
-            address_last: !addresses.is_empty() && !steps.is_empty() && self.once_in(3),
-            steps,
-            ready: has_ready.then_some("is-primary"),
-            if_none_ready: has_ready.then(|| one_of(&mut self.prng, &["stay", "stop"])),
-            stop_time: (fencing == Some(false) && self.once_in(3)).then_some(8),
-            failback: !nodes.is_empty() && self.once_in(2),
-            fencing,
-            nodes,
-            ..NewService::default()
-        };
+        let mut values = Vec::new();
+        if !addresses.is_empty() && !steps.is_empty() && self.once_in(3) {
+            values.push((&ADDRESS_LAST, Value::Switch(true)));
+        }
+        if has_ready {
+            values.push((&READY, Value::Text("is-primary")));
+            values.push((&IF_NONE_READY, Value::Text(one_of(&mut self.prng, &["stay", "stop"]))));
+        }
+        if fencing == Some(false) && self.once_in(3) {
+            values.push((&STOP_TIME, Value::seconds(8)));
+        }
+        if !nodes.is_empty() && self.once_in(2) {
+            values.push((&FAILBACK, Value::Switch(true)));
+        }
+        if let Some(is_on) = fencing {
+            values.push((&FENCING, Value::Switch(is_on)));
+        }
+        let service = NewService { name: &name, addresses, steps, nodes, values: &values };
         let command = format!("service add {name}: work {index}, fencing {fencing:?}");
         self.edit(on, &command, |file| cman_edit::add_service(file, &service))
     }

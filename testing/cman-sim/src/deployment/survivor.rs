@@ -1,7 +1,11 @@
 //! Rounds in which machines stay dead for long. The living ones must accept each change that keeps
 //! the votes (CF-13), and then get new partners.
 
-use cman_config::{ServiceConfig, combinations::Arbiter};
+use cman_config::{
+    ServiceConfig,
+    combinations::Arbiter,
+    service_settings::{FENCING, Value},
+};
 use cman_edit::{EditError, EditableFile, Edited, NewService};
 use core::time::Duration;
 use std::rc::Rc;
@@ -126,11 +130,12 @@ impl Deployment<'_> {
         self.insist_on_edit(on, "service remove", |it| cman_edit::remove_service(it, name))?;
         let name = format!("{name}y");
         let addresses: Vec<_> = addresses.iter().map(ToString::to_string).collect();
+        let fencing = steps.first().map(|_| (&FENCING, Value::Switch(*fencing)));
         let service = NewService {
             name: &name,
             addresses: &addresses,
             steps,
-            fencing: steps.first().map(|_| *fencing),
+            values: fencing.as_slice(),
             ..NewService::default()
         };
         self.insist_on_edit(on, "service add", |it| cman_edit::add_service(it, &service))

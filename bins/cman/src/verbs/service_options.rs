@@ -1,0 +1,125 @@
+//! The options of `cman service add` and `set`, built from the table of settings.
+
+use super::service_steps::StepOptions;
+use crate::ui::duration;
+use clap::{
+    Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, ValueEnum,
+    builder::PossibleValuesParser, value_parser,
+};
+use cman_cli::Failure;
+use cman_config::{
+    Step,
+    service_settings::{self, Kind, Order, Setting, Value},
+};
+
+/// The settings that a command line gives.
+#[derive(Debug)]
+pub(super) struct SettingOptions {
+    matches: ArgMatches,
+    steps: StepOptions,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+enum Switch {
+    On,
+    Off,
+}
+
+impl SettingOptions {
+    /// Accepts the names of all these options, for `--unset`.
+    pub(super) fn name_parser() -> PossibleValuesParser {
+        let mut names = Vec::new();
+        for setting in Order::Display.settings() {
+            if setting.kind == Kind::Steps {
+                names.extend(Step::KINDS);
+            } else if let Some(option) = setting.option {
+                names.push(option.name);
+            }
+        }
+        PossibleValuesParser::new(names)
+    }
+
+    pub(super) fn steps(&self) -> Result<Vec<Step>, Failure> {
+        self.steps.parse()
+    }
+
+    /// The addresses, or the nodes.
+    pub(super) fn list(&self, setting: &Setting) -> Vec<String> {
+        self.matches.get_many::<String>(setting.name).into_iter().flatten().cloned().collect()
+    }
+
+    /// The given settings that are not lists.
+    pub(super) fn values(&self) -> Vec<(&'static Setting, Value<'_>)> {
+        let with_option = service_settings::ALL.iter().filter(|setting| setting.option.is_some());
+        with_option.filter_map(|&setting| Some((setting, self.value(setting)?))).collect()
+    }
+
+    /// The types here have to be those that the parsers in [`argument`] produce.
+    fn value(&self, setting: &Setting) -> Option<Value<'_>> {
+        let matches = &self.matches;
+        let id = setting.name;
+        match setting.kind {
+            Kind::Addresses | Kind::Steps | Kind::Nodes => None,
+            Kind::Interface | Kind::Command | Kind::Choice(_) => {
+                Some(Value::Text(matches.get_one::<String>(id)?))
+            }
+            Kind::Seconds { .. } => Some(Value::seconds(u64::from(*matches.get_one::<u32>(id)?))),
+            Kind::Flag => matches.get_flag(id).then_some(Value::Switch(true)),
+            Kind::Switch | Kind::OnOff => {
+                Some(Value::Switch(*matches.get_one::<Switch>(id)? == Switch::On))
+            }
+        }
+    }
+}
+
+fn argument(setting: &Setting) -> Option<Arg> {
+    let option = setting.option?;
+    let plain = Arg::new(setting.name)
+        .long(option.name)
+        .value_name(option.placeholder)
+        .help(option.help)
+        .action(ArgAction::Set);
+    Some(match setting.kind {
+        Kind::Steps => return None,
+        Kind::Addresses => plain.action(ArgAction::Append),
+        Kind::Nodes => plain.value_delimiter(',').action(ArgAction::Append),
+        Kind::Interface | Kind::Command => plain,
+        Kind::Seconds { .. } => plain.value_parser(duration::seconds),
+        Kind::Flag => plain.action(ArgAction::SetTrue),
+        Kind::Switch => plain
+            .value_parser(value_parser!(Switch))
+            .num_args(0..=1)
+            .require_equals(true)
+            .default_missing_value("on"),
+        Kind::OnOff => plain.value_parser(value_parser!(Switch)),
+        Kind::Choice(words) => plain.value_parser(PossibleValuesParser::new(words.iter().copied())),
+    })
+}
+
+impl Args for SettingOptions {
+    fn augment_args(mut command: Command) -> Command {
+        for setting in Order::Display.settings() {
+            if setting.kind == Kind::Steps {
+                command = StepOptions::augment_args(command);
+            } else if let Some(argument) = argument(setting) {
+                command = command.arg(argument);
+            }
+        }
+        command
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Self::augment_args(command)
+    }
+}
+
+impl FromArgMatches for SettingOptions {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        Ok(Self { matches: matches.clone(), steps: StepOptions::from_arg_matches(matches)? })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        *self = Self::from_arg_matches(matches)?;
+        Ok(())
+    }
+}

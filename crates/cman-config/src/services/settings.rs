@@ -1,0 +1,343 @@
+//! The table of the settings of a service.
+//!
+//! The schema, the feature levels, the reader, the editor, the options of `cman service add` and
+//! `set`, and `cman service show` all follow it. To add a setting, declare it here with a new
+//! feature level and append it to [`ALL`]. Then give [`ServiceConfig`](crate::ServiceConfig) a
+//! field for the code that acts on it, fill that field in `read_services`, and update the manual.
+
+pub use super::{
+    setting::{CommandOption, Kind, Setting, Value},
+    setting_order::Order,
+};
+use cman_types::{FeatureLevel, lock};
+
+/// All attributes of `<service>` apart from its name.
+pub const ALL: &[&Setting] = &[
+    &ADDRESS,
+    &INTERFACE,
+    &UNIT,
+    &NODES,
+    &CHECK,
+    &CHECK_INTERVAL,
+    &CHECK_TIMEOUT,
+    &CHECK_GRACE,
+    &FENCING,
+    &STOP_TIME,
+    &FAILBACK,
+    &ENABLED,
+    &ADDRESS_LAST,
+    &READY,
+    &READY_INTERVAL,
+    &READY_TIMEOUT,
+    &IF_NONE_READY,
+];
+
+/// The addresses that move with the service.
+pub const ADDRESS: Setting = Setting {
+    name: "address",
+    kind: Kind::Addresses,
+    default: None,
+    needs: &[],
+    level: FeatureLevel::SECOND,
+    option: Some(CommandOption {
+        name: "address",
+        placeholder: Some("ADDRESS"),
+        help: "An address that moves with the service, as `IP[/PREFIX][@INTERFACE]`; may be \
+               repeated",
+    }),
+    value_in: |_| None,
+};
+
+/// The interface for the addresses that name none.
+pub const INTERFACE: Setting = Setting {
+    name: "interface",
+    kind: Kind::Interface,
+    default: None,
+    needs: &[&ADDRESS],
+    level: FeatureLevel::SECOND,
+    option: Some(CommandOption {
+        name: "interface",
+        placeholder: Some("NAME"),
+        help: "The interface for the addresses; by default the one in the subnet of each",
+    }),
+    value_in: |service| service.addresses.first()?.interface.as_deref().map(Value::Text),
+};
+
+/// The steps. Wherever another setting needs a unit, a mount or an agent will do as well.
+pub const UNIT: Setting = Setting {
+    name: "unit",
+    kind: Kind::Steps,
+    default: None,
+    needs: &[],
+    level: FeatureLevel::SECOND,
+    option: None,
+    value_in: |_| None,
+};
+
+/// The nodes that may run the service.
+pub const NODES: Setting = Setting {
+    name: "nodes",
+    kind: Kind::Nodes,
+    default: None,
+    needs: &[],
+    level: FeatureLevel::SECOND,
+    option: Some(CommandOption {
+        name: "nodes",
+        placeholder: Some("NODE,..."),
+        help: "Only these nodes, the best one first; a last `*` admits all others",
+    }),
+    value_in: |_| None,
+};
+
+/// The health check, which runs on the node that has the service.
+pub const CHECK: Setting = Setting {
+    name: "check",
+    kind: Kind::Command,
+    default: None,
+    needs: &[],
+    level: FeatureLevel::SECOND,
+    option: Some(CommandOption {
+        name: "check",
+        placeholder: Some("COMMAND"),
+        help: "A command line for the shell; after three failures in a row the service moves",
+    }),
+    value_in: |service| Some(Value::Text(&service.check.as_ref()?.command)),
+};
+
+/// The pause between two health checks.
+pub const CHECK_INTERVAL: Setting = Setting {
+    name: "check_interval",
+    kind: Kind::Seconds { min: 1, advice: "write the seconds between two checks, such as 2" },
+    default: Some(Value::seconds(2)),
+    needs: &[&CHECK],
+    level: FeatureLevel::SECOND,
+    option: Some(CommandOption {
+        name: "check-interval",
+        placeholder: Some("TIME"),
+        help: "The time between two checks; by default 2s",
+    }),
+    value_in: |service| Some(Value::Time(service.check.as_ref()?.interval)),
+};
+
+/// The time limit of a health check.
+pub const CHECK_TIMEOUT: Setting = Setting {
+    name: "check_timeout",
+    kind: Kind::Seconds { min: 1, advice: "write the seconds that a check may take, such as 5" },
+    default: Some(Value::seconds(5)),
+    needs: &[&CHECK],
+    level: FeatureLevel::SECOND,
+    option: Some(CommandOption {
+        name: "check-timeout",
+        placeholder: Some("TIME"),
+        help: "The time that a check may take; by default 5s",
+    }),
+    value_in: |service| Some(Value::Time(service.check.as_ref()?.timeout)),
+};
+
+/// The time that a program has to come up. The default applies only to a service with steps.
+pub const CHECK_GRACE: Setting = Setting {
+    name: "check_grace",
+    kind: Kind::Seconds {
+        min: 0,
+        advice: "write the seconds from a start until the check must pass, such as 30",
+    },
+    default: Some(Value::seconds(30)),
+    needs: &[&CHECK],
+    level: FeatureLevel::THIRD,
+    option: Some(CommandOption {
+        name: "check-grace",
+        placeholder: Some("TIME"),
+        help: "The time after a start in which failed checks do not count; by default 30s \
+               with a unit",
+    }),
+    value_in: |service| Some(Value::Time(service.check.as_ref()?.grace)),
+};
+
+/// Whether a failover waits for fencing.
+pub const FENCING: Setting = Setting {
+    name: "fencing",
+    kind: Kind::OnOff,
+    default: Some(Value::Switch(true)),
+    needs: &[&UNIT],
+    level: FeatureLevel::SECOND,
+    option: Some(CommandOption {
+        name: "fencing",
+        placeholder: Some("FENCING"),
+        help: "Whether the unit waits until a lost node is fenced; by default on",
+    }),
+    value_in: |service| (!service.steps.is_empty()).then_some(Value::Switch(service.fencing)),
+};
+
+/// How long a failover waits if [`FENCING`] is off. Otherwise it has no effect.
+pub const STOP_TIME: Setting = Setting {
+    name: "stop_time",
+    kind: Kind::Seconds {
+        min: lock::STOP_TIME.as_secs(),
+        advice: "write the seconds that the unit may need to stop, such as 15",
+    },
+    default: Some(Value::Time(lock::STOP_TIME)),
+    needs: &[&UNIT],
+    level: FeatureLevel::THIRD,
+    option: Some(CommandOption {
+        name: "stop-time",
+        placeholder: Some("TIME"),
+        help: "With `--fencing off`: the time that the unit of a lost node has to stop; by \
+               default 2s",
+    }),
+    value_in: |service| {
+        let has_effect = !service.steps.is_empty() && !service.fencing;
+        has_effect.then_some(Value::Time(service.stop_time))
+    },
+};
+
+/// Whether the service returns to a better node.
+pub const FAILBACK: Setting = Setting {
+    name: "failback",
+    kind: Kind::Switch,
+    default: Some(Value::Switch(false)),
+    needs: &[&NODES],
+    level: FeatureLevel::SECOND,
+    option: Some(CommandOption {
+        name: "failback",
+        placeholder: Some("FAILBACK"),
+        help: "Return to a better node when that has been ready for a minute",
+    }),
+    value_in: |service| Some(Value::Switch(service.failback)),
+};
+
+/// Whether the service is to run. `cman service start` and `stop` change it.
+pub const ENABLED: Setting = Setting {
+    name: "enabled",
+    kind: Kind::Switch,
+    default: Some(Value::Switch(true)),
+    needs: &[],
+    level: FeatureLevel::SECOND,
+    option: None,
+    value_in: |service| Some(Value::Switch(service.enabled)),
+};
+
+/// Whether the addresses come after the steps.
+pub const ADDRESS_LAST: Setting = Setting {
+    name: "address_last",
+    kind: Kind::Flag,
+    default: Some(Value::Switch(false)),
+    needs: &[&ADDRESS, &UNIT],
+    level: FeatureLevel::THIRD,
+    option: Some(CommandOption {
+        name: "address-last",
+        placeholder: None,
+        help: "Add the addresses after the steps, and remove them first",
+    }),
+    value_in: |service| Some(Value::Switch(service.address_last)),
+};
+
+/// The readiness check, which makes a node a candidate.
+pub const READY: Setting = Setting {
+    name: "ready",
+    kind: Kind::Command,
+    default: None,
+    needs: &[],
+    level: FeatureLevel::THIRD,
+    option: Some(CommandOption {
+        name: "ready",
+        placeholder: Some("COMMAND"),
+        help: "A command line that each node runs; the service goes to a node where it succeeds",
+    }),
+    value_in: |service| Some(Value::Text(&service.ready.as_ref()?.command)),
+};
+
+/// The pause between two readiness checks.
+pub const READY_INTERVAL: Setting = Setting {
+    name: "ready_interval",
+    kind: Kind::Seconds { min: 1, advice: "write the seconds between two runs, such as 1" },
+    default: Some(Value::seconds(1)),
+    needs: &[&READY],
+    level: FeatureLevel::THIRD,
+    option: Some(CommandOption {
+        name: "ready-interval",
+        placeholder: Some("TIME"),
+        help: "The time between two runs of `--ready`; by default 1s",
+    }),
+    value_in: |service| Some(Value::Time(service.ready.as_ref()?.interval)),
+};
+
+/// The time limit of a readiness check.
+pub const READY_TIMEOUT: Setting = Setting {
+    name: "ready_timeout",
+    kind: Kind::Seconds { min: 1, advice: "write the seconds that a run may take, such as 5" },
+    default: Some(Value::seconds(5)),
+    needs: &[&READY],
+    level: FeatureLevel::THIRD,
+    option: Some(CommandOption {
+        name: "ready-timeout",
+        placeholder: Some("TIME"),
+        help: "The time that a run of `--ready` may take; by default 5s",
+    }),
+    value_in: |service| Some(Value::Time(service.ready.as_ref()?.timeout)),
+};
+
+/// Whether the service keeps running while no node is ready.
+pub const IF_NONE_READY: Setting = Setting {
+    name: "if_none_ready",
+    kind: Kind::Choice(&["stay", "stop"]),
+    default: Some(Value::Text("stay")),
+    needs: &[&READY],
+    level: FeatureLevel::THIRD,
+    option: Some(CommandOption {
+        name: "if-none-ready",
+        placeholder: Some("ACTION"),
+        help: "What the service does while no node is ready; by default it stays",
+    }),
+    value_in: |service| {
+        let stops = service.ready.as_ref()?.is_required;
+        Some(Value::Text(if stops { "stop" } else { "stay" }))
+    },
+};
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_option_agrees_with_its_setting() {
+        for setting in ALL {
+            let Some(option) = setting.option else { continue };
+            assert_eq!(option.name, setting.name.replace('_', "-"));
+            if let Some(Value::Time(default)) = setting.default {
+                let words = format!("by default {}s", default.as_secs());
+                assert!(option.help.contains(&words), "{}", setting.name);
+            }
+        }
+    }
+
+    /// Fails for a setting that is in the table, but that the reader does not store.
+    #[test]
+    fn each_value_in_a_file_reaches_the_service() {
+        for setting in ALL {
+            let is_on = setting.default != Some(Value::Switch(true));
+            let (text, expected) = match setting.kind {
+                Kind::Addresses | Kind::Steps | Kind::Nodes => continue,
+                Kind::Interface | Kind::Command => ("other", Value::Text("other")),
+                Kind::Seconds { .. } => ("77", Value::seconds(77)),
+                Kind::Flag | Kind::Switch => (if is_on { "1" } else { "0" }, Value::Switch(is_on)),
+                Kind::OnOff => (if is_on { "on" } else { "off" }, Value::Switch(is_on)),
+                Kind::Choice(words) => (words[1], Value::Text(words[1])),
+            };
+            let mut attributes = format!("{}='{text}'", setting.name);
+            for (name, value) in [("check", "true"), ("ready", "true"), ("fencing", "off")] {
+                if name != setting.name {
+                    attributes += &format!(" {name}='{value}'");
+                }
+            }
+            let file = format!(
+                "<cluster name='a' config_version='1' feature_level='{}'>\
+                 <clusternodes><clusternode name='n1' nodeid='1'/></clusternodes><services>\
+                 <service name='web' address='10.0.0.9' unit='web' nodes='n1' {attributes}/>\
+                 </services></cluster>",
+                setting.level
+            );
+            let config = crate::parse("cluster.conf", file.as_bytes()).unwrap().config;
+            assert_eq!((setting.value_in)(&config.services[0]), Some(expected), "{attributes}");
+        }
+    }
+}
