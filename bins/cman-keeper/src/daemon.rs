@@ -11,7 +11,7 @@ use cman_client::{
     locks::{LockName, MoveTarget},
 };
 use cman_config::Parsed;
-use cman_service::Reading;
+use cman_service::{KeeperConfig, keeper::should_fail_back, reports::Reports};
 use std::{path::Path, sync::Mutex, thread, time::Duration};
 
 /// The pause before the next attempt to reach the daemon.
@@ -34,7 +34,8 @@ fn report_reading(run_dir: &Path, outbox: &Outbox) -> crate::Result<()> {
     let _turn = TURN.lock();
     let mut daemon = connect(run_dir)?;
     let status = daemon.status()?;
-    let reading = Reading::of(&configuration(&mut daemon)?, status.node, status.quorum.quorate);
+    let reading =
+        KeeperConfig::of(&configuration(&mut daemon)?, status.node, status.quorum.quorate);
     outbox.send(Message::Configured(reading));
     Ok(())
 }
@@ -90,22 +91,16 @@ pub(crate) fn open_session(run_dir: &Path, outbox: &Outbox) {
     }
 }
 
-/// KP-08: moves a service here if it runs on a worse node. The configuration decides, because the
-/// rank in the request of a holder may be that of an earlier version.
+/// Moves a service to this node if it runs on a less preferred one (KP-08).
 pub(crate) fn fail_back(run_dir: &Path, lock: &LockName) -> crate::Result<()> {
     let mut daemon = connect(run_dir)?;
-    let (config, own) = (configuration(&mut daemon)?.config, daemon.status()?.node);
-    let service = config.services.iter().find(|it| Some(it.name.as_str()) == lock.service());
-    let rank = |node| service?.rank(config.node(node)?);
-    let requests = daemon.service_locks()?;
-    // KP-37: the service would stop, and start nowhere.
-    if requests.iter().any(|it| it.terms.name == *lock && it.terms.is_occupied) {
-        return Ok(());
-    }
-    let mut requests = requests.iter().filter(|it| it.terms.name == *lock && it.terms.is_candidate);
-    let holder = requests.clone().find(|it| it.token.is_some());
-    let is_best = requests.all(|it| it.node == own || rank(it.node) > rank(own));
-    if is_best && holder.is_some_and(|holder| holder.node != own) {
+    let config = configuration(&mut daemon)?.config;
+    let own = daemon.status()?.node;
+    let locks = daemon.service_locks()?;
+    let service = config.services.iter().find(|service| lock.service() == Some(&service.name));
+    if let Some(service) = service
+        && should_fail_back(&config, service, &Reports::of(&service.name, &locks), own)
+    {
         daemon.move_lock(lock, MoveTarget::Node(own))?;
     }
     Ok(())

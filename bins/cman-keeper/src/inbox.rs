@@ -3,7 +3,7 @@
 use crate::check::Outcome;
 use cman_client::LockSession;
 use cman_io::{lock::Lock, waker::Waker};
-use cman_service::{Input, Peers, Reading, inquiry::Line};
+use cman_service::{Input, KeeperConfig, Peers, inquiry::Line};
 use cman_types::lock::LockName;
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -15,7 +15,7 @@ use std::{
 pub(crate) enum Message {
     Connected(Box<LockSession>),
     /// Two threads send this, so an older version may arrive after a newer one.
-    Configured(Reading),
+    Configured(KeeperConfig),
     /// Nodes have joined its view.
     Merged,
     /// The daemon has ended because the cluster no longer has this node.

@@ -15,7 +15,7 @@ use cman_client::locks::{LockChange, LockEvent};
 use cman_io::{
     clock, control_group::ControlGroup, kill_timer::KillTimer, lock_file::LockFile, sched,
 };
-use cman_service::{Action, Agenda, Input, Service, Work};
+use cman_service::{Action, Input, Reconciler, Service, Work};
 use cman_types::Instant;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use signal_hook::{
@@ -33,7 +33,7 @@ struct Keeper {
     tools: Tools,
     table: Table,
     timer: KillTimer,
-    agenda: Agenda,
+    reconciler: Reconciler,
     slots: Vec<Slot>,
     /// Events that no service has got yet.
     lock_events: Vec<LockEvent>,
@@ -53,7 +53,8 @@ pub(crate) fn run(cli: &Cli) -> Result<()> {
         keeper.add(service, Some(extent))?;
     }
     keeper.watch(false);
-    while !keeper.agenda.is_ending() || !keeper.slots.iter().all(|slot| slot.service.is_stuck()) {
+    while !keeper.reconciler.is_ending() || !keeper.slots.iter().all(|slot| slot.service.is_stuck())
+    {
         keeper.step()?;
     }
     match keeper.slots.first() {
@@ -85,7 +86,7 @@ impl Keeper {
                 last_number: 0,
             },
             timer: KillTimer::new()?,
-            agenda: Agenda::default(),
+            reconciler: Reconciler::default(),
             slots: Vec::new(),
             lock_events: Vec::new(),
             has_had_service: false,
@@ -116,12 +117,12 @@ impl Keeper {
         }
         self.survey()?;
         self.sweep();
-        self.table.set_version(self.agenda.version());
+        self.table.set_version(self.reconciler.version());
         if self.slots.iter().any(|slot| slot.service.needs_peers()) {
             self.table.set_interest(Interest::QuestionsAndPeers);
         } else if self.has_had_service {
             self.table.set_interest(Interest::Questions);
-        } else if self.agenda.next_sweep().is_some() {
+        } else if self.reconciler.next_sweep().is_some() {
             self.table.set_interest(Interest::RareQuestions);
         }
         Ok(())
@@ -132,11 +133,13 @@ impl Keeper {
         let session = self.tools.session.as_ref();
         let end = if self.slots.is_empty() {
             self.timer.clear();
-            self.agenda.next_sweep()
+            self.reconciler.next_sweep()
         } else {
-            self.timer
-                .set(now + self.agenda.longest_pause(self.slots.iter().map(|it| &it.service)));
-            let lease_end = session.and_then(|it| it.lease_end()).filter(|end| *end > now);
+            self.timer.set(
+                now + self.reconciler.longest_pause(self.slots.iter().map(|slot| &slot.service)),
+            );
+            let lease_end =
+                session.and_then(|session| session.lease_end()).filter(|end| *end > now);
             let times = self.slots.iter().filter_map(|slot| slot.service.wake_at());
             times.chain(lease_end).chain([now + TICK]).min()
         };
@@ -156,7 +159,7 @@ impl Keeper {
                     self.lock_events.clear();
                     self.slots.iter_mut().for_each(|slot| slot.disconnect(clock::now()));
                     self.act()?;
-                    self.agenda.disconnect();
+                    self.reconciler.disconnect();
                     self.report_end();
                     self.open_session()?;
                 }
@@ -170,7 +173,7 @@ impl Keeper {
             LockChange::Granted(grant) => (event.id.0, Some(grant.config_version)),
             _ => (event.id.0, None),
         };
-        for event in self.agenda.due_events(&mut self.lock_events, describe) {
+        for event in self.reconciler.due_events(&mut self.lock_events, describe) {
             if let Some(slot) = self.slots.iter_mut().find(|slot| slot.request == Some(event.id)) {
                 slot.on_lock_change(clock::now(), event.change);
             }
@@ -190,17 +193,17 @@ impl Keeper {
         match message {
             Message::Connected(session) => {
                 self.tools.session = Some(*session);
-                self.agenda.connect();
+                self.reconciler.connect();
                 self.tell_all(|_| Some(Input::Connected));
                 self.report_end();
             }
-            Message::Configured(reading) => {
-                self.agenda.configure(reading);
+            Message::Configured(config) => {
+                self.reconciler.configure(config);
                 self.follow_configuration()?;
             }
             Message::Merged => self.tell_all(|_| Some(Input::Merged)),
             Message::Removed => {
-                self.agenda.remove_node();
+                self.reconciler.remove_node();
                 self.follow_configuration()?;
             }
             Message::Units { slot, orders, input } => {
@@ -224,7 +227,7 @@ impl Keeper {
                 self.slots.iter_mut().for_each(|slot| slot.on_checked(number, &outcome));
             }
             Message::Signalled => {
-                self.agenda.end();
+                self.reconciler.end();
                 self.tell_all(|_| Some(Input::KeeperEnds));
                 self.report_end();
             }
@@ -234,9 +237,9 @@ impl Keeper {
 
     fn follow_configuration(&mut self) -> Result<()> {
         let present = self.slots.iter_mut().map(|slot| &mut slot.service);
-        let Some(new) = self.agenda.follow(clock::now(), present) else { return Ok(()) };
+        let Some(new) = self.reconciler.follow(clock::now(), present) else { return Ok(()) };
         new.into_iter().try_for_each(|service| self.add(service, None))?;
-        self.slots.sort_by_cached_key(|slot| self.agenda.position(slot.service.work()));
+        self.slots.sort_by_cached_key(|slot| self.reconciler.position(slot.service.work()));
         self.watch(true);
         Ok(())
     }
@@ -247,7 +250,7 @@ impl Keeper {
     }
 
     fn report_end(&self) {
-        if self.agenda.is_ending() {
+        if self.reconciler.is_ending() {
             self.tools.units.send(Command::End { has_daemon: self.tools.session.is_some() });
         }
     }
@@ -292,9 +295,12 @@ impl Keeper {
         let (mut actions, mut lease) = (Vec::new(), None);
         for (index, slot) in self.slots.iter_mut().enumerate() {
             slot.read_lease(&self.tools, &mut lease);
-            actions.extend(slot.service.advance(clock::now()).into_iter().map(|it| (index, it)));
+            actions.extend(
+                slot.service.advance(clock::now()).into_iter().map(|action| (index, action)),
+            );
         }
-        // KP-04: no address waits for the units of other services.
+        // The next holder of an address waits for only 0.1 s, so its removal must not queue behind
+        // the actions of other services (KP-04).
         actions.sort_by_key(|(_, action)| *action != Action::RemoveAddress);
         for (index, action) in actions {
             self.slots[index].perform(action, &mut self.tools)?;
@@ -303,7 +309,8 @@ impl Keeper {
     }
 
     fn sweep(&mut self) {
-        let remaining = self.agenda.sweep(clock::now(), self.slots.iter().map(|it| &it.service));
+        let remaining =
+            self.reconciler.sweep(clock::now(), self.slots.iter().map(|slot| &slot.service));
         if let Some((session, remaining)) = self.tools.session.as_mut().zip(remaining) {
             // A session that fails here shows that again with its next event.
             drop(session.sweep(remaining));

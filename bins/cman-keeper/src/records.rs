@@ -21,22 +21,22 @@ const GROUP: &str = "# control group ";
 /// What a later keeper has to stop. The records of release 0.3.0 have neither list.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Extent {
-    pub(crate) members: Vec<String>,
+    pub(crate) units: Vec<String>,
     pub(crate) control_groups: Vec<String>,
 }
 
 impl Extent {
     pub(crate) fn of(service: &Service) -> Self {
         let units = service.units().into_iter().flat_map(|observation| &observation.units);
-        let members = units.map(|(member, _)| member.name.clone()).collect();
-        Self { members, control_groups: service.groups_to_kill() }
+        let units = units.map(|(unit, _)| unit.name.clone()).collect();
+        Self { units, control_groups: service.groups_to_kill() }
     }
 
-    /// Lets systemd start these members, and no longer the further ones of `before`.
+    /// Lets systemd start these units, and no longer the further ones of `before`.
     pub(crate) fn permit(&self, before: &Self) -> io::Result<()> {
-        let mut gone = before.members.iter().filter(|unit| !self.members.contains(unit));
+        let mut gone = before.units.iter().filter(|unit| !self.units.contains(unit));
         gone.try_for_each(|unit| remove_file(&Path::new(PERMITS_DIR).join(unit)))?;
-        self.members.iter().try_for_each(|unit| {
+        self.units.iter().try_for_each(|unit| {
             fs::create_dir_all(PERMITS_DIR)?;
             fs::write(Path::new(PERMITS_DIR).join(unit), "")
         })
@@ -80,7 +80,7 @@ impl Records {
         let lines = variables(work, token).into_iter();
         let mut text: String =
             lines.map(|(name, value)| [name, "='", &value, "'\n"].concat()).collect();
-        text.extend(extent.members.iter().map(|unit| [MEMBER, unit, "\n"].concat()));
+        text.extend(extent.units.iter().map(|unit| [MEMBER, unit, "\n"].concat()));
         text.extend(extent.control_groups.iter().map(|path| [GROUP, path, "\n"].concat()));
         fs::create_dir_all(&self.directory)?;
         // The daemon takes each file in the directory for a record.
@@ -128,7 +128,7 @@ impl Records {
                 fencing: value(FENCING) != Some("off"),
                 stop_time: STOP_TIME,
             };
-            Ok((work, Extent { members: list(MEMBER), control_groups: list(GROUP) }))
+            Ok((work, Extent { units: list(MEMBER), control_groups: list(GROUP) }))
         };
         entries.map(read).collect()
     }
@@ -184,7 +184,7 @@ mod tests {
                 stop_time: STOP_TIME,
             };
             let extent =
-                Extent { members: vec!["a".into(), "b".into()], control_groups: vec!["/a".into()] };
+                Extent { units: vec!["a".into(), "b".into()], control_groups: vec!["/a".into()] };
             records.write(&work, 7, &extent).unwrap();
             assert_eq!(directory.path().join("guard/service-db").exists(), fencing);
             let written = fs::read_to_string(records.directory.join("db")).unwrap();

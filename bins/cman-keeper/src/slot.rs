@@ -12,11 +12,11 @@ use crate::{
 };
 use cman_client::{
     LockSession,
-    locks::{Grant, LockChange, LockName, LockTerms, RequestId},
+    locks::{Grant, LockChange, LockName, RequestId},
 };
 use cman_config::{ReadyCheck, ServiceCheck};
 use cman_io::{clock, control_group::ControlGroup};
-use cman_service::{Action, Input, Service};
+use cman_service::{Action, Input, Service, reports};
 use cman_types::Instant;
 use rustix::process::Signal;
 use std::{io, path::PathBuf, thread, time::Duration};
@@ -70,7 +70,7 @@ impl Slot {
             request: None,
             grant: None,
             token: 0,
-            left_over: left_over.as_ref().map(|extent| extent.members.clone()),
+            left_over: left_over.as_ref().map(|extent| extent.units.clone()),
             permitted: left_over,
             orders: 0,
             check: Runs::default(),
@@ -95,14 +95,16 @@ impl Slot {
     }
 
     pub(crate) fn disconnect(&mut self, now: Instant) {
-        (self.request, self.grant) = (None, None);
+        self.request = None;
+        self.grant = None;
         self.service.handle(now, Input::Disconnected);
     }
 
     pub(crate) fn on_lock_change(&mut self, now: Instant, change: LockChange) {
         let input = match change {
             LockChange::Granted(grant) => {
-                (self.grant, self.token) = (Some(grant), grant.token);
+                self.grant = Some(grant);
+                self.token = grant.token;
                 Input::Granted
             }
             LockChange::Revoked => Input::Revoked,
@@ -236,20 +238,18 @@ impl Slot {
         let Some(session) = &mut tools.session else { return Ok(()) };
         match (action, self.request) {
             (Action::Request { rank, obstacle }, _) => {
-                let (kind, is_candidate) = (self.service.work().kind(), obstacle.is_none());
-                let note = obstacle.unwrap_or_else(|| self.service.waiting_state().to_string());
-                let terms = LockTerms { kind, rank, is_candidate, note, ..LockTerms::new(lock) };
+                let terms = self.service.request_terms(lock, rank, obstacle);
                 self.request = session.request(terms).ok();
             }
             (Action::Occupy(note), former) => {
-                let terms = LockTerms { is_candidate: false, note, ..LockTerms::new(lock) };
-                self.request = session.request(LockTerms { is_occupied: true, ..terms }).ok();
+                self.request = session.request(reports::occupying_terms(lock, note)).ok();
                 drop(former.map(|id| session.release(id)));
                 self.grant = None;
             }
             (Action::Describe(state), Some(id)) => drop(session.describe(id, &state.to_string())),
             (Action::Release, Some(id)) => {
-                (self.request, self.grant) = (None, None);
+                self.request = None;
+                self.grant = None;
                 drop(session.release(id));
             }
             (Action::Failback, _) => {
@@ -268,7 +268,7 @@ impl Slot {
         Ok(())
     }
 
-    /// Records the present members, and permits them if the lock is still held. Returns whether
+    /// Records the present units, and permits them if the lock is still held. Returns whether
     /// they are permitted.
     fn permit(&mut self, tools: &Tools) -> io::Result<bool> {
         let extent = Extent::of(&self.service);
@@ -276,7 +276,8 @@ impl Slot {
             return Ok(self.grant.is_some());
         }
         tools.records.write(self.service.work(), self.token, &extent)?;
-        // KP-09: a daemon that starts after this reading finds the record.
+        // The lock is checked after the record is written. If the daemon is restarted after this
+        // check, the new one is certain to find the record (KP-09).
         if self.held_at(tools).is_none() {
             return Ok(false);
         }

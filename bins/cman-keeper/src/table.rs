@@ -16,6 +16,8 @@ use cman_io::{clock, lease_page::LeaseReader, lock::Lock};
 use cman_service::{
     Input, Peers,
     inquiry::{self, Line, Question},
+    reports::Reports,
+    times::{ANSWER_TIME_MAX, IDLE_POLL_INTERVAL, POLL_INTERVAL},
 };
 use cman_types::{Instant, NodeId, lock::STOP_TIME};
 use std::{
@@ -30,8 +32,6 @@ use std::{
     time::Duration,
 };
 
-const INTERVAL: Duration = Duration::from_millis(250);
-const LONG_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval while systemd works on an answer.
 const SHORT_INTERVAL: Duration = Duration::from_millis(20);
 /// LK-04: a node with a shorter tenure would yield a lock that a move hands to it.
@@ -113,7 +113,7 @@ impl Reader {
         loop {
             // `daemon::follow` reports a daemon that cannot be reached.
             drop(self.follow());
-            thread::sleep(INTERVAL);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 
@@ -141,8 +141,8 @@ impl Reader {
             let is_busy = answers.values().any(|answer| answer.awaited.is_some());
             thread::park_timeout(match self.interest() {
                 _ if is_busy => SHORT_INTERVAL,
-                Interest::RareQuestions => LONG_INTERVAL,
-                _ => INTERVAL,
+                Interest::RareQuestions => IDLE_POLL_INTERVAL,
+                _ => POLL_INTERVAL,
             });
         }
     }
@@ -176,11 +176,7 @@ impl Reader {
                 self.outbox.send(Message::Requested { service, input: Input::Restart, reply })
             }
         }
-        Ok(Answer {
-            session,
-            version,
-            awaited: Some((lines, clock::now() + inquiry::ANSWER_TIME_MAX)),
-        })
+        Ok(Answer { session, version, awaited: Some((lines, clock::now() + ANSWER_TIME_MAX)) })
     }
 }
 
@@ -214,7 +210,9 @@ fn questions(requests: &[ListedLock]) -> BTreeMap<LockName, Question> {
 /// The requests for each lock follow each other.
 fn peers(requests: &[ListedLock], own: NodeId) -> BTreeMap<LockName, Peers> {
     let of_lock = |requests: &[ListedLock]| {
-        Some((requests.first()?.terms.name.clone(), Peers::of(requests, own)))
+        let lock = &requests.first()?.terms.name;
+        let reports = Reports::of(lock.service()?, requests);
+        Some((lock.clone(), Peers::of(&reports, own)))
     };
     requests.chunk_by(|a, b| a.terms.name == b.terms.name).filter_map(of_lock).collect()
 }

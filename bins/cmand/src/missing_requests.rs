@@ -6,17 +6,9 @@
 use crate::engine::Snapshot;
 use cman_config::Config;
 use cman_io::lock::Lock;
-use cman_types::{Instant, NodeId};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
-
-/// A keeper that runs sends its request within this time.
-const REQUEST_TIME_MAX: Duration = Duration::from_secs(3);
-
-/// A service, and a member that is meant to run it.
-pub(crate) type Place = (String, NodeId);
+use cman_service::{reports, status::Place, times::REQUEST_TIME_MAX};
+use cman_types::Instant;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Since when each request is missing, and whether it is overdue.
 #[derive(Debug, Default)]
@@ -25,15 +17,16 @@ pub(crate) struct MissingRequests(Lock<BTreeMap<Place, (Instant, bool)>>);
 impl MissingRequests {
     /// Notes which requests are missing now.
     pub(crate) fn observe(&self, config: &Config, snapshot: &Snapshot) {
-        let requests = snapshot.service_holders.listed.iter();
-        let present: BTreeSet<_> = requests.map(|it| (it.terms.name.service(), it.node)).collect();
+        let reports = reports::all(&snapshot.service_holders.listed);
+        let present: BTreeSet<_> =
+            reports.map(|report| (report.service(), report.node())).collect();
         let members = snapshot.status.view.iter().flat_map(|view| view.nodes());
         let due = members.filter_map(|id| config.node(id)).flat_map(|node| {
             let services =
                 config.services.iter().filter(|it| it.enabled && it.rank(node).is_some());
             services.map(|service| (service.name.as_str(), node.id))
         });
-        let missing = due.filter(|&(name, node)| !present.contains(&(Some(name), node)));
+        let missing = due.filter(|place| !present.contains(place));
         self.update(snapshot.at, missing.map(|(name, node)| (name.to_owned(), node)));
     }
 
@@ -57,6 +50,7 @@ impl MissingRequests {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use cman_types::NodeId;
 
     #[test]
     fn a_request_is_expected_for_a_while_after_each_end() {

@@ -1,21 +1,67 @@
 //! Questions of commands to the keepers of all nodes, and the answers (KP-16).
 //!
-//! Both are requests for locks that are no candidates. So they reach each member of each release,
-//! and vanish with their connections.
+//! Questions and answers travel as lock requests that can never win. That way they reach members of
+//! every release, and vanish when their connection closes. The rank of such a request is the type
+//! of the message, and its note is the content.
 
-use crate::steps::Trial;
+use crate::{
+    steps::Trial,
+    units::{Composition, Remark},
+};
 use cman_types::lock::{BadLockName, LockName, LockTerms, NOTE_BYTES_MAX};
-use core::{net::IpAddr, time::Duration};
+use core::net::IpAddr;
 
 /// The names of all these requests have this beginning, which the lock of no service has.
 pub const PREFIX: &str = "service/?/";
 
-/// A keeper that has begun an answer completes it within this time. A trial runs several actions
-/// of each agent, which take seconds each on a busy machine.
-pub const ANSWER_TIME_MAX: Duration = Duration::from_secs(60);
-
 /// A question that is too long for one note has its pieces in requests from this rank on.
 const FIRST_PIECE: u32 = 1000;
+
+/// The rank that stands for each variant of [`Question`] and [`Line`]. Released versions use these
+/// numbers, so they never change.
+#[derive(Clone, Copy, Debug)]
+enum Rank {
+    Describe = 1,
+    Retry = 2,
+    Restart = 3,
+    Address = 4,
+    Version = 9,
+    Begun = 100,
+    Unit = 101,
+    Enabled = 102,
+    Remark = 103,
+    Obstacle = 104,
+    NeedsTime = 105,
+    NeedsCheck = 106,
+    Done = 199,
+}
+
+impl Rank {
+    const ALL: [Self; 13] = [
+        Self::Describe,
+        Self::Retry,
+        Self::Restart,
+        Self::Address,
+        Self::Version,
+        Self::Begun,
+        Self::Unit,
+        Self::Enabled,
+        Self::Remark,
+        Self::Obstacle,
+        Self::NeedsTime,
+        Self::NeedsCheck,
+        Self::Done,
+    ];
+
+    /// `None` for a piece of a long question, and for a message of a later release.
+    fn of(terms: &LockTerms) -> Option<Self> {
+        Self::ALL.into_iter().find(|rank| *rank as u32 == terms.rank)
+    }
+
+    fn terms(self, name: &LockName, note: &str) -> LockTerms {
+        terms(name, self as u32, note)
+    }
+}
 
 /// What a command asks.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -41,8 +87,8 @@ pub enum Line {
     /// The keeper works on its answer. One of release 0.3.0 sends nothing.
     Begun,
     /// This unit belongs to the service.
-    Member(String),
-    /// This member is enabled, so a boot would start it.
+    Unit(String),
+    /// This unit is enabled, so a boot would start it.
     Enabled(String),
     /// Something will not work as an operator expects.
     Remark(String),
@@ -86,13 +132,13 @@ impl Question {
             Self::Steps(trial) => {
                 return pieces(name, &serde_json::to_string(trial).unwrap_or_default());
             }
-            Self::Describe(unit) => terms(name, 1, unit),
-            Self::Retry(service) => terms(name, 2, service),
-            Self::Restart(service) => terms(name, 3, service),
-            Self::Version(version) => terms(name, 9, &version.to_string()),
-            Self::Address(address, None) => terms(name, 4, &address.to_string()),
+            Self::Describe(unit) => Rank::Describe.terms(name, unit),
+            Self::Retry(service) => Rank::Retry.terms(name, service),
+            Self::Restart(service) => Rank::Restart.terms(name, service),
+            Self::Version(version) => Rank::Version.terms(name, &version.to_string()),
+            Self::Address(address, None) => Rank::Address.terms(name, &address.to_string()),
             Self::Address(address, Some(interface)) => {
-                terms(name, 4, &format!("{address} {interface}"))
+                Rank::Address.terms(name, &format!("{address} {interface}"))
             }
         };
         vec![request]
@@ -101,22 +147,22 @@ impl Question {
     /// Reads all requests of one name. `None` while pieces are missing, and for a question of a
     /// later release.
     pub fn from_requests(requests: &[&LockTerms]) -> Option<Self> {
-        let piece = |rank| Some(requests.iter().find(|it| it.rank == rank)?.note.as_str());
+        let piece = |rank| Some(requests.iter().find(|terms| terms.rank == rank)?.note.as_str());
         let text: String = (FIRST_PIECE..).map_while(piece).collect();
         let short = requests.iter().copied().find_map(Self::from_terms);
         short.or_else(|| serde_json::from_str(&text).ok().map(Self::Steps))
     }
 
     fn from_terms(terms: &LockTerms) -> Option<Self> {
-        match terms.rank {
-            1 => Some(Self::Describe(terms.note.clone())),
-            2 => Some(Self::Retry(terms.note.clone())),
-            3 => Some(Self::Restart(terms.note.clone())),
-            4 => {
+        match Rank::of(terms)? {
+            Rank::Describe => Some(Self::Describe(terms.note.clone())),
+            Rank::Retry => Some(Self::Retry(terms.note.clone())),
+            Rank::Restart => Some(Self::Restart(terms.note.clone())),
+            Rank::Address => {
                 let mut words = terms.note.split(' ');
                 Some(Self::Address(words.next()?.parse().ok()?, words.next().map(str::to_owned)))
             }
-            9 => terms.note.parse().ok().map(Self::Version),
+            Rank::Version => terms.note.parse().ok().map(Self::Version),
             _ => None,
         }
     }
@@ -126,32 +172,52 @@ impl Line {
     /// The request that carries it.
     pub fn to_terms(&self, name: &LockName) -> LockTerms {
         match self {
-            Self::Begun => terms(name, 100, ""),
-            Self::Member(unit) => terms(name, 101, unit),
-            Self::Enabled(unit) => terms(name, 102, unit),
-            Self::Remark(text) => terms(name, 103, text),
-            Self::Obstacle(text) => terms(name, 104, text),
-            Self::NeedsTime(text) => terms(name, 105, text),
-            Self::NeedsCheck(text) => terms(name, 106, text),
-            Self::Done => terms(name, 199, ""),
+            Self::Begun => Rank::Begun.terms(name, ""),
+            Self::Unit(unit) => Rank::Unit.terms(name, unit),
+            Self::Enabled(unit) => Rank::Enabled.terms(name, unit),
+            Self::Remark(text) => Rank::Remark.terms(name, text),
+            Self::Obstacle(text) => Rank::Obstacle.terms(name, text),
+            Self::NeedsTime(text) => Rank::NeedsTime.terms(name, text),
+            Self::NeedsCheck(text) => Rank::NeedsCheck.terms(name, text),
+            Self::Done => Rank::Done.terms(name, ""),
         }
     }
 
     /// `None` for a question, and for a line of a later release.
     pub fn from_terms(terms: &LockTerms) -> Option<Self> {
         let text = cman_types::text::one_line(&terms.note);
-        match terms.rank {
-            100 => Some(Self::Begun),
-            101 => Some(Self::Member(text)),
-            102 => Some(Self::Enabled(text)),
-            103 => Some(Self::Remark(text)),
-            104 => Some(Self::Obstacle(text)),
-            105 => Some(Self::NeedsTime(text)),
-            106 => Some(Self::NeedsCheck(text)),
-            199 => Some(Self::Done),
+        match Rank::of(terms)? {
+            Rank::Begun => Some(Self::Begun),
+            Rank::Unit => Some(Self::Unit(text)),
+            Rank::Enabled => Some(Self::Enabled(text)),
+            Rank::Remark => Some(Self::Remark(text)),
+            Rank::Obstacle => Some(Self::Obstacle(text)),
+            Rank::NeedsTime => Some(Self::NeedsTime(text)),
+            Rank::NeedsCheck => Some(Self::NeedsCheck(text)),
+            Rank::Done => Some(Self::Done),
             _ => None,
         }
     }
+}
+
+/// The answer to [`Question::Describe`]: the units in the order in which they start, and remarks.
+pub fn describe(composition: &Composition) -> Vec<Line> {
+    // The target that cman generates for a list of steps would mean nothing to an operator.
+    let is_main_generated = !composition.step_units.is_empty();
+    let shown = composition
+        .units
+        .iter()
+        .rev()
+        .filter(|unit| !is_main_generated || unit.name != composition.main);
+
+    let mut lines: Vec<_> = shown.clone().map(|unit| Line::Unit(unit.to_string())).collect();
+    lines.extend(shown.filter(|unit| unit.is_enabled).map(|unit| Line::Enabled(unit.name.clone())));
+    lines.extend(composition.remarks.iter().cloned().map(|remark| match remark {
+        Remark::General(text) => Line::Remark(text),
+        Remark::NeedsTime(text) => Line::NeedsTime(text),
+        Remark::NeedsCheck(text) => Line::NeedsCheck(text),
+    }));
+    lines
 }
 
 #[cfg(test)]
@@ -166,8 +232,8 @@ mod tests {
             assert!(!terms.is_candidate);
             (Question::from_requests(&[&terms]), Line::from_terms(&terms))
         };
-        for question in
-            [Question::Describe, Question::Retry, Question::Restart].map(|it| it("a".into()))
+        for question in [Question::Describe, Question::Retry, Question::Restart]
+            .map(|variant| variant("a".into()))
         {
             assert_eq!(read(question.to_requests(&name).remove(0)), (Some(question), None));
         }
@@ -176,14 +242,16 @@ mod tests {
             (Some(Question::Version(7)), None)
         );
         let lines = [
-            Line::Member,
+            Line::Unit,
             Line::Enabled,
             Line::Remark,
             Line::Obstacle,
             Line::NeedsTime,
             Line::NeedsCheck,
         ];
-        for line in lines.map(|it| it("a".into())).into_iter().chain([Line::Begun, Line::Done]) {
+        for line in
+            lines.map(|variant| variant("a".into())).into_iter().chain([Line::Begun, Line::Done])
+        {
             assert_eq!(read(line.to_terms(&name)), (None, Some(line)));
         }
     }

@@ -1,26 +1,28 @@
-//! The decisions of the keeper of services, without I/O. `docs/spec/keeper.md` has the rules, and
-//! the program `cman-services` carries them out.
+//! Services: addresses and steps that run on one node at a time, under a cluster-wide lock.
+//!
+//! This crate decides when a service starts and stops, and what the requests for its lock mean. It
+//! does no I/O. The program `cman-services` carries the decisions out, and the daemon, the commands
+//! and the simulator all read the state of a service through this crate.
+//!
+//! Each module uses only those below it. Start reading at [`keeper`].
 //!
 //! | module | content |
 //! |---|---|
-//! | `service` | the state machine of one service on one node: [`Service`] |
-//! | `interface` | its [`Input`] and its [`Action`] |
-//! | `plan` | what the configuration says about it |
-//! | `agenda` | which services exist, which grants may begin, and the sweep: [`Agenda`] |
-//! | [`units`] | which units belong to it, and what their states mean |
-//! | [`steps`] | its mounts and agents, and the units that cman generates for them |
-//! | [`inquiry`] | questions of commands to the keepers of all nodes |
+//! | [`keeper`] | the state machine that starts, stops and moves a service |
+//! | [`status`] | the state of a service as users see it |
+//! | [`reports`] | what each node reports about a service, and which node holds it |
+//! | [`inquiry`] | questions from commands to the keepers of all nodes |
+//! | [`steps`] | mounts and agents, and the units that cman generates for them |
+//! | [`units`] | which systemd units belong to a service, and what their states mean |
+//! | [`times`] | how long a keeper takes, and how long others wait for it |
 #![forbid(unsafe_code)]
 
-mod agenda;
 pub mod inquiry;
-mod interface;
-mod plan;
-mod service;
+pub mod keeper;
+pub mod reports;
+pub mod status;
 pub mod steps;
+pub mod times;
 pub mod units;
 
-pub use agenda::{Agenda, Reading};
-pub use interface::{Action, Input, Peers};
-pub use plan::{Plan, Work};
-pub use service::Service;
+pub use keeper::{Action, Input, KeeperConfig, Peers, Plan, Reconciler, Service, Work};

@@ -8,7 +8,8 @@ mod stop_times;
 mod tests;
 
 use cman_config::Config;
-use cman_replicated::locks::{ListedLock, ServiceHolders};
+use cman_replicated::locks::ServiceHolders;
+use cman_service::reports::{self, Holder, Report};
 use cman_types::{FeatureLevel, NodeId};
 use core::net::IpAddr;
 use std::collections::{BTreeMap, BTreeSet};
@@ -80,10 +81,10 @@ fn check_addresses(new: &Config, owners: &NodeAddresses) -> Result<(), Refusal> 
     Err(Refusal::AddressOfNode { service: service.name.clone(), address, node: node.clone() })
 }
 
-/// The holders among the members, each with the name of its service.
-fn held(holders: &ServiceHolders) -> impl Iterator<Item = (&str, &ListedLock)> {
-    let held = holders.listed.iter().filter(|it| it.token.is_some());
-    held.filter_map(|it| Some((it.terms.name.service()?, it)))
+/// Each grant under which work may be running on a member. After a merge, that includes the holders
+/// which are about to give way.
+fn held(holders: &ServiceHolders) -> impl Iterator<Item = (Report<'_>, Holder)> {
+    reports::all(&holders.listed).filter_map(|report| Some((report, report.as_holder()?)))
 }
 
 fn node_name(node: NodeId, config: &Config) -> String {

@@ -8,9 +8,11 @@ mod for_node;
 mod identity;
 mod maintenance_end;
 mod redundancy;
+mod service_status;
 
 pub use change::{Arrival, NodeAddresses, Obstacle, Refusal, check_change};
 pub use for_node::{cluster_config, node_config, timing};
 pub use identity::identity;
 pub use maintenance_end::MaintenanceEnd;
-pub use redundancy::{guard_ms, has_useless_device, is_replica, redundancy};
+pub use redundancy::{guard_ms, has_useless_device, redundancy};
+pub use service_status::service_statuses;

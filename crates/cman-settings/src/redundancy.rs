@@ -1,6 +1,6 @@
 //! The part of the configured redundancy that works now, as one node sees it.
 
-use cman_config::{Config, Fencing, GUARD_AGENT, GuardConfig, ServiceConfig};
+use cman_config::{Config, Fencing, GUARD_AGENT, GuardConfig};
 use cman_ipc::{
     diagnosis::Redundancy,
     fencing::{CheckResult, NodeFencing, Standing},
@@ -8,7 +8,8 @@ use cman_ipc::{
 };
 use cman_node::{NodeStatus, Status};
 use cman_replicated::fencing::Mark;
-use cman_types::{NodeId, NodeSet, holder_state::HolderState, lock::LockTerms};
+use cman_service::{reports::Reports, status::narrow_places};
+use cman_types::{NodeId, NodeSet};
 use cman_verdict::planned;
 
 /// `locks` are the requests for services. `arbiter_works`: whether no member has a problem with the
@@ -45,34 +46,16 @@ pub fn redundancy(
         fencing.is_unfenced_at_start(node)
             && status.fencing.of(node).is_some_and(|it| it.is_fenced_member)
     };
-    for service in &mut facts.services {
-        let requests = locks.iter().filter(|it| it.terms.name.service() == Some(&service.name));
-        // Another program decides whether a replica takes over, so nothing is promised or missed.
-        let mut configured = config.services.iter().filter(|it| it.name == service.name);
-        service.is_pinned |=
-            configured.any(|own| requests.clone().any(|it| is_replica(own, &it.terms)));
-        let requests = requests.filter(|it| it.terms.is_candidate);
-        let state = |it: &ListedLock| HolderState::from_note(&it.terms.note);
-        let holder = requests.clone().find(|it| it.token.is_some());
-        service.holder = holder.map(|it| it.node);
-        // Such a holder neither runs the service, nor lets another node do so.
-        let is_blocked = holder.is_some_and(|it| state(it).is_down());
-        let may_start = |node| !service.needs_fencing || !is_held_back && !lacks_storage(node);
-        let ready: NodeSet = requests
-            .filter(|it| it.token.is_some() || may_start(it.node))
-            .filter(|it| !is_blocked && !matches!(state(it), HolderState::StartFailed(_)))
-            .map(|it| it.node)
-            .collect();
-        service.candidates.retain(|node| ready.contains(*node));
+    for service in &config.services {
+        let Some(places) = facts.services.iter_mut().find(|places| places.name == service.name)
+        else {
+            continue;
+        };
+        let needs_fencing = places.needs_fencing;
+        let may_start = |node| !needs_fencing || (!is_held_back && !lacks_storage(node));
+        narrow_places(places, service, &Reports::of(&service.name, locks), may_start);
     }
     facts
-}
-
-/// KP-23: whether a request is that of a node that is not ready, and need not be.
-#[must_use]
-pub fn is_replica(service: &ServiceConfig, terms: &LockTerms) -> bool {
-    service.ready.as_ref().is_some_and(|check| check.is_required)
-        && matches!(HolderState::from_note(&terms.note), HolderState::NotReady(_))
 }
 
 /// Whether a member runs on although one of its devices has reported that it is off. A guard and

@@ -51,6 +51,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "cman-ipc",
             "cman-node",
             "cman-replicated",
+            "cman-service",
             "cman-verdict",
             "thiserror",
         ],

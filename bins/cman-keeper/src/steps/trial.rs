@@ -10,8 +10,8 @@ use super::{
 use cman_config::{Agent, Mount, Step};
 use cman_io::{clock, waker::Waker};
 use cman_service::{
-    inquiry::ANSWER_TIME_MAX,
     steps::{Finding, StepList, Trial},
+    times::ANSWER_TIME_MAX,
 };
 use cman_types::Instant;
 use std::time::Duration;

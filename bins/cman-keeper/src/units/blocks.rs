@@ -1,7 +1,7 @@
 //! KP-15: the list of the units that systemd starts only with a permit.
 //!
-//! `packaging/block-generator` turns the list into drop-ins. Each line has a member, and the unit
-//! that the configuration names. The first member of a service is the real name of that unit.
+//! `packaging/block-generator` turns the list into drop-ins. Each line has a unit to block, and the
+//! unit that the configuration names. The first line of a service has the real name of the latter.
 
 use cman_io::replace_file;
 use cman_service::units::{Composition, Former};
@@ -29,9 +29,9 @@ impl Blocks {
         let text = file.as_ref().and_then(|file| fs::read_to_string(file).ok()).unwrap_or_default();
         let lines = text.lines().filter(|line| !line.starts_with('#'));
         let lines = lines.filter_map(|line| line.split_once(' '));
-        let lines = lines.map(|(member, unit)| (member.to_owned(), unit.to_owned())).collect();
+        let lines = lines.map(|(name, unit)| (name.to_owned(), unit.to_owned())).collect();
         let mut blocks = Self { file, lines, is_loaded: true };
-        blocks.is_loaded = blocks.lines.iter().all(|(member, _)| has_drop_in(member));
+        blocks.is_loaded = blocks.lines.iter().all(|(name, _)| has_drop_in(name));
         blocks
     }
 
@@ -40,20 +40,20 @@ impl Blocks {
     }
 
     pub(super) fn former(&self, unit: &str) -> Former {
-        let members = self.lines.iter().filter(|it| it.1 == unit).map(|it| it.0.clone());
-        Former { main: members.clone().next(), members: members.collect(), ..Former::default() }
+        let units = self.lines.iter().filter(|it| it.1 == unit).map(|it| it.0.clone());
+        Former { main: units.clone().next(), units: units.collect(), ..Former::default() }
     }
 
-    /// Lists the members of these services, and no others.
+    /// Lists the units of these services, and no others.
     pub(super) fn update<'a>(
         &mut self,
         services: impl Iterator<Item = (&'a str, &'a Composition)>,
     ) -> Result<(), String> {
         let Some(file) = &self.file else { return Ok(()) };
         let mut lines = Vec::new();
-        for (unit, Composition { main, members, .. }) in services {
+        for (unit, Composition { main, units, .. }) in services {
             let mut names: Vec<_> =
-                members.iter().filter(|it| it.is_blocked).map(|it| &it.name).collect();
+                units.iter().filter(|it| it.is_blocked).map(|it| &it.name).collect();
             names.sort_by_key(|name| (*name != main, *name));
             lines.extend(names.into_iter().map(|name| (name.clone(), unit.to_owned())));
         }
@@ -66,24 +66,23 @@ impl Blocks {
         Ok(())
     }
 
-    /// Fails if a listed member has no block, although systemd has read the list.
+    /// Fails if a listed unit has no block, although systemd has read the list.
     pub(super) fn verify(&self) -> Result<(), String> {
-        match self.lines.iter().find(|(member, _)| !has_drop_in(member)) {
-            Some((member, _)) => Err(format!("the generator cman-block has left out {member}")),
+        match self.lines.iter().find(|(name, _)| !has_drop_in(name)) {
+            Some((name, _)) => Err(format!("the generator cman-block has left out {name}")),
             None => Ok(()),
         }
     }
 }
 
-fn has_drop_in(member: &str) -> bool {
-    Path::new(DROP_INS).join(format!("{member}.d/zz-cman.conf")).exists()
+fn has_drop_in(name: &str) -> bool {
+    Path::new(DROP_INS).join(format!("{name}.d/zz-cman.conf")).exists()
 }
 
 fn write(file: &Path, lines: &[(String, String)]) -> io::Result<()> {
     if lines.is_empty() {
         return crate::records::remove_file(file);
     }
-    let text: String =
-        lines.iter().map(|(member, unit)| [member, " ", unit, "\n"].concat()).collect();
+    let text: String = lines.iter().map(|(name, unit)| [name, " ", unit, "\n"].concat()).collect();
     replace_file::write(file, (HEADING.to_owned() + &text).as_bytes(), 0o644)
 }

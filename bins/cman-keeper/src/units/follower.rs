@@ -18,7 +18,7 @@ use crate::{
 use cman_io::{clock, waker::Waker};
 use cman_service::{
     Input,
-    inquiry::Line,
+    inquiry::{self, Line},
     steps::{StepList, Trial},
     units::{Boot, Composition, DAEMON_UNIT, Former, Observation},
 };
@@ -294,7 +294,7 @@ impl Follower {
         }
         self.services[index].observe(manager, &mut self.mounts)?;
         if self.services[index].is_outdated {
-            // It has a new member, without which it could seem to have stopped.
+            // It has a new unit, without which it could seem to have stopped.
             self.outdate(|service| service.is_outdated);
             return Ok(());
         }
@@ -385,10 +385,10 @@ impl Follower {
 
     fn describe(&mut self, unit: &str, manager: &mut Manager) -> Result<Vec<Line>, Error> {
         let (mut lines, obstacle) = match self.services.iter().find(|it| it.watch.unit == unit) {
-            Some(service) => (service.composition.describe(), service.obstacle()),
+            Some(service) => (inquiry::describe(&service.composition), service.obstacle()),
             None => {
                 let composition = self.compose(unit, None, &Former::default(), manager)?;
-                (composition.describe(), tracked::obstacle(&composition))
+                (inquiry::describe(&composition), tracked::obstacle(&composition))
             }
         };
         lines.extend(self.block_problem.clone().map(Line::Remark));
@@ -441,8 +441,8 @@ impl Follower {
         let (boot, jobs) = (self.boot(manager)?, manager.jobs()?);
         // KP-12
         if jobs.is_shutdown() {
-            let mut members = self.services.iter().flat_map(Tracked::names);
-            members.try_for_each(|unit| manager.expedite(unit, &jobs, &boot))
+            let mut units = self.services.iter().flat_map(Tracked::names);
+            units.try_for_each(|unit| manager.expedite(unit, &jobs, &boot))
         } else if has_daemon {
             Ok(())
         } else {
@@ -481,12 +481,12 @@ impl Follower {
         }
     }
 
-    /// A unit with a job may be a member that systemd had not loaded before.
+    /// A unit with a job may belong to a service, although systemd had not loaded it before.
     fn examine_stranger(&mut self, unit: String, manager: &mut Manager) -> Result<(), Error> {
         let relatives = manager.relatives(&unit)?;
         let is_related = |service: &Tracked| relatives.iter().any(|name| service.has(name));
         for service in self.services.iter_mut().filter(|it| is_related(it)) {
-            service.former.members.insert(unit.clone());
+            service.former.units.insert(unit.clone());
         }
         self.outdate(is_related);
         Ok(())

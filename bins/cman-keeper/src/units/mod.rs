@@ -29,7 +29,7 @@ pub(crate) struct Watch {
     pub(crate) service: String,
     pub(crate) unit: String,
     pub(crate) steps: Vec<Step>,
-    /// The members in its record, if a former keeper has left one.
+    /// The units in its record, if a former keeper has left one.
     pub(crate) left_over: Option<Vec<String>>,
 }
 

@@ -10,7 +10,7 @@ use crate::{
 };
 use cman_io::control_group::ControlGroup;
 use cman_service::units::{
-    Activity, Composition, Former, Member, Observation, UnitState, mount_unit,
+    Activity, Composition, Former, Observation, ServiceUnit, UnitState, mount_unit,
 };
 use rustix::process::{Pid, Signal, kill_process};
 use std::{collections::BTreeSet, path::Path};
@@ -39,7 +39,7 @@ struct Run {
     is_starting: bool,
     /// `None` if this keeper has not seen the start.
     mounts_before: Option<Vec<Entry>>,
-    /// The mounts by which members have brought file systems that the kernel still has.
+    /// The mounts by which units have brought file systems that the kernel still has.
     file_systems: Vec<Entry>,
     /// The units that have got a part for their stop commands.
     cleaned: BTreeSet<String>,
@@ -63,24 +63,24 @@ impl Tracked {
     }
 
     pub(super) fn names(&self) -> impl Iterator<Item = &str> {
-        self.composition.members.iter().map(|member| member.name.as_str())
+        self.composition.units.iter().map(|unit| unit.name.as_str())
     }
 
     pub(super) fn has(&self, unit: &str) -> bool {
         self.names().any(|name| name == unit)
     }
 
-    /// Whether this is a member whose state can change without a new job.
+    /// Whether this is one of its units, and its state can change without a new job.
     pub(super) fn is_live(&self, unit: &str) -> bool {
-        let mut found = self.last.units.iter().filter(|(member, _)| member.name == unit);
+        let mut found = self.last.units.iter().filter(|(own, _)| own.name == unit);
         found.any(|(_, it)| it.activity != Activity::Inactive || it.job.is_some() || it.is_mounted)
     }
 
     pub(super) fn set_composition(&mut self, composition: Composition) {
-        let is_gone = |old: &&Member| {
-            old.is_blocked && composition.members.iter().all(|it| it.name != old.name)
+        let is_gone = |old: &&ServiceUnit| {
+            old.is_blocked && composition.units.iter().all(|it| it.name != old.name)
         };
-        for Member { name, .. } in self.composition.members.iter().filter(is_gone) {
+        for ServiceUnit { name, .. } in self.composition.units.iter().filter(is_gone) {
             log(&format!(
                 "{}: {name} no longer belongs to it, and can start here",
                 self.watch.service
@@ -88,7 +88,7 @@ impl Tracked {
         }
         (self.composition, self.is_outdated) = (composition, false);
         self.former.main = Some(self.composition.main.clone());
-        self.former.members = self.names().map(str::to_owned).collect();
+        self.former.units = self.names().map(str::to_owned).collect();
     }
 
     /// [`Error::Refused`] means that the start has failed.
@@ -106,7 +106,7 @@ impl Tracked {
                 units.iter().try_for_each(|unit| manager.stop(unit))?;
             }
             Order::KillUsers => {
-                let directories = self.composition.members.iter().flat_map(|it| &it.directory);
+                let directories = self.composition.units.iter().flat_map(|it| &it.directory);
                 for directory in directories {
                     for (pid, name) in self.users(directory, mounts) {
                         log(&format!(
@@ -141,10 +141,10 @@ impl Tracked {
         let ended = self.steps.as_mut().map(Supervisor::start).unwrap_or_default();
         ended.iter().try_for_each(|unit| manager.restart(unit))?;
         // The target starts the steps. A further request would repeat one that has failed at once.
-        let Composition { members, step_units, .. } = &self.composition;
+        let Composition { units, step_units, .. } = &self.composition;
         let mut started =
-            members.iter().rev().filter(|it| it.is_started && !step_units.contains(&it.name));
-        started.try_for_each(|member| manager.start(&member.name))
+            units.iter().rev().filter(|it| it.is_started && !step_units.contains(&it.name));
+        started.try_for_each(|unit| manager.start(&unit.name))
     }
 
     pub(super) fn obstacle(&self) -> Option<String> {
@@ -153,7 +153,7 @@ impl Tracked {
 
     /// Whether the service has a mount on this directory.
     pub(super) fn has_directory(&self, directory: &str) -> bool {
-        self.composition.members.iter().any(|it| it.directory.as_deref() == Some(directory))
+        self.composition.units.iter().any(|it| it.directory.as_deref() == Some(directory))
             || self.steps.as_ref().is_some_and(|it| it.has_directory(Path::new(directory)))
     }
 
@@ -169,7 +169,7 @@ impl Tracked {
         self.last
             .units
             .iter()
-            .any(|(member, state)| self.is_mounted(member, mounts) != state.is_mounted)
+            .any(|(unit, state)| self.is_mounted(unit, mounts) != state.is_mounted)
     }
 
     /// The kernel is read after systemd: a unit that is down there starts no further process.
@@ -182,16 +182,16 @@ impl Tracked {
         mounts.refresh()?;
         self.follow_mounts(mounts);
         self.run.is_starting &= states.iter().any(|state| state.job.is_some());
-        let complete = |(member, mut state): (&Member, UnitState)| {
-            state.has_processes = has_processes(member);
-            state.is_mounted = self.is_mounted(member, mounts);
+        let complete = |(unit, mut state): (&ServiceUnit, UnitState)| {
+            state.has_processes = has_processes(unit);
+            state.is_mounted = self.is_mounted(unit, mounts);
             if self.is_stopping && state.is_mounted && state.job.is_none() {
-                let users = member.directory.iter().flat_map(|it| self.users(it, mounts));
+                let users = unit.directory.iter().flat_map(|it| self.users(it, mounts));
                 state.users = users.map(|(_, name)| name).collect();
             }
-            (member.clone(), state)
+            (unit.clone(), state)
         };
-        self.last.units = self.composition.members.iter().zip(states).map(complete).collect();
+        self.last.units = self.composition.units.iter().zip(states).map(complete).collect();
         if let Some(steps) = &mut self.steps {
             steps.observe(&mut self.last, self.is_held);
         }
@@ -215,7 +215,7 @@ impl Tracked {
         self.last.further_mounts.retain(|directory| mounts.has(directory));
         file_systems.retain(|former| mounts.still_has(former));
         for entry in mounts.new_file_systems(before) {
-            let mut directories = self.composition.members.iter().flat_map(|it| &it.directory);
+            let mut directories = self.composition.units.iter().flat_map(|it| &it.directory);
             if directories.any(|it| *it == entry.mount.directory) && !file_systems.contains(entry) {
                 file_systems.push(entry.clone());
             }
@@ -226,8 +226,8 @@ impl Tracked {
         self.run.file_systems.iter().find(|it| it.mount.directory == directory)
     }
 
-    fn is_mounted(&self, member: &Member, mounts: &Mounts) -> bool {
-        member.directory.as_ref().is_some_and(|it| mounts.has(it) || self.file_system(it).is_some())
+    fn is_mounted(&self, unit: &ServiceUnit, mounts: &Mounts) -> bool {
+        unit.directory.as_ref().is_some_and(|it| mounts.has(it) || self.file_system(it).is_some())
     }
 
     fn users(&self, directory: &str, mounts: &Mounts) -> Vec<(Pid, String)> {
@@ -237,19 +237,19 @@ impl Tracked {
         self.file_system(directory).map(users::elsewhere).unwrap_or_default()
     }
 
-    /// KP-14: for the stop, each further mount of its file systems is a member, too.
+    /// KP-14: for the stop, each further mount of its file systems belongs to the service, too.
     fn keep_what_runs(&mut self, mounts: &Mounts) {
         let is_left = |it: &UnitState| it.runs_anything() || !it.is_down() || it.has_failed_stop;
         let left = self.last.units.iter().filter(|(_, state)| is_left(state));
         let file_systems = self.run.file_systems.iter().filter(|_| self.is_stopping);
         let binds = file_systems.flat_map(|former| mounts.places(former)).map(mount_unit);
-        self.former.running = left.map(|(member, _)| member.name.clone()).chain(binds).collect();
+        self.former.running = left.map(|(unit, _)| unit.name.clone()).chain(binds).collect();
         self.is_outdated = self.former.running.iter().any(|unit| !self.has(unit));
     }
 
     /// KP-06: systemd runs no stop command after a failed start, or a failed main process.
     fn clean_up_failed_starts(&mut self, manager: &mut Manager) -> Result<(), Error> {
-        for (Member { name, has_lasting_work, uses_engine, .. }, state) in &self.last.units {
+        for (ServiceUnit { name, has_lasting_work, uses_engine, .. }, state) in &self.last.units {
             let may_leave_work = *has_lasting_work || *uses_engine;
             if may_leave_work && state.has_skipped_stop && !self.run.cleaned.contains(name) {
                 match manager.add_cleanup(name) {
@@ -276,8 +276,8 @@ pub(super) fn obstacle(composition: &Composition) -> Option<String> {
 }
 
 /// A group that cannot be read is not known to be empty.
-fn has_processes(member: &Member) -> bool {
+fn has_processes(unit: &ServiceUnit) -> bool {
     let root = ControlGroup::root();
     let processes = |path: &String| root.as_ref()?.below(path).processes().ok();
-    member.control_groups.iter().any(|path| processes(path).is_none_or(|found| !found.is_empty()))
+    unit.control_groups.iter().any(|path| processes(path).is_none_or(|found| !found.is_empty()))
 }

@@ -60,7 +60,7 @@ impl Description {
         let mut seen = BTreeSet::new();
         let lines = self.0.iter().flat_map(|(_, lines)| lines);
         let members =
-            lines.filter_map(|it| if let Line::Member(it) = it { Some(&**it) } else { None });
+            lines.filter_map(|it| if let Line::Unit(it) = it { Some(&**it) } else { None });
         members.filter(|member| seen.insert(*member)).collect()
     }
 
@@ -87,8 +87,7 @@ impl Description {
         self.sentences(|lines| {
             let is_ready = lines.contains(&Line::Done)
                 && !lines.iter().any(|it| matches!(it, Line::Obstacle(_)));
-            let lacks =
-                |unit: &&str| is_ready && !lines.contains(&Line::Member((*unit).to_owned()));
+            let lacks = |unit: &&str| is_ready && !lines.contains(&Line::Unit((*unit).to_owned()));
             let lacking = self.members().into_iter().filter(lacks);
             let lacking = lacking.map(|unit| {
                 format!("the service would run without {unit}; compare the units and /etc/fstab")
@@ -136,8 +135,8 @@ mod tests {
     fn a_node_that_differs_or_is_silent_is_named() {
         let node = |id| NodeId::new(id).unwrap();
         let common =
-            vec![Line::Member("db.service".into()), Line::Enabled("db.service".into()), Line::Done];
-        let with_mount = [vec![Line::Member("srv.mount".into())], common.clone()].concat();
+            vec![Line::Unit("db.service".into()), Line::Enabled("db.service".into()), Line::Done];
+        let with_mount = [vec![Line::Unit("srv.mount".into())], common.clone()].concat();
         let nodes = (1..=3).map(|id| (node(id), format!("n{id}"))).collect();
         let description =
             Description::new(nodes, [(node(1), with_mount), (node(2), common)].into());

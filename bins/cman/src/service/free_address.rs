@@ -6,6 +6,7 @@ mod subnets;
 use cman_cli::Failure;
 use cman_client::Connection;
 use cman_config::ServiceConfig;
+use cman_service::reports;
 use std::net::IpAddr;
 
 const ADVICE: &str = "Choose a free address of the network in which clients reach the nodes.";
@@ -27,8 +28,10 @@ pub(super) fn check(daemon: &mut Connection, service: &ServiceConfig) -> Result<
     let config = cman_config::parse("the configuration in force", &daemon.configuration()?)?.config;
     // A service may answer itself, also a removed one that still stops. The daemon names it.
     let is_removed = |name: &str| config.services.iter().all(|other| other.name != name);
-    let mut holders = daemon.service_locks()?.into_iter().filter(|it| it.token.is_some());
-    if holders.any(|holder| holder.terms.name.service().is_some_and(is_removed)) {
+    let locks = daemon.service_locks()?;
+    if reports::all(&locks)
+        .any(|report| report.as_holder().is_some() && is_removed(report.service()))
+    {
         return Ok(());
     }
     let is_new = |address| config.services.iter().flat_map(|it| it.ips()).all(|ip| ip != address);

@@ -3,7 +3,10 @@
 use crate::ui::Common;
 use cman_cli::Failure;
 use cman_client::{LockSession, Socket};
-use cman_service::inquiry::{self, ANSWER_TIME_MAX, Line, Question};
+use cman_service::{
+    inquiry::{self, Line, Question},
+    times::{ANSWER_BEGIN_TIMEOUT, ANSWER_TIME_MAX, TRIAL_BEGIN_TIMEOUT},
+};
 use cman_types::NodeId;
 use std::{
     collections::BTreeMap,
@@ -11,10 +14,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// A keeper that has not begun its answer after this time is absent, or of release 0.3.0.
-const BEGIN_TIMEOUT: Duration = Duration::from_secs(2);
-/// A keeper without a service looks for questions less often, and a trial must not miss it.
-const TRIAL_BEGIN_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(20);
 
 /// The lines of each node that has answered.
@@ -37,8 +36,11 @@ pub(super) fn ask(
         session.request(terms)?;
     }
     let began = Instant::now();
-    let begin_timeout =
-        if matches!(question, Question::Steps(_)) { TRIAL_BEGIN_TIMEOUT } else { BEGIN_TIMEOUT };
+    let begin_timeout = if matches!(question, Question::Steps(_)) {
+        TRIAL_BEGIN_TIMEOUT
+    } else {
+        ANSWER_BEGIN_TIMEOUT
+    };
     loop {
         // This sends the requests for which the socket had no room.
         while session.next_event(Some(Duration::ZERO))?.is_some() {}

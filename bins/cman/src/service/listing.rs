@@ -4,16 +4,16 @@ use crate::ui::{Answer, Common};
 use cman_cli::Failure;
 use cman_client::{
     Connection,
-    ipc::{
-        NodeStatus,
-        nodes::NodeState,
-        services::{ServiceState, ServiceStatus},
-    },
+    ipc::{NodeStatus, nodes::NodeState, services::ServiceStatus},
     locks::ListedLock,
 };
 use cman_overview::{
     history::name,
     services::{ServiceRow, table},
+};
+use cman_service::{
+    reports::{Holder, Reports},
+    status::of_removed_service,
 };
 use cman_types::{NodeId, holder_state::HolderState};
 use serde::Serialize;
@@ -40,39 +40,30 @@ impl Snapshot {
         Ok(Self { nodes, requests, services, is_quorate })
     }
 
-    pub(super) fn requests(&self, service: &str) -> impl Iterator<Item = &ListedLock> {
-        self.requests.iter().filter(move |it| it.terms.name.service() == Some(service))
+    pub(super) fn reports(&self, service: &str) -> Reports<'_> {
+        Reports::of(service, &self.requests)
     }
 
-    pub(super) fn holder(&self, service: &str) -> Option<&ListedLock> {
-        self.requests(service).filter(|it| it.token.is_some()).max_by_key(|it| it.token)
+    pub(super) fn holder(&self, service: &str) -> Option<Holder> {
+        self.reports(service).holder()
     }
 
     pub(super) fn holder_state(&self, service: &str) -> Option<HolderState> {
-        self.holder(service).map(|it| HolderState::from_note(&it.terms.note))
+        self.holder(service).map(|holder| holder.state)
     }
 
     /// Its holder and its stopped units, if a maintenance lets them stay so.
     pub(super) fn paused_on(&self, service: &str) -> Option<(NodeId, Vec<String>)> {
-        let HolderState::Paused(units) = self.holder_state(service)? else { return None };
-        Some((self.holder(service)?.node, units))
+        let holder = self.holder(service)?;
+        let HolderState::Paused(units) = holder.state else { return None };
+        Some((holder.node, units))
     }
 
-    /// Of a service that was removed, only its holder may remain.
     pub(super) fn status(&self, service: &str) -> ServiceStatus {
-        let removed = || {
-            let holder = self.holder(service);
-            ServiceStatus {
-                name: service.to_owned(),
-                resources: Vec::new(),
-                state: holder.map_or(ServiceState::Stopped, |_| ServiceState::Stopping),
-                node: holder.map(|it| it.node),
-                reason: self.holder_state(service).map(|it| it.reason()).unwrap_or_default(),
-                standby: Vec::new(),
-                obstacles: Vec::new(),
-            }
-        };
-        self.services.iter().find(|it| it.name == service).cloned().unwrap_or_else(removed)
+        match self.services.iter().find(|status| status.name == service) {
+            Some(status) => status.clone(),
+            None => of_removed_service(service, &self.reports(service)),
+        }
     }
 
     pub(super) fn row(&self, service: &str) -> ServiceRow {

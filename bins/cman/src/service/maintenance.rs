@@ -5,7 +5,6 @@ use crate::ui::{Answer, deadline::timed_out};
 use cman_cli::Failure;
 use cman_config::{Config, Maintenance};
 use cman_service::inquiry::Question;
-use cman_types::NodeSet;
 use cman_verdict::words::listed;
 use serde::Serialize;
 
@@ -61,8 +60,12 @@ impl Services<'_> {
         let mut daemon = self.common.connect_admin()?;
         loop {
             let now = Snapshot::read(&mut daemon)?;
-            let requests = config.services.iter().flat_map(|service| now.requests(&service.name));
-            let nodes: Vec<_> = requests.map(|it| it.node).collect::<NodeSet>().iter().collect();
+            let mut nodes = Vec::new();
+            for service in &config.services {
+                nodes.extend(now.reports(&service.name).iter().map(|report| report.node()));
+            }
+            nodes.sort_unstable();
+            nodes.dedup();
             let question = Question::Version(config.config_version);
             let answers = inquiry::ask(self.common, &nodes, &question)?;
             let Some(&silent) = nodes.iter().find(|node| !answers.contains_key(node)) else {

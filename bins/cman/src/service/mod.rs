@@ -74,12 +74,14 @@ impl<'a> Services<'a> {
         let Some(mut daemon) = self.daemon()? else { return Ok(()) };
         let now = Snapshot::read(&mut daemon)?;
         let is_troubled = now.holder_state(name).is_some_and(|it| it != HolderState::Running);
-        let failing = now.requests(name).filter(|it| {
-            is_troubled
-                || !it.terms.is_candidate
-                || matches!(HolderState::from_note(&it.terms.note), HolderState::StartFailed(_))
-        });
-        let nodes: Vec<_> = failing.map(|request| request.node).collect();
+        let nodes: Vec<_> = now
+            .reports(name)
+            .iter()
+            .filter(|report| {
+                is_troubled || !report.is_eligible() || report.failed_start().is_some()
+            })
+            .map(|report| report.node())
+            .collect();
         inquiry::ask(self.common, &nodes, &Question::Retry(name.to_owned())).map(drop)
     }
 

@@ -7,9 +7,10 @@ use cman_cli::Failure;
 use cman_config::{Config, ServiceConfig};
 use cman_service::{
     inquiry::Question,
+    reports::Role,
     steps::{StepList, Trial},
 };
-use cman_types::{FeatureLevel, NodeId, holder_state::HolderState};
+use cman_types::{FeatureLevel, NodeId};
 
 /// The nodes that could get a service now.
 fn present_nodes(service: &ServiceConfig, config: &Config, now: &Snapshot) -> Vec<NodeId> {
@@ -72,11 +73,14 @@ impl Services<'_> {
             (self.configuration()?, Snapshot::read(&mut self.common.connect_admin()?)?);
         let service = find(&config, name)?;
         let nodes = present_nodes(service, &config, &now);
+        let reports = now.reports(name);
         let has_failed = |&node: &NodeId| {
-            now.requests(name).any(|it| {
-                it.node == node
-                    && !it.terms.is_occupied
-                    && !matches!(HolderState::from_note(&it.terms.note), HolderState::NotReady(_))
+            reports.iter().any(|report| {
+                let has_not_tried = matches!(
+                    report.role(),
+                    Role::NotReady(_) | Role::Occupied(_) | Role::ForeignUse(_)
+                );
+                report.node() == node && !has_not_tried
             })
         };
         Ok(StepList::new(name, &service.steps).is_some()

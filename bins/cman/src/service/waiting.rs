@@ -4,6 +4,7 @@ use super::{Services, listing::Snapshot};
 use crate::ui::deadline::timed_out;
 use cman_cli::Failure;
 use cman_client::{Connection, ipc::services::ServiceState};
+use cman_service::times::{REQUEST_TIMEOUT, STANDBY_WAIT_MAX};
 use cman_types::holder_state::HolderState;
 use std::{
     collections::BTreeSet,
@@ -13,10 +14,6 @@ use std::{
 /// The pause between two questions to the daemon doubles from the first to the second.
 const POLL_MIN: Duration = Duration::from_millis(5);
 const POLL_MAX: Duration = Duration::from_millis(100);
-/// A keeper that runs has made its request within this time.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// KP-01: the last keeper requests a new service within this time, unless it is very slow.
-const HEAD_START_MAX: Duration = Duration::from_secs(4);
 
 const ADVICE: &str = "The change stays in force, and the nodes keep trying. See `cman service \
                       list`, and `journalctl -u cman-services` on the nodes.";
@@ -45,7 +42,7 @@ impl Services<'_> {
             let now = Snapshot::read(daemon)?;
             let missed: Vec<_> = names.iter().filter(|name| !goal.is_reached(&now, name)).collect();
             // The next command may move the service, so the other nodes get a moment to be ready.
-            let is_over = began.elapsed() > HEAD_START_MAX || self.deadline.has_passed();
+            let is_over = began.elapsed() > STANDBY_WAIT_MAX || self.deadline.has_passed();
             let is_complete = names.iter().all(|name| have_all_answered(&now, name));
             if missed.is_empty() && (is_complete || is_over) {
                 return Ok(now);
@@ -77,7 +74,7 @@ impl Services<'_> {
 
 impl Goal<'_> {
     fn is_reached(self, now: &Snapshot, name: &str) -> bool {
-        let token = |snapshot: &Snapshot| snapshot.holder(name).and_then(|it| it.token);
+        let token = |snapshot: &Snapshot| snapshot.holder(name).map(|holder| holder.token);
         match self {
             Self::Runs => {
                 now.holder_state(name) == Some(HolderState::Running)
@@ -86,7 +83,7 @@ impl Goal<'_> {
             Self::RunsAnew(before) => {
                 token(now) > token(before) && Self::Runs.is_reached(now, name)
             }
-            Self::Gone => now.is_quorate && now.requests(name).next().is_none(),
+            Self::Gone => now.is_quorate && now.reports(name).is_empty(),
         }
     }
 }
@@ -115,6 +112,8 @@ fn has_failed(now: &Snapshot, name: &str, goal: Goal<'_>) -> bool {
 
 /// Whether each member for which a service is meant has a request for it.
 fn have_all_answered(now: &Snapshot, name: &str) -> bool {
-    let declines = |node| now.requests(name).any(|it| it.node == node && !it.terms.is_candidate);
+    let reports = now.reports(name);
+    let declines =
+        |node| reports.iter().any(|report| report.node() == node && !report.is_eligible());
     now.status(name).obstacles.iter().all(|obstacle| declines(obstacle.node))
 }

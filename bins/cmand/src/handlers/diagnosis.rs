@@ -13,11 +13,10 @@ use cman_io::clock;
 use cman_ipc::{
     diagnosis::{Arbiter, Diagnosis},
     fencing::Standing,
-    locks::ListedLock,
     problems::{Problem, ProblemCode},
 };
 use cman_node::Status;
-use cman_types::holder_state::HolderState;
+use cman_service::reports::{self, Report};
 
 /// A fault of a large cluster may concern all members. Only the first problems are listed.
 const ANNOUNCED_MAX: usize = 16;
@@ -31,7 +30,8 @@ pub(super) fn diagnosis(context: &Context, snapshot: &Snapshot) -> Diagnosis {
         && !problems.iter().chain(&announced).any(|it| it.code.concerns_arbiter());
     problems.extend(announced.into_iter().take(ANNOUNCED_MAX));
     let (in_force, locks) = (context.configuration.state(), &snapshot.service_holders.listed);
-    problems.extend(locks.iter().filter_map(|it| failed_start(it, &config)).take(ANNOUNCED_MAX));
+    let failed_starts = reports::all(locks).filter_map(|report| failed_start(report, &config));
+    problems.extend(failed_starts.take(ANNOUNCED_MAX));
     Diagnosis {
         problems,
         redundancy: waits.reduce(cman_settings::redundancy(
@@ -50,12 +50,11 @@ pub(super) fn diagnosis(context: &Context, snapshot: &Snapshot) -> Diagnosis {
     }
 }
 
-/// KP-17
-fn failed_start(request: &ListedLock, config: &Config) -> Option<Problem> {
-    let HolderState::StartFailed(why) = HolderState::from_note(&request.terms.note) else {
-        return None;
-    };
-    let (name, node) = (request.terms.name.service()?, config.node(request.node)?);
+/// A standby whose last start has failed would probably fail again in a failover (KP-17).
+fn failed_start(report: Report<'_>, config: &Config) -> Option<Problem> {
+    let why = report.failed_start()?;
+    let name = report.service();
+    let node = config.node(report.node())?;
     let text = format!("the last start of service {name} on {} has failed: {why}", node.name);
     let problem = Problem::new(ProblemCode::ServiceObstacle, text).on(node.id).of_service(name);
     Some(problem.advising("; after the repair, run", format!("cman service start {name}")))

@@ -154,10 +154,19 @@ impl Last {
 
 #[cfg(test)]
 mod tests {
-    use super::{
-        super::status::tests::{config, node},
-        *,
-    };
+    use super::*;
+
+    fn config() -> Config {
+        let text = r#"<cluster name="a" config_version="1" feature_level="2"><clusternodes>
+            <clusternode name="n1" nodeid="1"/><clusternode name="n2" nodeid="2"/>
+            <clusternode name="n3" nodeid="3"/></clusternodes>
+            <services><service name="web" address="10.0.0.9"/></services></cluster>"#;
+        cman_config::parse("cluster.conf", text.as_bytes()).unwrap().config
+    }
+
+    fn node(id: u32) -> NodeId {
+        NodeId::new(id).unwrap()
+    }
 
     #[test]
     fn only_lasting_changes_are_events() {

@@ -3,10 +3,12 @@
 //! | module | content |
 //! |---|---|
 //! | `list` | the steps of a service, as files and questions carry them |
+//! | `composition` | the units that belong to such a service |
 //! | `unit_files` | the units that cman generates (KP-30) |
 //! | [`ocf`] | the metadata and the exit statuses of agents |
 //! | `schedule` | when the keeper monitors, probes or stops a mount or an agent |
 
+mod composition;
 mod list;
 pub mod ocf;
 mod schedule;

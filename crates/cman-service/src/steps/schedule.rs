@@ -78,7 +78,7 @@ pub struct Schedule {
     entries: Vec<Entry>,
     /// The only kind of task that suits the present phase of the service.
     operation: Operation,
-    /// Whether the states are known, and systemd stops no member.
+    /// Whether the states are known, and systemd stops no unit.
     is_calm: bool,
     task: Option<Task>,
 }
@@ -132,7 +132,7 @@ impl Schedule {
         progress: impl Fn(usize) -> Progress,
     ) {
         for entry in &mut self.entries {
-            let found = observation.units.iter().find(|(member, _)| member.name == entry.unit);
+            let found = observation.units.iter().find(|(unit, _)| unit.name == entry.unit);
             let state = found.map(|(_, state)| state.clone()).unwrap_or_default();
             // A monitor must not judge a step that is restarted meanwhile.
             if self.operation == Operation::Monitor
@@ -208,8 +208,8 @@ impl Schedule {
 
     /// Adds what systemd does not know to the observation of [`Self::observe`].
     pub fn complete(&self, observation: &mut Observation) {
-        for (member, state) in &mut observation.units {
-            let Some(entry) = self.entries.iter().find(|it| it.unit == member.name) else {
+        for (unit, state) in &mut observation.units {
+            let Some(entry) = self.entries.iter().find(|it| it.unit == unit.name) else {
                 continue;
             };
             let Progress { has_trace, start_problem, stop_problem } = &entry.progress;
@@ -226,8 +226,8 @@ impl Schedule {
             // The daemons of an agent are no leftovers (KP-06) before it has tried to stop them.
             state.has_processes &= !has_trace || stop_problem.is_some();
             state.remainder = has_trace.then(|| match stop_problem {
-                Some(problem) => format!("{member} has not stopped: {problem}"),
-                None => format!("{member} has not stopped"),
+                Some(problem) => format!("{unit} has not stopped: {problem}"),
+                None => format!("{unit} has not stopped"),
             });
         }
     }

@@ -1,7 +1,7 @@
 use super::*;
 use crate::{
     inquiry::{self, Question},
-    units::{Activity, Job, Member, Observation, UnitState},
+    units::{Activity, Job, Observation, ServiceUnit, UnitState},
 };
 use cman_config::{Agent, Step};
 use cman_types::{Instant, lock::NOTE_BYTES_MAX};
@@ -24,7 +24,10 @@ impl Node {
         let list = StepList::new("db", &["a", "b"].map(|it| Step::Agent(agent(it, &[])))).unwrap();
         let unit = |index: usize| {
             let title = Some(list.steps[index].to_string());
-            (Member { name: list.unit(index), title, ..Member::default() }, UnitState::default())
+            (
+                ServiceUnit { name: list.unit(index), title, ..ServiceUnit::default() },
+                UnitState::default(),
+            )
         };
         let units = Observation { units: vec![unit(0), unit(1)], ..Observation::default() };
         Self {

@@ -2,7 +2,7 @@
 //! no parameter of a step, so none needs quoting, and `systemctl show` has no secret.
 
 use super::StepList;
-use crate::units::{Composition, Member};
+use crate::units::{Composition, ServiceUnit};
 use cman_config::GENERATED_PREFIX;
 use std::collections::BTreeMap;
 
@@ -30,30 +30,30 @@ pub fn unit_files(
     let drop_in = |unit: &str| format!("{unit}.d/{GENERATED_PREFIX}{service}.conf");
     let (mut files, mut wants, mut order) = (BTreeMap::new(), String::new(), String::new());
     for (index, step) in list.steps.iter().enumerate() {
-        let is_own = |it: &&Member| it.step == Some(index) && it.is_blocked;
-        let members = composition.members.iter().filter(is_own);
-        let mut members: Vec<_> = members.map(|it| it.name.as_str()).collect();
-        members.sort_unstable();
+        let is_own = |it: &&ServiceUnit| it.step == Some(index) && it.is_blocked;
+        let names = composition.units.iter().filter(is_own);
+        let mut names: Vec<_> = names.map(|it| it.name.as_str()).collect();
+        names.sort_unstable();
         let Some(unit) = composition.step_units.get(index) else { break };
-        for &member in &members {
+        for &name in &names {
             let mut text = format!("{HEADING}{order}{}", assertions(list, index, paths));
-            if member == unit {
+            if name == unit {
                 text += &format!("PartOf={target}\n");
             }
             // A socket or a mount starts before all ordinary services, which would be a cycle.
-            if index > 0 && !member.ends_with(".service") && !member.ends_with(".target") {
+            if index > 0 && !name.ends_with(".service") && !name.ends_with(".target") {
                 text += "DefaultDependencies=no\n";
             }
-            if member == unit && step.unit().is_none() {
+            if name == unit && step.unit().is_none() {
                 files.insert(unit.clone(), text + &runner(list, index, paths));
             } else {
-                files.insert(drop_in(member), text);
+                files.insert(drop_in(name), text);
             }
         }
         // Otherwise the unit belongs to the boot or to another service, and is left alone.
-        if members.contains(&unit.as_str()) {
+        if names.contains(&unit.as_str()) {
             wants += &format!("Wants={unit}\n");
-            order = format!("Requires={unit}\nAfter={}\n", members.join(" "));
+            order = format!("Requires={unit}\nAfter={}\n", names.join(" "));
         }
     }
     // The target requires nothing, so that it outlasts the restart of a step.

@@ -1,10 +1,20 @@
-//! What the members of a service need to start, and what will surprise an operator.
+//! What the units of a service need to start, and what will surprise an operator.
 
 use super::{
+    composition::Family,
     definition::{Definition, file_name, has_type, is_within},
-    members::Family,
 };
-use crate::inquiry::Line;
+
+/// Something about a unit that will not work as an operator expects, as a clause.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Remark {
+    /// It applies to every service.
+    General(String),
+    /// It does not apply to a service with fencing or a stop time.
+    NeedsTime(String),
+    /// It does not apply to a service with a health check.
+    NeedsCheck(String),
+}
 
 /// Programs that let work run in another control group.
 const LAUNCHERS: [&str; 12] = [
@@ -25,7 +35,7 @@ const LAUNCHERS: [&str; 12] = [
 /// Packages install files here. Elsewhere, the start of the service may bring a file.
 const PACKAGE_DIRECTORIES: [&str; 5] = ["/bin", "/etc", "/lib", "/sbin", "/usr"];
 
-/// The members without which the service's own unit does not start.
+/// The units without which the service's own unit does not start.
 fn required(family: &Family) -> impl Iterator<Item = &Definition> {
     let names = family.reached(|unit| unit.dependencies.requires.iter().collect());
     names.into_iter().filter_map(|name| family.units.get(name))
@@ -63,24 +73,26 @@ pub(super) fn needed_files(family: &Family) -> Vec<(String, String)> {
     needed
 }
 
-pub(super) fn remarks(family: &Family) -> Vec<Line> {
-    let of_members = family.units.values().flat_map(|unit| about_member(family, unit));
+pub(super) fn remarks(family: &Family) -> Vec<Remark> {
+    let of_own_units = family.units.values().flat_map(|unit| about_own_unit(family, unit));
     let of_others = family.others.values().filter_map(|it| about_other(family, it));
-    of_members.chain(of_others.map(Line::Remark)).collect()
+    of_own_units.chain(of_others.map(Remark::General)).collect()
 }
 
-fn about_member(family: &Family, unit: &Definition) -> Vec<Line> {
+fn about_own_unit(family: &Family, unit: &Definition) -> Vec<Remark> {
     let name = &unit.name;
     let commands = unit.start.iter().flat_map(|command| command.commands());
     let mut programs = commands.filter_map(|words| words.first().copied().map(file_name));
     let launcher = programs.find(|program| LAUNCHERS.contains(program));
     let launcher = launcher.or(unit.uses_engine().then_some("docker"));
-    let remark = |text| vec![Line::Remark(format!("{name} {text}"))];
+    let remark = |text| vec![Remark::General(format!("{name} {text}"))];
     let unseen_work = |text: &str| {
         let time =
             format!("{name} {text}; it needs fencing, or a --stop-time longer than its stop");
         let check = format!("{name} stays active when its work ends, which only a --check notices");
-        [Line::NeedsTime(time)].into_iter().chain(unit.remains.then_some(Line::NeedsCheck(check)))
+        [Remark::NeedsTime(time)]
+            .into_iter()
+            .chain(unit.remains.then_some(Remark::NeedsCheck(check)))
     };
     if unit.is_engine_client() && unit.stop.is_empty() {
         remark("cannot end its container; give it `docker stop` as ExecStop=")

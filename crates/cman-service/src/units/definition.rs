@@ -167,7 +167,7 @@ pub fn is_system_directory(directory: &str) -> bool {
     DIRECTORIES.contains(&directory) || TREES.iter().any(|tree| is_within(directory, tree))
 }
 
-pub(super) fn is_within(path: &str, directory: &str) -> bool {
+pub(crate) fn is_within(path: &str, directory: &str) -> bool {
     path.strip_prefix(directory).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 

@@ -1,6 +1,6 @@
-//! The states of the members of a service, as systemd and the kernel report them.
+//! The states of the units of a service, as systemd and the kernel report them.
 
-use super::Member;
+use super::ServiceUnit;
 
 /// The active state of a unit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -64,6 +64,11 @@ impl UnitState {
         matches!(self.activity, Activity::Inactive | Activity::Failed) && self.job.is_none()
     }
 
+    /// Whether it is active, and systemd is not about to change that.
+    pub(crate) fn is_steady(&self) -> bool {
+        self.activity == Activity::Active && self.job.is_none()
+    }
+
     pub(crate) fn was_killed(&self) -> bool {
         self.activity == Activity::Failed
             && matches!(&*self.result, "signal" | "timeout" | "oom-kill")
@@ -81,8 +86,8 @@ impl UnitState {
 /// The units of a service at one moment.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Observation {
-    /// The members, in the order in which they stop.
-    pub units: Vec<(Member, UnitState)>,
+    /// The units, in the order in which they stop.
+    pub units: Vec<(ServiceUnit, UnitState)>,
     /// Why this node cannot start them, as a clause.
     pub obstacle: Option<String>,
     /// KP-37: how something else on this node uses one of its devices, as a clause.
@@ -92,8 +97,13 @@ pub struct Observation {
 }
 
 impl Observation {
-    /// A member of which something runs.
-    pub fn running(&self) -> Option<&Member> {
-        self.units.iter().find(|(_, state)| state.runs_anything()).map(|(member, _)| member)
+    /// The units that start with the service, in the order in which they stop.
+    pub(crate) fn wanted(&self) -> impl Iterator<Item = &(ServiceUnit, UnitState)> {
+        self.units.iter().filter(|(unit, _)| unit.is_wanted)
+    }
+
+    /// A unit of which something runs.
+    pub fn running(&self) -> Option<&ServiceUnit> {
+        self.units.iter().find(|(_, state)| state.runs_anything()).map(|(unit, _)| unit)
     }
 }

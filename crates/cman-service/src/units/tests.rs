@@ -1,8 +1,5 @@
 use super::*;
-use crate::{
-    inquiry::Line,
-    steps::{Paths, StepList, unit_files},
-};
+use crate::steps::{Paths, StepList, unit_files};
 use cman_config::{Agent, Step};
 use std::{collections::BTreeMap, convert::Infallible};
 
@@ -70,8 +67,8 @@ fn read(units: &[&str]) -> Composition {
     read_as(&unit(units[0]).name, units, &Former::default())
 }
 
-fn names(composition: &Composition, has: fn(&Member) -> bool) -> Vec<&str> {
-    composition.members.iter().filter(|it| has(it)).map(|it| it.name.as_str()).collect()
+fn names(composition: &Composition, has: fn(&ServiceUnit) -> bool) -> Vec<&str> {
+    composition.units.iter().filter(|it| has(it)).map(|it| it.name.as_str()).collect()
 }
 
 /// KP-14
@@ -89,7 +86,7 @@ fn only_the_mounts_that_exist_for_a_service_belong_to_it() {
         "net.mount, Type=gfs2",
     ]);
     assert_eq!(names(&found, |_| true), ["db.service", "a-own.mount", "keys.mount"]);
-    let [Line::Remark(mount), Line::Remark(helper)] = &found.remarks[..] else {
+    let [Remark::General(mount), Remark::General(helper)] = &found.remarks[..] else {
         panic!("{found:?}")
     };
     assert!(
@@ -117,23 +114,23 @@ fn the_wanted_parts_of_a_wrapper_have_to_run() {
     let found =
         read(&[wrapper, "pg@a.service, PartOf=pg.service", "pg@b.service, PartOf=pg.service"]);
     assert_eq!(names(&found, |it| !it.must_stay), ["pg@b.service"]);
-    assert!(matches!(&found.remarks[..], [Line::Remark(it)] if it.contains("only a wrapper")));
+    assert!(matches!(&found.remarks[..], [Remark::General(it)] if it.contains("only a wrapper")));
     let found = read(&["c.service, Start=/usr/bin/docker run c, Stop=docker stop c"]);
-    assert!(found.members[0].is_engine_client);
-    assert!(matches!(&found.remarks[..], [Line::NeedsTime(it)] if it.contains("(docker)")));
+    assert!(found.units[0].is_engine_client);
+    assert!(matches!(&found.remarks[..], [Remark::NeedsTime(it)] if it.contains("(docker)")));
 }
 
 /// KP-14
 #[test]
-fn a_directory_that_a_stop_command_unmounts_is_a_member() {
+fn a_directory_that_a_stop_command_unmounts_belongs_to_the_service() {
     let found = read(&["a.service, Stop=sync /a && /bin/umount -f /srv/my-data/ /dev/sdb /srv/$X"]);
     assert_eq!(names(&found, |_| true), ["a.service", "srv-my\\x2ddata.mount"]);
-    assert_eq!(found.members[1].directory.as_deref(), Some("/srv/my-data"));
+    assert_eq!(found.units[1].directory.as_deref(), Some("/srv/my-data"));
 }
 
 /// KP-14
 #[test]
-fn a_mount_behind_helpers_or_below_an_optional_mount_of_the_boot_is_a_member() {
+fn a_mount_behind_helpers_or_below_an_optional_mount_of_the_boot_belongs_to_the_service() {
     let found = read(&[
         "all.target, Wants=a.service b.service",
         "a.service, PartOf=all.target, Requires=prepare.service",
@@ -153,7 +150,7 @@ fn what_the_boot_needs_is_no_service() {
     for need in ["network-online.target, Wants=a.service", "multi-user.target, Requires=a.service"]
     {
         let found = read(&["a.service", need]);
-        assert!(found.members.is_empty() && found.obstacle.unwrap().contains("to boot"));
+        assert!(found.units.is_empty() && found.obstacle.unwrap().contains("to boot"));
     }
     assert_eq!(read(&["a.service", "multi-user.target, Wants=a.service"]).obstacle, None);
 }
@@ -162,7 +159,7 @@ fn what_the_boot_needs_is_no_service() {
 #[test]
 fn a_service_outlasts_its_alias_and_keeps_what_runs() {
     let (main, running) = (Some("real.service".into()), ["old.mount".into()].into());
-    let former = Former { main, running, members: ["gone.service".into()].into() };
+    let former = Former { main, running, units: ["gone.service".into()].into() };
     let found = read_as("alias.service", &["real.service", "old.mount", "gone.service"], &former);
     assert_eq!(
         (names(&found, |_| true), &found.obstacle),

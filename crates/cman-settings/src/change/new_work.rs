@@ -2,8 +2,8 @@
 
 use super::{Refusal, held, node_name};
 use cman_config::{Config, ServiceConfig};
-use cman_replicated::locks::{ListedLock, ServiceHolders};
-use cman_types::holder_state::HolderState;
+use cman_replicated::locks::ServiceHolders;
+use cman_service::reports::{Holder, Report};
 
 pub(super) fn check(old: &Config, new: &Config, holders: &ServiceHolders) -> Result<(), Refusal> {
     let is_known = |service: &ServiceConfig| {
@@ -34,16 +34,17 @@ fn check_members(
     if holders.is_syncing {
         return Err(Refusal::Syncing);
     }
-    let may_have_it = |(name, holder): &(&str, &ListedLock)| {
-        let defined = old.services.iter().find(|it| it.name == *name);
+    let may_have_it = |(report, holder): &(Report<'_>, Holder)| {
+        let defined = old.services.iter().find(|other| other.name == report.service());
         defined.is_none_or(may_share)
-            || holder.token.is_some_and(|token| holders.redefined.contains(&token))
-            // After a restart only the note shows that the definition may be an earlier one.
-            || HolderState::from_note(&holder.terms.note).is_ending()
+            || holders.redefined.contains(&holder.token)
+            // After a restart only its state shows that the definition may be an earlier one.
+            || holder.state.is_ending()
     };
-    let mut others = held(holders).filter(|(name, _)| *name != service.name);
-    let Some((from, holder)) = others.find(may_have_it) else { return Ok(()) };
-    Err(Refusal::WorkStops { from: from.to_owned(), to, node: node_name(holder.node, old) })
+    let mut others = held(holders).filter(|(report, _)| report.service() != service.name);
+    let Some((report, holder)) = others.find(may_have_it) else { return Ok(()) };
+    let from = report.service().to_owned();
+    Err(Refusal::WorkStops { from, to, node: node_name(holder.node, old) })
 }
 
 /// Whether `to` may get work that `from` has before the change. A disk has many names, and so has

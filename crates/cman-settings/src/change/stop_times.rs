@@ -31,8 +31,8 @@ fn obstacle(
     config: &Config,
     counts: impl Fn(NodeId) -> bool,
 ) -> Option<Obstacle> {
-    let mut own = held(holders).filter(|(name, _)| *name == service.name);
-    if let Some((_, holder)) = own.find(|(_, it)| counts(it.node)) {
+    let mut own = held(holders).filter(|(report, _)| report.service() == service.name);
+    if let Some((_, holder)) = own.find(|(_, holder)| counts(holder.node)) {
         return Some(Obstacle::Held { node: node_name(holder.node, config) });
     }
     let absent = holders.unlisted.iter().filter(|(node, _)| counts(*node));

@@ -1,6 +1,7 @@
 //! Which changes are refused, and with which advice.
 
 use super::*;
+use cman_ipc::locks::ListedLock;
 use cman_types::lock::{LockKind, LockName, LockTerms};
 use core::time::Duration;
 

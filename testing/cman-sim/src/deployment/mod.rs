@@ -14,6 +14,7 @@
 //! | `assumptions` | rounds that break an assumption of INV-LOCK for a while |
 //! | `survivor` | rounds in which machines stay dead, and the rest must be a whole cluster |
 //! | `recovery` | the end of a round: each service runs, or a command helps |
+//! | `shown_status` | in quiet periods: the status names the node on which a service really runs |
 //! | `verdict` | the end of a run: a node dies if the cluster claims that one may fail |
 
 mod assumptions;
@@ -22,6 +23,7 @@ mod maintenance;
 mod operator;
 mod recovery;
 mod services;
+mod shown_status;
 mod survivor;
 mod troubles;
 mod verdict;
@@ -229,6 +231,11 @@ impl<'a> Deployment<'a> {
     }
 
     fn pass(&mut self, span: Duration) -> Check {
+        self.pass_observing(span, |_| {})
+    }
+
+    /// Lets time pass, and calls `observe` at least once a second.
+    fn pass_observing(&mut self, span: Duration, mut observe: impl FnMut(&Self)) -> Check {
         let (end, interval) =
             (self.world.now + nanos(span), nanos(maintenance::END_CHECK_INTERVAL));
         while self.world.now < end {
@@ -238,6 +245,7 @@ impl<'a> Deployment<'a> {
             if self.world.now >= check_at {
                 self.end_due_maintenance();
             }
+            observe(self);
         }
         Ok(())
     }

@@ -123,6 +123,11 @@ impl Deployment<'_> {
     }
 
     pub(super) fn runs(&self, service: &ServiceConfig) -> bool {
+        self.running_host(service).is_some()
+    }
+
+    /// The host that holds the lock of a service, and is the only one to run all of its work.
+    pub(super) fn running_host(&self, service: &ServiceConfig) -> Option<usize> {
         let index = index_of(&Work::of(service));
         let parts = [
             service.addresses.first().map(|_| Part::Address),
@@ -130,7 +135,7 @@ impl Deployment<'_> {
         ];
         let mut holders =
             self.hosts().into_iter().filter(|it| self.keepers.holds(self.world, *it, index));
-        holders.any(|host| {
+        holders.find(|&host| {
             parts.iter().flatten().all(|it| self.keepers.hosts_with(*it, index).eq([host]))
                 && self.keepers.has_steps(host, index, service.steps.len())
         })

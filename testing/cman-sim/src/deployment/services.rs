@@ -145,7 +145,7 @@ impl Deployment<'_> {
         let on = self.draw_host();
         let Some(service) = self.draw_service(on, suits) else { return Ok(None) };
         self.wait(SETTLE_MAX, |it| !it.keepers.has_stubborn_work(it.world))?;
-        self.pass(super::verdict::QUIET)?;
+        self.pass_quiet_period()?;
         self.recover()?;
         let hosts = self.hosts_for(&service);
         let requests = self.requests(on, &format!("service/{}", service.name));

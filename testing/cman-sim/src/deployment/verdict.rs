@@ -15,7 +15,7 @@ const TAKEOVER_MAX: Duration = Duration::from_secs(300);
 
 impl Deployment<'_> {
     pub(super) fn check_verdict(&mut self) -> Check {
-        self.pass(QUIET)?;
+        self.pass_quiet_period()?;
         self.recover()?;
         let (asked, victim) = (self.draw_host(), self.draw_victim());
         let facts = self.redundancy(asked).filter(|it| Loss::smallest(it).reserve() > 0);

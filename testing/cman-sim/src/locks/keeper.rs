@@ -1,10 +1,14 @@
-//! `cman-services` on a simulated machine. [`Agenda`] and [`Service`] make all decisions.
+//! `cman-services` on a simulated machine. [`Reconciler`] and [`Service`] make all decisions.
 
 use cman_replicated::{LockEvent, LockOutcome, LockRequest, locks::Grant};
-use cman_service::{Action, Agenda, Input, Peers, Plan, Reading, Service, Work, units::UnitState};
+use cman_service::{
+    Action, Input, KeeperConfig, Peers, Plan, Reconciler, Service, Work,
+    reports::{self, Reports},
+    units::UnitState,
+};
 use cman_types::{
     ConfigId, Instant,
-    lock::{LockKind, LockName, LockTerms, MoveTarget},
+    lock::{LockKind, LockName, MoveTarget},
 };
 use core::time::Duration;
 
@@ -43,7 +47,7 @@ pub(super) struct Keeper {
     pub(super) process: Process,
     /// Its services, if the cluster has no `cluster.conf`.
     pub(super) fixed_services: Vec<(Work, Plan)>,
-    agenda: Agenda,
+    reconciler: Reconciler,
     slots: Vec<Slot>,
     events: Vec<LockEvent>,
     requests: u64,
@@ -59,7 +63,7 @@ impl Keeper {
         Self {
             process: Process::new(host, RESOURCES),
             fixed_services,
-            agenda: Agenda::default(),
+            reconciler: Reconciler::default(),
             slots: Vec::new(),
             events: Vec::new(),
             requests: 0,
@@ -83,14 +87,14 @@ impl Keeper {
 
     /// SIGTERM.
     pub(super) fn end(&mut self) {
-        self.agenda.end();
+        self.reconciler.end();
         self.tell_all(self.ran_at, &Input::KeeperEnds);
     }
 
     pub(super) fn run(&mut self, around: &mut Surroundings<'_>) {
         let services = self.slots.iter().map(|slot| &slot.service);
         if self.process.is_frozen(around.world.now)
-            && around.now.since(self.ran_at) >= self.agenda.longest_pause(services)
+            && around.now.since(self.ran_at) >= self.reconciler.longest_pause(services)
         {
             // KP-13
             self.process.kill(around.world.now);
@@ -105,7 +109,8 @@ impl Keeper {
     }
 
     fn start(&mut self, around: &mut Surroundings<'_>) {
-        (self.agenda, self.slots, self.events) = (Agenda::default(), Vec::new(), Vec::new());
+        (self.reconciler, self.slots, self.events) =
+            (Reconciler::default(), Vec::new(), Vec::new());
         (self.ran_at, self.notices_loss_at) = (Instant::ZERO, None);
         for work in around.system.records.clone() {
             let groups = steps::names(&work);
@@ -142,7 +147,8 @@ impl Keeper {
             self.slots.retain(|slot| !slot.service.has_ended());
             self.follow_configuration(around);
         }
-        if let Some(remaining) = self.agenda.sweep(now, self.slots.iter().map(|it| &it.service)) {
+        if let Some(remaining) = self.reconciler.sweep(now, self.slots.iter().map(|it| &it.service))
+        {
             self.process.send(LockRequest::Sweep { remaining: remaining.to_vec() });
         }
     }
@@ -154,13 +160,13 @@ impl Keeper {
     fn follow_daemon(&mut self, around: &mut Surroundings<'_>) {
         let (now, host) = (around.now, self.process.host);
         if self.process.notice_end(around.world) {
-            self.agenda.disconnect();
+            self.reconciler.disconnect();
             self.events.clear();
             self.slots.iter_mut().for_each(|slot| (slot.request, slot.grant) = (None, None));
             self.tell_all(now, &Input::Disconnected);
         } else if self.process.connect(around.world) {
             self.read_configuration(around);
-            self.agenda.connect();
+            self.reconciler.connect();
             self.tell_all(now, &Input::Connected);
         } else if self.process.is_connected() && self.read != daemon_state(around.world, host) {
             let at = *self.reads_at.get_or_insert(now + around.chance.pause(READING_TIME_MAX));
@@ -174,9 +180,9 @@ impl Keeper {
         (self.read, self.reads_at) = (daemon_state(around.world, self.process.host), None);
         let host = &around.world.hosts[self.process.host];
         let (cluster, had_quorum) = (host.in_force(), host.claims_quorum(around.world.now));
-        self.agenda.configure(match cluster.parsed() {
-            Some(parsed) => Reading::of(parsed, host.node, had_quorum),
-            None => Reading {
+        self.reconciler.configure(match cluster.parsed() {
+            Some(parsed) => KeeperConfig::of(parsed, host.node, had_quorum),
+            None => KeeperConfig {
                 version: cluster.config_version,
                 level: cluster.feature_level,
                 token: cluster.token,
@@ -189,7 +195,7 @@ impl Keeper {
 
     fn follow_configuration(&mut self, around: &mut Surroundings<'_>) {
         let present = self.slots.iter_mut().map(|slot| &mut slot.service);
-        for service in self.agenda.follow(around.now, present).unwrap_or_default() {
+        for service in self.reconciler.follow(around.now, present).unwrap_or_default() {
             self.add(service, around);
         }
     }
@@ -217,7 +223,7 @@ impl Keeper {
             LockOutcome::Granted(grant) => (event.id, Some(grant.config_version)),
             _ => (event.id, None),
         };
-        for LockEvent { id, outcome } in self.agenda.due_events(&mut self.events, describe) {
+        for LockEvent { id, outcome } in self.reconciler.due_events(&mut self.events, describe) {
             let Some(slot) = self.slots.iter_mut().find(|it| it.request == Some(id)) else {
                 continue;
             };
@@ -272,9 +278,8 @@ impl Slot {
     fn peers(&self, host: usize, around: &Surroundings<'_>) -> Option<Peers> {
         let (is_stalled, host) = (around.world.is_stalled(host), &around.world.hosts[host]);
         let daemon = host.running.as_ref().filter(|_| !is_stalled)?;
-        let mut requests = daemon.node.locks(around.now, self.lock.as_str());
-        requests.retain(|it| it.terms.name == self.lock);
-        Some(Peers::of(&requests, host.node))
+        let locks = daemon.node.locks(around.now, self.lock.as_str());
+        Some(Peers::of(&Reports::of(&self.service.work().name, &locks), host.node))
     }
 
     /// KP-23: a service that requires readiness never goes to a replica.
@@ -340,16 +345,14 @@ impl Slot {
     }
 
     fn tell_daemon(&mut self, action: Action, process: &mut Process, new_id: u64) {
-        let terms = LockTerms::new(self.lock.clone());
+        let lock = self.lock.clone();
         match (action, self.request) {
             (Action::Request { rank, obstacle }, _) => {
-                let (kind, is_candidate) = (self.service.work().kind(), obstacle.is_none());
-                let note = obstacle.unwrap_or_else(|| self.service.waiting_state().to_string());
-                let terms = LockTerms { kind, rank, is_candidate, note, ..terms };
+                let terms = self.service.request_terms(lock, rank, obstacle);
                 process.send(LockRequest::Acquire { id: *self.request.insert(new_id), terms });
             }
             (Action::Occupy(note), former) => {
-                let terms = LockTerms { is_candidate: false, is_occupied: true, note, ..terms };
+                let terms = reports::occupying_terms(lock, note);
                 process.send(LockRequest::Acquire { id: *self.request.insert(new_id), terms });
                 former.into_iter().for_each(|id| process.send(LockRequest::Release { id }));
                 self.grant = None;
@@ -362,8 +365,7 @@ impl Slot {
                 process.send(LockRequest::Release { id });
             }
             (Action::Failback, _) => {
-                process
-                    .send(LockRequest::Move { name: terms.name, target: MoveTarget::HereIfBetter });
+                process.send(LockRequest::Move { name: lock, target: MoveTarget::HereIfBetter });
             }
             _ => {}
         }

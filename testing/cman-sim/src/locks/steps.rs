@@ -3,7 +3,7 @@
 use cman_config::Step;
 use cman_service::{
     Work,
-    units::{Activity, Job, Member, Observation, UnitState},
+    units::{Activity, Job, Observation, ServiceUnit, UnitState},
 };
 use cman_types::Instant;
 use core::time::Duration;
@@ -198,15 +198,15 @@ pub(super) fn named(work: &Work, wanted: &[String]) -> impl Iterator<Item = usiz
 /// What a keeper learns of units in these states.
 pub(super) fn observation(work: &Work, states: [UnitState; STEPS_MAX]) -> Observation {
     let unit = |(name, state): (String, UnitState)| {
-        let member = Member {
+        let unit = ServiceUnit {
             control_groups: vec![name.clone()],
             name,
             directory: state.is_mounted.then(|| "/data".to_owned()),
             is_wanted: true,
             must_stay: true,
-            ..Member::default()
+            ..ServiceUnit::default()
         };
-        (member, state)
+        (unit, state)
     };
     let units = names(work).into_iter().zip(states).rev().map(unit).collect();
     Observation { units, ..Observation::default() }

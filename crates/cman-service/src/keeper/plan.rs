@@ -36,10 +36,14 @@ impl Work {
 
     /// Whether the two cannot exist on a node at the same time.
     pub fn overlaps(&self, other: &Self) -> bool {
-        self.name == other.name
-            || self.addresses.iter().any(|own| other.addresses.iter().any(|it| it.ip == own.ip))
-            || self.steps.iter().any(|own| other.steps.iter().any(|it| it.overlaps(own)))
-            || self.unit.is_some() && self.unit == other.unit
+        let shares_address = self
+            .addresses
+            .iter()
+            .any(|ours| other.addresses.iter().any(|theirs| theirs.ip == ours.ip));
+        let shares_step =
+            self.steps.iter().any(|ours| other.steps.iter().any(|theirs| theirs.overlaps(ours)));
+        let shares_unit = self.unit.is_some() && self.unit == other.unit;
+        self.name == other.name || shares_address || shares_step || shares_unit
     }
 }
 
@@ -58,7 +62,7 @@ pub struct Plan {
     pub failback: bool,
     /// The check that makes this node a candidate.
     pub ready: Option<ReadyCheck>,
-    /// KP-25: the latest end of the maintenance that covers the service, in seconds since 1970.
+    /// The latest end of the maintenance that covers the service, in seconds since 1970.
     pub maintenance_until: Option<u64>,
 }
 
@@ -66,7 +70,14 @@ impl Plan {
     /// `None` if the service is not meant for this node.
     pub fn of(service: &ServiceConfig, parsed: &Parsed, own: NodeId) -> Option<Self> {
         let node = parsed.config.node(own)?;
-        let maintenance = parsed.config.maintenance.as_ref().filter(|it| it.covers(&service.name));
+        let maintenance_until = match &parsed.config.maintenance {
+            Some(maintenance) if maintenance.covers(&service.name) => {
+                // Normally a new configuration ends the maintenance. This deadline is the fallback,
+                // and leaves room for an outage that delays that configuration (KP-25).
+                Some(maintenance.until + 2 * maintenance.token.unwrap_or_default().as_secs())
+            }
+            _ => None,
+        };
         Some(Self {
             is_enabled: service.enabled,
             rank: u32::try_from(service.rank(node)?).unwrap_or(u32::MAX),
@@ -74,8 +85,35 @@ impl Plan {
             check: service.check.clone(),
             failback: service.failback && service.nodes.contains(&own),
             ready: service.ready.clone(),
-            maintenance_until: maintenance
-                .map(|it| it.until + 2 * it.token.unwrap_or_default().as_secs()),
+            maintenance_until,
         })
+    }
+}
+
+/// Whether a service still belongs on this node, and if not, why.
+#[derive(Debug)]
+pub(super) enum Assignment {
+    Planned(Plan),
+    /// The configuration does not have this work for this node, or has not been read yet.
+    Unassigned,
+    /// The keeper is shutting down.
+    KeeperEnds,
+}
+
+impl Assignment {
+    pub(super) const fn plan(&self) -> Option<&Plan> {
+        match self {
+            Self::Planned(plan) => Some(plan),
+            Self::Unassigned | Self::KeeperEnds => None,
+        }
+    }
+
+    /// The plan, unless the operator has stopped the service.
+    pub(super) fn enabled_plan(&self) -> Option<&Plan> {
+        self.plan().filter(|plan| plan.is_enabled)
+    }
+
+    pub(super) fn health_check(&self) -> Option<&ServiceCheck> {
+        self.plan()?.check.as_ref()
     }
 }

@@ -76,7 +76,7 @@ fn a_part_counts_once_it_has_started() {
     let mut bench = Bench::running(work(false, true, true), plan());
     let mut with_part = |state| {
         let mut both = observation(up());
-        both.units.push((Member { name: "new.service".into(), ..member() }, state));
+        both.units.push((ServiceUnit { name: "new.service".into(), ..unit() }, state));
         bench.on(Input::Observed(both)).len()
     };
     assert_eq!([down(), up(), down()].map(&mut with_part), [0, 0, 1]);

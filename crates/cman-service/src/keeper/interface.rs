@@ -1,11 +1,11 @@
-//! What passes between the shell and the decisions.
+//! The inputs of a [`Service`](super::Service), and the actions that it returns.
 
-use crate::{Plan, units::Observation};
+use super::Plan;
+use crate::{reports::Reports, units::Observation};
 use cman_config::{ReadyCheck, ServiceCheck};
-use cman_ipc::locks::ListedLock;
 use cman_types::{NodeId, holder_state::HolderState};
 
-/// What has happened.
+/// An event that concerns one service.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Input {
     /// A configuration is in force. `None` if it does not have this work for this node.
@@ -22,7 +22,8 @@ pub enum Input {
     Granted,
     /// The daemon has ended the request.
     Refused,
-    /// The lease page showed the grant after the clock had shown the time of this input.
+    /// The lock was still held at the time of this input. To be sure of that, the caller reads the
+    /// clock first, and then the lease page.
     Holds,
     /// The lock is to move. It is held until the release.
     Revoked,
@@ -30,7 +31,7 @@ pub enum Input {
     Lost,
     /// Nodes have joined the view.
     Merged,
-    /// The requests for the lock, while [`needs_peers`](crate::Service::needs_peers) holds.
+    /// What the other nodes report. See [`needs_peers`](super::Service::needs_peers).
     Peers(Peers),
     /// An operator ends the back-off.
     Retry,
@@ -62,35 +63,36 @@ pub struct Peers {
 }
 
 impl Peers {
-    /// What the requests for one lock mean for the node `own`.
-    pub fn of(requests: &[ListedLock], own: NodeId) -> Self {
-        let holder = requests.iter().find(|it| it.token.is_some());
+    /// What the reports about a service mean for the keeper of the node `own`.
+    pub fn of(reports: &Reports<'_>, own: NodeId) -> Self {
+        let holder = reports.holder();
+        let is_other_waiting = reports.waiting().any(|report| report.node() != own);
         Self {
-            holder: holder.map(|it| HolderState::from_note(&it.terms.note)),
-            is_held_here: holder.is_some_and(|it| it.node == own),
-            has_candidate: requests.iter().any(|it| it.node != own && it.hindrance.is_some())
-                && !requests.iter().any(|it| it.terms.is_occupied),
+            is_held_here: holder.as_ref().is_some_and(|holder| holder.node == own),
+            holder: holder.map(|holder| holder.state),
+            has_candidate: is_other_waiting && reports.occupier().is_none(),
         }
     }
 }
 
-/// What the shell does.
+/// What the caller has to do for one service.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Action {
     /// Requests the lock.
     Request {
         /// The place of this node in the order of preference.
         rank: u32,
-        /// Why the request is no candidate.
+        /// Why this node is not a candidate; `None` if it is one.
         obstacle: Option<String>,
     },
-    /// Replaces the request, without a gap, by one with this note that lets no node win.
+    /// Makes a request with this note that keeps every node from getting the lock. The former
+    /// request is released only afterwards, so that no node can win in between.
     Occupy(String),
     /// Reports the state of the holder.
     Describe(HolderState),
     /// Ends the request. Its further events are not passed on.
     Release,
-    /// Moves the lock here if its holder is a worse node.
+    /// Moves the lock here if [`should_fail_back`](super::should_fail_back) agrees.
     Failback,
     /// Adds the addresses, or renews their lifetime.
     PutAddress,
@@ -113,11 +115,11 @@ pub enum Action {
     KillUsers,
     /// Removes the record of the units.
     ForgetUnits,
-    /// [`Input::Checked`] follows, unless the check is cancelled.
+    /// Runs the health check. [`Input::Checked`] follows, unless the check is cancelled.
     RunCheck(ServiceCheck),
     /// Ends the check that runs.
     CancelCheck,
-    /// [`Input::ReadyChecked`] follows, unless the check is cancelled.
+    /// Runs the readiness check. [`Input::ReadyChecked`] follows, unless the check is cancelled.
     RunReadyCheck(ReadyCheck),
     /// Ends the readiness check that runs.
     CancelReadyCheck,

@@ -1,9 +1,9 @@
-//! KP-30: the members of a service with a list of steps.
+//! KP-30: the units of a service with a list of steps.
 
-use super::{
-    Boot, Catalog, Composition, Definition, Dependencies, Former, Member, definition::is_within,
+use super::StepList;
+use crate::units::{
+    Boot, Catalog, Composition, Definition, Dependencies, Former, ServiceUnit, is_within,
 };
-use crate::steps::StepList;
 use cman_config::Step;
 
 impl Composition {
@@ -18,7 +18,7 @@ impl Composition {
         former: &Former,
     ) -> Result<Self, C::Error> {
         let catalog = &mut WithoutMounts(catalog, list);
-        let possible = Former { members: former.members.clone(), ..Former::default() };
+        let possible = Former { units: former.units.clone(), ..Former::default() };
         let read = |index| Self::read(catalog, boot, &list.unit(index), &possible);
         let parts: Vec<_> = (0..list.steps.len()).map(read).collect::<Result<_, _>>()?;
         let step_units = parts.iter().map(|part| part.main.clone()).collect();
@@ -27,14 +27,14 @@ impl Composition {
             whole.add_step(list, index, part);
         }
         // These are the target, its further parts, and what still runs.
-        let mut rest = Self::read(catalog, boot, &whole.main, former)?.members;
-        rest.retain(|member| !whole.has(&member.name));
-        whole.members.splice(..0, rest);
+        let mut rest = Self::read(catalog, boot, &whole.main, former)?.units;
+        rest.retain(|unit| !whole.has(&unit.name));
+        whole.units.splice(..0, rest);
         Ok(whole)
     }
 
     fn has(&self, unit: &str) -> bool {
-        self.members.iter().any(|member| member.name == unit)
+        self.units.iter().any(|unit| unit.name == unit)
     }
 
     fn add_step(&mut self, list: &StepList, index: usize, mut part: Self) {
@@ -42,17 +42,17 @@ impl Composition {
         if self.has(&part.main) {
             part.obstacle = Some(format!("{} is named by two steps", part.main));
         }
-        part.members.retain(|Member { name, .. }| {
+        part.units.retain(|ServiceUnit { name, .. }| {
             !self.has(name) && (*name == part.main || !self.step_units.contains(name))
         });
-        for member in &mut part.members {
-            member.step = Some(index);
-            if member.name == part.main && step.unit().is_none() {
+        for unit in &mut part.units {
+            unit.step = Some(index);
+            if unit.name == part.main && step.unit().is_none() {
                 // KP-31 covers its work, also after a start that is interrupted.
-                (member.title, member.has_lasting_work) = (Some(list.title(index)), false);
+                (unit.title, unit.has_lasting_work) = (Some(list.title(index)), false);
             }
         }
-        self.members.splice(..0, part.members);
+        self.units.splice(..0, part.units);
         if let Step::Mount(mount) = step
             && !list.is_prepared(index)
         {

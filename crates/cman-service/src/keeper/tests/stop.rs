@@ -1,12 +1,12 @@
 use super::*;
 
-fn seen(member: &Member, state: UnitState) -> Input {
-    Input::Observed(Observation { units: vec![(member.clone(), state)], ..Observation::default() })
+fn seen(unit: &ServiceUnit, state: UnitState) -> Input {
+    Input::Observed(Observation { units: vec![(unit.clone(), state)], ..Observation::default() })
 }
 
 fn busy_mount() -> Input {
     let state = UnitState { is_mounted: true, users: vec!["sh (pid 7)".into()], ..up() };
-    seen(&Member { directory: Some("/srv".into()), ..member() }, state)
+    seen(&ServiceUnit { directory: Some("/srv".into()), ..unit() }, state)
 }
 
 fn failed_stop() -> UnitState {
@@ -51,7 +51,7 @@ fn the_permits_go_before_the_stop() {
 /// KP-05, KP-06
 #[test]
 fn only_its_stop_command_ends_work_outside_of_the_control_group() {
-    let wrapper = Member { has_lasting_work: true, ..member() };
+    let wrapper = ServiceUnit { has_lasting_work: true, ..unit() };
     let mut bench = Bench::running(work(false, true, false), plan());
     bench.on(seen(&wrapper, UnitState { has_processes: false, start: 1, ..up() }));
     assert_eq!(bench.on(Input::Lost), [stop()]);
@@ -126,7 +126,7 @@ fn what_a_former_keeper_left_is_killed_without_systemd_and_stopped_before_the_sw
 /// KP-09
 #[test]
 fn the_next_keeper_spares_a_stop_command_that_the_record_leaves_out() {
-    let wrapper = Member { has_lasting_work: true, ..member() };
+    let wrapper = ServiceUnit { has_lasting_work: true, ..unit() };
     let mut bench = Bench::new(work(false, true, false));
     bench.service = Service::left_over(work(false, true, false), Vec::new(), bench.now);
     bench.on(seen(&wrapper, UnitState { activity: Activity::Deactivating, ..up() }));
@@ -137,7 +137,7 @@ fn the_next_keeper_spares_a_stop_command_that_the_record_leaves_out() {
 /// KP-06
 #[test]
 fn an_init_script_may_fail_to_stop_a_daemon_that_has_crashed() {
-    let script = Member { has_lasting_work: true, ..member() };
+    let script = ServiceUnit { has_lasting_work: true, ..unit() };
     let mut bench = Bench::running(work(false, true, true), plan());
     bench.on(seen(&script, UnitState { has_processes: false, ..up() }));
     bench.on(Input::Revoked);
@@ -147,7 +147,7 @@ fn an_init_script_may_fail_to_stop_a_daemon_that_has_crashed() {
 /// KP-06
 #[test]
 fn a_container_outlives_a_client_that_is_killed() {
-    let client = Member { is_engine_client: true, ..member() };
+    let client = ServiceUnit { is_engine_client: true, ..unit() };
     let ended =
         |result: &str| UnitState { activity: Activity::Failed, result: result.into(), ..down() };
     let mut bench = Bench::running(work(false, true, true), plan());

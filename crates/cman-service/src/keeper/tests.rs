@@ -4,7 +4,7 @@ mod readiness;
 mod stop;
 
 use super::{Action::*, *};
-use crate::units::{Activity, Job, Member, UnitState};
+use crate::units::{Activity, Job, ServiceUnit, UnitState};
 use cman_config::{ReadyCheck, ServiceAddress, ServiceCheck};
 
 const CHECK_INTERVAL_MS: u64 = 2000;
@@ -71,17 +71,17 @@ fn groups() -> Vec<String> {
     vec!["/db.service".to_owned()]
 }
 
-fn member() -> Member {
+fn unit() -> ServiceUnit {
     let (name, control_groups) = ("db.service".to_owned(), groups());
-    Member { name, control_groups, is_wanted: true, must_stay: true, ..Member::default() }
+    ServiceUnit { name, control_groups, is_wanted: true, must_stay: true, ..ServiceUnit::default() }
 }
 
 fn observation(state: UnitState) -> Observation {
-    Observation { units: vec![(member(), state)], ..Observation::default() }
+    Observation { units: vec![(unit(), state)], ..Observation::default() }
 }
 
 fn stop() -> Action {
-    StopUnits(vec![member().name])
+    StopUnits(vec![unit().name])
 }
 
 impl Bench {

@@ -20,7 +20,7 @@ fn a_stopped_unit_stays_stopped_and_is_started_once_at_the_end() {
         let mut bench = left_alone();
         assert_eq!((bench.sees(down()), bench.after(600_000)), (vec![], vec![]));
         assert_eq!(peers(&mut bench, Some(Running), true), []);
-        assert_eq!(bench.state(), Paused(vec![member().name]));
+        assert_eq!(bench.state(), Paused(vec![unit().name]));
         assert_eq!(bench.on(end), [StartUnits]);
         assert_eq!(bench.sees(down()), [stop()]);
     }
@@ -104,5 +104,5 @@ fn a_service_that_fails_again_keeps_its_other_steps_for_a_repair() {
     assert!(bench.sees(down()).contains(&Release));
     bench.after(11_000);
     assert!(bench.on(Input::Granted).contains(&StartUnits));
-    assert_eq!((bench.sees(down()), bench.state()), (vec![], Paused(vec![member().name])));
+    assert_eq!((bench.sees(down()), bench.state()), (vec![], Paused(vec![unit().name])));
 }

@@ -1,19 +1,18 @@
 //! KP-14: the units that belong to a service.
 
 use super::{
-    Boot, advice,
+    Boot, Remark, advice,
     definition::{Catalog, Definition, is_mount_point, is_system_directory, mount_unit},
 };
-use crate::inquiry::Line;
 use core::fmt;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A unit with more members is probably the whole machine.
-const MEMBERS_MAX: usize = 256;
+/// A service with more units is probably the whole machine.
+const UNITS_MAX: usize = 256;
 
 /// A unit that belongs to a service.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Member {
+pub struct ServiceUnit {
     /// Its real name.
     pub name: String,
     /// Whether the keeper starts it: the service's own unit, or an enabled one that is not wanted.
@@ -48,7 +47,7 @@ pub struct Member {
     pub title: Option<String>,
 }
 
-impl fmt::Display for Member {
+impl fmt::Display for ServiceUnit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.title.as_ref().unwrap_or(&self.name))
     }
@@ -60,9 +59,9 @@ impl fmt::Display for Member {
 pub struct Former {
     /// The real name of its unit.
     pub main: Option<String>,
-    /// Units that may be members.
-    pub members: BTreeSet<String>,
-    /// Units that stay members whatever their files say now, because they may run.
+    /// Units that may belong to it.
+    pub units: BTreeSet<String>,
+    /// Units that belong to it whatever their files say now, because they may run.
     pub running: BTreeSet<String>,
 }
 
@@ -72,7 +71,7 @@ pub struct Composition {
     /// The real name of its unit.
     pub main: String,
     /// Its units, in the order in which they stop.
-    pub members: Vec<Member>,
+    pub units: Vec<ServiceUnit>,
     /// The real name of the unit of each step, if cman generates its unit.
     pub step_units: Vec<String>,
     /// Why it cannot start, as a clause.
@@ -80,7 +79,7 @@ pub struct Composition {
     /// The files without which it cannot start, each with the unit that needs it.
     pub needed_files: Vec<(String, String)>,
     /// What will not work as an operator expects, as clauses.
-    pub remarks: Vec<Line>,
+    pub remarks: Vec<Remark>,
 }
 
 impl Composition {
@@ -108,9 +107,9 @@ impl Composition {
             family.units.insert(name.clone(), catalog.definition(name)?);
         }
         let wanted = family.wanted();
-        let members = family.stop_order().into_iter().map(|unit| family.member(unit, &wanted));
+        let units = family.stop_order().into_iter().map(|unit| family.service_unit(unit, &wanted));
         Ok(Self {
-            members: members.collect(),
+            units: units.collect(),
             obstacle: refusal.or(main.load_problem).or_else(|| advice::missing_unit(&family)),
             needed_files: advice::needed_files(&family),
             remarks: advice::remarks(&family),
@@ -122,38 +121,30 @@ impl Composition {
     /// Gives up the units that belong to the service `owner` too. It can still start if those
     /// are mere companions. Returns whether there were any.
     pub fn cede_to(&mut self, other: &Self, owner: &str) -> bool {
-        let is_shared = |own: &mut Member| other.members.iter().any(|it| it.name == own.name);
-        let shared: Vec<_> = self.members.extract_if(.., is_shared).collect();
-        let is_needed = |it: &&Member| it.is_wanted || it.is_on_demand || it.directory.is_some();
-        if let Some(Member { name, .. }) = shared.iter().rfind(is_needed) {
+        let is_shared = |own: &mut ServiceUnit| other.units.iter().any(|it| it.name == own.name);
+        let shared: Vec<_> = self.units.extract_if(.., is_shared).collect();
+        let is_needed =
+            |it: &&ServiceUnit| it.is_wanted || it.is_on_demand || it.directory.is_some();
+        if let Some(ServiceUnit { name, .. }) = shared.iter().rfind(is_needed) {
             let advice = "make one service of both with a target unit";
             self.obstacle = Some(format!("{name} belongs to the service {owner}; {advice}"));
         }
         !shared.is_empty()
     }
-
-    /// Its members in the order in which they start, and its remarks.
-    pub fn describe(&self) -> Vec<Line> {
-        let is_shown = |it: &&Member| self.step_units.is_empty() || it.name != self.main;
-        let members = || self.members.iter().rev().filter(is_shown);
-        let enabled = members().filter(|it| it.is_enabled).map(|it| Line::Enabled(it.name.clone()));
-        let remarks = self.remarks.iter().cloned();
-        members().map(|it| Line::Member(it.to_string())).chain(enabled).chain(remarks).collect()
-    }
 }
 
-/// The definitions of the members, and of the other units that they depend on.
+/// The definitions of the service's units, and of the other units that they depend on.
 #[derive(Debug, Default)]
 pub(super) struct Family {
     pub(super) main: String,
     pub(super) units: BTreeMap<String, Definition>,
     pub(super) others: BTreeMap<String, Definition>,
-    /// The others that nothing starts but members, or further helpers.
+    /// The others that only the service's units or further helpers start.
     pub(super) helpers: BTreeSet<String>,
 }
 
 impl Family {
-    /// Finds all members. Returns why the unit can be no service, if it cannot.
+    /// Finds all units of the service. If they cannot be a service, returns the reason.
     fn grow<C: Catalog>(
         &mut self,
         catalog: &mut C,
@@ -162,10 +153,10 @@ impl Family {
     ) -> Result<Option<String>, C::Error> {
         let mut open = vec![self.main.clone()];
         let mut possible = BTreeMap::new();
-        for name in &former.members {
+        for name in &former.units {
             possible.insert(name.clone(), catalog.dependencies(name)?);
         }
-        while let Some(name) = self.next_member(&mut open, catalog, boot)? {
+        while let Some(name) = self.next_unit(&mut open, catalog, boot)? {
             let unit = catalog.definition(&name)?;
             if self.units.contains_key(&unit.name) {
                 continue;
@@ -197,15 +188,15 @@ impl Family {
             Some(format!("the machine needs {name} to boot; if it does not, disable the unit"))
         } else if unit.refuses_stop && *name == self.main {
             Some(format!("{name} could not be stopped, because it has RefuseManualStop="))
-        } else if self.units.len() == MEMBERS_MAX {
-            Some(format!("more than {MEMBERS_MAX} units belong to {}", self.main))
+        } else if self.units.len() == UNITS_MAX {
+            Some(format!("more than {UNITS_MAX} units belong to {}", self.main))
         } else {
             None
         }
     }
 
     /// The mounts come last, because only the whole list shows which units are helpers.
-    fn next_member<C: Catalog>(
+    fn next_unit<C: Catalog>(
         &mut self,
         open: &mut Vec<String>,
         catalog: &mut C,
@@ -223,8 +214,8 @@ impl Family {
         Ok(open.pop())
     }
 
-    /// Reads what the members and helpers depend on. Returns the mounts that exist only for them,
-    /// and are no members yet.
+    /// Reads what the units and helpers depend on. Returns the mounts that exist only for them,
+    /// and do not belong to the service yet.
     fn new_mounts<C: Catalog>(
         &mut self,
         catalog: &mut C,
@@ -262,7 +253,7 @@ impl Family {
         self.reached(|unit| unit.dependencies.pulled_in().collect())
     }
 
-    /// The members to which these dependencies lead from the service's own unit.
+    /// The units to which these dependencies lead from the service's own unit.
     pub(super) fn reached(&self, next: impl Fn(&Definition) -> Vec<&String>) -> BTreeSet<&str> {
         let (mut open, mut reached) = (vec![&self.main], BTreeSet::new());
         while let Some(name) = open.pop() {
@@ -286,7 +277,7 @@ impl Family {
         order
     }
 
-    fn member(&self, unit: &Definition, wanted: &BTreeSet<&str>) -> Member {
+    fn service_unit(&self, unit: &Definition, wanted: &BTreeSet<&str>) -> ServiceUnit {
         let is_wanted = wanted.contains(unit.name.as_str());
         let triggers =
             || self.units.values().filter(|it| it.dependencies.triggers.contains(&unit.name));
@@ -299,7 +290,7 @@ impl Family {
             self.units.values().flat_map(|it| &it.stop).flat_map(|it| it.unmounts());
         let unmounted = unmounted.find(|directory| mount_unit(directory) == unit.name);
         let directory = unit.mount.as_ref().map(|mount| mount.directory.as_str());
-        Member {
+        ServiceUnit {
             name: unit.name.clone(),
             // The block has kept an enabled unit from starting at boot.
             is_started: unit.name == self.main || unit.is_enabled && !is_wanted,
@@ -316,7 +307,7 @@ impl Family {
             has_stop_command: !unit.stop.is_empty(),
             control_groups: unit.control_groups.clone(),
             directory: unmounted.or(directory).map(str::to_owned),
-            ..Member::default()
+            ..ServiceUnit::default()
         }
     }
 }

@@ -1,0 +1,106 @@
+//! After a service has failed on a node, that node is not a candidate for a while, so that the
+//! others get their turn. The pause doubles with each failure (KP-17).
+
+use super::{Action, Peers};
+use cman_types::{Instant, holder_state::HolderState};
+use core::time::Duration;
+
+const PAUSE_MIN: Duration = Duration::from_secs(10);
+const PAUSE_MAX: Duration = Duration::from_secs(300);
+/// After the service has run for this long, the next pause is the shortest one again.
+const RESET_AFTER: Duration = PAUSE_MAX;
+/// The shortest pause while the service is no healthier on another node.
+const COMMON_CAUSE_PAUSE: Duration = Duration::from_secs(180);
+
+/// Why a holder gives its service up.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Failure {
+    pub(super) problem: String,
+    pub(super) severity: Severity,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Severity {
+    /// The service has ended, or could not be started.
+    Ended,
+    /// The service could have carried on, and was given up because another node might do better.
+    Impaired,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct BackOff {
+    /// The regular length of the latest pause, which the next failure doubles.
+    last_length: Duration,
+    pause: Option<Pause>,
+    /// Why the last start has failed. The node still reports this after the pause, so that the
+    /// cluster does not count on it as a standby.
+    pub(super) failed_start: Option<String>,
+}
+
+#[derive(Debug)]
+struct Pause {
+    began_at: Instant,
+    length: Duration,
+    severity: Severity,
+    obstacle: String,
+}
+
+impl BackOff {
+    /// The obstacle that the node reports during a pause.
+    pub(super) fn obstacle(&self) -> Option<&str> {
+        self.pause.as_ref().map(|pause| pause.obstacle.as_str())
+    }
+
+    pub(super) fn record_run_time(&mut self, run_time: Duration) {
+        if run_time >= RESET_AFTER {
+            self.last_length = Duration::ZERO;
+        }
+    }
+
+    pub(super) fn begin(&mut self, now: Instant, failure: Failure, actions: &mut Vec<Action>) {
+        debug_assert!(self.pause.is_none(), "the service was started during a back-off");
+        let Failure { problem, severity } = failure;
+        let length = (self.last_length * 2).clamp(PAUSE_MIN, PAUSE_MAX);
+        let obstacle = format!("{problem} (the node stands back for {} s)", length.as_secs());
+        actions.push(Action::Log(obstacle.clone()));
+        self.last_length = length;
+        self.pause = Some(Pause { began_at: now, length, severity, obstacle });
+    }
+
+    /// Ends the pause, and lets the next one be the shortest.
+    pub(super) fn forget_pauses(&mut self) {
+        self.end_pause();
+        self.last_length = Duration::ZERO;
+    }
+
+    pub(super) fn end_pause(&mut self) {
+        self.pause = None;
+    }
+
+    pub(super) fn needs_peers(&self) -> bool {
+        self.pause.as_ref().is_some_and(|pause| pause.severity == Severity::Impaired)
+    }
+
+    /// Adapts the pause after an impairment to how the service is doing elsewhere.
+    pub(super) fn on_peers(&mut self, peers: &Peers) {
+        if let Some(pause) = &mut self.pause
+            && pause.severity == Severity::Impaired
+        {
+            pause.length = match peers.holder {
+                // No other node takes the service, and an impaired service is better than none.
+                None if !peers.has_candidate => Duration::ZERO,
+                // The move has helped.
+                Some(HolderState::Running) => self.last_length,
+                // All nodes may share the cause, such as a backend that is down. A short pause
+                // would only move the service in circles.
+                _ => self.last_length.max(COMMON_CAUSE_PAUSE),
+            };
+        }
+    }
+
+    pub(super) fn advance(&mut self, now: Instant) {
+        if self.pause.as_ref().is_some_and(|pause| now >= pause.began_at + pause.length) {
+            self.end_pause();
+        }
+    }
+}

@@ -1,0 +1,362 @@
+//! Whether an active service has come up, and stays up (KP-07).
+//!
+//! A service is *up* when all the units that start with it are active. It is *running* once its
+//! health check has passed or, if it has none, once it has been up for a second. It can go wrong in
+//! two ways:
+//!
+//! - It has *ended* if a unit has failed, or has stopped although it should stay active. The keeper
+//!   then stops the rest, and releases the lock.
+//! - It is *impaired* after three failed checks or three crashes in a row. It may still be of some
+//!   use, so the keeper gives it up only if another node can take over.
+
+use super::Action;
+use crate::units::{Activity, Job, Observation, ServiceUnit, UnitState};
+use cman_config::ServiceCheck;
+use cman_types::{Instant, holder_state::HolderState};
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+/// This many failed checks, crashes or bad readings of the interface in a row impair a service.
+pub(super) const FAILURES_MAX: u64 = 3;
+/// Units without a health check count as running when they have been up for this long.
+const SETTLE_TIME: Duration = Duration::from_secs(1);
+/// A start that takes longer raises an alarm.
+pub(super) const START_TIME_MAX: Duration = Duration::from_secs(60);
+/// Units that have been up for this long are not in a crash loop at the moment.
+const RECOVERY_TIME: Duration = Duration::from_secs(10);
+/// After this much uptime, earlier crashes are forgotten.
+const STABLE_TIME: Duration = Duration::from_secs(60);
+
+/// What has happened since the keeper started a service.
+#[derive(Debug)]
+pub(super) struct Health {
+    pub(super) started_at: Instant,
+    /// The first unit that has yet to come up.
+    awaited_unit: Option<String>,
+    /// When the service last came up, or began to wait for a unit.
+    changed_at: Instant,
+    settle_time: Duration,
+    /// What systemd is about to do to the service. Health checks are suspended meanwhile.
+    pending_job: Option<Job>,
+    /// The last states of the units that start with the service.
+    last_states: BTreeMap<String, UnitState>,
+    /// The units that have ended, in the order in which they start. The service stays active with
+    /// such units only during a maintenance.
+    ended_units: Vec<String>,
+    /// The units that systemd shows as active although their daemon has died, as happens with init
+    /// scripts. The value is the number of the start that launched the daemon.
+    dead_daemons: BTreeMap<String, u64>,
+    /// How often in a row systemd has restarted a unit, and which one it restarted last.
+    crashes: u64,
+    crashed_unit: String,
+    checks: Checks,
+}
+
+/// The runs of the health check.
+#[derive(Debug)]
+struct Checks {
+    run: CheckRun,
+    /// Whether a run has passed since the service last came up.
+    has_passed: bool,
+    /// How many runs in a row have failed, and why the last of them did.
+    failures: u64,
+    problem: String,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum CheckRun {
+    DueAt(Instant),
+    InProgress,
+}
+
+impl CheckRun {
+    const DUE_NOW: Self = Self::DueAt(Instant::ZERO);
+}
+
+/// How a unit has ended, with the text for operators.
+#[derive(Debug)]
+enum UnitEnd {
+    Failed(String),
+    Inactive(String),
+}
+
+impl Health {
+    pub(super) fn new(now: Instant, unit: Option<String>) -> Self {
+        Self {
+            started_at: now,
+            changed_at: now,
+            settle_time: if unit.is_some() { SETTLE_TIME } else { Duration::ZERO },
+            awaited_unit: unit,
+            pending_job: None,
+            last_states: BTreeMap::new(),
+            ended_units: Vec::new(),
+            dead_daemons: BTreeMap::new(),
+            crashes: 0,
+            crashed_unit: String::new(),
+            checks: Checks {
+                run: CheckRun::DUE_NOW,
+                has_passed: false,
+                failures: 0,
+                problem: String::new(),
+            },
+        }
+    }
+
+    /// Records the states of the units. The error is the reason why the service has ended.
+    pub(super) fn observe(
+        &mut self,
+        now: Instant,
+        observation: &Observation,
+        actions: &mut Vec<Action>,
+    ) -> Result<(), String> {
+        let was_up = self.awaited_unit.is_none();
+        let has_restarted = self.shows_restart(observation);
+        self.track_crashes(now, observation);
+        self.track_jobs(observation);
+        let is_up = self.awaited_unit.is_none();
+
+        if was_up != is_up || (was_up && has_restarted) {
+            // The earlier checks were about other processes. The new ones get their own grace time.
+            self.changed_at = now;
+            self.restart_checks(actions);
+            self.checks.has_passed = false;
+        } else if self.pending_job.is_some() {
+            // A check that fails during a reload does not mean that the service is unhealthy.
+            self.cancel_check(actions);
+        }
+        self.track_ended_units(observation)
+    }
+
+    /// Whether a unit that has to stay active was restarted since the last observation.
+    fn shows_restart(&self, observation: &Observation) -> bool {
+        observation.wanted().any(|(unit, state)| {
+            let last = self.last_states.get(&unit.name);
+            unit.must_stay && !state.is_down() && last.is_some_and(|last| last.start != state.start)
+        })
+    }
+
+    /// Compares each unit with its last state, to find automatic restarts and dead daemons.
+    fn track_crashes(&mut self, now: Instant, observation: &Observation) {
+        let is_first_observation = self.last_states.is_empty();
+        for (unit, state) in observation.wanted() {
+            // A unit that is added to a running service counts only once it has started.
+            if state.is_down() && !is_first_observation {
+                continue;
+            }
+            let Some(last) = self.last_states.insert(unit.name.clone(), state.clone()) else {
+                continue;
+            };
+            // A process that exits soon after the start may have been just a part of the script.
+            if unit.is_daemon
+                && has_lost_its_processes(&last, state)
+                && self.uptime(now) >= RECOVERY_TIME
+            {
+                self.dead_daemons.insert(unit.name.clone(), state.start);
+            }
+            if state.restarts > last.restarts {
+                self.crashes += state.restarts - last.restarts;
+                self.crashed_unit.clone_from(&unit.name);
+            }
+        }
+        // A dead daemon is forgotten when its unit is stopped or restarted.
+        self.dead_daemons.retain(|name, start| {
+            observation.wanted().any(|(unit, state)| {
+                unit.name == *name && state.start == *start && state.activity == Activity::Active
+            })
+        });
+    }
+
+    /// Finds out what systemd is still doing, and which unit the service is waiting for.
+    fn track_jobs(&mut self, observation: &Observation) {
+        let was_up = self.awaited_unit.is_none();
+        let mut awaited = None;
+        self.pending_job = None;
+        for (unit, state) in observation.wanted() {
+            // Once the service is up, it does not matter if a one-shot unit runs again.
+            if was_up && !unit.must_stay {
+                continue;
+            }
+            if unit.must_stay && state.job == Some(Job::Stop) {
+                self.pending_job = Some(Job::Stop);
+            } else if state.job.is_some() && self.pending_job.is_none() {
+                self.pending_job = Some(Job::Other);
+            }
+            // The units are listed in the order in which they stop, so the last match starts first.
+            if !state.is_down() && state.activity != Activity::Active {
+                awaited = Some(unit);
+            }
+        }
+        self.awaited_unit = awaited.map(ServiceUnit::to_string);
+    }
+
+    /// Lists the units that have ended. The error describes the one that has most likely brought
+    /// the others down: a failed unit rather than an inactive one, and then the first to start.
+    fn track_ended_units(&mut self, observation: &Observation) -> Result<(), String> {
+        let mut first_failed = None;
+        let mut first_inactive = None;
+        self.ended_units.clear();
+        for (unit, state) in observation.units.iter().rev() {
+            match self.end_of(unit, state) {
+                Some(UnitEnd::Failed(text)) => first_failed.get_or_insert(text),
+                Some(UnitEnd::Inactive(text)) => first_inactive.get_or_insert(text),
+                None => continue,
+            };
+            self.ended_units.push(unit.to_string());
+        }
+        first_failed.or(first_inactive).map_or(Ok(()), Err)
+    }
+
+    /// `None` if the unit is still running, or if the service can do without it.
+    fn end_of(&self, unit: &ServiceUnit, state: &UnitState) -> Option<UnitEnd> {
+        let name = &unit.name;
+        if self.dead_daemons.contains_key(name) {
+            return Some(UnitEnd::Failed(format!("the processes of {name} have ended")));
+        }
+        if !state.is_down() || unit.is_on_demand {
+            return None;
+        }
+        if state.activity == Activity::Failed {
+            return Some(UnitEnd::Failed(format!("{unit} has failed: {}", state.result)));
+        }
+        if !unit.must_stay || !self.last_states.contains_key(name) {
+            return None;
+        }
+        if !state.was_skipped {
+            return Some(UnitEnd::Inactive(format!("{unit} is not active")));
+        }
+        // A condition may switch off a part of the service, but not a unit that the keeper starts.
+        unit.is_started.then(|| UnitEnd::Inactive(format!("a condition of {unit} is not met")))
+    }
+
+    /// Whether all units have started, and none has ended.
+    pub(super) const fn is_up(&self) -> bool {
+        self.awaited_unit.is_none() && self.ended_units.is_empty()
+    }
+
+    pub(super) fn ended_units(&self) -> &[String] {
+        &self.ended_units
+    }
+
+    pub(super) fn has_dead_daemon(&self) -> bool {
+        !self.dead_daemons.is_empty()
+    }
+
+    /// Whether a unit has ended or is about to, or the start has never reached systemd.
+    pub(super) fn needs_start(&self) -> bool {
+        let was_never_started = self.awaited_unit.is_some() && self.last_states.is_empty();
+        !self.ended_units.is_empty() || self.pending_job == Some(Job::Stop) || was_never_started
+    }
+
+    fn uptime(&self, now: Instant) -> Duration {
+        if self.awaited_unit.is_some() { Duration::ZERO } else { now.since(self.changed_at) }
+    }
+
+    /// Runs the health check if it is due.
+    pub(super) fn advance(
+        &mut self,
+        now: Instant,
+        check: Option<&ServiceCheck>,
+        actions: &mut Vec<Action>,
+    ) {
+        if self.uptime(now) >= STABLE_TIME {
+            self.crashes = 0;
+        }
+        let Some(check) = check else { return };
+        let is_due = matches!(self.checks.run, CheckRun::DueAt(time) if now >= time);
+        if is_due && self.is_up() && self.pending_job.is_none() {
+            self.checks.run = CheckRun::InProgress;
+            actions.push(Action::RunCheck(check.clone()));
+        }
+    }
+
+    pub(super) fn on_check_result(
+        &mut self,
+        now: Instant,
+        check: &ServiceCheck,
+        result: Result<(), String>,
+        actions: &mut Vec<Action>,
+    ) {
+        // The result of a cancelled run may still arrive.
+        if self.checks.run != CheckRun::InProgress {
+            return;
+        }
+        self.checks.run = CheckRun::DueAt(now + check.interval);
+
+        // A program may need a while after its start before it can answer.
+        let is_in_grace_time = !self.checks.has_passed && self.uptime(now) < check.grace;
+        match result {
+            Ok(()) => {
+                self.checks.has_passed = true;
+                self.checks.failures = 0;
+            }
+            Err(_) if is_in_grace_time => {}
+            // The service is impaired already, and further failures would only fill the log.
+            Err(_) if self.checks.failures >= FAILURES_MAX => {}
+            Err(problem) => {
+                actions.push(Action::Log(format!("the check failed: {problem}")));
+                self.checks.failures += 1;
+                self.checks.problem = problem;
+            }
+        }
+    }
+
+    pub(super) fn cancel_check(&mut self, actions: &mut Vec<Action>) {
+        if self.checks.run == CheckRun::InProgress {
+            self.checks.run = CheckRun::DUE_NOW;
+            actions.push(Action::CancelCheck);
+        }
+    }
+
+    /// Forgets the failed checks, and runs the next one as soon as possible.
+    pub(super) fn restart_checks(&mut self, actions: &mut Vec<Action>) {
+        self.cancel_check(actions);
+        self.checks.failures = 0;
+        self.checks.run = CheckRun::DUE_NOW;
+    }
+
+    /// Forgets both the failed checks and the crashes.
+    pub(super) fn forget_failures(&mut self, actions: &mut Vec<Action>) {
+        self.restart_checks(actions);
+        self.crashes = 0;
+    }
+
+    /// Whether the service is impaired, or may be soon.
+    pub(super) const fn has_recent_failures(&self) -> bool {
+        self.crashes > 0 || self.checks.failures > 0
+    }
+
+    /// The state to report if crashes or failed checks impair the service.
+    pub(super) fn impairment(&self, now: Instant) -> Option<HolderState> {
+        let Checks { failures, problem, .. } = &self.checks;
+        if self.crashes >= FAILURES_MAX && self.uptime(now) < RECOVERY_TIME {
+            Some(HolderState::NotUp(format!("{} keeps crashing", self.crashed_unit)))
+        } else if *failures >= FAILURES_MAX {
+            Some(HolderState::Unhealthy(format!("the check failed {failures} times: {problem}")))
+        } else {
+            None
+        }
+    }
+
+    /// The state to report if the service is not impaired.
+    pub(super) fn state(&self, now: Instant, has_check: bool) -> HolderState {
+        let is_slow = now.since(self.changed_at) >= START_TIME_MAX;
+        let too_slow =
+            |what| HolderState::NotUp(format!("{what} within {} s", START_TIME_MAX.as_secs()));
+        match &self.awaited_unit {
+            Some(unit) if is_slow => too_slow(format!("{unit} has not started")),
+            None if has_check && self.checks.has_passed => HolderState::Running,
+            None if has_check && is_slow => too_slow("the check has not passed".to_owned()),
+            None if !has_check && self.uptime(now) >= self.settle_time => HolderState::Running,
+            _ => HolderState::Starting,
+        }
+    }
+}
+
+/// Whether the last process of a unit has exited without systemd reacting to it.
+fn has_lost_its_processes(last: &UnitState, state: &UnitState) -> bool {
+    last.is_steady()
+        && state.is_steady()
+        && last.start == state.start
+        && last.has_processes
+        && !state.has_processes
+}

@@ -1,0 +1,127 @@
+//! During a maintenance, the operator may stop and restart the units without causing a failover.
+//!
+//! The holder keeps the lock and the addresses, and reports what it sees, but does not react to
+//! failures (KP-24). It still stops the service if it loses the lock. When the maintenance is over,
+//! it starts the units that were left stopped (KP-25).
+
+use super::{Action, Service, health::Health, phase::Phase};
+use cman_types::{Instant, holder_state::HolderState};
+
+#[derive(Debug, Default)]
+pub(super) struct Maintenance {
+    mode: Mode,
+    /// The wall clock, in seconds since 1970.
+    wall_seconds: u64,
+    /// Whether the service has failed on this node since the maintenance began.
+    has_failed_here: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+enum Mode {
+    /// No maintenance covers the service.
+    #[default]
+    Off,
+    /// A maintenance covers the service, but it is not established on this node. A start that fails
+    /// after a failover still passes it on to the next node.
+    Monitored,
+    /// This node holds the service, and keeps it despite any failure.
+    HandsOff,
+}
+
+impl Maintenance {
+    pub(super) fn is_hands_off(&self) -> bool {
+        self.mode == Mode::HandsOff
+    }
+
+    pub(super) const fn set_wall_clock(&mut self, seconds: u64) {
+        self.wall_seconds = seconds;
+    }
+
+    /// The service has to establish itself again under each grant.
+    pub(super) fn on_grant(&mut self) {
+        if self.is_hands_off() {
+            self.mode = Mode::Monitored;
+        }
+    }
+
+    pub(super) const fn on_failure(&mut self) {
+        self.has_failed_here = true;
+    }
+}
+
+impl Service {
+    pub(super) fn update_maintenance(&mut self, now: Instant) {
+        let previous = self.maintenance.mode;
+        let until = self.assignment.plan().and_then(|plan| plan.maintenance_until);
+        let is_covered = until.is_some_and(|until| self.maintenance.wall_seconds < until);
+        if !is_covered {
+            self.maintenance.mode = Mode::Off;
+            if previous == Mode::HandsOff && self.is_active() && self.holds_lock() {
+                self.resume_monitoring(now);
+            }
+            return;
+        }
+
+        // A failback would take the service away in the middle of the operator's work.
+        self.postpone_failback(now);
+        if previous == Mode::Off {
+            self.maintenance.has_failed_here = false;
+            self.back_off.forget_pauses();
+        }
+
+        let is_established = match previous {
+            // The service was started before the maintenance began.
+            Mode::Off => self.is_active(),
+            // A service that returns to a node where it has failed evidently starts nowhere. It
+            // stays here, because the operator needs its disk to be mounted for the repair.
+            Mode::Monitored => {
+                self.is_active() && (self.has_run || self.maintenance.has_failed_here)
+            }
+            Mode::HandsOff => true,
+        };
+        if is_established && self.holds_lock() {
+            self.maintenance.mode = Mode::HandsOff;
+            if previous != Mode::HandsOff {
+                self.log("is left alone for the maintenance");
+            }
+        } else {
+            self.maintenance.mode = Mode::Monitored;
+        }
+    }
+
+    fn resume_monitoring(&mut self, now: Instant) {
+        // Failures during the maintenance were expected, and must not cause a failover now (KP-25).
+        self.readiness.forget_failures(&mut self.actions);
+        if let Some(problem) = &mut self.network_problem {
+            problem.readings = 0;
+        }
+        if self.reason_to_stop().is_some() {
+            return;
+        }
+        self.log("the maintenance is over");
+        let Phase::Active(health) = &mut self.phase else { return };
+        health.forget_failures(&mut self.actions);
+
+        if health.has_dead_daemon() {
+            // systemd considers that unit active and would ignore a start, so it takes a restart.
+            self.begin_stop(now, "it restarts after the maintenance".to_owned());
+        } else if health.needs_start() {
+            *health = Health::new(now, self.work.unit.clone());
+            self.log("starts its stopped units");
+            self.actions.push(Action::StartUnits);
+        }
+    }
+}
+
+/// What a holder reports instead of `state` while it leaves its service alone.
+pub(super) fn shown_state(health: &Health, state: HolderState) -> HolderState {
+    if !health.ended_units().is_empty() {
+        return HolderState::Paused(health.ended_units().to_vec());
+    }
+    match state {
+        HolderState::NotUp(problem) | HolderState::Unhealthy(problem) => {
+            HolderState::Unattended(problem)
+        }
+        state => state,
+    }
+}

@@ -1,0 +1,502 @@
+//! The decisions of the keeper: when a service starts, stops or moves.
+//!
+//! Every node runs a keeper, and every service has a cluster-wide lock. The lock guarantees that
+//! there is only one holder at a time. The keeper has to make sure that the service's *work*, its
+//! IP addresses and systemd units, lasts no longer than the lock does.
+//!
+//! [`Service`] is the state machine of one service on one node, and does no I/O. Its caller, which
+//! is `cman-services` or the simulator, reports events to [`Service::handle`] and then carries out
+//! the actions that [`Service::advance`] returns. [`Reconciler`] decides which services exist.
+//!
+//! # States
+//!
+//! A service has two states. The first one is that of this node's request for the lock:
+//!
+//! ```text
+//!          request           grant          a move
+//!   None ──────────▶ Waiting ─────▶ Held ──────────▶ Revoked
+//!    ▲                  │            │ │               │ │
+//!    │   out of date    │            │ └────▶ Lost ◀───┘ │    Lost: the node has lost quorum
+//!    ├──────────────────┘            │         │         │
+//!    └───────────────────────────────┴─────────┴─────────┘
+//!                 release, but only once the work is Idle
+//! ```
+//!
+//! A waiting request is either a *candidate*, which can win the lock, or it only tells the cluster
+//! about an *obstacle* on this node. If the connection to the daemon closes, any state becomes
+//! `None`.
+//!
+//! The second state is the phase of the work:
+//!
+//! ```text
+//!         Held, and no obstacle           any reason to stop
+//!   Idle ───────────────────────▶ Active ────────────────────▶ Stopping
+//!    ▲ │                                                        ▲   │
+//!    │ └──────── a unit is running without the lock ────────────┘   │
+//!    └────────── systemd and the kernel show that nothing is left ──┘
+//! ```
+//!
+//! The reasons to stop are that the request is no longer `Held`, that the service has failed, that
+//! the node is not ready, or that the operator or the configuration asks for it. A service without
+//! units skips `Stopping`, because its addresses can be removed at once.
+//!
+//! No timeout ever leads from `Stopping` to `Idle`. A stop counts as *failed* when systemd has
+//! finished stopping the units, something is left nevertheless, and 75 s of further attempts have
+//! not removed it. Even then the keeper does not release the lock. If the service uses fencing, the
+//! keeper has its own node fenced. `stop.rs` has the details.
+//!
+//! # Modules
+//!
+//! | module | content |
+//! |---|---|
+//! | `interface`, `plan` | inputs and actions; what the configuration says about a service |
+//! | `request` | requests and releases the lock, and reports the state to other nodes |
+//! | `phase` | starts and stops the work |
+//! | `address` | renews and announces the addresses |
+//! | `health` | whether an active service has come up, and stays up |
+//! | `stop`, `known_units` | the stages of a stop; what is left of the units |
+//! | `back_off`, `readiness` | two reasons why a node is not a candidate |
+//! | `maintenance` | suspends the reaction to failures |
+//! | `reconciler` | the decisions that concern all services of a node |
+//!
+//! Numbers such as KP-04 refer to the rules in `docs/spec/keeper.md`.
+
+mod address;
+mod back_off;
+mod health;
+mod interface;
+mod known_units;
+mod maintenance;
+mod phase;
+mod plan;
+mod readiness;
+mod reconciler;
+mod request;
+mod stop;
+#[cfg(test)]
+mod tests;
+
+pub use interface::{Action, Input, Peers};
+pub use plan::{Plan, Work};
+pub use reconciler::{KeeperConfig, Reconciler};
+pub use request::should_fail_back;
+
+use crate::{times, units::Observation};
+use address::AddressTimers;
+use back_off::{BackOff, Failure, Severity};
+use cman_types::{Instant, holder_state::HolderState, lock::STOP_TIME};
+use core::time::Duration;
+use health::FAILURES_MAX;
+use known_units::KnownUnits;
+use maintenance::Maintenance;
+use phase::{KILL_MARGIN, Phase, Responsibility};
+use plan::Assignment;
+use readiness::Readiness;
+use request::RequestState;
+use stop::StopProgress;
+
+/// How long another node must have been a candidate before an impaired service is given up for it.
+/// A fault that all nodes share may reach them this far apart, and a move would not help (KP-17).
+const SUCCESSOR_AGE_MIN: Duration = Duration::from_secs(1);
+/// The pause after the daemon has refused a request.
+const REQUEST_RETRY: Duration = Duration::from_secs(1);
+
+/// Why an address of the service cannot be used on this node.
+#[derive(Debug)]
+struct NetworkProblem {
+    text: String,
+    /// How many readings of the interfaces in a row have shown a problem.
+    readings: u64,
+}
+
+/// One service on this node. If its [`Work`] changes, it ends and a new `Service` replaces it.
+#[derive(Debug)]
+pub struct Service {
+    work: Work,
+    assignment: Assignment,
+    maintenance: Maintenance,
+
+    // The lock.
+    is_connected: bool,
+    request: RequestState,
+    /// The earliest time for the next request.
+    request_from: Instant,
+    /// The state that was last reported to the log and, if this node is the holder, to the cluster.
+    reported: HolderState,
+
+    // The work.
+    phase: Phase,
+    responsibility: Responsibility,
+    /// When units without fencing are killed. Each confirmation of the lock postpones this.
+    kill_at: Instant,
+    /// Whether the service has come up since it was last started.
+    has_run: bool,
+    /// Present while the addresses are on this node.
+    addresses: Option<AddressTimers>,
+    units: KnownUnits,
+
+    // The reasons to leave the service to another node.
+    network_problem: Option<NetworkProblem>,
+    /// The failure that causes the current stop. The back-off begins when that stop is complete.
+    failure: Option<Failure>,
+    back_off: BackOff,
+    readiness: Readiness,
+    /// Since when another node is known to be a candidate.
+    successor_since: Option<Instant>,
+    /// Whether this node gives the lock up because it is not ready, and another node is.
+    yields_to_ready_node: bool,
+
+    /// The actions that the next call of [`Self::advance`] returns.
+    actions: Vec<Action>,
+}
+
+impl Service {
+    /// Creates a service that is not connected, and has no plan yet.
+    pub fn new(work: Work) -> Self {
+        Self {
+            work,
+            assignment: Assignment::Unassigned,
+            maintenance: Maintenance::default(),
+            is_connected: false,
+            request: RequestState::None,
+            request_from: Instant::ZERO,
+            reported: HolderState::Starting,
+            phase: Phase::Idle,
+            responsibility: Responsibility::None,
+            kill_at: Instant::ZERO,
+            has_run: false,
+            addresses: None,
+            units: KnownUnits::default(),
+            network_problem: None,
+            failure: None,
+            back_off: BackOff::default(),
+            readiness: Readiness::default(),
+            successor_since: None,
+            yields_to_ready_node: false,
+            actions: Vec::new(),
+        }
+    }
+
+    /// Creates a service that stops the units which a former keeper has left in these control
+    /// groups. Units outlive a keeper that crashes, but its right to run them does not (KP-09).
+    pub fn left_over(work: Work, control_groups: Vec<String>, now: Instant) -> Self {
+        let mut service = Self {
+            units: KnownUnits::recorded(control_groups),
+            responsibility: Responsibility::Started,
+            // The lock may have been lost long ago, so the units get only the shortest stop time.
+            kill_at: now + (STOP_TIME - KILL_MARGIN),
+            ..Self::new(work)
+        };
+        service.begin_stop(now, "a former keeper has left it".to_owned());
+        service
+    }
+
+    /// The addresses and steps of the service.
+    pub const fn work(&self) -> &Work {
+        &self.work
+    }
+
+    /// The last observation of its units.
+    pub const fn units(&self) -> Option<&Observation> {
+        self.units.last()
+    }
+
+    /// The control groups to record on disk, so that the next keeper can kill them.
+    pub fn groups_to_kill(&self) -> Vec<String> {
+        self.units.groups_to_kill()
+    }
+
+    /// Whether the service is no longer assigned to this node and nothing is left of it, so that
+    /// the caller can drop it.
+    pub const fn has_ended(&self) -> bool {
+        self.assignment.plan().is_none()
+            && matches!(self.phase, Phase::Idle)
+            && matches!(self.request, RequestState::None)
+    }
+
+    /// Whether its stop has failed.
+    pub fn is_stuck(&self) -> bool {
+        matches!(&self.phase, Phase::Stopping(stop) if stop.has_failed())
+    }
+
+    /// Whether its units may still be running under a lock that an earlier connection obtained.
+    pub const fn is_left_over(&self) -> bool {
+        self.is_responsible() && matches!(self.request, RequestState::None)
+    }
+
+    /// Whether the caller has to supply [`Input::Peers`] several times a second. That takes
+    /// polling, so the service asks for it only while a decision depends on the other nodes.
+    pub fn needs_peers(&self) -> bool {
+        if self.maintenance.is_hands_off() {
+            return false;
+        }
+        if self.readiness.needs_peers() {
+            return true;
+        }
+        match &self.phase {
+            Phase::Active(health) => health.has_recent_failures() || self.network_problem.is_some(),
+            Phase::Idle | Phase::Stopping(_) => self.back_off.needs_peers(),
+        }
+    }
+
+    /// When the addresses are announced next. All other timers can wait for the caller's next tick.
+    pub fn wake_at(&self) -> Option<Instant> {
+        self.addresses.as_ref()?.next_announcement()
+    }
+
+    /// Records an event. The next call of [`Self::advance`] returns the resulting actions.
+    pub fn handle(&mut self, now: Instant, input: Input) {
+        match input {
+            Input::Planned(Some(plan)) => self.assign(now, Assignment::Planned(plan)),
+            Input::Planned(None) => self.assign(now, Assignment::Unassigned),
+            Input::KeeperEnds => self.assign(now, Assignment::KeeperEnds),
+            Input::WallClock(seconds) => self.maintenance.set_wall_clock(seconds),
+
+            Input::Connected => self.is_connected = true,
+            Input::Disconnected => {
+                self.is_connected = false;
+                self.request = RequestState::None;
+            }
+            Input::Granted => self.on_grant(now),
+            Input::Refused => {
+                self.request = RequestState::None;
+                self.request_from = now + REQUEST_RETRY;
+            }
+            Input::Holds if self.holds_lock() => self.postpone_kill(now),
+            Input::Revoked if self.holds_lock() => self.request = RequestState::Revoked,
+            Input::Lost if self.holds_lock() => self.request = RequestState::Lost,
+            // These are about a grant that has already ended.
+            Input::Holds | Input::Revoked | Input::Lost => {}
+            Input::Merged => {
+                self.announce_again(now);
+                self.postpone_failback(now);
+            }
+            Input::Peers(peers) => self.on_peers(now, &peers),
+
+            Input::Retry => self.back_off = BackOff::default(),
+            Input::Restart => {
+                // Stopping is enough: a holder that is idle starts its service again, unless a
+                // reason against that has appeared in the meantime (KP-18).
+                if self.is_active() {
+                    self.begin_stop(now, "the operator restarts it".to_owned());
+                }
+            }
+
+            Input::Network(problem) => {
+                let readings = self.network_problem.as_ref().map_or(1, |last| last.readings + 1);
+                self.network_problem = problem.map(|text| NetworkProblem { text, readings });
+            }
+            Input::InterfaceChanged => self.announce_again(now),
+            Input::Observed(observation) => self.on_observation(now, observation),
+            Input::Failed(problem) => self.fail(problem, Severity::Ended),
+            Input::ReadyChecked(result) => self.on_readiness_result(now, result),
+            Input::Checked(result) => {
+                if let Phase::Active(health) = &mut self.phase
+                    && let Some(check) = self.assignment.health_check()
+                {
+                    health.on_check_result(now, check, result, &mut self.actions);
+                }
+            }
+        }
+    }
+
+    /// Returns the actions that are due. The caller carries them out in this order.
+    pub fn advance(&mut self, now: Instant) -> Vec<Action> {
+        // After a loss of the lock, the next holder of an address waits for only 0.1 s. So the
+        // addresses go first, without waiting for the units to stop (KP-04).
+        if !self.holds_lock() {
+            self.remove_addresses();
+        }
+
+        self.update_maintenance(now);
+        if !self.needs_peers() {
+            // The caller stops polling, so what is known about other nodes would go out of date.
+            self.successor_since = None;
+            self.yields_to_ready_node = false;
+        }
+        self.back_off.advance(now);
+        self.readiness.advance(now, self.holds_lock(), &mut self.actions);
+
+        // The work comes before the request, so that an idle holder has had its chance to start by
+        // the time that the release is considered.
+        self.advance_work(now);
+        self.advance_request(now);
+
+        self.assert_invariants();
+        std::mem::take(&mut self.actions)
+    }
+
+    /// Checks how the two states relate after each step. An input can break these relations, and
+    /// it is the job of [`Self::advance`] to restore them.
+    fn assert_invariants(&self) {
+        match self.phase {
+            Phase::Idle => {
+                debug_assert!(self.addresses.is_none(), "an idle service has addresses");
+                debug_assert!(!self.is_responsible(), "an idle service may have running units");
+                debug_assert!(self.failure.is_none(), "a failure has not led to a back-off");
+            }
+            Phase::Active(_) => {
+                let is_held = matches!(self.request, RequestState::Held { .. });
+                debug_assert!(is_held, "the service is active without its lock");
+                debug_assert_eq!(self.is_responsible(), self.work.unit.is_some());
+            }
+            Phase::Stopping(_) => {}
+        }
+        if self.addresses.is_some() {
+            debug_assert!(self.holds_lock(), "the addresses have outlasted the lock");
+        }
+        if matches!(self.request, RequestState::Waiting { .. }) {
+            debug_assert!(self.is_connected, "a request has outlasted its connection");
+            debug_assert!(!self.is_responsible(), "a new request precedes the end of the units");
+        }
+    }
+
+    const fn holds_lock(&self) -> bool {
+        matches!(self.request, RequestState::Held { .. } | RequestState::Revoked)
+    }
+
+    const fn is_active(&self) -> bool {
+        matches!(self.phase, Phase::Active(_))
+    }
+
+    /// Whether units that were started under the lock may still be running.
+    const fn is_responsible(&self) -> bool {
+        !matches!(self.responsibility, Responsibility::None)
+    }
+
+    fn log(&mut self, text: impl Into<String>) {
+        self.actions.push(Action::Log(text.into()));
+    }
+
+    fn assign(&mut self, now: Instant, assignment: Assignment) {
+        let old = self.assignment.enabled_plan();
+        let new = assignment.enabled_plan();
+
+        // All nodes learn at once that a service was added or enabled, and a free lock goes to the
+        // first request. So each node gives the preferred ones a head start (KP-01).
+        if let Some(plan) = new
+            && old.is_none()
+            && self.is_connected
+        {
+            self.request_from = now + times::head_start_over(plan.rank);
+            if self.work.unit.is_some() {
+                self.request_from += times::STRAY_REPORT_TIME;
+            }
+        }
+
+        // An operator who changes the check, or stops and starts the service, may have repaired
+        // the cause of the earlier failures.
+        if old.map(|plan| &plan.check) != new.map(|plan| &plan.check) {
+            self.back_off = BackOff::default();
+            if let Phase::Active(health) = &mut self.phase {
+                health.restart_checks(&mut self.actions);
+            }
+        }
+
+        self.readiness.set_check(new.and_then(|plan| plan.ready.as_ref()), &mut self.actions);
+        self.assignment = assignment;
+    }
+
+    fn on_grant(&mut self, now: Instant) {
+        self.request = RequestState::Held { since: now };
+        self.postpone_kill(now);
+        // If this node has won as a last resort, the other candidates are not ready either. They
+        // need a moment to withdraw, and must not be mistaken for successors until then (KP-22).
+        self.successor_since = None;
+        self.yields_to_ready_node = false;
+        self.maintenance.on_grant();
+        self.readiness.on_grant(&mut self.actions);
+    }
+
+    fn on_peers(&mut self, now: Instant, peers: &Peers) {
+        self.back_off.on_peers(peers);
+
+        // A node that is not ready may volunteer only after the ready ones have had their turn.
+        let is_holder = self.holds_lock() || peers.is_held_here;
+        if !is_holder && now >= self.request_from + times::LAST_RESORT_DELAY {
+            self.readiness.on_peers(peers);
+        }
+
+        // A service that runs badly is better than none, so it stops only for a successor (KP-17).
+        if !peers.has_candidate {
+            self.successor_since = None;
+            return;
+        }
+        let successor_since = *self.successor_since.get_or_insert(now);
+        if now < successor_since + SUCCESSOR_AGE_MIN {
+            return;
+        }
+        if self.readiness.problem().is_some() {
+            // This needs no back-off: the node is not a candidate until it is ready again (KP-21).
+            self.yields_to_ready_node = true;
+        } else if let Some(state) = self.impairment(now) {
+            self.fail(state.reason(), Severity::Impaired);
+        }
+    }
+
+    fn on_readiness_result(&mut self, now: Instant, result: Result<(), String>) {
+        let had_problem = self.readiness.problem().is_some();
+        self.readiness.on_result(now, result, &mut self.actions);
+        // The check shows that the node can serve again, which a back-off can only guess (KP-21).
+        if had_problem && self.readiness.problem().is_none() {
+            self.back_off.end_pause();
+        }
+    }
+
+    fn on_observation(&mut self, now: Instant, observation: Observation) {
+        if let Phase::Active(health) = &mut self.phase
+            && let Err(problem) = health.observe(now, &observation, &mut self.actions)
+        {
+            self.fail(problem, Severity::Ended);
+        }
+
+        let is_stopping = matches!(self.phase, Phase::Stopping(_));
+        self.units.observe(observation, is_stopping);
+
+        if let Phase::Stopping(stop) = &mut self.phase
+            && stop.observe(now, &self.units, &mut self.actions) == StopProgress::Complete
+        {
+            self.finish_stop(now);
+        }
+    }
+
+    /// The state to report if the service is *impaired*: it is still active, but another node might
+    /// run it better.
+    fn impairment(&self, now: Instant) -> Option<HolderState> {
+        let Phase::Active(health) = &self.phase else { return None };
+        if let Some(problem) = &self.network_problem
+            && problem.readings >= FAILURES_MAX
+        {
+            return Some(HolderState::Unhealthy(problem.text.clone()));
+        }
+        if let Some(state) = health.impairment(now) {
+            return Some(state);
+        }
+        match self.readiness.problem() {
+            Some(problem) if health.is_up() => Some(HolderState::Unhealthy(problem.to_owned())),
+            _ => None,
+        }
+    }
+
+    /// Records a failure, so that the next step stops the service. The first failure is kept,
+    /// because later ones are probably its consequences.
+    fn fail(&mut self, problem: String, severity: Severity) {
+        if self.is_active() && self.holds_lock() && !self.maintenance.is_hands_off() {
+            self.failure.get_or_insert(Failure { problem, severity });
+        }
+    }
+
+    /// The problem that the readiness check has found, if it keeps the service from this node.
+    fn readiness_obstacle(&self) -> Option<&str> {
+        let is_obstacle = if !self.holds_lock() {
+            !self.readiness.is_last_resort()
+        } else if self.maintenance.is_hands_off() {
+            false
+        } else {
+            // A holder stops at once if readiness is required (KP-23). Otherwise it carries on
+            // until a node that is ready can take over (KP-22).
+            self.readiness.is_required() || self.yields_to_ready_node
+        };
+        if is_obstacle { self.readiness.problem() } else { None }
+    }
+}

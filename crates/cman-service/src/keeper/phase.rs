@@ -1,0 +1,234 @@
+//! Starts and stops the work of a service, as far as the state of its request permits.
+
+use super::{
+    Action, Service,
+    address::AddressTimers,
+    health::Health,
+    plan::Assignment,
+    request::RequestState,
+    stop::{OnFailure, Stop},
+};
+use crate::units::Observation;
+use cman_types::Instant;
+use core::time::Duration;
+
+/// Processes take a moment to die, so they are killed this long before the stop time ends (KP-05).
+pub(super) const KILL_MARGIN: Duration = Duration::from_secs(1);
+const KILL_INTERVAL: Duration = Duration::from_millis(300);
+const STRAY_REASON: &str = "its unit ran here without the lock, and is being stopped";
+
+/// The state of the addresses and units on this node.
+#[derive(Debug)]
+pub(super) enum Phase {
+    /// Nothing that a keeper has started is running.
+    Idle,
+    /// The service is starting or running.
+    Active(Health),
+    /// The units are being stopped, or their stop has failed.
+    Stopping(Stop),
+}
+
+/// Whether the other nodes rely on this keeper to end the units.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Responsibility {
+    /// No unit was started under the lock. One that runs anyway, for example because an operator
+    /// has started it by hand, is called a *stray* unit.
+    None,
+    /// The units were started under the lock, and have not stopped yet.
+    Started,
+    /// In addition, the lock is lost and the stop time is running out, so they are being killed.
+    Overdue,
+}
+
+impl Service {
+    pub(super) fn advance_work(&mut self, now: Instant) {
+        self.change_phase(now);
+
+        // With `address_last`, the addresses are still missing when the units have come up. They
+        // are added before the first health check, which may connect to them (KP-20).
+        if matches!(&self.phase, Phase::Active(health) if health.is_up()) {
+            self.add_addresses(now);
+        }
+        match &mut self.phase {
+            Phase::Idle => {}
+            Phase::Active(health) => {
+                health.advance(now, self.assignment.health_check(), &mut self.actions);
+            }
+            Phase::Stopping(stop) => stop.advance(now, &self.units, &mut self.actions),
+        }
+        self.kill_if_overdue(now);
+        if let Some(addresses) = &mut self.addresses {
+            addresses.advance(now, &mut self.actions);
+        }
+    }
+
+    fn change_phase(&mut self, now: Instant) {
+        match self.phase {
+            Phase::Idle => {
+                if let Some(stray) = self.units.last().and_then(Observation::running) {
+                    self.stop_stray(now, &stray.to_string());
+                } else if self.may_start(now) {
+                    self.start(now);
+                }
+            }
+            Phase::Active(_) => {
+                if let Some(reason) = self.reason_to_stop() {
+                    self.begin_stop(now, reason.to_owned());
+                }
+            }
+            // Only an observation of the units can end this phase.
+            Phase::Stopping(_) => {}
+        }
+    }
+
+    /// Why the work must not run; `None` if it may.
+    pub(super) fn reason_to_stop(&self) -> Option<&str> {
+        match self.request {
+            RequestState::Held { .. } => {}
+            RequestState::Revoked => return Some("it is handed over"),
+            RequestState::None | RequestState::Waiting { .. } | RequestState::Lost => {
+                return Some("this node does not hold its lock");
+            }
+        }
+        match &self.assignment {
+            Assignment::KeeperEnds => Some("cman-services ends"),
+            Assignment::Unassigned => Some("the configuration has changed"),
+            Assignment::Planned(plan) if !plan.is_enabled => Some("the operator has stopped it"),
+            Assignment::Planned(plan) => {
+                let failure = self.failure.as_ref().map(|failure| failure.problem.as_str());
+                failure.or(plan.obstacle).or(self.readiness_obstacle())
+            }
+        }
+    }
+
+    /// Whether it is too early to decide on a start, because systemd has not reported the state of
+    /// the units (KP-01) or the readiness check has no result (KP-21).
+    pub(super) fn is_start_undecided(&self) -> bool {
+        let awaits_systemd = self.work.unit.is_some() && self.units.last().is_none();
+        awaits_systemd || self.readiness.is_pending()
+    }
+
+    fn may_start(&self, now: Instant) -> bool {
+        self.reason_to_stop().is_none()
+            && !self.is_start_undecided()
+            && self.obstacle(now).is_none()
+    }
+
+    fn start(&mut self, now: Instant) {
+        debug_assert!(self.holds_lock(), "the service starts without its lock");
+        debug_assert!(!self.is_responsible(), "the service starts before it has stopped");
+        self.log("starts");
+        self.phase = Phase::Active(Health::new(now, self.work.unit.clone()));
+        self.update_maintenance(now);
+        // The addresses normally come first, so that the units can bind to them (KP-04).
+        if !self.work.address_last {
+            self.add_addresses(now);
+        }
+        if self.work.unit.is_some() {
+            self.responsibility = Responsibility::Started;
+            self.actions.push(Action::StartUnits);
+        }
+    }
+
+    /// Stops a unit that runs without the lock, because it could run on two nodes at once (KP-10).
+    fn stop_stray(&mut self, now: Instant, unit: &str) {
+        // Without a daemon, this node may have been removed from the cluster. Its units would then
+        // belong to the operator again, like those of a service that is not assigned to it.
+        if self.is_connected && self.assignment.plan().is_some() {
+            self.log(format!("{unit} runs without the lock, and is stopped"));
+            let stop = Stop::new(now, STRAY_REASON.to_owned(), OnFailure::KeepTrying);
+            self.phase = Phase::Stopping(stop);
+        }
+    }
+
+    pub(super) const fn is_stopping_stray(&self) -> bool {
+        !self.is_responsible() && matches!(self.phase, Phase::Stopping(_))
+    }
+
+    /// Begins to stop work that was started under the lock.
+    pub(super) fn begin_stop(&mut self, now: Instant, reason: String) {
+        debug_assert!(!matches!(self.phase, Phase::Stopping(_)), "a stop would lose its progress");
+        self.log(format!("stops: {reason}"));
+        if let Phase::Active(health) = &mut self.phase {
+            health.cancel_check(&mut self.actions);
+            self.back_off.record_run_time(now.since(health.started_at));
+        }
+        if self.work.unit.is_none() {
+            self.finish_stop(now);
+            return;
+        }
+        if self.work.address_last {
+            self.remove_addresses();
+        }
+        // From here on, no timer, socket or operator must be able to start the units (KP-15).
+        self.actions.push(Action::WithdrawPermits);
+        let on_failure =
+            if self.work.fencing { OnFailure::FenceNode } else { OnFailure::KeepTrying };
+        self.phase = Phase::Stopping(Stop::new(now, reason, on_failure));
+    }
+
+    /// Returns to `Idle`, once nothing is left of the units.
+    pub(super) fn finish_stop(&mut self, now: Instant) {
+        self.remove_addresses();
+        if self.is_responsible() {
+            self.actions.push(Action::ForgetUnits);
+        }
+        if let Some(failure) = self.failure.take() {
+            self.maintenance.on_failure();
+            self.back_off.failed_start =
+                if self.has_run { None } else { Some(failure.problem.clone()) };
+            self.back_off.begin(now, failure, &mut self.actions);
+        }
+        self.phase = Phase::Idle;
+        self.responsibility = Responsibility::None;
+        self.has_run = false;
+    }
+
+    /// Restarts the stop time, which counts from the last moment at which the lock was seen held.
+    pub(super) fn postpone_kill(&mut self, held_at: Instant) {
+        self.kill_at = held_at + self.work.stop_time.saturating_sub(KILL_MARGIN);
+    }
+
+    /// Kills the units of a service without fencing that has lost its lock. The next holder waits
+    /// only for the stop time, so they must be gone by then, even if systemd hangs (KP-05).
+    fn kill_if_overdue(&mut self, now: Instant) {
+        let has_deadline = self.is_responsible() && !self.work.fencing && !self.holds_lock();
+        if !has_deadline || now < self.kill_at {
+            return;
+        }
+        self.kill_at = now + KILL_INTERVAL;
+        let groups = self.units.groups_to_kill();
+        let consequence = if groups.is_empty() {
+            "only its stop command can end it; it needs fencing, or a longer stop time"
+        } else {
+            self.actions.push(Action::Kill(groups));
+            "is killed"
+        };
+        if self.responsibility == Responsibility::Started {
+            self.responsibility = Responsibility::Overdue;
+            self.log(format!("has not stopped in time, and {consequence}"));
+        }
+    }
+
+    fn add_addresses(&mut self, now: Instant) {
+        if self.addresses.is_none() && !self.work.addresses.is_empty() {
+            let mut timers = AddressTimers::new(now);
+            timers.advance(now, &mut self.actions);
+            self.addresses = Some(timers);
+        }
+    }
+
+    pub(super) fn remove_addresses(&mut self) {
+        if self.addresses.take().is_some() {
+            self.actions.push(Action::RemoveAddress);
+        }
+    }
+
+    /// Repeats the announcements. The neighbours may have learnt of another holder while the
+    /// network was split, or may have cached a hardware address that has changed (KP-03).
+    pub(super) fn announce_again(&mut self, now: Instant) {
+        if self.addresses.is_some() {
+            self.addresses = Some(AddressTimers::new(now));
+        }
+    }
+}

@@ -1,0 +1,159 @@
+//! Whether this node is ready for a service (KP-21).
+//!
+//! Unlike the health check, the readiness check runs on every node that could get the service. It
+//! might ask, for example, whether the local database is the primary. A node that is not ready is
+//! not a candidate. What happens when no node is ready depends on the service:
+//!
+//! - If readiness is *required*, the service runs nowhere (KP-23).
+//! - Otherwise the holder keeps it. If there is no holder, the nodes volunteer as a *last resort*,
+//!   because a check that fails everywhere may itself be broken (KP-22).
+
+use super::{Action, Peers};
+use crate::{reports, times::FIRST_READY_RESULT_WAIT};
+use cman_config::ReadyCheck;
+use cman_types::Instant;
+use core::time::Duration;
+
+/// The pause before a ready node repeats a failed run.
+const REPEAT_AFTER: Duration = Duration::from_millis(200);
+
+#[derive(Debug, Default)]
+pub(super) struct Readiness {
+    check: Option<ReadyCheck>,
+    /// When the run that is in progress began.
+    running_since: Option<Instant>,
+    next_run_at: Instant,
+    state: ReadyState,
+    /// Whether the service was seen to have neither a holder nor a ready candidate.
+    is_service_vacant: bool,
+}
+
+#[derive(PartialEq, Eq, Debug, Default)]
+enum ReadyState {
+    /// The last run has passed, or there is no check.
+    #[default]
+    Ready,
+    /// One failure may be a glitch, so the node counts as ready unless the next run fails too.
+    FailedOnce,
+    /// There is no usable result, because the check is new or a grant needs a fresh one.
+    Pending,
+    /// The text is the obstacle that this node reports.
+    NotReady(String),
+}
+
+impl Readiness {
+    pub(super) fn set_check(&mut self, check: Option<&ReadyCheck>, actions: &mut Vec<Action>) {
+        if self.check.as_ref() != check {
+            self.check = check.cloned();
+            let state = if check.is_some() { ReadyState::Pending } else { ReadyState::Ready };
+            self.start_over(state, actions);
+        }
+    }
+
+    pub(super) fn on_grant(&mut self, actions: &mut Vec<Action>) {
+        self.is_service_vacant = false;
+        // A primary may have become a replica since the last run, so the start waits for a run
+        // that began after the grant (KP-23).
+        if self.is_required() {
+            self.start_over(ReadyState::Pending, actions);
+        }
+    }
+
+    /// Lets a node that is not ready count as ready until a new run has decided.
+    pub(super) fn forget_failures(&mut self, actions: &mut Vec<Action>) {
+        if self.problem().is_some() {
+            self.start_over(ReadyState::FailedOnce, actions);
+        }
+    }
+
+    /// Cancels the run that is in progress, and makes a new one due.
+    fn start_over(&mut self, state: ReadyState, actions: &mut Vec<Action>) {
+        if self.running_since.take().is_some() {
+            actions.push(Action::CancelReadyCheck);
+        }
+        self.state = state;
+        self.next_run_at = Instant::ZERO;
+    }
+
+    pub(super) fn advance(&mut self, now: Instant, is_holder: bool, actions: &mut Vec<Action>) {
+        let Some(check) = &self.check else {
+            debug_assert_eq!(self.state, ReadyState::Ready, "only a check makes a node unready");
+            return;
+        };
+        if let Some(since) = self.running_since {
+            // The request cannot wait any longer, or the keeper would be reported as missing.
+            if !is_holder && self.is_pending() && now >= since + FIRST_READY_RESULT_WAIT {
+                self.state = ReadyState::NotReady(reports::not_ready_note(reports::NO_RESULT_YET));
+            }
+        } else if now >= self.next_run_at {
+            self.running_since = Some(now);
+            actions.push(Action::RunReadyCheck(check.clone()));
+        }
+    }
+
+    pub(super) fn on_result(
+        &mut self,
+        now: Instant,
+        result: Result<(), String>,
+        actions: &mut Vec<Action>,
+    ) {
+        // The result of a cancelled run may still arrive.
+        if self.running_since.take().is_none() {
+            return;
+        }
+        let Some(check) = &self.check else { return };
+        let had_problem = self.problem().is_some();
+        self.state = match result {
+            Ok(()) => ReadyState::Ready,
+            Err(_) if self.state == ReadyState::Ready => ReadyState::FailedOnce,
+            Err(problem) => ReadyState::NotReady(reports::not_ready_note(&problem)),
+        };
+        self.next_run_at = match self.state {
+            ReadyState::FailedOnce => now + REPEAT_AFTER,
+            _ => now + check.interval,
+        };
+        if had_problem != self.problem().is_some() {
+            self.is_service_vacant = false;
+            let state = self.problem().unwrap_or("ready");
+            actions.push(Action::Log(format!("this node is {state}")));
+        }
+    }
+
+    /// Whether a new request and a start have to wait for a result.
+    pub(super) fn is_pending(&self) -> bool {
+        self.state == ReadyState::Pending
+    }
+
+    /// Whether the service may run only on a ready node.
+    pub(super) fn is_required(&self) -> bool {
+        self.check.as_ref().is_some_and(|check| check.is_required)
+    }
+
+    /// Why the node is not ready.
+    pub(super) fn problem(&self) -> Option<&str> {
+        match &self.state {
+            ReadyState::NotReady(note) => Some(note),
+            _ => None,
+        }
+    }
+
+    /// Whether it depends on the other nodes if this one may run the service.
+    pub(super) fn needs_peers(&self) -> bool {
+        self.problem().is_some() && !self.is_required()
+    }
+
+    /// Only a holder ends a vacancy. Another candidate does not, because it may be a last resort
+    /// too, and both nodes would then withdraw in favour of each other.
+    pub(super) fn on_peers(&mut self, peers: &Peers) {
+        if peers.holder.is_some() {
+            self.is_service_vacant = false;
+        } else if !peers.has_candidate {
+            self.is_service_vacant = true;
+        }
+    }
+
+    /// Whether the node is a candidate although it is not ready.
+    pub(super) fn is_last_resort(&self) -> bool {
+        self.is_service_vacant && self.needs_peers()
+    }
+}

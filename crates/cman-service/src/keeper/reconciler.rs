@@ -1,0 +1,271 @@
+//! Keeps the set of services on this node in line with the configuration.
+//!
+//! The configuration and the grants of locks reach the keeper on different connections, in any
+//! order. The reconciler makes sure that no service starts with an outdated definition (KP-11).
+//!
+//! It also schedules the *sweep*. When a keeper dies, the daemon keeps the locks of its units,
+//! because they may still be running. With a sweep, the next keeper lets the daemon release all of
+//! those locks except the ones that it names (KP-09).
+
+use super::{Input, Plan, Service, Work};
+use cman_config::Parsed;
+use cman_types::{
+    FeatureLevel, Instant, NodeId,
+    lock::{LockKind, LockName, STOP_TIME},
+};
+use core::time::Duration;
+
+/// The sweep is repeated, because the daemon may notice the death of a former keeper only later.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
+
+/// What the keeper of one node needs from the configuration in force.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct KeeperConfig {
+    /// The version of the configuration.
+    pub version: u64,
+    /// Its feature level.
+    pub level: FeatureLevel,
+    /// Its token timeout, which a maintenance may lengthen.
+    pub token: Duration,
+    /// The services that are meant for this node.
+    pub services: Vec<(Work, Plan)>,
+    /// Whether the node had quorum just before the configuration was read.
+    pub had_quorum: bool,
+}
+
+impl KeeperConfig {
+    /// Extracts what a configuration means for the node `own`.
+    pub fn of(parsed: &Parsed, own: NodeId, had_quorum: bool) -> Self {
+        let config = &parsed.config;
+        let planned = |service| Some((Work::of(service), Plan::of(service, parsed, own)?));
+        Self {
+            version: config.config_version,
+            level: config.feature_level,
+            token: config.token_in_force(),
+            services: config.services.iter().filter_map(planned).collect(),
+            had_quorum,
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+enum ConfigState {
+    /// No configuration has been read from the current daemon. The services keep their plans.
+    #[default]
+    Unknown,
+    Known(KeeperConfig),
+    /// This node was removed from the cluster, so all its services end.
+    NodeRemoved,
+}
+
+/// The state of a keeper that does not belong to any single service.
+#[derive(Debug, Default)]
+pub struct Reconciler {
+    config: ConfigState,
+    /// Whether the current daemon has ever had quorum. Until then its configuration may be a
+    /// hand-made file, whose version cannot be compared with those of the cluster.
+    has_had_quorum: bool,
+    is_connected: bool,
+    is_ending: bool,
+    /// The locks that the last sweep has named as still in use.
+    unswept: Vec<LockName>,
+    sweep_at: Instant,
+}
+
+impl Reconciler {
+    /// Adopts a configuration. The caller passes them in the order in which it has read them.
+    pub fn configure(&mut self, config: KeeperConfig) {
+        self.has_had_quorum |= config.had_quorum;
+        // Even a lower version replaces the current one: a node that starts with a hand-made file
+        // adopts the configuration of the cluster when it joins (KP-11).
+        self.config = ConfigState::Known(config);
+    }
+
+    /// Records that this node was removed from the cluster.
+    pub fn remove_node(&mut self) {
+        self.config = ConfigState::NodeRemoved;
+    }
+
+    /// Records that a daemon accepts requests.
+    pub const fn connect(&mut self) {
+        self.is_connected = true;
+        self.sweep_at = Instant::ZERO;
+    }
+
+    /// Records that the connection has closed. The next daemon may have any other configuration.
+    pub fn disconnect(&mut self) {
+        self.is_connected = false;
+        self.has_had_quorum = false;
+        if matches!(self.config, ConfigState::Known(_)) {
+            self.config = ConfigState::Unknown;
+        }
+    }
+
+    /// Records that the keeper is shutting down, so that no further service is created.
+    pub const fn end(&mut self) {
+        self.is_ending = true;
+    }
+
+    /// Whether the keeper is shutting down.
+    pub const fn is_ending(&self) -> bool {
+        self.is_ending
+    }
+
+    const fn config(&self) -> Option<&KeeperConfig> {
+        match &self.config {
+            ConfigState::Known(config) => Some(config),
+            ConfigState::Unknown | ConfigState::NodeRemoved => None,
+        }
+    }
+
+    /// The version of the current configuration, if that is known to be one of the cluster.
+    pub fn version(&self) -> Option<u64> {
+        if self.has_had_quorum { Some(self.config()?.version) } else { None }
+    }
+
+    fn configured_services(&self) -> &[(Work, Plan)] {
+        self.config().map_or(&[], |config| &config.services)
+    }
+
+    /// The position of a service in the configuration.
+    pub fn position(&self, work: &Work) -> Option<usize> {
+        self.configured_services().iter().position(|(configured, _)| configured == work)
+    }
+
+    /// Gives the existing services their current plans, and returns the services to add. Returns
+    /// `None` if there is no configuration to follow. Call it again whenever a service has ended.
+    pub fn follow<'a>(
+        &self,
+        now: Instant,
+        existing: impl Iterator<Item = &'a mut Service>,
+    ) -> Option<Vec<Service>> {
+        if self.is_ending || matches!(self.config, ConfigState::Unknown) {
+            return None;
+        }
+        let configured = self.configured_services();
+        let mut missing: Vec<_> = configured.iter().collect();
+        for service in existing {
+            // A service whose work has changed gets no plan, so it stops by its old definition.
+            // Anything that shares its name, an address or a step waits until it has ended (KP-11).
+            let unchanged = configured.iter().find(|(work, _)| work == service.work());
+            service.handle(now, Input::Planned(unchanged.map(|(_, plan)| plan.clone())));
+            missing.retain(|(work, _)| !work.overlaps(service.work()));
+        }
+
+        let mut added = Vec::new();
+        for (work, plan) in missing {
+            let mut service = Service::new(work.clone());
+            if self.is_connected {
+                service.handle(now, Input::Connected);
+            }
+            service.handle(now, Input::Planned(Some(plan.clone())));
+            added.push(service);
+        }
+        Some(added)
+    }
+
+    /// Takes the lock events from `queue` that can be passed to their services now.
+    ///
+    /// A grant stays in the queue until this keeper has the configuration under which it was given,
+    /// because the service might otherwise start work that now belongs to another one (KP-11).
+    /// Later events of the same request stay behind it. `describe` returns the id of an event's
+    /// request and, for a grant, the version of its configuration.
+    pub fn due_events<E>(
+        &self,
+        queue: &mut Vec<E>,
+        describe: impl Fn(&E) -> (u64, Option<u64>),
+    ) -> Vec<E> {
+        let known_version = self.version();
+        let mut delayed_requests = Vec::new();
+        let is_due = |event: &mut E| {
+            let (request, needed_version) = describe(event);
+            if let Some(needed) = needed_version
+                && known_version.is_none_or(|known| known < needed)
+            {
+                delayed_requests.push(request);
+            }
+            !delayed_requests.contains(&request)
+        };
+        queue.extract_if(.., is_due).collect()
+    }
+
+    /// When the next sweep is due; `None` while none can be sent.
+    pub fn next_sweep(&self) -> Option<Instant> {
+        // Only with the configuration can the keeper have removed the addresses of a former one.
+        let has_locks = self.config()?.level >= FeatureLevel::SECOND;
+        (self.is_connected && has_locks).then_some(self.sweep_at)
+    }
+
+    /// If a sweep is to be sent now, returns the locks that it must not release, because their
+    /// units have not stopped yet (KP-09).
+    pub fn sweep<'a>(
+        &mut self,
+        now: Instant,
+        services: impl Iterator<Item = &'a Service>,
+    ) -> Option<&[LockName]> {
+        let is_due = now >= self.next_sweep()?;
+        let remaining: Vec<_> = services
+            .filter(|service| service.is_left_over())
+            .filter_map(|service| LockName::of_service(&service.work().name).ok())
+            .collect();
+        // A change is sent at once, since another node may be waiting for the lock.
+        if !is_due && remaining == self.unswept {
+            return None;
+        }
+        self.unswept = remaining;
+        self.sweep_at = now + SWEEP_INTERVAL;
+        Some(&self.unswept)
+    }
+
+    /// How long the keeper may be frozen before a timer kills it, so that it does not keep its
+    /// locks for ever (KP-13).
+    pub fn longest_pause<'a>(&self, mut services: impl Iterator<Item = &'a Service>) -> Duration {
+        // A unit without fencing has to end within its stop time, which takes a working keeper.
+        if services.any(|service| service.work().kind() == LockKind::Unit) {
+            return STOP_TIME;
+        }
+        // Otherwise, a pause that the cluster tolerates should not restart any service.
+        self.config().map_or(STOP_TIME, |config| config.token.max(STOP_TIME))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn config(version: u64, service: &str, had_quorum: bool) -> KeeperConfig {
+        let text = format!(
+            r#"<cluster name="a" config_version="{version}" feature_level="2">
+            <clusternodes><clusternode name="n1" nodeid="1"/></clusternodes>
+            <services><service name="{service}" address="10.0.0.9"/></services></cluster>"#
+        );
+        let parsed = cman_config::parse("cluster.conf", text.as_bytes()).unwrap();
+        KeeperConfig::of(&parsed, NodeId::new(1).unwrap(), had_quorum)
+    }
+
+    /// KP-11
+    #[test]
+    fn a_lower_version_replaces_a_hand_made_file() {
+        let mut reconciler = Reconciler::default();
+        let now = Instant::ZERO;
+        reconciler.configure(config(9, "own", false));
+        let mut services = reconciler.follow(now, [].iter_mut()).unwrap();
+        reconciler.configure(config(2, "agreed", false));
+        assert!(reconciler.follow(now, services.iter_mut()).unwrap().is_empty());
+        assert!(services[0].has_ended());
+        assert_eq!(reconciler.follow(now, [].iter_mut()).unwrap()[0].work().name, "agreed");
+    }
+
+    /// KP-11
+    #[test]
+    fn a_grant_waits_for_a_configuration_of_the_cluster_with_its_version() {
+        let mut reconciler = Reconciler::default();
+        let mut queue = vec![(1, Some(2)), (1, None), (2, None), (3, Some(3))];
+        reconciler.configure(config(9, "own", false));
+        assert_eq!(reconciler.due_events(&mut queue, |event| *event), [(2, None)]);
+        reconciler.configure(config(2, "agreed", true));
+        assert_eq!(reconciler.due_events(&mut queue, |event| *event), [(1, Some(2)), (1, None)]);
+        reconciler.configure(config(4, "agreed", false));
+        assert_eq!(reconciler.due_events(&mut queue, |event| *event), [(3, Some(3))]);
+    }
+}

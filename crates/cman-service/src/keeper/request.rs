@@ -1,0 +1,276 @@
+//! This node's request for the lock of a service (KP-01).
+//!
+//! A node has a request even if it cannot run the service, because the request is also how it tells
+//! the cluster why not. When a waiting request is out of date, the keeper releases it and makes a
+//! new one.
+
+use super::{Action, Service, health::START_TIME_MAX, maintenance, phase::Phase};
+use crate::reports::{self, LAST_RESORT_RANK, Reports};
+use cman_config::{Config, ServiceConfig};
+use cman_types::{
+    Instant, NodeId,
+    holder_state::HolderState,
+    lock::{LockName, LockTerms},
+};
+use core::time::Duration;
+
+/// How long a node must have been a candidate before it takes a service back, so that a node that
+/// keeps coming and going does not interrupt the service each time (KP-08).
+const FAILBACK_AFTER: Duration = Duration::from_secs(60);
+
+/// The state of the request on the current connection to the daemon.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum RequestState {
+    /// There is no request.
+    None,
+    /// The request was sent, and has not been granted.
+    Waiting { offer: Offer, failback_at: Instant },
+    /// This node holds the lock.
+    Held { since: Instant },
+    /// This node still holds the lock, but has been asked to hand it over. There is no deadline.
+    Revoked,
+    /// The lock no longer protects the work, which has to end at once.
+    Lost,
+}
+
+/// What a waiting request tells the other nodes.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Offer {
+    /// The candidate with the lowest rank wins.
+    rank: u32,
+    /// Why this node is not a candidate; `None` if it is one.
+    obstacle: Option<String>,
+}
+
+/// What has to happen to the current request.
+#[derive(Debug)]
+enum RequestChange {
+    Keep,
+    Release,
+    /// Replace it by a request that keeps every node from getting the lock.
+    Occupy {
+        rank: u32,
+        note: String,
+    },
+}
+
+impl Service {
+    /// The terms that the caller sends to the daemon for an [`Action::Request`].
+    pub fn request_terms(&self, lock: LockName, rank: u32, obstacle: Option<String>) -> LockTerms {
+        let kind = self.work.kind();
+        match obstacle {
+            Some(obstacle) => reports::obstacle_terms(lock, kind, rank, obstacle),
+            None => reports::candidate_terms(lock, kind, rank, &self.candidate_state()),
+        }
+    }
+
+    pub(super) fn advance_request(&mut self, now: Instant) {
+        match self.request_change(now) {
+            RequestChange::Keep => {}
+            RequestChange::Release => {
+                self.actions.push(Action::Release);
+                self.request = RequestState::None;
+            }
+            RequestChange::Occupy { rank, note } => {
+                self.actions.push(Action::Occupy(note.clone()));
+                let offer = Offer { rank, obstacle: Some(note) };
+                self.request = RequestState::Waiting { offer, failback_at: Instant::FAR };
+            }
+        }
+
+        // The offer is computed after the release, which can change it: a holder may carry on
+        // without being ready, but a candidate has to be ready.
+        if self.is_request_due(now)
+            && let Some(offer) = self.current_offer(now)
+        {
+            self.send_request(now, offer);
+        } else if self.is_failback_due(now) {
+            self.postpone_failback(now);
+            if self.assignment.plan().is_some_and(|plan| plan.failback) {
+                self.actions.push(Action::Failback);
+            }
+        } else {
+            self.report_state(now);
+        }
+    }
+
+    fn request_change(&self, now: Instant) -> RequestChange {
+        if self.is_request_needed(now) {
+            return RequestChange::Keep;
+        }
+        // No other node may start the service while a unit that was started by hand is still
+        // stopping here (KP-10), or while something else on this node uses its disk (KP-37).
+        let must_occupy = self.is_stopping_stray() || self.foreign_use().is_some();
+        if must_occupy
+            && self.may_request()
+            && let Some(Offer { rank, obstacle: Some(note) }) = self.current_offer(now)
+        {
+            return RequestChange::Occupy { rank, note };
+        }
+        match self.request {
+            RequestState::None => RequestChange::Keep,
+            _ => RequestChange::Release,
+        }
+    }
+
+    /// Whether there is a request that has to stay as it is.
+    fn is_request_needed(&self, now: Instant) -> bool {
+        match &self.request {
+            RequestState::None => false,
+            RequestState::Waiting { offer, .. } => {
+                let is_note_current =
+                    offer.obstacle.is_some() || self.reported == self.candidate_state();
+                is_note_current && self.current_offer(now).as_ref() == Some(offer)
+            }
+            RequestState::Held { .. } | RequestState::Revoked | RequestState::Lost => {
+                match self.phase {
+                    // A release lets the next node start at once, so it has to wait until the work
+                    // has stopped completely (KP-04).
+                    Phase::Active(_) | Phase::Stopping(_) => true,
+                    // The service has stopped or cannot start, unless it is too early to tell.
+                    Phase::Idle => self.is_start_undecided() && self.reason_to_stop().is_none(),
+                }
+            }
+        }
+    }
+
+    /// A new request needs a daemon, and waits until the units of the last grant have stopped.
+    const fn may_request(&self) -> bool {
+        self.is_connected && !self.is_responsible()
+    }
+
+    fn is_request_due(&self, now: Instant) -> bool {
+        self.request == RequestState::None
+            && self.may_request()
+            && now >= self.request_from
+            && !self.readiness.is_pending()
+    }
+
+    fn send_request(&mut self, now: Instant, offer: Offer) {
+        self.reported = self.candidate_state();
+        self.actions.push(Action::Request { rank: offer.rank, obstacle: offer.obstacle.clone() });
+        self.request = RequestState::Waiting { offer, failback_at: now + FAILBACK_AFTER };
+    }
+
+    /// What a request made now would contain; `None` if this node should have no request.
+    fn current_offer(&self, now: Instant) -> Option<Offer> {
+        let mut rank = self.assignment.enabled_plan()?.rank;
+        if self.readiness.is_last_resort() {
+            rank = rank.saturating_add(LAST_RESORT_RANK);
+        }
+        Some(Offer { rank, obstacle: self.obstacle(now) })
+    }
+
+    /// Why this node is not a candidate. Of several reasons, the most fundamental one is returned.
+    pub(super) fn obstacle(&self, now: Instant) -> Option<String> {
+        if let Phase::Stopping(stop) = &self.phase {
+            return Some(stop.state(now).to_string());
+        }
+        if let Some(how) = self.foreign_use() {
+            return Some(reports::foreign_use_note(how));
+        }
+        let obstacles = [
+            self.assignment.plan().and_then(|plan| plan.obstacle),
+            self.units.last().and_then(|observation| observation.obstacle.as_deref()),
+            self.network_problem.as_ref().map(|problem| problem.text.as_str()),
+            self.readiness_obstacle(),
+            self.back_off.obstacle(),
+        ];
+        obstacles.into_iter().flatten().next().map(str::to_owned)
+    }
+
+    /// How something outside of the service uses one of its disks on this node, if anything does.
+    fn foreign_use(&self) -> Option<&str> {
+        self.units.last()?.foreign_use.as_deref()
+    }
+
+    fn is_failback_due(&self, now: Instant) -> bool {
+        let RequestState::Waiting { offer, failback_at } = &self.request else { return false };
+        offer.obstacle.is_none() && now >= *failback_at
+    }
+
+    pub(super) fn postpone_failback(&mut self, now: Instant) {
+        if let RequestState::Waiting { failback_at, .. } = &mut self.request {
+            *failback_at = now + FAILBACK_AFTER;
+        }
+    }
+
+    /// The state in the request of a candidate. Other nodes still see it just after a grant, when
+    /// the service must not appear to be running yet.
+    fn candidate_state(&self) -> HolderState {
+        match &self.back_off.failed_start {
+            Some(problem) => HolderState::StartFailed(problem.clone()),
+            None => HolderState::Starting,
+        }
+    }
+
+    /// The state of the work; `None` if there is nothing to report.
+    fn work_state(&self, now: Instant) -> Option<HolderState> {
+        match &self.phase {
+            Phase::Stopping(stop) => Some(stop.state(now)),
+            Phase::Active(health) => {
+                let has_check = self.assignment.health_check().is_some();
+                let state = self.impairment(now).unwrap_or_else(|| health.state(now, has_check));
+                if self.maintenance.is_hands_off() {
+                    Some(maintenance::shown_state(health, state))
+                } else {
+                    Some(state)
+                }
+            }
+            Phase::Idle => {
+                // An idle holder is waiting either for the readiness check, which has a timeout of
+                // its own, or for systemd.
+                let RequestState::Held { since } = self.request else { return None };
+                if self.readiness.is_pending() || now < since + START_TIME_MAX {
+                    return None;
+                }
+                Some(HolderState::NotUp("systemd does not answer".to_owned()))
+            }
+        }
+    }
+
+    /// Reports a change in the state of the work to the log and to the other nodes.
+    fn report_state(&mut self, now: Instant) {
+        let Some(state) = self.work_state(now) else { return };
+        if state == self.reported {
+            return;
+        }
+        match &state {
+            HolderState::Running => {
+                self.has_run = true;
+                self.back_off.failed_start = None;
+                self.log("runs");
+                self.update_maintenance(now);
+            }
+            // These were logged when the start or the stop began.
+            HolderState::Starting | HolderState::Stopping(_) => {}
+            alarm => self.log(alarm.reason()),
+        }
+        if self.holds_lock() || self.request == RequestState::Lost {
+            self.actions.push(Action::Describe(state.clone()));
+        }
+        self.reported = state;
+    }
+}
+
+/// Decides on an [`Action::Failback`]: whether the node `own` should move a service to itself,
+/// because it is preferred over the holder and over all other candidates (KP-08).
+pub fn should_fail_back(
+    config: &Config,
+    service: &ServiceConfig,
+    reports: &Reports<'_>,
+    own: NodeId,
+) -> bool {
+    // With an occupied lock, the service would stop and then start nowhere (KP-37).
+    if reports.occupier().is_some() {
+        return false;
+    }
+    // The ranks come from the configuration, because the rank in the holder's request may be that
+    // of an earlier version.
+    let rank = |node| service.rank(config.node(node)?);
+    let is_best = reports
+        .iter()
+        .filter(|report| report.is_eligible() && report.node() != own)
+        .all(|report| rank(report.node()) > rank(own));
+    is_best && reports.holder().is_some_and(|holder| holder.is_eligible && holder.node != own)
+}

@@ -1,0 +1,270 @@
+//! Stops the units of a service, and decides when that has succeeded or failed (KP-06).
+//!
+//! systemd can consider a unit stopped while its processes still run or its disk is still mounted.
+//! So the keeper looks at what is left, and each observation has one of three results:
+//!
+//! - systemd is still stopping a unit. The keeper waits, because systemd has its own timeouts.
+//! - systemd has finished, and nothing is left. The stop is **complete**. This also holds for a
+//!   unit in the state `failed`: many programs exit with an error when they are stopped.
+//! - systemd has finished, but something is left, such as a process or a mount. Then this
+//!   **attempt has failed**, and the keeper tries again. [`KnownUnits::remainder`] has the list.
+//!
+//! The **stop has failed** when attempts have kept failing for 60 s and then for another 15 s:
+//!
+//! ```text
+//!   NotRequested
+//!        │ the keeper asks systemd to stop the units
+//!        ▼
+//!   FirstAttempt
+//!        │ the attempt fails
+//!        ▼
+//!   Retrying        raises an alarm after 5 s
+//!        │ an attempt fails, 60 s or more later
+//!        ▼
+//!   LastAttempts    with fencing: kills the processes that use the mounts
+//!        │ an attempt fails, 15 s or more later
+//!        ▼
+//!   Failed          with fencing: ends the daemon, so that the other nodes fence this one
+//! ```
+//!
+//! Time alone never makes a stop fail. If a unit is slow to stop or systemd hangs, there is an
+//! alarm after 60 s, but the keeper does not have its node fenced. And `Failed` is not final: the
+//! attempts continue, and the stop completes as soon as nothing is left.
+//!
+//! This patience is safe because other nodes wait for the release or for a fencing. The exception
+//! is a service without fencing that has *lost* its lock, which `kill_if_overdue` in `phase.rs`
+//! handles independently of these stages.
+
+use super::{Action, known_units::KnownUnits};
+use crate::units::{Activity, Job, Observation};
+use cman_types::{Instant, holder_state::HolderState};
+use core::time::Duration;
+
+/// The pause after the first failed attempt. It doubles with each further one, up to the maximum.
+const RETRY_PAUSE_MIN: Duration = Duration::from_millis(50);
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(2);
+/// The length of [`Stage::Retrying`].
+const RETRYING_TIME: Duration = Duration::from_secs(60);
+/// The length of [`Stage::LastAttempts`].
+const LAST_ATTEMPTS_TIME: Duration = Duration::from_secs(15);
+/// An alarm is raised when attempts have been failing for this long.
+const RETRYING_ALARM_AFTER: Duration = Duration::from_secs(5);
+/// An alarm is raised when the stop has taken this long for any reason.
+const SLOW_ALARM_AFTER: Duration = Duration::from_secs(60);
+/// How long the first attempt waits for a start that should not be interrupted.
+const START_WAIT_MAX: Duration = Duration::from_secs(60);
+/// The time between SIGTERM and SIGKILL for processes that outlive their unit.
+const ORPHAN_GRACE_TIME: Duration = Duration::from_secs(10);
+
+/// A stop in progress.
+#[derive(Debug)]
+pub(super) struct Stop {
+    /// Why the service is being stopped, for operators.
+    reason: String,
+    /// What the stop is waiting for, for operators.
+    obstacle: String,
+    began_at: Instant,
+    stage: Stage,
+    on_failure: OnFailure,
+    /// When the next attempt begins; `None` unless the last one has failed.
+    retry_at: Option<Instant>,
+    retry_pause: Duration,
+    orphans: Vec<OrphanedGroup>,
+}
+
+/// See the diagram at the top of this file.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Stage {
+    NotRequested,
+    FirstAttempt,
+    Retrying { since: Instant },
+    LastAttempts { since: Instant },
+    Failed,
+}
+
+/// What the keeper does if the units cannot be stopped.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum OnFailure {
+    /// It has this node fenced, which ends the units and lets another node take over.
+    FenceNode,
+    /// It keeps the node in the cluster, where its request blocks the lock. This is for stray units
+    /// and for services without fencing, whose next holder would otherwise start beside the units.
+    KeepTrying,
+}
+
+/// Whether an observation has completed the stop.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum StopProgress {
+    Incomplete,
+    Complete,
+}
+
+/// A control group whose processes have outlived their unit, and were sent SIGTERM.
+#[derive(Debug)]
+struct OrphanedGroup {
+    path: String,
+    kill_at: Instant,
+}
+
+impl Stop {
+    pub(super) fn new(now: Instant, reason: String, on_failure: OnFailure) -> Self {
+        Self {
+            reason,
+            // This stands until the first observation shows something more specific.
+            obstacle: "systemd does not answer".to_owned(),
+            began_at: now,
+            stage: Stage::NotRequested,
+            on_failure,
+            retry_at: None,
+            retry_pause: RETRY_PAUSE_MIN,
+            orphans: Vec::new(),
+        }
+    }
+
+    pub(super) fn has_failed(&self) -> bool {
+        self.stage == Stage::Failed
+    }
+
+    /// The state to report. `StopDelayed` and `Stuck` raise an alarm.
+    pub(super) fn state(&self, now: Instant) -> HolderState {
+        let is_delayed = match self.stage {
+            Stage::Failed => return HolderState::Stuck(self.obstacle.clone()),
+            Stage::Retrying { since } if now >= since + RETRYING_ALARM_AFTER => true,
+            _ => now >= self.began_at + SLOW_ALARM_AFTER,
+        };
+        if is_delayed {
+            HolderState::StopDelayed(self.obstacle.clone())
+        } else {
+            HolderState::Stopping(self.reason.clone())
+        }
+    }
+
+    /// Begins an attempt if one is due.
+    pub(super) fn advance(&mut self, now: Instant, units: &KnownUnits, actions: &mut Vec<Action>) {
+        // The names of the units come with the first observation.
+        let Some(observation) = units.last() else { return };
+
+        if self.stage == Stage::NotRequested {
+            debug_assert!(self.retry_at.is_none(), "a retry precedes the first attempt");
+            if !has_uninterruptible_start(observation) || now >= self.began_at + START_WAIT_MAX {
+                self.stage = Stage::FirstAttempt;
+                // Units that appear to be down are included, as they may have started since.
+                let names = observation.units.iter().map(|(unit, _)| unit.name.clone());
+                actions.push(Action::StopUnits(names.collect()));
+            }
+        } else if self.retry_at.is_some_and(|retry_at| now >= retry_at) {
+            self.retry_at = None;
+            let remaining = observation.units.iter().filter(|(_, state)| !state.is_down());
+            let names = remaining.map(|(unit, _)| unit.name.clone());
+            actions.push(Action::StopUnits(names.collect()));
+        }
+
+        self.kill_orphans(now, actions);
+    }
+
+    /// Judges the current attempt by the latest observation of the units.
+    pub(super) fn observe(
+        &mut self,
+        now: Instant,
+        units: &KnownUnits,
+        actions: &mut Vec<Action>,
+    ) -> StopProgress {
+        if self.stage == Stage::NotRequested {
+            return StopProgress::Incomplete;
+        }
+        let Some(observation) = units.last() else { return StopProgress::Incomplete };
+        self.terminate_orphans(now, observation, actions);
+
+        if let Some(job) = unfinished_stop_job(observation) {
+            // During a retry, it is more useful to show why the last attempt has failed.
+            if self.stage == Stage::FirstAttempt {
+                self.obstacle = job;
+            }
+            return StopProgress::Incomplete;
+        }
+
+        let Some(remainder) = units.remainder() else { return StopProgress::Complete };
+        self.obstacle = remainder;
+        // Several observations may show the same failed attempt. It counts only once.
+        if self.retry_at.is_none() {
+            self.on_failed_attempt(now, actions);
+        }
+        StopProgress::Incomplete
+    }
+
+    /// Schedules the next attempt, and escalates. This is the only way to [`Stage::Failed`].
+    fn on_failed_attempt(&mut self, now: Instant, actions: &mut Vec<Action>) {
+        debug_assert_ne!(self.stage, Stage::NotRequested);
+        self.retry_at = Some(now + self.retry_pause);
+        self.retry_pause = (self.retry_pause * 2).min(RETRY_PAUSE_MAX);
+
+        self.stage = match self.stage {
+            Stage::FirstAttempt => Stage::Retrying { since: now },
+            Stage::Retrying { since } if now >= since + RETRYING_TIME => {
+                Stage::LastAttempts { since: now }
+            }
+            Stage::LastAttempts { since } if now >= since + LAST_ATTEMPTS_TIME => Stage::Failed,
+            unchanged => unchanged,
+        };
+
+        if self.on_failure == OnFailure::FenceNode {
+            match self.stage {
+                // These processes may not belong to the service. But the alternative is fencing,
+                // which would end them too, along with everything else on the machine.
+                Stage::LastAttempts { .. } => actions.push(Action::KillUsers),
+                Stage::Failed => actions.push(Action::EndMembership),
+                Stage::NotRequested | Stage::FirstAttempt | Stage::Retrying { .. } => {}
+            }
+        }
+    }
+
+    /// Sends SIGTERM to the processes that systemd has left running, as with `KillMode=process`.
+    fn terminate_orphans(
+        &mut self,
+        now: Instant,
+        observation: &Observation,
+        actions: &mut Vec<Action>,
+    ) {
+        for (unit, state) in &observation.units {
+            let groups = &unit.control_groups;
+            let has_orphans = state.is_down() && state.has_processes;
+            if !has_orphans || self.orphans.iter().any(|known| groups.contains(&known.path)) {
+                continue;
+            }
+            let kill_at = now + ORPHAN_GRACE_TIME;
+            for path in groups {
+                self.orphans.push(OrphanedGroup { path: path.clone(), kill_at });
+            }
+            actions.push(Action::Log(format!("ends the processes that {unit} has left")));
+            actions.push(Action::Terminate(groups.clone()));
+        }
+    }
+
+    fn kill_orphans(&mut self, now: Instant, actions: &mut Vec<Action>) {
+        let overdue = self.orphans.extract_if(.., |group| now >= group.kill_at);
+        let paths: Vec<_> = overdue.map(|group| group.path).collect();
+        if !paths.is_empty() {
+            actions.push(Action::Kill(paths));
+        }
+    }
+}
+
+/// Whether a unit is starting whose work only its stop command can undo. systemd would skip that
+/// command if it had to interrupt the start.
+fn has_uninterruptible_start(observation: &Observation) -> bool {
+    observation.units.iter().any(|(unit, state)| {
+        let is_mount = unit.directory.is_some();
+        unit.has_lasting_work && !is_mount && state.activity == Activity::Activating
+    })
+}
+
+/// Describes what systemd is still doing for the stop; `None` if it has finished.
+fn unfinished_stop_job(observation: &Observation) -> Option<String> {
+    let units = &observation.units;
+    let stopping = units.iter().find(|(_, state)| state.activity == Activity::Deactivating);
+    if let Some((unit, _)) = stopping {
+        return Some(format!("{unit} is still stopping"));
+    }
+    let (unit, _) = units.iter().find(|(_, state)| state.job == Some(Job::Stop))?;
+    Some(format!("{unit} waits for other units; see `systemctl list-jobs`"))
+}

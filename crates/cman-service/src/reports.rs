@@ -1,0 +1,256 @@
+//! What the requests for the lock of a service mean.
+//!
+//! The lock table doubles as the channel on which keepers report to the cluster. Each node that is
+//! meant to run a service has a request for its lock, whose flags, rank and note encode what the
+//! node is doing (KP-01). Released versions depend on that encoding, so it cannot change. This
+//! module reads and writes it, and the rest of cman works with [`Reports`].
+//!
+//! | [`Role`] | the request | its note |
+//! |---|---|---|
+//! | `Holder` | has a fencing token | a [`HolderState`] |
+//! | `Candidate` | can win the lock | `starting`, perhaps with the last failure |
+//! | `LastResort` | can win, but ranks behind all candidates | the same |
+//! | `NotReady` | cannot win | `not ready: PROBLEM` |
+//! | `Obstacle` | cannot win | any other text |
+//! | `Occupied` | keeps all nodes from winning | the state of a stop |
+//! | `ForeignUse` | keeps all nodes from winning | `starting: not up: HOW` |
+
+use cman_config::ServiceConfig;
+use cman_ipc::locks::{Hindrance, ListedLock};
+use cman_types::{
+    NodeId,
+    holder_state::HolderState,
+    lock::{LockKind, LockName, LockTerms},
+    text,
+};
+use core::cmp::Reverse;
+
+/// A node that is not ready adds this to its rank, so that every ready node comes first (KP-22).
+pub(crate) const LAST_RESORT_RANK: u32 = 1 << 20;
+/// The problem that a node reports while the first run of its readiness check is taking long.
+pub(crate) const NO_RESULT_YET: &str = "no result yet";
+
+/// A node that was granted the lock of a service, and has not released it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Holder {
+    /// The node.
+    pub node: NodeId,
+    /// The fencing token of its grant. A later grant has a greater one.
+    pub token: u64,
+    /// The state of the service on that node.
+    pub state: HolderState,
+    /// False if the node is known to have lost the lock or to be giving it up, so that it is only
+    /// listed until its work has ended.
+    pub is_eligible: bool,
+}
+
+/// The part that one node plays for a service. The texts are clauses for operators.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Role {
+    /// The node was granted the lock. There can be several such nodes: see [`Reports::holder`].
+    Holder(Holder),
+    /// The node would take the service over.
+    Candidate,
+    /// The node is not ready, but would take the service because no other node does (KP-22).
+    LastResort,
+    /// The node cannot run the service, because its readiness check has not passed (KP-21).
+    NotReady(String),
+    /// The node cannot run the service for another reason.
+    Obstacle(String),
+    /// A unit runs there without the lock. No node may start until this stop is complete (KP-10).
+    Occupied(HolderState),
+    /// No node may start, because something else there uses the service's disk in this way (KP-37).
+    ForeignUse(String),
+}
+
+/// What one node reports about one service.
+#[derive(Clone, Copy, Debug)]
+pub struct Report<'a> {
+    service: &'a str,
+    request: &'a ListedLock,
+}
+
+/// The reports about all services in a list of locks.
+pub fn all(locks: &[ListedLock]) -> impl Iterator<Item = Report<'_>> {
+    locks.iter().filter_map(|request| {
+        let service = request.terms.name.service()?;
+        Some(Report { service, request })
+    })
+}
+
+impl<'a> Report<'a> {
+    /// The name of the service.
+    pub const fn service(self) -> &'a str {
+        self.service
+    }
+
+    /// The node that reports.
+    pub const fn node(self) -> NodeId {
+        self.request.node
+    }
+
+    /// The kind of work that the service had when the node made its request.
+    pub const fn kind(self) -> LockKind {
+        self.request.terms.kind
+    }
+
+    fn state(self) -> HolderState {
+        HolderState::from_note(&self.request.terms.note)
+    }
+
+    /// The part that the node plays.
+    pub fn role(self) -> Role {
+        let terms = &self.request.terms;
+        if let Some(holder) = self.as_holder() {
+            return Role::Holder(holder);
+        }
+        match self.state() {
+            HolderState::NotUp(how) if terms.is_occupied => Role::ForeignUse(how),
+            stop if terms.is_occupied => Role::Occupied(stop),
+            _ if terms.is_candidate && terms.rank >= LAST_RESORT_RANK => Role::LastResort,
+            _ if terms.is_candidate => Role::Candidate,
+            HolderState::NotReady(_) => Role::NotReady(text::one_line(&terms.note)),
+            _ => Role::Obstacle(text::one_line(&terms.note)),
+        }
+    }
+
+    /// The grant of this node, if it has one. Use this to find every node on which the work may be
+    /// running, and [`Reports::holder`] to find the one node that has the service.
+    pub fn as_holder(self) -> Option<Holder> {
+        Some(Holder {
+            node: self.node(),
+            token: self.request.token?,
+            state: self.state(),
+            is_eligible: self.is_eligible(),
+        })
+    }
+
+    /// Whether the node can win the lock, or may keep the lock that it holds.
+    pub const fn is_eligible(self) -> bool {
+        self.request.terms.is_candidate
+    }
+
+    /// What a candidate or a last resort is waiting for; `None` for all other roles.
+    pub const fn waits_for(self) -> Option<&'a Hindrance> {
+        self.request.hindrance.as_ref()
+    }
+
+    /// Why the last start on this node has failed, if the node is willing to try again (KP-17).
+    pub fn failed_start(self) -> Option<String> {
+        match self.state() {
+            HolderState::StartFailed(problem) => Some(problem),
+            _ => None,
+        }
+    }
+
+    /// Whether the node is not ready for a service that requires readiness. That is the normal
+    /// state of a database replica, so it is no cause for an alarm (KP-23).
+    pub fn is_replica(self, service: &ServiceConfig) -> bool {
+        service.ready.as_ref().is_some_and(|check| check.is_required)
+            && matches!(self.role(), Role::NotReady(_))
+    }
+}
+
+/// What all nodes report about one service.
+#[derive(Clone, Debug)]
+pub struct Reports<'a>(Vec<Report<'a>>);
+
+impl<'a> Reports<'a> {
+    /// Selects the reports about the service with this name from a list of locks.
+    pub fn of(service: &str, locks: &'a [ListedLock]) -> Self {
+        Self(all(locks).filter(|report| report.service == service).collect())
+    }
+
+    /// The reports in the order of the lock table.
+    pub fn iter(&self) -> impl Iterator<Item = Report<'a>> {
+        self.0.iter().copied()
+    }
+
+    /// Whether no node has a request for the service.
+    pub const fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// The report of one node.
+    pub fn of_node(&self, node: NodeId) -> Option<Report<'a>> {
+        self.iter().find(|report| report.node() == node)
+    }
+
+    /// The node that has the service.
+    ///
+    /// After a split has healed, the table can list several holders until all but one have stopped.
+    /// This function names the one that will remain, in the order by which the lock table settles
+    /// the conflict (LK-11): a holder that has not lost the lock, then one that is not stopping,
+    /// then the latest grant, then the lowest node id. The table also counts a revocation against a
+    /// holder. The list shows that only a moment later, when the holder reports its stop.
+    pub fn holder(&self) -> Option<Holder> {
+        self.iter().filter_map(Report::as_holder).max_by_key(|holder| {
+            (holder.is_eligible, !holder.state.is_ending(), holder.token, Reverse(holder.node))
+        })
+    }
+
+    /// The candidates and last resorts, in the order in which they would get the lock.
+    pub fn waiting(&self) -> impl Iterator<Item = Report<'a>> {
+        self.iter().filter(|report| report.waits_for().is_some())
+    }
+
+    /// The first node that keeps all nodes from getting the lock.
+    pub fn occupier(&self) -> Option<Report<'a>> {
+        self.iter().find(|report| report.request.terms.is_occupied)
+    }
+}
+
+/// The request for [`Role::Candidate`] or [`Role::LastResort`], depending on the rank.
+pub(crate) fn candidate_terms(
+    lock: LockName,
+    kind: LockKind,
+    rank: u32,
+    state: &HolderState,
+) -> LockTerms {
+    LockTerms { kind, rank, note: state.to_string(), ..LockTerms::new(lock) }
+}
+
+/// The request for [`Role::Obstacle`] or [`Role::NotReady`], depending on the note.
+pub(crate) fn obstacle_terms(lock: LockName, kind: LockKind, rank: u32, note: String) -> LockTerms {
+    LockTerms { kind, rank, is_candidate: false, note, ..LockTerms::new(lock) }
+}
+
+/// The request for [`Role::Occupied`] or [`Role::ForeignUse`], depending on the note.
+pub fn occupying_terms(lock: LockName, note: String) -> LockTerms {
+    LockTerms { is_candidate: false, is_occupied: true, note, ..LockTerms::new(lock) }
+}
+
+pub(crate) fn not_ready_note(problem: &str) -> String {
+    HolderState::NotReady(problem.to_owned()).to_string()
+}
+
+pub(crate) fn foreign_use_note(how: &str) -> String {
+    HolderState::NotUp(how.to_owned()).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// KP-01
+    #[test]
+    fn each_role_is_read_as_it_was_written() {
+        let lock = || LockName::of_service("web").unwrap();
+        let candidate =
+            |rank| candidate_terms(lock(), LockKind::Unit, rank, &HolderState::Starting);
+        let obstacle = |note| obstacle_terms(lock(), LockKind::Unit, 0, note);
+        let stop = HolderState::Stuck("busy".into());
+        for (terms, role) in [
+            (candidate(2), Role::Candidate),
+            (candidate(LAST_RESORT_RANK), Role::LastResort),
+            (obstacle("drained".into()), Role::Obstacle("drained".into())),
+            (obstacle(not_ready_note("status 1")), Role::NotReady("not ready: status 1".into())),
+            (occupying_terms(lock(), stop.to_string()), Role::Occupied(stop)),
+            (occupying_terms(lock(), foreign_use_note("swap")), Role::ForeignUse("swap".into())),
+        ] {
+            let locks = [ListedLock { node: NodeId::MIN, terms, token: None, hindrance: None }];
+            assert_eq!(Reports::of("web", &locks).of_node(NodeId::MIN).unwrap().role(), role);
+            assert!(Reports::of("db", &locks).is_empty());
+        }
+    }
+}

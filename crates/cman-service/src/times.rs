@@ -1,0 +1,63 @@
+//! How long a keeper takes to act, and how long the daemon and the commands therefore wait for it.
+//!
+//! The waits are derived from the keeper's delays, so that they stay long enough if a delay grows.
+//! Keepers of earlier releases have the same delays, which matters before a wait is shortened.
+
+use core::time::Duration;
+
+// The delays of a keeper.
+
+/// For a new service, each node requests the lock this much later than the one before it (KP-01).
+const HEAD_START: Duration = Duration::from_millis(500);
+/// Only this many nodes get a head start, so that a long list of absent nodes causes little delay.
+const HEAD_STARTS_MAX: u32 = 3;
+
+/// How long a node with this rank lets the preferred nodes go first.
+pub(crate) fn head_start_over(rank: u32) -> Duration {
+    HEAD_START * rank.min(HEAD_STARTS_MAX)
+}
+
+/// All nodes wait this much longer if the new service has a unit. A node on which that unit is
+/// already running uses the time to block the lock (KP-10).
+pub(crate) const STRAY_REPORT_TIME: Duration = Duration::from_secs(1);
+
+/// The longest time by which a keeper delays a request on purpose.
+const REQUEST_DELAY_MAX: Duration =
+    STRAY_REPORT_TIME.saturating_add(HEAD_START.saturating_mul(HEAD_STARTS_MAX));
+
+/// How long a request waits for the first result of the readiness check (KP-21). This time runs
+/// concurrently with the delays above.
+pub(crate) const FIRST_READY_RESULT_WAIT: Duration = Duration::from_secs(2);
+const _: () = assert!(FIRST_READY_RESULT_WAIT.as_millis() <= REQUEST_DELAY_MAX.as_millis());
+
+/// A node that is not ready lets this much more time pass before it volunteers for a new service.
+/// By then even the last of the ready nodes has made its request (KP-22).
+pub(crate) const LAST_RESORT_DELAY: Duration = HEAD_START.saturating_mul(HEAD_STARTS_MAX + 1);
+
+/// How often a keeper looks for questions, and reads the reports of other nodes (KP-16).
+pub const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// How often a keeper that has never had a service looks for questions.
+pub const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A keeper that has begun an answer completes it within this time. A trial runs several actions
+/// of each agent, which take seconds each on a busy machine.
+pub const ANSWER_TIME_MAX: Duration = Duration::from_secs(60);
+
+// How long others wait for a keeper.
+
+/// The daemon reports that a keeper is not running when its request has been missing for this long.
+/// The margin is for reading the configuration and delivering the request.
+pub const REQUEST_TIME_MAX: Duration = REQUEST_DELAY_MAX.saturating_add(Duration::from_millis(500));
+
+/// How long a command that has succeeded waits for the requests of the standby nodes.
+pub const STANDBY_WAIT_MAX: Duration = REQUEST_TIME_MAX.saturating_add(Duration::from_secs(1));
+
+/// How long a command waits for a request on which its result depends. This allows for a machine
+/// that is very busy.
+pub const REQUEST_TIMEOUT: Duration = REQUEST_DELAY_MAX.saturating_mul(4);
+
+/// A keeper that has not begun its answer after this time is absent, or of release 0.3.0.
+pub const ANSWER_BEGIN_TIMEOUT: Duration = IDLE_POLL_INTERVAL.saturating_mul(2);
+
+/// The same for the trial of new steps, which often goes to idle keepers and must not miss one.
+pub const TRIAL_BEGIN_TIMEOUT: Duration = IDLE_POLL_INTERVAL.saturating_mul(5);

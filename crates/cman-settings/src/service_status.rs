@@ -1,0 +1,34 @@
+//! The states of the configured services, as one node sees them.
+
+use cman_config::Config;
+use cman_ipc::{locks::ListedLock, services::ServiceStatus};
+use cman_node::Status;
+use cman_service::status::{ClusterFacts, Place};
+use std::collections::BTreeSet;
+
+/// What `cman status` shows about each service, in the order of the configuration. `locks` are the
+/// requests for services, and `expected` are those that are missing but may still come.
+#[must_use]
+pub fn service_statuses(
+    config: &Config,
+    status: &Status,
+    locks: &[ListedLock],
+    expected: &BTreeSet<Place>,
+) -> Vec<ServiceStatus> {
+    let guarded = status
+        .nodes
+        .iter()
+        .filter(|node| node.member.is_none() && node.fencing.is_none())
+        .filter(|node| status.fencing.of(node.id).is_some_and(|fencing| fencing.is_claimed));
+    let facts = ClusterFacts {
+        config,
+        // A node that waits for silent members does not learn that holders have stopped.
+        locks: if status.awaited.is_empty() { locks } else { &[] },
+        members: &status.view.iter().flat_map(|view| view.nodes()).collect(),
+        is_quorate: status.quorate,
+        leaving: &status.nodes.iter().filter(|node| node.leaving).map(|node| node.id).collect(),
+        guarded: &guarded.map(|node| node.id).collect(),
+        expected,
+    };
+    config.services.iter().map(|service| facts.status(service)).collect()
+}

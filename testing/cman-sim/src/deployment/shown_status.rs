@@ -1,0 +1,60 @@
+//! Checks what `cman status` would show about each service against what the machines really run.
+//!
+//! The status always lags a little behind. So a difference is a violation only if it lasts for a
+//! whole quiet period, in which the network works and no new fault occurs.
+
+use cman_config::ServiceConfig;
+use cman_ipc::services::{ServiceState, ServiceStatus};
+use std::collections::BTreeSet;
+
+use super::{Deployment, verdict::QUIET};
+use crate::{scenarios::helpers::status, violation::Check};
+
+impl Deployment<'_> {
+    /// Lets a quiet period pass. Fails if a node shows the same wrong status throughout it.
+    pub(super) fn pass_quiet_period(&mut self) -> Check {
+        let mut lasting = self.wrong_statuses();
+        self.pass_observing(QUIET, |deployment| {
+            if !lasting.is_empty() {
+                let current = deployment.wrong_statuses();
+                lasting.retain(|difference| current.contains(difference));
+            }
+        })?;
+        match lasting.pop_first() {
+            Some(difference) => self.fail("the status is true", difference),
+            None => Ok(()),
+        }
+    }
+
+    /// Describes each status that differs from reality at this moment.
+    fn wrong_statuses(&self) -> BTreeSet<String> {
+        let mut differences = BTreeSet::new();
+        // A keeper cannot report what a hanging systemd does not tell it.
+        if self.common_member().is_none() || self.keepers.has_stubborn_work(self.world) {
+            return differences;
+        }
+        for on in self.hosts() {
+            let host = &self.world.hosts[on];
+            let Some(parsed) = host.in_force().parsed() else { continue };
+            let Some(own) = status(self.world, on).filter(|own| own.quorate) else { continue };
+            let locks = self.requests(on, "");
+            let statuses =
+                cman_settings::service_statuses(&parsed.config, &own, &locks, &BTreeSet::new());
+            for (service, shown) in parsed.config.services.iter().zip(&statuses) {
+                if let Some(difference) = self.difference(service, shown) {
+                    differences.insert(format!("{:?} shows {difference}", host.node));
+                }
+            }
+        }
+        differences
+    }
+
+    fn difference(&self, service: &ServiceConfig, shown: &ServiceStatus) -> Option<String> {
+        let ServiceStatus { name, state, node, .. } = shown;
+        let real_node = self.running_host(service).map(|host| self.world.hosts[host].node);
+        let shown_node = node.filter(|_| *state == ServiceState::Running);
+        (shown_node != real_node).then(|| {
+            format!("{name} as {} on {node:?}, but it runs on {real_node:?}", state.name())
+        })
+    }
+}
