@@ -1,4 +1,4 @@
-//! Runs work that may block, such as that with files and names, beside the service thread.
+//! Runs work that may block, such as that with files and names, beside the client thread.
 
 /// Runs `work` in another thread, and returns its result.
 pub(crate) async fn in_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {

@@ -1,4 +1,4 @@
-//! The state that all client connections and tasks of the service thread share.
+//! The state that all client connections and tasks of the client thread share.
 
 use crate::{
     announcements::Announcements,

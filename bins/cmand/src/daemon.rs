@@ -1,6 +1,7 @@
 //! Starts all parts of the daemon, and stops them.
 
 use crate::{
+    client_thread::{ClientListeners, ClientThread, Signals, systemd::Systemd},
     companion::Companion,
     configuration::Configuration,
     context::{Clients, Context, StartupInfo},
@@ -18,7 +19,6 @@ use crate::{
     key_map::SharedKeyMap,
     log::Log,
     removal_mark::RemovalMark,
-    service::{ClientListeners, Service, Signals, systemd::Systemd},
     start::{
         args::Args,
         daemonize::{self, ParentProcess},
@@ -89,8 +89,8 @@ pub(crate) fn run(args: &Args, log: &Log, pipe: &mut StartupPipe) -> Result<Outc
         }
         run_dir.commit();
         pipe.succeeded(std::process::id());
-        let service = Service::new(context.clone(), systemd, listeners, removal_mark);
-        Ok(service.run(outbox, running.outcome).await)
+        let client_thread = ClientThread::new(context.clone(), systemd, listeners, removal_mark);
+        Ok(client_thread.run(outbox, running.outcome).await)
     });
     if outcome.is_err() {
         context.engine.stop();

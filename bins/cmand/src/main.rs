@@ -5,7 +5,7 @@
 //!
 //! - the *engine* thread runs the node, its sockets and its timer, and waits for nothing else
 //!   ([`engine`]);
-//! - the *service* thread serves clients, signals and systemd ([`service`]);
+//! - the *client* thread serves clients, signals and systemd ([`client_thread`]);
 //! - the *disk* thread writes the state file (`cman_io::disk_thread`, [`state_dir`]).
 //!
 //! Temporary threads resolve names and write the log and recordings. A panic in any thread ends the
@@ -16,7 +16,7 @@
 //! | module | contents |
 //! |---|---|
 //! | [`daemon`] | starts all parts and stops them |
-//! | [`service`] | the service thread: clients, signals, and events of the engine |
+//! | [`client_thread`] | the client thread: clients, signals, and events of the engine |
 //! | [`clients`] | client connections and their protocols |
 //! | [`handlers`] | handles client requests |
 //! | [`managed_services`] | where the services of the configuration run |
@@ -40,7 +40,7 @@
 //! | [`file_format`] | the format version of files in that directory |
 //! | [`locked_directory`] | a directory that only this daemon uses |
 //! | [`client_access`] | where clients connect, what they may do, and how many there may be |
-//! | [`blocking`] | runs work that may block beside the service thread |
+//! | [`blocking`] | runs work that may block beside the client thread |
 //! | [`engine`] | the engine thread, and the queues to and from it |
 //! | [`companion`] | the process that reports the end of this one |
 //! | [`client_queue`] | the bounded send queue of one client, and its socket |
@@ -52,6 +52,7 @@ mod announcements;
 mod blocking;
 mod client_access;
 mod client_queue;
+mod client_thread;
 mod clients;
 mod companion;
 mod configuration;
@@ -74,15 +75,14 @@ mod log;
 mod managed_services;
 mod missing_requests;
 mod removal_mark;
-mod service;
 mod start;
 mod start_error;
 mod state_dir;
 mod wall_clock;
 
+use client_thread::systemd::Systemd;
 use engine::Outcome;
 use log::{Log, panics, print_error, subscriber};
-use service::systemd::Systemd;
 use start::{args::Args, daemonize, startup_pipe::StartupPipe};
 use std::process::ExitCode;
 

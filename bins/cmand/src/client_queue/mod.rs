@@ -1,7 +1,7 @@
 //! The bounded send queue of one client: replies and events in order, written with few system
 //! calls.
 //!
-//! The service thread writes the queue to the client's socket. While the queue is empty, the engine
+//! The client thread writes the queue to the client's socket. While the queue is empty, the engine
 //! thread may write an event itself, so that a single message does not wait for another thread to
 //! wake up.
 

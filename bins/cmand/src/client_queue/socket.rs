@@ -1,7 +1,7 @@
 //! The socket of a client.
 //!
 //! Reading and writing have separate descriptors, and the runtime watches for writing only while
-//! the socket is full. Otherwise the service thread would wake up each time that a client reads
+//! the socket is full. Otherwise the client thread would wake up each time that a client reads
 //! something.
 
 use rustix::net::{SendAncillaryBuffer, SendFlags, Shutdown, sendmsg, shutdown};

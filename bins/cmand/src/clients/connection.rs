@@ -458,7 +458,7 @@ impl ClientConnection {
             if self.context.events.membership_log().matches_last_view(&now.status) {
                 return Some(now);
             }
-            // The next view has not reached the service thread yet.
+            // The next view has not reached the client thread yet.
             sleep(STATUS_RETRY_INTERVAL).await;
         }
         None

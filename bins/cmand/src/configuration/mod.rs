@@ -48,7 +48,7 @@ use std::{
 use storage::ConfigStorage;
 use tokio::sync::mpsc;
 
-/// The configuration, shared by all tasks of the service thread.
+/// The configuration, shared by all tasks of the client thread.
 #[derive(Debug)]
 pub(crate) struct Configuration {
     path: PathBuf,
@@ -160,7 +160,7 @@ impl Configuration {
         })
     }
 
-    /// Adds a task. The service thread runs one after the other.
+    /// Adds a task. The client thread runs one after the other.
     pub(crate) fn add_task(&self, task: ConfigTask) {
         // The receiver lives as long.
         let _never = self.tasks.send(task);

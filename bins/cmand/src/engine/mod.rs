@@ -216,7 +216,7 @@ impl EngineHandle {
         self.waker.wake();
     }
 
-    /// Sends a command that must not be lost. Blocks while the queue is full, so the service thread
+    /// Sends a command that must not be lost. Blocks while the queue is full, so the client thread
     /// must not call this.
     pub(crate) fn send_blocking(&self, command: EngineCommand) {
         // The thread has ended.

@@ -2,7 +2,7 @@
 //! runs the [`NodeDriver`].
 //!
 //! Disk, name resolution and clients have their own threads. The queues between the threads are
-//! bounded, and this thread never waits for them. While it waits, the service thread may run the
+//! bounded, and this thread never waits for them. While it waits, the client thread may run the
 //! driver for a few requests of clients, which saves a wake-up.
 
 use crate::engine::{Outcome, driver::NodeDriver, transmit::Deferred};

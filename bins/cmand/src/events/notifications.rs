@@ -1,6 +1,6 @@
 //! The notifications of the classic interface.
 //!
-//! The service thread sends them in the order of the node's events, so they are in order with port
+//! The client thread sends them in the order of the node's events, so they are in order with port
 //! messages on the same connection. A client that sends a request after a notification sees the
 //! change in the reply: the node changes its state and publishes its lease before it reports an
 //! event.

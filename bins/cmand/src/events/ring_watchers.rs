@@ -1,6 +1,6 @@
 //! Clients of the corosync interface that are notified of rings and quorum.
 //!
-//! The service thread sends these notifications between the events of groups, so each client
+//! The client thread sends these notifications between the events of groups, so each client
 //! receives them in the order of the node.
 
 use super::{

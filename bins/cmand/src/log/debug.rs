@@ -21,11 +21,11 @@ const STARTUP: [&str; 6] = [
     "configuration",
     "daemon",
     "engine::peers",
-    "service::systemd",
+    "client_thread::systemd",
     "start",
 ];
 /// Modules whose messages belong to views.
-const VIEWS: [&str; 3] = ["engine::thread", "events::membership_log", "service::monitor"];
+const VIEWS: [&str; 3] = ["engine::thread", "events::membership_log", "client_thread::monitor"];
 
 const ALL: u32 = debug::BARRIER | debug::MEMBERSHIP | debug::DAEMON | debug::AIS | debug::STARTUP;
 
@@ -141,7 +141,7 @@ mod tests {
             "cmand::clients::connection",
             ORDER,
             "cmand::start::prepare",
-            "cmand::service::monitor",
+            "cmand::client_thread::monitor",
             "cman_proto::admission::join",
             "library",
         ];
@@ -156,7 +156,7 @@ mod tests {
             (debug::BARRIER, &[BARRIER][..]),
             (
                 debug::MEMBERSHIP,
-                &[MEMBERSHIP, "cmand::service::monitor", "cman_proto::admission::join"],
+                &[MEMBERSHIP, "cmand::client_thread::monitor", "cman_proto::admission::join"],
             ),
             (debug::DAEMON, &["cmand::clients::connection"]),
             (debug::AIS, &[ORDER]),

@@ -33,16 +33,16 @@ const BYTES_PER_SESSION: usize = 256 << 10;
 /// A node at capacity is tried again after this time, even if it did not report free capacity.
 const FULL_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Up to this many events, each counted for all its recipients, are written to the clients
-/// directly: that costs less than waking the service thread.
+/// directly: that costs less than waking the client thread.
 const INLINE_EVENTS_MAX: usize = 4;
-/// Events of more bytes together are always left to the service thread.
+/// Events of more bytes together are always left to the client thread.
 const INLINE_BYTES_MAX: usize = 16 << 10;
-/// Events for the whole daemon that may wait for the service thread.
+/// Events for the whole daemon that may wait for the client thread.
 const ENGINE_EVENTS_MAX: usize = 1024;
-/// If more bytes of events wait for the service thread, it is behind. A fast network delivers this
+/// If more bytes of events wait for the client thread, it is behind. A fast network delivers this
 /// much in about 20 ms.
 const BACKLOG_BYTES_MAX: usize = 2 << 20;
-/// How long no data is read while the service thread is behind.
+/// How long no data is read while the client thread is behind.
 const BACKLOG_PAUSE: Duration = Duration::from_millis(1);
 /// Data datagrams read in one run.
 const DATAGRAMS_MAX: usize = 1024;
@@ -269,7 +269,7 @@ impl RequestDispatcher {
         }
     }
 
-    /// Writes the messages of this run to the clients, or passes them to the service thread.
+    /// Writes the messages of this run to the clients, or passes them to the client thread.
     pub(crate) fn flush(&mut self) {
         if self.events_dropped && !self.is_event_queue_full() {
             self.report_dropped_events();
@@ -299,7 +299,7 @@ impl RequestDispatcher {
         self.outbox.is_drained().then(send)
     }
 
-    /// Returns how much data may be read in this run. There is a limit while the service thread is
+    /// Returns how much data may be read in this run. There is a limit while the client thread is
     /// behind, or clients that read are slow, because they need CPU time. A client that does not
     /// read at all causes no limit, and slow clients never stop the node completely.
     pub(crate) fn read_budget(&mut self, now: Instant) -> ReadBudget {

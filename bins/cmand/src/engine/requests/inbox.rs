@@ -23,7 +23,7 @@ impl Batch {
     }
 }
 
-/// Larger batches are left to the engine thread, while the service thread reads the next one.
+/// Larger batches are left to the engine thread, while the client thread reads the next one.
 const SHORTCUT_BYTES_MAX: usize = 4 << 10;
 
 /// Clones lead to the same engine thread.

@@ -16,14 +16,14 @@
 //! | module | contents |
 //! |---|---|
 //! | [`request`] | a request of a client to the node |
-//! | [`inbox`], [`outbox`] | the queues between the service thread and the engine thread |
+//! | [`inbox`], [`outbox`] | the queues between the client thread and the engine thread |
 //! | [`dispatcher`] | engine thread: passes requests to the node, fairly between clients |
 //! | [`backpressure`] | engine thread: how fast data is received while clients are behind |
 //! | [`refusals`] | the errors of the node, as replies |
 //! | [`group_list`] | the reply that lists all groups |
 //! | [`locks`] | requests, events and the list of locks, as clients see them |
-//! | [`session_table`] | service thread: all sessions |
-//! | [`session`] | service thread: one session |
+//! | [`session_table`] | client thread: all sessions |
+//! | [`session`] | client thread: one session |
 
 #[cfg(doc)]
 use crate::client_queue::flow_control::{ClientQuota, QueueMemory};

@@ -1,4 +1,4 @@
-//! The queue from the engine thread to the service thread, in the order of the node.
+//! The queue from the engine thread to the client thread, in the order of the node.
 
 use crate::engine::EngineEvent;
 use cman_io::{clock, lock::Lock};
@@ -14,7 +14,7 @@ const PROCESS_BYTES: usize = 16;
 /// What the node has produced in one run, or in several.
 #[derive(Debug, Default)]
 pub(crate) struct Outgoing {
-    /// Each message with its recipients. The service thread copies it for them, because there may
+    /// Each message with its recipients. The client thread copies it for them, because there may
     /// be thousands.
     pub(crate) messages: Vec<(Arc<[Session]>, Message)>,
     /// Bytes of the messages, for all their recipients together.
@@ -73,7 +73,7 @@ fn memory_bytes(message: &Message) -> usize {
         }
 }
 
-/// Clones lead to the same service thread.
+/// Clones lead to the same client thread.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Outbox(Arc<Shared>);
 
@@ -99,7 +99,7 @@ impl Outbox {
         let mut pending = self.0.pending.lock();
         pending.drained = false;
         if !pending.outgoing.is_empty() {
-            // The service thread was woken already.
+            // The client thread was woken already.
             return pending.outgoing.append(batch);
         }
         std::mem::swap(&mut pending.outgoing, batch);

@@ -40,7 +40,7 @@ pub(crate) enum NodeRequestKind {
 }
 
 impl NodeRequestKind {
-    /// Converts a request that the node handles. The error is a request for the service thread.
+    /// Converts a request that the node handles. The error is a request for the client thread.
     pub(crate) fn of(request: Request) -> Result<Self, Request> {
         let request = match request {
             Request::GroupSend { group, payload, safe } => {

@@ -1,4 +1,4 @@
-//! All sessions of clients, for the service thread.
+//! All sessions of clients, for the client thread.
 
 use super::inbox::Inbox;
 use crate::{

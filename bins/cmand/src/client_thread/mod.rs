@@ -1,4 +1,4 @@
-//! The service thread: accepts clients, handles signals, informs systemd, and delivers events of
+//! The client thread: accepts clients, handles signals, informs systemd, and delivers events of
 //! the engine thread.
 
 mod event_log;
@@ -68,7 +68,7 @@ const CONFIG_TASKS_MAX: Duration = Duration::from_secs(2);
 const ACCEPT_RETRY_AFTER: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
-pub(crate) struct Service {
+pub(crate) struct ClientThread {
     context: Arc<Context>,
     systemd: Rc<Systemd>,
     listeners: ClientListeners,
@@ -153,7 +153,7 @@ async fn next_client(
     .await
 }
 
-impl Service {
+impl ClientThread {
     /// Must be called within the runtime of `listeners`.
     pub(crate) fn new(
         context: Arc<Context>,

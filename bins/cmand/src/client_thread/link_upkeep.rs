@@ -5,6 +5,7 @@
 
 use crate::{
     blocking::in_thread,
+    client_thread::monitor::publish_link_event,
     context::Context,
     engine::{
         EngineCommand, Snapshot,
@@ -12,7 +13,6 @@ use crate::{
         peers,
     },
     health::{FurtherLinkReport, link_down, multicast_by_link},
-    service::monitor::publish_link_event,
 };
 use cman_config::{Config, LinkMode};
 use cman_io::{
