@@ -62,9 +62,10 @@ impl Composition {
             let may_appear = |file: &str| {
                 list.mounts_before(index).any(|mount| is_within(file, &mount.directory))
                     || list.is_prepared(index)
-                        && ["/dev", "/opt"].iter().any(|it| is_within(file, it))
+                        && ["/dev", "/opt"].iter().any(|directory| is_within(file, directory))
             };
-            self.needed_files.extend(part.needed_files.into_iter().filter(|it| !may_appear(&it.0)));
+            self.needed_files
+                .extend(part.needed_files.into_iter().filter(|(file, _)| !may_appear(file)));
             self.obstacle = self.obstacle.take().or(part.obstacle);
             self.remarks.extend(part.remarks);
         }
@@ -81,7 +82,8 @@ impl<C: Catalog> Catalog for WithoutMounts<'_, C> {
     fn definition(&mut self, name: &str) -> Result<Definition, C::Error> {
         let mut unit = self.0.definition(name)?;
         if !unit.has_file {
-            unit.mount.take_if(|found| self.1.mounts().any(|it| it.directory == found.directory));
+            unit.mount
+                .take_if(|found| self.1.mounts().any(|mount| mount.directory == found.directory));
         }
         Ok(unit)
     }

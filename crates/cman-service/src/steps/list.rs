@@ -51,7 +51,9 @@ impl StepList {
 
     /// Its agents.
     pub fn agents(&self) -> impl Iterator<Item = &Agent> {
-        self.steps.iter().filter_map(|it| if let Step::Agent(it) = it { Some(it) } else { None })
+        self.steps
+            .iter()
+            .filter_map(|step| if let Step::Agent(agent) = step { Some(agent) } else { None })
     }
 
     /// Its mounts.
@@ -89,8 +91,8 @@ impl Trial {
             let steps = service.steps.iter().filter(is_kept).cloned().map(without_secrets);
             StepList::new(&service.name, &Vec::from_iter(steps))
         };
-        let others = config.services.iter().filter(|it| it.name != service.name);
-        let others = others.filter_map(|it| list(it, |step| matches!(step, Step::Mount(_))));
+        let others = config.services.iter().filter(|other| other.name != service.name);
+        let others = others.filter_map(|other| list(other, |step| matches!(step, Step::Mount(_))));
         let has_addresses_first = !service.addresses.is_empty() && !service.address_last;
         Some(Self { list: list(service, |_| true)?, others: others.collect(), has_addresses_first })
     }

@@ -109,7 +109,7 @@ pub fn check_metadata(agent: &Agent, text: &str) -> Result<Metadata, String> {
     let document = Document::parse_with_options(text.trim_start(), options)
         .map_err(|error| format!("its metadata are no XML: {error}"))?;
     let named = |tag: &'static str| {
-        let elements = document.descendants().filter(move |it| it.has_tag_name(tag));
+        let elements = document.descendants().filter(move |element| element.has_tag_name(tag));
         elements.filter_map(|element| Some((element.attribute("name")?, element)))
     };
     let mut timeouts = Timeouts::default();
@@ -128,10 +128,14 @@ pub fn check_metadata(agent: &Agent, text: &str) -> Result<Metadata, String> {
         return Err(format!("it has no parameter {name}; it has {known}"));
     }
     let is_missing = |name| value(agent, name).is_none_or(str::is_empty);
-    if let Some((name, _)) = named("parameter").find(|it| is_required(it.1) && is_missing(it.0)) {
+    if let Some((name, _)) =
+        named("parameter").find(|&(name, element)| is_required(element) && is_missing(name))
+    {
         return Err(format!("it needs the parameter {name}"));
     }
-    let unique = named("parameter").filter(|it| is_unique(it.1)).map(|it| it.0.to_owned());
+    let unique = named("parameter")
+        .filter(|&(_, element)| is_unique(element))
+        .map(|(name, _)| name.to_owned());
     Ok(Metadata {
         validates: wants_validation(agent)? && timeouts.has("validate-all"),
         timeouts: with_given_timeouts(timeouts, agent)?,
@@ -178,7 +182,7 @@ fn is_unique(parameter: Node<'_, '_>) -> bool {
 fn is_required(parameter: Node<'_, '_>) -> bool {
     let excuses = |child: Node<'_, '_>| {
         child.has_tag_name("deprecated")
-            || child.attribute("default").is_some_and(|it| !it.is_empty())
+            || child.attribute("default").is_some_and(|value| !value.is_empty())
     };
     matches!(parameter.attribute("required"), Some("1" | "true"))
         && !parameter.children().any(excuses)

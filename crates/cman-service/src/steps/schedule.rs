@@ -136,7 +136,7 @@ impl Schedule {
             let state = found.map(|(_, state)| state.clone()).unwrap_or_default();
             // A monitor must not judge a step that is restarted meanwhile.
             if self.operation == Operation::Monitor
-                && (!is_steady(&state) || state.start != entry.state.start)
+                && (!state.is_steady() || state.start != entry.state.start)
             {
                 (entry.due_at, entry.failures, entry.end) = (now + MONITOR_INTERVAL, 0, None);
                 self.task.take_if(|task| task.index == entry.index);
@@ -147,15 +147,17 @@ impl Schedule {
         if self.operation == Operation::Stop && !has_work {
             self.begin(Operation::Probe, now + MONITOR_INTERVAL);
         }
-        let stops =
-            |it: &UnitState| it.job == Some(Job::Stop) || it.activity == Activity::Deactivating;
+        let stops = |state: &UnitState| {
+            state.job == Some(Job::Stop) || state.activity == Activity::Deactivating
+        };
         self.is_calm = !observation.units.iter().any(|(_, state)| stops(state));
     }
 
     /// The task that is to run now. Any other one is to be cancelled.
     pub fn advance(&mut self, now: Instant) -> Option<Task> {
         if self.task.is_none() && self.is_calm {
-            self.task = self.due(now).map(|it| Task { index: it.index, operation: self.operation });
+            self.task =
+                self.due(now).map(|entry| Task { index: entry.index, operation: self.operation });
         }
         self.task
     }
@@ -163,17 +165,19 @@ impl Schedule {
     /// Later steps come first, so that work without the lock is found and stopped in that order.
     fn due(&self, now: Instant) -> Option<&Entry> {
         let mut entries = self.entries.iter().rev();
-        let due_at = |it: &&Entry| match self.operation {
-            Operation::Probe if !it.is_probed => Instant::ZERO,
-            _ => it.due_at,
+        let due_at = |entry: &&Entry| match self.operation {
+            Operation::Probe if !entry.is_probed => Instant::ZERO,
+            _ => entry.due_at,
         };
         let next = match self.operation {
-            Operation::Probe => {
-                entries.filter(|it| it.state.is_down() && !it.progress.has_trace).min_by_key(due_at)
+            Operation::Probe => entries
+                .filter(|entry| entry.state.is_down() && !entry.progress.has_trace)
+                .min_by_key(due_at),
+            Operation::Monitor => {
+                entries.filter(|entry| entry.state.is_steady()).min_by_key(due_at)
             }
-            Operation::Monitor => entries.filter(|it| is_steady(&it.state)).min_by_key(due_at),
             Operation::Stop => {
-                entries.find(|it| it.progress.has_trace).filter(|it| it.state.is_down())
+                entries.find(|entry| entry.progress.has_trace).filter(|entry| entry.state.is_down())
             }
         };
         next.filter(|entry| now >= due_at(entry))
@@ -182,7 +186,7 @@ impl Schedule {
     /// Notes the result of the present task. Returns whether the service has to be observed.
     pub fn finish(&mut self, now: Instant, finding: Finding) -> bool {
         let index = self.task.take().map(|task| task.index);
-        let Some(entry) = self.entries.iter_mut().find(|it| Some(it.index) == index) else {
+        let Some(entry) = self.entries.iter_mut().find(|entry| Some(entry.index) == index) else {
             return false;
         };
         let (pause, is_news) = match self.operation {
@@ -202,14 +206,14 @@ impl Schedule {
 
     /// Why this node cannot start the steps.
     pub fn obstacle(&self) -> Option<String> {
-        let text = |it: &Entry| Some(format!("{}: {}", it.title, it.obstacle.as_ref()?));
+        let text = |entry: &Entry| Some(format!("{}: {}", entry.title, entry.obstacle.as_ref()?));
         self.entries.iter().find_map(text)
     }
 
     /// Adds what systemd does not know to the observation of [`Self::observe`].
     pub fn complete(&self, observation: &mut Observation) {
         for (unit, state) in &mut observation.units {
-            let Some(entry) = self.entries.iter().find(|it| it.unit == unit.name) else {
+            let Some(entry) = self.entries.iter().find(|entry| entry.unit == unit.name) else {
                 continue;
             };
             let Progress { has_trace, start_problem, stop_problem } = &entry.progress;
@@ -255,8 +259,4 @@ impl Entry {
         let is_in_doubt = self.failures > 0 && self.end.is_none();
         (if is_in_doubt { RETRY_PAUSE } else { MONITOR_INTERVAL }, before != self.end)
     }
-}
-
-fn is_steady(state: &UnitState) -> bool {
-    state.activity == Activity::Active && state.job.is_none()
 }

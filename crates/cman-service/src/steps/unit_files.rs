@@ -30,9 +30,9 @@ pub fn unit_files(
     let drop_in = |unit: &str| format!("{unit}.d/{GENERATED_PREFIX}{service}.conf");
     let (mut files, mut wants, mut order) = (BTreeMap::new(), String::new(), String::new());
     for (index, step) in list.steps.iter().enumerate() {
-        let is_own = |it: &&ServiceUnit| it.step == Some(index) && it.is_blocked;
+        let is_own = |unit: &&ServiceUnit| unit.step == Some(index) && unit.is_blocked;
         let names = composition.units.iter().filter(is_own);
-        let mut names: Vec<_> = names.map(|it| it.name.as_str()).collect();
+        let mut names: Vec<_> = names.map(|unit| unit.name.as_str()).collect();
         names.sort_unstable();
         let Some(unit) = composition.step_units.get(index) else { break };
         for &name in &names {

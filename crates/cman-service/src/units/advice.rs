@@ -56,9 +56,10 @@ pub(super) fn needed_files(family: &Family) -> Vec<(String, String)> {
     for unit in required(family) {
         let is_prepared = !unit.preparation.is_empty()
             || unit.dependencies.pulled_in().any(|name| has_type(name, "service"))
-            || known().any(|it| it.has_type("service") && unit.after.contains(&it.name));
+            || known().any(|other| other.has_type("service") && unit.after.contains(&other.name));
         let is_installed = |path: &&String| {
-            let is_packaged = PACKAGE_DIRECTORIES.iter().any(|it| is_within(path, it));
+            let is_packaged =
+                PACKAGE_DIRECTORIES.iter().any(|directory| is_within(path, directory));
             let is_mounted = mounts().any(|mount| is_within(path, &mount.directory));
             !is_mounted && (is_packaged || is_within(path, "/opt") && !is_prepared)
         };
@@ -75,7 +76,7 @@ pub(super) fn needed_files(family: &Family) -> Vec<(String, String)> {
 
 pub(super) fn remarks(family: &Family) -> Vec<Remark> {
     let of_own_units = family.units.values().flat_map(|unit| about_own_unit(family, unit));
-    let of_others = family.others.values().filter_map(|it| about_other(family, it));
+    let of_others = family.others.values().filter_map(|other| about_other(family, other));
     of_own_units.chain(of_others.map(Remark::General)).collect()
 }
 
@@ -115,7 +116,7 @@ fn about_own_unit(family: &Family, unit: &Definition) -> Vec<Remark> {
 fn about_other(family: &Family, unit: &Definition) -> Option<String> {
     let (name, main) = (&unit.name, &family.main);
     if let Some(mount) =
-        unit.mount.as_ref().filter(|it| it.can_move() && unit.load_problem.is_none())
+        unit.mount.as_ref().filter(|mount| mount.can_move() && unit.load_problem.is_none())
     {
         return Some(format!(
             "{} is mounted regardless of the service, and does not move; a shared disk needs \
@@ -123,8 +124,9 @@ fn about_other(family: &Family, unit: &Definition) -> Option<String> {
             mount.directory
         ));
     }
-    let mut targets = family.units.values().filter(|it| it.has_type("target"));
-    let is_in_target = targets.any(|it| it.dependencies.pulled_in().any(|it| it == name));
+    let mut targets = family.units.values().filter(|own| own.has_type("target"));
+    let is_in_target =
+        targets.any(|target| target.dependencies.pulled_in().any(|pulled_in| pulled_in == name));
     let stays = unit.has_type("service") && (unit.remains || !unit.is_oneshot);
     (stays && (is_in_target || family.helpers.contains(name))).then(|| {
         format!(

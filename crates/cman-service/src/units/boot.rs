@@ -38,13 +38,14 @@ impl Boot {
     /// # Errors
     /// The catalog cannot be read.
     pub fn read<C: Catalog>(catalog: &mut C) -> Result<Self, C::Error> {
-        let mut open: Vec<String> = EARLY.iter().chain(&LATE).map(|&it| it.to_owned()).collect();
+        let mut open: Vec<String> =
+            EARLY.iter().chain(&LATE).map(|&name| name.to_owned()).collect();
         let (mut needed, mut optional) = (BTreeSet::new(), Vec::new());
         while let Some(name) = open.pop() {
             if needed.insert(name.clone()) {
                 let found = catalog.dependencies(&name)?;
                 let (mounts, others): (Vec<_>, _) =
-                    found.wants.into_iter().partition(|it| is_mount_point(it));
+                    found.wants.into_iter().partition(|name| is_mount_point(name));
                 optional.extend(mounts);
                 open.extend(others.into_iter().filter(|_| EARLY.contains(&name.as_str())));
                 open.extend(found.requires.into_iter().chain(found.triggers));

@@ -121,10 +121,11 @@ impl Composition {
     /// Gives up the units that belong to the service `owner` too. It can still start if those
     /// are mere companions. Returns whether there were any.
     pub fn cede_to(&mut self, other: &Self, owner: &str) -> bool {
-        let is_shared = |own: &mut ServiceUnit| other.units.iter().any(|it| it.name == own.name);
+        let is_shared =
+            |own: &mut ServiceUnit| other.units.iter().any(|unit| unit.name == own.name);
         let shared: Vec<_> = self.units.extract_if(.., is_shared).collect();
         let is_needed =
-            |it: &&ServiceUnit| it.is_wanted || it.is_on_demand || it.directory.is_some();
+            |unit: &&ServiceUnit| unit.is_wanted || unit.is_on_demand || unit.directory.is_some();
         if let Some(ServiceUnit { name, .. }) = shared.iter().rfind(is_needed) {
             let advice = "make one service of both with a target unit";
             self.obstacle = Some(format!("{name} belongs to the service {owner}; {advice}"));
@@ -167,7 +168,9 @@ impl Family {
             for name in usual_triggers(&unit) {
                 possible.insert(name.clone(), catalog.dependencies(&name)?);
             }
-            let joining = possible.iter().filter(|(_, it)| it.owners().any(|it| *it == unit.name));
+            let joining = possible
+                .iter()
+                .filter(|(_, dependencies)| dependencies.owners().any(|owner| *owner == unit.name));
             open.extend(joining.map(|(name, _)| name.clone()));
             let related = [&unit.parts, &unit.triggered_by, &unit.dependencies.triggers];
             open.extend(related.into_iter().flatten().cloned());
@@ -181,7 +184,7 @@ impl Family {
 
     fn refusal(&self, unit: &Definition, boot: &Boot) -> Option<String> {
         let name = &unit.name;
-        if unit.mount.as_ref().is_some_and(|it| is_system_directory(&it.directory))
+        if unit.mount.as_ref().is_some_and(|mount| is_system_directory(&mount.directory))
             && boot.needs(name)
             || boot.needs(name) && !is_mount_point(name)
         {
@@ -224,14 +227,17 @@ impl Family {
         let helpers = self.helpers.iter().filter_map(|name| self.others.get(name));
         let users = self.units.values().chain(helpers);
         let pulled_in: BTreeSet<_> =
-            users.clone().flat_map(|it| it.dependencies.pulled_in()).cloned().collect();
-        let earlier = users.flat_map(|it| &it.after).filter(|name| is_mount_point(name));
+            users.clone().flat_map(|user| user.dependencies.pulled_in()).cloned().collect();
+        let earlier = users.flat_map(|user| &user.after).filter(|name| is_mount_point(name));
         let mut named: BTreeSet<_> = earlier.chain(&pulled_in).cloned().collect();
-        named.retain(|it| !self.units.contains_key(it) && (is_mount_point(it) || !boot.needs(it)));
+        named.retain(|name| {
+            !self.units.contains_key(name) && (is_mount_point(name) || !boot.needs(name))
+        });
         let mut mounts = Vec::new();
         for name in named {
             let other = catalog.definition(&name)?;
-            let can_move = other.has_file && other.mount.as_ref().is_some_and(|it| it.can_move());
+            let can_move =
+                other.has_file && other.mount.as_ref().is_some_and(|mount| mount.can_move());
             if can_move && other.name == name && pulled_in.contains(&name) && !boot.needs(&name) {
                 mounts.push(name.clone());
             }
@@ -280,14 +286,17 @@ impl Family {
     fn service_unit(&self, unit: &Definition, wanted: &BTreeSet<&str>) -> ServiceUnit {
         let is_wanted = wanted.contains(unit.name.as_str());
         let triggers =
-            || self.units.values().filter(|it| it.dependencies.triggers.contains(&unit.name));
+            || self.units.values().filter(|other| other.dependencies.triggers.contains(&unit.name));
         let is_triggered = triggers().next().is_some();
         let may_end = unit.is_oneshot && !unit.remains || is_triggered;
         // A socket with `Accept=yes` has an instance of a template for each connection.
         let is_connection = unit.name.contains('@')
-            && triggers().any(|it| it.has_type("socket") && !it.name.contains('@'));
-        let mut unmounted =
-            self.units.values().flat_map(|it| &it.stop).flat_map(|it| it.unmounts());
+            && triggers().any(|trigger| trigger.has_type("socket") && !trigger.name.contains('@'));
+        let mut unmounted = self
+            .units
+            .values()
+            .flat_map(|other| &other.stop)
+            .flat_map(|command| command.unmounts());
         let unmounted = unmounted.find(|directory| mount_unit(directory) == unit.name);
         let directory = unit.mount.as_ref().map(|mount| mount.directory.as_str());
         ServiceUnit {

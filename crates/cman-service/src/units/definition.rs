@@ -115,7 +115,8 @@ impl Definition {
 
     pub(super) fn uses_engine(&self) -> bool {
         let mut named = self.dependencies.pulled_in().chain(&self.after);
-        self.is_engine_client() || !self.start.is_empty() && named.any(|it| it == "docker.service")
+        self.is_engine_client()
+            || !self.start.is_empty() && named.any(|name| name == "docker.service")
     }
 
     pub(super) fn is_engine_client(&self) -> bool {
@@ -183,13 +184,16 @@ impl CommandLine {
     /// The words of the command itself, or of each command of the script of `sh -c`.
     pub(super) fn commands(&self) -> Vec<Vec<&str>> {
         let is_shell = ["sh", "bash", "dash"].contains(&self.program());
-        let script = self.0.iter().skip_while(|it| !(it.starts_with('-') && it.ends_with('c')));
+        let script =
+            self.0.iter().skip_while(|word| !(word.starts_with('-') && word.ends_with('c')));
         let Some(script) = script.filter(|_| is_shell).nth(1) else {
             return vec![self.0.iter().map(String::as_str).collect()];
         };
         let is_keyword = |word: &&str| ["exec", "then", "else", "do"].contains(word);
         let commands = script.split([';', '&', '|', '\n']);
-        commands.map(|it| it.split_whitespace().skip_while(is_keyword).collect()).collect()
+        commands
+            .map(|command| command.split_whitespace().skip_while(is_keyword).collect())
+            .collect()
     }
 
     /// Whether the mounts of the kernel show all of its effect.
@@ -200,7 +204,7 @@ impl CommandLine {
     /// The directories that it names literally as arguments of `umount`.
     pub(super) fn unmounts(&self) -> Vec<&str> {
         let is_umount =
-            |words: &Vec<&str>| words.first().is_some_and(|it| file_name(it) == "umount");
+            |words: &Vec<&str>| words.first().is_some_and(|program| file_name(program) == "umount");
         let commands = self.commands().into_iter().filter(is_umount);
         let arguments = commands.flat_map(|words| words.into_iter().skip(1));
         let paths = arguments.map(|word| word.trim_end_matches('/'));
