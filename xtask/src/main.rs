@@ -1,4 +1,4 @@
-//! The tasks of CI, the sandbox, and the tasks of a release: `cargo xtask --help`.
+//! The tasks of contributors, of CI and of a release: `cargo xtask --help`.
 //!
 //! | module | content |
 //! |---|---|
@@ -12,7 +12,6 @@
 //! | [`release_checks`] | `release-checks`: the checks before a release |
 //! | [`model`] | `model`: all interleavings of one view change |
 //! | [`mutants`] | `mutants`: checks that the simulator detects each deliberate fault |
-//! | [`sandbox`] | `sandbox`: a cluster on this machine |
 //! | [`capi`] | `capi`: the C libraries |
 //! | [`book`] | `book`: the manual as a web site |
 //! | [`dist`] | `dist`: the packages; `dist-check`: their checks |
@@ -20,11 +19,8 @@
 //! | [`trial`] | `trial`: a database under random faults, judged from outside |
 //! | [`vm`] | `vm`: the lock manager of the kernel and GFS2, in virtual machines |
 //! | [`mod@bench`] | `bench`: compares cman with corosync, Pacemaker, keepalived and etcd |
-//! | [`namespaces`] | network namespaces for users without root |
-//! | [`packages`] | installs the programs that a task needs |
 //! | [`toolchain`] | the compilers of this machine, and portable ones |
 //! | [`tools`] | builds the tools of the Rust ecosystem that a task needs |
-//! | [`repository`] | paths and commands in the repository |
 #![forbid(unsafe_code)]
 
 mod bench;
@@ -34,13 +30,9 @@ mod dist;
 mod machines;
 mod model;
 mod mutants;
-mod namespaces;
-mod packages;
 mod release_checks;
 mod releases;
-mod repository;
 mod runner;
-mod sandbox;
 mod simulation;
 mod spec;
 mod stages;
@@ -53,7 +45,8 @@ mod vm;
 
 use anyhow::Result;
 use clap::{Parser, Subcommand};
-use std::process::ExitCode;
+use cman_lab::{interrupt, namespaces, packages, repository};
+use std::{os::unix::process::CommandExt, process::ExitCode};
 
 /// Development tasks of cman.
 #[derive(Debug, Parser)]
@@ -77,8 +70,12 @@ enum Task {
     Sim(simulation::Options),
     /// Try all interleavings of one view change, from fixed starts
     Model(model::Options),
-    /// Start a cluster on this machine and show it live
-    Sandbox(sandbox::Options),
+    /// Start a cluster on this machine and show it live; `cargo sandbox` has less to build
+    #[command(disable_help_flag = true)]
+    Sandbox {
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        arguments: Vec<String>,
+    },
     /// Apply each deliberate fault and see that the simulator catches it
     Mutants(mutants::Options),
     /// Run the checks before a release, or some parts of them: hours
@@ -123,7 +120,9 @@ fn run(task: &Task) -> Result<ExitCode> {
         Task::Tidy => tidy::run(),
         Task::Sim(options) => simulation::run(options),
         Task::Model(options) => model::run(options),
-        Task::Sandbox(options) => sandbox::run(options),
+        Task::Sandbox { arguments } => {
+            Err(repository::cargo_with(&["sandbox"]).args(arguments).exec().into())
+        }
         Task::Mutants(options) => mutants::run(options),
         Task::ReleaseChecks(options) => release_checks::run(options),
         Task::Spec(options) => spec::run(options),

@@ -1,6 +1,6 @@
 //! `trial`: the command line of [`cman_e2e::trial`].
 
-use crate::{dist, machines, releases, repository, sandbox::interrupt::Interrupt};
+use crate::{dist, interrupt::Interrupt, machines, releases, repository};
 use anyhow::{Result, ensure};
 use cman_e2e::trial::{Shape, Trial};
 use std::{thread, time::Duration};

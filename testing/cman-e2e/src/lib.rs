@@ -1,19 +1,12 @@
-//! Real daemons in network namespaces, for the end-to-end tests and the sandbox.
+//! What the end-to-end tests and the benchmarks do with real daemons: faults, load, checks and
+//! machines with systemd.
 //!
-//! A lab creates all its namespaces, processes and directories, and removes them. Addresses exist
-//! only inside these namespaces. This needs `iproute2`, `nftables`, and root, also that of a user
-//! namespace. Several labs can run at the same time.
+//! The daemons run in the network namespaces of [`cman_lab`], whose modules are re-exported here.
+//! This needs `iproute2`, `nftables`, and either root or a user namespace.
 //!
 //! | module | what |
 //! |---|---|
-//! | [`command`] | runs programs, with errors that explain the failure |
-//! | [`lab`] | namespaces on one bridge, their counters and their faults |
-//! | `address` | addresses and neighbour entries of the nodes of a lab |
-//! | [`faults`] | frames that the bridge drops, as one nftables transaction |
 //! | [`delay`] | distance between the nodes of a lab |
-//! | [`conf`] | the `cluster.conf` and the key of a test cluster |
-//! | [`node`] | one daemon: start, kill, stop, and the output of its tools |
-//! | [`cluster`] | a lab with a daemon on each node, and bounded waiting |
 //! | [`loop_device`] | block devices for tests |
 //! | [`machines`] | machines with systemd in a lab |
 //! | [`trial`] | a database on such machines under random faults, judged from outside |
@@ -21,8 +14,6 @@
 //! | [`c_programs`] | programs in C, with the C libraries |
 //! | [`load`] | `cman_bench` on the nodes |
 //! | [`ordered`] | group members that record all events, and checks of these |
-//! | [`report`] | the output of `cman_tool --json` as types |
-//! | [`events`] | the stream of `cman_tool events --json`, collected in the background |
 //! | [`watch`] | the event streams of several nodes |
 //! | [`web_page`] | `cman-web`, and requests of its page |
 //! | [`attempt`] | programs that must fail with a certain message |
@@ -50,36 +41,29 @@
 //! ```
 #![forbid(unsafe_code)]
 
-mod address;
 pub mod attempt;
 pub mod binaries;
 pub mod c_programs;
 pub mod cases;
-pub mod cluster;
-pub mod command;
-pub mod conf;
 pub mod corosync;
 pub mod cost;
 pub mod delay;
-pub mod events;
-pub mod faults;
 pub mod figure;
 pub mod history;
-pub mod lab;
 pub mod lease;
 pub mod load;
 pub mod loop_device;
 pub mod machines;
-pub mod node;
 pub mod ordered;
 pub mod page;
-pub mod report;
 pub mod requirements;
 pub mod trial;
 pub mod warnings;
 pub mod watch;
 pub mod web_page;
 pub mod witness;
+
+pub use cman_lab::{cluster, command, conf, events, faults, lab, node, report, timeout};
 
 /// Compiles the examples of the manual, which the published client does not contain.
 #[cfg(doctest)]

@@ -7,7 +7,7 @@ use super::{
     system::{Client, FORMED_MAX, NOTICED_MAX, System},
     task::wait,
 };
-use crate::sandbox::interrupt::Interrupt;
+use crate::interrupt::Interrupt;
 use anyhow::Result;
 use cman_e2e::{
     cases::coordinator_as_seen_by,

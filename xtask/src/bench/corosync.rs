@@ -6,7 +6,7 @@ use super::{
     system::{Client, FORMED_MAX, NOTICED_MAX, System},
     task::wait,
 };
-use crate::sandbox::interrupt::Interrupt;
+use crate::interrupt::Interrupt;
 use anyhow::Result;
 use cman_e2e::{cluster::now_ns, corosync::Corosync, lab::Lab, watch::ms_between};
 use std::{path::PathBuf, process::Command};

@@ -1,7 +1,7 @@
 //! What a load costs: processor time and system calls of the daemons, and bytes on the network.
 
 use super::task::wait;
-use crate::sandbox::interrupt::Interrupt;
+use crate::interrupt::Interrupt;
 use anyhow::{Context, Result};
 use cman_e2e::{command::system_command, cost::processor_ns, lab::Lab};
 use rustix::process::{Pid, Signal, kill_process};

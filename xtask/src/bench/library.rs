@@ -10,7 +10,7 @@ use super::{
     programs::Programs,
     system::{self, System},
 };
-use crate::sandbox::interrupt::Interrupt;
+use crate::interrupt::Interrupt;
 use anyhow::{Result, ensure};
 use clap::{builder::RangedU64ValueParser, value_parser};
 use cman_e2e::cost::median;

@@ -49,7 +49,7 @@ mod table;
 mod task;
 mod wire;
 
-use crate::{packages, sandbox::interrupt::Interrupt};
+use crate::{interrupt::Interrupt, packages};
 use anyhow::{Context, Result, ensure};
 
 /// Options of `cargo xtask bench`.

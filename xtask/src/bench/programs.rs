@@ -1,8 +1,7 @@
 //! Builds and installs the programs of the comparison.
 
 use crate::{
-    capi, dist, packages::Need, releases, repository, sandbox::interrupt::Interrupt,
-    toolchain::Toolchain,
+    capi, dist, interrupt::Interrupt, packages::Need, releases, repository, toolchain::Toolchain,
 };
 use anyhow::{Context, Result, ensure};
 use cman_e2e::node;

@@ -12,7 +12,7 @@ use super::{
     system::{self, System},
     wire,
 };
-use crate::sandbox::interrupt::Interrupt;
+use crate::interrupt::Interrupt;
 use anyhow::Result;
 use cman_e2e::delay::Delay;
 use std::time::Duration;

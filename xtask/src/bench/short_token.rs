@@ -7,7 +7,7 @@ use super::{
     system::{self, System},
     task::Task,
 };
-use crate::sandbox::interrupt::Interrupt;
+use crate::interrupt::Interrupt;
 use anyhow::Result;
 use cman_e2e::{cluster::now_ns, conf::Conf};
 use std::{process::Command, time::Duration};

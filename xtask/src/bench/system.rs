@@ -5,7 +5,7 @@ use super::{
     programs::Programs,
     task::{Task, gather},
 };
-use crate::sandbox::interrupt::Interrupt;
+use crate::interrupt::Interrupt;
 use anyhow::{Context, Result, ensure};
 use cman_e2e::lab::Lab;
 use serde_json::Value;

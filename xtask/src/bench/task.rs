@@ -1,6 +1,6 @@
 //! Programs that run, and what they print.
 
-use crate::sandbox::interrupt::Interrupt;
+use crate::interrupt::Interrupt;
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 use std::{

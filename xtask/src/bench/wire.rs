@@ -5,7 +5,7 @@ use super::{
     system::extreme,
     task::{Task, gather},
 };
-use crate::sandbox::interrupt::Interrupt;
+use crate::interrupt::Interrupt;
 use anyhow::Result;
 use cman_e2e::lab::Lab;
 use std::time::Duration;

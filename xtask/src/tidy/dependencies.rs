@@ -112,6 +112,7 @@ const NEVER: &[(&str, &[&str])] = &[
     ("libcorosync", &["cman-proto", "cman-node"]),
     ("cman-sim", &["cman-io", "tokio"]),
     ("cman-e2e", &["cman-proto", "cman-node"]),
+    ("cman-sandbox", &["cman-e2e", "cman-sim"]),
 ];
 
 /// Crates that no logic crate may use, even indirectly: sockets, clocks, random numbers.

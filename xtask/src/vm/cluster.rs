@@ -7,7 +7,7 @@ use super::{
     patience::Patience,
     power::Power,
 };
-use crate::sandbox::interrupt::Interrupt;
+use crate::interrupt::Interrupt;
 use anyhow::{Context, Result, bail, ensure};
 use cman_e2e::{
     lab::Lab,

@@ -27,7 +27,7 @@ mod scenarios;
 mod shared_disk;
 mod witness;
 
-use crate::{dist, machines, packages, sandbox::interrupt::Interrupt};
+use crate::{dist, interrupt::Interrupt, machines, packages};
 use anyhow::{Context, Result, ensure};
 use cluster::{ALL, Cluster, PAIR};
 use cman_e2e::{

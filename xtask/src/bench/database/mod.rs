@@ -6,7 +6,7 @@ use super::{
     machine::Machine,
     table::{print_row, spread, verdict},
 };
-use crate::{dist, machines, sandbox::interrupt::Interrupt};
+use crate::{dist, interrupt::Interrupt, machines};
 use anyhow::{Context, Result};
 use cman_e2e::{
     cost::median,

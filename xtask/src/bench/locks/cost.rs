@@ -5,7 +5,7 @@ use super::{
     site::{BOUND, NODES, Site, System},
     spread, verdict,
 };
-use crate::sandbox::interrupt::Interrupt;
+use crate::interrupt::Interrupt;
 use anyhow::{Context, Result, bail, ensure};
 use cman_client::{
     Connection, LockSession, Socket,

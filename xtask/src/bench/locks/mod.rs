@@ -18,8 +18,8 @@ use super::{
     table::{longest, print_row, spread, verdict},
 };
 use crate::{
+    interrupt::Interrupt,
     packages::{self, Need},
-    sandbox::interrupt::Interrupt,
 };
 use anyhow::{Result, ensure};
 use cman_e2e::cost::median;

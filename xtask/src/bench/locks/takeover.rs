@@ -1,7 +1,7 @@
 //! The time from a fault on the holder until its successor starts.
 
 use super::site::{self, BOUND, NODES, Site, System, service_address};
-use crate::sandbox::interrupt::Interrupt;
+use crate::interrupt::Interrupt;
 use anyhow::{Context, Result, anyhow, ensure};
 use cman_e2e::{command::run, node::Programs};
 use rustix::process::Signal;

@@ -1,7 +1,7 @@
 //! The most units that a cluster can have, on machines with systemd.
 
 use super::{cost::IDLE_PERCENT_MAX, print_row, spread, verdict};
-use crate::{dist, machines, sandbox::interrupt::Interrupt};
+use crate::{dist, interrupt::Interrupt, machines};
 use anyhow::{Result, ensure};
 use cman_e2e::{
     conf::Conf,

@@ -1,10 +1,10 @@
 //! Shows the cluster as `cman status` does.
 
-use super::interrupt::Interrupt;
 use anyhow::Result;
 use cman_client::ipc::problems::ProblemCode;
 use cman_client::{Connection, ipc::EventMessage};
-use cman_e2e::{cluster::Cluster, node::Node};
+use cman_lab::interrupt::Interrupt;
+use cman_lab::{cluster::Cluster, node::Node};
 use cman_overview::{
     Overview,
     output::{Terminal, text},

@@ -1,9 +1,9 @@
 //! Commands to talk to the nodes, and to cause and end faults: small scripts in the directory of
 //! the sandbox, so that each is short to type.
 
-use crate::namespaces;
 use anyhow::{Context, Result};
-use cman_e2e::{cluster::Cluster, command::run_with_input, lab::Lab, node::Node};
+use cman_lab::namespaces;
+use cman_lab::{cluster::Cluster, command::run_with_input, lab::Lab, node::Node};
 use std::{ffi::OsStr, fs, os::unix::fs::PermissionsExt, path::Path};
 
 /// An empty chain for the user's own faults, apart from those that tests make.

@@ -1,4 +1,4 @@
-//! `sandbox`: a cluster on this machine, to watch, to use and to disturb.
+//! `cargo sandbox`: a cluster on this machine, to watch, to use and to disturb.
 //!
 //! It runs in network namespaces of its own, and removes them at the end: after Ctrl-C at any
 //! moment, after a termination signal, and after an error. The next lab removes the rest of a
@@ -7,28 +7,30 @@
 //! | module | content |
 //! |---|---|
 //! | [`guide`] | commands to talk to the nodes, and to cause faults |
-//! | [`interrupt`] | ends the sandbox on Ctrl-C and other signals |
 //! | [`screen`] | shows the cluster as `cman status` does |
 //! | [`service`] | an address that moves between the nodes |
+#![forbid(unsafe_code)]
 
 mod guide;
-pub(crate) mod interrupt;
 mod screen;
 mod service;
 
-use crate::{
+use anyhow::{Context, Result, ensure};
+use clap::Parser;
+use cman_lab::{
+    cluster::Cluster,
+    interrupt::Interrupt,
+    lab::Lab,
     namespaces::{self, Namespaces},
+    node::Programs,
     packages, repository,
 };
-use anyhow::{Context, Result, ensure};
-use cman_e2e::{cluster::Cluster, lab::Lab, node::Programs};
-use interrupt::Interrupt;
 use screen::Screen;
 use service::Keepers;
 use std::{
     collections::BTreeMap,
     os::unix::process::CommandExt,
-    process::Command,
+    process::{Command, ExitCode},
     time::{Duration, Instant},
 };
 
@@ -46,9 +48,10 @@ const FORMED_MAX_PER_NODE: Duration = Duration::from_secs(1);
 /// Log lines that are shown of a daemon that ended.
 const TAIL_LINES: usize = 15;
 
-/// Options of `cargo xtask sandbox`.
-#[derive(Debug, clap::Args)]
-pub(crate) struct Options {
+/// Starts a cluster on this machine and shows it live.
+#[derive(Debug, Parser)]
+#[command(name = "cargo sandbox", bin_name = "cargo sandbox")]
+struct Options {
     /// How many nodes
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=250))]
     nodes: u16,
@@ -63,8 +66,18 @@ pub(crate) struct Options {
     loopback: bool,
 }
 
+fn main() -> ExitCode {
+    match run(&Options::parse()) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("error: {error:#}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
 /// Starts the cluster and shows it until interrupted.
-pub(crate) fn run(options: &Options) -> Result<()> {
+fn run(options: &Options) -> Result<()> {
     let namespaces = if options.loopback { None } else { find_namespaces() };
     let interrupt = Interrupt::catch()?;
     let programs = build(&interrupt)?;
@@ -159,7 +172,7 @@ fn create(lab: Lab, options: &Options, programs: &Programs) -> Result<Cluster> {
 }
 
 fn once(cluster: &mut Cluster, interrupt: &Interrupt) -> Result<()> {
-    let all: Vec<_> = cluster.nodes().map(cman_e2e::node::Node::number).collect();
+    let all: Vec<_> = cluster.nodes().map(cman_lab::node::Node::number).collect();
     let count = u32::try_from(all.len())?;
     println!("waiting until all are members");
     let bound = FORMED_MAX + FORMED_MAX_PER_NODE * count;

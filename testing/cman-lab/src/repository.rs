@@ -1,4 +1,4 @@
-//! Where things are.
+//! Paths in the repository, and the commands that build it.
 
 use anyhow::{Context, Result};
 use std::{
@@ -7,13 +7,13 @@ use std::{
 };
 
 /// The root of the repository.
-pub(crate) fn root() -> &'static Path {
+pub fn root() -> &'static Path {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
-    here.parent().unwrap_or(here)
+    here.ancestors().nth(2).unwrap_or(here)
 }
 
 /// The cargo that runs this program.
-pub(crate) fn cargo() -> Command {
+pub fn cargo() -> Command {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = Command::new(cargo);
     command.current_dir(root());
@@ -21,26 +21,26 @@ pub(crate) fn cargo() -> Command {
 }
 
 /// That cargo with these arguments.
-pub(crate) fn cargo_with(arguments: &[&str]) -> Command {
+pub fn cargo_with(arguments: &[&str]) -> Command {
     let mut command = cargo();
     command.args(arguments);
     command
 }
 
 /// The profile of everything that runs for a test, a simulation or the sandbox, with assertions.
-pub(crate) const PROFILE: &str = "ci";
+pub const PROFILE: &str = "ci";
 
 /// Selects all that tests need.
-pub(crate) const TESTED: [&str; 5] = ["--workspace", "--lib", "--bins", "--tests", "--examples"];
+pub const TESTED: [&str; 5] = ["--workspace", "--lib", "--bins", "--tests", "--examples"];
 
 /// Builds all that tests need.
-pub(crate) fn build_tested() -> Command {
+pub fn build_tested() -> Command {
     build(&TESTED[1..])
 }
 
 /// Builds these targets as the tests build them. The small example is there because cargo otherwise
 /// gives the dependencies other features, and builds them again for the tests.
-pub(crate) fn build(targets: &[&str]) -> Command {
+pub fn build(targets: &[&str]) -> Command {
     let mut command = cargo_with(&["build", "--profile", PROFILE, "--workspace"]);
     command.args(["--example", "group_chat"]).args(targets);
     command
@@ -48,7 +48,7 @@ pub(crate) fn build(targets: &[&str]) -> Command {
 
 /// A seed that is the same in each run of one commit, and another one for each commit. It is 0 in
 /// sources without git.
-pub(crate) fn seed() -> u64 {
+pub fn seed() -> u64 {
     let commit = Command::new("git").args(["rev-parse", "HEAD"]).current_dir(root()).output();
     let commit = commit.ok().and_then(|output| String::from_utf8(output.stdout).ok());
     commit.and_then(|commit| u64::from_str_radix(commit.get(..12)?, 16).ok()).unwrap_or(0)
@@ -57,7 +57,7 @@ pub(crate) fn seed() -> u64 {
 /// A program of this repository with these arguments, with assertions. It is chosen by `--bin`, not
 /// by `--package`: then its dependencies have the features that the whole workspace needs, and are
 /// those that the tests have built.
-pub(crate) fn checked_program(name: &str, arguments: &[&str]) -> Command {
+pub fn checked_program(name: &str, arguments: &[&str]) -> Command {
     let mut command = cargo();
     command.args(["run", "--quiet", "--profile", PROFILE, "--bin", name, "--"]);
     command.args(arguments);
@@ -65,7 +65,7 @@ pub(crate) fn checked_program(name: &str, arguments: &[&str]) -> Command {
 }
 
 /// Where cargo puts what it builds.
-pub(crate) fn target() -> PathBuf {
+pub fn target() -> PathBuf {
     match std::env::var_os("CARGO_TARGET_DIR") {
         Some(directory) => root().join(directory),
         None => root().join("target"),
@@ -74,7 +74,7 @@ pub(crate) fn target() -> PathBuf {
 
 /// The files under version control, with those not yet added but not ignored either, relative to
 /// the root.
-pub(crate) fn files() -> Result<Vec<PathBuf>> {
+pub fn files() -> Result<Vec<PathBuf>> {
     let listed = Command::new("git")
         .args(["ls-files", "-z", "--cached", "--others", "--exclude-standard"])
         .current_dir(root())
@@ -96,6 +96,6 @@ pub(crate) fn files() -> Result<Vec<PathBuf>> {
 }
 
 /// A path as the argument of a command.
-pub(crate) fn text_of(path: &Path) -> Result<&str> {
+pub fn text_of(path: &Path) -> Result<&str> {
     path.to_str().with_context(|| format!("{} is not UTF-8", path.display()))
 }

@@ -23,11 +23,11 @@ const LOOK: Duration = Duration::from_millis(20);
 /// Whether a signal requested the end of the sandbox. After the first signal, no further one ends
 /// this process: it must remove the network first.
 #[derive(Clone, Debug)]
-pub(crate) struct Interrupt(Arc<AtomicBool>);
+pub struct Interrupt(Arc<AtomicBool>);
 
 impl Interrupt {
     /// Catches the signals by which people, terminals and service managers end programs.
-    pub(crate) fn catch() -> Result<Self> {
+    pub fn catch() -> Result<Self> {
         let raised = Arc::new(AtomicBool::new(false));
         for signal in [SIGINT, SIGTERM, SIGHUP, SIGQUIT] {
             register(signal, Arc::clone(&raised)).context("cannot handle signals")?;
@@ -36,12 +36,12 @@ impl Interrupt {
     }
 
     /// Whether a signal arrived.
-    pub(crate) fn raised(&self) -> bool {
+    pub fn raised(&self) -> bool {
         self.0.load(Ordering::Relaxed)
     }
 
     /// Fails after a signal arrived.
-    pub(crate) fn check(&self) -> Result<()> {
+    pub fn check(&self) -> Result<()> {
         if self.raised() {
             bail!("interrupted");
         }
@@ -49,7 +49,7 @@ impl Interrupt {
     }
 
     /// Waits for this time, or until a signal arrives.
-    pub(crate) fn wait(&self, time: Duration) {
+    pub fn wait(&self, time: Duration) {
         let end = Instant::now() + time;
         while Instant::now() < end && !self.raised() {
             sleep(LOOK);
@@ -58,7 +58,7 @@ impl Interrupt {
 
     /// Runs a command to its end. A signal ends it and what it started, also a signal that was
     /// sent to us alone.
-    pub(crate) fn run(&self, command: &mut Command) -> Result<ExitStatus> {
+    pub fn run(&self, command: &mut Command) -> Result<ExitStatus> {
         let program = command.get_program().to_owned();
         let program = program.display();
         let mut child =

@@ -1,17 +1,17 @@
 //! Installing what a task needs.
 
+use crate::command::{run, system_command, system_path};
 use anyhow::{Context, Result, bail};
-use cman_e2e::command::{run, system_command, system_path};
 use std::{env::split_paths, path::Path, process::Stdio};
 
 /// A program, and the Debian package that brings it.
-pub(crate) type Need = (&'static str, &'static str);
+pub type Need = (&'static str, &'static str);
 
 /// The programs for network namespaces with faults.
-pub(crate) const LAB: &[Need] = &[("ip", "iproute2"), ("nft", "nftables")];
+pub const LAB: &[Need] = &[("ip", "iproute2"), ("nft", "nftables")];
 
 /// The programs of others that tests run with cman.
-pub(crate) const OTHER_PROGRAMS: &[Need] = &[
+pub const OTHER_PROGRAMS: &[Need] = &[
     ("corosync", "corosync"),
     ("corosync-notifyd", "corosync-notifyd"),
     ("corosync-qdevice", "corosync-qdevice"),
@@ -27,7 +27,7 @@ pub(crate) const OTHER_PROGRAMS: &[Need] = &[
 
 /// Installs missing packages if this is root on a Debian machine. Otherwise the error contains
 /// advice.
-pub(crate) fn ensure(needs: &[Need]) -> Result<()> {
+pub fn ensure(needs: &[Need]) -> Result<()> {
     install_missing(needs)?;
     // An older package of another source may have been removed in favour of a new one.
     install_missing(needs)
@@ -69,7 +69,7 @@ fn disable_service(package: &str) -> Result<()> {
 }
 
 /// Fails if this is not root. `otherwise` is the advice in that case.
-pub(crate) fn ensure_root(what: &str, otherwise: &str) -> Result<()> {
+pub fn ensure_root(what: &str, otherwise: &str) -> Result<()> {
     if !is_root() {
         bail!("{what} needs root: {otherwise}");
     }
@@ -77,12 +77,12 @@ pub(crate) fn ensure_root(what: &str, otherwise: &str) -> Result<()> {
 }
 
 /// Whether this process is root.
-pub(crate) fn is_root() -> bool {
+pub fn is_root() -> bool {
     rustix::process::geteuid().is_root()
 }
 
 /// Whether a program is anywhere in the path of the system.
-pub(crate) fn installed(program: &str) -> bool {
+pub fn installed(program: &str) -> bool {
     split_paths(&system_path()).any(|directory| directory.join(program).is_file())
 }
 

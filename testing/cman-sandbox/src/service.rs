@@ -1,7 +1,7 @@
 //! The service of the sandbox: an address that moves between the nodes, and their keepers.
 
 use anyhow::{Context, Result};
-use cman_e2e::{cluster::Cluster, node::Node};
+use cman_lab::{cluster::Cluster, node::Node};
 use std::{
     collections::{BTreeMap, btree_map::Entry},
     fs::File,
@@ -10,14 +10,14 @@ use std::{
 };
 
 /// The program of the keepers.
-pub(super) const KEEPER: &str = "cman-services";
+pub(crate) const KEEPER: &str = "cman-services";
 /// The name of the service.
-pub(super) const NAME: &str = "web";
+pub(crate) const NAME: &str = "web";
 /// No node of a sandbox has this address.
 const ADDRESS: &str = "10.77.0.254";
 
 /// Adds the service to the file of a new cluster. It begins on the first node.
-pub(super) fn configured(conf: &str) -> String {
+pub(crate) fn configured(conf: &str) -> String {
     let service = format!("<service name=\"{NAME}\" address=\"{ADDRESS}\" nodes=\"n1,*\"/>");
     conf.replacen("<cluster ", "<cluster feature_level=\"2\" ", 1)
         .replace("</cluster>", &format!("  <services>\n    {service}\n  </services>\n</cluster>"))
@@ -25,11 +25,11 @@ pub(super) fn configured(conf: &str) -> String {
 
 /// The keepers by the numbers of their nodes. They end when this is dropped.
 #[derive(Debug, Default)]
-pub(super) struct Keepers(BTreeMap<usize, Child>);
+pub(crate) struct Keepers(BTreeMap<usize, Child>);
 
 impl Keepers {
     /// Starts those that do not run. Without namespaces there is no service.
-    pub(super) fn start(&mut self, cluster: &Cluster) -> Result<()> {
+    pub(crate) fn start(&mut self, cluster: &Cluster) -> Result<()> {
         self.0.retain(|_, keeper| matches!(keeper.try_wait(), Ok(None)));
         for node in cluster.nodes().filter(|_| cluster.lab().has_namespaces()) {
             if let Entry::Vacant(place) = self.0.entry(node.number()) {

@@ -1,6 +1,6 @@
 //! Whether this user may make network namespaces, and how.
 
-use cman_e2e::command::{system_command, system_path};
+use crate::command::{system_command, system_path};
 use std::process::{Command, Stdio};
 
 /// Set for programs that run in the user namespace.
@@ -24,7 +24,7 @@ ip netns exec probe nft add table bridge probe";
 
 /// The way to network namespaces.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Namespaces {
+pub enum Namespaces {
     /// This process may make them.
     Direct,
     /// A process in a user namespace may make them.
@@ -35,7 +35,7 @@ impl Namespaces {
     /// Tries both ways, because neither the user id nor a setting of the kernel tells: root in a
     /// container may have no right, and a security module may forbid user namespaces. The error
     /// is the reason.
-    pub(crate) fn find() -> Result<Self, String> {
+    pub fn find() -> Result<Self, String> {
         Self::Direct.probe().or_else(|_| Self::AsUser.probe())
     }
 
@@ -50,7 +50,7 @@ impl Namespaces {
     }
 
     /// The same command with the right to make network namespaces.
-    pub(crate) fn wrap(self, command: Command) -> Command {
+    pub fn wrap(self, command: Command) -> Command {
         if self == Self::Direct {
             return command;
         }
@@ -67,12 +67,12 @@ impl Namespaces {
 }
 
 /// Whether this process was started in the user namespace.
-pub(crate) fn is_inside() -> bool {
+pub fn is_inside() -> bool {
     std::env::var_os(INSIDE).is_some()
 }
 
 /// What a command in another terminal needs in front to see the namespaces of this process.
-pub(crate) fn entry() -> String {
+pub fn entry() -> String {
     if !is_inside() {
         return String::new();
     }

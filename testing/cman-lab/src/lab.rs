@@ -77,12 +77,13 @@ impl Network {
         format!("eth{}", self.0)
     }
 
-    pub(crate) fn bridge(self) -> String {
+    /// The name of its bridge.
+    pub fn bridge(self) -> String {
         format!("br{}", self.0)
     }
 
     /// The port of the bridge into which a node is plugged.
-    pub(crate) fn port(self, node: usize) -> String {
+    pub fn port(self, node: usize) -> String {
         format!("{}{node}", self.ports())
     }
 
@@ -440,7 +441,7 @@ impl Lab {
 }
 
 /// A command that runs `program` in a network namespace.
-pub(crate) fn command_in(namespace: &str, program: impl AsRef<OsStr>) -> Command {
+pub fn command_in(namespace: &str, program: impl AsRef<OsStr>) -> Command {
     let mut command = system_command("ip");
     command.args(["netns", "exec", namespace]).arg(program);
     command
@@ -483,7 +484,8 @@ fn existing_namespaces() -> Result<Vec<String>> {
     Ok(first_line.map(str::to_owned).collect())
 }
 
-pub(crate) fn processes_in(namespace: &str) -> Result<Vec<Pid>> {
+/// The processes in a network namespace.
+pub fn processes_in(namespace: &str) -> Result<Vec<Pid>> {
     Ok(run("ip", &["netns", "pids", namespace])?.lines().filter_map(parse_pid).collect())
 }
 
