@@ -11,17 +11,19 @@ use std::{
     process::{Command, ExitCode, Stdio},
     sync::mpsc::{Sender, channel},
     thread::{JoinHandle, spawn},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 /// How many of the slowest tests the end of a run lists.
-const SLOWEST: usize = 5;
+const SLOWEST: usize = 10;
 
 /// Runs stages one after the other and stores their results.
 #[derive(Debug, Default)]
 pub(crate) struct Runner {
     test_counts: TestCounts,
     results: Vec<TestResult>,
+    /// The name and the duration of each stage that has ended.
+    stages: Vec<(String, Duration)>,
     /// What could not run here, with the reason.
     left_out: Vec<String>,
 }
@@ -64,15 +66,22 @@ impl Runner {
 
     fn print_lists(&mut self) {
         self.results.sort_by(|one, other| other.seconds.total_cmp(&one.seconds));
+        let stage =
+            |(name, took): &(String, Duration)| format!("{:5.1} s  {name}", took.as_secs_f64());
         let line = |test: &TestResult| format!("{:5.1} s  {}", test.seconds, test.name);
         let with_error =
-            |test: &TestResult| [&[line(test)], &*test.error].concat().join("\n      ");
+            |test: &TestResult, error: &[String]| [&[line(test)], error].concat().join("\n      ");
         let results = || self.results.iter();
-        let lists: [(&str, Vec<String>); 4] = [
+        let repeated =
+            results().filter_map(|test| Some(with_error(test, test.first_error.as_ref()?)));
+        let failed =
+            results().filter(|test| !test.passed).map(|test| with_error(test, &test.error));
+        let lists: [(&str, Vec<String>); 5] = [
+            ("stages", self.stages.iter().map(stage).collect()),
             ("slowest tests", results().take(SLOWEST).map(line).collect()),
-            ("needed a second attempt", results().filter(|it| it.was_repeated).map(line).collect()),
+            ("timed out at the first attempt", repeated.collect()),
             ("left out", self.left_out.clone()),
-            ("failed", results().filter(|it| !it.passed).map(with_error).collect()),
+            ("failed", failed.collect()),
         ];
         for (heading, lines) in lists.iter().filter(|(_, lines)| !lines.is_empty()) {
             println!("\n{heading}:\n  {}", lines.join("\n  "));
@@ -177,6 +186,7 @@ impl Runner {
         let failed = !matches!(outcome, Ok(TestCounts { failed: 0, .. }));
         let verdict = if failed { "FAILED" } else { "ok" };
         println!("=== {name}: {verdict} after {:.1} s", start.elapsed().as_secs_f64());
+        self.stages.push((name.to_owned(), start.elapsed()));
         if failed {
             let why = outcome.err().map_or_else(String::new, |error| format!(" ({error:#})"));
             bail!("{name} failed{why}; to repeat it: {again}");

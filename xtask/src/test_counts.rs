@@ -12,15 +12,17 @@ pub(crate) struct TestCounts {
 }
 
 /// How one test went.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct TestResult {
     pub(crate) name: String,
     pub(crate) seconds: f64,
     pub(crate) passed: bool,
-    /// Whether it passed only at its second attempt.
-    pub(crate) was_repeated: bool,
-    /// The last lines of its error, if it failed.
+    /// Whether it failed because one of its waits reached its limit.
+    pub(crate) timed_out: bool,
+    /// An excerpt of its error, if it failed.
     pub(crate) error: Vec<String>,
+    /// The error of the first attempt, if this was the second one.
+    pub(crate) first_error: Option<Vec<String>>,
 }
 
 impl AddAssign for TestCounts {

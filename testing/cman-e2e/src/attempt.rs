@@ -1,5 +1,6 @@
 //! Programs that must fail with a certain message.
 
+use crate::timeout::TimedOut;
 use crate::{lease, node::Node};
 use anyhow::{Context, Result, ensure};
 use rustix::fs::{FlockOperation, flock};
@@ -38,7 +39,8 @@ pub fn bounded(command: &mut Command, bound: Duration) -> Result<Output> {
         if Instant::now() > deadline {
             child.kill()?;
             let output = child.wait_with_output()?;
-            anyhow::bail!("{command:?} did not end within {bound:?}; {}", printed(&output));
+            let printed = printed(&output);
+            anyhow::bail!(TimedOut(format!("{command:?} did not end within {bound:?}; {printed}")));
         }
         sleep(Duration::from_millis(5));
     }

@@ -4,6 +4,7 @@ use crate::{
     cluster::{Cluster, ids, now_ns},
     events::EventStream,
     report::Event,
+    timeout::TimedOut,
 };
 use anyhow::{Context, Result, bail, ensure};
 use std::{
@@ -228,7 +229,7 @@ impl Watch {
         let deadline = Instant::now() + bound;
         while !condition(self)? {
             if Instant::now() > deadline {
-                bail!("no {what} within {bound:?}\n{}", self.timeline());
+                bail!(TimedOut(format!("no {what} within {bound:?}\n{}", self.timeline())));
             }
             sleep(POLL);
         }

@@ -5,6 +5,7 @@ use crate::{
     lab::Lab,
     node::{Node, Programs},
     report::Status,
+    timeout::TimedOut,
 };
 use anyhow::{Context, Result, bail};
 use cman_client::{Connection, Socket};
@@ -140,11 +141,16 @@ impl Cluster {
             if matches!(outcome, Ok(true)) {
                 return Ok(start.elapsed());
             }
-            let is_forbidden = outcome.as_ref().is_err_and(anyhow::Error::is::<Forbidden>);
-            if is_forbidden || start.elapsed() > bound {
+            if let Err(error) = &outcome
+                && error.is::<Forbidden>()
+            {
+                bail!("while waiting for {what}: {error:#}\n{}", self.log_tails());
+            }
+            if start.elapsed() > bound {
                 let obstacle =
                     outcome.map_or_else(|error| format!(": {error:#}"), |_| String::new());
-                bail!("not {what} within {bound:?}{obstacle}\n{}", self.log_tails());
+                let logs = self.log_tails();
+                bail!(TimedOut(format!("not {what} within {bound:?}{obstacle}\n{logs}")));
             }
             sleep((start.elapsed() / 10).clamp(POLL_MIN, POLL_MAX));
         }

@@ -5,6 +5,7 @@ use crate::{
     events::EventStream,
     lab::{Lab, command_in},
     report::{NodeRow, Status},
+    timeout::TimedOut,
 };
 use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
@@ -269,7 +270,7 @@ impl Node {
                 return Ok(status);
             }
             if Instant::now() > deadline {
-                bail!("the daemon of node {number} still runs after {bound:?}");
+                bail!(TimedOut(format!("the daemon of node {number} still runs after {bound:?}")));
             }
             sleep(Duration::from_millis(5));
         }

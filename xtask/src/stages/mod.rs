@@ -5,10 +5,12 @@
 //! | [`lints`] | formatting, tidy, clippy, rustdoc and the book |
 //! | [`nextest`] | the test runner, and its report |
 //! | [`suites`] | the groups of tests, and what they need |
+//! | [`second_attempt`] | which failed tests are repeated |
 //! | [`simulations`] | seeds of the simulator, and the model |
 
 mod lints;
 pub(crate) mod nextest;
+mod second_attempt;
 mod simulations;
 mod suites;
 

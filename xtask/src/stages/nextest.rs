@@ -8,6 +8,7 @@ use crate::{
     tools::Tool,
 };
 use anyhow::{Context, Result, ensure};
+use cman_lab::timeout::TimedOut;
 use roxmltree::{Document, Node};
 use std::{
     fs,
@@ -17,8 +18,9 @@ use std::{
 const NEXTEST: Tool =
     Tool { name: "cargo-nextest", accepted: "cargo-nextest", version: "0.9.143", options: &[] };
 
-/// An error ends with its cause, which is seldom longer than this.
-const ERROR_LINES_MAX: usize = 12;
+/// The summary shows this many lines of each end of an error. The cause is at one of the ends, and
+/// logs are between them.
+const ERROR_END_LINES: usize = 8;
 
 /// Builds nextest in the target directory, unless the machine has it.
 pub(crate) fn ensure() -> Result<()> {
@@ -31,6 +33,8 @@ pub(crate) fn ensure() -> Result<()> {
 pub(crate) fn command() -> Command {
     let mut tests = NEXTEST.command();
     tests.args(["nextest", "run", "--cargo-quiet", "--cargo-profile", PROFILE]);
+    // This overrides NEXTEST_RETRIES and every configuration file: see `second_attempt`.
+    tests.args(["--retries", "0"]);
     tests.args(repository::TESTED).current_dir(repository::root());
     tests.env("CMAN_BIN_DIR", repository::target().join(PROFILE));
     tests.env("CMAN_CAPI_DIR", capi::directory(PROFILE));
@@ -56,55 +60,70 @@ fn read_report(text: &str) -> Result<Vec<TestResult>> {
     let has = |test: Node<'_, '_>, names: &[&str]| {
         test.children().any(|child| names.contains(&child.tag_name().name()))
     };
-    let result = |test: Node<'_, '_>| TestResult {
-        name: test.attribute("name").unwrap_or_default().to_owned(),
-        seconds: test.attribute("time").and_then(|time| time.parse().ok()).unwrap_or_default(),
-        passed: !has(test, &["failure", "error"]),
-        was_repeated: has(test, &["flakyFailure", "flakyError"]),
-        error: end_of_error(test),
+    let result = |test: Node<'_, '_>| {
+        // The report has no output of tests that passed.
+        let errors = test.descendants().find(|node| node.has_tag_name("system-err"));
+        let errors = errors.and_then(|node| node.text()).unwrap_or_default();
+        TestResult {
+            name: test.attribute("name").unwrap_or_default().to_owned(),
+            seconds: test.attribute("time").and_then(|time| time.parse().ok()).unwrap_or_default(),
+            passed: !has(test, &["failure", "error"]),
+            // A wait also times out if a daemon, or a thread of the test, has panicked.
+            timed_out: errors.contains(TimedOut::TAG) && !errors.contains("panicked"),
+            error: excerpt(errors),
+            first_error: None,
+        }
     };
     let document = Document::parse(text).context("cannot read the report of nextest")?;
     let tests = document.descendants().filter(|node| node.has_tag_name("testcase"));
     Ok(tests.filter(|test| !has(*test, &["skipped"])).map(result).collect())
 }
 
-/// The last lines that a failed attempt has printed before its backtrace. The report has no output
-/// of attempts that passed.
-fn end_of_error(test: Node<'_, '_>) -> Vec<String> {
-    let errors = test.descendants().find(|node| node.has_tag_name("system-err"));
-    let lines = errors.and_then(|node| node.text()).unwrap_or_default().lines().map(str::trim_end);
+/// The first and the last lines of an error, without its backtrace.
+fn excerpt(error: &str) -> Vec<String> {
+    let lines = error.lines().map(str::trim_end);
     let lines = lines.take_while(|line| !line.eq_ignore_ascii_case("stack backtrace:"));
     let mut lines: Vec<_> = lines.filter(|line| !line.is_empty()).map(str::to_owned).collect();
-    lines.split_off(lines.len().saturating_sub(ERROR_LINES_MAX))
+    if lines.len() > 2 * ERROR_END_LINES {
+        let middle = ERROR_END_LINES..lines.len() - ERROR_END_LINES;
+        lines.splice(middle, ["...".to_owned()]);
+    }
+    lines
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_report_shows_failures_and_second_attempts() {
-        let report = r#"<testsuites><testsuite><testcase name="a" time="1.5"/>
-            <testcase name="b" time="2"><flakyFailure/></testcase>
-            <testcase name="c" time="3"><failure/><rerunFailure/></testcase>
-            <testcase name="d"><skipped/></testcase></testsuite></testsuites>"#;
-        let results = read_report(report).unwrap();
-        let seen: Vec<_> =
-            results.iter().map(|it| (&*it.name, it.seconds, it.passed, it.was_repeated)).collect();
-        assert_eq!(
-            seen,
-            [("a", 1.5, true, false), ("b", 2.0, true, true), ("c", 3.0, false, false)]
-        );
+    fn failure(error: &str) -> TestResult {
+        let report = format!("<testcase><failure/><system-err>{error}</system-err></testcase>");
+        read_report(&report).unwrap().remove(0)
     }
 
     #[test]
-    fn a_failure_keeps_its_cause_and_drops_its_backtrace() {
-        let report = format!(
-            "<testcase><failure/><system-err>{}\ncause\n\nStack backtrace:\n 0: main</system-err>\
-             </testcase>",
-            "journal\n".repeat(100)
-        );
-        let error = read_report(&report).unwrap().remove(0).error;
-        assert_eq!((error.len(), error.last().unwrap().as_str()), (ERROR_LINES_MAX, "cause"));
+    fn a_report_shows_times_and_failures() {
+        let report = r#"<testsuites><testsuite><testcase name="a" time="1.5"/>
+            <testcase name="b" time="3"><failure/></testcase>
+            <testcase name="c"><skipped/></testcase></testsuite></testsuites>"#;
+        let results = read_report(report).unwrap();
+        let seen: Vec<_> =
+            results.iter().map(|test| (&*test.name, test.seconds, test.passed)).collect();
+        assert_eq!(seen, [("a", 1.5, true), ("b", 3.0, false)]);
+    }
+
+    #[test]
+    fn only_a_wait_without_a_panic_counts_as_a_timeout() {
+        let timeout = anyhow::Error::new(TimedOut("no view".into())).context("in step 2");
+        assert!(failure(&format!("Error: {timeout:#}")).timed_out);
+        assert!(!failure(&format!("Error: {timeout:#}\nthread 'engine' panicked")).timed_out);
+        assert!(!failure("Error: postgres was on both nodes").timed_out);
+    }
+
+    #[test]
+    fn a_failure_keeps_both_ends_and_drops_its_backtrace() {
+        let journal = "journal\n".repeat(100);
+        let error = failure(&format!("what\n{journal}\ncause\n\nStack backtrace:\n 0: main")).error;
+        assert_eq!(error.len(), 2 * ERROR_END_LINES + 1);
+        assert_eq!([&error[0], error.last().unwrap()], ["what", "cause"]);
     }
 }

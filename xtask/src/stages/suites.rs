@@ -1,6 +1,6 @@
 //! The groups of tests, and what they need. Tests are chosen by the filter expressions of nextest.
 
-use super::nextest;
+use super::{nextest, second_attempt};
 use crate::{
     machines,
     packages::{self, Need},
@@ -95,16 +95,27 @@ impl Suite {
         &self,
         runner: &mut Runner,
         selection: &Selection,
-        prepare: impl FnOnce(Command) -> Result<Command>,
+        prepare: impl Fn(Command) -> Result<Command>,
     ) -> Result<()> {
         let filters = selection.filters.iter().map(|filter| format!(" & ({filter})"));
         let filter = format!("({}){}", self.filter, filters.collect::<String>());
-        let mut tests = nextest::command();
-        tests.args(["--filterset", &filter, "--test-threads", self.threads]);
-        if let Some(name) = &selection.name {
-            tests.args(["--no-tests=pass", "--", name]);
-        }
-        runner.tests(self.name, self.again, || nextest::run(prepare(tests)?))
+        let attempt = |filter: &str| {
+            let mut tests = nextest::command();
+            tests.args(["--filterset", filter, "--test-threads", self.threads]);
+            if let Some(name) = &selection.name {
+                tests.args(["--no-tests=pass", "--", name]);
+            }
+            nextest::run(prepare(tests)?)
+        };
+        runner.tests(self.name, self.again, || {
+            let mut results = attempt(&filter)?;
+            if let Some(timed_out) = second_attempt::filter(&results) {
+                println!("\nThe tests that timed out get a second attempt.");
+                let second_attempts = attempt(&format!("{filter} & ({timed_out})"))?;
+                second_attempt::merge(&mut results, second_attempts);
+            }
+            Ok(results)
+        })
     }
 }
 

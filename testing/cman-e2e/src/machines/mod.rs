@@ -17,6 +17,7 @@ use crate::{
     command::system_command,
     conf::Conf,
     lab::{Lab, processes_in},
+    timeout::TimedOut,
 };
 use anyhow::{Context, Result, bail, ensure};
 use debian::Debian;
@@ -420,7 +421,10 @@ impl Machines {
     ) -> Result<()> {
         let end = Instant::now() + limit;
         while !condition()? {
-            ensure!(Instant::now() < end, "gave up after {limit:?} waiting until {what}");
+            ensure!(
+                Instant::now() < end,
+                TimedOut(format!("gave up after {limit:?} waiting until {what}"))
+            );
             sleep(LOOK);
         }
         Ok(())
