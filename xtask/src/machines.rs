@@ -219,7 +219,8 @@ fn act(machines: &Machines, action: &Action) -> Result<()> {
     match action {
         Action::Run { machine, command } => {
             let script = if command.is_empty() { "sh".to_owned() } else { command.join(" ") };
-            let status = machines.command(*machine, &script)?.status()?;
+            // A person expects an ordinary shell, which goes on after a failure.
+            let status = machines.command(*machine, &format!("set +e\n{script}"))?.status()?;
             ensure!(status.success(), "n{machine}: {status}");
             Ok(())
         }

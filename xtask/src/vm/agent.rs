@@ -48,11 +48,11 @@ impl Agent {
         self.call("guest-ping", &json!({}), limit).is_ok()
     }
 
-    /// Starts a shell with a script.
+    /// Starts a shell with a script, which stops at its first failing command.
     pub(super) fn start(&mut self, script: &str) -> Result<Running> {
         let arguments = json!({
             "path": "/bin/sh",
-            "arg": ["-c", script],
+            "arg": ["-ec", script],
             "env": [
                 "PATH=/usr/sbin:/usr/bin:/sbin:/bin",
                 "HOME=/root",

@@ -32,7 +32,8 @@ const BOOT_MAX: Duration = Duration::from_secs(900);
 pub(super) const COMMAND_MAX: Duration = Duration::from_secs(150);
 
 /// What explains a failure.
-const STATE: &str = "cman_tool status; cman_tool nodes --fence; dlm_tool status; dlm_tool ls; \
+const STATE: &str = "set +e
+    cman_tool status; cman_tool nodes --fence; dlm_tool status; dlm_tool ls; \
     systemctl --failed; journalctl --no-pager -b | grep -v qemu-ga | tail -n 60; \
     dmesg | tail -n 20; true";
 

@@ -75,7 +75,7 @@ impl Load {
         let directory = &self.directory;
         cluster.run(
             guests,
-            "pkill -x shared_counter; while pidof shared_counter; do sleep 0.1; done",
+            "pkill -x shared_counter || true; while pidof shared_counter; do sleep 0.1; done",
         )?;
         let mut reported = BTreeMap::new();
         for number in ALL {

@@ -37,7 +37,7 @@ const OUTAGE_MIN: Duration = Duration::from_millis(250);
 
 /// Gives the disk the name that the guide uses, and lets the client in without a password. The
 /// first boot of a container enables the units for backups, which an installation does not.
-const PREPARE: &str = "set -e
+const PREPARE: &str = "
 echo L /dev/disk/by-id/virtio-db - - - - /dev/shared >/etc/tmpfiles.d/db.conf
 systemd-tmpfiles --create db.conf
 echo host all all $client/32 trust >>/etc/postgresql/17/main/pg_hba.conf

@@ -13,7 +13,7 @@ printf '[Service]\nExecStart=env --ignore-signal=TERM stubborn infinity\n' \
 systemctl daemon-reload";
 
 /// The drain keeps n2 from taking the services for which n1 is late.
-const ADD: &str = r#"set -e
+const ADD: &str = r#"
 cman service add s1 --unit stubborn@1 --nodes n1,n2 --fencing off
 cman node drain n2
 for n in $(seq 2 $count); do
@@ -25,7 +25,7 @@ cman config apply many.conf"#;
 /// A tick is 10 ms, so the ticks of a second are percents. They include ended children.
 const PERCENTS: &str = r#"
 ticks() { awk '{ print $14 + $15 + $16 + $17 }' /proc/$keeper/stat /proc/1/stat; }
-set -e; keeper=$(systemctl show --property=MainPID --value cman-services)
+keeper=$(systemctl show --property=MainPID --value cman-services)
 before=$(ticks); sleep 20; after=$(ticks)
 echo $before $after | awk '{ print ($3 - $1) / 20, ($4 - $2) / 20 }'"#;
 

@@ -8,6 +8,7 @@ pub mod debian;
 pub mod hanging_disk;
 pub mod many_units;
 pub mod overlaps;
+mod script;
 pub mod shared_disk;
 pub mod sql_client;
 pub mod watchdog;
@@ -262,8 +263,8 @@ impl Machines {
         format!("{}: {}", Lab::name(machine), lines.get(from..).unwrap_or_default().join("\n"))
     }
 
-    /// A shell that runs a script on a machine, in the home directory of root. The script is
-    /// [adapted](Debian::adapt) to the release of the machine.
+    /// A shell that runs a script on a machine, in the home directory of root, and stops at its
+    /// first failing command. The script is [adapted](Debian::adapt) to the release of the machine.
     ///
     /// # Errors
     /// Fails when the machine is off.
@@ -273,7 +274,7 @@ impl Machines {
         command.args(["--target", &first, "--mount", "--uts", "--ipc", "--net", "--pid"]);
         command.args(["--cgroup", "env", "--ignore-environment"]).args(ENVIRONMENT);
         let script = Debian::chosen()?.adapt(script);
-        command.args(["sh", "-c", &format!("cd /root\n{script}")]);
+        command.args(["sh", "-ec", &format!("cd /root\n{script}")]);
         Ok(command)
     }
 
@@ -282,6 +283,7 @@ impl Machines {
     /// # Errors
     /// Fails with everything that it printed when its exit status is not 0.
     pub fn run(&self, machine: usize, script: &str) -> Result<String> {
+        script::ensure_no_check_is_ignored(script)?;
         let output = self.command(machine, script)?.stdin(Stdio::null()).output()?;
         let printed = String::from_utf8_lossy(&output.stdout).into_owned();
         if !output.status.success() {
@@ -290,6 +292,12 @@ impl Machines {
             bail!("{name}: `{}`: {status}\n{printed}{errors}", script.trim());
         }
         Ok(printed)
+    }
+
+    /// Collects what explains a failure. All commands of the script run, whether they fail or not.
+    #[must_use]
+    pub fn diagnose(&self, machine: usize, script: &str) -> String {
+        self.run(machine, &format!("set +e\n{script}\ntrue")).unwrap_or_default()
     }
 
     /// Runs a script on several machines at the same time. Returns their outputs.
@@ -375,14 +383,14 @@ impl Machines {
     /// # Errors
     /// Fails after the limit, or when the machine is off.
     pub fn repeat(&self, machine: usize, script: &str, limit: Duration) -> Result<()> {
-        let repeated = format!(
-            "end=$(($(date +%s) + {})); until last=$( ({script}) 2>&1); do \
-             test $(date +%s) -lt $end || {{ echo \"$last\"; exit 1; }}; sleep 0.5; done",
-            limit.as_secs()
-        );
+        script::ensure_no_check_is_ignored(script)?;
+        let repeated = script::repeated(script, limit);
         let output = self.command(machine, &repeated)?.stdin(Stdio::null()).output()?;
         let last = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-        ensure!(output.status.success(), "n{machine}: `{script}` fails for {limit:?}: {last}");
+        ensure!(
+            output.status.success(),
+            TimedOut(format!("n{machine}: `{script}` fails for {limit:?}: {last}"))
+        );
         Ok(())
     }
 

@@ -17,7 +17,7 @@ use std::{
 
 /// Makes the watchdog a file, which `strace` lets accept the requests of a driver. It resets
 /// nothing, unless a [`Watchdog`] takes its place.
-pub const FAKE_WATCHDOG: &str = "set -e
+pub const FAKE_WATCHDOG: &str = "
 test ! -e /dev/watchdog; touch /dev/watchdog
 mkdir /etc/systemd/system/cman-guard.service.d
 cat >/etc/systemd/system/cman-guard.service.d/test.conf <<END

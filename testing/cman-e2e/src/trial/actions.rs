@@ -11,7 +11,9 @@ use std::{path::Path, thread::sleep};
 
 /// Not even a small file fits afterwards.
 const FILL: &str = "cd /var/lib/cman
-    fallocate --length 1G filler; cat /dev/zero >>filler; for n in $(seq 99); do
+    fallocate --length 1G filler || true
+    cat /dev/zero >>filler || true
+    for n in $(seq 99); do
         echo >filler$n || exit 0
     done; exit 1";
 

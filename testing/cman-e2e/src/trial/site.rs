@@ -28,7 +28,7 @@ use std::{
 pub(super) const JOB: &str = "trial-job";
 
 /// Each machine repeats a job that outlasts a takeover. A drain waits for its end.
-const JOB_UNIT: &str = "set -e; ln -s /bin/sleep /usr/local/bin/trial-job
+const JOB_UNIT: &str = "ln -s /bin/sleep /usr/local/bin/trial-job
 cat >/etc/systemd/system/job.service <<END
 [Unit]
 After=cman.service
@@ -95,7 +95,7 @@ impl Site {
         self.state_disks.push(SharedDisk::attach_to(machines, &[server], &name)?);
         let outside = Lab::address(self.database.client());
         let script = format!(
-            "set -e; echo {outside} nas >>/etc/hosts
+            "echo {outside} nas >>/etc/hosts
             echo /{name}-disk /var/lib/cman ext4 defaults >>/etc/fstab; systemctl daemon-reload
             mount --mkdir /var/lib/cman; rmdir /var/lib/cman/lost+found"
         );

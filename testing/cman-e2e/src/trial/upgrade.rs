@@ -6,7 +6,7 @@ use anyhow::Result;
 use std::path::Path;
 
 /// That release has no `--mount`, so its manual has these units.
-const UNITS: &str = "set -e; cd /etc/systemd/system; mkdir postgresql@17-main.service.d
+const UNITS: &str = "cd /etc/systemd/system; mkdir postgresql@17-main.service.d
 cat >srv-db.mount <<END
 [Unit]
 PartOf=postgresql@17-main.service

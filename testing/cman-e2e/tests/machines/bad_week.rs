@@ -199,7 +199,7 @@ fn a_client_sees_only_the_death_the_stop_the_boot_and_the_failover() -> Result<(
     let result = week.run().and_then(|()| week.reset());
     let report = |machine| {
         let script = "cman status; journalctl --boot --lines 60 --unit 'cman*'";
-        week.reader.machines.run(machine, script).unwrap_or_default()
+        week.reader.machines.diagnose(machine, script)
     };
     result.with_context(|| [1, 2].map(report).concat())
 }

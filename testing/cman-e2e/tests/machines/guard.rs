@@ -7,7 +7,7 @@ use cman_e2e::attempt::expect_words;
 
 /// A service with the settings of the manual, whose worker has detached itself and ignores SIGTERM.
 /// At its stop it notes whether the guard still runs.
-const PREPARE: &str = r#"set -e
+const PREPARE: &str = r#"
 cp /bin/sleep /usr/bin/database; cp /bin/sleep /usr/bin/worker; touch /run/cman-guard/dog
 cd /etc/systemd/system; mkdir cman-guard.service.d
 cat >cman-guard.service.d/test.conf <<END
@@ -46,7 +46,7 @@ fn the_guard_stops_a_service_starts_it_again_and_ends_last() -> Result<()> {
     machines.run(1, CUT)?;
     wait("! pidof database worker")?;
     machines.run(1, "nft delete table inet cut")?;
-    wait("pidof database")?;
+    wait("pidof database && pidof worker")?;
     let log = machines.run(1, "journalctl -u cman-guard")?;
     ensure!(!log.contains("this machine is reset"), "{log}");
 

@@ -10,7 +10,7 @@ use cman_e2e::machines::Machines;
 const NODES: [usize; 3] = [1, 2, 3];
 
 /// n2 is the primary, and the others are replicas.
-const REDIS: &str = r"set -e; cd /etc/redis
+const REDIS: &str = r"cd /etc/redis
 printf 'bind *\nprotected-mode no\nrepl-diskless-sync-delay 0\n' >>redis.conf
 test $(hostname) = n2 || echo replicaof 10.77.0.2 6379 >>redis.conf
 systemctl start redis-server";

@@ -19,10 +19,11 @@ fn a_job_sees_the_machine_and_ends_with_its_unit_or_with_cman() -> Result<()> {
     for setting in ["ProtectKernelTunables=yes", "ProcSubset=pid", "ProtectControlGroups=yes"] {
         machines.run(1, &format!("systemd-run --wait --pipe -p {setting} cman run job -- true"))?;
     }
-    // With `KillMode=process`, as in the unit of cron, systemd does not help.
+    // With `KillMode=process`, as in the unit of cron, systemd does not help. One of the killed
+    // processes may end by itself before its signal arrives.
     for (unit, kill_mode, fault) in [
         ("stopped", "control-group", "systemctl stop stopped"),
-        ("killed", "process", "kill -KILL $(pidof cman-supervisor cman cmand)"),
+        ("killed", "process", "kill -KILL $(pidof cman-supervisor cman cmand) || true"),
         ("frozen", "process", "kill -STOP $(pidof cman-supervisor cman cmand)"),
     ] {
         start_job(&machines, unit, kill_mode).context(unit)?;

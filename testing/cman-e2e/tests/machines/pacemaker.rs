@@ -26,7 +26,7 @@ const ALL_ONLINE: &str = "crm_mon --one-shot | grep -F 'Online: [ n1 n2 n3 ]'";
 /// Debian enables corosync, but the base of the machines does not.
 const AS_INSTALLED: &str = "systemctl enable corosync && systemctl unmask pacemaker";
 
-const RESOURCE: &str = "set -e
+const RESOURCE: &str = "
 pcs property set stonith-enabled=false
 pcs resource create address ocf:heartbeat:IPaddr2 ip=10.77.0.50 cidr_netmask=24";
 

@@ -31,7 +31,8 @@ fn pcs_manages_the_cluster() -> Result<()> {
     // pcs destroys the cluster on that machine, where the next boot would start the daemon.
     machines.run(1, "pcs cluster node remove n2 --force")?;
     wait_for_members(&machines, 1)?;
-    machines.run(2, "! systemctl start cman; ls /etc/cluster/cluster.conf.old")?;
+    machines.run(2, "! systemctl start cman")?;
+    machines.run(2, "ls /etc/cluster/cluster.conf.old")?;
     machines.run(2, "! ls /etc/cluster/cluster.conf && ! systemctl is-active cman")?;
     // Pacemaker may still be starting, and pcs would like to read its configuration.
     machines.run(1, "pcs cluster node add n2 --start --force")?;

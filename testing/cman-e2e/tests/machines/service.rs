@@ -50,7 +50,7 @@ fn systemd_runs_the_daemon() -> Result<()> {
 }
 
 /// The kernel of a container is that of its host, so a variable stands in for its command line.
-const NOCLUSTER: &str = r#"set -e
+const NOCLUSTER: &str = r#"
 holds() { SYSTEMD_PROC_CMDLINE=$1 systemd-analyze condition --unit="$2.service"; }
 for libraries in disable enable; do
     cman-libraries $libraries

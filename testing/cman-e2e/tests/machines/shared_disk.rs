@@ -18,7 +18,7 @@ use std::{
 
 const PAIR: [usize; 2] = [1, 2];
 
-const DATABASE: &str = r"set -e
+const DATABASE: &str = r"
 printf '[Service]\nExecStart=sleep infinity\n' >/etc/systemd/system/database.service
 systemctl daemon-reload";
 const PROCESS: &str = "systemctl is-active database && systemctl show --property=MainPID database";
@@ -50,7 +50,7 @@ fn a_disk_that_hangs_is_only_an_alarm_and_delays_no_shutdown() -> Result<()> {
     steps.retain(|step| step.section.title.starts_with(['3', '4']));
     steps.iter().try_for_each(|step| reader.follow(step))?;
     let machines = &reader.machines;
-    let report = || machines.run(2, "cman status; journalctl -b -n 60").unwrap_or_default();
+    let report = || machines.diagnose(2, "cman status; journalctl -b -n 60");
     hang_and_fail(machines, &disk).with_context(report)
 }
 

@@ -25,7 +25,7 @@ cman config level 3
 ! cman status | grep 'cman config level 3'"#;
 
 fn runs_on(machines: &Machines, node: usize) -> Result<()> {
-    let report = || machines.run(node, "cman status; journalctl -b -n 60").unwrap_or_default();
+    let report = || machines.diagnose(node, "cman status; journalctl -b -n 60");
     machines.repeat(node, "systemctl is-active database", SOON).with_context(report)
 }
 

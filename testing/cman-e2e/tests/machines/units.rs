@@ -18,7 +18,7 @@ const ASK: &str = "setsid --fork sh -c 'while :; do \
 
 /// A target with a program and the file system that it uses. The program ignores SIGTERM while
 /// `/root/stubborn` exists.
-const TARGET: &str = r#"set -e; cd /etc/systemd/system; cp /bin/sleep /usr/bin/database
+const TARGET: &str = r#"cd /etc/systemd/system; cp /bin/sleep /usr/bin/database
 printf '[Unit]\nWants=db.service\n' >db.target
 cat >db.service <<END
 [Unit]
@@ -43,9 +43,9 @@ const RUNS: &str = "pidof database && mountpoint /srv/my-data";
 const IS_CLEAN: &str = "! pidof database && ! mountpoint /srv/my-data";
 
 fn wait(machines: &Machines, machine: usize, script: &str) -> Result<()> {
-    let log = || machines.run(machine, "cman service list; journalctl -n 30 -u cman-services");
+    let log = || machines.diagnose(machine, "cman service list; journalctl -n 30 -u cman-services");
     let waited = machines.wait(script, SOON, || Ok(machines.run(machine, script).is_ok()));
-    waited.with_context(|| log().unwrap_or_default())
+    waited.with_context(log)
 }
 
 /// Waits until a service runs on `holder`, and these others are ready for it.
@@ -242,7 +242,7 @@ fn a_unit_without_its_lock_is_stopped() -> Result<()> {
 }
 
 /// Makes fifty services with a unit and an address each.
-const FIFTY: &str = r#"set -e
+const FIFTY: &str = r#"
 printf '[Service]\nExecStart=sleep 999\n' >/etc/systemd/system/idle@.service
 systemctl daemon-reload
 cman service add first --unit idle@100 --address 10.77.0.100 --fencing off

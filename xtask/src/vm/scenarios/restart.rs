@@ -68,7 +68,7 @@ pub(super) fn run(cluster: &mut Cluster<'_>) -> Outcome {
         // The program that uses the file system is stopped first.
         cluster.run_on(
             guest,
-            "pkill -x shared_counter; while pidof shared_counter; do sleep 0.1; done",
+            "pkill -x shared_counter || true; while pidof shared_counter; do sleep 0.1; done",
         )?;
         // The command returns when the daemon works, and systemd restarts what needs it.
         cluster.run_on(guest, RESTART)?;

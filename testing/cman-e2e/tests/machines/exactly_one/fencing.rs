@@ -28,7 +28,7 @@ fn a_process_in_the_mount_is_named_and_killed_after_a_minute() -> Result<()> {
             let name = format!("sleep (pid {})", site.occupy(1, "/srv/data")?);
             let bystander = site.occupy(1, "/srv")?;
             let began = Instant::now();
-            let drain = "cman node drain n1 >printed 2>&1; echo $? >status";
+            let drain = "set +e; cman node drain n1 >printed 2>&1; echo $? >status";
             site.run(OPERATOR, &format!("({drain}) >/dev/null 2>&1 &"))?;
             site.wait_alarm(&name)?;
             site.wait(OPERATOR, &format!("grep '{name}' printed && test ! -e status"))?;

@@ -191,8 +191,9 @@ fn reboot(site: &mut Site, holder: usize) -> Result<()> {
 fn crash(site: &mut Site, holder: usize) -> Result<()> {
     each(site, |it| {
         let process = it.traces[0];
+        // A child may end with its parent, before the signal reaches it.
         let kill = format!(
-            "pids=$(pgrep -d, -x {process}) || exit; kill -KILL $(echo $pids | tr , ' '); \
+            "pids=$(pgrep -d, -x {process}); kill -KILL $(echo $pids | tr , ' ') || true; \
              while ps -o state= -p $pids | grep -v Z; do sleep 0.1; done"
         );
         site.run(holder, &kill)?;

@@ -59,7 +59,7 @@ impl Site {
 
     /// Runs a script with the functions of `units.sh` on the pair.
     pub(super) fn prepare(&self, script: &str) -> Result<()> {
-        let script = format!("set -e; . ./units.sh\n{script}\nsystemctl daemon-reload");
+        let script = format!(". ./units.sh\n{script}\nsystemctl daemon-reload");
         for node in PAIR {
             std::fs::write(self.machines.path(node, "root/units.sh")?, include_str!("units.sh"))?;
         }
