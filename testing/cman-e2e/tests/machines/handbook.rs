@@ -9,7 +9,13 @@ use cman_e2e::{
     page::{self, Place, Section},
     witness::{Kind, relay::Relay, servers},
 };
-use std::{collections::BTreeSet, fs, path::Path, time::Instant};
+use std::{
+    collections::BTreeSet,
+    fs,
+    path::Path,
+    thread::sleep,
+    time::{Duration, Instant},
+};
 
 /// The pages on operating that have commands.
 const OPERATING: [&str; 7] =
@@ -56,15 +62,35 @@ pub(crate) fn steps(name: &str) -> Result<Vec<Step>> {
     Ok(sections.into_iter().zip(shown).map(step).collect())
 }
 
-/// The first line that a page shows and a command did not print. Numbers, their units of time and
-/// blanks may differ, and `...` stands for any text.
+/// The first line that a page shows and a command did not print. `...` stands for any text.
 fn missing_line<'a>(shown: &'a str, printed: &str) -> Option<&'a str> {
-    let may_differ = |word: &str| word.starts_with(char::is_numeric) || matches!(word, "s" | "ms");
-    let without_numbers = |text: &str| -> String {
-        text.split_whitespace().filter(|word| !may_differ(word)).collect()
-    };
-    let printed = without_numbers(printed);
-    shown.lines().find(|line| !line.split("...").all(|it| printed.contains(&without_numbers(it))))
+    let printed = stable_text(printed);
+    shown.lines().find(|line| !line.split("...").all(|part| printed.contains(&stable_text(part))))
+}
+
+/// Removes what differs from run to run: blanks, dates, times of day, durations, and the numbers of
+/// versions, processes and tokens. Counts and addresses stay.
+fn stable_text(text: &str) -> String {
+    const TOKEN_DIGITS_MIN: usize = 10;
+    let is_unit = |word: &str| matches!(word.trim_end_matches([',', '.', ':']), "ms" | "s" | "min");
+
+    let mut stable = String::new();
+    let mut previous = "";
+    let mut words = text.split_whitespace().peekable();
+    while let Some(word) = words.next() {
+        let varies = word.starts_with(char::is_numeric) && {
+            let is_duration = words.next_if(|next| is_unit(next)).is_some();
+            let is_date_or_time = word.matches(['-', ':']).count() >= 2;
+            let is_token = word.bytes().take_while(u8::is_ascii_digit).count() >= TOKEN_DIGITS_MIN;
+            let is_serial = matches!(previous, "version" | "Version" | "process");
+            is_duration || is_date_or_time || is_token || is_serial
+        };
+        if !varies {
+            stable.push_str(word);
+        }
+        previous = word;
+    }
+    stable
 }
 
 /// A reader who follows one page after the other.
@@ -106,6 +132,7 @@ impl Reader {
             let Some(line) = missing_line(&shown, &printed) else { return Ok(()) };
             let title = &section.title;
             ensure!(looks && Instant::now() < end, "{title:?} shows {line:?}, but:\n{printed}");
+            sleep(Duration::from_millis(200));
         }
     }
 
@@ -278,10 +305,20 @@ fn a_job_from_cron_runs_on_one_node() -> Result<()> {
 }
 
 #[test]
-fn shown_output_may_differ_only_in_numbers_and_blanks() {
+fn shown_output_may_differ_in_times_and_blanks() {
     let shown = "n3  left after 1800 ms\njoin cman-invite...\n";
     assert_eq!(missing_line(shown, "a\nn3 left after 2012 ms\njoin cman-invite-1-a\n"), None);
     assert_eq!(missing_line(shown, "n2 left after 1800 ms"), shown.lines().next());
+}
+
+#[test]
+fn shown_counts_and_addresses_must_be_right() {
+    let shown = "2026-12-29 12:25:01: 2 of 3 votes at 10.77.0.50 for 4.3 s";
+    let printed = "2027-01-02 08:00:00: 2 of 3 votes at 10.77.0.50 for 950 ms";
+    assert_eq!(missing_line(shown, printed), None);
+    for (right, wrong) in [("2 of", "1 of"), ("3 votes", "4 votes"), (".50", ".51")] {
+        assert_eq!(missing_line(shown, &printed.replace(right, wrong)), Some(shown));
+    }
 }
 
 #[test]
