@@ -103,7 +103,8 @@ fn formed(nodes: usize, cman: &str) -> Result<Cluster> {
 
 #[test]
 fn programs_are_asked_before_their_node_leaves() -> Result<()> {
-    let mut cluster = formed(1, "shutdown_timeout=\"1000\"")?;
+    // No vote may expire while this test runs further commands.
+    let mut cluster = formed(1, "shutdown_timeout=\"60000\"")?;
     let node = cluster.node(1)?;
     let program = Program::start(node, "clvmd")?;
     program.request(ClassicRequest::Notify { on: true })?;
@@ -115,11 +116,6 @@ fn programs_are_asked_before_their_node_leaves() -> Result<()> {
     refused(node.tool_command().arg("leave"), 1, &["already voting"])?;
     program.reply_to_shutdown(false)?;
     ended(tool, 1, &["this node stays in the cluster: clvmd objects", "cman stop --force"])?;
-
-    // One is silent.
-    let tool = start_tool(node, &["leave", "remove"])?;
-    ensure!(program.shutdown_request()? == (false, true), "the wrong request");
-    ended(tool, 1, &["clvmd has not answered within 1000 ms"])?;
 
     // The requesting client crashes, so it misses the reply.
     let mut tool = start_tool(node, &["leave"])?;
@@ -145,6 +141,20 @@ fn programs_are_asked_before_their_node_leaves() -> Result<()> {
     let ended = cluster.node_mut(1)?.wait_exit(SOON)?;
     ensure!(ended.code() == Some(0), "it ended with {ended}");
     expect_words(&cluster.node(1)?.log(), &["cman_tool forced it, although clvmd objects"])
+}
+
+#[test]
+fn a_silent_program_keeps_its_node_in_the_cluster() -> Result<()> {
+    let cluster = formed(1, "shutdown_timeout=\"1000\"")?;
+    let node = cluster.node(1)?;
+    let program = Program::start(node, "clvmd")?;
+    program.request(ClassicRequest::Notify { on: true })?;
+
+    let tool = start_tool(node, &["leave", "remove"])?;
+    ensure!(program.shutdown_request()? == (false, true), "the wrong request");
+    ended(tool, 1, &["clvmd has not answered within 1000 ms"])?;
+    ensure!(node.status()?.is_formed(&[1]), "it did not stay");
+    Ok(())
 }
 
 #[test]
