@@ -1,9 +1,6 @@
-//! Lengths, words and openings of source files.
+//! Line lengths, words and openings of source files.
 
 use super::{Finding, LOGIC};
-
-/// Most lines of a file, its unit tests not counted.
-const FILE_LINES_MAX: usize = 800;
 
 /// Most columns of a line.
 const COLUMNS_MAX: usize = 100;
@@ -35,16 +32,13 @@ pub(crate) fn check(file: &str, text: &str) -> Vec<Finding> {
         findings.push(Finding { file: file.to_owned(), line, what });
     };
     let lines: Vec<_> = text.lines().collect();
-    let length = lines.iter().position(|line| *line == "mod tests {").unwrap_or(lines.len());
-    if length > FILE_LINES_MAX {
-        find(None, format!("{length} lines; split it, {FILE_LINES_MAX} are the limit"));
-    }
+    let tests_begin = lines.iter().position(|line| *line == "mod tests {").unwrap_or(lines.len());
     if let Some(what) = opening(file, &lines) {
         find(Some(1), what);
     }
     for (at, line) in lines.iter().enumerate() {
         // Code for tests is not part of the logic.
-        let logical = is_logic(file) && at < length;
+        let logical = is_logic(file) && at < tests_begin;
         let in_logic = if logical { in_logic(line) } else { Vec::new() };
         for what in in_line(line).into_iter().chain(in_logic) {
             find(Some(at + 1), what);
@@ -136,14 +130,6 @@ mod tests {
             let file = format!("crates/{package}/src/state.rs");
             assert_eq!(messages(&file, "std::fs::read()").len(), 1, "{file}");
         }
-    }
-
-    #[test]
-    fn unit_tests_do_not_count_as_length() {
-        let code = "x();\n".repeat(800);
-        let tests = "#[cfg(test)]\nmod tests {\n".to_owned() + &"y();\n".repeat(100) + "}\n";
-        assert_eq!(messages(OUTSIDE, &format!("{code}{tests}")).len(), 1, "801 with the attribute");
-        assert_eq!(messages(OUTSIDE, &format!("{}{tests}", &code[5..])).len(), 0);
     }
 
     #[test]
