@@ -13,8 +13,8 @@ use anyhow::{Context, Result, bail, ensure};
 use cman_e2e::{
     lab::Lab,
     machines::{
-        BASE, Machines, PACKAGE, RELEASE, RPM, STOP_RELEASE, STOP_WIRE_VERSIONS, TARBALL,
-        debian::Debian,
+        BASE, INSTALLED, Machines, PACKAGE, RELEASE, RPM, STOP_RELEASE, STOP_WIRE_VERSIONS,
+        TARBALL, debian::Debian, image,
     },
 };
 use std::{
@@ -162,7 +162,9 @@ enum Action {
         #[arg(long, value_name = "PACKAGE")]
         from: Option<PathBuf>,
     },
-    /// Make the file system with which machines begin, and the package from which they upgrade
+    /// Compare what scripts read from the last release and from this checkout
+    Compatibility,
+    /// Install what the tests on machines need, and make the file system with which they begin
     #[command(hide = true)]
     Prepare,
 }
@@ -194,7 +196,10 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         Action::Up { count, plain, include } => up(&prefix, usize::from(*count), *plain, include),
         Action::Test { words, long } => test(words, *long),
         Action::Upgrade { from } => upgrade(from.as_deref()),
-        Action::Prepare => base(&[]).and_then(|_| releases::first_mixing()?.package()).map(drop),
+        Action::Compatibility => compatibility(),
+        Action::Prepare => {
+            packages::ensure(packages::OTHER_PROGRAMS).and_then(|()| base(&[]).map(drop))
+        }
         Action::Down => {
             drop(find(&prefix)?);
             Ok(())
@@ -209,7 +214,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 }
 
 fn find(prefix: &str) -> Result<Machines> {
-    let lab = Lab::find(prefix)?.context("there are no machines: `cargo xtask machines up`")?;
+    let lab = Lab::find(prefix).context("there are no machines: `cargo xtask machines up`")?;
     // The machines remember the base from which they were made.
     let base = std::fs::read_link(lab.directory().join("base"))?;
     Ok(Machines::new(lab, &base))
@@ -233,7 +238,7 @@ fn act(machines: &Machines, action: &Action) -> Result<()> {
 }
 
 fn up(prefix: &str, count: usize, plain: bool, include: &[String]) -> Result<()> {
-    ensure!(Lab::find(prefix)?.is_none(), "there are machines already: `down` ends them");
+    ensure!(Lab::find(prefix).is_none(), "there are machines already: `down` ends them");
     let package = if plain { None } else { Some(dist::deb(&dist::TESTED)?) };
     let base = base(include)?;
     let lab = Lab::named(prefix, count, || Ok(()))?;
@@ -258,7 +263,7 @@ pub(crate) fn base(include: &[String]) -> Result<PathBuf> {
     fresh::kept(&repository::target().join(name), debian, &packages, OPTIONS)
 }
 
-/// The command that makes what [`add_base`] and [`add_release`] need, as a stage of its own.
+/// The command that makes what the tests need from Debian, as a stage of its own.
 pub(crate) fn prepare() -> Command {
     // The build of the tests has replaced the file of this process.
     let mut command = Command::new(repository::target().join(repository::PROFILE).join("xtask"));
@@ -271,22 +276,17 @@ pub(crate) fn package(how: &dist::Build) -> Result<PathBuf> {
     std::env::var_os(PACKAGE).map_or_else(|| dist::deb(how), |file| Ok(file.into()))
 }
 
-/// Builds the packages of this checkout, and tells the tests where they are.
-fn add_packages(tests: &mut Command) -> Result<()> {
-    let packages = Order::for_host(&Format::ALL).build(&dist::TESTED)?;
-    tests.envs([PACKAGE, RPM, TARBALL].into_iter().zip(packages));
-    Ok(())
-}
-
-/// Makes the file system of the machines, and tells the tests where it is.
-pub(crate) fn add_base(tests: &mut Command) -> Result<()> {
-    tests.env(BASE, base(&[])?);
-    Ok(())
+/// The variables that tell the tests where this Debian package and the machines' file systems are.
+pub(crate) fn environment(package: &Path) -> Result<[(&'static str, PathBuf); 3]> {
+    let base = base(&[])?;
+    let installed = image::with_package(&base, package, &base.with_file_name("installed"))?;
+    Ok([(BASE, base), (INSTALLED, installed), (PACKAGE, package.to_owned())])
 }
 
 /// Runs tests on machines.
 fn test(words: &[String], long: bool) -> Result<()> {
-    let mut tests = tests("not test(/^(upgrade::from_|portable::|from_source::)/)")?;
+    let mut tests =
+        tests("not test(/^(upgrade::from_|portable::|from_source::|compatibility::)/)")?;
     if long {
         tests.args(["--run-ignored", "only", "--success-output", "final"]);
     }
@@ -300,17 +300,16 @@ fn upgrade(from: Option<&Path>) -> Result<()> {
         return from_any(package.canonicalize().context("--from names no file")?);
     }
     let mut tests = tests("test(/^upgrade::from_/)")?;
-    add_release(&mut tests)?;
+    tests.env(RELEASE, releases::first_mixing()?.package()?);
     let release = releases::last_before_mixing()?;
     let versions = format!("{} {}", release.wire_version, releases::wire_version()?);
     in_terminal(tests.env(STOP_RELEASE, release.package()?).env(STOP_WIRE_VERSIONS, versions))?;
     releases::mixing()?.iter().skip(1).try_for_each(|release| from_any(release.package()?))
 }
 
-/// Builds the package of the oldest release that mixes, and tells the tests where it is.
-pub(crate) fn add_release(tests: &mut Command) -> Result<()> {
-    tests.env(RELEASE, releases::first_mixing()?.package()?);
-    Ok(())
+fn compatibility() -> Result<()> {
+    let release = releases::last()?.package()?;
+    in_terminal(tests("test(/^compatibility::/)")?.env(RELEASE, release))
 }
 
 /// The tests on machines that match a filter, without any package.
@@ -319,12 +318,15 @@ pub(crate) fn plain_tests(filter: &str) -> Result<Command> {
     let mut tests = nextest::command();
     tests.args(["--filterset", &format!("binary(machines) & ({filter})")]);
     tests.args(["--test-threads", TESTS_AT_ONCE]);
-    add_base(&mut tests)?;
+    tests.env(BASE, base(&[])?);
     Ok(tests)
 }
 
 fn tests(filter: &str) -> Result<Command> {
     let mut tests = plain_tests(filter)?;
-    add_packages(&mut tests)?;
+    let [deb, rpm, tarball] = &Order::for_host(&Format::ALL).build(&dist::TESTED)?[..] else {
+        bail!("expected one package of each format");
+    };
+    tests.envs(environment(deb)?).envs([(RPM, rpm), (TARBALL, tarball)]);
     Ok(tests)
 }

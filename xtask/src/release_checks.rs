@@ -56,7 +56,11 @@ impl Part {
                 "cargo xtask model",
             ],
             Self::Mutants => &["cargo xtask mutants --changed", "cargo xtask mutants --model"],
-            Self::Upgrades => &["cargo xtask dist-check api", "cargo xtask machines upgrade"],
+            Self::Upgrades => &[
+                "cargo xtask dist-check api",
+                "cargo xtask machines upgrade",
+                "cargo xtask machines compatibility",
+            ],
             Self::Machines => &[
                 "CMAN_DEBIAN=12 cargo xtask machines test handbook:: pacemaker:: pcs:: \
                  postgresql:: haproxy:: maintenance:: quorum_device:: shared_disk:: bad_week::",

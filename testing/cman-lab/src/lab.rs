@@ -20,7 +20,7 @@ use std::{
     fmt::Write,
     fs,
     io::{self, ErrorKind},
-    os::fd::AsFd,
+    os::{fd::AsFd, unix::fs::MetadataExt},
     path::{Path, PathBuf},
     process::Command,
     sync::atomic::{AtomicU32, Ordering},
@@ -127,7 +127,7 @@ impl Lab {
             rustix::process::geteuid().is_root(),
             "network namespaces need root, or the user namespace of `cargo xtask test NAME`"
         );
-        remove_abandoned_namespaces()?;
+        remove_abandoned_namespaces();
         let mut lab = Self::on_loopback(prefix, nodes)?;
         lab.faults.push(Faults::default());
         // From here on a failure drops the lab, which removes everything created so far.
@@ -152,8 +152,8 @@ impl Lab {
     }
 
     /// The lab of this name that [`keep`](Self::keep) has left.
-    pub fn find(prefix: &str) -> Result<Option<Self>> {
-        let nodes = existing_namespaces()?;
+    pub fn find(prefix: &str) -> Option<Self> {
+        let nodes = existing_namespaces();
         let nodes = nodes.iter().filter(|name| name.starts_with(&format!("{prefix}-node"))).count();
         let lab = || Self {
             prefix: prefix.to_owned(),
@@ -161,7 +161,7 @@ impl Lab {
             directory: std::env::temp_dir().join(prefix),
             faults: vec![Faults::default()],
         };
-        Ok((nodes > 0).then(lab))
+        (nodes > 0).then(lab)
     }
 
     /// Leaves everything as it is when this process ends. The name must not have the form of those
@@ -462,7 +462,7 @@ impl Drop for Lab {
 /// namespaces. Continues after a failure and returns the first one.
 fn remove_namespaces(namespaces: &[String]) -> Result<()> {
     let mut first_failure = Ok(());
-    let existing = existing_namespaces()?;
+    let existing = existing_namespaces();
     for namespace in namespaces {
         let etc = Path::new(ETC_NETNS).join(namespace);
         let mut outcome = remove_directory(&etc);
@@ -478,15 +478,34 @@ fn remove_namespaces(namespaces: &[String]) -> Result<()> {
     first_failure
 }
 
-fn existing_namespaces() -> Result<Vec<String>> {
-    let listed = run("ip", &["netns", "list"])?;
-    let first_line = listed.lines().filter_map(|line| line.split_whitespace().next());
-    Ok(first_line.map(str::to_owned).collect())
+fn existing_namespaces() -> Vec<String> {
+    names_in(Path::new("/run/netns"))
 }
 
 /// The processes in a network namespace.
 pub fn processes_in(namespace: &str) -> Result<Vec<Pid>> {
-    Ok(run("ip", &["netns", "pids", namespace])?.lines().filter_map(parse_pid).collect())
+    let wanted =
+        namespace_id(namespace).with_context(|| format!("there is no namespace {namespace}"))?;
+    let all = names_in(Path::new("/proc")).into_iter().filter_map(|name| parse_pid(&name));
+    Ok(all.filter(|&pid| namespace_id_of(pid) == Some(wanted)).collect())
+}
+
+/// Whether a process runs in this network namespace.
+#[must_use]
+pub fn is_in_namespace(pid: Pid, namespace: &str) -> bool {
+    namespace_id(namespace).is_some_and(|id| namespace_id_of(pid) == Some(id))
+}
+
+fn namespace_id(namespace: &str) -> Option<(u64, u64)> {
+    file_id(&format!("/run/netns/{namespace}"))
+}
+
+fn namespace_id_of(pid: Pid) -> Option<(u64, u64)> {
+    file_id(&format!("/proc/{}/ns/net", pid.as_raw_nonzero()))
+}
+
+fn file_id(path: &str) -> Option<(u64, u64)> {
+    fs::metadata(path).ok().map(|file| (file.dev(), file.ino()))
 }
 
 fn kill_all_in(namespace: &str) -> Result<()> {
@@ -522,15 +541,14 @@ fn remove_directory(directory: &Path) -> Result<()> {
 
 /// Removes labs whose process was killed before it could do so. Another lab may be removing the
 /// same ones, so only the result counts.
-fn remove_abandoned_namespaces() -> Result<()> {
-    let mut abandoned = existing_namespaces()?;
+fn remove_abandoned_namespaces() {
+    let mut abandoned = existing_namespaces();
     // A namespace may be gone, and its files not.
     abandoned.extend(names_in(Path::new(ETC_NETNS)));
     abandoned.retain(|name| is_abandoned(name));
     if !abandoned.is_empty() {
         let _ = remove_namespaces(&abandoned);
     }
-    Ok(())
 }
 
 fn remove_abandoned_directories() {

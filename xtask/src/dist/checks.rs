@@ -13,7 +13,7 @@ use crate::{
 use anyhow::{Context, Result, anyhow};
 use cman_e2e::{
     command::system_command,
-    machines::{ARM_EMULATOR, ARM_TARBALL, FROM_SOURCE, PACKAGE, RPM, TARBALL},
+    machines::{ARM_EMULATOR, ARM_TARBALL, FROM_SOURCE, RPM, TARBALL},
 };
 use std::path::{Path, PathBuf};
 
@@ -82,7 +82,8 @@ fn all_packages() -> Result<()> {
         built.map_err(|built| anyhow!("unexpected packages: {built:?}"))?;
     lint([&deb, &arm_deb], [&rpm, &arm_rpm])?;
     let mut tests = machines::plain_tests("test(/^formats::|^portable::|the_tutorial_shows/)")?;
-    tests.envs([(PACKAGE, deb), (RPM, rpm), (TARBALL, tarball), (ARM_TARBALL, arm_tarball)]);
+    tests.envs(machines::environment(&deb)?);
+    tests.envs([(RPM, rpm), (TARBALL, tarball), (ARM_TARBALL, arm_tarball)]);
     in_terminal(tests.env(ARM_EMULATOR, toolchain::arm_emulator()?))
 }
 

@@ -22,9 +22,7 @@ use crate::{
     runner::{Counting, Runner},
 };
 use anyhow::{Result, anyhow, ensure};
-use cman_e2e::machines::PACKAGE;
-use rustix::fs::{StatVfsMountFlags, statvfs};
-use std::process::{Command, ExitCode};
+use std::process::ExitCode;
 use suites::Selection;
 
 /// Options of `cargo xtask test`.
@@ -138,22 +136,9 @@ fn own_tests(runner: &mut Runner, options: &TestOptions, mut selection: Selectio
         selection.leave_out_root(runner);
     }
     runner.check("C libraries", "cargo xtask capi --tested", || capi::build(PROFILE).map(drop))?;
-    let prepare = |mut tests: Command| {
-        tests.envs(directory_in_memory().map(|directory| ("TMPDIR", directory)));
-        Ok(namespaces.wrap(tests))
-    };
+    let prepare = |tests| Ok(namespaces.wrap(tests));
     suites::SIDE_BY_SIDE.run(runner, &selection, prepare)?;
     suites::ALONE.run(runner, &selection, prepare)
-}
-
-/// Where the daemons of tests keep their files, if the machine has such a place. On a disk that all
-/// tests share, a daemon may wait for the writes of the others for longer than its token.
-fn directory_in_memory() -> Option<&'static str> {
-    const DIRECTORY: &str = "/dev/shm";
-    const FREE_BYTES_MIN: u64 = 2 << 30;
-    let found = statvfs(DIRECTORY).ok()?;
-    let runs_programs = !found.f_flag.contains(StatVfsMountFlags::NOEXEC);
-    (runs_programs && found.f_bavail * found.f_frsize >= FREE_BYTES_MIN).then_some(DIRECTORY)
 }
 
 fn daemons_available() -> Result<Namespaces> {
@@ -163,18 +148,20 @@ fn daemons_available() -> Result<Namespaces> {
 
 /// The tests that take long, or need root and the programs of others.
 fn further_tests(runner: &mut Runner, options: &TestOptions, selection: &Selection) -> Result<()> {
-    packages::ensure(&[machines::NEEDS, packages::OTHER_PROGRAMS].concat())?;
-    // It uses the processors while the simulator waits for its longest seeds. The simulator has
-    // its own clock, but the tests of the models have a time limit.
-    let name = "file system of the machines, and the package of a release";
+    // The downloads run while the simulator computes. It has its own clock, so load cannot harm it.
+    let name = "programs of others, and the file system of the machines";
     let preparation = Runner::start(name, Counting::One, machines::prepare());
     let simulated = if options.name.is_none() { simulations::long(runner) } else { Ok(()) };
     runner.finish(preparation).and(simulated)?;
     suites::MODELS.run(runner, selection, Ok)?;
+
+    let mut environment = Vec::new();
+    runner.check("package", "cargo xtask machines up 1", || {
+        environment.extend(machines::environment(&dist::deb(&dist::TESTED)?)?);
+        Ok(())
+    })?;
     suites::OTHER_PROGRAMS.run(runner, selection, |mut tests| {
-        machines::add_release(&mut tests)?;
-        tests.env(PACKAGE, dist::deb(&dist::TESTED)?);
-        machines::add_base(&mut tests)?;
+        tests.envs(environment.clone());
         Ok(tests)
     })
 }

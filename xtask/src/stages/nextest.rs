@@ -10,6 +10,7 @@ use crate::{
 use anyhow::{Context, Result, ensure};
 use cman_lab::timeout::TimedOut;
 use roxmltree::{Document, Node};
+use rustix::fs::{StatVfsMountFlags, statvfs};
 use std::{
     fs,
     process::{Command, Stdio},
@@ -39,7 +40,18 @@ pub(crate) fn command() -> Command {
     tests.env("CMAN_BIN_DIR", repository::target().join(PROFILE));
     tests.env("CMAN_CAPI_DIR", capi::directory(PROFILE));
     tests.env("PROPTEST_RNG_SEED", repository::seed().to_string());
+    tests.envs(directory_in_memory().map(|directory| ("TMPDIR", directory)));
     tests
+}
+
+/// Where the daemons of tests keep their files, if the machine has such a place. On a disk that all
+/// tests share, a daemon may wait for the writes of the others for longer than its token.
+fn directory_in_memory() -> Option<&'static str> {
+    const DIRECTORY: &str = "/dev/shm";
+    const FREE_BYTES_MIN: u64 = 4 << 30;
+    let found = statvfs(DIRECTORY).ok()?;
+    let runs_programs = !found.f_flag.contains(StatVfsMountFlags::NOEXEC);
+    (runs_programs && found.f_bavail * found.f_frsize >= FREE_BYTES_MIN).then_some(DIRECTORY)
 }
 
 /// Runs such a command, and returns the result of each test.

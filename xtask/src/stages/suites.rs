@@ -48,8 +48,9 @@ pub(super) const ALONE: Suite = Suite {
 
 pub(super) const OTHER_PROGRAMS: Suite = Suite {
     name: "the package on machines, and the programs of others",
-    // The others need further builds: `machines upgrade` and `dist-check` run them.
-    filter: "(binary(machines) - test(/^(upgrade::from_0_1_0|(formats|portable|from_source)::)/)) \
+    // The others need further builds: they are among the release checks.
+    filter: "(binary(machines) - test(/^(upgrade::from_|compatibility::)/) \
+             - test(/^(formats|portable|from_source)::/)) \
              | test(/^other_programs::/)",
     threads: machines::TESTS_AT_ONCE,
     again: FURTHER,

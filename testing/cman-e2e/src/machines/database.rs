@@ -35,13 +35,11 @@ pub const WAIT_MAX: Duration = Duration::from_secs(120);
 /// A shorter pause between two rows is no outage.
 const OUTAGE_MIN: Duration = Duration::from_millis(250);
 
-/// Gives the disk the name that the guide uses, and lets the client in without a password. The
-/// first boot of a container enables the units for backups, which an installation does not.
+/// Gives the disk the name that the guide uses, and lets the client in without a password.
 const PREPARE: &str = "
 echo L /dev/disk/by-id/virtio-db - - - - /dev/shared >/etc/tmpfiles.d/db.conf
 systemd-tmpfiles --create db.conf
 echo host all all $client/32 trust >>/etc/postgresql/17/main/pg_hba.conf
-systemctl mask pg_receivewal@17-main pg_basebackup@.timer pg_compresswal@.timer pg_dump@.timer
 chmod +x /usr/sbin/fence_mock";
 
 /// The section of the guide whose title begins so.

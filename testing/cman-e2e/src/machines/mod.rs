@@ -6,6 +6,7 @@
 pub mod database;
 pub mod debian;
 pub mod hanging_disk;
+pub mod image;
 pub mod many_units;
 pub mod overlaps;
 mod script;
@@ -17,23 +18,28 @@ pub mod web_client;
 use crate::{
     command::system_command,
     conf::Conf,
-    lab::{Lab, processes_in},
+    lab::{Lab, is_in_namespace, processes_in},
     timeout::TimedOut,
 };
 use anyhow::{Context, Result, bail, ensure};
 use debian::Debian;
 use rustix::process::{Pid, Signal, kill_process};
 use std::{
+    collections::BTreeMap,
     fs,
     os::unix::fs::symlink,
     path::{Path, PathBuf},
     process::{Command, Stdio},
+    sync::{Mutex, PoisonError},
     thread::{scope, sleep},
     time::{Duration, Instant},
 };
 
 /// The variable that names the directory of the base.
 pub const BASE: &str = "CMAN_MACHINES_BASE";
+
+/// The variable that names a base in which the package under test is installed: see [`image`].
+pub const INSTALLED: &str = "CMAN_MACHINES_INSTALLED";
 
 /// The variable that names the package under test.
 pub const PACKAGE: &str = "CMAN_PACKAGE";
@@ -71,8 +77,27 @@ const BOOT_MAX: Duration = Duration::from_secs(90);
 /// The time in which a machine ends.
 const END_MAX: Duration = Duration::from_secs(120);
 
-/// How often a condition is checked.
-const LOOK: Duration = Duration::from_millis(100);
+/// How often a condition is checked. A check starts processes, so a long wait checks less often.
+const POLL_MIN: Duration = Duration::from_millis(100);
+const POLL_MAX: Duration = Duration::from_millis(500);
+
+/// Units that never start. The lab configures the network. The others would only cost processor
+/// time at each boot, or disturb a test at a random moment.
+const MASKED_UNITS: &[&str] = &[
+    "apt-daily-upgrade.timer",
+    "apt-daily.timer",
+    "console-getty.service",
+    "dev-hugepages.mount",
+    "dpkg-db-backup.timer",
+    "e2scrub_all.timer",
+    "e2scrub_reap.service",
+    "logd.service",
+    "modprobe@.service",
+    "sys-kernel-debug.mount",
+    "sys-kernel-tracing.mount",
+    "systemd-networkd-wait-online.service",
+    "systemd-networkd.service",
+];
 
 /// Starts a machine with the base `$1`, the directory `$2`, the name `$3` and the network namespace
 /// `$4`. Its mounts are in a namespace of their own, so they end with it.
@@ -108,6 +133,8 @@ pub struct Machines {
     lab: Lab,
     base: PathBuf,
     unified: Vec<usize>,
+    /// The systemd of each machine, as last found. A search reads all processes of the host.
+    first_processes: Mutex<BTreeMap<usize, Pid>>,
 }
 
 impl Machines {
@@ -124,7 +151,7 @@ impl Machines {
     /// The machines of this lab. None of them is started.
     #[must_use]
     pub fn new(lab: Lab, base: &Path) -> Self {
-        Self { lab, base: base.to_owned(), unified: Vec::new() }
+        Self { lab, base: base.to_owned(), unified: Vec::new(), first_processes: Mutex::default() }
     }
 
     /// Lets these machines boot with the unified layout of control groups. The others have the
@@ -229,12 +256,12 @@ impl Machines {
         let etc = self.disk(machine).join("etc");
         fs::write(etc.join("hostname"), format!("{}\n", Lab::name(machine)))?;
         fs::write(etc.join("hosts"), self.lab.hosts())?;
-        // The lab has configured the network.
-        for unit in ["systemd-networkd.service", "systemd-networkd-wait-online.service"] {
+        for unit in MASKED_UNITS {
             symlink("/dev/null", etc.join("systemd/system").join(unit))?;
         }
-        // The first boot of a machine whose disk was copied from an image.
-        fs::write(etc.join("machine-id"), "uninitialized\n")?;
+        // Without an id, systemd would take this for the first boot, enable further units, and wait
+        // for all disks of the host while it stores the id.
+        fs::write(etc.join("machine-id"), format!("{:032x}\n", fastrand::u128(1..)))?;
         Ok(())
     }
 
@@ -250,7 +277,8 @@ impl Machines {
         if self.first_process(machine)?.is_none() {
             return Ok(false);
         }
-        let state = self.command(machine, "systemctl is-system-running")?.output()?;
+        let state =
+            self.command(machine, "timeout 10 systemctl is-system-running --wait")?.output()?;
         Ok(matches!(state.stdout.trim_ascii(), b"running" | b"degraded"))
     }
 
@@ -427,13 +455,13 @@ impl Machines {
         limit: Duration,
         mut condition: impl FnMut() -> Result<bool>,
     ) -> Result<()> {
-        let end = Instant::now() + limit;
+        let start = Instant::now();
         while !condition()? {
             ensure!(
-                Instant::now() < end,
+                start.elapsed() < limit,
                 TimedOut(format!("gave up after {limit:?} waiting until {what}"))
             );
-            sleep(LOOK);
+            sleep((start.elapsed() / 10).clamp(POLL_MIN, POLL_MAX));
         }
         Ok(())
     }
@@ -452,18 +480,32 @@ impl Machines {
 
     /// The process that has the number 1 on a machine that runs.
     fn first_process(&self, machine: usize) -> Result<Option<Pid>> {
-        first_process_in(&self.lab.namespace(machine))
+        let namespace = self.lab.namespace(machine);
+        let mut known = self.first_processes.lock().unwrap_or_else(PoisonError::into_inner);
+        let still_runs =
+            |&pid: &Pid| is_in_namespace(pid, &namespace) && depth_as_first(pid).is_some();
+        if let Some(pid) = known.get(&machine).copied().filter(still_runs) {
+            return Ok(Some(pid));
+        }
+        let found = first_process_in(&namespace)?;
+        if let Some(pid) = found {
+            known.insert(machine, pid);
+        }
+        Ok(found)
     }
 }
 
 fn first_process_in(namespace: &str) -> Result<Option<Pid>> {
     // A container on the machine has such a process too, in a deeper namespace.
-    let with_depth = |pid: Pid| {
-        let ids = field(pid, "NSpid:").filter(|ids| ids.ends_with("\t1"))?;
-        Some((pid, ids.matches('\t').count()))
-    };
+    let with_depth = |pid| Some((pid, depth_as_first(pid)?));
     let first = processes_in(namespace)?.into_iter().filter_map(with_depth);
     Ok(first.min_by_key(|(_, depth)| *depth).map(|(pid, _)| pid))
+}
+
+/// How deeply the pid namespace of a process is nested, if the process has the number 1 there.
+fn depth_as_first(pid: Pid) -> Option<usize> {
+    let ids = field(pid, "NSpid:").filter(|ids| ids.ends_with("\t1"))?;
+    Some(ids.matches('\t').count())
 }
 
 /// The file or directory that this variable names.

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     lab::Lab,
     machines::{
-        BASE, Machines, PACKAGE, from_environment, watchdog::FAKE_WATCHDOG, web_client::WebClient,
+        INSTALLED, Machines, from_environment, watchdog::FAKE_WATCHDOG, web_client::WebClient,
     },
     witness::{
         Kind, Process,
@@ -90,7 +90,6 @@ fn hand_out_keys(machines: &mut Machines, machine: usize) -> Result<()> {
 /// Boots new machines with what the manual requires. Each web server answers with its name.
 fn set_up(machines: &Machines, new: &[usize]) -> Result<()> {
     machines.boot(new)?;
-    machines.install(new, &from_environment(PACKAGE)?)?;
     let script = format!(
         "{FAKE_WATCHDOG}
         echo f /dev/watchdog >/etc/tmpfiles.d/fake.conf
@@ -112,7 +111,7 @@ struct Week {
 impl Week {
     /// A pair whose service runs on n1.
     fn begin() -> Result<Self> {
-        let mut machines = Machines::new(Lab::new(OUTSIDE)?, &from_environment(BASE)?);
+        let mut machines = Machines::new(Lab::new(OUTSIDE)?, &from_environment(INSTALLED)?);
         machines.share_directory()?;
         set_up(&machines, &[1, 2])?;
         let store = Store::start(&mut machines)?;

@@ -1,7 +1,7 @@
 //! The commands of the README, the tutorial, the pages on operating and on two nodes, exactly as
 //! printed. Between them these tests only cause the situations that the sections are for.
 
-use crate::{SOON, cluster, installed, wait_for_members};
+use crate::{SOON, cluster, installed, installed_from, wait_for_members};
 use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     lab::Lab,
@@ -217,7 +217,7 @@ fn its_commands_work_as_printed() -> Result<()> {
 
 #[test]
 fn the_tutorial_shows_what_its_commands_print() -> Result<()> {
-    let machines = installed(3)?;
+    let machines = installed_from(PACKAGE, 3)?;
     // Where Debian's corosync is installed, it runs with an example of a configuration.
     machines.run(1, "systemctl enable --now corosync")?;
     follow_tutorial(machines)

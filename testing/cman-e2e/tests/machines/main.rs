@@ -28,7 +28,8 @@ mod upgrade;
 use anyhow::Result;
 use cman_e2e::{
     conf::Conf,
-    machines::{Machines, PACKAGE, from_environment},
+    lab::Lab,
+    machines::{INSTALLED, Machines, from_environment},
 };
 use std::time::Duration;
 
@@ -37,10 +38,12 @@ const SOON: Duration = Duration::from_secs(60);
 
 /// Machines on which the package is installed, and nothing more.
 fn installed(count: usize) -> Result<Machines> {
-    installed_from(PACKAGE, count)
+    let machines = Machines::new(Lab::new(count)?, &from_environment(INSTALLED)?);
+    machines.boot(&machines.all())?;
+    Ok(machines)
 }
 
-/// The same with the package that this variable names.
+/// Machines that have just installed the package that this variable names, without a boot since.
 fn installed_from(variable: &str, count: usize) -> Result<Machines> {
     let machines = Machines::boot_new(count)?;
     machines.install(&machines.all(), &from_environment(variable)?)?;

@@ -5,7 +5,7 @@ use anyhow::{Context, Result};
 use cman_e2e::{
     conf::Conf,
     lab::Lab,
-    machines::{BASE, Machines, PACKAGE, from_environment, watchdog::FAKE_WATCHDOG},
+    machines::{INSTALLED, Machines, from_environment, watchdog::FAKE_WATCHDOG},
 };
 
 const PAIR: [usize; 2] = [1, 2];
@@ -31,10 +31,9 @@ fn runs_on(machines: &Machines, node: usize) -> Result<()> {
 
 #[test]
 fn the_service_returns_after_a_power_failure_and_after_a_boot_of_the_survivor() -> Result<()> {
-    let machines = Machines::new(Lab::new(2)?, &from_environment(BASE)?);
+    let machines = Machines::new(Lab::new(2)?, &from_environment(INSTALLED)?);
     machines.share_directory()?;
     machines.boot(&PAIR)?;
-    machines.install(&PAIR, &from_environment(PACKAGE)?)?;
     machines.configure(&Conf::new(2))?;
     machines.run_on(&PAIR, &format!("{FAKE_WATCHDOG}\n{PREPARE}"))?;
     wait_for_members(&machines, 2)?;

@@ -80,6 +80,7 @@ fn the_kill_needs_no_systemd() -> Result<()> {
 
 /// KP-05
 #[test]
+#[ignore = "needs two processors to itself for more than a minute"]
 fn the_most_units_end_in_time_although_they_ignore_sigterm() -> Result<()> {
     Site::new()?.test(|site| {
         let gap = ManyUnits::add(&site.machines, 256)?.cut(&mut site.machines)?;

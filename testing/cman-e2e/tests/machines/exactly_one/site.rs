@@ -7,7 +7,7 @@ use cman_e2e::{
     conf::Conf,
     lab::Lab,
     machines::{
-        BASE, Machines, PACKAGE, from_environment,
+        INSTALLED, Machines, from_environment,
         overlaps::{OverlapWatch, Reader},
         watchdog::FAKE_WATCHDOG,
     },
@@ -37,11 +37,10 @@ pub(super) struct Site {
 impl Site {
     pub(super) fn new() -> Result<Self> {
         let machines =
-            Machines::new(Lab::new(3)?, &from_environment(BASE)?).with_unified_groups(&[2]);
+            Machines::new(Lab::new(3)?, &from_environment(INSTALLED)?).with_unified_groups(&[2]);
         let all = machines.all();
         machines.boot(&all)?;
         machines.run(2, "test -e /sys/fs/cgroup/cgroup.controllers")?;
-        machines.install(&all, &from_environment(PACKAGE)?)?;
         machines.configure(&Conf::new(3))?;
         machines.run_on(&all, "systemctl enable --now cman")?;
         wait_for_members(&machines, 3)?;
