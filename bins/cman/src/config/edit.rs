@@ -10,7 +10,12 @@ use cman_edit::{EditableFile, Edited};
 use cman_io::replace_file;
 use cman_submit::Cluster;
 use serde::Serialize;
-use std::{env, fs, path::Path, process::Command};
+use std::{
+    env, fs,
+    io::{IsTerminal, stdin},
+    path::Path,
+    process::Command,
+};
 
 /// The editor, unless the environment names another one.
 const EDITOR: &str = "vi";
@@ -51,7 +56,11 @@ pub(crate) fn edit(
             check_version(&new, config_version, version_of(old.bytes()))?;
         }
         confirm_unknown_names(old.bytes(), &bytes, &confirm)?;
-        confirm_dangers(old.bytes(), &bytes, confirm)?;
+        // Scripts for release 0.3.0 do not pass `--yes`. They edit the present text, so a removal
+        // is deliberate, unless a new warning suggests that the edit went wrong.
+        if stdin().is_terminal() || has_new_warnings(old.bytes(), &bytes) {
+            confirm_dangers(old.bytes(), &bytes, confirm)?;
+        }
         let edited = Edited { bytes, config_version, nodes: Vec::new(), notes: Vec::new() };
         change::finish(cluster, files, &old, &edited)
     });
@@ -76,6 +85,13 @@ pub(crate) fn edit(
         };
         advising("cman config apply").with_classic_advice(advising("ccs_tool update").advice)
     })
+}
+
+fn has_new_warnings(old: &[u8], new: &[u8]) -> bool {
+    let [Ok(before), Ok(after)] = [old, new].map(|bytes| cman_config::parse("", bytes)) else {
+        return false;
+    };
+    !cman_submit::new_problems(&before.warnings, &after.warnings).is_empty()
 }
 
 /// A mistyped name removes its setting, and causes only a warning.

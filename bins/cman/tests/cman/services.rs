@@ -60,6 +60,17 @@ fn a_file_ends_a_maintenance_only_if_it_says_so() {
     assert_eq!(other, "+ /cluster/services/service[@name=\"web\"]/@check \"***\"\n");
     assert!(machine.config().contains("enabled=\"0\""));
     assert!(apply(&with("drained='0'", "")).out.contains("@drained \"1\" -> \"0\""));
+    assert!(apply(&with("", "enabled='1'")).out.contains("@enabled \"0\" -> \"1\""));
+}
+
+#[test]
+fn a_script_removes_a_service_with_an_edit_and_needs_no_yes() {
+    let machine = machine();
+    let mut command = machine.cman_command("config edit");
+    command.env("VISUAL", "sed -i 's|<service [^>]*>||'").env("TMPDIR", machine.dir.path());
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    assert!(!machine.config().contains("10.0.0.9"));
 }
 
 #[test]
