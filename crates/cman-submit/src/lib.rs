@@ -121,7 +121,7 @@ pub struct Submitted {
 /// Who is a member now, and how votes are counted.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Membership {
-    /// The members.
+    /// The members, except for those that are kept in the view although they are silent.
     pub members: NodeSet,
     /// The votes of each configured node.
     pub votes: BTreeMap<NodeId, u32>,
@@ -369,8 +369,20 @@ impl Cluster {
         let status = daemon.status().ok()?;
         let nodes = daemon.nodes().ok()?.nodes;
         let members = nodes.iter().filter(|node| node.state == NodeState::Member);
+        let mut members: NodeSet = members.map(|node| node.id).collect();
+        // A node without quorum keeps silent members in its view for a while, but their
+        // votes do not count.
+        if !status.quorum.quorate
+            && let Ok(Some(diagnosis)) = daemon.diagnosis()
+        {
+            for problem in diagnosis.problems {
+                if let (ProblemCode::NodeSilent, Some(node)) = (problem.code, problem.node) {
+                    members.remove(node);
+                }
+            }
+        }
         Some(Membership {
-            members: members.map(|node| node.id).collect(),
+            members,
             votes: nodes.iter().map(|node| (node.id, node.votes)).collect(),
             expected_votes: status.quorum.expected_votes,
             quorate: status.quorum.quorate,

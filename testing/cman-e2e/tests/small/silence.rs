@@ -82,6 +82,16 @@ fn commands_of_the_operator_do_not_wait() -> Result<()> {
 }
 
 #[test]
+fn config_explain_does_not_count_a_silent_member() -> Result<()> {
+    let stage = two_of_three()?;
+    pause_second(&stage)?;
+    let mut command = stage.cluster.node(1)?.cman_command();
+    let output = command.args(["config", "explain", "--json"]).output()?;
+    let fields = [r#""losses_survived":null"#, r#""members":[1]"#];
+    expect_words(&String::from_utf8(output.stdout)?, &fields)
+}
+
+#[test]
 fn pacemaker_gets_its_view_at_once() -> Result<()> {
     let stage = two_of_three()?;
     let _controller = join(&stage, 1, &GroupName::new(b"crmd\0")?)?;
