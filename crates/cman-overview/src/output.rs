@@ -62,6 +62,9 @@ pub fn text(overview: &Overview, terminal: Option<Terminal>) -> String {
     let reason = verdict.reason();
     lines.push(reason.clone());
     lines.extend(groups.map(|line| shorten(&line, terminal.map_or(usize::MAX, |it| it.columns))));
+    if terminal.is_none() {
+        lines.extend(services_line(overview));
+    }
     lines.push(String::new());
     lines.extend(nodes(overview, terminal, paint));
     if !overview.managed_services.is_empty() {
@@ -91,6 +94,17 @@ pub fn text(overview: &Overview, terminal: Option<Terminal>) -> String {
         lines.extend(last_events.iter().map(|event| format!("  {event}")));
     }
     lines.join("\n") + "\n"
+}
+
+/// The line in which releases up to 0.3.0 list the groups. It remains for their scripts.
+fn services_line(overview: &Overview) -> Option<String> {
+    let list = match overview.groups() {
+        Some(groups) if !groups.is_empty() => groups.join(", "),
+        _ if !overview.managed_services.is_empty() => return None,
+        Some(_) => "none".to_owned(),
+        None => "unknown".to_owned(),
+    };
+    Some(format!("Services: {list}"))
 }
 
 /// Keeps the troubles that fit into this many lines. Returns how many lines are left.
@@ -144,12 +158,17 @@ fn nodes(
         let own = if node.id == status.node { '*' } else { ' ' };
         let (since, why) = overview.since(node);
         let since = since.map(time::local).unwrap_or_default();
-        let why = why.unwrap_or_default();
+        // Scripts wait for the state `member` after a restart, also if the node is drained.
+        let (state, why) = if overview.is_drained_member(node) {
+            ("member", "drained".to_owned())
+        } else {
+            (overview.state_text(node), why.unwrap_or_default())
+        };
         let why = match terminal {
             Some(terminal) => shorten(&why, terminal.columns.saturating_sub(before_reason)),
             None => why,
         };
-        let state = format!("{:10}", overview.state_text(node));
+        let state = format!("{state:10}");
         let state = match node.state {
             NodeState::Member if overview.is_drained(node) => paint(&state, YELLOW),
             NodeState::Member => state,
@@ -272,6 +291,19 @@ mod tests {
         overview.status.ports_bound = vec![0, 11];
         let groups = "\nGroups: crmd, lockspace data (n1 n3), port 11 (n1)\n";
         assert!(text(&overview, None).contains(groups), "{}", text(&overview, None));
+    }
+
+    #[test]
+    fn scripts_get_the_services_line_of_release_0_3_0() {
+        let mut overview = overview(3, 0, 0);
+        overview.groups = None;
+        assert!(text(&overview, None).contains("\nServices: unknown\n"));
+        overview.groups = Some(Vec::new());
+        assert!(text(&overview, None).contains("\nServices: none\n"));
+        overview.status.ports_bound = vec![0, 11];
+        assert!(text(&overview, None).contains("\nServices: port 11 (n1)\n"));
+        let terminal = Terminal { lines: 24, columns: 80 };
+        assert!(!text(&overview, Some(terminal)).contains("Services:"));
     }
 
     #[test]

@@ -189,6 +189,19 @@ impl Overview {
         self.diagnosis.drained.contains(&node.id)
     }
 
+    /// Whether a service keeps running although a check fails, or its interface has a problem.
+    #[must_use]
+    pub fn is_unhealthy(&self, service: &ServiceStatus) -> bool {
+        self.facts().is_unhealthy(service)
+    }
+
+    /// Whether a node is drained, and otherwise a normal member.
+    pub(crate) fn is_drained_member(&self, node: &NodeStatus) -> bool {
+        node.state == NodeState::Member
+            && self.is_drained(node)
+            && !self.facts().reports(ProblemCode::NodeSilent, node.id)
+    }
+
     /// The state of a node in the word that people read.
     pub(crate) fn state_text(&self, node: &NodeStatus) -> &'static str {
         match node.state {

@@ -5,7 +5,6 @@ use cman_client::ipc::{
     services::{ServiceState, ServiceStatus},
 };
 use cman_types::text::one_line;
-pub use cman_verdict::problems::is_unhealthy;
 use cman_verdict::words::{name, some};
 use serde::Serialize;
 
@@ -51,11 +50,12 @@ impl ServiceRow {
     #[must_use]
     pub fn details(&self) -> String {
         let resources = self.resources.join(", ");
+        // Scripts read the address as a word, so no punctuation may follow the resources.
         match (&self.reason, &self.node, self.standby.as_slice()) {
             (Some(reason), ..) => reason.clone(),
             (None, None, _) => resources,
-            (None, Some(_), []) => format!("{resources}; no standby"),
-            (None, Some(_), standby) => format!("{resources}; standby: {}", some(standby)),
+            (None, Some(_), []) => format!("{resources}  no standby"),
+            (None, Some(_), standby) => format!("{resources}  standby: {}", some(standby)),
         }
     }
 

@@ -2,8 +2,11 @@
 
 use crate::words;
 use cman_ipc::{
-    NetworkPath, NodeStatus, StatusReply, diagnosis::Diagnosis, nodes::NodeState,
-    problems::ProblemCode, services::ServiceStatus,
+    NetworkPath, NodeStatus, StatusReply,
+    diagnosis::Diagnosis,
+    nodes::NodeState,
+    problems::ProblemCode,
+    services::{ServiceState, ServiceStatus},
 };
 use cman_types::NodeId;
 
@@ -27,6 +30,19 @@ impl Facts<'_> {
     #[must_use]
     pub fn reports(&self, code: ProblemCode, node: NodeId) -> bool {
         self.diagnosis.problems.iter().any(|it| (it.code, it.node) == (code, Some(node)))
+    }
+
+    /// Whether a service keeps running although a check fails, or its interface has a problem.
+    #[must_use]
+    pub fn is_unhealthy(&self, service: &ServiceStatus) -> bool {
+        match service.state {
+            ServiceState::Running => !service.reason.is_empty(),
+            ServiceState::Down => self.diagnosis.problems.iter().any(|problem| {
+                problem.code == ProblemCode::ServiceUnhealthy
+                    && problem.service.as_ref() == Some(&service.name)
+            }),
+            _ => false,
+        }
     }
 
     /// Whether a maintenance covers this service.

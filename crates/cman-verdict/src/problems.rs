@@ -154,21 +154,15 @@ fn of_service(facts: &Facts<'_>, service: &ServiceStatus) -> Vec<Problem> {
             None => of_holder(ProblemCode::ServiceChanging, "starting"),
         }),
         ServiceState::Stopping => Some(of_holder(ProblemCode::ServiceChanging, "stopping")),
-        ServiceState::Running => {
-            is_unhealthy(service).then(|| of_holder(ProblemCode::ServiceUnhealthy, "unhealthy"))
-        }
+        ServiceState::Running => facts
+            .is_unhealthy(service)
+            .then(|| of_holder(ProblemCode::ServiceUnhealthy, "unhealthy")),
     };
     let obstacles = unwanted.map(|it| {
         let what = format!("cannot run on {}", facts.name(it.node));
         problem(ProblemCode::ServiceObstacle, Some(it.node), what, &it.text)
     });
     own.into_iter().chain(obstacles).collect()
-}
-
-/// Whether a service runs although its check fails, or its interface has a problem.
-#[must_use]
-pub fn is_unhealthy(service: &ServiceStatus) -> bool {
-    service.state == ServiceState::Running && !service.reason.is_empty()
 }
 
 /// The name of a member that is meant to run a service, and is drained.
@@ -180,7 +174,8 @@ fn drained(facts: &Facts<'_>, service: &ServiceStatus) -> Option<String> {
 fn no_standby(facts: &Facts<'_>, service: &ServiceStatus) -> Option<Problem> {
     let ServiceStatus { name, state, .. } = service;
     let places = facts.diagnosis.redundancy.services.iter().find(|it| it.name == *name)?;
-    if *state != ServiceState::Running || places.is_pinned || places.candidates.len() > 1 {
+    let is_running = *state == ServiceState::Running || facts.is_unhealthy(service);
+    if !is_running || places.is_pinned || places.candidates.len() > 1 {
         return None;
     }
     let (lead, command) = match drained(facts, service) {

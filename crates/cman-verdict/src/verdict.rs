@@ -127,7 +127,12 @@ impl<'a> Verdict<'a> {
         let down: Vec<_> =
             self.with(ProblemCode::ServiceDown).filter_map(|it| it.service.clone()).collect();
         if !down.is_empty() {
-            return format!("{} {} not running. {nodes}.", listed(&down), is_or_are(&down));
+            let any_still_runs =
+                self.facts.services.iter().any(|service| {
+                    down.contains(&service.name) && self.facts.is_unhealthy(service)
+                });
+            let state = if any_still_runs { "not working" } else { "not running" };
+            return format!("{} {} {state}. {nodes}.", listed(&down), is_or_are(&down));
         }
         if self.health == Health::Critical || !late.is_empty() {
             return format!("{nodes}.");

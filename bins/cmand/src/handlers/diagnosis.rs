@@ -5,8 +5,11 @@ use super::{
     voting, witness,
 };
 use crate::{
-    announcements::AnnouncedProblem, configuration::cluster_keys::ENCRYPTION_IS_OFF,
-    context::Context, engine::Snapshot,
+    announcements::AnnouncedProblem,
+    configuration::cluster_keys::ENCRYPTION_IS_OFF,
+    context::Context,
+    engine::Snapshot,
+    managed_services::status::{current_locks, unhealthy_alarm},
 };
 use cman_config::Config;
 use cman_io::clock;
@@ -32,6 +35,8 @@ pub(super) fn diagnosis(context: &Context, snapshot: &Snapshot) -> Diagnosis {
     problems.extend(announced.into_iter().take(ANNOUNCED_MAX));
     let (in_force, locks) = (context.configuration.state(), &snapshot.service_holders.listed);
     problems.extend(locks.iter().filter_map(|it| failed_start(it, &config)).take(ANNOUNCED_MAX));
+    let requests = current_locks(snapshot).iter();
+    problems.extend(requests.filter_map(|request| unhealthy_alarm(request, &config)));
     Diagnosis {
         problems,
         redundancy: waits.reduce(cman_settings::redundancy(

@@ -6,6 +6,7 @@ use crate::{
 use cman_config::{Config, NodeConfig, ServiceConfig};
 use cman_ipc::{
     locks::{Hindrance, ListedLock},
+    problems::{Problem, ProblemCode},
     services::{ServiceObstacle, ServiceState, ServiceStatus},
 };
 use cman_types::{NodeId, NodeSet, holder_state::HolderState, lock::STOP_TIME, text};
@@ -37,8 +38,7 @@ pub(crate) fn all(context: &Context, snapshot: &Snapshot) -> Vec<ServiceStatus> 
     let is_claimed = |id: &NodeId| status.fencing.of(*id).is_some_and(|it| it.is_claimed);
     let facts = Facts {
         config,
-        // A node that waits for silent members does not learn that holders have stopped (R-260).
-        locks: if status.awaited.is_empty() { &snapshot.service_holders.listed } else { &[] },
+        locks: current_locks(snapshot),
         members: &status.view.iter().flat_map(|view| view.nodes()).collect(),
         is_quorate: status.quorate,
         leaving: &status.nodes.iter().filter(|it| it.leaving).map(|it| it.id).collect(),
@@ -46,6 +46,36 @@ pub(crate) fn all(context: &Context, snapshot: &Snapshot) -> Vec<ServiceStatus> 
         expected: &context.health.missing_requests.expected(),
     };
     config.services.iter().map(|service| facts.status(service)).collect()
+}
+
+/// The requests for the locks of services, or none if they may be out of date.
+pub(crate) fn current_locks(snapshot: &Snapshot) -> &[ListedLock] {
+    // A node that waits for silent members does not learn that holders have stopped (R-260).
+    if snapshot.status.awaited.is_empty() { &snapshot.service_holders.listed } else { &[] }
+}
+
+/// The alarm for a service that counts as down although its holder keeps it running. Clients cannot
+/// tell this case from the state alone.
+pub(crate) fn unhealthy_alarm(request: &ListedLock, config: &Config) -> Option<Problem> {
+    if request.token.is_none() || !is_unusable(&HolderState::from_note(&request.terms.note)) {
+        return None;
+    }
+    let service = request.terms.name.service()?;
+    let text = format!(
+        "service {service} is unhealthy on {}, but keeps running there until another node can \
+         take it over",
+        name(request.node, config)
+    );
+    let problem = Problem::new(ProblemCode::ServiceUnhealthy, text);
+    Some(problem.on(request.node).of_service(service).with_command(format!("cman why {service}")))
+}
+
+/// Whether a service runs, but fails its check or has a broken interface.
+fn is_unusable(holder: &HolderState) -> bool {
+    let HolderState::Unhealthy(problem) = holder else { return false };
+    // If only the `ready` command fails, the keeper nests that note in this one (KP-21). The
+    // command chooses between nodes, and does not show whether the service works.
+    !matches!(HolderState::from_note(problem), HolderState::NotReady(_))
 }
 
 impl Facts<'_> {
@@ -180,13 +210,15 @@ impl Facts<'_> {
     }
 }
 
-/// KP-01: a start or a stop that does not end by itself at a known time counts as down.
+/// KP-01: a start or a stop that does not end by itself at a known time counts as down. So does a
+/// service that runs, but that clients cannot use.
 fn of_holder(note: &str) -> (ServiceState, String) {
     let holder = HolderState::from_note(note);
     let state = match holder {
         HolderState::Starting | HolderState::StartFailed(_) | HolderState::NotReady(_) => {
             ServiceState::Starting
         }
+        HolderState::Unhealthy(_) if is_unusable(&holder) => ServiceState::Down,
         HolderState::Running | HolderState::Unhealthy(_) | HolderState::Unattended(_) => {
             ServiceState::Running
         }
@@ -283,7 +315,22 @@ pub(super) mod tests {
             ("down", Some(1), "cannot stop: busy".into())
         );
         assert_eq!(of(HolderState::NotUp("slow".into())), ("down", Some(1), "slow".into()));
-        assert_eq!(of(HolderState::Unhealthy("ill".into())), ("running", Some(1), "ill".into()));
+    }
+
+    /// KP-01
+    #[test]
+    fn a_failing_check_counts_as_down_unless_a_maintenance_covers_it() {
+        let not_ready = HolderState::NotReady("status 1".into()).to_string();
+        for (holder, state, has_alarm) in [
+            (HolderState::Unhealthy("the check failed".into()), "down", true),
+            (HolderState::Unattended("the check failed".into()), "running", false),
+            (HolderState::Unhealthy(not_ready), "running", false),
+            (HolderState::NotUp("slow".into()), "down", false),
+        ] {
+            let request = request(1, Some(4), None, &holder.to_string());
+            assert_eq!(unhealthy_alarm(&request, &config()).is_some(), has_alarm, "{holder}");
+            assert_eq!(shown(&[request], true), (state, Some(1), holder.reason()));
+        }
     }
 
     #[test]

@@ -121,6 +121,21 @@ fn a_service_that_should_run_and_does_not_is_critical() {
 }
 
 #[test]
+fn an_unhealthy_service_that_counts_as_down_keeps_its_other_alarms() {
+    let mut overview = drained();
+    overview.managed_services[0].state = ServiceState::Down;
+    assert!(!overview.is_unhealthy(&overview.managed_services[0]));
+    let alarm = Problem::new(ProblemCode::ServiceUnhealthy, "it keeps running").of_service("web");
+    overview.diagnosis.problems.push(alarm);
+    assert!(overview.is_unhealthy(&overview.managed_services[0]));
+
+    let verdict = overview.verdict();
+    assert_eq!(verdict.summary(), "SERVICE DOWN: alpha: web is not working. All 3 nodes are up.");
+    let codes: Vec<_> = verdict.problems.iter().map(|problem| problem.code.name()).collect();
+    assert_eq!(codes, ["service-down", "service-unhealthy", "no-standby"]);
+}
+
+#[test]
 fn a_start_after_a_failure_is_critical_and_names_it() {
     let mut overview = drained();
     overview.managed_services[0].state = ServiceState::Starting;
@@ -157,12 +172,17 @@ fn the_headline_without_quorum_names_the_cause_and_the_command() {
 
 #[test]
 fn standbys_drained_nodes_and_the_witness_are_visible() {
-    assert!(text(&healthy(), None).contains("web.service; standby: n2\n"));
+    assert!(text(&healthy(), None).contains("web.service  standby: n2\n"));
     let mut overview = drained();
     overview.diagnosis.arbiter =
         Some(Arbiter { witness: Some("s3://b".into()), votes: 1, is_ready: true });
     let text = text(&overview, None);
-    for part in ["  n2       drained", "  witness  votes       s3://b\n", "service; no standby\n"] {
+    for part in [
+        "  n2       member",
+        "  drained\n",
+        "  witness  votes       s3://b\n",
+        "service  no standby\n",
+    ] {
         assert!(text.contains(part), "{text}");
     }
     let problem = json!({

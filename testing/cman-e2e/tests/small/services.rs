@@ -268,7 +268,7 @@ fn the_address_stays_while_no_node_has_a_carrier() -> Result<()> {
         site.ip(node, "link set eth1 down")?;
     }
     site.wait_for_list(3, r#""reason":"eth1 has no carrier""#)?;
-    expect_words(&site.cman(3, "check", 1)?, &["service web is unhealthy on n1"])?;
+    expect_words(&site.cman(3, "check", 2)?, &["service web is down on n1"])?;
     site.expect_on(1, address)?;
     site.ip(3, "link set eth1 up")?;
     site.expect_on(3, address)

@@ -238,7 +238,9 @@ impl Page {
         self.gauge("service_running", "Whether a service runs", runs);
         let is_down = each(|it| f64::from(it.state == ServiceState::Down));
         self.gauge("service_down", "Whether a service should run, and cannot", is_down);
-        let is_unhealthy = each(|it| f64::from(cman_overview::services::is_unhealthy(it)));
+        let is_unhealthy = services.iter().map(|service| {
+            (vec![("service", service.name.clone())], f64::from(overview.is_unhealthy(service)))
+        });
         self.gauge(
             "service_unhealthy",
             "Whether a service runs, and fails its check",

@@ -73,3 +73,23 @@ fn each_verdict_notices_a_service_without_a_standby() -> Result<()> {
     let problem = r#"cman_problem{code="no-standby",severity="warning",node="n1",service="web"} 1"#;
     expect_words(&site.done(3, "metrics")?, &[problem, "cman_reserve_nodes 0", "cman_health 1"])
 }
+
+/// KP-17
+#[test]
+fn a_service_that_fails_its_check_everywhere_runs_but_counts_as_down() -> Result<()> {
+    let site = Site::new()?;
+    let broken = site.cluster.lab().directory().join("broken");
+    let check = format!("--check test~!~-e~{} --check-interval 1", broken.display());
+    site.done(1, &format!("service add web --address {V4} --nodes n1 {check}"))?;
+    expect_words(&site.done(1, "service list")?, &[&format!(" {V4} ")])?;
+    fs::write(broken, "")?;
+    site.wait_for_list(3, r#""state":"down""#)?;
+    expect_words(&site.cman(3, "check", 2)?, &["service web is down on n1: the check failed"])?;
+    let metrics = [
+        r#"cman_service_down{service="web"} 1"#,
+        r#"cman_service_running{service="web"} 0"#,
+        r#"cman_service_unhealthy{service="web"} 1"#,
+    ];
+    expect_words(&site.done(3, "metrics")?, &metrics)?;
+    site.expect_on(1, V4)
+}
