@@ -1,6 +1,7 @@
 //! The package on machines with systemd. `cargo xtask machines test` builds it and runs these.
 
 mod bad_week;
+mod compatibility;
 mod documents;
 mod exactly_one;
 mod formats;
@@ -20,6 +21,7 @@ mod removal;
 mod service;
 mod setup;
 mod shared_disk;
+mod stable_output;
 mod survivor;
 mod trial;
 mod units;

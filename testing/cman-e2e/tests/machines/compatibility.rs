@@ -1,0 +1,254 @@
+//! Runs the same commands against the last release and against this build, and compares the output
+//! that `docs/manual/releases.md` calls stable. `cargo xtask machines compatibility` runs this.
+
+use crate::{
+    SOON, installed_from,
+    stable_output::{
+        Facts,
+        Format::{self, Classic, Json, Metrics, Sentences, Tables, Verdict},
+        changed,
+    },
+    wait_for_members,
+};
+use anyhow::{Context, Result, ensure};
+use cman_e2e::{
+    conf::Conf,
+    machines::{Machines, PACKAGE, RELEASE},
+};
+use std::process::Stdio;
+
+/// A difference from the last release that `docs/manual/releases.md` announces.
+struct Intended {
+    reason: &'static str,
+    /// The states of the cluster in which it may appear.
+    states: &'static [&'static str],
+    /// The ends of the names of the facts that differ.
+    facts: &'static [&'static str],
+}
+
+/// The test also fails for an entry that no longer applies, so each release empties this list.
+const INTENDED: &[Intended] = &[
+    Intended {
+        reason: "a service that fails its check on its last node counts as down, as in 0.3.0",
+        states: &["failing check"],
+        facts: &[
+            "verdict",
+            "check: exit code",
+            ".health",
+            "services[0].state",
+            ".service.state",
+            "SERVICE web STATE",
+            "cman_health",
+            "cman_problems",
+            r#"cman_service_down{service="web"}"#,
+            r#"cman_service_running{service="web"}"#,
+        ],
+    },
+    Intended {
+        reason: "no semicolon follows the address of a service, as in 0.3.0",
+        states: &["running service", "maintenance", "drained standby"],
+        facts: &["SERVICE web DETAILS"],
+    },
+    Intended {
+        reason: "a drained node has the state `member`, as in 0.3.0",
+        states: &["drained standby", "failing check"],
+        facts: &["NODE n2 STATE"],
+    },
+    Intended {
+        reason: "`config explain` does not count the votes of silent members, as in 0.3.0",
+        states: &["no quorum"],
+        facts: &[
+            "explain --json: .members",
+            "explain --json: .votes",
+            ".losses_survived",
+            ".losses_survived_with_disk",
+        ],
+    },
+];
+
+/// The commands that run in every state. They change nothing.
+const QUERIES: &[(Format, &str)] = &[
+    (Json, "cman config explain --json"),
+    (Classic, "cman_tool status"),
+    (Classic, "cman_tool nodes -a"),
+    (Classic, "cman_tool nodes -F id,name,type,addr,votes"),
+    (Classic, "cman_tool version"),
+    (Classic, "ccs_tool lsnode"),
+    (Classic, "ccs_tool lsfence"),
+    (Classic, "ccs_tool query /cluster/@name"),
+    (Verdict, "cman status"),
+    (Verdict, "cman check"),
+    (Verdict, "cman_tool check"),
+    (Tables, "cman node list"),
+    (Tables, "cman service list"),
+    (Json, "cman status --json"),
+    (Json, "cman node show --json"),
+    (Json, "cman node list --json"),
+    (Json, "cman service list --json"),
+    (Json, "cman service show web --json"),
+    (Json, "cman lock list --json"),
+    (Json, "cman fence list --json"),
+    (Json, "cman config check --json"),
+    (Json, "cman version --json"),
+    (Json, "curl --silent http://127.0.0.1:8405/now"),
+    (Metrics, "cman metrics"),
+    (Metrics, "cman_tool metrics"),
+    (Sentences, "cman config explain --without n1"),
+    (Sentences, "cman_tool wait --quorum --timeout 1"),
+];
+
+/// Commands that fail in a healthy cluster, and whose exit codes scripts may test.
+const FAILURES: [&str; 6] = [
+    "cman no-such-command",
+    "cman node remove n3",
+    "cman run job -- sh -c 'exit 7'",
+    "cman_tool kill -n unknown",
+    "ccs_tool delnode unknown",
+    "fence_node unknown",
+];
+
+/// Long enough that a busy host does not make a node late, which would change the verdict.
+const TOKEN_MS: u64 = 6000;
+
+/// A cluster, and the facts that its commands have printed so far.
+struct Recording {
+    machines: Machines,
+    /// Each name has the form `state: command: fact`.
+    facts: Facts,
+}
+
+impl Recording {
+    /// Runs a command on n1, and records its exit code and its stable output.
+    fn run(&mut self, state: &str, format: Format, command: &str) -> Result<()> {
+        let output = self.machines.command(1, command)?.stdin(Stdio::null()).output()?;
+        let mut facts =
+            format.facts(&String::from_utf8_lossy(&output.stdout)).with_context(|| {
+                format!("{state}: cannot read the result of `{command}`: {output:?}")
+            })?;
+        facts.insert("exit code".to_owned(), output.status.to_string());
+        for (name, value) in facts {
+            self.facts.insert(format!("{state}: {command}: {name}"), value);
+        }
+        Ok(())
+    }
+
+    /// Records a command that changes the cluster.
+    fn change(&mut self, command: &str) -> Result<()> {
+        self.run("change", Json, &format!("{command} --json"))
+    }
+
+    /// Waits until the metrics match a pattern that identifies a state, and records all queries.
+    fn observe(&mut self, state: &str, pattern: &str) -> Result<()> {
+        self.machines.repeat(1, &format!("cman metrics | grep '^cman_{pattern}'"), SOON)?;
+        // The web server caches its answer, which could still describe the previous state.
+        self.machines.run(1, "systemctl reset-failed; systemctl restart cman-web")?;
+        self.machines.repeat(1, "curl --silent http://127.0.0.1:8405/now", SOON)?;
+        QUERIES.iter().try_for_each(|(format, command)| self.run(state, *format, command))
+    }
+}
+
+/// Takes a cluster through its states, with the package that this variable names.
+fn record(package: &str) -> Result<Facts> {
+    let machines = installed_from(package, 3)?;
+    machines.configure(&Conf::new(3).token(TOKEN_MS))?;
+    machines.run_on(&machines.all(), "systemctl start cman")?;
+    wait_for_members(&machines, 3)?;
+    let mut cluster = Recording { machines, facts: Facts::new() };
+
+    cluster.change("cman config level 3")?;
+    cluster.change("ccs_tool addfence apc fence_apc ip=10.77.0.99")?;
+    cluster.observe("healthy", "health 0")?;
+    cluster.run("running job", Tables, "cman run job -- cman lock list")?;
+    cluster.run("running job", Json, "cman run job -- cman lock list --json")?;
+    for command in FAILURES {
+        cluster.run("healthy", Sentences, command)?;
+    }
+
+    cluster.change(
+        "cman service add web --address 10.77.0.50 --nodes n1,n2 \
+         --check 'test ! -e /root/broken' --check-interval 1",
+    )?;
+    cluster.observe("running service", "service_standby_nodes.* 1")?;
+
+    cluster.change("cman maintenance begin --service web --for 10m")?;
+    cluster.observe("maintenance", "maintenance 1")?;
+    cluster.change("cman maintenance end")?;
+
+    cluster.change("cman node drain n2")?;
+    cluster.observe("drained standby", "service_standby_nodes.* 0")?;
+
+    cluster.machines.run(1, "touch broken")?;
+    cluster.observe("failing check", "service_unhealthy.* 1")?;
+
+    cluster.change("cman service stop web")?;
+    cluster.change("cman node resume n2")?;
+    cluster.observe("stopped service", "health 0")?;
+
+    cluster.machines.cut_power(3)?;
+    cluster.observe("lost node", "member.*n3.* 0")?;
+
+    cluster.machines.cut_power(2)?;
+    cluster.observe("no quorum", "problem.*node-silent")?;
+
+    cluster.machines.run(1, "systemctl stop cman")?;
+    cluster.observe("no daemon", "up 0")?;
+    Ok(cluster.facts)
+}
+
+/// Describes each difference that is not intended, and each intended one that is missing.
+fn violations(old: &Facts, new: &Facts, intended: &[Intended]) -> Vec<String> {
+    let mut unexplained = changed(old, new);
+    let mut violations = Vec::new();
+    for Intended { reason, states, facts } in intended {
+        for fact in *facts {
+            let count_before = unexplained.len();
+            unexplained.retain(|name| {
+                let is_in_state = states.iter().any(|state| name.starts_with(state));
+                // An entry allows another value, but never the removal of a fact.
+                !(is_in_state && name.ends_with(fact) && new.contains_key(*name))
+            });
+            if unexplained.len() == count_before {
+                violations.push(format!("`{fact}` is listed, but has no new value ({reason})"));
+            }
+        }
+    }
+    for name in unexplained {
+        let now = new.get(name).map_or("missing", String::as_str);
+        violations.push(format!("{name} was `{}`, and is now `{now}`", old[name]));
+    }
+    violations
+}
+
+#[test]
+fn the_stable_output_is_that_of_the_last_release() -> Result<()> {
+    let old = record(RELEASE).context("with the last release")?;
+    let new = record(PACKAGE).context("with this build")?;
+    let violations = violations(&old, &new, INTENDED);
+    ensure!(
+        violations.is_empty(),
+        "{}\nCorrect each difference, or list it in INTENDED and in docs/manual/releases.md.",
+        violations.join("\n")
+    );
+    Ok(())
+}
+
+#[test]
+fn an_intended_difference_must_appear_and_only_in_its_states() {
+    let intended = [Intended { reason: "a correction", states: &["lost"], facts: &["verdict"] }];
+    let facts = |healthy: &str, lost: &str| {
+        Facts::from([
+            ("healthy: verdict".to_owned(), healthy.to_owned()),
+            ("lost: verdict".to_owned(), lost.to_owned()),
+        ])
+    };
+    let old = facts("OK", "OK");
+    assert!(violations(&old, &facts("OK", "WARNING"), &intended).is_empty());
+    assert_eq!(
+        violations(&old, &facts("WARNING", "WARNING"), &intended),
+        ["healthy: verdict was `OK`, and is now `WARNING`"]
+    );
+    assert_eq!(
+        violations(&old, &old, &intended),
+        ["`verdict` is listed, but has no new value (a correction)"]
+    );
+}
