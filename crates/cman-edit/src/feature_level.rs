@@ -40,6 +40,21 @@ pub fn require_level(file: &EditableFile, level: FeatureLevel) -> Result<Edited,
     draft.finish(root)
 }
 
+/// Gives `new` the feature level of `present` if its own is lower, because a cluster refuses a
+/// lower level (CF-11). The version stays as it is. An unusable `present` has no level to keep.
+///
+/// # Errors
+/// `new` is not XML.
+pub fn keep_level(present: &EditableFile, new: &EditableFile) -> Result<EditableFile, EditError> {
+    let Ok(parsed) = cman_config::parse(present.name(), present.bytes()) else {
+        return Ok(new.clone());
+    };
+    let document = new.document()?;
+    let mut draft = Draft::new(new);
+    draft.require_level(document.root_element(), parsed.config.feature_level);
+    Ok(EditableFile::read(new.name(), &draft.content()?)?)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

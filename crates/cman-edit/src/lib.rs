@@ -69,7 +69,7 @@ pub use corosync::{
 };
 pub use draft::{Edited, NumberedNode, raise_version};
 pub use error::EditError;
-pub use feature_level::require_level;
+pub use feature_level::{keep_level, require_level};
 pub use fence_devices::{AUTOMATIC_FENCING, NEW_JOIN_DELAY, add_fence_device, remove_fence_device};
 pub use fence_methods::{
     NewGuard, NewMethod, add_fence_method, add_guard, remove_fence_methods, remove_guard,

@@ -5,12 +5,13 @@ use crate::{
     ui::{Answer, json::Schema},
 };
 use cman_cli::Failure;
-use cman_config::{Severity, escape};
+use cman_config::{LEVEL_ATTRIBUTE, Severity, escape};
 use cman_edit::{AUTOMATIC_FENCING, NEW_JOIN_DELAY};
 use cman_io::{
     replace_file,
     resolve::{ResolveError, own_interface},
 };
+use cman_types::FeatureLevel;
 use serde::Serialize;
 use std::{fmt::Write, fs, io::ErrorKind, time::Duration};
 
@@ -80,8 +81,13 @@ fn own_address_problem(nodes: &[String]) -> Option<ResolveError> {
 
 pub(crate) fn text(args: &Create) -> String {
     let name = escape(&args.name);
+    let level = match args.feature_level {
+        // A file without the attribute has the first level.
+        FeatureLevel::FIRST => String::new(),
+        level => format!(" {LEVEL_ATTRIBUTE}=\"{level}\""),
+    };
     let mut text =
-        format!("<?xml version=\"1.0\"?>\n<cluster name=\"{name}\" config_version=\"1\">\n");
+        format!("<?xml version=\"1.0\"?>\n<cluster name=\"{name}\" config_version=\"1\"{level}>\n");
     if args.two_node {
         text.push_str("  <cman two_node=\"1\" expected_votes=\"1\"/>\n");
     }

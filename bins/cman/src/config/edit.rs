@@ -160,12 +160,17 @@ struct Updated {
 /// It cannot be used or is not newer, or the cluster refuses it. Nothing has changed then.
 pub(crate) fn update(cluster: &Cluster, file: &Path) -> Result<Answer, Failure> {
     let new = files::editable(file)?;
-    let parsed = cman_config::parse(new.name(), new.bytes())?;
-    let version = parsed.config.config_version;
+    let version = cman_config::parse(new.name(), new.bytes())?.config.config_version;
     let old = match cluster.configuration() {
         Err(_) if !cluster.file().exists() => None,
         found => Some(found?.config),
     };
+    let new = match &old {
+        Some(old) => cman_edit::keep_level(old, &new)?,
+        None => new,
+    };
+    // A higher level can bring settings into effect that the first check has ignored.
+    cman_config::parse(new.name(), new.bytes())?;
     let old = old.as_ref().map(EditableFile::bytes);
     let present = old.map_or(0, version_of);
     if old != Some(new.bytes()) {

@@ -1,6 +1,7 @@
 //! The options of the commands. Those that all command lines spell alike are declared here, too.
 
 use clap::Args;
+use cman_types::FeatureLevel;
 use std::path::PathBuf;
 
 /// The configuration that a command changes; by default that of the running cluster.
@@ -25,6 +26,7 @@ pub(crate) struct Create {
     pub(crate) two_node: bool,
     /// Those of the nodes that only vote.
     pub(crate) votes_only: Vec<String>,
+    pub(crate) feature_level: FeatureLevel,
     pub(crate) file: PathBuf,
 }
 

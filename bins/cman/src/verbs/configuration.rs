@@ -53,7 +53,7 @@ pub(super) enum ConfigVerb {
                             cman config explain --split n1,n2/n3,n4")]
     Explain(Explain),
     /// Print the feature level, or raise it
-    #[command(after_help = "The level never falls.\n\nExample:\n  cman config level 2")]
+    #[command(after_help = "The level never falls.\n\nExample:\n  cman config level 3")]
     Level {
         /// The level that the cluster shall have at least
         #[arg(value_parser = clap::value_parser!(u16).range(1..=FeatureLevel::HIGHEST.0.into()))]

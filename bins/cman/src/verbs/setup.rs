@@ -13,6 +13,7 @@ use crate::{
 use clap::Args;
 use cman_cli::Failure;
 use cman_client::ipc::paths::REMOVED_FILE;
+use cman_types::FeatureLevel;
 use std::{path::PathBuf, time::Duration};
 
 /// The files of a daemon, besides its configuration.
@@ -47,6 +48,10 @@ pub(super) struct Init {
     /// Let one of two nodes continue alone; see cman-two-nodes(7)
     #[arg(long)]
     two_node: bool,
+    /// Start at a lower feature level, so that older releases can join: 1 for 0.2.0, 2 for 0.3.0
+    #[arg(long, value_name = "LEVEL", default_value_t = FeatureLevel::HIGHEST.0)]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..=FeatureLevel::HIGHEST.0.into()))]
+    feature_level: u16,
     /// The node of this machine, if its host name and its addresses do not tell
     #[arg(long, value_name = "NODE", env = "CMAN_NODENAME", hide_env_values = true)]
     name: Option<String>,
@@ -58,8 +63,16 @@ pub(super) struct Init {
 
 impl Init {
     pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
-        let Self { cluster, nodes, votes_only, two_node, name, invitations, files } = self;
-        let cluster = Create { name: cluster, nodes, two_node, votes_only, file: global.file() };
+        let Self { cluster, nodes, votes_only, two_node, feature_level, name, invitations, files } =
+            self;
+        let cluster = Create {
+            name: cluster,
+            nodes,
+            two_node,
+            votes_only,
+            feature_level: FeatureLevel(feature_level),
+            file: global.file(),
+        };
         let start = options::Start { name, ..files.start(global) };
         init::run(&global.common, &cluster, &start, invitations)
     }

@@ -283,6 +283,25 @@ fn the_cluster_accepts_or_refuses_a_new_version() {
     assert!(lab.run(&["update", "new.conf"]).err.contains("write config_version=\"8\""));
 }
 
+/// CF-11: a script may follow `cman init` with a file of its own that names no level.
+#[test]
+fn an_update_keeps_the_feature_level() {
+    let lab = Lab::new();
+    let _accepting = daemon(&lab, true);
+    let original = lab.config();
+    for (version, level) in [(2, " feature_level=\"3\""), (3, ""), (4, " feature_level=\"2\"")] {
+        let version = format!("config_version=\"{version}\"");
+        let text = original.replace("config_version=\"1\"", &format!("{version}{level}"));
+        fs::write(lab.path().join("new.conf"), text).unwrap();
+        // Repeating an update is not an error.
+        for _ in 0..2 {
+            lab.done(&["update", "new.conf"]);
+            let config = lab.config();
+            assert!(config.contains(&format!("{version} feature_level=\"3\"")), "{config}");
+        }
+    }
+}
+
 /// During an upgrade, the tool may be newer than the daemon.
 #[test]
 fn a_daemon_that_does_not_show_its_configuration_can_be_used() {

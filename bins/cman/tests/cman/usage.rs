@@ -65,6 +65,8 @@ fn an_init_that_cannot_work_leaves_no_files() {
         ("alpha n1 n1", "make no cluster"),
         ("alpha n1 n2 n3 --two-node", "make no cluster"),
         ("alpha n1 n2 --votes-only n3", "--votes-only names n3"),
+        ("alpha n1 --feature-level 0", "0 is not in 1..="),
+        ("alpha n1 --feature-level 999", "999 is not in 1..="),
     ] {
         let printed = machine.cman(&format!("init {line} --keyfile key")).failed(1);
         assert!(printed.contains(words), "{line}: {printed}");

@@ -5,8 +5,8 @@ use super::{
 };
 use crate::{element::Element, find, path::steps};
 use cman_config::{
-    Config, Diagnostics, EditableFile, KEY_FILE, LinkMode, MULTICAST_TTL_DEFAULT, NodeConfig,
-    Parsed, Transport,
+    Config, Diagnostics, EditableFile, KEY_FILE, LEVEL_ATTRIBUTE, LinkMode, MULTICAST_TTL_DEFAULT,
+    NodeConfig, Parsed, Transport,
 };
 use roxmltree::Node;
 
@@ -44,7 +44,13 @@ pub fn to_corosync(file: &EditableFile) -> Result<Converted, Diagnostics> {
     let document = file.document()?;
     let mut not_converted = Vec::new();
     let root = document.root_element();
-    list_unknown(root, "/cluster", &["name", "config_version"], &mut not_converted);
+    // The feature level is not reported as lost: the settings that need it are.
+    list_unknown(
+        root,
+        "/cluster",
+        &["name", "config_version", LEVEL_ATTRIBUTE],
+        &mut not_converted,
+    );
     let (networks, partial): (Vec<usize>, Vec<usize>) = (0..config.further_links.len())
         .partition(|&at| config.nodes.iter().all(|node| further_name(node, at).is_some()));
     for at in partial {

@@ -130,6 +130,23 @@ fn from_0_2_0_the_features_of_level_2_wait_for_the_last_node() -> Result<()> {
         .map(drop)
 }
 
+/// CF-10
+#[test]
+fn from_0_2_0_a_machine_joins_a_new_cluster_only_at_level_1() -> Result<()> {
+    let machines = Machines::boot_new(2)?;
+    machines.install(&[1], &from_environment(PACKAGE)?)?;
+    machines.install(&[2], &from_environment(RELEASE)?)?;
+    let join = machines.run(1, "cman init alpha n1 n2 | tail -n 1")?;
+    let refusal = machines.run(2, &format!("! {} 2>&1", join.trim()))?;
+    expect_words(&refusal, &["supports levels up to 1", "install the release"])?;
+    machines.run(2, "test ! -e /etc/cluster/cluster.conf && test ! -e /etc/cluster/cman.key")?;
+
+    machines.run(1, "cman --yes reset")?;
+    let join = machines.run(1, "cman init alpha n1 n2 --feature-level 1 | tail -n 1")?;
+    machines.run(2, &join)?;
+    wait_for_members(&machines, 2)
+}
+
 #[test]
 fn from_0_1_0_after_a_stop_of_all_nodes() -> Result<()> {
     let machines = cluster_of_release(&from_environment(STOP_RELEASE)?)?;

@@ -1,5 +1,7 @@
-//! Files of a later release: a node refuses their feature level, and keeps what it cannot read.
+//! The feature level of a new cluster, and files of a later release: a node refuses their level,
+//! and keeps what it cannot read.
 
+use crate::cman::{done, fresh_machines};
 use anyhow::{Result, ensure};
 use cman_e2e::{
     attempt::{bounded, expect_words, printed},
@@ -103,4 +105,31 @@ fn a_node_knows_the_releases_of_the_members() -> Result<()> {
     cluster.wait_until("both releases are known", SOON, know(2))?;
     cluster.node_mut(2)?.stop(SOON)?;
     cluster.wait_until("only the own release is known", SOON, know(1)).map(drop)
+}
+
+#[test]
+fn a_new_cluster_has_the_highest_level_and_scripts_may_still_ask_for_one() -> Result<()> {
+    let cluster = fresh_machines(2)?;
+    done(&cluster, 1, "init alpha n1 n2 --valid-for 1s")?;
+    // These requests change nothing, so they need neither n2 nor quorum.
+    done(&cluster, 1, "config level 3")?;
+    done(&cluster, 1, "config level 2")?;
+    let answer: serde_json::Value = done(&cluster, 1, "config level --json")?.parse()?;
+    ensure!(answer["feature_level"].is_u64(), "{answer}");
+    ensure!(answer["feature_level"] == answer["highest"], "{answer}");
+    ensure!(done(&cluster, 1, "config get /cluster/@config_version")? == "1\n");
+    Ok(())
+}
+
+#[test]
+fn a_new_cluster_can_start_at_a_lower_level_and_raise_it_later() -> Result<()> {
+    for level in ["1", "2"] {
+        let cluster = fresh_machines(1)?;
+        done(&cluster, 1, &format!("init alpha n1 --feature-level {level}"))?;
+        ensure!(done(&cluster, 1, "config level")?.trim() == level);
+        done(&cluster, 1, "wait --quorum")?;
+        done(&cluster, 1, "config level 3")?;
+        ensure!(done(&cluster, 1, "config level")? == "3\n");
+    }
+    Ok(())
 }

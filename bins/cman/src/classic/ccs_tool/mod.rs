@@ -12,6 +12,7 @@ use cli::{AddNode, Cli, Command};
 use cman_cli::{FAILED, Failure, arguments};
 use cman_edit::{FenceUse, NewNode};
 use cman_submit::Cluster;
+use cman_types::FeatureLevel;
 use serde_json::Value;
 use std::{ffi::OsString, path::Path, process::ExitCode};
 
@@ -52,7 +53,10 @@ fn execute(command: Command, cluster: &Cluster, json: bool) -> Result<Answer, Fa
     match command {
         Command::Check { file } => check::run(&file),
         Command::Create(cli::Create { name, nodes, two_node, file }) => {
-            create::run(&Create { name, nodes, two_node, votes_only: Vec::new(), file })
+            // Scripts run this command on every node, so all releases must write the same file.
+            let feature_level = FeatureLevel::FIRST;
+            let votes_only = Vec::new();
+            create::run(&Create { name, nodes, two_node, votes_only, feature_level, file })
         }
         Command::Addnode(args) => add_node(cluster, args),
         Command::Delnode { force, node } => {

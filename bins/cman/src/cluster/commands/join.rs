@@ -51,10 +51,15 @@ pub(crate) fn run(common: &Common, args: &Join) -> Result<(), Failure> {
     progress.set_message(format!("Fetching the configuration from {}", invitation.address.ip()));
     let files = client::fetch(&invitation, common.dialect)?;
     drop(progress);
-    let parsed = cman_config::parse(&config.to_string_lossy(), &files.config)?;
+    let used_up = |failure: Failure| {
+        failure.then("Then make a new invitation on a member: this one is used up.")
+    };
+    // This fails if the cluster has the feature level of a later release.
+    let parsed = cman_config::parse(&config.to_string_lossy(), &files.config)
+        .map_err(|problems| used_up(problems.into()))?;
     let stored = refuse_namesake(&args.start.files, &parsed, &files)
         .and_then(|()| store(&args.start.files, &parsed.config, &files))
-        .map_err(|it| it.then("Then make a new invitation on a member: this one is used up."))?;
+        .map_err(used_up)?;
     if args.no_start {
         return common.done(&stored);
     }
