@@ -4,7 +4,7 @@ use cman_config::{
     Diagnostics,
     combinations::{Arbiter, FenceKind, SIMULATED},
 };
-use cman_types::{NodeId, Prng};
+use cman_types::{FeatureLevel, NodeId, Prng};
 
 use crate::cluster::{Cluster, address};
 
@@ -19,6 +19,8 @@ pub(crate) struct Layout {
     pub(crate) fencing: FenceKind,
     /// Whether a witness has its log on a shared disk.
     pub(crate) has_disk: bool,
+    /// The feature level at the start. A maintenance may raise it later.
+    pub(crate) level: FeatureLevel,
 }
 
 /// The name of the node on a host.
@@ -33,7 +35,7 @@ pub(super) fn one_of<T: Copy>(prng: &mut Prng, all: &[T]) -> T {
 impl Layout {
     /// One whose witness, if it has one, is no disk.
     pub(crate) const fn new(nodes: usize, arbiter: Arbiter, fencing: FenceKind) -> Self {
-        Self { nodes, arbiter, fencing, has_disk: false }
+        Self { nodes, arbiter, fencing, has_disk: false, level: FeatureLevel::HIGHEST }
     }
 
     /// With `only`, it draws from the rows with that tie-breaker.
@@ -82,9 +84,10 @@ impl Layout {
             Arbiter::TwoNode => r#"<cman two_node="1" expected_votes="1"/>"#.to_owned(),
             Arbiter::LastManStanding => r#"<cman last_man_standing="1"/>"#.to_owned(),
         };
+        let level = self.level;
         let guard = if self.has_guard() { "<guard/>" } else { "" };
         format!(
-            r#"<cluster name="alpha" config_version="1" feature_level="3">
+            r#"<cluster name="alpha" config_version="1" feature_level="{level}">
 <totem token="{token}"/>{arbiter}{guard}
 <fence_daemon automatic="1" post_fail_delay="{fail_delay}" post_join_delay="{join_delay}"/>
 <clusternodes>{nodes}</clusternodes>

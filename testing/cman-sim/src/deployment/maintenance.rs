@@ -65,6 +65,10 @@ impl Deployment<'_> {
 
     /// Begins or ends a short maintenance at any moment. The other nodes may miss that.
     pub(super) fn toggle_maintenance(&mut self, on: usize) -> Check {
+        // A maintenance raises the level to 3. Most runs that start below it should stay there.
+        if !self.has_level_3(on) && !self.once_in(6) {
+            return Ok(());
+        }
         let length = self.seconds_up_to(60);
         let maintenance = self.maintenance(on, OUTAGE_MIN, length);
         let toggle = |it: &mut Self| match it.world.hosts[on].in_force().long_token {
@@ -90,6 +94,10 @@ impl Deployment<'_> {
 
     /// A maintenance as planned: the announced outage, the end, and a short outage after it.
     pub(super) fn maintain(&mut self, on: usize) -> Check {
+        // The command would have to raise the level, which fails while a node is absent (CF-11).
+        if !self.has_level_3(on) {
+            return Ok(());
+        }
         if self.layout.arbiter == Arbiter::Device || !self.wait(SETTLING_TIME, Self::is_calm)? {
             return Ok(());
         }

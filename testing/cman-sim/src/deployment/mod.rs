@@ -28,7 +28,7 @@ mod verdict;
 
 use cman_config::combinations::Arbiter;
 use cman_settings::MaintenanceEnd;
-use cman_types::{MemberId, Prng, lock::LockKind};
+use cman_types::{FeatureLevel, MemberId, Prng, lock::LockKind};
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -71,7 +71,11 @@ pub(crate) struct Deployment<'a> {
 pub(crate) fn run(order: &RunOptions, only_disks: bool) -> Outcome {
     let mut prng = Prng::new(order.seed ^ 0x6465_706c_6f79);
     let layout = Layout::draw(&mut prng, order.nodes, only_disks.then_some(Arbiter::Witness));
-    let layout = Layout { has_disk: only_disks || order.seed % 2 == 1, ..layout };
+    let has_disk = only_disks || order.seed % 2 == 1;
+    // Clusters that were upgraded from 0.3.0 stay at level 2, which has no witness on a disk.
+    let is_upgraded = !has_disk && order.seed % 4 == 2;
+    let level = if is_upgraded { FeatureLevel::SECOND } else { FeatureLevel::HIGHEST };
+    let layout = Layout { has_disk, level, ..layout };
     let cluster = layout.cluster(&mut prng);
     let RunOptions { log, live, frames, .. } = *order;
     let drift = prng.below(2) == 0;
@@ -205,6 +209,11 @@ impl<'a> Deployment<'a> {
             self.pass_up_to(Duration::from_secs(most))?;
         }
         Ok(())
+    }
+
+    /// Whether the configuration in force on a host has feature level 3 or higher.
+    fn has_level_3(&self, host: usize) -> bool {
+        self.world.hosts[host].in_force().feature_level >= FeatureLevel::THIRD
     }
 
     fn once_in(&mut self, times: u64) -> bool {

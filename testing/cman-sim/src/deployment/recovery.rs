@@ -207,6 +207,8 @@ impl Deployment<'_> {
         self.declared_off.retain(|host| self.keepers.machines.dead.contains(host));
         let is_provable = matches!(self.layout.arbiter, Arbiter::Majority | Arbiter::Witness);
         let on = self.common_member().filter(|_| is_provable && self.declared_off.is_empty());
+        // Below level 3 nothing is stored, so a restart may call for another confirmation.
+        let on = on.filter(|&host| self.has_level_3(host));
         let Some(status) = on.and_then(|on| observe(self.world, on)) else { return };
         let off = status.with(Standing::Fenced).chain(status.with(Standing::Left));
         self.known_off.extend(off.filter_map(|it| self.world.host_of(it.node)));

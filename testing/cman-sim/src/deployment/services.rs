@@ -39,6 +39,20 @@ fn steps(index: usize, has_fencing: bool) -> [Step; STEPS_MAX] {
     [unit(""), Step::Mount(mount), Step::Agent(agent)]
 }
 
+/// Leaves out everything that would raise the feature level to 3. At most one address and one unit
+/// remain.
+fn for_level_2<'a>(service: &NewService<'a>) -> NewService<'a> {
+    NewService {
+        addresses: service.addresses.get(..1).unwrap_or_default(),
+        steps: service.steps.get(..1).unwrap_or_default(),
+        address_last: false,
+        ready: None,
+        if_none_ready: None,
+        stop_time: None,
+        ..*service
+    }
+}
+
 impl Deployment<'_> {
     /// `fencing` is `None` for a service without steps.
     pub(super) fn add_service(
@@ -69,6 +83,7 @@ impl Deployment<'_> {
             nodes,
             ..NewService::default()
         };
+        let service = if self.has_level_3(on) { service } else { for_level_2(&service) };
         let command = format!("service add {name}: work {index}, fencing {fencing:?}");
         self.edit(on, &command, |file| cman_edit::add_service(file, &service))
     }
@@ -183,6 +198,9 @@ impl Deployment<'_> {
 
     /// KP-24, KP-25: an administrator stops a step in a maintenance, and may forget to start it.
     pub(super) fn upgrade_service(&mut self, victim: usize) -> Check {
+        if !self.has_level_3(victim) {
+            return self.disturb(victim);
+        }
         let Some(service) = self.calm_service(|it| !it.steps.is_empty())? else {
             return self.disturb(victim);
         };

@@ -142,7 +142,7 @@ impl Deployment<'_> {
     }
 
     /// The store of the witness is away, and its program may restart meanwhile. A sole survivor
-    /// needs neither (W-11).
+    /// needs neither from feature level 3 on (W-11).
     fn lose_store(&mut self, host: usize) -> Check {
         if self.layout.arbiter != Arbiter::Witness {
             return Ok(());
@@ -156,7 +156,8 @@ impl Deployment<'_> {
         }
         self.rotate_key(host)?;
         self.pass_up_to(STORE_OUTAGE_MAX / 2)?;
-        if self.hosts() == [host] { kept_quorum(self.world, &[host]) } else { Ok(()) }
+        let has_sole_vote = self.hosts() == [host] && self.has_level_3(host);
+        if has_sole_vote { kept_quorum(self.world, &[host]) } else { Ok(()) }
     }
 
     /// If the others have no majority without the paused node, they keep it in their view.
