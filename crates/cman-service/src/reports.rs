@@ -44,6 +44,16 @@ pub struct Holder {
     pub is_eligible: bool,
 }
 
+impl Holder {
+    /// Whether the service runs, but fails its check or has a broken interface.
+    pub fn is_unusable(&self) -> bool {
+        let HolderState::Unhealthy(problem) = &self.state else { return false };
+        // If only the `ready` command fails, the keeper nests that note in this one (KP-21). The
+        // command chooses between nodes, and does not show whether the service works.
+        !matches!(HolderState::from_note(problem), HolderState::NotReady(_))
+    }
+}
+
 /// The part that one node plays for a service. The texts are clauses for operators.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Role {

@@ -3,11 +3,12 @@
 #[cfg(test)]
 mod tests;
 
-use crate::reports::{Report, Reports, Role};
+use crate::reports::{self, Holder, Report, Reports, Role};
 use cman_config::{Config, NodeConfig, ServiceConfig};
 use cman_ipc::{
     diagnosis::ServicePlaces,
     locks::{Hindrance, ListedLock},
+    problems::{Problem, ProblemCode},
     services::{ServiceObstacle, ServiceState, ServiceStatus},
 };
 use cman_types::{NodeId, NodeSet, holder_state::HolderState, lock::STOP_TIME};
@@ -50,7 +51,7 @@ impl ClusterFacts<'_> {
         };
         let holder = reports.holder();
         let (state, reason) = match &holder {
-            Some(holder) => (shown_state(&holder.state), holder.state.reason()),
+            Some(holder) => (shown_state(holder), holder.state.reason()),
             None => self.state_without_holder(service, &reports, &obstacles),
         };
         let standby = if self.is_quorate && self.foreign_use(&reports).is_none() {
@@ -197,16 +198,21 @@ impl ClusterFacts<'_> {
     }
 
     fn name(&self, id: NodeId) -> String {
-        self.config.node(id).map_or_else(|| format!("node {id}"), |node| node.name.clone())
+        node_name(id, self.config)
     }
 }
 
+fn node_name(id: NodeId, config: &Config) -> String {
+    config.node(id).map_or_else(|| format!("node {id}"), |node| node.name.clone())
+}
+
 /// How users see the state that a holder reports (KP-01).
-const fn shown_state(state: &HolderState) -> ServiceState {
-    match state {
+fn shown_state(holder: &Holder) -> ServiceState {
+    match holder.state {
         HolderState::Starting | HolderState::StartFailed(_) | HolderState::NotReady(_) => {
             ServiceState::Starting
         }
+        HolderState::Unhealthy(_) if holder.is_unusable() => ServiceState::Down,
         HolderState::Running | HolderState::Unhealthy(_) | HolderState::Unattended(_) => {
             ServiceState::Running
         }
@@ -217,6 +223,23 @@ const fn shown_state(state: &HolderState) -> ServiceState {
             ServiceState::Down
         }
     }
+}
+
+/// The alarms for services that count as down although their holders keep them running. Clients
+/// cannot tell this case from the state alone.
+pub fn unhealthy_alarms(config: &Config, locks: &[ListedLock]) -> Vec<Problem> {
+    let services: BTreeSet<_> = reports::all(locks).map(Report::service).collect();
+    let alarm = |service: &str| {
+        let holder = Reports::of(service, locks).holder().filter(Holder::is_unusable)?;
+        let text = format!(
+            "service {service} is unhealthy on {}, but keeps running there until another node can \
+             take it over",
+            node_name(holder.node, config)
+        );
+        let problem = Problem::new(ProblemCode::ServiceUnhealthy, text).on(holder.node);
+        Some(problem.of_service(service).with_command(format!("cman why {service}")))
+    };
+    services.into_iter().filter_map(alarm).collect()
 }
 
 /// The status of a service that is no longer configured. Its last holder may still be stopping it.

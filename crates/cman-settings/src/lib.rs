@@ -15,4 +15,4 @@ pub use for_node::{cluster_config, node_config, timing};
 pub use identity::identity;
 pub use maintenance_end::MaintenanceEnd;
 pub use redundancy::{guard_ms, has_useless_device, redundancy};
-pub use service_status::service_statuses;
+pub use service_status::{current_locks, service_statuses};

@@ -22,8 +22,7 @@ pub fn service_statuses(
         .filter(|node| status.fencing.of(node.id).is_some_and(|fencing| fencing.is_claimed));
     let facts = ClusterFacts {
         config,
-        // A node that waits for silent members does not learn that holders have stopped.
-        locks: if status.awaited.is_empty() { locks } else { &[] },
+        locks: current_locks(status, locks),
         members: &status.view.iter().flat_map(|view| view.nodes()).collect(),
         is_quorate: status.quorate,
         leaving: &status.nodes.iter().filter(|node| node.leaving).map(|node| node.id).collect(),
@@ -31,4 +30,11 @@ pub fn service_statuses(
         expected,
     };
     config.services.iter().map(|service| facts.status(service)).collect()
+}
+
+/// The given requests, or none if they may be out of date.
+#[must_use]
+pub fn current_locks<'a>(status: &Status, locks: &'a [ListedLock]) -> &'a [ListedLock] {
+    // A node that waits for silent members does not learn that holders have stopped.
+    if status.awaited.is_empty() { locks } else { &[] }
 }

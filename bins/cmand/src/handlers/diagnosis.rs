@@ -16,7 +16,10 @@ use cman_ipc::{
     problems::{Problem, ProblemCode},
 };
 use cman_node::Status;
-use cman_service::reports::{self, Report};
+use cman_service::{
+    reports::{self, Report},
+    status::unhealthy_alarms,
+};
 
 /// A fault of a large cluster may concern all members. Only the first problems are listed.
 const ANNOUNCED_MAX: usize = 16;
@@ -32,6 +35,7 @@ pub(super) fn diagnosis(context: &Context, snapshot: &Snapshot) -> Diagnosis {
     let (in_force, locks) = (context.configuration.state(), &snapshot.service_holders.listed);
     let failed_starts = reports::all(locks).filter_map(|report| failed_start(report, &config));
     problems.extend(failed_starts.take(ANNOUNCED_MAX));
+    problems.extend(unhealthy_alarms(&config, cman_settings::current_locks(status, locks)));
     Diagnosis {
         problems,
         redundancy: waits.reduce(cman_settings::redundancy(

@@ -75,7 +75,22 @@ fn a_holder_that_neither_starts_nor_stops_is_down() {
         ("down", Some(1), "cannot stop: busy".into())
     );
     assert_eq!(of(HolderState::NotUp("slow".into())), ("down", Some(1), "slow".into()));
-    assert_eq!(of(HolderState::Unhealthy("ill".into())), ("running", Some(1), "ill".into()));
+}
+
+/// KP-01
+#[test]
+fn a_failing_check_counts_as_down_unless_a_maintenance_covers_it() {
+    let not_ready = HolderState::NotReady("status 1".into()).to_string();
+    for (holder, state, alarms) in [
+        (HolderState::Unhealthy("the check failed".into()), "down", 1),
+        (HolderState::Unattended("the check failed".into()), "running", 0),
+        (HolderState::Unhealthy(not_ready), "running", 0),
+        (HolderState::NotUp("slow".into()), "down", 0),
+    ] {
+        let locks = [request(1, Some(4), None, &holder.to_string())];
+        assert_eq!(unhealthy_alarms(&config(), &locks).len(), alarms, "{holder}");
+        assert_eq!(shown(&locks, true), (state, Some(1), holder.reason()));
+    }
 }
 
 #[test]

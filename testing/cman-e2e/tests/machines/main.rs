@@ -1,6 +1,7 @@
 //! The package on machines with systemd. `cargo xtask machines test` builds it and runs these.
 
 mod bad_week;
+mod compatibility;
 mod documents;
 mod exactly_one;
 mod formats;
@@ -20,6 +21,7 @@ mod removal;
 mod service;
 mod setup;
 mod shared_disk;
+mod stable_output;
 mod survivor;
 mod trial;
 mod units;
@@ -28,7 +30,8 @@ mod upgrade;
 use anyhow::Result;
 use cman_e2e::{
     conf::Conf,
-    machines::{Machines, PACKAGE, from_environment},
+    lab::Lab,
+    machines::{INSTALLED, Machines, from_environment},
 };
 use std::time::Duration;
 
@@ -37,10 +40,12 @@ const SOON: Duration = Duration::from_secs(60);
 
 /// Machines on which the package is installed, and nothing more.
 fn installed(count: usize) -> Result<Machines> {
-    installed_from(PACKAGE, count)
+    let machines = Machines::new(Lab::new(count)?, &from_environment(INSTALLED)?);
+    machines.boot(&machines.all())?;
+    Ok(machines)
 }
 
-/// The same with the package that this variable names.
+/// Machines that have just installed the package that this variable names, without a boot since.
 fn installed_from(variable: &str, count: usize) -> Result<Machines> {
     let machines = Machines::boot_new(count)?;
     machines.install(&machines.all(), &from_environment(variable)?)?;

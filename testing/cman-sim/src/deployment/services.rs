@@ -55,9 +55,9 @@ impl Deployment<'_> {
         let preferred = [node_name(self.prng.index(self.layout.nodes.min(2))), "*".to_owned()];
         let nodes: &[String] = if self.once_in(3) { &preferred } else { &[] };
         let addresses = [address(index).to_string(), format!("fd00:1::1{index}/64@eth1")];
-        let addresses = &addresses[..self.prng.index(3).max(usize::from(fencing.is_none()))];
+        let mut addresses = &addresses[..self.prng.index(3).max(usize::from(fencing.is_none()))];
         let steps = steps(index, fencing == Some(true));
-        let steps = &steps[..fencing.map_or(0, |_| 1 + self.prng.index(STEPS_MAX))];
+        let mut steps = &steps[..fencing.map_or(0, |_| 1 + self.prng.index(STEPS_MAX))];
         let has_ready = self.once_in(3) != steps.is_empty();
         let mut values = Vec::new();
         if !addresses.is_empty() && !steps.is_empty() && self.once_in(3) {
@@ -69,6 +69,12 @@ impl Deployment<'_> {
         }
         if fencing == Some(false) && self.once_in(3) {
             values.push((&STOP_TIME, Value::seconds(8)));
+        }
+        if !self.has_level_3(on) {
+            // The settings above would raise the level to 3, and so would a second address or step.
+            values.clear();
+            addresses = addresses.get(..1).unwrap_or_default();
+            steps = steps.get(..1).unwrap_or_default();
         }
         if !nodes.is_empty() && self.once_in(2) {
             values.push((&FAILBACK, Value::Switch(true)));
@@ -191,6 +197,9 @@ impl Deployment<'_> {
 
     /// KP-24, KP-25: an administrator stops a step in a maintenance, and may forget to start it.
     pub(super) fn upgrade_service(&mut self, victim: usize) -> Check {
+        if !self.has_level_3(victim) {
+            return self.disturb(victim);
+        }
         let Some(service) = self.calm_service(|it| !it.steps.is_empty())? else {
             return self.disturb(victim);
         };
