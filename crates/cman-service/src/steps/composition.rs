@@ -33,8 +33,8 @@ impl Composition {
         Ok(whole)
     }
 
-    fn has(&self, unit: &str) -> bool {
-        self.units.iter().any(|unit| unit.name == unit)
+    fn has(&self, name: &str) -> bool {
+        self.units.iter().any(|unit| unit.name == name)
     }
 
     fn add_step(&mut self, list: &StepList, index: usize, mut part: Self) {
