@@ -242,6 +242,6 @@ mod tests {
         rings.on_configuration(&config(0));
         assert_eq!((members(&pacemaker), members(&device)), (vec![3, 3], vec![]));
         rings.on_configuration(&config(0));
-        assert_eq!(members(&pacemaker), []);
+        assert!(members(&pacemaker).is_empty());
     }
 }
