@@ -125,6 +125,11 @@ impl Recording {
             format.facts(&String::from_utf8_lossy(&output.stdout)).with_context(|| {
                 format!("{state}: cannot read the result of `{command}`: {output:?}")
             })?;
+        // A mistyped command would fail in the same way with both packages, and prove nothing.
+        if matches!(state, "change" | "running job" | "running service") {
+            let has_output = matches!(format, Sentences) || !facts.is_empty();
+            ensure!(output.status.success() && has_output, "{state}: `{command}`: {output:?}");
+        }
         facts.insert("exit code".to_owned(), output.status.to_string());
         for (name, value) in facts {
             self.facts.insert(format!("{state}: {command}: {name}"), value);

@@ -81,14 +81,13 @@ fn mask_classic_line(line: &str) -> String {
     if line.starts_with("Cluster Generation: ") || line.starts_with("Active subsystems: ") {
         return line.trim_end_matches(char::is_numeric).to_owned();
     }
-    // A row of `cman_tool nodes` has the incarnation and the time of joining at fixed positions.
+    // A row of `cman_tool nodes` has the incarnation and the time of joining between the state,
+    // which is one letter, and the name.
     if let Some((id_and_state, rest)) = line.split_at_checked(10)
-        && let Some((incarnation, rest)) = rest.split_at_checked(5)
-        && let Some((joined, name)) = rest.split_at_checked(22)
-        && id_and_state.trim_end().ends_with(char::is_alphabetic)
-        && incarnation.trim_start().parse::<u64>().is_ok()
+        && id_and_state.split_whitespace().nth(1).is_some_and(|state| state.len() == 1)
+        && let Some((numbers, name)) = rest.rsplit_once("  ")
     {
-        return format!("{id_and_state}#####{}{name}", joined.replace(char::is_numeric, "#"));
+        return format!("{id_and_state}{}  {name}", numbers.replace(char::is_numeric, "#"));
     }
     line.to_owned()
 }
@@ -223,13 +222,15 @@ mod tests {
 
     #[test]
     fn classic_output_may_differ_only_in_generations_and_times() {
-        let old = "Cluster Generation: 8\nQuorum: 2  \n   1   M      4   2026-01-02 03:04:05  n1\n";
+        let old = "Cluster Generation: 8\nQuorum: 2  \n   \
+                   1   M  1798752084   2026-01-02 03:04:05  n1\n";
         check(
             Format::Classic,
             old,
             &[
                 (": 8", ": 12", &[]),
-                (" 4   2026", "12   2027", &[]),
+                ("84   2026", "99   2027", &[]),
+                ("04:05", "59:59", &[]),
                 ("n1\n", "n1\nNew: 1\n", &[]),
                 ("2  \n", "2\n", &["line 2"]),
                 (" M ", " X ", &["line 3"]),
