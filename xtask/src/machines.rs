@@ -34,7 +34,8 @@ pub(crate) const NEEDS: &[packages::Need] = &[
     ("nsenter", "util-linux"),
 ];
 
-/// Tests on machines mostly wait, so there are more of them than processors.
+/// Tests on machines mostly wait, so there are more of them than processors. But an idle
+/// machine has its cost too: with ten tests at once, two processors finish fewer of them.
 pub(crate) const TESTS_AT_ONCE: &str = "6";
 
 /// The packages of each machine besides the essential ones. The tests need corosync and needrestart

@@ -29,7 +29,7 @@ use std::{
     fs,
     os::unix::fs::symlink,
     path::{Path, PathBuf},
-    process::{Command, Stdio},
+    process::{Command, Output, Stdio},
     sync::{Mutex, PoisonError},
     thread::{scope, sleep},
     time::{Duration, Instant},
@@ -97,6 +97,20 @@ const MASKED_UNITS: &[&str] = &[
     "sys-kernel-tracing.mount",
     "systemd-networkd-wait-online.service",
     "systemd-networkd.service",
+];
+
+/// Generators that no test needs. They would run at each `systemctl daemon-reload`.
+const MASKED_GENERATORS: &[&str] = &[
+    "debug",
+    "getty",
+    "gpt-auto",
+    "hibernate-resume",
+    "rc-local",
+    "run",
+    "ssh",
+    "system-update",
+    "sysv",
+    "tpm2",
 ];
 
 /// Starts a machine with the base `$1`, the directory `$2`, the name `$3` and the network namespace
@@ -259,6 +273,11 @@ impl Machines {
         for unit in MASKED_UNITS {
             symlink("/dev/null", etc.join("systemd/system").join(unit))?;
         }
+        let generators = etc.join("systemd/system-generators");
+        fs::create_dir(&generators)?;
+        for name in MASKED_GENERATORS {
+            symlink("/dev/null", generators.join(format!("systemd-{name}-generator")))?;
+        }
         // Without an id, systemd would take this for the first boot, enable further units, and wait
         // for all disks of the host while it stores the id.
         fs::write(etc.join("machine-id"), format!("{:032x}\n", fastrand::u128(1..)))?;
@@ -306,13 +325,23 @@ impl Machines {
         Ok(command)
     }
 
+    /// Runs a script to its end, in a session of its own, as after a login. Linux divides the
+    /// processors among sessions, and each service of each machine has one. In a common session,
+    /// the commands of all tests together would get no more time than a single daemon.
+    fn output(&self, machine: usize, script: &str) -> Result<Output> {
+        let shell = self.command(machine, script)?;
+        let mut session = system_command("setsid");
+        session.arg("--wait").arg(shell.get_program()).args(shell.get_args());
+        Ok(session.stdin(Stdio::null()).output()?)
+    }
+
     /// Runs a script, and returns its output.
     ///
     /// # Errors
     /// Fails with everything that it printed when its exit status is not 0.
     pub fn run(&self, machine: usize, script: &str) -> Result<String> {
         script::ensure_no_check_is_ignored(script)?;
-        let output = self.command(machine, script)?.stdin(Stdio::null()).output()?;
+        let output = self.output(machine, script)?;
         let printed = String::from_utf8_lossy(&output.stdout).into_owned();
         if !output.status.success() {
             let (name, status) = (Lab::name(machine), output.status);
@@ -413,7 +442,7 @@ impl Machines {
     pub fn repeat(&self, machine: usize, script: &str, limit: Duration) -> Result<()> {
         script::ensure_no_check_is_ignored(script)?;
         let repeated = script::repeated(script, limit);
-        let output = self.command(machine, &repeated)?.stdin(Stdio::null()).output()?;
+        let output = self.output(machine, &repeated)?;
         let last = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
         ensure!(
             output.status.success(),

@@ -120,7 +120,6 @@ impl Run<'_> {
             upgrade::set_up_release(site)?;
         } else {
             site.add_witness()?;
-            site.cman(1, "config level 3")?;
             site.cman(1, "fence watchdog")?;
             site.database.follow("3.")?;
         }

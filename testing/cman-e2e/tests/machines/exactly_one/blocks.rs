@@ -22,7 +22,7 @@ const ATTEMPTS: [&str; 6] = [
     "! systemctl start inside",
     "systemctl start wanting",
     "! systemctl start /srv/data",
-    "systemctl restart redis; ! systemctl is-active redis",
+    "! systemctl restart redis && ! systemctl is-active redis",
     REINSTALL,
     "systemctl stop cman && systemctl daemon-reload && systemctl start wanting",
 ];
