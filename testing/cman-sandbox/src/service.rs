@@ -19,7 +19,8 @@ const ADDRESS: &str = "10.77.0.254";
 /// Adds the service to the file of a new cluster. It begins on the first node.
 pub(crate) fn configured(conf: &str) -> String {
     let service = format!("<service name=\"{NAME}\" address=\"{ADDRESS}\" nodes=\"n1,*\"/>");
-    conf.replacen("<cluster ", "<cluster feature_level=\"2\" ", 1)
+    let level = cman_types::FeatureLevel::HIGHEST.0;
+    conf.replacen("<cluster ", &format!("<cluster feature_level=\"{level}\" "), 1)
         .replace("</cluster>", &format!("  <services>\n    {service}\n  </services>\n</cluster>"))
 }
 
