@@ -316,7 +316,7 @@ fn compatibility() -> Result<()> {
 /// The tests on machines that match a filter, without any package.
 pub(crate) fn plain_tests(filter: &str) -> Result<Command> {
     nextest::ensure()?;
-    let mut tests = nextest::command();
+    let mut tests = nextest::command(&[]);
     tests.args(["--filterset", &format!("binary(machines) & ({filter})")]);
     tests.args(["--test-threads", TESTS_AT_ONCE]);
     tests.env(BASE, base(&[])?);

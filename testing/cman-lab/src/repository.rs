@@ -30,12 +30,9 @@ pub fn cargo_with(arguments: &[&str]) -> Command {
 /// The profile of everything that runs for a test, a simulation or the sandbox, with assertions.
 pub const PROFILE: &str = "ci";
 
-/// Selects all that tests need.
-pub const TESTED: [&str; 5] = ["--workspace", "--lib", "--bins", "--tests", "--examples"];
-
 /// Builds all that tests need.
 pub fn build_tested() -> Command {
-    build(&TESTED[1..])
+    build(&["--lib", "--bins", "--tests", "--examples"])
 }
 
 /// Builds these targets as the tests build them. The small example is there because cargo otherwise

@@ -10,13 +10,13 @@ use anyhow::Result;
 use cman_e2e::command::system_command;
 use std::fs;
 
-/// The lints that take seconds after a small change.
-pub(super) fn quick(runner: &mut Runner) -> Result<()> {
+/// The lints that take seconds after a small change to these crates. None means all.
+pub(super) fn quick(runner: &mut Runner, crates: &[String]) -> Result<()> {
     runner.command("formatting", Counting::One, cargo_with(&["fmt", "--all", "--check"]))?;
     runner.stage("tidy", "cargo xtask tidy", tidy::test_counts)?;
     // The profile of the tests, because clippy needs the results of the same build scripts.
     let mut clippy = cargo_with(&["clippy", "--quiet", "--profile", PROFILE]);
-    clippy.args(["--workspace", "--all-targets", "--", "--deny", "warnings"]);
+    clippy.args(super::crate_arguments(crates)).args(["--all-targets", "--", "--deny", "warnings"]);
     runner.command("clippy", Counting::One, clippy)
 }
 
@@ -39,7 +39,7 @@ fn scripts(runner: &mut Runner) -> Result<()> {
 
 /// All lints.
 pub(super) fn all(runner: &mut Runner) -> Result<()> {
-    quick(runner)?;
+    quick(runner, &[])?;
     scripts(runner)?;
     let mut rustdoc = cargo_with(&["doc", "--quiet", "--profile", PROFILE, "--workspace"]);
     // The documentation is for developers, so it includes private items.

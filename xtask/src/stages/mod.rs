@@ -48,9 +48,9 @@ pub(crate) struct TestOptions {
 /// Options of `cargo xtask check`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct CheckOptions {
-    /// Test only this crate and the crates that depend on it
+    /// Check only these crates, instead of the whole workspace
     #[arg(value_name = "CRATE")]
-    package: Option<String>,
+    crates: Vec<String>,
 }
 
 /// Runs all lints.
@@ -61,16 +61,13 @@ pub(crate) fn lint() -> ExitCode {
 /// Runs the quick lints, and the tests without daemons.
 pub(crate) fn check(options: &CheckOptions) -> ExitCode {
     Runner::run(|runner| {
-        let selection = options.package.as_deref().map(Selection::dependants).transpose()?;
+        let mut selection = Selection::of_crates(&options.crates)?;
         nextest::ensure()?;
-        lints::quick(runner)?;
-        build(runner)?;
-        let mut selection = selection.unwrap_or_default();
-        if options.package.as_deref() == Some("cman-model") {
-            return suites::MODELS.run(runner, &selection, Ok);
-        }
-        selection.leave_out_long(runner);
+        lints::quick(runner, &options.crates)?;
         selection.leave_out_unavailable(runner);
+        if options.crates.iter().any(|name| name == "cman-model") {
+            suites::MODELS.run(runner, &selection, Ok)?;
+        }
         suites::WITHOUT_DAEMONS.run(runner, &selection, Ok)
     })
 }
@@ -109,6 +106,14 @@ pub(crate) fn test(options: &TestOptions) -> ExitCode {
     })
 }
 
+/// The arguments with which cargo selects these crates, or the whole workspace if there are none.
+fn crate_arguments(crates: &[String]) -> Vec<&str> {
+    if crates.is_empty() {
+        return vec!["--workspace"];
+    }
+    crates.iter().flat_map(|name| ["--package", name]).collect()
+}
+
 /// Compiles everything, so that no compiler competes with daemons that have to be on time.
 fn build(runner: &mut Runner) -> Result<()> {
     runner.check("build", "cargo xtask test", || {
@@ -120,8 +125,6 @@ fn build(runner: &mut Runner) -> Result<()> {
 fn own_tests(runner: &mut Runner, options: &TestOptions, mut selection: Selection) -> Result<()> {
     suites::WITHOUT_DAEMONS.run(runner, &selection, Ok)?;
     if options.name.is_none() {
-        let examples = ["test", "--quiet", "--profile", PROFILE, "--workspace", "--doc"];
-        runner.command("examples in the documentation", Counting::Tests, cargo_with(&examples))?;
         simulations::short(runner)?;
     }
     let available = if options.quick { Err(anyhow!("--quick")) } else { daemons_available() };
@@ -136,9 +139,7 @@ fn own_tests(runner: &mut Runner, options: &TestOptions, mut selection: Selectio
         selection.leave_out_root(runner);
     }
     runner.check("C libraries", "cargo xtask capi --tested", || capi::build(PROFILE).map(drop))?;
-    let prepare = |tests| Ok(namespaces.wrap(tests));
-    suites::SIDE_BY_SIDE.run(runner, &selection, prepare)?;
-    suites::ALONE.run(runner, &selection, prepare)
+    suites::SIDE_BY_SIDE.run(runner, &selection, |tests| Ok(namespaces.wrap(tests)))
 }
 
 fn daemons_available() -> Result<Namespaces> {
@@ -153,7 +154,13 @@ fn further_tests(runner: &mut Runner, options: &TestOptions, selection: &Selecti
     let preparation = Runner::start(name, Counting::One, machines::prepare());
     let simulated = if options.name.is_none() { simulations::long(runner) } else { Ok(()) };
     runner.finish(preparation).and(simulated)?;
-    suites::MODELS.run(runner, selection, Ok)?;
+    if options.name.is_none() {
+        let examples = ["test", "--quiet", "--profile", PROFILE, "--workspace", "--doc"];
+        runner.command("examples in the documentation", Counting::Tests, cargo_with(&examples))?;
+    }
+    for suite in [suites::LONG_SCENARIOS, suites::MODELS, suites::ALONE] {
+        suite.run(runner, selection, Ok)?;
+    }
 
     let mut environment = Vec::new();
     runner.check("package", "cargo xtask machines up 1", || {

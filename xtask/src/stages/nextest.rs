@@ -30,13 +30,13 @@ pub(crate) fn ensure() -> Result<()> {
     NEXTEST.ensure()
 }
 
-/// The command that runs all tests of the workspace.
-pub(crate) fn command() -> Command {
+/// The command that runs the tests of these crates. None means all.
+pub(crate) fn command(crates: &[String]) -> Command {
     let mut tests = NEXTEST.command();
     tests.args(["nextest", "run", "--cargo-quiet", "--cargo-profile", PROFILE]);
     // This overrides NEXTEST_RETRIES and every configuration file: see `second_attempt`.
     tests.args(["--retries", "0"]);
-    tests.args(repository::TESTED).current_dir(repository::root());
+    tests.args(super::crate_arguments(crates)).current_dir(repository::root());
     tests.env("CMAN_BIN_DIR", repository::target().join(PROFILE));
     tests.env("CMAN_CAPI_DIR", capi::directory(PROFILE));
     tests.env("PROPTEST_RNG_SEED", repository::seed().to_string());

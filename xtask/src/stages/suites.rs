@@ -24,9 +24,27 @@ pub(super) struct Suite {
 const OWN: &str = "cargo xtask test NAME";
 const FURTHER: &str = "cargo xtask test --rest NAME";
 
+/// The filter for the few scenarios that take as long as all others together. It is a macro because
+/// `concat!` takes no constants.
+macro_rules! long_scenarios {
+    () => {
+        "(package(cman-sim) & kind(test) & test(/^(links|lossy-member|groups-64)|loaded/))"
+    };
+}
+
+pub(super) const LONG_SCENARIOS: Suite = Suite {
+    name: "the longest scenarios",
+    filter: long_scenarios!(),
+    threads: "2",
+    again: FURTHER,
+};
+
 pub(super) const WITHOUT_DAEMONS: Suite = Suite {
     name: "unit tests, property tests and scenarios",
-    filter: "not (package(cman-e2e) & kind(test)) - package(cman-model)",
+    filter: concat!(
+        "not (package(cman-e2e) & kind(test)) - package(cman-model) - ",
+        long_scenarios!()
+    ),
     threads: "6",
     again: OWN,
 };
@@ -43,7 +61,7 @@ pub(super) const ALONE: Suite = Suite {
     name: "tests with real daemons that run alone",
     filter: "binary(alone) - test(/^measured::/)",
     threads: "1",
-    again: OWN,
+    again: FURTHER,
 };
 
 pub(super) const OTHER_PROGRAMS: Suite = Suite {
@@ -65,9 +83,6 @@ pub(super) const LONG: Suite = Suite {
     threads: "1",
     again: "cargo xtask test --long NAME",
 };
-
-/// These few scenarios take as long as all others together.
-const LONG_SCENARIOS: &str = "binary(scenarios) & test(/^(links|lossy-member|groups-64)|loaded/)";
 
 /// Programs that only some tests need, with those tests.
 const OPTIONAL: &[(Need, &str)] = &[
@@ -101,10 +116,10 @@ impl Suite {
         let filters = selection.filters.iter().map(|filter| format!(" & ({filter})"));
         let filter = format!("({}){}", self.filter, filters.collect::<String>());
         let attempt = |filter: &str| {
-            let mut tests = nextest::command();
+            let mut tests = nextest::command(&selection.crates);
             tests.args(["--filterset", filter, "--test-threads", self.threads]);
-            if let Some(name) = &selection.name {
-                tests.args(["--no-tests=pass", "--", name]);
+            if selection.name.is_some() || !selection.crates.is_empty() {
+                tests.args(["--no-tests=pass", "--"]).args(&selection.name);
             }
             nextest::run(prepare(tests)?)
         };
@@ -124,6 +139,8 @@ impl Suite {
 #[derive(Clone, Default, Debug)]
 pub(super) struct Selection {
     name: Option<String>,
+    /// Only the tests of these crates are built. None means all.
+    crates: Vec<String>,
     /// A test has to match all of them.
     filters: Vec<String>,
 }
@@ -131,17 +148,23 @@ pub(super) struct Selection {
 impl Selection {
     /// The tests whose names contain this text, or all.
     pub(super) fn named(name: Option<&str>) -> Self {
-        Self { name: name.map(str::to_owned), filters: Vec::new() }
+        Self { name: name.map(str::to_owned), ..Self::default() }
     }
 
-    /// The tests of a crate, and of the crates that depend on it.
-    pub(super) fn dependants(package: &str) -> Result<Self> {
+    /// The tests of these crates, or all.
+    pub(super) fn of_crates(crates: &[String]) -> Result<Self> {
         let listed = cargo_with(&["tree", "--workspace", "--depth", "0"]).output()?;
         ensure!(listed.status.success(), "{}", String::from_utf8_lossy(&listed.stderr));
         let listed = String::from_utf8_lossy(&listed.stdout);
         let all: Vec<_> = listed.lines().filter_map(|it| it.split_whitespace().next()).collect();
-        ensure!(all.contains(&package), "there is no crate {package}, only {}", all.join(", "));
-        Ok(Self { name: None, filters: vec![format!("rdeps(={package})")] })
+        for name in crates {
+            ensure!(
+                all.contains(&name.as_str()),
+                "there is no crate {name}, only {}",
+                all.join(", ")
+            );
+        }
+        Ok(Self { crates: crates.to_vec(), ..Self::default() })
     }
 
     /// Installs the programs that single tests need, or leaves those tests out.
@@ -159,12 +182,6 @@ impl Selection {
             missing.map(|((program, _), tests)| (*program, format!("not ({tests})"))).unzip();
         self.filters.extend(filters);
         runner.leave_out(&format!("the tests with {}", programs.join(", ")), &format!("{why:#}"));
-    }
-
-    /// Leaves out what takes too long after each small change.
-    pub(super) fn leave_out_long(&mut self, runner: &mut Runner) {
-        self.filters.push(format!("not ({LONG_SCENARIOS})"));
-        runner.leave_out("the longest scenarios", "`cargo xtask test` runs them");
     }
 
     /// Leaves out the tests that cannot run in a user namespace.
