@@ -34,7 +34,8 @@ pub(crate) const NEEDS: &[packages::Need] = &[
     ("nsenter", "util-linux"),
 ];
 
-/// Tests on machines mostly wait, so there are more of them than processors.
+/// Tests on machines mostly wait, so there are more of them than processors. But an idle
+/// machine has its cost too: with ten tests at once, two processors finish fewer of them.
 pub(crate) const TESTS_AT_ONCE: &str = "6";
 
 /// The packages of each machine besides the essential ones. The tests need corosync and needrestart
@@ -315,7 +316,7 @@ fn compatibility() -> Result<()> {
 /// The tests on machines that match a filter, without any package.
 pub(crate) fn plain_tests(filter: &str) -> Result<Command> {
     nextest::ensure()?;
-    let mut tests = nextest::command();
+    let mut tests = nextest::command(&[]);
     tests.args(["--filterset", &format!("binary(machines) & ({filter})")]);
     tests.args(["--test-threads", TESTS_AT_ONCE]);
     tests.env(BASE, base(&[])?);
