@@ -10,6 +10,7 @@
 //! |---|---|
 //! | [`keeper`] | the state machine that starts, stops and moves a service |
 //! | [`status`] | the state of a service as users see it |
+//! | [`placement`] | whether a service has started on the best node that can run it |
 //! | [`reports`] | what each node reports about a service, and which node holds it |
 //! | [`inquiry`] | questions from commands to the keepers of all nodes |
 //! | [`steps`] | mounts and agents, and the units that cman generates for them |
@@ -19,6 +20,7 @@
 
 pub mod inquiry;
 pub mod keeper;
+pub mod placement;
 pub mod reports;
 pub mod status;
 pub mod steps;

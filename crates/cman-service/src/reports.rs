@@ -153,6 +153,11 @@ impl<'a> Report<'a> {
         }
     }
 
+    /// Whether the node is not ready only because its readiness check has not finished yet.
+    pub(crate) fn awaits_readiness_result(self) -> bool {
+        self.role() == Role::NotReady(not_ready_note(NO_RESULT_YET))
+    }
+
     /// Whether the node is not ready for a service that requires readiness. That is the normal
     /// state of a database replica, so it is no cause for an alarm (KP-23).
     pub fn is_replica(self, service: &ServiceConfig) -> bool {

@@ -8,6 +8,7 @@ mod inquiry;
 pub(crate) mod listing;
 mod maintenance;
 mod moving;
+mod placement;
 mod restart;
 mod round_trip;
 mod settings;
@@ -48,10 +49,19 @@ impl<'a> Services<'a> {
 
     /// `cman service start`.
     pub(crate) fn start(&self, name: &str) -> Result<Answer, Failure> {
+        let holder = match self.daemon()? {
+            Some(mut daemon) => Snapshot::read(&mut daemon)?.holder(name),
+            None => None,
+        };
         self.end_back_off(name)?;
         self.end_pause(name)?;
         let answer = self.change(|file| cman_edit::enable_service(file, name, true))?;
-        self.conclude(answer, &[name], Goal::Runs)
+        if holder.is_some() {
+            // Starting a service that is already running must not interrupt it with a move.
+            self.conclude(answer, &[name], Goal::Runs)
+        } else {
+            self.conclude_start(answer, name)
+        }
     }
 
     /// `cman service stop`.

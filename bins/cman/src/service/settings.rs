@@ -31,7 +31,7 @@ impl Services<'_> {
             self.try_steps(new, &next, &Snapshot::read(&mut daemon)?)?;
         }
         let answer = self.change(edit)?;
-        self.conclude(self.tell_units(answer, service.name)?, &[service.name], Goal::Runs)
+        self.conclude_start(self.tell_units(answer, service.name)?, service.name)
             .map_err(|failure| self.take_back(service.name, failure))
     }
 

@@ -73,7 +73,7 @@ impl Services<'_> {
 }
 
 impl Goal<'_> {
-    fn is_reached(self, now: &Snapshot, name: &str) -> bool {
+    pub(super) fn is_reached(self, now: &Snapshot, name: &str) -> bool {
         let token = |snapshot: &Snapshot| snapshot.holder(name).map(|holder| holder.token);
         match self {
             Self::Runs => {

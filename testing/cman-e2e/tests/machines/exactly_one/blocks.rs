@@ -107,7 +107,7 @@ fn a_block_ends_with_the_service_the_node_the_package_or_by_hand() -> Result<()>
         site.machines.run_on(&PAIR, IS_FREE)?;
 
         site.cman("service add db --unit redis-server --fencing off --nodes 'n3,*'")?;
-        site.move_to("db", OPERATOR)?;
+        site.wait_ready("db")?;
         site.run(2, IS_BLOCKED)?;
         site.cman("--yes node remove n2")?;
         site.wait(2, IS_FREE)?;

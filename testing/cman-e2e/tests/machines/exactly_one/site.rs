@@ -86,8 +86,6 @@ impl Site {
     /// Adds a service that then runs on n1. Returns what the command has printed.
     pub(super) fn add(&self, service: &str, options: &str) -> Result<String> {
         let printed = self.cman(&format!("service add {service} --nodes n1,n2 {options}"))?;
-        // On a busy host n1 may request the lock too late.
-        self.move_to(service, 1)?;
         self.wait_ready(service).map(|()| printed)
     }
 

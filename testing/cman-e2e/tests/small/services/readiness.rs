@@ -33,3 +33,21 @@ fn an_address_prefers_a_ready_node_and_survives_without_one() -> Result<()> {
     }
     Ok(())
 }
+
+/// KP-01: the slow check makes n1 miss its head start, so that n2 gets the lock first.
+#[test]
+fn add_and_start_put_a_service_on_its_first_node_even_if_that_is_late() -> Result<()> {
+    let site = Site::new()?;
+    site.ip(1, "link set lo alias slow")?;
+    let ready = "if~ip~link~show~lo|grep~-q~slow;then~sleep~3;fi --ready-timeout 20";
+    let add = format!("service add web --address {V4} --nodes n1,n2 --ready {ready}");
+    expect_words(&site.done(3, &add)?, &["Service web is running on n1."])?;
+    site.expect_on(1, V4)?;
+
+    site.done(3, "service move web n2")?;
+    expect_words(&site.done(3, "service start web")?, &["Service web is running on n2."])?;
+
+    site.done(3, "service stop web")?;
+    expect_words(&site.done(3, "service start web")?, &["Service web is running on n1."])?;
+    site.expect_on(1, V4)
+}
