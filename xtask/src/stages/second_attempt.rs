@@ -14,7 +14,8 @@ use crate::test_counts::TestResult;
 /// counts as a safety test, so a new test is never repeated by accident.
 const NOT_ABOUT_SAFETY: &[&str] = &[
     "bad_input::",
-    "capi::",
+    "capi::clients::",
+    "capi::functions::",
     "corosync::misuse::",
     "corosync::supervision::",
     "daemon::",
@@ -25,9 +26,9 @@ const NOT_ABOUT_SAFETY: &[&str] = &[
     "invitation::",
     "lab::",
     "monitoring::",
-    "multicast::",
     "names::",
-    "old_library::",
+    "old_library::bad_clients::",
+    "old_library::calls::",
     "operator_files::",
     "other_packages::",
     "other_programs::browser::",

@@ -454,8 +454,17 @@ impl Machines {
     /// Ends a machine without warning. Its disk keeps what was written.
     ///
     /// # Errors
-    /// Fails when the machine is off.
+    /// Fails when the machine is off, or when its watchdog would have reset it before.
     pub fn cut_power(&self, machine: usize) -> Result<()> {
+        watchdog::ensure_no_reset(self, &[machine])?;
+        self.act_as_watchdog(machine)
+    }
+
+    /// Ends a machine whose reset the test expects, because its fake watchdog cannot do that.
+    ///
+    /// # Errors
+    /// Fails when the machine is off.
+    pub fn act_as_watchdog(&self, machine: usize) -> Result<()> {
         let first = self.running(machine)?;
         let container = parent(first)?;
         kill_process(first, Signal::KILL)?;
@@ -465,13 +474,22 @@ impl Machines {
     /// Shuts a machine down in order.
     ///
     /// # Errors
-    /// Fails when the machine is off, or does not end.
+    /// Fails when the machine is off, does not end, or would have been reset before.
     pub fn shut_down(&self, machine: usize) -> Result<()> {
+        watchdog::ensure_no_reset(self, &[machine])?;
         let container = parent(self.running(machine)?)?;
         // The command may end with the machine.
         let _status = self.command(machine, "systemctl poweroff")?.output()?;
         self.wait("the machine shuts down", END_MAX, || Ok(!is_running(container)))
             .with_context(|| self.console(machine))
+    }
+
+    /// The last check of a test with fake watchdogs.
+    ///
+    /// # Errors
+    /// Fails if a real watchdog would have reset a machine.
+    pub fn ensure_no_reset(&self) -> Result<()> {
+        watchdog::ensure_no_reset(self, &self.all())
     }
 
     /// Waits for a condition. After the limit, the error names it.

@@ -4,6 +4,7 @@
 //! A *trace* is the name of a process, the directory of a mount, or an IPv4 address.
 
 use super::{Machines, first_process_in, is_running};
+use anyhow::{Result, bail};
 use rustix::process::Pid;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -43,6 +44,19 @@ impl OverlapWatch {
     #[must_use]
     pub fn take_overlap(&self, trace: &str) -> Option<Duration> {
         lock(&self.0).overlaps.remove(trace).map(|readings| PERIOD * readings)
+    }
+
+    /// Checks that each of these traces was on one machine at a time since the last check.
+    ///
+    /// # Errors
+    /// Fails with the first trace that was not.
+    pub fn ensure_none<'a>(&self, traces: impl IntoIterator<Item = &'a str>) -> Result<()> {
+        for trace in traces {
+            if let Some(time) = self.take_overlap(trace) {
+                bail!("two writers: {trace} was on two machines for {time:?}");
+            }
+        }
+        Ok(())
     }
 
     /// The seconds from the last reading of a trace on `old` to its first one on `new`. An overlap

@@ -10,8 +10,9 @@ pub(super) fn ensure_no_check_is_ignored(script: &str) -> Result<()> {
     let all_but_last = script.trim_end().rsplit([';', '\n']).skip(1);
     for command in all_but_last.map(str::trim) {
         let continues = command.ends_with(['&', '|', '\\']) || command.starts_with("! {");
+        let is_negated = command.starts_with("! ") || command.contains("&& ! ");
         ensure!(
-            !command.starts_with("! ") || continues,
+            !is_negated || continues,
             "the shell would ignore the result of `{command}`: run it as a script of its own"
         );
     }
@@ -39,7 +40,7 @@ mod tests {
 
     #[test]
     fn a_negated_command_must_reach_the_end_of_its_script() {
-        for script in ["! a; b", "a\n  ! b | c\nd"] {
+        for script in ["! a; b", "a && ! b; c", "a\n  ! b | c\nd"] {
             assert!(ensure_no_check_is_ignored(script).is_err(), "{script}");
         }
         for script in ["a; ! b\n", "! a &&\n! b", "! { a; b; } | c", "test ! -e a; b"] {

@@ -2,7 +2,7 @@
 
 use super::{Machines, first_process_in, is_running};
 use crate::lab::Lab;
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use rustix::{
     fs::{CWD, Mode, OFlags, mkfifoat, open},
     process::{Pid, Signal, kill_process},
@@ -26,6 +26,22 @@ ExecStart=
 ExecStart=strace -D -o /dev/null -e inject=ioctl:retval=0 -P /dev/watchdog cman-guard --service
 END
 systemctl daemon-reload; systemctl restart cman-guard";
+
+/// Succeeds if the guard has decided, since the last boot, to let the watchdog reset its machine.
+pub const IS_RESET: &str = "journalctl -b -u cman-guard | grep 'machine is reset'";
+
+/// Fails if a real watchdog would have reset one of the machines that are on. A machine with a
+/// [`FAKE_WATCHDOG`] keeps running, so a test would not notice a false fencing otherwise.
+pub(super) fn ensure_no_reset(machines: &Machines, of: &[usize]) -> Result<()> {
+    for &machine in of {
+        let Ok(device) = machines.path(machine, "dev/watchdog") else { continue };
+        if device.symlink_metadata().is_ok_and(|device| device.is_file()) {
+            let reason = machines.run(machine, &format!("{IS_RESET} || true"))?;
+            ensure!(reason.is_empty(), "n{machine} was fenced without need: {reason}");
+        }
+    }
+    Ok(())
+}
 
 /// The default of the guard. The pipe does not carry the request that sets another one.
 pub const TIMEOUT: Duration = Duration::from_secs(5);

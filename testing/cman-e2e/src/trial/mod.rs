@@ -25,7 +25,7 @@ use crate::machines::{
     database::{ADDRESS, TRACES, WAIT_MAX},
     overlaps::{OverlapWatch, Reader},
 };
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use plan::{Action, Limits};
 use site::{JOB, Site};
 use std::{
@@ -215,12 +215,7 @@ impl Run<'_> {
     }
 
     fn one_writer(&self) -> Result<()> {
-        for trace in traces() {
-            if let Some(time) = self.watch.take_overlap(trace) {
-                bail!("two writers: {trace} was on two machines for {time:?}");
-            }
-        }
-        Ok(())
+        self.watch.ensure_none(traces())
     }
 
     fn within_limits(&self) -> Result<()> {

@@ -8,7 +8,8 @@ use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     lab::Lab,
     machines::{
-        INSTALLED, Machines, from_environment, watchdog::FAKE_WATCHDOG, web_client::WebClient,
+        INSTALLED, Machines, from_environment, overlaps::OverlapWatch, watchdog::FAKE_WATCHDOG,
+        web_client::WebClient,
     },
     witness::{
         Kind, Process,
@@ -137,7 +138,8 @@ impl Week {
         self.reader.machines.cut_power(2)?;
         println!("The failover: a gap of {:.1?}", self.client.gap_until("n1", TAKEOVER_MAX)?);
         self.reader.machines.repeat(1, "ip address | grep 10.77.0.51/", SOON)?;
-        self.expect_no_gap("the failover", "n1")
+        self.expect_no_gap("the failover", "n1")?;
+        self.reader.machines.ensure_no_reset()
     }
 
     /// No other test has a machine with a guard, a witness and running services to reset.
@@ -195,7 +197,9 @@ impl Week {
 #[test]
 fn a_client_sees_only_the_death_the_stop_the_boot_and_the_failover() -> Result<()> {
     let mut week = Week::begin()?;
+    let watch = OverlapWatch::start(&week.reader.machines, &[1, 2]);
     let result = week.run().and_then(|()| week.reset());
+    let result = watch.ensure_none(["nginx"]).and(result);
     let report = |machine| {
         let script = "cman status; journalctl --boot --lines 60 --unit 'cman*'";
         week.reader.machines.diagnose(machine, script)

@@ -55,8 +55,7 @@ fn the_tarball_is_upgraded_and_removed() -> Result<()> {
     let machines = installed_from(TARBALL, 1)?;
     machines.run(1, "ldconfig -p | grep libcman.so.3")?;
     // The file of an earlier release goes.
-    let again =
-        "touch /usr/sbin/cman-old && echo /usr/sbin/cman-old >>/usr/lib/cman/installed-files
+    let again = "touch /usr/sbin/cman-old; echo /usr/sbin/cman-old >>/usr/lib/cman/installed-files
         cmand-*/install && test ! -e /usr/sbin/cman-old";
     // The policy is for the packages of Debian.
     let remove = "rm /usr/sbin/policy-rc.d && echo exit 101 >/usr/sbin/policy-rc.d && \

@@ -230,7 +230,7 @@ pub(crate) fn follow_tutorial(machines: Machines) -> Result<()> {
         reader.prepare(title)?;
         steps.iter().try_for_each(|step| reader.follow(step))?;
     }
-    Ok(())
+    reader.machines.ensure_no_reset()
 }
 
 /// The steps of the first chapter of the page on two nodes have numbers.
@@ -260,7 +260,8 @@ fn two_nodes_and_a_bucket_of_minio_move_a_service() -> Result<()> {
     }
     let moved = "pidof nginx && ip address | grep 10.77.0.50 && cman witness status && \
                  ! journalctl --unit cman | grep 'quorum lost'";
-    reader.machines.run(2, moved).map(drop)
+    reader.machines.run(2, moved)?;
+    reader.machines.ensure_no_reset()
 }
 
 #[test]

@@ -108,11 +108,9 @@ fn follow_guide(reader: &mut Reader) -> Result<()> {
 
     ensure!(sql(&reader.machines, "select * from kept")?.trim() == "42");
     ensure!(reader.machines.run(1, HOLDS)? == held, "the service has had another grant");
-    for trace in ["postgres", "/var/lib/postgresql"] {
-        ensure!(watch.take_overlap(trace).is_none(), "{trace} was on two machines");
-    }
-    let is_undisturbed = "! journalctl -u cman-guard | grep 'machine is reset' && \
-                          ! cman log | grep -E 'quorum lost| left:|fencing of'";
+    watch.ensure_none(["postgres", "/var/lib/postgresql"])?;
+    reader.machines.ensure_no_reset()?;
+    let is_undisturbed = "cman log >log; ! grep -E 'quorum lost| left:|fencing of' log";
     reader.machines.run_on(&reader.machines.all(), is_undisturbed).map(drop)
 }
 
@@ -126,5 +124,6 @@ fn lose_holder(machines: &Machines) -> Result<()> {
     machines.repeat(2, "ip address | grep -F 10.77.0.50/", promised + SOON)?;
     println!("the takeover took {:.1?} of {promised:.1?}", lost.elapsed());
     machines.run(2, "cman log | grep 'n1 was fenced'")?;
-    machines.repeat(2, "cd / && runuser -u postgres -- psql -c 'select * from kept'", SOON)
+    machines.repeat(2, "cd / && runuser -u postgres -- psql -c 'select * from kept'", SOON)?;
+    machines.ensure_no_reset()
 }

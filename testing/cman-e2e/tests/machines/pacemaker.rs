@@ -111,7 +111,8 @@ fn the_address_moves_after_fencing() -> Result<()> {
     let heir = holder(&machines, &[1, 3])?;
     machines.run(heir, "stonith_admin --history n2 | grep -E 'succe|was able'")?;
     wait(&machines, 1, "crm_resource --resource address --locate | grep 'running on: n[13]'")?;
-    expect_words(&follow(&machines, after_failure)?, &["fenced", &format!("Started n{heir}")])
+    expect_words(&follow(&machines, after_failure)?, &["fenced", &format!("Started n{heir}")])?;
+    machines.ensure_no_reset()
 }
 
 #[test]

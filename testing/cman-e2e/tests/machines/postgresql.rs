@@ -36,8 +36,7 @@ fn move_and_fail(database: &Database) -> Result<()> {
     let third = database.holder()?;
     database.restore_power(second)?;
     ensure!(database.holder()? == third, "the boot of n{second} has moved the database");
-    for trace in TRACES {
-        ensure!(watch.take_overlap(trace).is_none(), "{trace} was on two machines");
-    }
-    Ok(())
+    let fenced = database.machines.run(third, "sort -u /mnt/shared/fence-attempts")?;
+    ensure!(fenced.trim() == format!("n{second}"), "only n{second} was to be fenced: {fenced}");
+    watch.ensure_none(TRACES)
 }

@@ -5,7 +5,9 @@ use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     attempt::expect_words,
     conf::Conf,
-    machines::{Machines, many_units::idle_percents, watchdog::FAKE_WATCHDOG},
+    machines::{
+        Machines, many_units::idle_percents, overlaps::OverlapWatch, watchdog::FAKE_WATCHDOG,
+    },
 };
 
 const NODES: [usize; 3] = [1, 2, 3];
@@ -80,6 +82,7 @@ fn nginx_answers_through_failures_and_maintenance() -> Result<()> {
     machines.run(1, "cman --yes fence watchdog pacemakerd")?;
     let add = "cman service add web --address 10.77.0.50 --unit nginx --nodes n1,n2,n3 \
                --check 'curl -fs http://$CMAN_ADDRESS/' --check-interval 1";
+    let watch = OverlapWatch::start(&machines, &NODES);
     machines.run(1, add)?;
     machines.run(CLIENT, ASK)?;
     let mut expected = Vec::new();
@@ -127,7 +130,8 @@ fn nginx_answers_through_failures_and_maintenance() -> Result<()> {
     for ((after, _), (name, gap)) in expected.iter().zip(&turns).skip(1) {
         println!("after {after}, {name} answered with a gap of {gap:.2} s");
     }
-    Ok(())
+    watch.ensure_none(["nginx"])?;
+    machines.ensure_no_reset()
 }
 
 /// KP-18
@@ -157,7 +161,8 @@ fn a_guarded_service_restarts_and_lets_its_node_stop() -> Result<()> {
     machines.run(1, "cman stop")?;
     wait(&machines, 2, RUNS)?;
     machines.run(2, "systemd-run --service-type=exec database 999")?;
-    expect_words(&machines.run(2, "! cman stop 2>&1")?, &["the protected program database runs"])
+    expect_words(&machines.run(2, "! cman stop 2>&1")?, &["the protected program database runs"])?;
+    machines.ensure_no_reset()
 }
 
 /// KP-05, KP-07, KP-09, KP-12
@@ -165,6 +170,7 @@ fn a_guarded_service_restarts_and_lets_its_node_stop() -> Result<()> {
 fn a_target_ends_with_all_its_parts_before_it_starts_elsewhere() -> Result<()> {
     let mut machines = cluster(3)?;
     machines.run_on(&[1, 2], TARGET)?;
+    let watch = OverlapWatch::start(&machines, &[1, 2]);
     machines.run(3, "cman service add db --unit db.target --fencing off --nodes n1,n2,n3")?;
     wait(&machines, 3, "cman service list | grep 'cannot run on n3: db.target does not exist'")?;
     let moves = |machines: &Machines, old, new| {
@@ -207,7 +213,7 @@ fn a_target_ends_with_all_its_parts_before_it_starts_elsewhere() -> Result<()> {
     wait_for(&machines, 2, &[])?;
     let lost = machines.run(2, "cman node list --json")?;
     ensure!(lost.contains("\"left_reason\":\"left\""), "n1 has not left in order: {lost}");
-    Ok(())
+    watch.ensure_none(["database"])
 }
 
 /// KP-05

@@ -239,7 +239,10 @@ fn a_broken_switch_is_tried_again_and_can_be_replaced_by_an_administrator() -> R
     // Attempts are 15 s apart.
     fenced.cluster.wait_until("a fourth attempt", SOON * 3, |cluster| {
         let metrics = cluster.node(1)?.tool_prints(&["metrics"])?;
-        ensure!(metrics.contains("cman_fencing_failed{node=\"n3\"} 1"), "{metrics}");
+        ensure!(
+            metrics.contains("cman_fencing_failed{node=\"n3\"} 1"),
+            Forbidden("the failure is no longer shown")
+        );
         Ok(fenced.switch.lines("begun").len() > 3)
     })?;
     let history = fenced.cluster.node(1)?.tool_prints(&["history"])?;

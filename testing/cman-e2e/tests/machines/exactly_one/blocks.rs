@@ -114,6 +114,8 @@ fn a_block_ends_with_the_service_the_node_the_package_or_by_hand() -> Result<()>
 
         site.run(1, IS_BLOCKED)?;
         site.run(1, &format!("dpkg --remove cmand && {IS_FREE}"))?;
+        // Without a block, this test has started Redis on both nodes.
+        site.forget_overlap("redis-server");
         site.run(1, "dpkg --purge cmand && test ! -e /etc/cluster/blocked-units")
     })
 }

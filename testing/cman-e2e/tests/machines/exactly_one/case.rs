@@ -16,14 +16,17 @@ pub(super) struct Case {
 
 /// Adds the services without fencing, and runs their tests side by side.
 pub(super) fn run_all(cases: &[Case]) -> Result<()> {
-    let site = Site::new()?;
-    add_all(&site, cases)?;
-    test_all(&site, cases)
+    Site::new()?.test(|site| {
+        add_all(site, cases)?;
+        test_all(site, cases)
+    })
 }
 
 pub(super) fn add_all(site: &Site, cases: &[Case]) -> Result<()> {
     site.prepare(&cases.iter().map(|case| case.units).collect::<Vec<_>>().join("\n"))?;
     for Case { service, options, .. } in cases {
+        // Most cases name their process after their service.
+        site.keep_exclusive(service);
         let added = site.add(service, &format!("--fencing off {options}"));
         added.map_err(|why| why.context(site.report(service)))?;
     }

@@ -97,7 +97,7 @@ fn a_node_whose_stop_command_fails_is_fenced_in_the_end() -> Result<()> {
             site.run(OPERATOR, "sleep 55 & ! cman service move stack --timeout 3 && wait")
         })?;
         site.wait(1, "journalctl -u cman-guard | grep 'machine is reset (service-stack)'")?;
-        site.machines.cut_power(1)?;
+        site.machines.act_as_watchdog(1)?;
         site.only_on(2, &["stack"])
     })
 }

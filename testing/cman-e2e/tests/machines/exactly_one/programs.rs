@@ -175,7 +175,7 @@ fn cut(site: &mut Site, holder: usize) -> Result<()> {
 fn reset_if_due(site: &Site, node: usize) -> Result<()> {
     if site.run(node, IS_RESET).is_ok() {
         println!("the guard resets n{node}");
-        site.machines.cut_power(node)?;
+        site.machines.act_as_watchdog(node)?;
     }
     Ok(())
 }

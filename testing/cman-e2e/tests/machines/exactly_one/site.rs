@@ -2,7 +2,7 @@
 //! host, and n2 the unified one.
 
 use crate::{SOON, wait_for_members};
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use cman_e2e::{
     conf::Conf,
     lab::Lab,
@@ -12,7 +12,13 @@ use cman_e2e::{
         watchdog::FAKE_WATCHDOG,
     },
 };
-use std::time::Duration;
+use std::{
+    collections::BTreeSet,
+    sync::{Mutex, PoisonError},
+    time::Duration,
+};
+
+pub(super) use cman_e2e::machines::watchdog::IS_RESET;
 
 pub(super) const PAIR: [usize; 2] = [1, 2];
 
@@ -22,8 +28,6 @@ pub(super) const OPERATOR: usize = 3;
 /// Bound for what the keeper does after more than a minute.
 pub(super) const LATE: Duration = Duration::from_secs(140);
 
-pub(super) const IS_RESET: &str = "journalctl -b -u cman-guard | grep 'machine is reset'";
-
 /// The other one of the pair.
 pub(super) const fn other(node: usize) -> usize {
     3 - node
@@ -31,6 +35,8 @@ pub(super) const fn other(node: usize) -> usize {
 
 pub(super) struct Site {
     watch: OverlapWatch,
+    /// The processes and mounts that must never be on both nodes, up to the end of the test.
+    exclusive: Mutex<BTreeSet<String>>,
     pub(super) machines: Machines,
 }
 
@@ -44,7 +50,11 @@ impl Site {
         machines.configure(&Conf::new(3))?;
         machines.run_on(&all, "systemctl enable --now cman")?;
         wait_for_members(&machines, 3)?;
-        Ok(Self { watch: OverlapWatch::start(&machines, &PAIR), machines })
+        Ok(Self {
+            watch: OverlapWatch::start(&machines, &PAIR),
+            exclusive: Mutex::default(),
+            machines,
+        })
     }
 
     /// The watchdogs are plain files, so a reset is only a line in the journal.
@@ -121,14 +131,23 @@ impl Site {
     pub(super) fn only_on(&self, node: usize, traces: &[&str]) -> Result<()> {
         let mut reader = Reader::new(&self.machines, node);
         for &trace in traces {
+            self.keep_exclusive(trace);
             let what = format!("{trace} is on n{node}");
             self.machines.wait(&what, SOON, || Ok(reader.traces().contains(trace)))?;
-            if let Some(time) = self.watch.take_overlap(trace) {
-                bail!("{trace} was on both nodes for {time:?}");
-            }
+            self.watch.ensure_none([trace])?;
             ensure!(!self.has(other(node), trace), "{trace} is on both nodes");
         }
         Ok(())
+    }
+
+    /// Lets the test fail at its end if both nodes have had this process or mount at once.
+    pub(super) fn keep_exclusive(&self, trace: &str) {
+        self.exclusive.lock().unwrap_or_else(PoisonError::into_inner).insert(trace.to_owned());
+    }
+
+    /// Forgets an overlap that the test has caused itself.
+    pub(super) fn forget_overlap(&self, trace: &str) {
+        let _deliberate = self.watch.take_overlap(trace);
     }
 
     /// Forgets the overlaps so far.
@@ -161,9 +180,17 @@ impl Site {
         self.machines.lab_mut().partition(&[&[node], &[other(node), OPERATOR]])
     }
 
-    /// Runs a test, and adds the journals to its failure.
+    /// Runs a test, checks that there were no two writers and no false fencing, and adds the
+    /// journals to a failure.
     pub(super) fn test(mut self, test: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
-        test(&mut self).with_context(|| self.report(""))
+        let outcome = test(&mut self);
+        let exclusive = self.exclusive.lock().unwrap_or_else(PoisonError::into_inner);
+        // Two writers are the likely cause of whatever else has failed, so they are reported first.
+        let one_writer = self.watch.ensure_none(exclusive.iter().map(String::as_str));
+        one_writer
+            .and(outcome)
+            .and_then(|()| self.machines.ensure_no_reset())
+            .with_context(|| self.report(""))
     }
 
     /// The last lines with this word of the list and of the journals. Ends of the keeper and pauses

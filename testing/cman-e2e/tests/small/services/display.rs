@@ -17,7 +17,9 @@ fn no_service_is_added_while_a_removed_one_has_not_stopped() -> Result<()> {
     let mut cman = site.cluster.node(2)?.cman_command();
     let added = bounded(cman.args(["service", "add", "www", "--address", V4]), SOON)?;
     if added.status.success() {
-        return site.expect_on(2, V4).or_else(|_| site.expect_on(3, V4));
+        let has_started = |_: &_| Ok(site.has(2, V4)? || site.has(3, V4)?);
+        site.cluster.wait_until("a node with the address", SOON, has_started)?;
+        return site.expect_on(if site.has(2, V4)? { 2 } else { 3 }, V4);
     }
     expect_words(&printed(&added), &["the service web still stops on n1"])
 }

@@ -131,7 +131,7 @@ fn a_node_whose_agent_never_stops_is_fenced() -> Result<()> {
         site.cman_fails("service move db --timeout 3")?;
         site.machines.repeat(1, IS_RESET, LATE)?;
         ensure!(site.has(1, "/srv/db"), "the mount has stopped before the agent");
-        site.machines.cut_power(1)?;
+        site.machines.act_as_watchdog(1)?;
         site.only_on(2, TRACES)?;
         site.machines.boot(&[1])
     })

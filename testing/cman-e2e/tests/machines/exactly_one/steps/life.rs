@@ -18,8 +18,9 @@ const USERS: [&str; 8] = [
         bind(S, pack_sockaddr_un("s")) or die; unlink "s"; chdir "/"; exec "sleep", "infinity"'"#,
     "mkdir -p /srv/db/layer /srv/union; mount -t overlay -o lowerdir=/srv/db/layer:/dev/shm x \
      /srv/union && cd /srv/union && exec sleep infinity",
-    "cd /srv/db; mkfs.ext4 -qF image 4M; mknod /dev/loop-control c 10 237; \
-     for n in $(seq 0 63); do mknod /dev/loop$n b 7 $n; done; \
+    "cd /srv/db; mkfs.ext4 -qF image 4M; \
+     test -e /dev/loop-control || mknod /dev/loop-control c 10 237; \
+     for n in $(seq 0 63); do test -e /dev/loop$n || mknod /dev/loop$n b 7 $n; done; \
      mount -m -o loop image /srv/image && cd /srv/image && exec sleep infinity",
 ];
 
@@ -78,7 +79,7 @@ fn move_with_users(site: &Site, moves: &[&[&str]]) -> Result<()> {
     Ok(())
 }
 
-fn restart_and_start_by_hand(site: &mut Site) -> Result<()> {
+fn restart_and_start_by_hand(site: &Site) -> Result<()> {
     let record = || site.machines.run(1, "grep TOKEN /run/cman/services/db");
     let before = record()?;
     for unit in ["database", "cman-service-db-1", "cman-service-db-3", "cman-service-db.target"] {
@@ -90,7 +91,7 @@ fn restart_and_start_by_hand(site: &mut Site) -> Result<()> {
     site.wait(2, "! mountpoint /srv/db")?;
     site.wait_ready("db")?;
     ensure!(record()? == before, "the service has given up its lock");
-    site.restart_watch();
+    site.forget_overlap("/srv/db");
     Ok(())
 }
 

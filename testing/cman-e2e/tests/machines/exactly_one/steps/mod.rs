@@ -12,7 +12,7 @@ mod foreign;
 mod input;
 mod life;
 
-use super::site::{IS_RESET, PAIR, Site};
+use super::site::{PAIR, Site};
 use anyhow::Result;
 use cman_e2e::machines::shared_disk::SharedDisk;
 
@@ -35,6 +35,6 @@ fn on_site(test: impl FnOnce(&mut Site) -> Result<()>) -> Result<()> {
         }
         site.prepare(&format!("{DATABASE}\ninstall -D agent /usr/lib/ocf/resource.d/lab/daemon"))?;
         test(site)?;
-        site.machines.run_on(&PAIR, &format!("! {IS_RESET} && test ! -e disorder")).map(drop)
+        site.machines.run_on(&PAIR, "test ! -e disorder").map(drop)
     })
 }
