@@ -3,7 +3,9 @@
 
 use anyhow::Result;
 use cman_e2e::{
-    cases::{Scale, failure, flood, foreign_nodes, formation, hold_back, idle, lossy, slow},
+    cases::{
+        Scale, failure, flood, foreign_nodes, formation, hold_back, idle, lossy, restart, slow,
+    },
     command::{run, system_command},
     figure::check_all,
     lab::Lab,
@@ -55,6 +57,14 @@ fn a_death_at_full_speed_costs_no_quorum() -> Result<()> {
 fn a_client_that_stops_reading_goes_alone() -> Result<()> {
     let _alone = alone();
     check_all(&hold_back::client_stopped(&Scale::short(), hold_back::SLOW)?)
+}
+
+/// Alone, because the test has only a fraction of a second to start the daemon again.
+#[test]
+fn a_member_or_the_coordinator_restarts_at_once() -> Result<()> {
+    let _alone = alone();
+    check_all(&restart::at_once(&Scale::short(), 3, false)?)?;
+    check_all(&restart::at_once(&Scale::short(), 3, true)?)
 }
 
 /// Higher than any pid that Linux allows.

@@ -67,6 +67,7 @@ fn the_guard_runs_again_after_a_soft_reboot() -> Result<()> {
     let wait = |script: &str| machines.wait(script, SOON, || Ok(machines.run(1, script).is_ok()));
     machines.run(1, PREPARE)?;
     wait("cman node show | grep 'protected programs that run: database'")?;
+    wait("pidof worker")?;
     let before = machines.run(1, "pkill -KILL worker; pidof cman-guard")?;
     machines.run(1, "echo f /root/booted >/etc/tmpfiles.d/mark.conf")?;
     machines.run(1, "systemctl --no-block soft-reboot")?;

@@ -3,25 +3,14 @@
 use anyhow::{Result, ensure};
 use cman_e2e::{
     binaries,
-    cases::{Scale, Stage, restart},
+    cases::{Scale, Stage},
     cluster::now_ns,
-    figure::check_all,
     watch::Changes,
 };
 use std::{fs, time::Duration};
 
 /// How long a daemon may take to end.
 const SOON: Duration = Duration::from_secs(10);
-
-#[test]
-fn a_member() -> Result<()> {
-    check_all(&restart::at_once(&Scale::short(), 3, false)?)
-}
-
-#[test]
-fn the_coordinator() -> Result<()> {
-    check_all(&restart::at_once(&Scale::short(), 3, true)?)
-}
 
 #[test]
 fn rolling_restart_keeps_quorum() -> Result<()> {

@@ -20,7 +20,8 @@ const SOON: Duration = Duration::from_secs(30);
 
 #[test]
 fn half_a_token_is_nothing() -> Result<()> {
-    check_all(&stalls::short(&Scale::short())?)
+    // On a busy machine the test resumes the daemon late. It has the other half token for that.
+    check_all(&stalls::short(&Scale { token_ms: Some(3000), ..Scale::short() })?)
 }
 
 #[test]
