@@ -12,8 +12,8 @@ pub(crate) type Facts = BTreeMap<String, String>;
 const PRESENT: &str = "present";
 
 /// JSON fields with sentences for people. Only their type is compared.
-const SENTENCE_FIELDS: &str = "advice alarms error events help limits message messages note notes \
-    obstacles reason remarks sentences summary text troubles waits_because why";
+const SENTENCE_FIELDS: &str = "advice alarms error events explanation help limits message \
+    messages note notes obstacles reason remarks sentences summary text troubles waits_because why";
 
 /// JSON fields that differ from run to run, or name the release. Only their type is compared.
 const VARYING_FIELDS: &str = "active_subsystems changes coordinator daemon_version delay_ms epoch \
