@@ -7,6 +7,10 @@
 //! and report here, and the locks wait for the result. Numbers such as FR-01 refer to
 //! `docs/spec/fencing.md`.
 //!
+//! A *view* is the list of members that the nodes have agreed on, and its *epoch* is a number that
+//! grows with each view. An *incarnation* is one run of a node's daemon. A *fenced unit* is a unit
+//! whose service uses fencing. The locks that this module records are those of fenced units.
+//!
 //! # The states of a node
 //!
 //! ```text
@@ -20,24 +24,26 @@
 //!   time, or held locks
 //! ```
 //!
-//! A node becomes a member again from any state by joining. *Fenced* and *left* nodes are *off*:
-//! their work may start elsewhere. A *lost* node blocks that. So does an *unknown* one, until a
-//! client has *settled* the start of the cluster by naming those that have to be fenced.
+//! A node becomes a member again from any state by joining. *Fenced* and *left* nodes count as
+//! *off*, even if the machine is running: their work may start elsewhere. A *lost* node blocks
+//! that. So does an *unknown* one, until a client has *settled* the start of the cluster by naming
+//! those that have to be fenced. To *unfence* a node is to give it access to its storage again.
 //!
 //! A client *claims* a lost node before it runs an agent, so that only one does
 //! ([`FenceProgress`]). A member can be fenced too, before its loss is noticed ([`Mark`]).
 //!
 //! A node can be lost, return and be lost again while one agent runs. So every fact carries the
-//! *period* that it is about: the epoch of the last view that any node joined while this node was
-//! a member. A fact about an earlier period proves nothing about a later one.
+//! *period* that it is about. Whenever a node joins, a new period begins for all members, named by
+//! the epoch of that view. An absent node keeps the period in which it was last a member. A fact
+//! about an earlier period proves nothing about a later one (FR-01).
 //!
 //! # What a node believes after a reboot
 //!
 //! The states above are the *live* state, which ends with the daemon. From feature level 3 on, each
 //! member also keeps a *memory* on its disk: a record of each node, and the locks under which each
 //! machine may be writing. That memory may be out of date. A node that it has as *fenced* may have
-//! come back and mounted the disk while this node was down. So bad news from a disk counts at once,
-//! and good news only when it is proven to be current:
+//! come back and mounted the disk while this node was down. So a stored fact that calls for fencing
+//! counts at once, but one that would avoid a fencing counts only when it is proven to be current:
 //!
 //! 1. The daemon starts with all other nodes *unknown*, whatever its memory contains. It does
 //!    believe that the machines which held locks may still be writing.
@@ -52,15 +58,28 @@
 //!    | a majority only with the witness | erased | trusted |
 //!    | neither, such as one node with `two_node` | erased | erased |
 //!
-//!    A majority suffices because a node starts to write only after a quorum has stored that, and a
-//!    majority overlaps every quorum. In the last row, a member with an incomplete memory also
-//!    turns the *fenced* and *left* nodes of the live state into *lost* ones.
-//! 4. A node that is still *unknown* becomes *lost* at once if it held locks. The others get time
-//!    to join, and then become *lost* unless the configuration spares them.
+//!    A majority suffices because a returning node starts to write only after a quorum has stored
+//!    its return, and a majority overlaps every quorum. The *witness* is a tie-breaker outside the
+//!    cluster, which has a vote but none of these records. A node whose stored state is erased
+//!    stays *unknown*, unless the live state says more.
 //!
-//! For example, n3 of three nodes is fenced, and then n1 and n2 reboot. If both have their memory,
-//! n3 is still *fenced*, and services start without waiting for it. If n2 has lost that file, it
-//! might have worked with n3 while n1 was down, so n3 is fenced again.
+//!    If nothing is trusted and a member's memory is incomplete, that member may have forgotten a
+//!    return that only it saw. Then even the nodes that the live state has as *fenced* or *left*
+//!    become *lost*.
+//! 4. A node that is still *unknown* becomes *lost* at once if it held locks. The others get time
+//!    to join, and then become *lost* unless the configuration exempts them, as `clean_start` does.
+//!
+//! For example, n3 of three nodes is fenced by its power switch, and then n1 and n2 reboot. If both
+//! have their memory, n3 is still *fenced*, and services start without waiting for it. If n2 has
+//! lost that file, it might have worked with n3 while n1 was down, so n3 is fenced again. A fencing
+//! by a guard leaves the machine running, so even if it is trusted, n1 and n2 first wait again for
+//! the time that the guard has promised (FR-14).
+//!
+//! A node with `<unfence>` in its configuration also assumes after each start of its daemon that it
+//! is itself cut off from the storage, until its unfencing is reported (FR-15).
+//!
+//! Below feature level 3 there is no memory. At level 2, a restarted daemon still reports when it
+//! last saw each node, which can show that a *fenced* or *left* node has been back (FR-13).
 //!
 //! # Modules
 //!

@@ -1,8 +1,11 @@
 //! What a member keeps on its disk, and how much of it the cluster trusts after a restart.
 //!
 //! The [parent module](super) explains the idea. [`SharedState::node_records`] produces what is
-//! stored, [`SharedState::merge_memories`] reads it back and applies the bad news, and
-//! [`SharedState::apply_trust`] applies or erases the good news.
+//! stored. [`SharedState::merge_memories`] reads it back and applies the facts that call for
+//! fencing. [`SharedState::apply_trust`] applies or erases those that would avoid a fencing.
+//!
+//! A *stored record* is a [`NodeRecord`], the last known state of a node. The `records` of the live
+//! state are [`FenceRecord`]s, which describe only its last fencing.
 
 #[cfg(test)]
 mod release_tests;

@@ -165,7 +165,7 @@ impl ReplicatedState {
     }
 
     /// Whether the decision on trust may still turn *fenced* or *left* nodes into *lost* ones. No
-    /// lock is granted until then (FR-19).
+    /// lock is granted while this is true (FR-19).
     pub(crate) fn awaits_trust(&self) -> bool {
         let stored = &self.fencing.state.stored;
         self.has_memory() && stored.trust.is_none() && !stored.incomplete_members.is_empty()
@@ -255,8 +255,9 @@ impl ReplicatedState {
             // was in that quorum, and would have brought the newer record.
             Trust::All
         } else if votes.is_majority_with_witness(&complete) {
-            // The witness votes only for nodes that its last record names. But that record may be
-            // of a view that never finished its sync, so these members may have missed a return.
+            // The witness votes only for the nodes that it has last recorded as members. But their
+            // view may have ended before its sync, so they may never have learnt that an absent
+            // node had returned. That node may be writing, and only its guard can be relied on.
             Trust::Guards
         } else {
             Trust::Nothing

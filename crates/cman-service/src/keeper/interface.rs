@@ -123,7 +123,8 @@ pub enum Action {
     RunReadyCheck(ReadyCheck),
     /// Ends the readiness check that runs.
     CancelReadyCheck,
-    /// Ends the daemon, so that the other nodes fence this one.
+    /// Ends the cluster daemon. It does not leave cleanly while it holds the lock of a unit, so the
+    /// other nodes fence this one (KP-06).
     EndMembership,
     /// Writes a line about the service.
     Log(String),

@@ -81,7 +81,7 @@ impl KnownUnits {
                 WorkLocation::External
             }
             Activity::Active if state.job.is_none() && !is_stopping => WorkLocation::ControlGroups,
-            // Whatever has failed, it was not the stop command.
+            // The unit has failed but its stop command has not, so no external work is assumed.
             Activity::Failed if state.is_down() && !state.has_failed_stop => {
                 WorkLocation::ControlGroups
             }
@@ -133,7 +133,9 @@ impl KnownUnits {
     ) -> Option<String> {
         let name = &unit.name;
 
-        // First comes the work that can be seen directly.
+        // First comes the work that can be seen directly. `is_mounted` also covers other mounts of
+        // the same file system. `state.remainder` describes a mount or an agent that has not
+        // stopped although its unit has.
         if let Some(directory) = &unit.directory
             && state.is_mounted
         {

@@ -45,6 +45,9 @@
 //! not removed it. Even then the keeper does not release the lock. If the service uses fencing, the
 //! keeper has its own node fenced. `stop.rs` has the details.
 //!
+//! The *stop time* of a service is not a timeout for an ordinary stop. It applies when a service
+//! without fencing loses its lock, and is how long the next holder waits for the units to end.
+//!
 //! # Modules
 //!
 //! | module | content |
@@ -127,7 +130,8 @@ pub struct Service {
     // The work.
     phase: Phase,
     responsibility: Responsibility,
-    /// When units without fencing are killed. Each confirmation of the lock postpones this.
+    /// When the units are killed if the service has no fencing and has lost its lock. Each
+    /// confirmation of the lock postpones this.
     kill_at: Instant,
     /// Whether the service has come up since it was last started.
     has_run: bool,

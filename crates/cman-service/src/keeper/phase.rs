@@ -191,6 +191,9 @@ impl Service {
 
     /// Kills the units of a service without fencing that has lost its lock. The next holder waits
     /// only for the stop time, so they must be gone by then, even if systemd hangs (KP-05).
+    ///
+    /// External units, such as mounts and containers, are not killed, because only their stop
+    /// commands can end their work. If such a command is slow, the work outlasts the stop time.
     fn kill_if_overdue(&mut self, now: Instant) {
         let has_deadline = self.is_responsible() && !self.work.fencing && !self.holds_lock();
         if !has_deadline || now < self.kill_at {

@@ -9,7 +9,8 @@
 //! - systemd has finished, but something is left, such as a process or a mount. Then this
 //!   **attempt has failed**, and the keeper tries again. [`KnownUnits::remainder`] has the list.
 //!
-//! The **stop has failed** when attempts have kept failing for 60 s and then for another 15 s:
+//! The **stop has failed** when attempts have kept failing for 75 s, counted from the first
+//! failure. That time is split into two stages:
 //!
 //! ```text
 //!   NotRequested
@@ -19,21 +20,25 @@
 //!        │ the attempt fails
 //!        ▼
 //!   Retrying        raises an alarm after 5 s
-//!        │ an attempt fails, 60 s or more later
+//!        │ an attempt fails after at least 60 s in this stage
 //!        ▼
 //!   LastAttempts    with fencing: kills the processes that use the mounts
-//!        │ an attempt fails, 15 s or more later
+//!        │ an attempt fails after at least 15 s in this stage
 //!        ▼
-//!   Failed          with fencing: ends the daemon, so that the other nodes fence this one
+//!   Failed          with fencing: ends the cluster daemon, so that this node is fenced
 //! ```
 //!
-//! Time alone never makes a stop fail. If a unit is slow to stop or systemd hangs, there is an
-//! alarm after 60 s, but the keeper does not have its node fenced. And `Failed` is not final: the
-//! attempts continue, and the stop completes as soon as nothing is left.
+//! A service without fencing goes through the same stages, but its node stays in the cluster and
+//! reports it as stuck. With or without fencing, the keeper does not release the lock. The attempts
+//! continue even in `Failed`, and the stop completes as soon as nothing is left.
 //!
-//! This patience is safe because other nodes wait for the release or for a fencing. The exception
-//! is a service without fencing that has *lost* its lock, which `kill_if_overdue` in `phase.rs`
-//! handles independently of these stages.
+//! Only a failed attempt can lead to `Failed`. While a unit is still stopping or systemd hangs, the
+//! keeper raises an alarm after 60 s, but does not have its node fenced.
+//!
+//! Waiting is safe because no other node starts the service until this one has released the lock or
+//! has been fenced. The exception is a service without fencing that has *lost* its lock: its next
+//! holder waits only for a fixed time. So `kill_if_overdue` in `phase.rs` kills its processes
+//! before then, whatever the stage.
 
 use super::{Action, known_units::KnownUnits};
 use crate::units::{Activity, Job, Observation};
@@ -82,13 +87,14 @@ enum Stage {
     Failed,
 }
 
-/// What the keeper does if the units cannot be stopped.
+/// What the keeper does if the units cannot be stopped. The attempts continue in both cases.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum OnFailure {
     /// It has this node fenced, which ends the units and lets another node take over.
     FenceNode,
-    /// It keeps the node in the cluster, where its request blocks the lock. This is for stray units
-    /// and for services without fencing, whose next holder would otherwise start beside the units.
+    /// It keeps the node in the cluster, where its request blocks the lock. This is for units that
+    /// run without the lock, and for services without fencing. If the node dropped out, another one
+    /// could start the service while the units are still running here.
     KeepTrying,
 }
 
