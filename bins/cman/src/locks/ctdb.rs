@@ -5,7 +5,7 @@
 
 use super::{
     cannot,
-    keeper::{Keeper, Miss},
+    held_lock::{HeldLock, Miss},
     run::named,
 };
 use crate::ui::{Common, output};
@@ -30,7 +30,7 @@ pub(crate) fn run(
     name: &LockName,
 ) -> Result<(), Failure> {
     match obtain(common, cluster, name) {
-        Ok(Ok(keeper)) => hold(keeper, name),
+        Ok(Ok(lock)) => hold(lock, name),
         Ok(Err(why)) => {
             if !matches!(why, Hindrance::Held(_)) {
                 output::remark(&format!("The lock {name} is not free: {}.", named(common, &why)));
@@ -48,7 +48,7 @@ fn obtain(
     common: &Common,
     cluster: impl Fn() -> Cluster,
     name: &LockName,
-) -> Result<Result<Keeper, Hindrance>, Failure> {
+) -> Result<Result<HeldLock, Hindrance>, Failure> {
     // If the parent has ended before this, nothing reads the answer, and writing it fails.
     let parent = getppid();
     set_parent_process_death_signal(Some(Signal::TERM))
@@ -58,24 +58,24 @@ fn obtain(
     }
     let note = format!("CTDB, process {}", process::id());
     let terms = LockTerms { is_try: true, note, ..LockTerms::new(name.clone()) };
-    match Keeper::obtain(&common.run_dir, cluster, &terms, None, clock::now() + REPLY_TIMEOUT)? {
-        Ok(keeper) => Ok(Ok(keeper)),
+    match HeldLock::obtain(&common.run_dir, cluster, &terms, None, clock::now() + REPLY_TIMEOUT)? {
+        Ok(lock) => Ok(Ok(lock)),
         Err(Miss::Busy(why)) => Ok(Err(why)),
         Err(_) => Err(Failure::new("The cluster daemon gave no answer.", "Its log says why.")),
     }
 }
 
-fn hold(mut keeper: Keeper, name: &LockName) -> Result<(), Failure> {
+fn hold(mut lock: HeldLock, name: &LockName) -> Result<(), Failure> {
     if let Err(failure) = output::text(HELD) {
-        keeper.release();
+        lock.release();
         return Err(failure);
     }
-    super::holding::keep(&mut keeper, Instant::FAR);
-    if keeper.check().is_some() {
+    super::holding::keep(&mut lock, Instant::FAR);
+    if lock.check().is_some() {
         // CTDB still leads until it notices this end. Without a release the successor waits.
-        drop(keeper);
+        drop(lock);
         return Err(Failure::new(format!("The lock {name} has ended on this node."), ""));
     }
-    keeper.release();
+    lock.release();
     Ok(())
 }

@@ -2,8 +2,8 @@
 
 use super::{
     FORWARDED,
+    held_lock::HeldLock,
     job::{Job, Progress},
-    keeper::Keeper,
     supervisor::{Ending, Order},
 };
 use crate::ui::output;
@@ -57,18 +57,18 @@ enum Next {
 }
 
 /// Returns when the job has ended. Its other processes may outlive the command for `linger`.
-pub(super) fn run(keeper: &mut Keeper, mut job: Job, linger: Duration) -> Outcome {
+pub(super) fn run(lock: &mut HeldLock, mut job: Job, linger: Duration) -> Outcome {
     let mut outcome = Outcome::default();
     let mut next = Next::Terminate(Instant::FAR);
     let mut needs_terminal = false;
     loop {
-        let end = keeper.check();
+        let end = lock.check();
         let progress = job.progress();
         if outcome.ending.is_none() {
             outcome.cut_short = end;
         }
         outcome.ending = job.ending;
-        while let Some(arrival) = keeper.signals().take() {
+        while let Some(arrival) = lock.signals().take() {
             needs_terminal |= on_signal(&job, arrival, needs_terminal);
             outcome.interrupt = Some(arrival.signal).filter(is_interrupt).or(outcome.interrupt);
         }
@@ -85,8 +85,8 @@ pub(super) fn run(keeper: &mut Keeper, mut job: Job, linger: Duration) -> Outcom
         {
             *at = (clock::now() + time_left).min(*at);
         }
-        next = next.advance(&job, keeper.held_at, &mut outcome);
-        keeper.sleep(Some(job.as_fd()), next.due());
+        next = next.advance(&job, lock.held_at, &mut outcome);
+        lock.sleep(Some(job.as_fd()), next.due());
     }
 }
 
@@ -119,12 +119,12 @@ impl Next {
 }
 
 /// Keeps a lock without work until `until`, unless it ends or a signal asks this process to end.
-pub(super) fn keep(keeper: &mut Keeper, until: Instant) {
-    while keeper.check().is_none() && clock::now() < until {
-        match keeper.signals().take() {
+pub(super) fn keep(lock: &mut HeldLock, until: Instant) {
+    while lock.check().is_none() && clock::now() < until {
+        match lock.signals().take() {
             Some(arrival) if is_interrupt(&arrival.signal) => return,
             Some(_) => {}
-            None => keeper.sleep(None, until),
+            None => lock.sleep(None, until),
         }
     }
 }

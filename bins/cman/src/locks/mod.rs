@@ -3,7 +3,7 @@
 //! | module | content |
 //! |---|---|
 //! | [`run`] | `cman run`: its options, and its steps |
-//! | [`keeper`] | obtains a lock, and lets the kernel kill this process if it holds for too long |
+//! | [`held_lock`] | obtains a lock, and lets the kernel kill this process if it holds for too long |
 //! | [`holding`] | runs the command while the lock is held |
 //! | [`job`], [`supervisor`] | the processes of the command, and the parent of them all |
 //! | [`containment`], [`job_group`] | what ends these processes if their parent cannot |
@@ -14,11 +14,11 @@
 mod admission;
 mod containment;
 pub(crate) mod ctdb;
+mod held_lock;
 mod holding;
 mod job;
 mod job_group;
 pub(crate) mod job_mark;
-mod keeper;
 pub(crate) mod list;
 pub(crate) mod run;
 pub(crate) mod supervisor;

@@ -4,10 +4,10 @@ use super::{
     admission::Admission,
     cannot,
     containment::ContainmentOptions,
+    held_lock::{HeldLock, Miss},
     holding::{self, Outcome},
     job::Job,
     job_mark::LockNote,
-    keeper::{Keeper, Miss},
     parse_name,
     supervisor::{self, Ending},
 };
@@ -89,7 +89,7 @@ impl Run {
         if status == 0 { Ok(()) } else { Err(Failure::silent(status)) }
     }
 
-    fn obtain(&self, common: &Common, cluster: impl Fn() -> Cluster) -> Result<Keeper, Failure> {
+    fn obtain(&self, common: &Common, cluster: impl Fn() -> Cluster) -> Result<HeldLock, Failure> {
         let limit = self.timeout.filter(|it| !it.is_zero());
         let limit = limit.or(self.is_try.then_some(REPLY_TIMEOUT));
         let deadline = limit.map_or(Instant::FAR, |limit| clock::now() + limit);
@@ -100,8 +100,8 @@ impl Run {
         let name = &self.name;
         let sentence = loop {
             let admission = Some(Admission::new(&common.run_dir));
-            match Keeper::obtain(&common.run_dir, &cluster, &terms, admission, deadline)? {
-                Ok(keeper) => return Ok(keeper),
+            match HeldLock::obtain(&common.run_dir, &cluster, &terms, admission, deadline)? {
+                Ok(lock) => return Ok(lock),
                 Err(Miss::Busy(why)) if !self.is_try => {
                     output::remark(&format!("Waiting for {name}: {}.", named(common, &why)));
                     terms.is_try = false;
@@ -133,27 +133,27 @@ impl Run {
         LockNote { is_job, text: &text }.encode()
     }
 
-    fn run_locked(&self, mut keeper: Keeper) -> Result<u8, Failure> {
-        let until = keeper.held_at + self.hold_for.unwrap_or_default();
-        let job = match self.start(keeper.token()) {
+    fn run_locked(&self, mut lock: HeldLock) -> Result<u8, Failure> {
+        let until = lock.held_at + self.hold_for.unwrap_or_default();
+        let job = match self.start(lock.token()) {
             Ok(job) => job,
             Err(failure) => {
-                keeper.release();
+                lock.release();
                 return Err(failure);
             }
         };
-        let outcome = holding::run(&mut keeper, job, self.linger);
+        let outcome = holding::run(&mut lock, job, self.linger);
         if !outcome.is_clean {
-            drop(keeper);
+            drop(lock);
             let advice = "The command was killed with it, but its children may still run.";
             return Err(Failure::new("The supervisor of the command was killed.", advice));
         }
         if outcome.interrupt.is_none() && clock::now() < until {
             // A drain has nothing to wait for any more.
-            keeper.describe(&self.note(false));
-            holding::keep(&mut keeper, until);
+            lock.describe(&self.note(false));
+            holding::keep(&mut lock, until);
         }
-        keeper.release();
+        lock.release();
         report_leftovers(&outcome.leftovers);
         self.status(&outcome)
     }

@@ -93,6 +93,7 @@ impl Rivals {
     }
 }
 
+/// `Reports::holder` in `cman-service` names the holder by the same order, so change both together.
 fn strength(holder: &Entry) -> impl Ord + use<> {
     (!holder.is_revoked && !is_stopping(holder), holder.token, Reverse(holder.node))
 }

@@ -136,7 +136,7 @@ impl Service {
         // belong to the operator again, like those of a service that is not assigned to it.
         if self.is_connected && self.assignment.plan().is_some() {
             self.log(format!("{unit} runs without the lock, and is stopped"));
-            let stop = Stop::new(now, STRAY_REASON.to_owned(), OnFailure::KeepTrying);
+            let stop = Stop::new(now, STRAY_REASON.to_owned(), OnFailure::StayInCluster);
             self.phase = Phase::Stopping(stop);
         }
     }
@@ -163,7 +163,7 @@ impl Service {
         // From here on, no timer, socket or operator must be able to start the units (KP-15).
         self.actions.push(Action::WithdrawPermits);
         let on_failure =
-            if self.work.fencing { OnFailure::FenceNode } else { OnFailure::KeepTrying };
+            if self.work.fencing { OnFailure::FenceNode } else { OnFailure::StayInCluster };
         self.phase = Phase::Stopping(Stop::new(now, reason, on_failure));
     }
 

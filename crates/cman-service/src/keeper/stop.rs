@@ -95,7 +95,7 @@ pub(super) enum OnFailure {
     /// It keeps the node in the cluster, where its request blocks the lock. This is for units that
     /// run without the lock, and for services without fencing. If the node dropped out, another one
     /// could start the service while the units are still running here.
-    KeepTrying,
+    StayInCluster,
 }
 
 /// Whether an observation has completed the stop.

@@ -63,7 +63,7 @@ enum Answer {
 /// A lock that this process holds or has held. Until it is released or dropped, the kernel kills
 /// the process [`STOP_TIME`] after the last successful check.
 #[derive(Debug)]
-pub(super) struct Keeper {
+pub(super) struct HeldLock {
     request: Request,
     grant: Grant,
     /// The last time at which the lock was certainly held.
@@ -79,7 +79,7 @@ struct Request {
     signals: SignalQueue,
 }
 
-impl Keeper {
+impl HeldLock {
     /// Waits for the lock until `deadline`, and raises the feature level if that is too low.
     pub(super) fn obtain(
         run_dir: &Path,
