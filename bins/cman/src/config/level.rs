@@ -18,8 +18,7 @@ struct Level {
 
 /// Prints the feature level of the cluster.
 pub(crate) fn show(cluster: &Cluster) -> Result<Answer, Failure> {
-    let file = files::named_or_present(cluster, None)?;
-    let level = cman_config::parse(file.name(), file.bytes())?.config.feature_level;
+    let level = present_level(cluster)?;
     let highest = FeatureLevel::HIGHEST.0;
     let json = Level { schema: Schema, feature_level: level.0, highest };
     Ok(Answer::new(format!("{level}\n"), json))
@@ -27,5 +26,19 @@ pub(crate) fn show(cluster: &Cluster) -> Result<Answer, Failure> {
 
 /// Raises the feature level of the cluster, unless it is high enough (CF-10).
 pub(crate) fn raise(cluster: &Cluster, level: FeatureLevel) -> Result<Answer, Failure> {
-    change::run(cluster, &Files::default(), |file| cman_edit::require_level(file, level))
+    let mut answer =
+        change::run(cluster, &Files::default(), |file| cman_edit::require_level(file, level))?;
+    if let Ok(present) = present_level(cluster)
+        && present > level
+    {
+        answer
+            .messages
+            .push(format!("The feature level stays at {present}: it cannot be lowered."));
+    }
+    Ok(answer)
+}
+
+fn present_level(cluster: &Cluster) -> Result<FeatureLevel, Failure> {
+    let file = files::named_or_present(cluster, None)?;
+    Ok(cman_config::parse(file.name(), file.bytes())?.config.feature_level)
 }
