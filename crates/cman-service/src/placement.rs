@@ -24,6 +24,9 @@ pub fn placement(
     let preferred = preference.iter().copied().take_while(|node| *node != holder.node);
     for node in preferred.filter(|node| is_available(*node)) {
         let Some(report) = reports.of_node(node) else { return Placement::WaitFor(node) };
+        if matches!(report.role(), Role::Obstacle(_) | Role::ForeignUse(_)) {
+            continue;
+        }
         // While the lock is occupied, a move would stop the service and start it nowhere.
         if reports.occupier().is_some() || report.awaits_readiness_result() {
             return Placement::WaitFor(node);

@@ -49,18 +49,19 @@ impl<'a> Services<'a> {
 
     /// `cman service start`.
     pub(crate) fn start(&self, name: &str) -> Result<Answer, Failure> {
-        let holder = match self.daemon()? {
-            Some(mut daemon) => Snapshot::read(&mut daemon)?.holder(name),
-            None => None,
-        };
+        // An unknown name is reported by the change below.
+        let config = self.configuration().ok();
+        let before = config.as_ref().and_then(|config| find(config, name).ok());
         self.end_back_off(name)?;
         self.end_pause(name)?;
         let answer = self.change(|file| cman_edit::enable_service(file, name, true))?;
-        if holder.is_some() {
-            // Starting a service that is already running must not interrupt it with a move.
-            self.conclude(answer, &[name], Goal::Runs)
-        } else {
-            self.conclude_start(answer, name)
+        match before {
+            // It is running or failing over already, and a move would only add an outage.
+            Some(service) if service.enabled => {
+                self.wait_for_fresh_check(service)?;
+                self.conclude(answer, &[name], Goal::Runs)
+            }
+            _ => self.conclude_start(answer, name),
         }
     }
 

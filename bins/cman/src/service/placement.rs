@@ -14,13 +14,16 @@ use cman_service::{
 use std::time::Instant;
 
 impl Services<'_> {
-    /// Waits until a service that ran nowhere is running on the best node that can run it.
+    /// Waits until a service that was new or stopped is running on the best node that can run it.
     pub(super) fn conclude_start(&self, answer: Answer, name: &str) -> Result<Answer, Failure> {
         let Some(mut daemon) = self.daemon()? else { return Ok(answer) };
         let config = self.configuration()?;
         let service = find(&config, name)?;
+        let began = Instant::now();
         let mut now = self.wait(&mut daemon, &[name], Goal::Runs)?;
         let running_since = Instant::now();
+        // A move is a stop and a second start. It must not turn this success into a timeout.
+        let time_for_move = 2 * began.elapsed();
 
         // Each node gets one chance, so that the service does not keep moving to one that fails.
         let mut passed_over = Vec::new();
@@ -29,9 +32,21 @@ impl Services<'_> {
             match placement(&service.nodes, &now.reports(name), is_available) {
                 Placement::Stay => break,
                 Placement::WaitFor(node) if running_since.elapsed() >= REQUEST_TIMEOUT => {
+                    let target = now.name(node);
+                    self.tell([format!("The preferred node {target} is not ready to run {name}.")]);
                     passed_over.push(node);
                 }
                 Placement::WaitFor(_) => self.deadline.sleep(POLL_INTERVAL),
+                Placement::MoveTo(node)
+                    if self.deadline.left().is_some_and(|left| left < time_for_move) =>
+                {
+                    let target = now.name(node);
+                    self.tell([format!(
+                        "There is no time left to move {name} to its preferred node. To move it, \
+                         run `cman service move {name} {target}`."
+                    )]);
+                    break;
+                }
                 Placement::MoveTo(node) => {
                     passed_over.push(node);
                     let target = now.name(node);
@@ -42,7 +57,7 @@ impl Services<'_> {
                     // The command still succeeds if the service ends up running elsewhere.
                     if let Err(failure) = self.hand_over(&mut daemon, &config, service, Some(node))
                     {
-                        self.tell([failure.sentence]);
+                        self.tell([failure.sentence, failure.advice]);
                     }
                 }
             }

@@ -1,9 +1,10 @@
 //! Waits until the keepers have followed a command.
 
 use super::{Services, listing::Snapshot};
-use crate::ui::deadline::timed_out;
+use crate::ui::deadline::{Deadline, timed_out};
 use cman_cli::Failure;
 use cman_client::{Connection, ipc::services::ServiceState};
+use cman_config::ServiceConfig;
 use cman_service::times::{REQUEST_TIMEOUT, STANDBY_WAIT_MAX};
 use cman_types::holder_state::HolderState;
 use std::{
@@ -29,6 +30,22 @@ pub(super) enum Goal<'a> {
 }
 
 impl Services<'_> {
+    /// Gives an unhealthy service the time for one more check. An operator starts a service right
+    /// after repairing it, when the last result is still from before the repair.
+    pub(super) fn wait_for_fresh_check(&self, service: &ServiceConfig) -> Result<(), Failure> {
+        let Some(check) = &service.check else { return Ok(()) };
+        let Some(mut daemon) = self.daemon()? else { return Ok(()) };
+        let next_result = Deadline::after(Some(check.interval + check.timeout));
+        while !next_result.has_passed() && !self.deadline.has_passed() {
+            let state = Snapshot::read(&mut daemon)?.holder_state(&service.name);
+            if !matches!(state, Some(HolderState::Unhealthy(_))) {
+                break;
+            }
+            self.deadline.sleep(POLL_MAX);
+        }
+        Ok(())
+    }
+
     /// Waits until each service has reached the goal, or is not expected to.
     pub(super) fn wait(
         &self,

@@ -106,3 +106,15 @@ fn a_test_visits_each_standby_and_ends_at_a_broken_one() -> Result<()> {
     ensure!(site.has(1, V4)? && !site.has(3, V4)?);
     Ok(())
 }
+
+#[test]
+fn a_start_right_after_a_repair_waits_for_the_next_check() -> Result<()> {
+    let site = Site::new()?;
+    let check = "--check !~ip~link|grep~broken --check-interval 3";
+    site.done(2, &format!("service add web --address {V4} --nodes n1 {check}"))?;
+    site.ip(1, "link set lo alias broken")?;
+    site.wait_for_list(2, r#""state":"down""#)?;
+
+    site.ip(1, "link set lo alias repaired")?;
+    expect_words(&site.done(2, "service start web")?, &["running on n1."])
+}
