@@ -1,7 +1,7 @@
 //! Runs the health check and the readiness check of a service.
 
 use crate::{
-    child::{self, Stream, Terms},
+    child::{self, RunOptions, Stream},
     inbox::{Message, Outbox},
 };
 use cman_io::waker::Waker;
@@ -13,7 +13,7 @@ use std::{io, process::Command, time::Duration};
 const SCRIPT: &str =
     r#"echo 0 2>/dev/null >/proc/self/oom_score_adj; eval "unset CMAN_CHECK; $CMAN_CHECK""#;
 
-/// So much of what a check writes to standard error is kept.
+/// How much of a check's standard error is kept.
 const OUTPUT_BYTES_MAX: usize = 2048;
 
 /// How one run of a check has ended.
@@ -35,32 +35,36 @@ pub(crate) struct Check {
 #[derive(Debug, Default)]
 pub(crate) struct Runs {
     /// The number of the present run, and what cancels it.
-    present: Option<(u64, Waker)>,
-    /// What the check has written since it passed last.
+    current: Option<(u64, Waker)>,
+    /// The output of the last run if it failed, so that the same text is not logged again.
     output: String,
 }
 
 impl Runs {
-    /// [`Message::Checked`] follows, with this number.
+    /// Starts a run in a new thread, which sends [`Message::Checked`] with this number.
     pub(crate) fn start(&mut self, check: Check, number: u64, outbox: &Outbox) -> io::Result<()> {
-        let (cancel, outbox) = (Waker::new()?, outbox.clone());
-        self.present = Some((number, cancel.clone()));
+        let cancel = Waker::new()?;
+        let outbox = outbox.clone();
+        self.current = Some((number, cancel.clone()));
         let report =
             move || outbox.send(Message::Checked { number, outcome: run(&check, &cancel) });
         std::thread::Builder::new().spawn(report).map(drop)
     }
 
     pub(crate) fn cancel(&mut self) {
-        self.present.take().iter().for_each(|(_, cancel)| cancel.wake());
+        if let Some((_, cancel)) = self.current.take() {
+            cancel.wake();
+        }
     }
 
-    /// The outcome if it is that of the present run. It has only output that is news for the log.
+    /// Returns the outcome if it belongs to the current run. Its output is left empty unless the
+    /// run has failed with a different text than the previous one.
     pub(crate) fn finish(&mut self, number: u64, outcome: &Outcome) -> Option<Outcome> {
-        self.present.take_if(|(own, _)| *own == number)?;
+        self.current.take_if(|(own, _)| *own == number)?;
         let output = if outcome.result.is_ok() { "" } else { &outcome.output };
-        let news = if output == self.output { "" } else { output };
+        let new_output = if output == self.output { "" } else { output };
         output.clone_into(&mut self.output);
-        Some(Outcome { result: outcome.result.clone(), output: news.to_owned() })
+        Some(Outcome { result: outcome.result.clone(), output: new_output.to_owned() })
     }
 }
 
@@ -69,14 +73,14 @@ impl Runs {
 fn run(check: &Check, cancel: &Waker) -> Outcome {
     let mut shell = Command::new("/bin/sh");
     shell.args(["-c", SCRIPT]).env("CMAN_CHECK", &check.command).envs(check.variables.clone());
-    let terms = Terms {
+    let options = RunOptions {
         timeout: check.timeout,
         cancel,
         stream: Stream::Errors,
         output_bytes_max: OUTPUT_BYTES_MAX,
         starts_daemons: false,
     };
-    let (status, output) = child::run(&mut shell, terms);
+    let (status, output) = child::run(&mut shell, options);
     let result = match status {
         Ok(0) => Ok(()),
         Ok(126) => Err("status 126, command not executable".to_owned()),
@@ -98,7 +102,8 @@ mod tests {
     }
 
     fn outcome(command: &str, cancel: &Waker) -> Outcome {
-        let (command, timeout) = (command.to_owned(), Duration::from_secs(1));
+        let command = command.to_owned();
+        let timeout = Duration::from_secs(1);
         let variables = vec![("CMAN_SERVICE", "web".to_owned())];
         run(&Check { command, timeout, variables }, cancel)
     }

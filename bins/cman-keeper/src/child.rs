@@ -28,7 +28,7 @@ pub(crate) enum Stream {
 
 /// How a program is run.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Terms<'a> {
+pub(crate) struct RunOptions<'a> {
     pub(crate) timeout: Duration,
     pub(crate) cancel: &'a Waker,
     pub(crate) stream: Stream,
@@ -53,12 +53,12 @@ pub(crate) enum Error {
 }
 
 /// Returns the exit status and the beginning of the output.
-pub(crate) fn run(command: &mut Command, terms: Terms<'_>) -> (Result<i32, Error>, String) {
+pub(crate) fn run(command: &mut Command, options: RunOptions<'_>) -> (Result<i32, Error>, String) {
     let mut output = Vec::new();
-    let status = execute(command, terms, &mut output);
+    let status = execute(command, options, &mut output);
     let mut text = String::from_utf8_lossy(&output).into_owned();
-    // A word that was cut may be the beginning of a secret.
-    if output.len() == terms.output_bytes_max {
+    // Drop a truncated last word: it may be part of a secret, which `hide` would not recognize.
+    if output.len() == options.output_bytes_max {
         text = text.trim_end_matches(|c: char| !c.is_whitespace()).to_owned() + "...";
     }
     (status, text)
@@ -67,43 +67,47 @@ pub(crate) fn run(command: &mut Command, terms: Terms<'_>) -> (Result<i32, Error
 /// Replaces these secrets, and those that can be recognized.
 pub(crate) fn hide<'a>(text: &'a str, secrets: impl Iterator<Item = &'a str>) -> String {
     let mut secrets: Vec<_> = secrets.chain(secrets_within(text)).collect();
-    // One secret may be a part of another one.
+    // Replace the longest first, because one secret may contain another.
     secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
     secrets.iter().fold(text.to_owned(), |text, secret| text.replace(secret, HIDDEN))
 }
 
-fn execute(command: &mut Command, terms: Terms<'_>, output: &mut Vec<u8>) -> Result<i32, Error> {
+fn execute(
+    command: &mut Command,
+    options: RunOptions<'_>,
+    output: &mut Vec<u8>,
+) -> Result<i32, Error> {
     // `command` keeps the pipe open, so that it is readable only when it has bytes.
     let (reader, writer) = io::pipe().map_err(Error::Spawn)?;
-    match terms.stream {
+    match options.stream {
         Stream::Output => command.stdout(writer).stderr(Stdio::null()),
         Stream::Errors => command.stdout(Stdio::null()).stderr(writer),
     };
     command.current_dir("/").stdin(Stdio::null()).process_group(0);
     let mut child = command.spawn().map_err(Error::Spawn)?;
-    // The kernel spares the keeper when memory is short, which a child must not inherit.
+    // The child must not inherit the keeper's protection from the OOM killer.
     let _has_ended = fs::write(format!("/proc/{}/oom_score_adj", child.id()), "0");
     let pid = Pid::from_child(&child);
-    let end = wait(pid, terms, &reader, output);
-    if end.is_err() || !terms.starts_daemons {
+    let end = wait(pid, options, &reader, output);
+    if end.is_err() || !options.starts_daemons {
         // The child is not reaped yet, so no other group can have this number.
         let _is_empty = kill_process_group(pid, Signal::KILL);
     }
     if let Err(error) = end {
-        // A process that waits for a dead disk does not end, and must not hide the failure.
+        // Reap it in the background: a process that waits for a dead disk survives even SIGKILL.
         let _zombie = std::thread::Builder::new().spawn(move || child.wait());
         return Err(error);
     }
     let status = child.wait()?;
-    if terms.starts_daemons {
+    if options.starts_daemons {
         command.stdout(Stdio::null()).stderr(Stdio::null());
         discard_rest(reader)?;
     }
     status.code().ok_or_else(|| Error::Signal(status.signal().unwrap_or(0)))
 }
 
-/// A daemon that has inherited the pipe would get SIGPIPE without a reader. That has to be a
-/// process, because the daemon outlives this one.
+/// Keeps draining the pipe, so that a daemon which has inherited it does not get SIGPIPE. The
+/// reader has to be a separate process, because the daemon outlives this one.
 fn discard_rest(reader: PipeReader) -> io::Result<()> {
     let mut fds = [PollFd::new(&reader, PollFlags::empty())];
     if poll(&mut fds, Some(&Timespec::default())).is_ok()
@@ -120,14 +124,15 @@ fn discard_rest(reader: PipeReader) -> io::Result<()> {
 /// Collects the output of the process until it has ended.
 fn wait(
     pid: Pid,
-    terms: Terms<'_>,
+    options: RunOptions<'_>,
     mut reader: &PipeReader,
     output: &mut Vec<u8>,
 ) -> Result<(), Error> {
     let process = pidfd_open(pid, PidfdFlags::empty()).map_err(io::Error::from)?;
-    let (end, mut bytes) = (clock::now() + terms.timeout, vec![0; PIPE_BYTES]);
+    let end = clock::now() + options.timeout;
+    let mut bytes = vec![0; PIPE_BYTES];
     loop {
-        let fds = [process.as_fd(), terms.cancel.as_fd(), reader.as_fd()];
+        let fds = [process.as_fd(), options.cancel.as_fd(), reader.as_fd()];
         let mut fds = fds.map(|fd| PollFd::from_borrowed_fd(fd, PollFlags::IN));
         let left = end.since(clock::now()).try_into().map_err(io::Error::other)?;
         match poll(&mut fds, Some(&left)) {
@@ -137,14 +142,14 @@ fn wait(
         let [has_ended, is_cancelled, has_output] = fds.map(|fd| !fd.revents().is_empty());
         if has_output {
             let count = reader.read(&mut bytes)?;
-            output.extend(&bytes[..count.min(terms.output_bytes_max - output.len())]);
+            output.extend(&bytes[..count.min(options.output_bytes_max - output.len())]);
         }
         if has_ended {
             return Ok(());
         } else if is_cancelled {
             return Err(Error::Cancelled);
         } else if clock::now() >= end {
-            return Err(Error::Timeout(terms.timeout));
+            return Err(Error::Timeout(options.timeout));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What needs a reply of the daemon. It may hang, so the main thread calls none of this.
+//! The calls that wait for the daemon. It may hang, so the main thread makes none of them.
 
 use crate::{
     PROGRAM,
@@ -16,7 +16,8 @@ use std::{path::Path, sync::Mutex, thread, time::Duration};
 
 /// The pause before the next attempt to reach the daemon.
 const CONNECT_PAUSE: Duration = Duration::from_millis(100);
-/// A daemon that starts or ends causes fewer failures in a row.
+/// How many attempts in a row must fail before that is logged. A restart of the daemon causes
+/// fewer.
 const SILENT_FAILURES_MAX: u32 = 30;
 
 pub(crate) fn connect(run_dir: &Path) -> Result<Connection, Error> {
@@ -28,8 +29,9 @@ fn configuration(daemon: &mut Connection) -> crate::Result<Parsed> {
 }
 
 /// Reports the configuration in force.
-fn report_reading(run_dir: &Path, outbox: &Outbox) -> crate::Result<()> {
-    // KP-11: two threads read, and the later reading must arrive last.
+fn report_configuration(run_dir: &Path, outbox: &Outbox) -> crate::Result<()> {
+    // Two threads call this, and the keeper follows the configuration that arrives last. They take
+    // turns, so that an older reading cannot overtake a newer one (KP-11).
     static TURN: Mutex<()> = Mutex::new(());
     let _turn = TURN.lock();
     let mut daemon = connect(run_dir)?;
@@ -40,12 +42,13 @@ fn report_reading(run_dir: &Path, outbox: &Outbox) -> crate::Result<()> {
     Ok(())
 }
 
-/// Reports the changes of each daemon that runs.
+/// Reports changes of the configuration and the membership, and reconnects when the daemon
+/// restarts.
 pub(crate) fn follow(run_dir: &Path, outbox: &Outbox) -> ! {
     let mut failures = 0_u32;
     loop {
         let error = follow_one(run_dir, outbox).err();
-        let error = error.filter(|it| !it.downcast_ref().is_some_and(Error::is_not_running));
+        let error = error.filter(|error| !error.downcast_ref().is_some_and(Error::is_not_running));
         failures = if error.is_some() { failures.saturating_add(1) } else { 0 };
         if let Some(error) = error.filter(|_| failures == SILENT_FAILURES_MAX) {
             log(&format!("waiting for the daemon: {error}"));
@@ -57,13 +60,13 @@ pub(crate) fn follow(run_dir: &Path, outbox: &Outbox) -> ! {
 fn follow_one(run_dir: &Path, outbox: &Outbox) -> crate::Result<()> {
     // The subscription comes first, so that no change is missed.
     let events = connect(run_dir)?.subscribe()?;
-    report_reading(run_dir, outbox)?;
+    report_configuration(run_dir, outbox)?;
     for event in events {
         match event?.event {
             Event::Config(change) if change.other.is_none() => {
-                report_reading(run_dir, outbox)?;
+                report_configuration(run_dir, outbox)?;
             }
-            Event::Quorum(change) if change.quorate => report_reading(run_dir, outbox)?,
+            Event::Quorum(change) if change.quorate => report_configuration(run_dir, outbox)?,
             Event::View(view) if !view.joined.is_empty() => outbox.send(Message::Merged),
             _ => {}
         }
@@ -76,12 +79,12 @@ fn follow_one(run_dir: &Path, outbox: &Outbox) -> crate::Result<()> {
 pub(crate) fn open_session(run_dir: &Path, outbox: &Outbox) {
     let open = || -> crate::Result<()> {
         let session = LockSession::open(run_dir, Socket::Admin, PROGRAM)?;
-        report_reading(run_dir, outbox)?;
+        report_configuration(run_dir, outbox)?;
         outbox.send(Message::Connected(Box::new(session)));
         Ok(())
     };
     let mut is_removed = false;
-    // `follow` reports why it fails.
+    // The error is not logged, because `follow` reports an unreachable daemon.
     while open().is_err() {
         if !is_removed && run_dir.join(REMOVED_FILE).exists() {
             is_removed = true;
@@ -106,7 +109,8 @@ pub(crate) fn fail_back(run_dir: &Path, lock: &LockName) -> crate::Result<()> {
     Ok(())
 }
 
-/// KP-06: a daemon that holds a unit ends without leaving, so its node counts as lost.
+/// Gets this node fenced after a failed stop. A daemon that still holds the lock of a unit exits
+/// without leaving cleanly, so the other nodes treat its node as lost (KP-06).
 pub(crate) fn end_membership(run_dir: &Path) -> Result<(), Error> {
     connect(run_dir)?.leave(false, true)
 }

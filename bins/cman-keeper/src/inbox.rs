@@ -16,11 +16,11 @@ pub(crate) enum Message {
     Connected(Box<LockSession>),
     /// Two threads send this, so an older version may arrive after a newer one.
     Configured(KeeperConfig),
-    /// Nodes have joined its view.
+    /// Nodes have joined this node's part of the cluster.
     Merged,
     /// The daemon has ended because the cluster no longer has this node.
     Removed,
-    /// What the units of a slot report after this number of its orders.
+    /// A report about the units of a slot, made after `orders` of its orders were carried out.
     Units {
         slot: u64,
         orders: u64,
@@ -38,14 +38,15 @@ pub(crate) enum Message {
         number: u64,
         outcome: Outcome,
     },
-    /// The keeper is to end.
+    /// A signal has asked the keeper to exit.
     Signalled,
 }
 
-/// Each thread sends a few messages for each event, so the queue needs no limit of its own.
+/// The queue of messages for the main thread. It needs no limit, because each thread sends only a
+/// few messages for each event.
 ///
-/// It is no channel, because the receiver of a channel spins until a sender has finished. With its
-/// real-time priority, the main thread would keep that sender from running (KP-13).
+/// This is not a channel, because the receiver of a channel spins until a sender has finished. With
+/// its real-time priority, the main thread would keep that sender from running (KP-13).
 #[derive(Clone, Debug)]
 pub(crate) struct Outbox {
     queue: Arc<Lock<VecDeque<Message>>>,

@@ -5,8 +5,8 @@ use crate::{
     inbox::{Message, Outbox},
     log,
     network::Network,
-    records::{Extent, Records},
-    slot::{Slot, Tools},
+    records::{Records, UnitSet},
+    slot::{Resources, Slot},
     steps::Stores,
     table::{Interest, Table},
     units::{Command, Units},
@@ -24,35 +24,41 @@ use signal_hook::{
 };
 use std::{fs, thread, time::Duration};
 
-/// How often the lease is read, and the times of the services are checked.
+/// How often the lease is read, and the timers of the services are checked.
 const TICK: Duration = Duration::from_millis(100);
-/// KP-07: how often the interfaces are read.
-const SURVEY_INTERVAL: Duration = Duration::from_millis(500);
+/// How often the network interfaces are read, to notice problems such as a lost carrier (KP-07).
+const NETWORK_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
+/// The state of the main thread.
 struct Keeper {
-    tools: Tools,
+    resources: Resources,
     table: Table,
+    /// Kills this process if the main thread freezes, since it would keep its locks for ever
+    /// (KP-13).
     timer: KillTimer,
     reconciler: Reconciler,
     slots: Vec<Slot>,
-    /// Events that no service has got yet.
+    /// Lock events that have not been passed to their service yet.
     lock_events: Vec<LockEvent>,
     has_had_service: bool,
-    survey_at: Instant,
+    poll_network_at: Instant,
 }
 
-/// Keeps the services until a signal arrives, and then hands them over.
+/// Runs the services until a signal arrives, and then stops them so that other nodes can take over.
 pub(crate) fn run(cli: &Cli) -> Result<()> {
     let failed = |error| format!("cannot use {}: {error}", cli.run_dir.display());
     fs::create_dir_all(&cli.run_dir).map_err(failed)?;
-    // A second keeper would take the services of the first one for leftovers.
-    let _alone = LockFile::acquire(&cli.run_dir.join("services.lock"))?;
+    // Only one keeper may run: a second one would stop the services of the first as leftovers.
+    let _instance_lock = LockFile::acquire(&cli.run_dir.join("services.lock"))?;
     let mut keeper = Keeper::start(cli)?;
-    for (work, extent) in keeper.tools.records.left_over().map_err(failed)? {
-        let service = Service::left_over(work, extent.control_groups.clone(), clock::now());
-        keeper.add(service, Some(extent))?;
+    // Units outlive a keeper that crashes, but its locks do not, so they must be stopped (KP-09).
+    for (work, unit_set) in keeper.resources.records.left_over().map_err(failed)? {
+        let service = Service::left_over(work, unit_set.control_groups.clone(), clock::now());
+        keeper.add(service, Some(unit_set))?;
     }
     keeper.watch(false);
+    // After a signal, each slot is dropped once its service has stopped. The loop ends when no slot
+    // is left, apart from those whose stop has failed.
     while !keeper.reconciler.is_ending() || !keeper.slots.iter().all(|slot| slot.service.is_stuck())
     {
         keeper.step()?;
@@ -64,18 +70,24 @@ pub(crate) fn run(cli: &Cli) -> Result<()> {
 }
 
 impl Keeper {
+    /// Starts the other threads.
     fn start(cli: &Cli) -> Result<Self> {
         let outbox = Outbox::new()?;
-        let (mut signals, its_outbox) = (Signals::new([SIGHUP, SIGINT, SIGTERM])?, outbox.clone());
-        let report = move || signals.forever().for_each(|_| its_outbox.send(Message::Signalled));
+
+        let mut signals = Signals::new([SIGHUP, SIGINT, SIGTERM])?;
+        let signal_outbox = outbox.clone();
+        let report = move || signals.forever().for_each(|_| signal_outbox.send(Message::Signalled));
         thread::Builder::new().spawn(report)?;
-        let (run_dir, its_outbox) = (cli.run_dir.clone(), outbox.clone());
-        thread::Builder::new().spawn(move || daemon::follow(&run_dir, &its_outbox))?;
+
+        let run_dir = cli.run_dir.clone();
+        let daemon_outbox = outbox.clone();
+        thread::Builder::new().spawn(move || daemon::follow(&run_dir, &daemon_outbox))?;
+
         let units =
             Units::start(cli.block_list.clone(), Stores::new(&cli.run_dir)?, outbox.clone())?;
         let keeper = Self {
             table: Table::start(cli.run_dir.clone(), units.clone(), outbox.clone())?,
-            tools: Tools {
+            resources: Resources {
                 run_dir: cli.run_dir.clone(),
                 session: None,
                 network: Network::open()?,
@@ -90,33 +102,39 @@ impl Keeper {
             slots: Vec::new(),
             lock_events: Vec::new(),
             has_had_service: false,
-            survey_at: Instant::ZERO,
+            poll_network_at: Instant::ZERO,
         };
         keeper.open_session()?;
         Ok(keeper)
     }
 
+    /// Connects to the daemon in the background. The session arrives as [`Message::Connected`].
     fn open_session(&self) -> Result<()> {
-        let (run_dir, outbox) = (self.tools.run_dir.clone(), self.tools.outbox.clone());
+        let run_dir = self.resources.run_dir.clone();
+        let outbox = self.resources.outbox.clone();
         thread::Builder::new().spawn(move || daemon::open_session(&run_dir, &outbox))?;
         Ok(())
     }
 
+    /// One round of the main loop: waits, passes all events to the services, and acts.
     fn step(&mut self) -> Result<()> {
         self.wait();
-        self.tools.outbox.waker.clear();
+        // Clear the waker before reading the queue, so that a later message wakes the next round.
+        self.resources.outbox.waker.clear();
         self.receive_lock_events()?;
-        while let Some(message) = self.tools.outbox.take() {
+        while let Some(message) = self.resources.outbox.take() {
             self.receive(message)?;
         }
         self.pass_on_lock_events();
         self.act()?;
         if self.slots.iter().any(|slot| slot.service.has_ended()) {
             self.slots.retain(|slot| !slot.service.has_ended());
+            // If the work of a service has changed, its new definition can only begin now (KP-11).
             self.follow_configuration()?;
         }
-        self.survey()?;
+        self.poll_network()?;
         self.sweep();
+        // Tell the table thread how far the configuration has been applied, and what to poll for.
         self.table.set_version(self.reconciler.version());
         if self.slots.iter().any(|slot| slot.service.needs_peers()) {
             self.table.set_interest(Interest::QuestionsAndPeers);
@@ -128,9 +146,10 @@ impl Keeper {
         Ok(())
     }
 
+    /// Sleeps until a message or a lock event arrives, a timer is due, or the lease ends.
     fn wait(&mut self) {
         let now = clock::now();
-        let session = self.tools.session.as_ref();
+        let session = self.resources.session.as_ref();
         let end = if self.slots.is_empty() {
             self.timer.clear();
             self.reconciler.next_sweep()
@@ -144,18 +163,21 @@ impl Keeper {
             times.chain(lease_end).chain([now + TICK]).min()
         };
         let timeout = end.and_then(|end| Timespec::try_from(end.since(now)).ok());
-        let mut fds = vec![PollFd::new(&self.tools.outbox.waker, PollFlags::IN)];
-        fds.extend(session.map(|session| PollFd::new(session, PollFlags::IN)));
+        let mut fds = vec![PollFd::new(&self.resources.outbox.waker, PollFlags::IN)];
+        if let Some(session) = session {
+            fds.push(PollFd::new(session, PollFlags::IN));
+        }
         let _interrupted = poll(&mut fds, timeout.as_ref());
     }
 
     fn receive_lock_events(&mut self) -> Result<()> {
-        while let Some(session) = &mut self.tools.session {
+        while let Some(session) = &mut self.resources.session {
             match session.next_event(Some(Duration::ZERO)) {
                 Ok(None) => break,
                 Ok(Some(event)) => self.lock_events.push(event),
                 Err(_) => {
-                    self.tools.session = None;
+                    // The locks are gone with the connection, so act on that before reconnecting.
+                    self.resources.session = None;
                     self.lock_events.clear();
                     self.slots.iter_mut().for_each(|slot| slot.disconnect(clock::now()));
                     self.act()?;
@@ -168,6 +190,8 @@ impl Keeper {
         Ok(())
     }
 
+    /// Delivers the lock events that are due. A grant is held back until the keeper has the
+    /// configuration that it names, so that no service starts with an old definition (KP-11).
     fn pass_on_lock_events(&mut self) {
         let describe = |event: &LockEvent| match event.change {
             LockChange::Granted(grant) => (event.id.0, Some(grant.config_version)),
@@ -180,7 +204,8 @@ impl Keeper {
         }
     }
 
-    fn tell_all(&mut self, input: impl Fn(&Work) -> Option<Input>) {
+    /// Gives each service the input that the function returns for its work, if any.
+    fn broadcast(&mut self, input: impl Fn(&Work) -> Option<Input>) {
         let now = clock::now();
         for Slot { service, .. } in &mut self.slots {
             if let Some(input) = input(service.work()) {
@@ -192,23 +217,23 @@ impl Keeper {
     fn receive(&mut self, message: Message) -> Result<()> {
         match message {
             Message::Connected(session) => {
-                self.tools.session = Some(*session);
+                self.resources.session = Some(*session);
                 self.reconciler.connect();
-                self.tell_all(|_| Some(Input::Connected));
+                self.broadcast(|_| Some(Input::Connected));
                 self.report_end();
             }
             Message::Configured(config) => {
                 self.reconciler.configure(config);
                 self.follow_configuration()?;
             }
-            Message::Merged => self.tell_all(|_| Some(Input::Merged)),
+            Message::Merged => self.broadcast(|_| Some(Input::Merged)),
             Message::Removed => {
                 self.reconciler.remove_node();
                 self.follow_configuration()?;
             }
-            Message::Units { slot, orders, input } => {
-                if let Some(slot) = self.slots.iter_mut().find(|it| it.number == slot) {
-                    slot.on_units(orders, input, &self.tools);
+            Message::Units { slot: number, orders, input } => {
+                if let Some(slot) = self.slots.iter_mut().find(|slot| slot.number == number) {
+                    slot.on_units(orders, input, &self.resources);
                 }
             }
             Message::Peers(mut peers) => {
@@ -218,8 +243,9 @@ impl Keeper {
                 }
             }
             Message::Requested { service, input, reply } => {
-                self.tell_all(|work| (work.name == service).then(|| input.clone()));
-                // The command reads the new request after the answer.
+                self.broadcast(|work| (work.name == service).then(|| input.clone()));
+                // Act before replying, because the `cman` command expects to find the updated lock
+                // request as soon as it has the answer.
                 self.act()?;
                 let _too_late = reply.send(Vec::new());
             }
@@ -228,13 +254,14 @@ impl Keeper {
             }
             Message::Signalled => {
                 self.reconciler.end();
-                self.tell_all(|_| Some(Input::KeeperEnds));
+                self.broadcast(|_| Some(Input::KeeperEnds));
                 self.report_end();
             }
         }
         Ok(())
     }
 
+    /// Gives the existing services their current plans, and creates slots for the new ones.
     fn follow_configuration(&mut self) -> Result<()> {
         let present = self.slots.iter_mut().map(|slot| &mut slot.service);
         let Some(new) = self.reconciler.follow(clock::now(), present) else { return Ok(()) };
@@ -244,42 +271,54 @@ impl Keeper {
         Ok(())
     }
 
+    /// Tells the units thread which services exist. The list is not complete while it has only the
+    /// leftovers of a former keeper.
     fn watch(&self, is_complete: bool) {
         let services = self.slots.iter().filter_map(Slot::watch).collect();
-        self.tools.units.send(Command::Watch { services, is_complete });
+        self.resources.units.send(Command::Watch { services, is_complete });
     }
 
+    /// If the keeper is exiting, tells the units thread so, and whether the daemon is still there.
     fn report_end(&self) {
         if self.reconciler.is_ending() {
-            self.tools.units.send(Command::End { has_daemon: self.tools.session.is_some() });
+            self.resources
+                .units
+                .send(Command::End { has_daemon: self.resources.session.is_some() });
         }
     }
 
-    fn add(&mut self, mut service: Service, left_over: Option<Extent>) -> Result<()> {
-        if !std::mem::replace(&mut self.has_had_service, true) {
-            let refusals = [sched::lock_memory(), sched::make_thread_realtime()];
-            refusals.iter().filter_map(|it| it.as_ref().err()).for_each(|it| log(&it.to_string()));
+    fn add(&mut self, mut service: Service, left_over: Option<UnitSet>) -> Result<()> {
+        if !self.has_had_service {
+            self.has_had_service = true;
+            // From now on this thread has deadlines, which swapping or load must not make it miss.
+            let results = [sched::lock_memory(), sched::make_thread_realtime()];
+            for error in results.iter().filter_map(|result| result.as_ref().err()) {
+                log(&error.to_string());
+            }
         }
-        let (addresses, network) = (&service.work().addresses, &mut self.tools.network);
+        let addresses = &service.work().addresses;
+        let network = &mut self.resources.network;
         for address in addresses {
             let failed = |error| format!("cannot remove {}: {error}", address.ip);
             network.remove_left_over(address.ip).map_err(failed)?;
         }
         service.handle(clock::now(), Input::Network(network.problem(addresses)));
-        self.slots.push(Slot::new(self.tools.next_number(), service, left_over)?);
-        self.tools.outbox.waker.wake();
+        self.slots.push(Slot::new(self.resources.next_number(), service, left_over)?);
+        // Let the new service act without waiting for the next tick.
+        self.resources.outbox.waker.wake();
         Ok(())
     }
 
-    fn survey(&mut self) -> Result<()> {
+    /// Reads the network interfaces if that is due, and reports their state to the services.
+    fn poll_network(&mut self) -> Result<()> {
         let now = clock::now();
         let has_address = |slot: &Slot| !slot.service.work().addresses.is_empty();
-        if now < self.survey_at || !self.slots.iter().any(has_address) {
+        if now < self.poll_network_at || !self.slots.iter().any(has_address) {
             return Ok(());
         }
-        self.survey_at = now + SURVEY_INTERVAL;
-        let network = &mut self.tools.network;
-        network.survey().map_err(|error| format!("cannot list the addresses: {error}"))?;
+        self.poll_network_at = now + NETWORK_POLL_INTERVAL;
+        let network = &mut self.resources.network;
+        network.refresh().map_err(|error| format!("cannot list the addresses: {error}"))?;
         for Slot { service, .. } in &mut self.slots {
             if network.take_change(&service.work().addresses) {
                 service.handle(now, Input::InterfaceChanged);
@@ -289,30 +328,34 @@ impl Keeper {
         Ok(())
     }
 
+    /// Advances all services, and carries out their actions.
     fn act(&mut self) -> Result<()> {
         let wall_seconds = clock::wall().as_secs();
-        self.tell_all(|_| Some(Input::WallClock(wall_seconds)));
-        let (mut actions, mut lease) = (Vec::new(), None);
+        self.broadcast(|_| Some(Input::WallClock(wall_seconds)));
+        let mut actions = Vec::new();
+        let mut lease = None;
         for (index, slot) in self.slots.iter_mut().enumerate() {
-            slot.read_lease(&self.tools, &mut lease);
-            actions.extend(
-                slot.service.advance(clock::now()).into_iter().map(|action| (index, action)),
-            );
+            slot.read_lease(&self.resources, &mut lease);
+            for action in slot.service.advance(clock::now()) {
+                actions.push((index, action));
+            }
         }
         // The next holder of an address waits for only 0.1 s, so its removal must not queue behind
         // the actions of other services (KP-04).
         actions.sort_by_key(|(_, action)| *action != Action::RemoveAddress);
         for (index, action) in actions {
-            self.slots[index].perform(action, &mut self.tools)?;
+            self.slots[index].perform(action, &mut self.resources)?;
         }
         Ok(())
     }
 
+    /// Tells the daemon which services may still have units running under an earlier lock (KP-09).
     fn sweep(&mut self) {
         let remaining =
             self.reconciler.sweep(clock::now(), self.slots.iter().map(|slot| &slot.service));
-        if let Some((session, remaining)) = self.tools.session.as_mut().zip(remaining) {
-            // A session that fails here shows that again with its next event.
+        if let Some((session, remaining)) = self.resources.session.as_mut().zip(remaining) {
+            // An error can be ignored here: reading the next event from the session reports it
+            // again.
             drop(session.sweep(remaining));
         }
     }

@@ -1,6 +1,35 @@
-//! `cman-services`, the keeper: it requests the lock of each service, and runs the address and the
-//! unit while this node holds it. `docs/spec/keeper.md` has the rules, and
-//! [`cman_service`] makes the decisions.
+//! `cman-services`, the keeper. It requests the cluster-wide lock of each service from the local
+//! daemon, and runs the service's IP addresses and systemd units while this node holds that lock.
+//!
+//! The decisions are made in [`cman_service::keeper`], which does no I/O and is the place to start
+//! reading. This program reports events to it, and carries out the actions that it returns.
+//!
+//! # Threads
+//!
+//! When a lock is lost, another node takes the service over after a fixed time. The main thread
+//! must be able to remove the addresses and kill the units before then, even if systemd, the daemon
+//! or a disk hangs. So it never waits for another process, and leaves that to other threads:
+//!
+//! | thread | what it waits for | what it sends to the main thread |
+//! |---|---|---|
+//! | units | systemd, and changes of the mount table | `Units` |
+//! | table | the daemon's table of locks, which it polls | `Peers`, `Requested` |
+//! | daemon events | changes of configuration, quorum and membership | `Configured`, `Merged` |
+//! | connection | a daemon that accepts a lock session | `Configured`, `Connected`, `Removed` |
+//! | signals | SIGHUP, SIGINT and SIGTERM | `Signalled` |
+//! | one for each running check | the command of a health or readiness check | `Checked` |
+//!
+//! Each of them puts an [`inbox::Message`] into one shared queue, and wakes the main thread. Only
+//! grants and other lock events bypass the queue: the main thread reads them from its lock session.
+//!
+//! In the other direction, the main thread sends a [`units::Command`] to the units thread through
+//! a channel, and sets two shared variables for the table thread. The table thread uses the same
+//! channel to pass on questions from the `cman` tool, each with a channel for the reply.
+//!
+//! The units thread in turn starts workers for mounts and OCF agents, which can take minutes. They
+//! report back to it, not to the main thread.
+//!
+//! # Modules
 //!
 //! | module | content |
 //! |---|---|
@@ -18,6 +47,8 @@
 //! | [`records`] | the files that outlive a keeper |
 //! | [`daemon`] | what needs a reply of the daemon: the configuration, moves, leaving |
 //! | [`inbox`] | how other threads report to the main thread |
+//!
+//! Numbers such as KP-04 refer to the rules in `docs/spec/keeper.md` and `docs/spec/steps.md`.
 #![forbid(unsafe_code)]
 
 mod check;
@@ -82,7 +113,7 @@ fn main() -> ExitCode {
     if result.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Never waits: a log that is stuck must not delay the end of a service.
+/// Logs a line without blocking, because a stuck log must not delay the stop of a service.
 fn log(text: &str) {
     background_log::write(format!("{PROGRAM}: {text}"));
 }

@@ -1,4 +1,4 @@
-//! The mounts of the kernel.
+//! The kernel's mount table.
 
 use cman_service::units::Mount;
 use rustix::{
@@ -14,12 +14,13 @@ use std::{
 };
 
 const TABLE: &str = "/proc/self/mountinfo";
-/// Containers have such mounts, and their daemons remove them.
-const OF_CONTAINERS: [&str; 3] = ["overlay", "nsfs", "squashfs"];
+/// The types of file system that container engines mount, and remove by themselves.
+const CONTAINER_FILE_SYSTEMS: [&str; 3] = ["overlay", "nsfs", "squashfs"];
 
 #[derive(Debug)]
 pub(crate) struct Mounts {
-    /// The kernel reports each change once to each open file.
+    /// The table is open twice, because the kernel reports a change only once to each open file.
+    /// This one wakes the thread, and the other tells [`Self::refresh`] to read the table.
     for_waking: File,
     for_reading: File,
     table: Vec<Entry>,
@@ -40,7 +41,8 @@ pub(crate) struct Entry {
 }
 
 impl Entry {
-    /// The kernel soon gives a free number to another file system.
+    /// Whether both show the same file system. The number alone is not enough, as it is soon
+    /// reused.
     pub(crate) fn has_file_system_of(&self, other: &Self) -> bool {
         (&self.number, &self.mount.device) == (&other.number, &other.mount.device)
     }
@@ -57,13 +59,14 @@ impl Entry {
 /// Whether a mount holds a disk, also a lazily unmounted one, or one in another namespace.
 pub(crate) fn is_device_busy(device: &str) -> bool {
     let flags = OFlags::EXCL | OFlags::NONBLOCK | OFlags::CLOEXEC;
-    fs::metadata(device).is_ok_and(|it| it.file_type().is_block_device())
+    fs::metadata(device).is_ok_and(|metadata| metadata.file_type().is_block_device())
         && open(device, flags, Mode::empty()).err() == Some(Errno::BUSY)
 }
 
 impl Mounts {
     pub(crate) fn open() -> io::Result<Self> {
-        let (for_waking, for_reading) = (File::open(TABLE)?, File::open(TABLE)?);
+        let for_waking = File::open(TABLE)?;
+        let for_reading = File::open(TABLE)?;
         Ok(Self { for_waking, for_reading, table: own_table()? })
     }
 
@@ -90,19 +93,21 @@ impl Mounts {
 
     /// The mounts that a service could have made for itself since the table was `before`.
     pub(crate) fn added(&self, before: &[Entry]) -> impl Iterator<Item = &Entry> {
-        let own = self.table.iter().filter(|it| it.mount.can_move() && !before.contains(it));
-        own.filter(|it| !OF_CONTAINERS.contains(&it.mount.file_system.as_str()))
+        let own =
+            self.table.iter().filter(|entry| entry.mount.can_move() && !before.contains(entry));
+        own.filter(|entry| !CONTAINER_FILE_SYSTEMS.contains(&entry.mount.file_system.as_str()))
     }
 
-    /// Those of them that have brought a file system to this machine.
+    /// The added mounts whose file system was not mounted anywhere before.
     pub(crate) fn new_file_systems(&self, before: &[Entry]) -> impl Iterator<Item = &Entry> {
-        self.added(before)
-            .filter(|it| it.is_whole && !before.iter().any(|old| old.has_file_system_of(it)))
+        self.added(before).filter(|entry| {
+            entry.is_whole && !before.iter().any(|old| old.has_file_system_of(entry))
+        })
     }
 
     /// The directories that show the file system of a former mount.
     pub(crate) fn places(&self, former: &Entry) -> impl Iterator<Item = &str> {
-        let same = self.table.iter().filter(|it| it.has_file_system_of(former));
+        let same = self.table.iter().filter(|entry| entry.has_file_system_of(former));
         same.map(|entry| entry.mount.directory.as_str())
     }
 
@@ -121,20 +126,22 @@ pub(crate) fn table_of(process: &Path) -> io::Result<Vec<Entry>> {
     Ok(parse(&fs::read(process.join("mountinfo"))?))
 }
 
-/// A column of a table in `/proc`.
+/// Decodes the octal escapes in a column of a table in `/proc`.
 pub(crate) fn unescaped(text: &str) -> String {
     let escapes = [("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")];
     escapes.into_iter().fold(text.to_owned(), |text, (from, to)| text.replace(from, to))
 }
 
-/// An automount point alone is no mount.
+/// Parses `mountinfo`. Automount points are left out, because they hold no file system themselves.
 fn parse(table: &[u8]) -> Vec<Entry> {
     let entry = |line: &str| {
         let (of_mount, of_source) = line.split_once(" - ")?;
         let mut columns = of_mount.split(' ').take(5).chain(of_source.split(' '));
         let mut next = || columns.next().map(unescaped);
-        let (id, parent) = (next()?.parse().ok()?, next()?.parse().ok()?);
-        let (number, is_whole) = (next()?, next()? == "/");
+        let id = next()?.parse().ok()?;
+        let parent = next()?.parse().ok()?;
+        let number = next()?;
+        let is_whole = next()? == "/";
         let mount = Mount { directory: next()?, file_system: next()?, device: next()? };
         let layers = layers(&next().unwrap_or_default());
         (mount.file_system != "autofs").then_some(Entry {
@@ -157,11 +164,12 @@ fn layers(options: &str) -> Vec<PathBuf> {
 
 /// The numbers of the file systems that leave the table together with these mounts.
 pub(crate) fn leaving_with(mounts: &[Entry], table: &[Entry]) -> Vec<String> {
-    let stays = |number| table.iter().any(|it| it.number == number && !mounts.contains(it));
+    let stays =
+        |number| table.iter().any(|entry| entry.number == number && !mounts.contains(entry));
     mounts
         .iter()
-        .filter(|it| it.is_whole && !stays(it.number.as_str()))
-        .map(|it| it.number.clone())
+        .filter(|entry| entry.is_whole && !stays(entry.number.as_str()))
+        .map(|entry| entry.number.clone())
         .collect()
 }
 

@@ -1,5 +1,5 @@
-//! The files that say which units may run on this machine (KP-09). They outlive the keeper and the
-//! daemon, but not the machine.
+//! The *records*: files that say which units may be running on this machine, so that the next
+//! keeper can stop them after a crash (KP-09). They do not survive a reboot.
 
 use cman_client::ipc::paths::{GUARDED_SERVICE_PREFIX, PERMITS_DIR, SERVICES_DIR};
 use cman_config::ServiceAddress;
@@ -14,25 +14,26 @@ const ADDRESS: &str = "CMAN_ADDRESS";
 const ADDRESSES: &str = "CMAN_ADDRESSES";
 const UNIT: &str = "CMAN_UNIT";
 const FENCING: &str = "CMAN_FENCING";
-/// These lines of a record are comments, so they reach the environment of no unit.
+/// These lines of a record are comments, so that they stay out of a unit's environment.
 const MEMBER: &str = "# member ";
 const GROUP: &str = "# control group ";
 
 /// What a later keeper has to stop. The records of release 0.3.0 have neither list.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Extent {
+pub(crate) struct UnitSet {
     pub(crate) units: Vec<String>,
     pub(crate) control_groups: Vec<String>,
 }
 
-impl Extent {
+impl UnitSet {
     pub(crate) fn of(service: &Service) -> Self {
         let units = service.units().into_iter().flat_map(|observation| &observation.units);
         let units = units.map(|(unit, _)| unit.name.clone()).collect();
         Self { units, control_groups: service.groups_to_kill() }
     }
 
-    /// Lets systemd start these units, and no longer the further ones of `before`.
+    /// Creates the permits of these units, and removes those of the units that are only in
+    /// `before`.
     pub(crate) fn permit(&self, before: &Self) -> io::Result<()> {
         let mut gone = before.units.iter().filter(|unit| !self.units.contains(unit));
         gone.try_for_each(|unit| remove_file(&Path::new(PERMITS_DIR).join(unit)))?;
@@ -49,8 +50,8 @@ pub(crate) struct Records {
     guard_dir: PathBuf,
 }
 
-/// What a check has in its environment, and a record as its lines. So a unit can read its record
-/// with `EnvironmentFile=`.
+/// The environment variables of a check. They are also the lines of a record, so that a unit can
+/// read them with `EnvironmentFile=`.
 pub(crate) fn variables(work: &Work, token: u64) -> Vec<(&'static str, String)> {
     let fencing = if work.fencing { "on" } else { "off" };
     let mut variables = vec![
@@ -58,11 +59,13 @@ pub(crate) fn variables(work: &Work, token: u64) -> Vec<(&'static str, String)> 
         ("CMAN_LOCK_TOKEN", token.to_string()),
         (FENCING, fencing.to_owned()),
     ];
-    let addresses: Vec<_> = work.addresses.iter().map(|it| it.ip.to_string()).collect();
+    let addresses: Vec<_> = work.addresses.iter().map(|address| address.ip.to_string()).collect();
     if let Some(first) = addresses.first() {
         variables.extend([(ADDRESS, first.clone()), (ADDRESSES, addresses.join(" "))]);
     }
-    variables.extend(work.unit.clone().map(|unit| (UNIT, unit)));
+    if let Some(unit) = &work.unit {
+        variables.push((UNIT, unit.clone()));
+    }
     variables
 }
 
@@ -75,15 +78,17 @@ impl Records {
         self.guard_dir.join(format!("{GUARDED_SERVICE_PREFIX}{name}"))
     }
 
-    /// The record comes first, so that the next keeper finds each mark.
-    pub(crate) fn write(&self, work: &Work, token: u64, extent: &Extent) -> io::Result<()> {
+    /// Writes the record and, with fencing, the mark that tells `cman-guard` about the service. The
+    /// record comes first, because the next keeper finds a mark only through its record.
+    pub(crate) fn write(&self, work: &Work, token: u64, unit_set: &UnitSet) -> io::Result<()> {
         let lines = variables(work, token).into_iter();
         let mut text: String =
             lines.map(|(name, value)| [name, "='", &value, "'\n"].concat()).collect();
-        text.extend(extent.units.iter().map(|unit| [MEMBER, unit, "\n"].concat()));
-        text.extend(extent.control_groups.iter().map(|path| [GROUP, path, "\n"].concat()));
+        text.extend(unit_set.units.iter().map(|unit| [MEMBER, unit, "\n"].concat()));
+        text.extend(unit_set.control_groups.iter().map(|path| [GROUP, path, "\n"].concat()));
         fs::create_dir_all(&self.directory)?;
-        // The daemon takes each file in the directory for a record.
+        // The draft is outside the directory, because the daemon treats every file in it as a
+        // record.
         let draft = self.directory.with_extension("new");
         fs::write(&draft, text)?;
         fs::rename(draft, self.directory.join(&work.name))?;
@@ -100,10 +105,10 @@ impl Records {
 
     /// What former keepers have left. A record without a unit was not written completely, so
     /// nothing was started.
-    pub(crate) fn left_over(&self) -> io::Result<Vec<(Work, Extent)>> {
+    pub(crate) fn left_over(&self) -> io::Result<Vec<(Work, UnitSet)>> {
         let entries = match fs::read_dir(&self.directory) {
             Ok(entries) => entries,
-            Err(error) => return unless_missing(error, Vec::new()),
+            Err(error) => return ignore_not_found(error, Vec::new()),
         };
         let read = |entry: io::Result<fs::DirEntry>| {
             let entry = entry?;
@@ -128,7 +133,7 @@ impl Records {
                 fencing: value(FENCING) != Some("off"),
                 stop_time: STOP_TIME,
             };
-            Ok((work, Extent { units: list(MEMBER), control_groups: list(GROUP) }))
+            Ok((work, UnitSet { units: list(MEMBER), control_groups: list(GROUP) }))
         };
         entries.map(read).collect()
     }
@@ -140,10 +145,10 @@ fn address(ip: &str) -> Option<ServiceAddress> {
 
 /// Removes a file if it exists.
 pub(crate) fn remove_file(path: &Path) -> io::Result<()> {
-    fs::remove_file(path).or_else(|error| unless_missing(error, ()))
+    fs::remove_file(path).or_else(|error| ignore_not_found(error, ()))
 }
 
-fn unless_missing<T>(error: io::Error, nothing: T) -> io::Result<T> {
+fn ignore_not_found<T>(error: io::Error, nothing: T) -> io::Result<T> {
     if error.kind() == io::ErrorKind::NotFound { Ok(nothing) } else { Err(error) }
 }
 
@@ -161,12 +166,12 @@ mod tests {
             "CMAN_SERVICE='db'\nCMAN_LOCK_TOKEN='7'\nCMAN_FENCING='on'\nCMAN_UNIT='a.target'\n";
         fs::create_dir(&records.directory).unwrap();
         fs::write(records.directory.join("db"), text).unwrap();
-        let (work, extent) = records.left_over().unwrap().remove(0);
+        let (work, unit_set) = records.left_over().unwrap().remove(0);
         assert_eq!((work.unit.as_deref(), work.fencing), (Some("a.target"), true));
-        assert_eq!(extent, Extent::default());
+        assert_eq!(unit_set, UnitSet::default());
     }
 
-    /// KP-09
+    /// Units outlive a keeper, so the next one must be able to find them (KP-09).
     #[test]
     fn the_next_keeper_reads_what_this_one_has_started() {
         let directory = tempfile::tempdir().unwrap();
@@ -183,13 +188,13 @@ mod tests {
                 fencing,
                 stop_time: STOP_TIME,
             };
-            let extent =
-                Extent { units: vec!["a".into(), "b".into()], control_groups: vec!["/a".into()] };
-            records.write(&work, 7, &extent).unwrap();
+            let unit_set =
+                UnitSet { units: vec!["a".into(), "b".into()], control_groups: vec!["/a".into()] };
+            records.write(&work, 7, &unit_set).unwrap();
             assert_eq!(directory.path().join("guard/service-db").exists(), fencing);
             let written = fs::read_to_string(records.directory.join("db")).unwrap();
             assert_eq!(written.replace("'off'", "'on'"), RELEASE_0_4_0);
-            assert_eq!(records.left_over().unwrap(), [(work, extent)]);
+            assert_eq!(records.left_over().unwrap(), [(work, unit_set)]);
             records.remove("db").unwrap();
             assert_eq!(records.left_over().unwrap(), []);
         }

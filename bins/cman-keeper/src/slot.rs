@@ -7,7 +7,7 @@ use crate::{
     inbox::Outbox,
     log,
     network::Network,
-    records::{self, Extent, Records},
+    records::{self, Records, UnitSet},
     units::{Command, Order, Units, Watch},
 };
 use cman_client::{
@@ -21,10 +21,11 @@ use cman_types::Instant;
 use rustix::process::Signal;
 use std::{io, path::PathBuf, thread, time::Duration};
 
-/// What all services use.
+/// The connections and handles that all services share.
 #[derive(Debug)]
-pub(crate) struct Tools {
+pub(crate) struct Resources {
     pub(crate) run_dir: PathBuf,
+    /// `None` while the daemon is not connected.
     pub(crate) session: Option<LockSession>,
     pub(crate) network: Network,
     pub(crate) records: Records,
@@ -34,35 +35,38 @@ pub(crate) struct Tools {
     pub(crate) last_number: u64,
 }
 
-impl Tools {
-    /// A number that no other slot or check has.
+impl Resources {
+    /// Returns a number that no other slot or run of a check has.
     pub(crate) const fn next_number(&mut self) -> u64 {
         self.last_number += 1;
         self.last_number
     }
 }
 
+/// The state machine of one service, together with what is needed to do its I/O.
 #[derive(Debug)]
 pub(crate) struct Slot {
+    /// Identifies the slot in messages. Unlike the name of a service, it is never reused.
     pub(crate) number: u64,
     pub(crate) service: Service,
     pub(crate) lock: LockName,
     pub(crate) request: Option<RequestId>,
     grant: Option<Grant>,
-    /// The token of the last grant.
+    /// The fencing token of the last grant.
     token: u64,
-    /// What the record of a former keeper has named.
+    /// The units in the record that a former keeper has left, if there was one.
     left_over: Option<Vec<String>>,
     /// The units that systemd may start.
-    permitted: Option<Extent>,
-    /// How many orders it has given for its units.
+    permitted: Option<UnitSet>,
+    /// How many orders have been sent to the units thread. That thread counts them too, which
+    /// reveals a report that was made before the latest order.
     orders: u64,
     check: Runs,
     ready_check: Runs,
 }
 
 impl Slot {
-    pub(crate) fn new(number: u64, service: Service, left_over: Option<Extent>) -> Result<Self> {
+    pub(crate) fn new(number: u64, service: Service, left_over: Option<UnitSet>) -> Result<Self> {
         Ok(Self {
             number,
             lock: LockName::of_service(&service.work().name)?,
@@ -70,7 +74,7 @@ impl Slot {
             request: None,
             grant: None,
             token: 0,
-            left_over: left_over.as_ref().map(|extent| extent.units.clone()),
+            left_over: left_over.as_ref().map(|unit_set| unit_set.units.clone()),
             permitted: left_over,
             orders: 0,
             check: Runs::default(),
@@ -78,9 +82,10 @@ impl Slot {
         })
     }
 
-    /// `None` if the service has no unit.
+    /// Describes the service for the units thread. Returns `None` if it has no unit.
     pub(crate) fn watch(&self) -> Option<Watch> {
-        let (work, left_over) = (self.service.work(), self.left_over.clone());
+        let work = self.service.work();
+        let left_over = self.left_over.clone();
         Some(Watch {
             slot: self.number,
             service: work.name.clone(),
@@ -118,12 +123,12 @@ impl Slot {
         self.service.handle(now, input);
     }
 
-    /// Passes on the result of a check, if that is the present one of this service.
+    /// Passes on the result of a check, unless the run was cancelled or belongs to another service.
     pub(crate) fn on_checked(&mut self, number: u64, outcome: &Outcome) {
-        let (name, output, input) = if let Some(it) = self.check.finish(number, outcome) {
-            ("check", it.output, Input::Checked(it.result))
-        } else if let Some(it) = self.ready_check.finish(number, outcome) {
-            ("readiness check", it.output, Input::ReadyChecked(it.result))
+        let (name, output, input) = if let Some(finished) = self.check.finish(number, outcome) {
+            ("check", finished.output, Input::Checked(finished.result))
+        } else if let Some(finished) = self.ready_check.finish(number, outcome) {
+            ("readiness check", finished.output, Input::ReadyChecked(finished.result))
         } else {
             return;
         };
@@ -133,29 +138,38 @@ impl Slot {
         self.service.handle(clock::now(), input);
     }
 
-    /// Passes on what the units report, unless a later order has outdated it.
-    pub(crate) fn on_units(&mut self, orders: u64, input: Input, tools: &Tools) {
+    /// Passes on a report from the units thread, which had carried out `orders` orders by then.
+    pub(crate) fn on_units(&mut self, orders: u64, input: Input, resources: &Resources) {
+        // An old report is dangerous: "nothing runs" from before a start would look like a stop.
         if orders != self.orders {
             return;
         }
         self.service.handle(clock::now(), input);
+        // A running service can gain or lose units, and its record and permits have to follow.
         if self.permitted.is_some()
-            && let Err(error) = self.permit(tools)
+            && let Err(error) = self.permit(resources)
         {
             self.log(&format!("cannot record its units: {error}"));
         }
     }
 
-    /// When the lock was seen to be held.
-    fn held_at(&self, tools: &Tools) -> Option<Instant> {
-        tools.session.as_ref()?.held_at(self.grant.as_ref()?)
+    /// Reads the lease. Returns the time of the reading if the lock is still held.
+    fn held_at(&self, resources: &Resources) -> Option<Instant> {
+        resources.session.as_ref()?.held_at(self.grant.as_ref()?)
     }
 
-    /// `last`: the tenure and the result of the reading before, which many services can share.
-    pub(crate) fn read_lease(&mut self, tools: &Tools, last: &mut Option<(u64, Option<Instant>)>) {
+    /// Tells a holder whether it still has its lock.
+    ///
+    /// All grants of one *tenure*, an unbroken period in which this node has quorum, depend on the
+    /// same lease. So `last` caches the tenure and the result of a reading for the next service.
+    pub(crate) fn read_lease(
+        &mut self,
+        resources: &Resources,
+        last: &mut Option<(u64, Option<Instant>)>,
+    ) {
         let Some(Grant { tenure, .. }) = self.grant else { return };
-        last.take_if(|(read, _)| *read != tenure);
-        if let (_, Some(at)) = *last.get_or_insert_with(|| (tenure, self.held_at(tools))) {
+        last.take_if(|(cached_tenure, _)| *cached_tenure != tenure);
+        if let (_, Some(at)) = *last.get_or_insert_with(|| (tenure, self.held_at(resources))) {
             self.service.handle(at, Input::Holds);
         } else {
             self.grant = None;
@@ -163,20 +177,22 @@ impl Slot {
         }
     }
 
-    /// An error ends the keeper, without a release. The next one cleans up.
-    pub(crate) fn perform(&mut self, action: Action, tools: &mut Tools) -> Result<()> {
+    /// Carries out an action. An error makes the keeper exit without releasing its locks, and the
+    /// next keeper cleans up.
+    pub(crate) fn perform(&mut self, action: Action, resources: &mut Resources) -> Result<()> {
         let work = self.service.work();
         match action {
-            Action::PutAddress => self.put_addresses(tools),
-            Action::Announce => self.announce(tools),
+            Action::PutAddress => self.put_addresses(resources),
+            Action::Announce => self.announce(resources),
             Action::RemoveAddress => {
                 for address in &work.addresses {
                     let failed = |error| format!("cannot remove {}: {error}", address.ip);
-                    tools.network.remove(address).map_err(failed)?;
+                    resources.network.remove(address).map_err(failed)?;
                 }
             }
-            Action::StartUnits => match self.permit(tools) {
-                Ok(true) => self.order(Order::Start, tools),
+            Action::StartUnits => match self.permit(resources) {
+                Ok(true) => self.order(Order::Start, resources),
+                // The lock has been lost in the meantime, so nothing may start.
                 Ok(false) => {}
                 Err(error) => {
                     let problem = format!("cannot record the unit: {error}");
@@ -184,66 +200,74 @@ impl Slot {
                 }
             },
             Action::WithdrawPermits => {
-                Extent::default().permit(&self.permitted.take().unwrap_or_default())?;
+                UnitSet::default().permit(&self.permitted.take().unwrap_or_default())?;
             }
-            Action::StopUnits(units) => self.order(Order::Stop(units), tools),
-            Action::Terminate(groups) => self.signal(&groups, tools, |it| it.signal(Signal::TERM)),
-            Action::Kill(groups) => self.signal(&groups, tools, ControlGroup::kill),
-            Action::KillUsers => self.order(Order::KillUsers, tools),
+            Action::StopUnits(units) => self.order(Order::Stop(units), resources),
+            Action::Terminate(groups) => {
+                self.signal(&groups, resources, |group| group.signal(Signal::TERM))
+            }
+            Action::Kill(groups) => self.signal(&groups, resources, ControlGroup::kill),
+            Action::KillUsers => self.order(Order::KillUsers, resources),
             Action::ForgetUnits => {
                 let failed = |error| format!("cannot remove the record of {}: {error}", work.name);
-                tools.records.remove(&work.name).map_err(failed)?;
-                self.order(Order::Forget, tools);
+                resources.records.remove(&work.name).map_err(failed)?;
+                self.order(Order::Forget, resources);
             }
             Action::RunCheck(ServiceCheck { command, timeout, .. }) => {
                 let check = self.check_of(command, timeout);
-                self.check.start(check, tools.next_number(), &tools.outbox)?;
+                self.check.start(check, resources.next_number(), &resources.outbox)?;
             }
             Action::CancelCheck => self.check.cancel(),
             Action::RunReadyCheck(ReadyCheck { command, timeout, .. }) => {
                 let check = self.check_of(command, timeout);
-                self.ready_check.start(check, tools.next_number(), &tools.outbox)?;
+                self.ready_check.start(check, resources.next_number(), &resources.outbox)?;
             }
             Action::CancelReadyCheck => self.ready_check.cancel(),
             Action::Log(text) => self.log(&text),
-            action => self.tell_daemon(action, tools)?,
+            action => self.tell_daemon(action, resources)?,
         }
         Ok(())
     }
 
-    /// An address that fails does not keep the others from being renewed.
-    fn put_addresses(&mut self, tools: &mut Tools) {
+    /// Adds or renews the addresses, and checks the lock before each one. An address that fails
+    /// does not keep the others from being renewed.
+    fn put_addresses(&mut self, resources: &mut Resources) {
         for address in self.service.work().addresses.clone() {
-            if self.held_at(tools).is_some()
-                && let Err(problem) = tools.network.put(&address)
+            if self.held_at(resources).is_some()
+                && let Err(problem) = resources.network.put(&address)
             {
                 self.service.handle(clock::now(), Input::Failed(problem));
             }
         }
     }
 
-    fn announce(&self, tools: &mut Tools) {
+    fn announce(&self, resources: &mut Resources) {
         for address in &self.service.work().addresses {
-            if self.held_at(tools).is_some()
-                && let Err(error) = tools.network.announce(address)
+            if self.held_at(resources).is_some()
+                && let Err(error) = resources.network.announce(address)
             {
                 self.log(&format!("cannot announce {}: {error}", address.ip));
             }
         }
     }
 
-    /// A session that fails here shows that again with its next event.
-    fn tell_daemon(&mut self, action: Action, tools: &mut Tools) -> io::Result<()> {
-        let (run_dir, lock) = (tools.run_dir.clone(), self.lock.clone());
-        let Some(session) = &mut tools.session else { return Ok(()) };
+    /// Carries out an action that concerns the daemon. Errors of the session can be ignored here,
+    /// because reading its next event reports them again.
+    fn tell_daemon(&mut self, action: Action, resources: &mut Resources) -> io::Result<()> {
+        let run_dir = resources.run_dir.clone();
+        let lock = self.lock.clone();
+        let Some(session) = &mut resources.session else { return Ok(()) };
         match (action, self.request) {
             (Action::Request { rank, obstacle }, _) => {
                 let terms = self.service.request_terms(lock, rank, obstacle);
                 self.request = session.request(terms).ok();
             }
             (Action::Occupy(note), former) => {
+                // Request before releasing, so that no other node gets the lock in between.
                 self.request = session.request(reports::occupying_terms(lock, note)).ok();
-                drop(former.map(|id| session.release(id)));
+                if let Some(id) = former {
+                    drop(session.release(id));
+                }
                 self.grant = None;
             }
             (Action::Describe(state), Some(id)) => drop(session.describe(id, &state.to_string())),
@@ -260,7 +284,7 @@ impl Slot {
             }
             (Action::EndMembership, _) => {
                 self.log("this node ends its membership, so that it is fenced");
-                // The next failed attempt to stop repeats it.
+                // If this fails, the next failed attempt to stop the service tries it again.
                 thread::Builder::new().spawn(move || daemon::end_membership(&run_dir))?;
             }
             _ => {}
@@ -268,34 +292,40 @@ impl Slot {
         Ok(())
     }
 
-    /// Records the present units, and permits them if the lock is still held. Returns whether
-    /// they are permitted.
-    fn permit(&mut self, tools: &Tools) -> io::Result<bool> {
-        let extent = Extent::of(&self.service);
-        if self.grant.is_none() || self.permitted.as_ref() == Some(&extent) {
+    /// Records the current units on disk and, if the lock is still held, creates the permits that
+    /// let systemd start them. Returns whether they may start.
+    fn permit(&mut self, resources: &Resources) -> io::Result<bool> {
+        let unit_set = UnitSet::of(&self.service);
+        if self.grant.is_none() || self.permitted.as_ref() == Some(&unit_set) {
             return Ok(self.grant.is_some());
         }
-        tools.records.write(self.service.work(), self.token, &extent)?;
+        resources.records.write(self.service.work(), self.token, &unit_set)?;
         // The lock is checked after the record is written. If the daemon is restarted after this
         // check, the new one is certain to find the record (KP-09).
-        if self.held_at(tools).is_none() {
+        if self.held_at(resources).is_none() {
             return Ok(false);
         }
         let before = self.permitted.take().unwrap_or_default();
-        self.permitted.insert(extent).permit(&before).map(|()| true)
+        self.permitted.insert(unit_set).permit(&before).map(|()| true)
     }
 
-    fn order(&mut self, order: Order, tools: &Tools) {
+    fn order(&mut self, order: Order, resources: &Resources) {
         if self.service.work().unit.is_some() {
             self.orders += 1;
-            tools.units.send(Command::Order { slot: self.number, order });
+            resources.units.send(Command::Order { slot: self.number, order });
         }
     }
 
-    fn signal(&self, groups: &[String], tools: &Tools, how: fn(&ControlGroup) -> io::Result<()>) {
+    /// Signals the processes of these control groups directly, because systemd may hang (KP-05).
+    fn signal(
+        &self,
+        groups: &[String],
+        resources: &Resources,
+        send: fn(&ControlGroup) -> io::Result<()>,
+    ) {
+        let Some(root) = &resources.control_groups else { return };
         for group in groups {
-            if let Some(Err(error)) = tools.control_groups.as_ref().map(|it| how(&it.below(group)))
-            {
+            if let Err(error) = send(&root.below(group)) {
                 self.log(&format!("cannot end the processes of {group}: {error}"));
             }
         }

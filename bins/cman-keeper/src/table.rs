@@ -1,5 +1,8 @@
-//! The thread that reads the table of locks: the requests of other nodes, and the questions of
-//! commands (KP-16). The daemon has no event for either.
+//! The thread that polls the daemon's table of locks, because no event reports changes to it.
+//!
+//! The table shows whether other nodes are candidates for a service. It also serves as a mailbox: a
+//! `cman` command asks all keepers a *question* by requesting a lock with a special name, and each
+//! keeper answers with requests of its own, one for each line (KP-16).
 
 use crate::{
     PROGRAM, Result, daemon,
@@ -32,25 +35,29 @@ use std::{
     time::Duration,
 };
 
-/// The interval while systemd works on an answer.
+/// The polling interval while an answer is being prepared.
 const SHORT_INTERVAL: Duration = Duration::from_millis(20);
-/// LK-04: a node with a shorter tenure would yield a lock that a move hands to it.
+/// How long this node must have had quorum before it answers. A move may follow the answer, and any
+/// earlier the node would pass up the lock that is handed to it (LK-04).
 const TENURE_MIN: Duration = STOP_TIME.saturating_add(Duration::from_millis(500));
-/// Further questions wait, so that the answers leave room for the requests of services.
+/// How many questions are answered at a time. Answers are lock requests, and have to leave room for
+/// the requests of services.
 const QUESTIONS_MAX: usize = 8;
 
-/// What the main thread needs of the table.
+/// What the thread has to poll for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Interest {
-    /// The feature level has no locks.
+    /// The cluster's feature level does not support locks, or is not known yet.
     Nothing,
-    /// This keeper has never had a service, so only the trial of a first one concerns it.
+    /// This keeper has never had a service. It polls slowly, since the only question to expect is
+    /// whether it could run a first one.
     RareQuestions,
     Questions,
+    /// A decision of some service also depends on the requests of other nodes.
     QuestionsAndPeers,
 }
 
-/// The handle of the thread.
+/// The main thread's handle to the table thread.
 #[derive(Debug)]
 pub(crate) struct Table {
     interest: Arc<Lock<Interest>>,
@@ -59,6 +66,7 @@ pub(crate) struct Table {
     thread: thread::Thread,
 }
 
+/// The state of the table thread.
 struct Reader {
     run_dir: PathBuf,
     interest: Arc<Lock<Interest>>,
@@ -67,11 +75,12 @@ struct Reader {
     outbox: Outbox,
 }
 
-/// An answer stands in the table until this is dropped.
+/// The answer to one question. It has its own session, so dropping it removes it from the table.
 struct Answer {
     session: LockSession,
-    /// The version of the configuration for which it waits.
+    /// The version of the configuration that the main thread must have acted on first, if any.
     version: Option<u64>,
+    /// Where the lines will arrive, and the deadline for them. `None` once they have been sent.
     awaited: Option<(Receiver<Vec<Line>>, Instant)>,
 }
 
@@ -111,20 +120,23 @@ impl Reader {
             thread::park();
         }
         loop {
-            // `daemon::follow` reports a daemon that cannot be reached.
+            // The error is not logged, because `daemon::follow` reports an unreachable daemon.
             drop(self.follow());
             thread::sleep(POLL_INTERVAL);
         }
     }
 
+    /// Polls the table until an error occurs.
     fn follow(&self) -> Result<()> {
         let mut daemon = daemon::connect(&self.run_dir)?;
-        let (own, mut answers) = (daemon.status()?.node, BTreeMap::new());
+        let own_node = daemon.status()?.node;
+        let mut answers = BTreeMap::new();
         let lease = LeaseReader::open(&self.run_dir)?;
         loop {
             if self.interest() == Interest::QuestionsAndPeers {
-                self.outbox.send(Message::Peers(peers(&daemon.service_locks()?, own)));
+                self.outbox.send(Message::Peers(peers(&daemon.service_locks()?, own_node)));
             }
+            // Withdraw the answers whose question has gone, and begin to answer new questions.
             let open = questions(&daemon.locks_below(inquiry::PREFIX)?);
             answers.retain(|name, _| open.contains_key(name));
             for (name, question) in open {
@@ -132,11 +144,16 @@ impl Reader {
                     answers.insert(name.clone(), self.begin(&name, question)?);
                 }
             }
+            // A node without quorum has no tenure to wait for, and says so in its answer.
             let tenure = lease.quorate_since().map(|since| clock::now().since(since));
             if tenure.is_none_or(|tenure| tenure >= TENURE_MIN) {
                 let version = *self.version.lock();
-                let mut due = answers.iter_mut().filter(|(_, answer)| answer.version <= version);
-                due.try_for_each(|(name, it)| it.complete(name, tenure.is_some()))?;
+                for (name, answer) in &mut answers {
+                    // `None` sorts first, so an answer that needs no version is always due.
+                    if answer.version <= version {
+                        answer.complete(name, tenure.is_some())?;
+                    }
+                }
             }
             let is_busy = answers.values().any(|answer| answer.awaited.is_some());
             thread::park_timeout(match self.interest() {
@@ -147,6 +164,7 @@ impl Reader {
         }
     }
 
+    /// Acknowledges a question, and passes it to the thread that can answer it.
     fn begin(&self, name: &LockName, question: Question) -> Result<Answer> {
         let mut session = LockSession::open(&self.run_dir, Socket::Admin, PROGRAM)?;
         session.request(Line::Begun.to_terms(name))?;
@@ -165,7 +183,7 @@ impl Reader {
             }
             Question::Address(ip, interface) => {
                 let mut network = Network::open()?;
-                network.survey()?;
+                network.refresh()?;
                 let problem = network.problem(&[ServiceAddress { ip, prefix: None, interface }]);
                 reply.send(Vec::from_iter(problem.map(Line::Obstacle)))?;
             }
@@ -181,8 +199,9 @@ impl Reader {
 }
 
 impl Answer {
+    /// Publishes the lines if they have arrived, or an obstacle if the deadline has passed.
     fn complete(&mut self, name: &LockName, is_quorate: bool) -> Result<()> {
-        // This also sends the lines for which the socket had no room.
+        // Reading events also flushes the lines that did not fit into the socket earlier.
         while self.session.next_event(Some(Duration::ZERO))?.is_some() {}
         let Some((lines, end)) = &self.awaited else { return Ok(()) };
         let lines = match lines.try_recv() {
@@ -199,20 +218,21 @@ impl Answer {
     }
 }
 
+/// Decodes the open questions. One question can consist of several requests with the same name.
 fn questions(requests: &[ListedLock]) -> BTreeMap<LockName, Question> {
     let of_name = |requests: &[ListedLock]| {
-        let terms: Vec<_> = requests.iter().map(|it| &it.terms).collect();
+        let terms: Vec<_> = requests.iter().map(|request| &request.terms).collect();
         Some((terms.first()?.name.clone(), Question::from_requests(&terms)?))
     };
     requests.chunk_by(|a, b| a.terms.name == b.terms.name).filter_map(of_name).collect()
 }
 
-/// The requests for each lock follow each other.
-fn peers(requests: &[ListedLock], own: NodeId) -> BTreeMap<LockName, Peers> {
+/// Summarizes what the nodes report about each service. The requests must be grouped by lock.
+fn peers(requests: &[ListedLock], own_node: NodeId) -> BTreeMap<LockName, Peers> {
     let of_lock = |requests: &[ListedLock]| {
         let lock = &requests.first()?.terms.name;
         let reports = Reports::of(lock.service()?, requests);
-        Some((lock.clone(), Peers::of(&reports, own)))
+        Some((lock.clone(), Peers::of(&reports, own_node)))
     };
     requests.chunk_by(|a, b| a.terms.name == b.terms.name).filter_map(of_lock).collect()
 }

@@ -33,7 +33,8 @@ fn gratuitous_arp(mac: [u8; 6], address: Ipv4Addr) -> Frame {
 /// RFC 4861: an advertisement to all nodes that overrides what they have stored.
 fn unsolicited_advertisement(mac: [u8; 6], address: Ipv6Addr) -> Frame {
     const LENGTH: u8 = 32;
-    let (address, all_nodes) = (address.octets(), ALL_NODES.octets());
+    let address = address.octets();
+    let all_nodes = ALL_NODES.octets();
     let (overriding, target_option): (&[u8], _) = (&[136, 0, 0, 0, 0x20, 0, 0, 0], [2, 1]);
     let mut message = [overriding, &address, &target_option, &mac].concat();
     let checked = [&address[..], &all_nodes, &[0, LENGTH, 0, ICMPV6], &message].concat();

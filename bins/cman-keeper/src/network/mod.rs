@@ -18,7 +18,7 @@ pub(crate) struct Network {
     netlink: Netlink,
     changes: LinkChanges,
     sender: Option<EthernetSender>,
-    /// What the last survey has found.
+    /// The addresses of this machine at the last refresh.
     addresses: Vec<Assigned>,
     links: BTreeMap<LinkKey, Option<Link>>,
     /// The addresses that this keeper has added.
@@ -29,25 +29,24 @@ pub(crate) struct Network {
 
 impl Network {
     pub(crate) fn open() -> io::Result<Self> {
-        let (links, placed) = (BTreeMap::new(), BTreeMap::new());
         Ok(Self {
             netlink: Netlink::open()?,
             changes: LinkChanges::open()?,
             changed: BTreeSet::new(),
             sender: None,
             addresses: Vec::new(),
-            links,
-            placed,
+            links: BTreeMap::new(),
+            placed: BTreeMap::new(),
         })
     }
 
-    /// Reads the addresses of this machine anew.
-    pub(crate) fn survey(&mut self) -> io::Result<()> {
+    /// Reads the addresses of this machine again, and notes which interfaces have changed.
+    pub(crate) fn refresh(&mut self) -> io::Result<()> {
         self.addresses = self.netlink.addresses()?;
         self.links.clear();
         let links = self.changes.take();
         for (address, link) in &self.placed {
-            let is_there = self.addresses.iter().any(|it| it.address == address.ip);
+            let is_there = self.addresses.iter().any(|assigned| assigned.address == address.ip);
             if !is_there || links.as_ref().is_none_or(|links| links.contains(&link.index)) {
                 self.changed.insert(address.clone());
             }
@@ -55,12 +54,14 @@ impl Network {
         Ok(())
     }
 
-    /// KP-03: whether the interface of one of these addresses has changed since the last call.
+    /// Whether the interface of one of these addresses has changed since the last call. Neighbours
+    /// may then have an old hardware address or port, and need a new announcement (KP-03).
     pub(crate) fn take_change(&mut self, addresses: &[ServiceAddress]) -> bool {
+        // `any` would stop at the first match, and leave the other addresses marked.
         addresses.iter().filter(|address| self.changed.remove(address)).count() > 0
     }
 
-    /// Why one of these addresses cannot be used here, by the last survey.
+    /// Why one of these addresses cannot be used here, as of the last refresh.
     pub(crate) fn problem(&mut self, addresses: &[ServiceAddress]) -> Option<String> {
         let no_carrier =
             |link: Link| (!link.has_carrier).then(|| format!("{} has no carrier", link.name));
@@ -86,7 +87,9 @@ impl Network {
         Ok(link)
     }
 
-    /// KP-02: a network manager may remove the address of the node together with the carrier.
+    /// The interface to which the address was added. The address stays there if the subnet
+    /// disappears, because a network manager may remove the node's address with the carrier
+    /// (KP-02).
     fn former_link(&mut self, address: &ServiceAddress) -> Option<Link> {
         let index = self.placed.get(address)?.index;
         self.link(LinkKey::Index(index)).ok()?.filter(|_| !self.is_permanent(address.ip, index))
@@ -103,34 +106,51 @@ impl Network {
     }
 
     fn is_permanent(&self, ip: IpAddr, index: u32) -> bool {
-        let mut own = self.addresses.iter().filter(|it| it.address == ip && !it.is_of_keeper);
-        own.any(|it| it.index == index || !is_link_local(ip))
+        let mut own = self
+            .addresses
+            .iter()
+            .filter(|assigned| assigned.address == ip && !assigned.is_of_keeper);
+        own.any(|assigned| assigned.index == index || !is_link_local(ip))
     }
 
-    /// KP-19: whether the address comes before those that the node has on its interface. The
-    /// kernel takes the first IPv4 address as the source where no subnet decides.
+    /// Whether the address comes before the node's own ones on its interface. It then has to be
+    /// added again, because the kernel uses the first IPv4 address as the default source (KP-19).
     fn is_ahead(&self, ip: IpAddr, index: u32) -> bool {
-        let all = || self.addresses.iter().filter(|it| it.index == index && it.address.is_ipv4());
-        let first_own = all().position(|it| !it.is_of_keeper);
-        all().take(first_own.unwrap_or(0)).any(|it| it.address == ip)
+        let all = || {
+            self.addresses
+                .iter()
+                .filter(|assigned| assigned.index == index && assigned.address.is_ipv4())
+        };
+        let first_own = all().position(|assigned| !assigned.is_of_keeper);
+        all().take(first_own.unwrap_or(0)).any(|assigned| assigned.address == ip)
     }
 
-    /// KP-19: the prefix of an address whose subnet the interface does not have.
+    /// The prefix of the address if its interface is not in that subnet, in which case replies need
+    /// a route of their own (KP-19).
     fn foreign_prefix(&self, address: &ServiceAddress, index: u32) -> Option<u8> {
         let prefix = address.prefix.filter(|prefix| *prefix < full_prefix(address.ip))?;
-        let mut own = self.addresses.iter().filter(|it| it.index == index && it.prefix <= prefix);
-        (!is_link_local(address.ip) && !own.any(|it| it.covers(address.ip))).then_some(prefix)
+        let mut own = self
+            .addresses
+            .iter()
+            .filter(|assigned| assigned.index == index && assigned.prefix <= prefix);
+        (!is_link_local(address.ip) && !own.any(|assigned| assigned.covers(address.ip)))
+            .then_some(prefix)
     }
 
     /// Adds the address or renews it, which also restores one that another program has removed.
     pub(crate) fn put(&mut self, address: &ServiceAddress) -> Result<(), String> {
-        let link = match self.link_for(address).or_else(|it| self.former_link(address).ok_or(it)) {
+        let link = match self
+            .link_for(address)
+            .or_else(|problem| self.former_link(address).ok_or(problem))
+        {
             Ok(link) => link,
-            // The surveys decide whether the problem lasts.
+            // The problem may be brief. If it lasts, the periodic readings of the interfaces show
+            // it.
             Err(_) if self.placed.contains_key(address) => return Ok(()),
             Err(problem) => return Err(problem),
         };
-        let (ip, index) = (address.ip, link.index);
+        let ip = address.ip;
+        let index = link.index;
         let failed = |error| format!("cannot add {ip} to {}: {error}", link.name);
         if self
             .placed
@@ -156,12 +176,15 @@ impl Network {
         Ok(())
     }
 
-    /// KP-09: removes this address and its route where a former keeper has left them.
+    /// Removes this address and its route, in case a former keeper has left them behind (KP-09).
     pub(crate) fn remove_left_over(&mut self, ip: IpAddr) -> io::Result<()> {
-        self.survey()?;
+        self.refresh()?;
         reply_route::remove(&mut self.netlink, ip);
-        let mut found = self.addresses.iter().filter(|it| it.address == ip && it.is_of_keeper);
-        found.try_for_each(|it| self.netlink.remove(it.index, ip))
+        let mut found = self
+            .addresses
+            .iter()
+            .filter(|assigned| assigned.address == ip && assigned.is_of_keeper);
+        found.try_for_each(|assigned| self.netlink.remove(assigned.index, ip))
     }
 
     pub(crate) fn announce(&mut self, address: &ServiceAddress) -> io::Result<()> {
@@ -182,14 +205,18 @@ const fn is_link_local(ip: IpAddr) -> bool {
 
 /// The interface with the smallest subnet that contains the address.
 fn by_subnet(addresses: &[Assigned], ip: IpAddr) -> Option<u32> {
-    addresses.iter().filter(|it| it.covers(ip)).max_by_key(|it| it.prefix).map(|it| it.index)
+    addresses
+        .iter()
+        .filter(|assigned| assigned.covers(ip))
+        .max_by_key(|assigned| assigned.prefix)
+        .map(|assigned| assigned.index)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// KP-02
+    /// An address without a configured interface goes to the most specific subnet (KP-02).
     #[test]
     fn the_smallest_subnet_of_the_family_decides() {
         let subnets = [("10.0.0.1", 8), ("10.1.2.1", 24), ("fd00::1", 64), ("10.1.2.9", 32)];

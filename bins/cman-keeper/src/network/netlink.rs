@@ -15,7 +15,8 @@ use rustix::{
 };
 use std::{collections::BTreeSet, io, net::IpAddr, os::fd::OwnedFd};
 
-/// KP-02: the seconds after which the kernel removes an address that is not renewed.
+/// The seconds after which the kernel removes an address that is not renewed. This takes the
+/// address away even if the keeper has died (KP-02).
 const LIFETIME: u32 = 2;
 /// The kernel sends no larger datagram unless the reader offers more.
 const DATAGRAM_BYTES_MAX: usize = 32 * 1024;
@@ -53,7 +54,7 @@ pub(crate) struct Link {
     pub(crate) index: u32,
     pub(crate) name: String,
     pub(crate) has_carrier: bool,
-    /// `None` if it is no Ethernet.
+    /// `None` if it is not an Ethernet interface.
     pub(crate) mac: Option<[u8; 6]>,
 }
 
@@ -81,8 +82,8 @@ impl LinkChanges {
 
     /// The indices of the interfaces that have changed; `None` if notices were lost.
     pub(crate) fn take(&self) -> Option<BTreeSet<u32>> {
-        let (mut indices, mut start) =
-            (BTreeSet::new(), [0; MESSAGE_HEADER_BYTES + LINK_HEADER_BYTES]);
+        let mut indices = BTreeSet::new();
+        let mut start = [0; MESSAGE_HEADER_BYTES + LINK_HEADER_BYTES];
         loop {
             match net::recv(&self.0, &mut start, RecvFlags::DONTWAIT) {
                 Ok(_) => {
@@ -115,13 +116,14 @@ impl Netlink {
 
     /// `None` if there is no such interface.
     pub(crate) fn link(&mut self, key: &LinkKey) -> io::Result<Option<Link>> {
-        let (mut request, mut found) = (LinkMessage::default(), None);
+        let mut request = LinkMessage::default();
+        let mut found = None;
         match key {
             LinkKey::Index(index) => request.header.index = *index,
             LinkKey::Name(name) => request.attributes.push(LinkAttribute::IfName(name.clone())),
         }
         let request = RouteNetlinkMessage::GetLink(request);
-        unless_absent(self.request(request, NLM_F_ACK, |payload| found = link(payload)))?;
+        ignore_absent(self.request(request, NLM_F_ACK, |payload| found = link(payload)))?;
         Ok(found)
     }
 
@@ -145,7 +147,7 @@ impl Netlink {
     /// Removes an address of a keeper, if it is there.
     pub(crate) fn remove(&mut self, index: u32, address: IpAddr) -> io::Result<()> {
         let request = RouteNetlinkMessage::DelAddress(address_message(index, address));
-        unless_absent(self.request(request, NLM_F_ACK, |_| {}))
+        ignore_absent(self.request(request, NLM_F_ACK, |_| {}))
     }
 
     /// The kernel answers within the call that sends, so this waits for no other process.
@@ -172,7 +174,8 @@ impl Netlink {
                 match reply.message_type() {
                     _ if reply.sequence_number() != self.sequence => {}
                     NLMSG_DONE | NLMSG_ERROR => {
-                        let code = payload.first_chunk().map_or(0, |it| i32::from_ne_bytes(*it));
+                        let code =
+                            payload.first_chunk().map_or(0, |word| i32::from_ne_bytes(*word));
                         return if code < 0 {
                             Err(io::Error::from_raw_os_error(-code))
                         } else {
@@ -187,7 +190,7 @@ impl Netlink {
     }
 }
 
-fn unless_absent(result: io::Result<()>) -> io::Result<()> {
+fn ignore_absent(result: io::Result<()>) -> io::Result<()> {
     match result.as_ref().err().and_then(Errno::from_io_error) {
         Some(Errno::NODEV | Errno::NXIO | Errno::ADDRNOTAVAIL) => Ok(()),
         _ => result,
@@ -205,14 +208,17 @@ pub(super) const fn full_prefix(address: IpAddr) -> u8 {
 fn address_message(index: u32, address: IpAddr) -> AddressMessage {
     let mut message = AddressMessage::default();
     message.header.family = family(address);
-    (message.header.index, message.header.prefix_len) = (index, full_prefix(address));
+    message.header.index = index;
+    message.header.prefix_len = full_prefix(address);
     message.attributes = vec![AddressAttribute::Local(address), AddressAttribute::Address(address)];
     message
 }
 
 fn assigned(payload: &[u8]) -> Option<Assigned> {
     let message = AddressMessage::parse(payload).ok()?;
-    let (mut local, mut peer, mut is_short) = (None, None, false);
+    let mut local = None;
+    let mut peer = None;
+    let mut is_short = false;
     for attribute in message.attributes {
         match attribute {
             AddressAttribute::Local(address) => local = Some(address),
@@ -221,8 +227,9 @@ fn assigned(payload: &[u8]) -> Option<Assigned> {
             _ => {}
         }
     }
-    let (address, index, prefix) =
-        (local.or(peer)?, message.header.index, message.header.prefix_len);
+    let address = local.or(peer)?;
+    let index = message.header.index;
+    let prefix = message.header.prefix_len;
     Some(Assigned {
         index,
         address,

@@ -1,4 +1,4 @@
-//! KP-19: the route from an address to a subnet in which the node has no address of its own.
+//! The route for replies from an address in whose subnet the node has no address itself (KP-19).
 //!
 //! A rule sends only the packets from that address to a routing table, whose one route leads to the
 //! interface. So all other traffic of the node keeps its routes and its source.
@@ -17,13 +17,14 @@ const PRIORITY: u32 = 32765;
 
 /// Adds what is missing of the route and its rule.
 pub(super) fn put(netlink: &mut Netlink, index: u32, ip: IpAddr, prefix: u8) -> io::Result<()> {
-    let (mut route, mut rule) = (route(ip), rule(ip));
+    let mut route = route(ip);
+    let mut rule = rule(ip);
     route.attributes.push(RouteAttribute::Oif(index));
     rule.header.dst_len = prefix;
     rule.attributes.push(RuleAttribute::Destination(ip));
     for request in [NewRoute(route), NewRule(rule)] {
         match netlink.request(request, NLM_F_ACK | NLM_F_CREATE | NLM_F_EXCL, |_| {}) {
-            // The surveys report an interface that is down.
+            // The periodic readings of the interfaces report one that is down.
             Err(error) if error.kind() == io::ErrorKind::NetworkDown => {}
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
             result => result?,
@@ -48,15 +49,18 @@ fn table(ip: IpAddr) -> u32 {
 
 fn route(ip: IpAddr) -> RouteMessage {
     let mut route = RouteMessage::default();
-    (route.header.address_family, route.header.kind) = (family(ip), RouteType::Unicast);
-    (route.header.protocol, route.header.scope) = (RouteProtocol::Static, RouteScope::Link);
+    route.header.address_family = family(ip);
+    route.header.kind = RouteType::Unicast;
+    route.header.protocol = RouteProtocol::Static;
+    route.header.scope = RouteScope::Link;
     route.attributes.push(RouteAttribute::Table(table(ip)));
     route
 }
 
 fn rule(ip: IpAddr) -> RuleMessage {
     let mut rule = RuleMessage::default();
-    (rule.header.family, rule.header.src_len) = (family(ip), full_prefix(ip));
+    rule.header.family = family(ip);
+    rule.header.src_len = full_prefix(ip);
     rule.header.action = RuleAction::ToTable;
     rule.attributes = vec![
         RuleAttribute::Source(ip),

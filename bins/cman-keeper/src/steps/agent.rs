@@ -2,7 +2,7 @@
 
 use super::Result;
 use crate::{
-    child::{self, Stream, Terms},
+    child::{self, RunOptions, Stream},
     log,
 };
 use cman_config::Agent;
@@ -73,7 +73,8 @@ impl<'a> Caller<'a> {
         index: usize,
         cancel: &'a Waker,
     ) -> Self {
-        let (service, instance) = (&list.service, list.instance(index));
+        let service = &list.service;
+        let instance = list.instance(index);
         Self {
             agent,
             service,
@@ -111,24 +112,25 @@ impl<'a> Caller<'a> {
         }
     }
 
-    /// KP-33
+    /// Stops the resource. If `stop` fails, a probe can still show that nothing is running.
+    /// Otherwise a wrong parameter would get one node after the other fenced (KP-33).
     pub(super) fn stop(&self, was_start_rejected: bool) -> Result<()> {
         let Err(failure) = self.call(Action::Stop) else { return Ok(()) };
-        let status = self.call(Action::Probe).err().and_then(|it| it.status);
-        let has_stopped = status.is_some_and(|it| ocf::has_stopped(it, was_start_rejected));
+        let status = self.call(Action::Probe).err().and_then(|probe| probe.status);
+        let has_stopped = status.is_some_and(|code| ocf::has_stopped(code, was_start_rejected));
         if has_stopped { Ok(()) } else { Err(failure.text) }
     }
 
-    /// Returns the output.
+    /// Runs an action of the agent, and returns its output.
     pub(super) fn call(&self, action: Action) -> std::result::Result<String, Failure> {
-        let terms = Terms {
+        let options = RunOptions {
             timeout: self.timeouts.of(action.name()).min(self.deadline.since(clock::now())),
             cancel: self.cancel,
             stream: if action == Action::Metadata { Stream::Output } else { Stream::Errors },
             output_bytes_max: OUTPUT_BYTES_MAX,
             starts_daemons: action == Action::Start,
         };
-        let (status, mut output) = child::run(&mut self.command(action, terms.timeout), terms);
+        let (status, mut output) = child::run(&mut self.command(action, options.timeout), options);
         if action != Action::Metadata {
             output = self.without_secrets(&output);
         }
@@ -138,7 +140,8 @@ impl<'a> Caller<'a> {
                 log(&format!("{}: agent {}: {}", self.service, self.agent.name, one_line(line)));
             }
         }
-        let (action, path) = (action.name(), self.path());
+        let action = action.name();
+        let path = self.path();
         let (status, text) = match status {
             Ok(ocf::SUCCESS) => return Ok(output),
             Ok(status) => {
@@ -188,15 +191,16 @@ impl<'a> Caller<'a> {
     /// Each word of a secret is hidden, because a shell may have changed the blanks between them.
     fn without_secrets(&self, output: &str) -> String {
         let secrets = self.agent.parameters.iter().filter(|(name, value)| is_secret(name, value));
-        let words = secrets.flat_map(|(_, it)| it.split_whitespace().chain(secrets_within(it)));
+        let words =
+            secrets.flat_map(|(_, value)| value.split_whitespace().chain(secrets_within(value)));
         child::hide(output, words)
     }
 }
 
-/// The last explanation in the output, or else its last error without the time before it, or else
-/// its last line.
+/// Finds the reason for a failure in an agent's output: the last OCF exit reason, or else the last
+/// error message without its timestamp, or else the last line.
 fn reason(output: &str) -> Option<&str> {
     let after = |prefix| output.lines().rev().find_map(|line| Some(line.split_once(prefix)?.1));
     let found = after(ocf::REASON_PREFIX).or_else(|| after("ERROR: "));
-    found.or_else(|| output.trim().lines().last()).map(|it| it.trim().trim_end_matches('.'))
+    found.or_else(|| output.trim().lines().last()).map(|line| line.trim().trim_end_matches('.'))
 }

@@ -2,7 +2,7 @@
 
 use super::Result;
 use crate::{
-    child::{self, Stream, Terms},
+    child::{self, RunOptions, Stream},
     mounts::{self, Entry},
 };
 use cman_io::waker::Waker;
@@ -19,7 +19,7 @@ use std::{
 
 /// The numbers of the devices of DRBD begin with this.
 const DRBD_MAJOR: &str = "147:";
-/// The limit of systemd for a mount. An unmount may have much to write.
+/// The same as systemd's timeout for a mount. An unmount may have a lot of data to flush.
 const PROGRAM_TIMEOUT: Duration = Duration::from_secs(90);
 const OUTPUT_BYTES_MAX: usize = 1 << 16;
 
@@ -34,11 +34,11 @@ pub(super) struct Device {
 impl Device {
     /// `None` if the path does not exist.
     pub(super) fn find(path: &str) -> Result<Option<Self>> {
-        let (metadata, real) = match fs::canonicalize(path).and_then(|it| Ok((it.metadata()?, it)))
-        {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            found => found.map_err(|error| format!("cannot read {path}: {error}"))?,
-        };
+        let (metadata, real) =
+            match fs::canonicalize(path).and_then(|target| Ok((target.metadata()?, target))) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+                found => found.map_err(|error| format!("cannot read {path}: {error}"))?,
+            };
         if !metadata.file_type().is_block_device() {
             return Err(format!("{path} is no block device"));
         }
@@ -50,7 +50,8 @@ impl Device {
         Self::find(path).ok().flatten().is_some_and(|other| other.number == self.number)
     }
 
-    /// Whether a mount shows its file system. That of btrfs has a number of its own.
+    /// Whether a mount shows this device's file system. btrfs reports a virtual device number, so
+    /// its mounts are recognized by their source path.
     pub(super) fn is_source_of(&self, entry: &Entry) -> bool {
         let source = &entry.mount.device;
         entry.number == self.number
@@ -81,7 +82,7 @@ impl Device {
 fn is_on_drbd(number: &str) -> bool {
     let lower = fs::read_dir(Path::new("/sys/dev/block").join(number).join("slaves"));
     let lower = lower.into_iter().flatten().flatten();
-    let mut numbers = lower.filter_map(|it| fs::read_to_string(it.path().join("dev")).ok());
+    let mut numbers = lower.filter_map(|entry| fs::read_to_string(entry.path().join("dev")).ok());
     number.starts_with(DRBD_MAJOR) || numbers.any(|number| is_on_drbd(number.trim()))
 }
 
@@ -102,9 +103,10 @@ pub(super) fn query(program: &str, arguments: &[&str], cancel: &Waker) -> Result
 }
 
 fn run(program: &str, arguments: &[&str], stream: Stream, cancel: &Waker) -> Result<(i32, String)> {
-    let (timeout, output_bytes_max) = (PROGRAM_TIMEOUT, OUTPUT_BYTES_MAX);
-    // A file system may have a daemon.
-    let terms = Terms { timeout, cancel, stream, output_bytes_max, starts_daemons: true };
-    let (status, output) = child::run(Command::new(program).args(arguments), terms);
+    let timeout = PROGRAM_TIMEOUT;
+    let output_bytes_max = OUTPUT_BYTES_MAX;
+    // Mounting can start a daemon, as with FUSE.
+    let options = RunOptions { timeout, cancel, stream, output_bytes_max, starts_daemons: true };
+    let (status, output) = child::run(Command::new(program).args(arguments), options);
     Ok((status.map_err(|error| format!("{program}: {error}"))?, output))
 }

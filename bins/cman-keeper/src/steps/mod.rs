@@ -1,4 +1,8 @@
-//! The mounts and agents of services. `docs/spec/steps.md` has the rules.
+//! The *steps* of a service: mounts, OCF agents and units that start in order and stop in reverse.
+//!
+//! Each mount and agent gets a generated systemd unit, which runs `cman-services step`. Before it
+//! starts, it gets a *trace*: a file that only a verified stop removes. A *probe* examines a step
+//! that should not be running, and a *monitor* one that should. `docs/spec/steps.md` has the rules.
 //!
 //! | module | content |
 //! |---|---|
@@ -9,12 +13,12 @@
 //! | `agent` | calls an OCF agent |
 //! | `device` | block devices, and the programs of util-linux |
 //! | `mount` | examines and mounts a file system |
-//! | `lookout` | notices when something else uses a device |
+//! | `device_watcher` | notices when something else uses a device |
 //! | `unmount` | ends its users, and frees its device |
 
 mod agent;
 mod device;
-mod lookout;
+mod device_watcher;
 mod mount;
 mod runner;
 mod store;
@@ -27,5 +31,5 @@ pub(crate) use store::Stores;
 pub(crate) use supervisor::Supervisor;
 pub(crate) use trial::try_out;
 
-/// An error is a clause for operators.
+/// An error is a phrase that becomes part of a message for the operator.
 type Result<T> = std::result::Result<T, String>;

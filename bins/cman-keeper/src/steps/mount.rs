@@ -1,4 +1,4 @@
-//! KP-32: examines and mounts the file system of a step.
+//! Checks that the file system of a step is safe to mount, and mounts it (KP-32).
 
 use super::{
     Result,
@@ -58,11 +58,13 @@ pub(super) fn is_mounted(mount: &Mount, device: &Device) -> Result<bool> {
 }
 
 impl Mounter<'_> {
-    /// Whether it is among these mounts. An error says why it cannot be mounted beside them.
+    /// Finds out whether the file system is mounted in this table. An error says why it must not
+    /// be.
     pub(super) fn examine(&self, table: &[Entry]) -> Result<Finding> {
-        let (name, directory) = (&self.mount.device, real_directory(self.mount));
+        let name = &self.mount.device;
+        let directory = real_directory(self.mount);
         let device = Device::find(name)?;
-        // The configuration refuses such a directory only under its own name.
+        // The configuration refuses system directories by name, but cannot see symbolic links.
         let real = directory.to_string_lossy();
         if real != self.mount.directory && is_system_directory(&real) {
             return Err(format!("it leads to {real}, which the node itself needs"));
@@ -71,7 +73,8 @@ impl Mounter<'_> {
             return Err(format!("{name} belongs to DRBD; use drbd-reactor or Pacemaker"));
         }
         self.check_owners(device.as_ref(), &directory)?;
-        let is_own = |entry: &&Entry| device.as_ref().is_some_and(|it| it.is_source_of(entry));
+        let is_own =
+            |entry: &&Entry| device.as_ref().is_some_and(|device| device.is_source_of(entry));
         // Later mounts of the device are bind mounts of the first one.
         match table.iter().find(is_own) {
             Some(first) if first.directory() == directory => return Ok(Finding::Running),
@@ -81,7 +84,7 @@ impl Mounter<'_> {
             None => {}
         }
         self.check_fstab()?;
-        if let Some(other) = table.iter().find(|it| it.directory().starts_with(&directory)) {
+        if let Some(other) = table.iter().find(|entry| entry.directory().starts_with(&directory)) {
             return Err(format!("another file system is mounted on {}", other.mount.directory));
         }
         match directory.ancestors().find(|path| path.exists()) {
@@ -90,9 +93,10 @@ impl Mounter<'_> {
         }
     }
 
+    /// Fails if the device or the directory conflicts with an earlier step or another service.
     fn check_owners(&self, device: Option<&Device>, directory: &Path) -> Result<()> {
         let name = &self.mount.device;
-        let has_device = |other: &Mount| device.is_some_and(|it| it.is_at(&other.device));
+        let has_device = |other: &Mount| device.is_some_and(|device| device.is_at(&other.device));
         for earlier in self.list.mounts_before(self.index) {
             if has_device(earlier) {
                 return Err(format!("{name} is {}, which an earlier step mounts", earlier.device));
@@ -101,22 +105,25 @@ impl Mounter<'_> {
             }
         }
         let others =
-            self.others.iter().flat_map(|it| it.mounts().map(|mount| (&it.service, mount)));
+            self.others.iter().flat_map(|list| list.mounts().map(|mount| (&list.service, mount)));
         for (service, other) in others {
-            let its_directory = real_directory(other);
+            let other_directory = real_directory(other);
             if has_device(other) {
                 return Err(format!(
                     "{name} belongs to the service {service}, as {}",
                     other.device
                 ));
-            } else if its_directory.starts_with(directory) || directory.starts_with(its_directory) {
+            } else if other_directory.starts_with(directory)
+                || directory.starts_with(other_directory)
+            {
                 return Err(format!("it overlaps {} of the service {service}", other.directory));
             }
         }
         Ok(())
     }
 
-    /// A boot or a unit could mount such a line without the lock. findmnt also compares labels.
+    /// Fails if `/etc/fstab` lists the device or the directory, because a boot or a unit could then
+    /// mount it without the lock. `findmnt` also recognizes a device by its label.
     fn check_fstab(&self) -> Result<()> {
         let Mount { device, directory, .. } = self.mount;
         for (option, path) in [("--source", device), ("--mountpoint", directory)] {
@@ -150,7 +157,8 @@ impl Mounter<'_> {
     /// Waits until the device could be mounted. Only a device that is free now can be expected to
     /// be free after the stop.
     pub(super) fn free_device(&self) -> Result<Device> {
-        let (name, end) = (&self.mount.device, clock::now() + DEVICE_TIMEOUT);
+        let name = &self.mount.device;
+        let end = clock::now() + DEVICE_TIMEOUT;
         let device = loop {
             match Device::find(name)? {
                 Some(device) if !device.is_busy() => break Ok(device),
@@ -167,8 +175,12 @@ impl Mounter<'_> {
         fs::create_dir_all(directory).map_err(|error| format!("cannot create it: {error}"))?;
         // Without `--rw`, a disk that refuses writes is mounted for reading. The option `ro` wins.
         let mut arguments = vec!["--rw", "--source", &device.path, "--target", directory];
-        arguments.extend(file_system.iter().flat_map(|it| ["--types", it]));
-        arguments.extend(options.iter().flat_map(|it| ["--options", it]));
+        if let Some(file_system) = file_system {
+            arguments.extend(["--types", file_system.as_str()]);
+        }
+        if let Some(options) = options {
+            arguments.extend(["--options", options.as_str()]);
+        }
         perform("mount", &arguments, self.cancel)?;
         if is_mounted(self.mount, device)? { Ok(()) } else { Err("nothing was mounted".to_owned()) }
     }

@@ -31,13 +31,15 @@ enum Verb {
 
 /// `cman-services step`
 pub(crate) fn run_command(command: &StepCommand) -> crate::Result<()> {
-    let (store, index) = (Store(command.store.clone()), command.number.get() - 1);
+    let store = Store(command.store.clone());
+    let index = command.number.get() - 1;
     let list = store.list().filter(|list| index < list.steps.len());
     let list =
         list.ok_or_else(|| format!("{} has no step {}", store.0.display(), command.number))?;
     let runner = Runner { store, list, index, cancel: Waker::new()? };
     // systemd interrupts a start with this signal. The agent must end before its stop begins.
-    let (mut signals, cancel) = (Signals::new([SIGTERM])?, runner.cancel.clone());
+    let mut signals = Signals::new([SIGTERM])?;
+    let cancel = runner.cancel.clone();
     thread::Builder::new().spawn(move || signals.forever().for_each(|_| cancel.wake()))?;
     let result = match command.verb {
         Verb::Start => runner.start(),
@@ -138,7 +140,8 @@ impl Runner {
 
     fn stop(&self) -> Result<()> {
         let Some(trace) = self.store.trace(self.index) else { return Ok(()) };
-        // systemd goes on after a stop that has failed. The keeper repeats both in their order.
+        // systemd carries on after a failed stop, but a later step that is still running may need
+        // this one. So refuse, and let the keeper repeat both stops in the right order.
         let mut later = self.list.generated().filter(|(index, _)| *index > self.index);
         if let Some((_, step)) = later.find(|(index, _)| self.store.trace(*index).is_some()) {
             return Err(format!("its stop waits for {step}"));
@@ -149,7 +152,9 @@ impl Runner {
             Step::Unit(_) => Ok(()),
         };
         let result = result.map_err(|problem| one_line(&problem));
-        let rest = result.clone().err().map(|it| Trace { stop_problem: Some(it), ..trace });
+        // Only a successful stop removes the trace. A failed one records its problem there.
+        let rest =
+            result.clone().err().map(|problem| Trace { stop_problem: Some(problem), ..trace });
         self.store.set_trace(self.index, rest.as_ref()).and(result)
     }
 
@@ -157,7 +162,8 @@ impl Runner {
     fn stop_mount(&self, mount: &Mount, traced: Option<Device>) -> Result<()> {
         let was_free = traced.is_some();
         let device = if was_free { traced } else { Device::find(&mount.device)? };
-        let (service, cancel) = (&self.list.service, &self.cancel);
+        let service = &self.list.service;
+        let cancel = &self.cancel;
         device.map_or(Ok(()), |device| Unmounter { service, mount, device, was_free, cancel }.run())
     }
 }

@@ -26,12 +26,13 @@ const LIST: &str = "steps.json";
 const UNITS: &str = "units.json";
 const LOADED: &str = "loaded";
 
-/// The files of one step, after its number.
+/// The files of one step. Their names are prefixed with its number.
 const TRACE: &str = "trace.json";
 const FAILURE: &str = "failure.json";
 const TIMEOUTS: &str = "timeouts.json";
 
-/// KP-31: it exists while the work of a step may run.
+/// A file that exists for as long as a step may be running. It is needed because systemd forgets a
+/// failed stop when it reloads (KP-31).
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Trace {
@@ -78,7 +79,8 @@ impl Stores {
             }
             write(&store.0.join(LIST), list)?;
         }
-        let (program, directory) = (self.program.to_string_lossy(), store.0.to_string_lossy());
+        let program = self.program.to_string_lossy();
+        let directory = store.0.to_string_lossy();
         let paths = Paths { program: &program, store: &directory, permits: PERMITS_DIR };
         let files = unit_files(list, composition, paths);
         let names: BTreeSet<_> = files.keys().cloned().collect();
@@ -110,7 +112,7 @@ impl Store {
     /// The steps of the other services of this node.
     pub(super) fn other_lists(&self) -> Vec<StepList> {
         let stores = self.0.parent().map(stores_in).unwrap_or_default();
-        stores.iter().filter(|it| it.0 != self.0).filter_map(Self::list).collect()
+        stores.iter().filter(|store| store.0 != self.0).filter_map(Self::list).collect()
     }
 
     pub(super) fn is_loaded(&self) -> bool {
@@ -149,7 +151,7 @@ impl Store {
         self.0.join(format!("{}.{kind}", index + 1))
     }
 
-    /// A trace that cannot be read still counts.
+    /// Reads the trace of a step. An unreadable one still counts, since the step may be running.
     pub(super) fn trace(&self, index: usize) -> Option<Trace> {
         let file = self.file(index, TRACE);
         read(&file).or_else(|| file.try_exists().unwrap_or(true).then(Trace::default))
@@ -193,7 +195,12 @@ impl Store {
 }
 
 fn stores_in(directory: &Path) -> Vec<Store> {
-    fs::read_dir(directory).into_iter().flatten().flatten().map(|it| Store(it.path())).collect()
+    fs::read_dir(directory)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|entry| Store(entry.path()))
+        .collect()
 }
 
 fn read<T: DeserializeOwned>(file: &Path) -> Option<T> {

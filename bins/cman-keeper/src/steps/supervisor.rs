@@ -2,7 +2,7 @@
 //! [`Schedule`] in a thread, because an agent may take minutes.
 
 use super::{
-    lookout::Lookout,
+    device_watcher::DeviceWatcher,
     mount::{real_directory, real_path},
     runner::Runner,
     store::{Store, Stores, Trace},
@@ -21,6 +21,7 @@ use std::{
     thread,
 };
 
+/// Looks after the mounts and agents of one service, on behalf of the units thread.
 #[derive(Debug)]
 pub(crate) struct Supervisor {
     pub(crate) list: StepList,
@@ -32,21 +33,24 @@ pub(crate) struct Supervisor {
     /// Whether systemd has read the files, or why it has not. `None` before the first attempt.
     installation: Option<Result<(), String>>,
     directories: Vec<Directory>,
-    /// It runs while a service with mounts is not held.
-    lookout: Option<Lookout>,
-    awaits_first_look: bool,
+    /// Watches the devices of the mounts while the service is not running on this node.
+    device_watcher: Option<DeviceWatcher>,
+    /// Whether the first result of that watch is still missing.
+    awaits_device_check: bool,
+    /// How something other than the service is using one of its devices on this node.
     foreign_use: Option<String>,
 }
 
 /// The directory of a mount.
 #[derive(Debug)]
 struct Directory {
+    /// The position of its step in the list.
     index: usize,
     path: PathBuf,
     is_mounted: bool,
 }
 
-/// A task that runs. It is cancelled when this is dropped.
+/// A running task. Dropping this cancels it.
 #[derive(Debug)]
 struct Worker {
     task: Task,
@@ -62,7 +66,7 @@ impl Drop for Worker {
 
 impl Supervisor {
     pub(crate) fn new(list: StepList, stores: &Stores, waker: &Waker) -> Self {
-        let awaits_first_look = list.mounts().next().is_some();
+        let awaits_device_check = list.mounts().next().is_some();
         let directories = list.generated().filter_map(|(index, step)| {
             let Step::Mount(mount) = step else { return None };
             Some(Directory { index, path: real_directory(mount), is_mounted: false })
@@ -74,14 +78,15 @@ impl Supervisor {
             waker: waker.clone(),
             installation: None,
             directories: directories.collect(),
-            lookout: None,
-            awaits_first_look,
+            device_watcher: None,
+            awaits_device_check,
             foreign_use: None,
             list,
         }
     }
 
-    /// KP-31: the steps that a former keeper has started stop by the files that it has left.
+    /// Reads the steps from the files that a former keeper has left. They must be stopped as they
+    /// were started, and the configuration may have changed since (KP-31).
     pub(crate) fn left_over(service: &str, stores: &Stores, waker: &Waker) -> Option<Self> {
         let list = stores.of(service).list()?;
         Some(Self { installation: Some(Ok(())), ..Self::new(list, stores, waker) })
@@ -97,9 +102,10 @@ impl Supervisor {
         Ok(!self.store().is_loaded())
     }
 
-    /// Notes whether systemd has read those files. Returns whether that is news.
+    /// Records whether systemd has read the files. Returns whether the result has changed.
     pub(crate) fn set_installation(&mut self, result: Result<(), String>) -> bool {
-        let result = result.and_then(|()| self.store().set_loaded().map_err(|it| it.to_string()));
+        let result =
+            result.and_then(|()| self.store().set_loaded().map_err(|error| error.to_string()));
         self.installation.replace(result) != self.installation
     }
 
@@ -111,24 +117,27 @@ impl Supervisor {
         }
     }
 
-    /// KP-35: whether it is too early to tell if this node can start the steps.
+    /// Whether it is too early to tell if this node can start the steps. One of them might already
+    /// be running, so all have to be probed first (KP-35).
     pub(crate) fn is_unexamined(&self) -> bool {
         let is_pending =
-            self.installation.is_none() || !self.schedule.is_probed() || self.awaits_first_look;
+            self.installation.is_none() || !self.schedule.is_probed() || self.awaits_device_check;
         is_pending && self.obstacle().is_none() && self.foreign_use.is_none()
     }
 
-    /// Whether the stop of a step removes a mount on this directory. For an agent, only its
-    /// parameters tell that.
+    /// Whether stopping the steps removes a mount on this directory. An agent is assumed to do so
+    /// if one of its parameters names the directory.
     pub(crate) fn has_directory(&self, directory: &Path) -> bool {
-        let mut values = self.list.agents().flat_map(|it| &it.parameters).map(|(_, value)| value);
+        let mut values =
+            self.list.agents().flat_map(|agent| &agent.parameters).map(|(_, value)| value);
         self.list.mounts().any(|mount| directory.starts_with(real_directory(mount)))
             || values.any(|value| value.starts_with('/') && real_path(value) == directory)
     }
 
-    /// Returns the units that need a restart, because their work has ended.
+    /// Prepares for a start. Returns the units that need a restart, because their work has ended.
     pub(crate) fn start(&mut self) -> Vec<String> {
-        (self.worker, self.lookout) = (None, None);
+        self.worker = None;
+        self.device_watcher = None;
         self.schedule.start(clock::now())
     }
 
@@ -137,18 +146,21 @@ impl Supervisor {
         self.follow_schedule();
     }
 
-    /// Adds what systemd does not know to its states.
+    /// Completes an observation with what systemd does not know: the traces of the steps, the
+    /// results of their monitors, and any foreign use of their devices.
     pub(crate) fn observe(&mut self, observation: &mut Observation, is_held: bool) {
         if is_held {
-            (self.lookout, self.foreign_use) = (None, None);
-        } else if self.lookout.is_none() && !self.directories.is_empty() {
-            let started = Lookout::start(&self.list, self.waker.clone());
+            self.device_watcher = None;
+            self.foreign_use = None;
+        } else if self.device_watcher.is_none() && !self.directories.is_empty() {
+            let started = DeviceWatcher::start(&self.list, self.waker.clone());
             self.foreign_use =
                 started.as_ref().err().map(|error| format!("cannot watch its devices: {error}"));
-            self.lookout = started.ok();
+            self.device_watcher = started.ok();
         }
         observation.foreign_use.clone_from(&self.foreign_use);
-        // The store may still have the traces of other steps.
+        // Until the files are installed, the traces in the store may belong to an older list of
+        // steps.
         if self.installation.is_none() {
             return;
         }
@@ -161,16 +173,21 @@ impl Supervisor {
     /// Takes the result of a task, and begins the next one. Returns whether the service has to be
     /// observed.
     pub(crate) fn advance(&mut self, mounts: &Mounts) -> bool {
-        let ended = self.worker.as_ref().and_then(|it| Some((it.task, it.result.try_recv().ok()?)));
-        let mut is_news = ended.is_some_and(|(task, finding)| self.finish(task, finding));
-        if let Some(found) = self.lookout.as_ref().and_then(Lookout::news) {
-            is_news |= std::mem::take(&mut self.awaits_first_look);
+        let ended = self
+            .worker
+            .as_ref()
+            .and_then(|worker| Some((worker.task, worker.result.try_recv().ok()?)));
+        let mut has_changed = ended.is_some_and(|(task, finding)| self.finish(task, finding));
+        if let Some(found) = self.device_watcher.as_ref().and_then(DeviceWatcher::take_update) {
+            has_changed |= std::mem::take(&mut self.awaits_device_check);
             if found != self.foreign_use {
-                (self.foreign_use, is_news) = (found, true);
-                self.directories.iter().for_each(|it| self.schedule.hasten(it.index));
+                self.foreign_use = found;
+                has_changed = true;
+                self.directories.iter().for_each(|directory| self.schedule.hasten(directory.index));
             }
         }
-        // A task that runs may have read the mounts before their change.
+        // Examine a step early if its directory was mounted or unmounted. This waits until no task
+        // is running, because that task may have read the mount table before the change.
         for directory in self.directories.iter_mut().filter(|_| self.worker.is_none()) {
             let is_mounted = mounts.has(&directory.path.to_string_lossy());
             if std::mem::replace(&mut directory.is_mounted, is_mounted) != is_mounted {
@@ -178,13 +195,15 @@ impl Supervisor {
             }
         }
         self.follow_schedule();
-        is_news
+        has_changed
     }
 
+    /// Records the result of a task. Returns whether the service has to be observed.
     fn finish(&mut self, Task { index, operation }: Task, mut finding: Finding) -> bool {
         self.worker = None;
         match (operation, &finding) {
             (Operation::Probe, Finding::Running) => {
+                // The step is running without the lock. A trace makes the keeper stop it (KP-35).
                 let traced = self.store().set_trace(index, Some(&Trace::default()));
                 finding = traced.map_or_else(Finding::Problem, |()| Finding::Running);
             }
@@ -196,7 +215,8 @@ impl Supervisor {
         self.schedule.finish(clock::now(), finding)
     }
 
-    /// A thread that cannot be started now is started by a later call.
+    /// Runs the task that the schedule wants now, and cancels any other. If no thread can be
+    /// started, the next call tries again.
     fn follow_schedule(&mut self) {
         let task = self.schedule.advance(clock::now());
         if task != self.worker.as_ref().map(|worker| worker.task) {
@@ -205,8 +225,11 @@ impl Supervisor {
     }
 
     fn spawn(&self, task: Task) -> io::Result<Worker> {
-        let ((sender, result), cancel, waker) = (channel(), Waker::new()?, self.waker.clone());
-        let (store, list) = (self.store(), self.list.clone());
+        let (sender, result) = channel();
+        let cancel = Waker::new()?;
+        let waker = self.waker.clone();
+        let store = self.store();
+        let list = self.list.clone();
         let runner = Runner { store, list, index: task.index, cancel: cancel.clone() };
         thread::Builder::new().spawn(move || {
             let _is_cancelled = sender.send(runner.perform(task.operation));

@@ -1,10 +1,11 @@
-//! KP-36: examines mounts and agents that are not in the configuration yet. It starts nothing.
+//! Examines mounts and agents that are not in the configuration yet, so that a command can refuse
+//! steps that would not work. Nothing is started (KP-36).
 
 use super::{
     Result,
     agent::{Action, Caller},
     device::Device,
-    lookout,
+    device_watcher,
     mount::{self, Mounter},
 };
 use cman_config::{Agent, Mount, Step};
@@ -16,10 +17,11 @@ use cman_service::{
 use cman_types::Instant;
 use std::time::Duration;
 
-/// An agent that hangs is named before the command gives up.
+/// Shorter than the time limit for the answer, so that the answer can name an agent that hangs.
 const TIME_MAX: Duration = ANSWER_TIME_MAX.saturating_sub(Duration::from_secs(2));
 
-/// Why this node could not run the steps. `running`: the steps that the service runs here now.
+/// Fails if this node could not run the steps. `running` has the steps that the service is running
+/// on this node now.
 pub(crate) fn try_out(trial: &Trial, running: Option<&StepList>) -> Result<()> {
     let cancel = &Waker::new().map_err(|error| error.to_string())?;
     let examiner = Examiner { trial, running, cancel, deadline: clock::now() + TIME_MAX };
@@ -54,18 +56,18 @@ impl Examiner<'_> {
         let mut is_own = false;
         // The service unmounts these before it starts with the new steps.
         for present in self.running.iter().flat_map(|list| list.mounts()) {
-            let (device, directory) =
-                (Device::find(&present.device)?, mount::real_directory(present));
-            is_own |= device.as_ref().is_some_and(|it| it.is_at(&mount.device));
+            let device = Device::find(&present.device)?;
+            let directory = mount::real_directory(present);
+            is_own |= device.as_ref().is_some_and(|device| device.is_at(&mount.device));
             table.retain(|entry| {
                 !entry.directory().starts_with(&directory)
-                    && !device.as_ref().is_some_and(|it| it.is_source_of(entry))
+                    && !device.as_ref().is_some_and(|device| device.is_source_of(entry))
             });
         }
         let finding = mounter.examine(&table)?;
         if finding == Finding::Stopped
             && !is_own
-            && let Some(problem) = lookout::use_of(&mount.device)
+            && let Some(problem) = device_watcher::use_of(&mount.device)
         {
             return Err(problem);
         }
@@ -75,7 +77,8 @@ impl Examiner<'_> {
     fn agent(&self, index: usize, agent: &Agent) -> Result<Finding> {
         let mut caller = Caller::new(agent, &self.trial.list, index, self.cancel);
         caller.deadline = self.deadline;
-        let (metadata, is_complete) = (caller.read_metadata()?, Trial::is_complete(agent));
+        let metadata = caller.read_metadata()?;
+        let is_complete = Trial::is_complete(agent);
         if metadata.validates && is_complete && self.is_prepared(index) {
             caller.validate()?;
         }
@@ -90,8 +93,8 @@ impl Examiner<'_> {
         })
     }
 
-    /// Whether all that starts before a step is known to be on this node. An agent calls its
-    /// parameters wrong when it misses some of that.
+    /// Whether everything that starts before a step is known to be running on this node. If it is
+    /// not, an agent may reject parameters that are correct.
     fn is_prepared(&self, index: usize) -> bool {
         let running = self.running.map_or(&[][..], |list| &list.steps);
         !self.trial.has_addresses_first && running.starts_with(&self.trial.list.steps[..index])

@@ -1,4 +1,5 @@
-//! KP-32: ends the users of a file system, and unmounts it until its device is free.
+//! Ends the processes that use a file system and unmounts it, until its device is free and another
+//! node can safely mount it (KP-32).
 
 use super::{
     Result,
@@ -25,7 +26,7 @@ use std::{
 const KILL_AFTER: Duration = Duration::from_secs(1);
 /// After this time the stop has failed, and the keeper repeats it.
 const ATTEMPT_TIME: Duration = Duration::from_secs(5);
-/// The pause between two rounds doubles from the first to the second.
+/// The pause between two rounds starts at the minimum, and doubles up to the maximum.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(200);
 
@@ -44,7 +45,9 @@ impl Unmounter<'_> {
         if self.try_once(&[]).is_ok() {
             return Ok(());
         }
-        let (began, mut pause, mut warned) = (clock::now(), PAUSE_MIN, Vec::new());
+        let began = clock::now();
+        let mut pause = PAUSE_MIN;
+        let mut warned = Vec::new();
         loop {
             let is_late = clock::now() >= began + KILL_AFTER;
             let loops = self.detach_loops();
@@ -74,20 +77,22 @@ impl Unmounter<'_> {
         }
     }
 
+    /// Unmounts everything that needs the device, and verifies that the device is free.
     fn try_once(&self, loops: &[String]) -> Result<()> {
         let mounts = self.mounts(loops)?;
         let leaving = mounts::leaving_with(&mounts, &table()?);
         for entry in mounts.iter().rev() {
-            // An unmount is repeated below each peer of the parent. After `mount --rbind`, those
-            // are the node's own mounts. The peers of the device's mounts are to follow.
-            let parent = mounts.iter().find(|it| it.id == entry.parent);
-            if let Some(foreign) = parent.filter(|it| !self.device.is_source_of(it)) {
+            // An unmount propagates to every peer of the parent mount. After `mount --rbind`, that
+            // would remove the node's own mounts, so a foreign parent is made private first. For
+            // mounts of the device itself, the propagation is wanted.
+            let parent = mounts.iter().find(|other| other.id == entry.parent);
+            if let Some(foreign) = parent.filter(|parent| !self.device.is_source_of(parent)) {
                 perform("mount", &["--make-private", &foreign.mount.directory], self.cancel)?;
             }
             perform("umount", &[&entry.mount.directory], self.cancel)?;
             // Sandboxes keep their copies of such a tree, and with them the device.
             let is_bind = !self.device.is_source_of(entry) && !leaving.contains(&entry.number);
-            if is_bind && parent.is_some_and(|it| self.device.is_source_of(it)) {
+            if is_bind && parent.is_some_and(|parent| self.device.is_source_of(parent)) {
                 let _is_checked_below = detach_everywhere(entry.directory());
             }
         }
@@ -109,18 +114,19 @@ impl Unmounter<'_> {
         let directory = real_directory(self.mount);
         // The layers of the root have paths of another namespace.
         let has_layer = |entry: &Entry| {
-            entry.mount.directory != "/" && entry.layers.iter().any(|it| it.starts_with(&directory))
+            entry.mount.directory != "/"
+                && entry.layers.iter().any(|layer| layer.starts_with(&directory))
         };
         let needs_device = |entry: &Entry| {
             self.device.is_source_of(entry)
-                || loops.iter().any(|it| is_on_loop(&entry.mount.device, it))
+                || loops.iter().any(|path| is_on_loop(&entry.mount.device, path))
                 || has_layer(entry)
         };
-        let (mut rest, mut found) = (table()?, Vec::<Entry>::new());
-        while let Some(index) = rest
-            .iter()
-            .position(|entry| found.iter().any(|it| it.id == entry.parent) || needs_device(entry))
-        {
+        let mut rest = table()?;
+        let mut found = Vec::<Entry>::new();
+        while let Some(index) = rest.iter().position(|entry| {
+            found.iter().any(|other| other.id == entry.parent) || needs_device(entry)
+        }) {
             found.push(rest.remove(index));
         }
         Ok(found)
@@ -129,7 +135,7 @@ impl Unmounter<'_> {
     fn files(&self, mounts: &[Entry]) -> Result<Files> {
         let own = mounts.iter().filter(|entry| self.device.is_source_of(entry));
         let mut numbers = mounts::leaving_with(mounts, &table()?);
-        numbers.extend(own.map(|it| &it.number).chain([&self.device.number]).cloned());
+        numbers.extend(own.map(|entry| &entry.number).chain([&self.device.number]).cloned());
         Ok(Files::new(numbers, mounts.iter().map(|entry| entry.id).collect()))
     }
 
@@ -149,7 +155,7 @@ impl Unmounter<'_> {
     fn end_swapping(&self, files: &Files) {
         let list = fs::read_to_string("/proc/swaps").unwrap_or_default();
         let paths = list.lines().skip(1).filter_map(|line| line.split(' ').next());
-        for path in paths.map(mounts::unescaped).filter(|it| files.contains(Path::new(it))) {
+        for path in paths.map(mounts::unescaped).filter(|path| files.contains(Path::new(path))) {
             let _is_checked_later = perform("swapoff", &[&path], self.cancel);
         }
     }
@@ -161,7 +167,7 @@ impl Unmounter<'_> {
         let users = users::processes(|process| {
             if self.device.mounts_of(process).any(|entry| entry.directory() == directory) {
                 let paths =
-                    [&process.join("ns/mnt"), &directory].map(|it| it.display().to_string());
+                    [&process.join("ns/mnt"), &directory].map(|path| path.display().to_string());
                 let run = |program, option| {
                     perform(program, &[option, "--namespace", &paths[0], &paths[1]], self.cancel)
                 };
@@ -179,8 +185,8 @@ impl Unmounter<'_> {
     }
 }
 
-/// Makes an empty directory anew. With the old one, the kernel removes its mounts in all other
-/// namespaces.
+/// Removes an empty directory and recreates it. That makes the kernel detach the mounts on it in
+/// all other namespaces.
 fn detach_everywhere(directory: &Path) -> io::Result<()> {
     let old = fs::metadata(directory)?;
     fs::remove_dir(directory)?;

@@ -75,7 +75,7 @@ impl Bus {
         // Some versions of systemd overlook a message that they read together with BEGIN.
         socket.get_mut().write_all(b"\0AUTH EXTERNAL\r\nDATA\r\nBEGIN\r\n")?;
         let mut lines = socket.by_ref().lines();
-        let reply = lines.find(|line| !line.as_ref().is_ok_and(|it| it.starts_with("DATA")));
+        let reply = lines.find(|line| !line.as_ref().is_ok_and(|text| text.starts_with("DATA")));
         if !reply.transpose()?.is_some_and(|line| line.starts_with("OK")) {
             return Err(io::Error::from(io::ErrorKind::PermissionDenied).into());
         }
@@ -123,13 +123,13 @@ impl Bus {
         }
     }
 
-    /// A signal that has arrived.
+    /// Returns the next signal, if one has arrived.
     pub(super) fn next_signal(&mut self) -> Result<Option<Message>, Error> {
         if let Some(signal) = self.signals.pop_front() {
             return Ok(Some(signal));
         }
         let is_readable = !self.socket.buffer().is_empty()
-            || poll(&mut [self.poll_fd()], Some(&Timespec::default())).is_ok_and(|it| it > 0);
+            || poll(&mut [self.poll_fd()], Some(&Timespec::default())).is_ok_and(|ready| ready > 0);
         is_readable.then(|| self.receive()).transpose()
     }
 

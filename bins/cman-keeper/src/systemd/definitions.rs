@@ -12,14 +12,14 @@ use zvariant::{OwnedValue, Value};
 const CONTROLLERS: [&str; 9] =
     ["blkio", "cgroup", "cpu", "cpuacct", "cpuset", "devices", "io", "memory", "pids"];
 
-/// The definitions that were read already. Many services depend on the same units.
+/// A cache of the definitions, since many services depend on the same units.
 pub(crate) type Definitions = BTreeMap<String, Definition>;
 
-/// systemd as a catalog.
+/// Reads the definitions of units from systemd, through the cache.
 #[derive(Debug)]
-pub(crate) struct Reading<'a>(pub(crate) &'a mut Manager, pub(crate) &'a mut Definitions);
+pub(crate) struct CachedCatalog<'a>(pub(crate) &'a mut Manager, pub(crate) &'a mut Definitions);
 
-impl Catalog for Reading<'_> {
+impl Catalog for CachedCatalog<'_> {
     type Error = Error;
 
     fn definition(&mut self, name: &str) -> Result<Definition, Error> {
@@ -73,7 +73,7 @@ impl Properties {
     }
 
     fn elements(&self, names: &[&str]) -> Vec<&Value<'_>> {
-        names.iter().filter_map(|name| self.value(name)).flat_map(|it| parts(it)).collect()
+        names.iter().filter_map(|name| self.value(name)).flat_map(|value| parts(value)).collect()
     }
 
     pub(super) fn text(&self, name: &str) -> String {
@@ -125,8 +125,11 @@ impl Properties {
     pub(super) fn stop_results(&self) -> UnitState {
         let starts = self.commands(&["ExecStartPre", "ExecStart"]);
         let is_erased = starts.iter().all(|command| command.status.is_none());
-        let has_failed = |it: &Command| !it.may_fail && it.status.map_or(is_erased, |it| it != 0);
-        let is_skipped = self.commands(&["ExecStop"]).first().is_some_and(|it| it.status.is_none());
+        let has_failed = |command: &Command| {
+            !command.may_fail && command.status.map_or(is_erased, |status| status != 0)
+        };
+        let is_skipped =
+            self.commands(&["ExecStop"]).first().is_some_and(|command| command.status.is_none());
         let mut state = UnitState { has_skipped_stop: is_skipped, ..UnitState::default() };
         for mut commands in ["ExecStop", "ExecStopPost"].map(|name| self.commands(&[name])) {
             let unmount = commands.pop_if(|last| last.line.only_unmounts());
@@ -209,7 +212,8 @@ impl Properties {
         }
     }
 
-    /// systemd names a group only while it exists, and the kill must not depend on a later answer.
+    /// The control groups of a unit, including the predicted one. systemd names a group only while
+    /// it exists, but the keeper must be able to kill it even if systemd hangs after the start.
     fn control_groups(&self, name: &str, root_group: &str) -> Vec<String> {
         let expected = group_path(&self.text("Slice"), name);
         let expected = expected.map(|path| format!("{}{path}", root_group.trim_end_matches('/')));
@@ -232,7 +236,7 @@ impl Properties {
         let program = first.and_then(|line| line.0.into_iter().next());
         let asserted = |entry| match parts(entry) {
             [kind, Value::Bool(false), Value::Bool(false), path, _] => {
-                text(path).filter(|_| text(kind).is_some_and(|it| it == "AssertPathExists"))
+                text(path).filter(|_| text(kind).is_some_and(|name| name == "AssertPathExists"))
             }
             _ => None,
         };
@@ -246,7 +250,8 @@ fn group_path(slice: &str, unit: &str) -> Option<String> {
     let ends = stem.match_indices('-').map(|(end, _)| end).chain([stem.len()]);
     let slices = ends.filter(|_| stem != "-").map(|end| format!("{}.slice", &stem[..end]));
     let level = |name: String| {
-        let is_reserved = name.rsplit_once('.').is_some_and(|it| CONTROLLERS.contains(&it.0));
+        let is_reserved =
+            name.rsplit_once('.').is_some_and(|(prefix, _)| CONTROLLERS.contains(&prefix));
         [if is_reserved || name.starts_with('_') { "/_" } else { "/" }, &name].concat()
     };
     Some(slices.chain([unit.to_owned()]).map(level).collect())
@@ -256,7 +261,7 @@ fn group_path(slice: &str, unit: &str) -> Option<String> {
 mod tests {
     use super::*;
 
-    /// KP-05
+    /// The keeper has to know the group before the start, to kill it without systemd (KP-05).
     #[test]
     fn the_control_group_follows_from_the_slice() {
         let nested = "/system.slice/system-pg.slice/pg@15-main.service";

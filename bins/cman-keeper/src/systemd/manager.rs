@@ -66,7 +66,7 @@ impl Manager {
         let mut properties = Properties::default();
         for &name in names {
             let reply = self.bus.call(path, PROPERTIES, "Get", &(interface, name));
-            if let Some(reply) = unless_refused(reply)? {
+            if let Some(reply) = ignore_refusal(reply)? {
                 properties.0.insert(name.to_owned(), reply.body()?);
             }
         }
@@ -76,8 +76,8 @@ impl Manager {
     /// All properties of an interface of a unit, or with an empty name those of all interfaces.
     pub(super) fn get_all(&mut self, unit: &str, interface: &str) -> Result<Properties, Error> {
         let reply =
-            unless_refused(self.bus.call(&path_of(unit), PROPERTIES, "GetAll", &interface))?;
-        Ok(Properties(reply.map(|it| it.body()).transpose()?.unwrap_or_default()))
+            ignore_refusal(self.bus.call(&path_of(unit), PROPERTIES, "GetAll", &interface))?;
+        Ok(Properties(reply.map(|message| message.body()).transpose()?.unwrap_or_default()))
     }
 
     pub(super) fn exists(&mut self, unit: &str) -> Result<bool, Error> {
@@ -98,29 +98,30 @@ impl Manager {
         self.call("RestartUnit", &(unit, "replace")).map(drop)
     }
 
-    /// Only the state afterwards counts, so a refusal is no error.
+    /// Asks systemd to stop a unit. A refusal is not an error, since only the resulting state
+    /// counts.
     pub(crate) fn stop(&mut self, unit: &str) -> Result<(), Error> {
-        unless_refused(self.call("StopUnit", &(unit, "replace"))).map(drop)
+        ignore_refusal(self.call("StopUnit", &(unit, "replace"))).map(drop)
     }
 
-    /// Adds a part to a unit whose stop runs the stop commands of that unit.
+    /// Starts a transient unit that is `PartOf=` this one, and runs its stop commands when stopped.
     pub(crate) fn add_cleanup(&mut self, unit: &str) -> Result<(), Error> {
-        let (name, properties) =
-            (format!("cman-cleanup-{unit}").replace('@', "-"), self.get_all(unit, "")?);
+        let name = format!("cman-cleanup-{unit}").replace('@', "-");
+        let properties = self.get_all(unit, "")?;
         let further_units = Vec::<(&str, Vec<(&str, Value<'_>)>)>::new();
         let arguments = (name, "ignore-dependencies", properties.for_cleanup(), further_units);
         self.call("StartTransientUnit", &arguments).map(drop)
     }
 
     pub(crate) fn reset_failed(&mut self, unit: &str) -> Result<(), Error> {
-        unless_refused(self.call("ResetFailedUnit", &unit)).map(drop)
+        ignore_refusal(self.call("ResetFailedUnit", &unit)).map(drop)
     }
 
     pub(crate) fn reload(&mut self) -> Result<(), Error> {
         self.call("Reload", &()).map(drop)
     }
 
-    /// What systemd knows about these units. Their activities and jobs are of one moment.
+    /// What systemd knows about these units. Their activities and jobs are read in one snapshot.
     pub(crate) fn states(&mut self, units: &[&str]) -> Result<Vec<UnitState>, Error> {
         let listed: Vec<ListedUnit> = self.call("ListUnitsByNames", &units)?.body()?;
         // The list leaves out only names that no unit can have. One that has become an alias
@@ -128,7 +129,7 @@ impl Manager {
         let is_complete = listed.len() == units.len();
         let state = |(index, unit): (usize, &&str)| {
             let by_place = listed.get(index).filter(|_| is_complete);
-            let found = by_place.or_else(|| listed.iter().find(|it| it.0 == *unit));
+            let found = by_place.or_else(|| listed.iter().find(|row| row.0 == *unit));
             found.map_or_else(|| Ok(UnitState::default()), |found| self.state(found))
         };
         units.iter().enumerate().map(state).collect()
@@ -156,8 +157,8 @@ impl Manager {
         };
         // Between two automatic starts a unit is inactive for a moment, with a job.
         let own = if job.is_some() { &["NRestarts"] } else { own };
-        let (common, own) =
-            (self.get(path, UNIT, common)?, self.get(path, &interface_of(unit), own)?);
+        let common = self.get(path, UNIT, common)?;
+        let own = self.get(path, &interface_of(unit), own)?;
         let has_failed_condition =
             common.number("ConditionTimestamp") > 0 && !common.is_set("ConditionResult");
         Ok(UnitState {
@@ -178,7 +179,8 @@ impl Manager {
         ))
     }
 
-    /// KP-12: lets the job of a unit run if it waits only for units that outlast the keeper.
+    /// Lets the waiting job of a unit ignore its ordering if it waits only for units that the boot
+    /// needs. Those stop after the keeper has exited, which would be too late (KP-12).
     pub(crate) fn expedite(&mut self, unit: &str, jobs: &Jobs, boot: &Boot) -> Result<(), Error> {
         let method = match jobs.0.get(unit).map(|(kind, state)| (kind.as_str(), state.as_str())) {
             Some(("stop", "waiting")) => "StopUnit",
@@ -187,7 +189,7 @@ impl Manager {
         };
         let later = self.get(&path_of(unit), UNIT, &["Before"])?.names(&["Before"]);
         if !later.iter().any(|other| jobs.stops(other) && !boot.needs(other)) {
-            unless_refused(self.call(method, &(unit, "ignore-dependencies")))?;
+            ignore_refusal(self.call(method, &(unit, "ignore-dependencies")))?;
         }
         Ok(())
     }
@@ -226,7 +228,7 @@ impl Jobs {
     }
 }
 
-fn unless_refused(reply: Result<Message, Error>) -> Result<Option<Message>, Error> {
+fn ignore_refusal(reply: Result<Message, Error>) -> Result<Option<Message>, Error> {
     if matches!(reply, Err(Error::Refused(_))) { Ok(None) } else { reply.map(Some) }
 }
 

@@ -11,5 +11,5 @@ mod definitions;
 mod manager;
 
 pub(crate) use bus::Error;
-pub(crate) use definitions::{Definitions, Reading};
+pub(crate) use definitions::{CachedCatalog, Definitions};
 pub(crate) use manager::{Change, Manager};

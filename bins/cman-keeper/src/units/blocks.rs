@@ -1,4 +1,5 @@
-//! KP-15: the list of the units that systemd starts only with a permit.
+//! The list of *blocked* units, which systemd starts only with a *permit* from the keeper. This
+//! keeps a boot, a package or an operator from starting them on a node without the lock (KP-15).
 //!
 //! `packaging/block-generator` turns the list into drop-ins. Each line has a unit to block, and the
 //! unit that the configuration names. The first line of a service has the real name of the latter.
@@ -18,13 +19,14 @@ const DROP_INS: &str = "/run/systemd/generator";
 pub(super) struct Blocks {
     /// `None` if this keeper blocks nothing.
     file: Option<PathBuf>,
+    /// Pairs of a blocked unit and the configured unit of its service.
     lines: Vec<(String, String)>,
     /// Whether systemd has read these lines.
     pub(super) is_loaded: bool,
 }
 
 impl Blocks {
-    /// A list that cannot be read is written anew.
+    /// Reads the list. An unreadable one counts as empty, and is rewritten later.
     pub(super) fn read(file: Option<PathBuf>) -> Self {
         let text = file.as_ref().and_then(|file| fs::read_to_string(file).ok()).unwrap_or_default();
         let lines = text.lines().filter(|line| !line.starts_with('#'));
@@ -39,8 +41,10 @@ impl Blocks {
         self.lines.is_empty() && self.is_loaded
     }
 
+    /// The units that the list records for the service with this configured unit.
     pub(super) fn former(&self, unit: &str) -> Former {
-        let units = self.lines.iter().filter(|it| it.1 == unit).map(|it| it.0.clone());
+        let lines = self.lines.iter().filter(|(_, configured)| configured == unit);
+        let units = lines.map(|(name, _)| name.clone());
         Former { main: units.clone().next(), units: units.collect(), ..Former::default() }
     }
 
@@ -52,8 +56,11 @@ impl Blocks {
         let Some(file) = &self.file else { return Ok(()) };
         let mut lines = Vec::new();
         for (unit, Composition { main, units, .. }) in services {
-            let mut names: Vec<_> =
-                units.iter().filter(|it| it.is_blocked).map(|it| &it.name).collect();
+            let mut names: Vec<_> = units
+                .iter()
+                .filter(|member| member.is_blocked)
+                .map(|member| &member.name)
+                .collect();
             names.sort_by_key(|name| (*name != main, *name));
             lines.extend(names.into_iter().map(|name| (name.clone(), unit.to_owned())));
         }
@@ -61,7 +68,8 @@ impl Blocks {
         if lines != self.lines || !lines.is_empty() && !file.exists() {
             write(file, &lines)
                 .map_err(|error| format!("cannot write {}: {error}", file.display()))?;
-            (self.lines, self.is_loaded) = (lines, false);
+            self.lines = lines;
+            self.is_loaded = false;
         }
         Ok(())
     }

@@ -1,4 +1,5 @@
-//! Follows systemd by its signals, so an idle service costs systemd nothing.
+//! The loop of the units thread. It follows systemd's D-Bus signals instead of polling, so a
+//! service in which nothing changes puts no load on systemd.
 //!
 //! Each round carries out all commands, and then observes one service. So a stop never waits until
 //! hundreds of other services have been read.
@@ -6,14 +7,14 @@
 use super::{
     Command, Order, Subject, Watch,
     blocks::Blocks,
-    tracked::{self, Tracked},
+    tracked::{self, TrackedService},
 };
 use crate::{
     inbox::{Message, Outbox},
     log,
     mounts::Mounts,
     steps::{self, Stores, Supervisor},
-    systemd::{Change, Definitions, Error, Manager, Reading},
+    systemd::{CachedCatalog, Change, Definitions, Error, Manager},
 };
 use cman_io::{clock, waker::Waker};
 use cman_service::{
@@ -32,48 +33,55 @@ use std::{
     time::Duration,
 };
 
-/// How often the obstacles are checked, of which no signal tells.
+/// How often obstacles are checked. No signal reports, for example, that a device has appeared.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(2);
-/// The pause before the next connection, and between two looks at the jobs while the keeper ends.
+/// The pause before reconnecting, and between two checks of the jobs while the keeper exits.
 const PAUSE: Duration = Duration::from_millis(200);
-/// systemd is away for fewer attempts when it executes itself again.
+/// How many connections in a row must fail before that is reported. When systemd only re-executes
+/// itself, it is back sooner.
 const SILENT_FAILURES_MAX: u32 = 5;
 
+/// The state of the units thread.
 #[derive(Debug)]
 pub(super) struct Follower {
-    received: Receiver<Command>,
+    commands: Receiver<Command>,
     waker: Waker,
     outbox: Outbox,
     /// In the order of the configuration.
-    services: Vec<Tracked>,
+    services: Vec<TrackedService>,
+    /// Whether `services` reflects the configuration. Until then no files are updated, because the
+    /// missing services would lose their blocks.
     is_complete: bool,
     /// An order stays here until systemd has answered, so a new connection repeats it.
     orders: VecDeque<(u64, Order)>,
-    /// The slots that are to be observed.
+    /// The numbers of the slots that are waiting to be observed.
     due: VecDeque<u64>,
     questions: Vec<(Subject, Sender<Vec<Line>>)>,
-    /// Set while the keeper ends: whether it has a daemon.
+    /// `Some` while the keeper exits. The value says whether the daemon is still connected.
     ending: Option<bool>,
+    /// A cache of the units that the machine's boot needs.
     boot: Option<Boot>,
     definitions: Definitions,
     mounts: Mounts,
     stores: Stores,
     blocks: Blocks,
+    /// Whether the block list and the generated units may have to be rewritten.
     are_files_due: bool,
+    /// Why the blocks are not in effect, if they are not.
     block_problem: Option<String>,
     review_at: Instant,
 }
 
 impl Follower {
     pub(super) fn new(
-        received: Receiver<Command>,
+        commands: Receiver<Command>,
         waker: Waker,
         blocks: Blocks,
         stores: Stores,
         outbox: Outbox,
     ) -> io::Result<Self> {
         Ok(Self {
-            received,
+            commands,
             waker,
             outbox,
             services: Vec::new(),
@@ -93,6 +101,7 @@ impl Follower {
         })
     }
 
+    /// Stays connected to systemd while there is work, and reconnects after errors.
     pub(super) fn run(mut self) -> ! {
         let mut failures = 0_u32;
         loop {
@@ -102,14 +111,17 @@ impl Follower {
                 continue;
             }
             let began = clock::now();
-            let Err(error) = Manager::connect().and_then(|it| self.follow(it)) else { continue };
+            let Err(error) = Manager::connect().and_then(|manager| self.follow(manager)) else {
+                continue;
+            };
+            // A connection that has lasted for a while does not count as a failed attempt.
             let has_worked = clock::now() > began + REVIEW_INTERVAL;
             failures = if has_worked { 0 } else { failures.saturating_add(1) };
             if failures == SILENT_FAILURES_MAX {
                 log(&error.to_string());
             }
             if failures >= SILENT_FAILURES_MAX {
-                self.report_absence(&error.to_string());
+                self.report_systemd_unreachable(&error.to_string());
             }
             thread::sleep(PAUSE);
         }
@@ -119,9 +131,13 @@ impl Follower {
         !(self.services.is_empty() && self.questions.is_empty() && self.blocks.is_empty())
     }
 
-    /// Without systemd the node is no candidate. Units that may run keep their last state.
-    fn report_absence(&mut self, problem: &str) {
-        for service in self.services.iter().filter(|it| !it.is_held && it.last.running().is_none())
+    /// Reports an unreachable systemd as an obstacle, so that this node is not a candidate.
+    /// Services whose units may be running keep their last known state.
+    fn report_systemd_unreachable(&mut self, problem: &str) {
+        for service in self
+            .services
+            .iter()
+            .filter(|service| !service.is_held && service.last.running().is_none())
         {
             let obstacle = Some(problem.to_owned());
             self.report(service, Input::Observed(Observation { obstacle, ..service.last.clone() }));
@@ -131,7 +147,7 @@ impl Follower {
         }
     }
 
-    fn report(&self, service: &Tracked, input: Input) {
+    fn report(&self, service: &TrackedService, input: Input) {
         self.outbox.send(Message::Units {
             slot: service.watch.slot,
             orders: service.orders,
@@ -139,8 +155,10 @@ impl Follower {
         });
     }
 
+    /// Works with one connection to systemd, until it fails or no work is left.
     fn follow(&mut self, mut manager: Manager) -> Result<(), Error> {
-        self.outdate_all();
+        // Signals may have been missed while there was no connection.
+        self.invalidate_all();
         while self.has_work() {
             self.mounts.refresh()?;
             self.carry_out_orders(&mut manager)?;
@@ -150,12 +168,13 @@ impl Follower {
             if self.is_composed() {
                 self.update_files(&mut manager)?;
             }
+            // Check again, because updating the files may have reloaded systemd.
             if self.is_composed() {
                 self.answer(&mut manager)?;
                 self.definitions.clear();
             }
             self.review(&mut manager)?;
-            self.take_changes(&mut manager)?;
+            self.handle_signals(&mut manager)?;
             self.advance_steps();
             if self.due.is_empty() {
                 let timeout = Timespec::try_from(self.review_at.since(clock::now())).ok();
@@ -168,6 +187,7 @@ impl Follower {
         Ok(())
     }
 
+    /// Whether the composition of every service is up to date.
     fn is_composed(&self) -> bool {
         !self.services.iter().any(|service| service.is_outdated)
     }
@@ -182,55 +202,61 @@ impl Follower {
 
     fn receive(&mut self) {
         self.waker.clear();
-        while let Ok(command) = self.received.try_recv() {
+        while let Ok(command) = self.commands.try_recv() {
             match command {
                 Command::Watch { services, is_complete } => {
-                    (self.is_complete, self.are_files_due) = (is_complete, true);
+                    self.is_complete = is_complete;
+                    self.are_files_due = true;
                     self.watch(services);
                 }
                 Command::Order { slot, order } => self.orders.push_back((slot, order)),
                 Command::Describe { subject, reply } => {
                     if let Subject::Unit(unit) = &subject {
-                        self.outdate(|service| service.watch.unit == *unit);
+                        self.invalidate(|service| service.watch.unit == *unit);
                     }
                     self.questions.push((subject, reply));
                 }
                 Command::End { has_daemon } => {
-                    (self.ending, self.review_at) = (Some(has_daemon), Instant::ZERO);
+                    self.ending = Some(has_daemon);
+                    self.review_at = Instant::ZERO;
                 }
             }
         }
     }
 
+    /// Replaces the list of services, and keeps the state of those that were in it before.
     fn watch(&mut self, services: Vec<Watch>) {
         let mut old = std::mem::take(&mut self.services);
         for watch in services {
-            let known = old.iter().position(|it| it.watch.slot == watch.slot);
+            let known = old.iter().position(|service| service.watch.slot == watch.slot);
             let service = known.map_or_else(|| self.track(watch), |index| old.swap_remove(index));
             self.services.push(service);
         }
-        self.outdate(|service| service.is_outdated);
+        // New services begin as out of date, so this queues their first observation.
+        self.invalidate(|service| service.is_outdated);
     }
 
-    fn track(&self, watch: Watch) -> Tracked {
+    fn track(&self, watch: Watch) -> TrackedService {
         let Self { stores, waker, .. } = self;
         let steps = if watch.left_over.is_some() {
             Supervisor::left_over(&watch.service, stores, waker)
                 .filter(|steps| steps.list.target() == watch.unit)
         } else {
-            StepList::new(&watch.service, &watch.steps).map(|it| Supervisor::new(it, stores, waker))
+            StepList::new(&watch.service, &watch.steps)
+                .map(|list| Supervisor::new(list, stores, waker))
         };
         let former = self.blocks.former(&watch.unit);
-        Tracked::new(watch, former, steps)
+        TrackedService::new(watch, former, steps)
     }
 
-    fn outdate_all(&mut self) {
+    fn invalidate_all(&mut self) {
         self.boot = None;
-        self.outdate(|_| true);
+        self.invalidate(|_| true);
     }
 
-    fn outdate(&mut self, is_affected: impl Fn(&Tracked) -> bool) {
-        for service in self.services.iter_mut().filter(|it| is_affected(it)) {
+    /// Marks the compositions of these services as out of date, and queues their observation.
+    fn invalidate(&mut self, is_affected: impl Fn(&TrackedService) -> bool) {
+        for service in self.services.iter_mut().filter(|service| is_affected(service)) {
             self.definitions.clear();
             service.is_outdated = true;
             enqueue(&mut self.due, service);
@@ -239,7 +265,8 @@ impl Follower {
 
     fn carry_out_orders(&mut self, manager: &mut Manager) -> Result<(), Error> {
         while let Some((slot, order)) = self.orders.front().cloned() {
-            if let Some(index) = self.services.iter().position(|it| it.watch.slot == slot) {
+            if let Some(index) = self.services.iter().position(|service| service.watch.slot == slot)
+            {
                 let refusal = match self.services[index].carry_out(&order, manager, &self.mounts) {
                     Err(Error::Refused(why)) => Some(why),
                     other => other.map(|()| None)?,
@@ -250,6 +277,7 @@ impl Follower {
                     self.report(&self.services[index], Input::Failed(why));
                 }
                 self.definitions.clear();
+                // The main thread is waiting for the effect, so observe this service next.
                 self.due.retain(|other| *other != slot);
                 self.due.push_front(slot);
             }
@@ -259,11 +287,12 @@ impl Follower {
     }
 
     fn boot(&mut self, manager: &mut Manager) -> Result<Boot, Error> {
-        let read = || Boot::read(&mut Reading(manager, &mut self.definitions));
+        let read = || Boot::read(&mut CachedCatalog(manager, &mut self.definitions));
         let boot = self.boot.take().map_or_else(read, Ok)?;
         Ok(self.boot.insert(boot).clone())
     }
 
+    /// Asks systemd which units make up a service.
     fn compose(
         &mut self,
         unit: &str,
@@ -272,19 +301,21 @@ impl Follower {
         manager: &mut Manager,
     ) -> Result<Composition, Error> {
         let boot = self.boot(manager)?;
-        let catalog = &mut Reading(manager, &mut self.definitions);
+        let catalog = &mut CachedCatalog(manager, &mut self.definitions);
         match steps {
             Some(list) => Composition::of_steps(catalog, &boot, list, former),
             None => Composition::read(catalog, &boot, unit, former),
         }
     }
 
+    /// Reads the state of a service's units, and reports it to the main thread.
     fn observe(&mut self, slot: u64, manager: &mut Manager) -> Result<(), Error> {
-        let Some(index) = self.services.iter().position(|it| it.watch.slot == slot) else {
+        let Some(index) = self.services.iter().position(|service| service.watch.slot == slot)
+        else {
             return Ok(());
         };
         if self.services[index].is_outdated {
-            let Tracked { watch, former, steps, .. } = &self.services[index];
+            let TrackedService { watch, former, steps, .. } = &self.services[index];
             let list = steps.as_ref().map(|steps| steps.list.clone());
             let composition =
                 self.compose(&watch.unit.clone(), list.as_ref(), &former.clone(), manager)?;
@@ -294,25 +325,29 @@ impl Follower {
         }
         self.services[index].observe(manager, &mut self.mounts)?;
         if self.services[index].is_outdated {
-            // It has a new unit, without which it could seem to have stopped.
-            self.outdate(|service| service.is_outdated);
+            // The service has gained a unit. A report without that unit could make it look stopped,
+            // so observe it again first.
+            self.invalidate(|service| service.is_outdated);
             return Ok(());
         }
         if self.services[index].is_reportable() {
             let mut observation = self.services[index].last.clone();
+            // A mount that appeared during the start is not a leftover if a service owns it
+            // (KP-06).
             observation
                 .further_mounts
-                .retain(|found| !self.services.iter().any(|it| it.has_directory(found)));
+                .retain(|found| !self.services.iter().any(|service| service.has_directory(found)));
             self.report(&self.services[index], Input::Observed(observation));
         }
         Ok(())
     }
 
-    /// KP-14: a unit belongs to the service that runs it, or else to the first one.
+    /// Gives each shared unit one owner, so that stopping one service cannot break another. The
+    /// owner is the service that runs the unit, or else the first one in the configuration (KP-14).
     fn resolve_conflicts(&mut self, index: usize) {
         for other in (0..self.services.len()).filter(|other| *other != index) {
             let mut pair = [index, other];
-            pair.sort_by_key(|&it| (!self.services[it].is_held, it));
+            pair.sort_by_key(|&position| (!self.services[position].is_held, position));
             if let Ok([owner, loser]) = self.services.get_disjoint_mut(pair)
                 && !loser.is_held
                 && loser.composition.cede_to(&owner.composition, &owner.watch.service)
@@ -327,48 +362,60 @@ impl Follower {
         if !self.are_files_due || !self.is_complete || self.ending.is_some() {
             return Ok(());
         }
-        let services = self.services.iter().map(|it| (it.watch.unit.as_str(), &it.composition));
+        let services =
+            self.services.iter().map(|service| (service.watch.unit.as_str(), &service.composition));
         let listed = self.blocks.update(services);
-        let with_steps = self.services.iter().filter(|it| it.steps.is_some() || it.is_held);
-        match self.stores.retain(&Vec::from_iter(with_steps.map(|it| it.watch.service.as_str()))) {
+        let with_steps =
+            self.services.iter().filter(|service| service.steps.is_some() || service.is_held);
+        match self
+            .stores
+            .retain(&Vec::from_iter(with_steps.map(|service| service.watch.service.as_str())))
+        {
             Ok(has_removed) => self.blocks.is_loaded &= !has_removed,
             Err(error) => log(&format!("cannot remove generated units: {error}")),
         }
-        // KP-31: the files of steps that may run stay as they are.
-        let write = |it: &Tracked| {
-            Some(it.steps.as_ref().filter(|_| !it.is_held)?.write_files(&it.composition))
+
+        // Steps must be stopped by the files that started them, so the files of a service that may
+        // be running stay unchanged (KP-31).
+        let write = |service: &TrackedService| match &service.steps {
+            Some(steps) if !service.is_held => Some(steps.write_files(&service.composition)),
+            _ => None,
         };
         let written: Vec<_> = self.services.iter().map(write).collect();
+        // A reload is slow, so it happens only if systemd has not read some file yet.
         let is_loaded = self.blocks.is_loaded && !written.contains(&Some(Ok(true)));
         let loaded = if is_loaded { Ok(()) } else { self.reload(manager)? };
         for (service, written) in self.services.iter_mut().zip(written) {
-            let result = written.map(|it| if it? { loaded.clone() } else { Ok(()) });
-            if service
-                .steps
-                .as_mut()
-                .zip(result)
-                .is_some_and(|(it, result)| it.set_installation(result))
-            {
+            let (Some(steps), Some(written)) = (&mut service.steps, written) else { continue };
+            let result = match written {
+                Ok(true) => loaded.clone(),
+                Ok(false) => Ok(()),
+                Err(why) => Err(why),
+            };
+            if steps.set_installation(result) {
                 enqueue(&mut self.due, service);
             }
         }
         let problem = listed.and(loaded).and_then(|()| self.blocks.verify()).err();
         let problem = problem.map(|why| format!("units can start here without their lock: {why}"));
-        if problem != self.block_problem {
-            problem.iter().for_each(|problem| log(problem));
+        if problem != self.block_problem
+            && let Some(problem) = &problem
+        {
+            log(problem);
         }
-        (self.block_problem, self.are_files_due) = (problem, false);
+        self.block_problem = problem;
+        self.are_files_due = false;
         Ok(())
     }
 
-    /// The inner error is the refusal of systemd.
+    /// Reloads systemd. The inner error is its refusal, and the outer one a broken connection.
     fn reload(&mut self, manager: &mut Manager) -> Result<Result<(), String>, Error> {
         match manager.reload() {
             Err(Error::Refused(why)) => return Ok(Err(why)),
             other => other?,
         }
         self.blocks.is_loaded = true;
-        self.outdate(|service| service.steps.is_some());
+        self.invalidate(|service| service.steps.is_some());
         Ok(Ok(()))
     }
 
@@ -384,19 +431,21 @@ impl Follower {
     }
 
     fn describe(&mut self, unit: &str, manager: &mut Manager) -> Result<Vec<Line>, Error> {
-        let (mut lines, obstacle) = match self.services.iter().find(|it| it.watch.unit == unit) {
-            Some(service) => (inquiry::describe(&service.composition), service.obstacle()),
-            None => {
-                let composition = self.compose(unit, None, &Former::default(), manager)?;
-                (inquiry::describe(&composition), tracked::obstacle(&composition))
-            }
-        };
+        let (mut lines, obstacle) =
+            match self.services.iter().find(|service| service.watch.unit == unit) {
+                Some(service) => (inquiry::describe(&service.composition), service.obstacle()),
+                None => {
+                    let composition = self.compose(unit, None, &Former::default(), manager)?;
+                    (inquiry::describe(&composition), tracked::obstacle(&composition))
+                }
+            };
         lines.extend(self.block_problem.clone().map(Line::Remark));
         lines.extend(obstacle.map(Line::Obstacle));
         Ok(lines)
     }
 
-    /// KP-36
+    /// Answers whether this node could run the proposed steps, so that a command can refuse a bad
+    /// change before making it (KP-36).
     fn try_out(
         &mut self,
         trial: Trial,
@@ -414,6 +463,8 @@ impl Follower {
                 running = other.steps.as_ref().map(|steps| steps.list.clone());
             }
         }
+        // Probing an agent or a disk can be slow, and must not hold up the orders of other
+        // services.
         thread::Builder::new().spawn(move || {
             let obstacle = tracked::obstacle(&composition)
                 .or_else(|| steps::try_out(&trial, running.as_ref()).err());
@@ -422,6 +473,7 @@ impl Follower {
         Ok(())
     }
 
+    /// Does the periodic work: checks the obstacles or, while the keeper exits, systemd's jobs.
     fn review(&mut self, manager: &mut Manager) -> Result<(), Error> {
         let now = clock::now();
         if now < self.review_at {
@@ -429,19 +481,25 @@ impl Follower {
         }
         let Some(has_daemon) = self.ending else {
             self.review_at = now + REVIEW_INTERVAL;
-            let has_problem = |it: &Tracked| it.steps.is_some() && it.last.obstacle.is_some();
+            let has_problem = |service: &TrackedService| {
+                service.steps.is_some() && service.last.obstacle.is_some()
+            };
             self.are_files_due |=
                 self.block_problem.is_some() || self.services.iter().any(has_problem);
             if self.due.is_empty() {
-                self.outdate(|it| it.last.obstacle.is_some() || it.obstacle().is_some());
+                self.invalidate(|service| {
+                    service.last.obstacle.is_some() || service.obstacle().is_some()
+                });
             }
             return Ok(());
         };
         self.review_at = now + PAUSE;
-        let (boot, jobs) = (self.boot(manager)?, manager.jobs()?);
-        // KP-12
+        let boot = self.boot(manager)?;
+        let jobs = manager.jobs()?;
+        // systemd holds some jobs back until the keeper has exited, and these cannot wait: the
+        // keeper itself waits for its units to stop, and a node without a daemon is fenced (KP-12).
         if jobs.is_shutdown() {
-            let mut units = self.services.iter().flat_map(Tracked::names);
+            let mut units = self.services.iter().flat_map(TrackedService::names);
             units.try_for_each(|unit| manager.expedite(unit, &jobs, &boot))
         } else if has_daemon {
             Ok(())
@@ -450,50 +508,54 @@ impl Follower {
         }
     }
 
-    /// Returns when no signal is left, so that the socket shows the next one.
-    fn take_changes(&mut self, manager: &mut Manager) -> Result<(), Error> {
-        let mut strangers = BTreeSet::new();
+    /// Handles all of systemd's signals. None may stay buffered, because `poll` would not see it.
+    fn handle_signals(&mut self, manager: &mut Manager) -> Result<(), Error> {
+        let mut unknown_units = BTreeSet::new();
         loop {
             match manager.next_change()? {
                 Some(Change::Reloaded) => {
                     self.are_files_due = true;
-                    self.outdate_all();
+                    self.invalidate_all();
                 }
-                Some(Change::Job(unit)) if !self.services.iter().any(|it| it.has(&unit)) => {
-                    strangers.insert(unit);
+                Some(Change::Job(unit))
+                    if !self.services.iter().any(|service| service.has(&unit)) =>
+                {
+                    unknown_units.insert(unit);
                 }
-                Some(Change::Job(unit)) => self.mark(|it, _| it.has(&unit)),
-                // A question about an inactive unit loads it, which causes such a signal again.
-                Some(Change::State(unit)) => self.mark(|it, _| it.is_live(&unit)),
-                None => match strangers.pop_first() {
-                    Some(unit) => self.examine_stranger(unit, manager)?,
+                Some(Change::Job(unit)) => self.enqueue_if(|service, _| service.has(&unit)),
+                // Inactive units are ignored to avoid an endless loop: asking about one loads it,
+                // which causes this signal again.
+                Some(Change::State(unit)) => self.enqueue_if(|service, _| service.is_live(&unit)),
+                None => match unknown_units.pop_first() {
+                    Some(unit) => self.examine_unknown_unit(unit, manager)?,
                     None => break,
                 },
             }
         }
-        self.mark(Tracked::has_other_mounts);
+        self.enqueue_if(TrackedService::have_mounts_changed);
         Ok(())
     }
 
-    fn mark(&mut self, has_changed: impl Fn(&Tracked, &Mounts) -> bool) {
-        for service in self.services.iter().filter(|it| has_changed(it, &self.mounts)) {
+    fn enqueue_if(&mut self, has_changed: impl Fn(&TrackedService, &Mounts) -> bool) {
+        for service in self.services.iter().filter(|service| has_changed(service, &self.mounts)) {
             enqueue(&mut self.due, service);
         }
     }
 
-    /// A unit with a job may belong to a service, although systemd had not loaded it before.
-    fn examine_stranger(&mut self, unit: String, manager: &mut Manager) -> Result<(), Error> {
+    /// Checks whether an unknown unit that has got a job belongs to a service. It can be missing
+    /// from the composition because systemd had not loaded it at the time.
+    fn examine_unknown_unit(&mut self, unit: String, manager: &mut Manager) -> Result<(), Error> {
         let relatives = manager.relatives(&unit)?;
-        let is_related = |service: &Tracked| relatives.iter().any(|name| service.has(name));
-        for service in self.services.iter_mut().filter(|it| is_related(it)) {
+        let is_related = |service: &TrackedService| relatives.iter().any(|name| service.has(name));
+        for service in self.services.iter_mut().filter(|service| is_related(service)) {
             service.former.units.insert(unit.clone());
         }
-        self.outdate(is_related);
+        self.invalidate(is_related);
         Ok(())
     }
 }
 
-fn enqueue(due: &mut VecDeque<u64>, service: &Tracked) {
+fn enqueue(due: &mut VecDeque<u64>, service: &TrackedService) {
     if !due.contains(&service.watch.slot) {
         due.push_back(service.watch.slot);
     }

@@ -21,7 +21,7 @@ use std::{
     thread,
 };
 
-/// A service with a unit.
+/// A service that the units thread has to watch.
 #[derive(Clone, Debug)]
 pub(crate) struct Watch {
     /// The number of its slot, which no later service gets.
@@ -33,23 +33,25 @@ pub(crate) struct Watch {
     pub(crate) left_over: Option<Vec<String>>,
 }
 
-/// What happens to the units of one service. An observation follows each order.
+/// What to do with the units of one service. An observation follows each order.
 #[derive(Clone, Debug)]
 pub(crate) enum Order {
     Start,
     Stop(Vec<String>),
+    /// Kill the processes that keep the mounts of the service busy.
     KillUsers,
-    /// They have stopped.
+    /// The units have stopped, so drop what is known about their last start.
     Forget,
 }
 
-/// What a command asks about.
+/// What a `cman` command asks about.
 #[derive(Clone, Debug)]
 pub(crate) enum Subject {
     Unit(String),
     Steps(Trial),
 }
 
+/// A message to the units thread.
 #[derive(Clone, Debug)]
 pub(crate) enum Command {
     /// Replaces the list of services. Only a complete list changes the blocks.
@@ -65,7 +67,7 @@ pub(crate) enum Command {
         subject: Subject,
         reply: Sender<Vec<Line>>,
     },
-    /// KP-12: the keeper ends, so other jobs may wait for it.
+    /// The keeper is exiting, so the jobs that systemd holds back until then need help (KP-12).
     End {
         has_daemon: bool,
     },
@@ -85,7 +87,8 @@ impl Units {
         stores: Stores,
         outbox: Outbox,
     ) -> io::Result<Self> {
-        let ((commands, received), waker) = (channel(), Waker::new()?);
+        let (commands, received) = channel();
+        let waker = Waker::new()?;
         let blocks = blocks::Blocks::read(block_list);
         let follower = follower::Follower::new(received, waker.clone(), blocks, stores, outbox)?;
         thread::Builder::new().spawn(move || follower.run())?;

@@ -15,37 +15,42 @@ use cman_service::units::{
 use rustix::process::{Pid, Signal, kill_process};
 use std::{collections::BTreeSet, path::Path};
 
+/// What the units thread knows about one service.
 #[derive(Debug)]
-pub(super) struct Tracked {
+pub(super) struct TrackedService {
     pub(super) watch: Watch,
+    /// The units that belonged to the service before, as a starting point for the next composition.
     pub(super) former: Former,
+    /// The units that make up the service: the configured one, its parts, triggers and mounts.
     pub(super) composition: Composition,
     /// `None` if the service is just one unit.
     pub(super) steps: Option<Supervisor>,
     /// Whether the composition has to be read again before the next observation.
     pub(super) is_outdated: bool,
-    /// Whether the units may run under a lock.
+    /// Whether units that were started under the lock may still be running. This stays set after a
+    /// loss of the lock, until [`Order::Forget`].
     pub(super) is_held: bool,
     /// How many orders were carried out.
     pub(super) orders: u64,
+    /// The latest observation.
     pub(super) last: Observation,
     is_stopping: bool,
     run: Run,
 }
 
-/// What is known about the present start under a lock.
+/// What is known about the current run, from its start under the lock until it has stopped.
 #[derive(Debug, Default)]
 struct Run {
     is_starting: bool,
-    /// `None` if this keeper has not seen the start.
+    /// The mount table before the start. `None` if this keeper has not seen the start.
     mounts_before: Option<Vec<Entry>>,
-    /// The mounts by which units have brought file systems that the kernel still has.
+    /// The file systems that the units have mounted, for as long as the kernel has them anywhere.
     file_systems: Vec<Entry>,
-    /// The units that have got a part for their stop commands.
+    /// The units for which a transient cleanup unit has already been added.
     cleaned: BTreeSet<String>,
 }
 
-impl Tracked {
+impl TrackedService {
     pub(super) fn new(watch: Watch, mut former: Former, steps: Option<Supervisor>) -> Self {
         former.running.extend(watch.left_over.iter().flatten().cloned());
         Self {
@@ -73,12 +78,14 @@ impl Tracked {
     /// Whether this is one of its units, and its state can change without a new job.
     pub(super) fn is_live(&self, unit: &str) -> bool {
         let mut found = self.last.units.iter().filter(|(own, _)| own.name == unit);
-        found.any(|(_, it)| it.activity != Activity::Inactive || it.job.is_some() || it.is_mounted)
+        found.any(|(_, state)| {
+            state.activity != Activity::Inactive || state.job.is_some() || state.is_mounted
+        })
     }
 
     pub(super) fn set_composition(&mut self, composition: Composition) {
         let is_gone = |old: &&ServiceUnit| {
-            old.is_blocked && composition.units.iter().all(|it| it.name != old.name)
+            old.is_blocked && composition.units.iter().all(|unit| unit.name != old.name)
         };
         for ServiceUnit { name, .. } in self.composition.units.iter().filter(is_gone) {
             log(&format!(
@@ -86,12 +93,13 @@ impl Tracked {
                 self.watch.service
             ));
         }
-        (self.composition, self.is_outdated) = (composition, false);
+        self.composition = composition;
+        self.is_outdated = false;
         self.former.main = Some(self.composition.main.clone());
         self.former.units = self.names().map(str::to_owned).collect();
     }
 
-    /// [`Error::Refused`] means that the start has failed.
+    /// Carries out an order. [`Error::Refused`] means that the start has failed.
     pub(super) fn carry_out(
         &mut self,
         order: &Order,
@@ -106,7 +114,7 @@ impl Tracked {
                 units.iter().try_for_each(|unit| manager.stop(unit))?;
             }
             Order::KillUsers => {
-                let directories = self.composition.units.iter().flat_map(|it| &it.directory);
+                let directories = self.composition.units.iter().flat_map(|unit| &unit.directory);
                 for directory in directories {
                     for (pid, name) in self.users(directory, mounts) {
                         log(&format!(
@@ -118,7 +126,9 @@ impl Tracked {
                 }
             }
             Order::Forget => {
-                (self.is_held, self.is_outdated, self.run) = (false, true, Run::default());
+                self.is_held = false;
+                self.is_outdated = true;
+                self.run = Run::default();
                 self.former.running.clear();
                 self.last.further_mounts.clear();
             }
@@ -127,23 +137,26 @@ impl Tracked {
     }
 
     fn start(&mut self, manager: &mut Manager, mounts: &Mounts) -> Result<(), Error> {
-        // systemd reads the files of a unit anew if nothing has kept it loaded.
-        (self.is_held, self.is_outdated, self.is_stopping) = (true, true, false);
+        // The composition may change now: systemd rereads the files of a unit that was not loaded.
+        self.is_held = true;
+        self.is_outdated = true;
+        self.is_stopping = false;
         self.former.running = self.names().map(str::to_owned).collect();
         self.run.is_starting = true;
-        // KP-25: a second start finds the mounts of the first one.
+        // After a maintenance, the units can be started again while their mounts still exist. Keep
+        // the first table, so that those mounts still count as the service's own (KP-25).
         self.run.mounts_before.get_or_insert_with(|| mounts.entries().to_vec());
         if let Some(obstacle) = self.obstacle() {
             return Err(Error::Refused(obstacle));
         }
-        // Otherwise the limit of starts may refuse this one.
+        // Reset the counters, or systemd's start rate limit may refuse this start.
         self.names().try_for_each(|unit| manager.reset_failed(unit))?;
         let ended = self.steps.as_mut().map(Supervisor::start).unwrap_or_default();
         ended.iter().try_for_each(|unit| manager.restart(unit))?;
-        // The target starts the steps. A further request would repeat one that has failed at once.
+        // The target starts the steps. Starting them here too would rerun one that has just failed.
         let Composition { units, step_units, .. } = &self.composition;
         let mut started =
-            units.iter().rev().filter(|it| it.is_started && !step_units.contains(&it.name));
+            units.iter().rev().filter(|unit| unit.is_started && !step_units.contains(&unit.name));
         started.try_for_each(|unit| manager.start(&unit.name))
     }
 
@@ -153,26 +166,28 @@ impl Tracked {
 
     /// Whether the service has a mount on this directory.
     pub(super) fn has_directory(&self, directory: &str) -> bool {
-        self.composition.units.iter().any(|it| it.directory.as_deref() == Some(directory))
-            || self.steps.as_ref().is_some_and(|it| it.has_directory(Path::new(directory)))
+        self.composition.units.iter().any(|unit| unit.directory.as_deref() == Some(directory))
+            || self.steps.as_ref().is_some_and(|steps| steps.has_directory(Path::new(directory)))
     }
 
-    /// KP-35: an observation in which nothing runs would let the service start.
+    /// Whether the last observation may be reported. One in which nothing runs would let the
+    /// service start, so it is held back until all steps have been probed (KP-35).
     pub(super) fn is_reportable(&self) -> bool {
         self.is_held
             || self.last.running().is_some()
             || !self.steps.as_ref().is_some_and(Supervisor::is_unexamined)
     }
 
-    /// Whether the kernel has other mounts than the last observation.
-    pub(super) fn has_other_mounts(&self, mounts: &Mounts) -> bool {
+    /// Whether a directory of the service was mounted or unmounted since the last observation.
+    pub(super) fn have_mounts_changed(&self, mounts: &Mounts) -> bool {
         self.last
             .units
             .iter()
             .any(|(unit, state)| self.is_mounted(unit, mounts) != state.is_mounted)
     }
 
-    /// The kernel is read after systemd: a unit that is down there starts no further process.
+    /// Updates the observation. systemd is asked before the kernel: a unit that systemd reports as
+    /// down starts no more processes, so a control group that is empty afterwards stays empty.
     pub(super) fn observe(
         &mut self,
         manager: &mut Manager,
@@ -186,7 +201,8 @@ impl Tracked {
             state.has_processes = has_processes(unit);
             state.is_mounted = self.is_mounted(unit, mounts);
             if self.is_stopping && state.is_mounted && state.job.is_none() {
-                let users = unit.directory.iter().flat_map(|it| self.users(it, mounts));
+                let users =
+                    unit.directory.iter().flat_map(|directory| self.users(directory, mounts));
                 state.users = users.map(|(_, name)| name).collect();
             }
             (unit.clone(), state)
@@ -203,6 +219,7 @@ impl Tracked {
         Ok(())
     }
 
+    /// Notes the mounts and file systems that the start has added, and forgets those that are gone.
     fn follow_mounts(&mut self, mounts: &Mounts) {
         let Run { is_starting, mounts_before: Some(before), file_systems, .. } = &mut self.run
         else {
@@ -210,24 +227,28 @@ impl Tracked {
         };
         if *is_starting {
             self.last.further_mounts =
-                mounts.added(before).map(|it| it.mount.directory.clone()).collect();
+                mounts.added(before).map(|entry| entry.mount.directory.clone()).collect();
         }
         self.last.further_mounts.retain(|directory| mounts.has(directory));
         file_systems.retain(|former| mounts.still_has(former));
         for entry in mounts.new_file_systems(before) {
-            let mut directories = self.composition.units.iter().flat_map(|it| &it.directory);
-            if directories.any(|it| *it == entry.mount.directory) && !file_systems.contains(entry) {
+            let mut directories = self.composition.units.iter().flat_map(|unit| &unit.directory);
+            if directories.any(|directory| *directory == entry.mount.directory)
+                && !file_systems.contains(entry)
+            {
                 file_systems.push(entry.clone());
             }
         }
     }
 
     fn file_system(&self, directory: &str) -> Option<&Entry> {
-        self.run.file_systems.iter().find(|it| it.mount.directory == directory)
+        self.run.file_systems.iter().find(|entry| entry.mount.directory == directory)
     }
 
     fn is_mounted(&self, unit: &ServiceUnit, mounts: &Mounts) -> bool {
-        unit.directory.as_ref().is_some_and(|it| mounts.has(it) || self.file_system(it).is_some())
+        unit.directory
+            .as_ref()
+            .is_some_and(|directory| mounts.has(directory) || self.file_system(directory).is_some())
     }
 
     fn users(&self, directory: &str, mounts: &Mounts) -> Vec<(Pid, String)> {
@@ -237,9 +258,11 @@ impl Tracked {
         self.file_system(directory).map(users::elsewhere).unwrap_or_default()
     }
 
-    /// KP-14: for the stop, each further mount of its file systems belongs to the service, too.
+    /// Keeps each unit in the service for as long as something is left of it. During a stop, other
+    /// mounts of its file systems are included too, because they keep the disk in use (KP-14).
     fn keep_what_runs(&mut self, mounts: &Mounts) {
-        let is_left = |it: &UnitState| it.runs_anything() || !it.is_down() || it.has_failed_stop;
+        let is_left =
+            |state: &UnitState| state.runs_anything() || !state.is_down() || state.has_failed_stop;
         let left = self.last.units.iter().filter(|(_, state)| is_left(state));
         let file_systems = self.run.file_systems.iter().filter(|_| self.is_stopping);
         let binds = file_systems.flat_map(|former| mounts.places(former)).map(mount_unit);
@@ -247,7 +270,8 @@ impl Tracked {
         self.is_outdated = self.former.running.iter().any(|unit| !self.has(unit));
     }
 
-    /// KP-06: systemd runs no stop command after a failed start, or a failed main process.
+    /// Adds a unit that runs the skipped stop commands. systemd skips them after a failed start or
+    /// main process, which could leave a container or other lasting work behind (KP-06).
     fn clean_up_failed_starts(&mut self, manager: &mut Manager) -> Result<(), Error> {
         for (ServiceUnit { name, has_lasting_work, uses_engine, .. }, state) in &self.last.units {
             let may_leave_work = *has_lasting_work || *uses_engine;
@@ -269,13 +293,14 @@ impl Tracked {
 /// Why this node cannot start a service now.
 pub(super) fn obstacle(composition: &Composition) -> Option<String> {
     let missing = || {
-        let (file, unit) = composition.needed_files.iter().find(|it| !Path::new(&it.0).exists())?;
+        let (file, unit) =
+            composition.needed_files.iter().find(|(file, _)| !Path::new(file).exists())?;
         Some(format!("{file} does not exist, and {unit} needs it"))
     };
     composition.obstacle.clone().or_else(missing)
 }
 
-/// A group that cannot be read is not known to be empty.
+/// Whether the unit may have processes. To be safe, an unreadable control group counts as in use.
 fn has_processes(unit: &ServiceUnit) -> bool {
     let root = ControlGroup::root();
     let processes = |path: &String| root.as_ref()?.below(path).processes().ok();

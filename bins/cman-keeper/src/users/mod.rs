@@ -14,8 +14,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The files of some file systems and mounts. Numbers decide, because a path may also be that of a
-/// file which a mount hides.
+/// The files of some file systems and mounts. They are recognized by device number and mount id,
+/// because the same path can also belong to a file that the mount hides.
 #[derive(Debug)]
 pub(crate) struct Files {
     /// Each is `MAJOR:MINOR`.
@@ -27,9 +27,10 @@ pub(crate) struct Files {
 
 impl Files {
     pub(crate) fn new(file_systems: Vec<String>, mount_ids: Vec<u64>) -> Self {
-        let bound =
-            sockets::bound().into_iter().filter(|it| file_systems.contains(&it.file_system));
-        let sockets = bound.map(|it| format!("socket:[{}]", it.inode).into()).collect();
+        let bound = sockets::bound()
+            .into_iter()
+            .filter(|socket| file_systems.contains(&socket.file_system));
+        let sockets = bound.map(|socket| format!("socket:[{}]", socket.inode).into()).collect();
         Self { file_systems, mount_ids, sockets }
     }
 
@@ -46,16 +47,16 @@ impl Files {
     pub(crate) fn are_used_by(&self, process: &Path) -> bool {
         let is_bound = |link: &Path| {
             !self.sockets.is_empty()
-                && fs::read_link(link).is_ok_and(|it| self.sockets.contains(&it))
+                && fs::read_link(link).is_ok_and(|target| self.sockets.contains(&target))
         };
         let is_mapped = |line: &str| {
             let (major, minor) = line.split(' ').nth(3)?.split_once(':')?;
-            let [major, minor] = [major, minor].map(|it| u32::from_str_radix(it, 16).ok());
+            let [major, minor] = [major, minor].map(|hex| u32::from_str_radix(hex, 16).ok());
             Some(self.has_file_system(major?, minor?))
         };
         let maps = || fs::read(process.join("maps")).unwrap_or_default();
         open_files(process).any(|link| self.contains(&link) || is_bound(&link))
-            || String::from_utf8_lossy(&maps()).lines().any(|it| is_mapped(it) == Some(true))
+            || String::from_utf8_lossy(&maps()).lines().any(|line| is_mapped(line) == Some(true))
     }
 
     fn has_file_system(&self, major: u32, minor: u32) -> bool {
@@ -73,21 +74,21 @@ pub(crate) fn of_directory(directory: &str, table: &[Entry]) -> Vec<(Pid, String
 
 /// The processes of the mount namespaces that have a file system which this one no longer has.
 pub(crate) fn elsewhere(former: &Entry) -> Vec<(Pid, String)> {
-    let has_it = |process: &Path| {
+    let has_mount = |process: &Path| {
         let table = table_of(process).unwrap_or_default();
         table.iter().any(|entry| entry.has_file_system_of(former))
     };
     let own = Path::new("/proc/self");
-    let found = processes(|process| namespace(process) != namespace(own) && has_it(process));
+    let found = processes(|process| namespace(process) != namespace(own) && has_mount(process));
     // Each sandboxed service has the mounts of this namespace.
-    if has_it(own) { Vec::new() } else { found }
+    if has_mount(own) { Vec::new() } else { found }
 }
 
 fn namespace(process: &Path) -> Option<PathBuf> {
     fs::read_link(process.join("ns/mnt")).ok()
 }
 
-/// The processes with a property, but for systemd and this one.
+/// The processes whose directory in `/proc` matches, except for systemd and this process.
 pub(crate) fn processes(is_wanted: impl Fn(&Path) -> bool) -> Vec<(Pid, String)> {
     let user = |entry: fs::DirEntry| {
         let pid = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?;
@@ -101,10 +102,11 @@ pub(crate) fn processes(is_wanted: impl Fn(&Path) -> bool) -> Vec<(Pid, String)>
     fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(user).collect()
 }
 
-/// The paths decide first, because a question to a file system may hang. In another mount
-/// namespace, the same path may be that of another file system.
+/// Whether a process has something open in the directory. Paths are compared first, because `stat`
+/// may hang. In another mount namespace the device must match too, since the same path may lead to
+/// another file system.
 fn has_path_in(process: &Path, directory: &Path) -> bool {
-    let device = |path: &Path| fs::metadata(path).ok().map(|it| it.dev());
+    let device = |path: &Path| fs::metadata(path).ok().map(|metadata| metadata.dev());
     let is_inside = |link: PathBuf| {
         fs::read_link(&link).is_ok_and(|path| path.starts_with(directory))
             && (namespace(process) == namespace(Path::new("/proc/self"))
@@ -125,7 +127,7 @@ mod tests {
     use super::*;
     use std::process::Command;
 
-    /// KP-06
+    /// Users of a mount get killed, so a directory with a similar name must not match (KP-06).
     #[test]
     fn only_a_process_inside_of_the_directory_is_a_user() {
         let root = tempfile::tempdir().unwrap();

@@ -29,29 +29,39 @@ const MINOR_BITS: u32 = 20;
 
 #[derive(Debug)]
 pub(super) struct Bound {
-    /// That of the socket, and not of its file.
+    /// The inode of the socket itself, not of its file.
     pub(super) inode: u32,
     /// `MAJOR:MINOR`
     pub(super) file_system: String,
 }
 
-/// Those of all network namespaces that have a process.
+/// Lists the bound sockets of all network namespaces that have a process.
 pub(super) fn bound() -> Vec<Bound> {
-    let links =
-        fs::read_dir("/proc").into_iter().flatten().flatten().map(|it| it.path().join("ns/net"));
+    let links = fs::read_dir("/proc")
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|entry| entry.path().join("ns/net"));
     let namespaces: BTreeMap<_, _> =
         links.filter_map(|link| Some((fs::read_link(&link).ok()?, link))).collect();
-    let visit = move || namespaces.values().flat_map(|it| enter_and_list(it)).flatten().collect();
+    let visit =
+        move || namespaces.values().flat_map(|link| enter_and_list(link)).flatten().collect();
     // The calling thread has to stay in its namespace.
-    thread::Builder::new().spawn(visit).ok().and_then(|it| it.join().ok()).unwrap_or_default()
+    thread::Builder::new()
+        .spawn(visit)
+        .ok()
+        .and_then(|handle| handle.join().ok())
+        .unwrap_or_default()
 }
 
 fn enter_and_list(namespace: &Path) -> io::Result<Vec<Bound>> {
     move_into_link_name_space(File::open(namespace)?.as_fd(), Some(LinkNameSpaceType::Network))?;
-    let (family, protocol) = (AddressFamily::NETLINK, Some(netlink::SOCK_DIAG));
+    let family = AddressFamily::NETLINK;
+    let protocol = Some(netlink::SOCK_DIAG);
     let socket = net::socket_with(family, SocketType::RAW, SocketFlags::CLOEXEC, protocol)?;
     net::send(&socket, &request(), SendFlags::empty())?;
-    let (mut found, mut datagram) = (Vec::new(), vec![0; DATAGRAM_BYTES_MAX]);
+    let mut found = Vec::new();
+    let mut datagram = vec![0; DATAGRAM_BYTES_MAX];
     loop {
         let (length, _) = net::recv(&socket, &mut datagram[..], RecvFlags::empty())?;
         let mut rest = &datagram[..length];
@@ -71,7 +81,9 @@ fn request() -> Vec<u8> {
     message.set_length(REQUEST_BYTES);
     message.set_message_type(SOCK_DIAG_BY_FAMILY);
     message.set_flags(NLM_F_REQUEST | NLM_F_DUMP);
-    let (all_states, any_inode, no_cookie) = ([0xff; 4], [0; 4], [0; 4]);
+    let all_states = [0xff; 4];
+    let any_inode = [0; 4];
+    let no_cookie = [0; 4];
     let fields = [
         [AF_UNIX, 0, 0, 0],
         all_states,
@@ -88,7 +100,8 @@ fn request() -> Vec<u8> {
 fn parse(reply: &[u8]) -> Option<Bound> {
     let second_word = |bytes: &[u8]| Some(u32::from_ne_bytes(bytes.get(4..8)?.try_into().ok()?));
     let mut attributes = NlasIterator::new(reply.get(REPLY_HEADER_BYTES..)?).map_while(Result::ok);
-    let device = second_word(attributes.find(|it| it.kind() == UNIX_DIAG_VFS)?.value())?;
+    let device =
+        second_word(attributes.find(|attribute| attribute.kind() == UNIX_DIAG_VFS)?.value())?;
     let file_system = format!("{}:{}", device >> MINOR_BITS, device % (1 << MINOR_BITS));
     Some(Bound { inode: second_word(reply)?, file_system })
 }

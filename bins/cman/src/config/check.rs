@@ -1,4 +1,4 @@
-//! `ccs_tool check`: validates a file without a daemon.
+//! `cman config check` and `ccs_tool check`: validate a file without a daemon.
 
 use crate::{
     config::files,

@@ -1,4 +1,4 @@
-//! `ccs_tool diff`: what is different in two configurations.
+//! `cman config diff` and `ccs_tool diff`: show how two configurations differ.
 
 use crate::{
     config::{files, options::Diff},

@@ -1,4 +1,4 @@
-//! `ccs_tool create`: a new configuration.
+//! Builds a new configuration, for `cman init` and `ccs_tool create`.
 
 use crate::{
     config::{check, files, options::Create},

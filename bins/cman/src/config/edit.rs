@@ -1,4 +1,5 @@
-//! `ccs_tool edit` and `ccs_tool update`: a configuration that an operator wrote.
+//! `cman config edit`, `ccs_tool edit` and `ccs_tool update`: apply a configuration that an
+//! operator wrote.
 
 use crate::{
     config::{apply::confirm_dangers, change, check, files, options::Files},

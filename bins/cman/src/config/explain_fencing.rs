@@ -1,5 +1,5 @@
-//! What `ccs_tool explain` says about fencing: who survives a cut, when the others take over, and
-//! which outage of the network does no harm.
+//! What `cman config explain` and `ccs_tool explain` say about fencing: who survives a network
+//! split, when the others take over, and which network outages are tolerated.
 
 use crate::config::{
     explain::{timing, view_by_witness},

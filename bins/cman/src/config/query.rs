@@ -1,4 +1,4 @@
-//! `ccs_tool query`: what an XPath expression selects.
+//! `cman config get` and `ccs_tool query`: print what an XPath expression selects.
 
 use crate::{
     config::files,

@@ -1,4 +1,5 @@
-//! Follows the events of the daemon: `cman_tool events`, and outputs that repeat after each event.
+//! Follows the events of the daemon, for `cman log --follow`, `cman_tool events`, and outputs that
+//! repeat after each event, such as `cman status --watch`.
 
 use crate::{
     cluster::render,

@@ -1,4 +1,5 @@
-//! KP-37: notices when a device of a service is in use on a node that does not hold its lock.
+//! Notices when a device of a service is in use on a node that does not hold its lock. Mounting it
+//! on another node could then corrupt it, so the service must not start anywhere (KP-37).
 
 use super::device::Device;
 use crate::users::{self, Files};
@@ -13,19 +14,21 @@ use std::{
     time::Duration,
 };
 
-/// No event tells of such a use. This is half of the time that KP-10 leaves for its report.
+/// No event reports such a use, so it is polled. The interval is half the time for which other
+/// nodes wait for a report before they request a new service (KP-10).
 const INTERVAL: Duration = Duration::from_millis(500);
 /// systemd writes this file in a container.
 const CONTAINER_MARK: &str = "/run/systemd/container";
 
-/// A thread of its own, because a disk may hang and an agent may be slow. It ends with this handle.
+/// The handle of the polling thread, which ends when this is dropped. It is a separate thread
+/// because a disk may hang, and a slow agent must not delay it.
 #[derive(Debug)]
-pub(super) struct Lookout {
+pub(super) struct DeviceWatcher {
     results: Receiver<Option<String>>,
     _alive: Sender<()>,
 }
 
-impl Lookout {
+impl DeviceWatcher {
     /// `waker` is woken by the first result, and by each different one.
     pub(super) fn start(list: &StepList, waker: Waker) -> io::Result<Self> {
         let devices: Vec<_> = list.mounts().map(|mount| mount.device.clone()).collect();
@@ -47,7 +50,7 @@ impl Lookout {
     }
 
     /// The latest result, if there is a new one.
-    pub(super) fn news(&self) -> Option<Option<String>> {
+    pub(super) fn take_update(&self) -> Option<Option<String>> {
         self.results.try_iter().last()
     }
 }
