@@ -116,6 +116,10 @@ impl Program {
         let name = source.file_stem().and_then(|name| name.to_str()).context("no name")?;
         let first = linked.first().context("no library")?;
         let path = directory.join(format!("{name}-{watched:?}-{first}"));
+        if path.exists() {
+            // This test has compiled it before.
+            return Ok(Self { path, libraries, watched });
+        }
         let (source, to) = (source.display().to_string(), path.display().to_string());
         let include = format!("-I{}", libraries.join("include").display());
         let search = format!("-L{}", libraries.join("lib").display());

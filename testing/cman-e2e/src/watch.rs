@@ -15,8 +15,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// How often the gathered events are looked at; it costs no process.
-const POLL: Duration = Duration::from_millis(5);
+/// How often the gathered events are looked at. Each look copies them, so a long wait looks less
+/// often. Measurements use the times in the events, and do not depend on this.
+const POLL_MIN: Duration = Duration::from_millis(5);
+const POLL_MAX: Duration = Duration::from_millis(50);
 
 /// How long a daemon may take to answer a new stream with its view and quorum.
 const FIRST_EVENTS_MAX: Duration = Duration::from_secs(20);
@@ -226,12 +228,12 @@ impl Watch {
         what: &str,
         mut condition: impl FnMut(&Self) -> Result<bool>,
     ) -> Result<()> {
-        let deadline = Instant::now() + bound;
+        let start = Instant::now();
         while !condition(self)? {
-            if Instant::now() > deadline {
+            if start.elapsed() > bound {
                 bail!(TimedOut(format!("no {what} within {bound:?}\n{}", self.timeline())));
             }
-            sleep(POLL);
+            sleep((start.elapsed() / 10).clamp(POLL_MIN, POLL_MAX));
         }
         Ok(())
     }

@@ -149,12 +149,13 @@ fn daemons_available() -> Result<Namespaces> {
 
 /// The tests that take long, or need root and the programs of others.
 fn further_tests(runner: &mut Runner, options: &TestOptions, selection: &Selection) -> Result<()> {
-    // The downloads run while the simulator computes. It has its own clock, so load cannot harm it.
+    // The installations use the processors that the slow tests leave idle.
     let name = "programs of others, and the file system of the machines";
     let preparation = Runner::start(name, Counting::One, machines::prepare());
-    let simulated = if options.name.is_none() { simulations::long(runner) } else { Ok(()) };
-    runner.finish(preparation).and(simulated)?;
+    let tested = suites::SLOW_CLUSTERS.run(runner, selection, Ok);
+    runner.finish(preparation).and(tested)?;
     if options.name.is_none() {
+        simulations::long(runner)?;
         let examples = ["test", "--quiet", "--profile", PROFILE, "--workspace", "--doc"];
         runner.command("examples in the documentation", Counting::Tests, cargo_with(&examples))?;
     }

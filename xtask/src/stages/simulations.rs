@@ -8,13 +8,16 @@ use crate::{
 };
 use anyhow::Result;
 
-/// The runs of `cargo xtask test --all`, with the arguments of the simulator.
+/// The runs of `cargo xtask test --all`, with the arguments of the simulator. The release checks
+/// run many more of the same seeds.
 const LONG: &[(&str, &str)] = &[
     ("work in large clusters", "scale --nodes 100,300"),
-    ("simulation", "run --seeds 75"),
-    ("simulation without messages", "run --silent --seeds 100"),
+    ("simulation", "run --seeds 15"),
+    ("simulation without messages", "run --silent --seeds 30"),
+    // No scenario has the situation of this seed: coordinator and deputy die together.
+    ("simulation of a known hard seed", "run --silent --from 61 --seeds 1"),
     ("simulation of different files", "run --only mixed-files --silent --seeds 100"),
-    ("simulation of faults that do not end", "run --only permanent --seeds 10"),
+    ("simulation of faults that do not end", "run --only permanent --seeds 4"),
     ("simulation of services", "run --only services --seeds 150"),
 ];
 

@@ -32,6 +32,21 @@ macro_rules! long_scenarios {
     };
 }
 
+/// The filter for the tests with daemons that wait for a minute or more.
+macro_rules! slow_clusters {
+    () => {
+        "test(/^(witness|maintenance|recovery|paths|permanent_fault|random_faults)::\
+         |everything_breaks|returns_after_a_minute/)"
+    };
+}
+
+pub(super) const SLOW_CLUSTERS: Suite = Suite {
+    name: "slow tests with real daemons",
+    filter: concat!("(binary(small) - test(/::long::/)) & ", slow_clusters!()),
+    threads: "16",
+    again: FURTHER,
+};
+
 pub(super) const LONG_SCENARIOS: Suite = Suite {
     name: "the longest scenarios",
     filter: long_scenarios!(),
@@ -52,8 +67,8 @@ pub(super) const WITHOUT_DAEMONS: Suite = Suite {
 /// There are many more threads than processors, because these tests mostly wait.
 pub(super) const SIDE_BY_SIDE: Suite = Suite {
     name: "tests with real daemons",
-    filter: "binary(small) - test(/^other_programs::|::long::/)",
-    threads: "16",
+    filter: concat!("binary(small) - test(/^other_programs::|::long::/) - ", slow_clusters!()),
+    threads: "12",
     again: OWN,
 };
 
@@ -96,7 +111,6 @@ const OPTIONAL: &[(Need, &str)] = &[
 /// Tests that need more than the root of a user namespace may do.
 const NEED_ROOT: &[(&str, &str)] = &[
     ("bad_input::no_permission", "it needs root to change users"),
-    ("witness::disk::", "they need root for loop devices"),
     ("failure::the_coordinator_of_five_with_the_shortest_token", "it needs real-time priority"),
 ];
 

@@ -86,21 +86,6 @@ fn calls_in_any_order_return_a_documented_result() -> Result<()> {
 }
 
 #[test]
-fn valgrind_finds_nothing_alone() -> Result<()> {
-    alone(Watched::Valgrind)
-}
-
-#[test]
-fn valgrind_finds_nothing_with_others() -> Result<()> {
-    with_others(Watched::Valgrind)
-}
-
-#[test]
-fn valgrind_finds_nothing_at_the_end() -> Result<()> {
-    endings(Watched::Valgrind)
-}
-
-#[test]
 fn programs_of_both_generations_run() -> Result<()> {
     let cluster = formed(3)?;
     for library in ["libcman.so.2", "libcman.so.3"] {
@@ -108,4 +93,24 @@ fn programs_of_both_generations_run() -> Result<()> {
         program.succeeds(cluster.node(1)?, &["3"], BOUND)?;
     }
     Ok(())
+}
+
+/// Valgrind is slow, so `cargo xtask test --long` runs these. CI has the sanitizers.
+mod long {
+    use super::*;
+
+    #[test]
+    fn valgrind_finds_nothing_alone() -> Result<()> {
+        alone(Watched::Valgrind)
+    }
+
+    #[test]
+    fn valgrind_finds_nothing_with_others() -> Result<()> {
+        with_others(Watched::Valgrind)
+    }
+
+    #[test]
+    fn valgrind_finds_nothing_at_the_end() -> Result<()> {
+        endings(Watched::Valgrind)
+    }
 }
