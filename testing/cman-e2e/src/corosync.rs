@@ -103,13 +103,19 @@ impl Corosync {
         let conf = self.lab.directory().join(format!("corosync{node}/conf"));
         // Each daemon needs its own /run, because it locks /run/corosync.pid. Files that it shares
         // with its clients must vanish with them. `ip netns exec` already provides separate mounts.
-        let script = "mount -t tmpfs tmpfs /run && mount -t tmpfs tmpfs /dev/shm && \
-                      exec \"$0\" -f -c \"$1\"";
+        // The lab's directory may be in /dev/shm, so it is mounted there again.
+        let script = r#"cd "$2"
+            mount -t tmpfs tmpfs /run
+            mount -t tmpfs tmpfs /dev/shm
+            mkdir -p "$2"
+            mount --no-canonicalize --bind . "$2"
+            exec "$0" -f -c "$1""#;
         let mut process = self
             .lab
             .command(node, "sh")
-            .args(["-c", script, PROGRAM])
+            .args(["-ec", script, PROGRAM])
             .arg(&conf)
+            .arg(self.lab.directory())
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(Stdio::piped())
