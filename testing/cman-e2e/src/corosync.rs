@@ -103,19 +103,22 @@ impl Corosync {
         let conf = self.lab.directory().join(format!("corosync{node}/conf"));
         // Each daemon needs its own /run, because it locks /run/corosync.pid. Files that it shares
         // with its clients must vanish with them. `ip netns exec` already provides separate mounts.
-        // The lab's directory may be in /dev/shm, so it is mounted there again.
-        let script = r#"cd "$2"
+        // The labs of this process may have their files in /dev/shm, so they are mounted again.
+        let script = r#"cd /dev/shm
             mount -t tmpfs tmpfs /run
             mount -t tmpfs tmpfs /dev/shm
-            mkdir -p "$2"
-            mount --no-canonicalize --bind . "$2"
+            for lab in cman-lab-$2-*; do
+                test -d "$lab" || continue
+                mkdir "/dev/shm/$lab"
+                mount --no-canonicalize --bind "$lab" "/dev/shm/$lab"
+            done
             exec "$0" -f -c "$1""#;
         let mut process = self
             .lab
             .command(node, "sh")
             .args(["-ec", script, PROGRAM])
             .arg(&conf)
-            .arg(self.lab.directory())
+            .arg(std::process::id().to_string())
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(Stdio::piped())
