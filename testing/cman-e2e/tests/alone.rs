@@ -13,6 +13,8 @@ use cman_e2e::{
 };
 use std::{
     fs,
+    io::Read,
+    process::Stdio,
     sync::{Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -82,7 +84,12 @@ fn only_the_rest_of_a_killed_owner_is_removed() -> Result<()> {
         run("ip", &["netns", "add", namespace])?;
     }
     let [left, _] = &is_abandoned;
-    let mut orphan = system_command("ip").args(["netns", "exec", left, "sleep", "1000"]).spawn()?;
+    let mut orphan = system_command("ip")
+        .args(["netns", "exec", left, "sh", "-c", "echo; exec sleep 1000"])
+        .stdout(Stdio::piped())
+        .spawn()?;
+    // The empty line shows that the process has entered the namespace.
+    orphan.stdout.as_mut().unwrap().read_exact(&mut [0])?;
     let directory = std::env::temp_dir().join(left);
     fs::create_dir(&directory)?;
 
