@@ -43,7 +43,9 @@ pub(crate) const TESTS_AT_ONCE: &str = "6";
 /// corosync is set up by `ssh`. The guide for a service uses nginx and curl. `rpm` installs
 /// the package for other distributions. HAProxy and the databases become services.
 const PACKAGES: &[&str] = &[
+    "apache2",
     "apt",
+    "btrfs-progs",
     "corosync",
     "corosync-qdevice",
     "corosync-qnetd",
@@ -70,6 +72,8 @@ const PACKAGES: &[&str] = &[
     "rpm",
     "strace",
     "systemd-sysv",
+    "tgt",
+    "xfsprogs",
 ];
 
 /// Options for `mmdebstrap`. The machines have no connection to package servers, so the packages
@@ -87,7 +91,7 @@ const OPTIONS: &[&str] = &[
     // all units that no preset disables. The pattern covers sockets, and `corosync-qdevice`.
     // MariaDB brings rsync.
     "--customize-hook=mkdir -p \"$1/etc/systemd/system-preset\" && \
-     for name in corosync haproxy mariadb nginx postgresql redis-server rsync; do \
+     for name in apache2 corosync haproxy mariadb nginx postgresql redis-server rsync tgt; do \
      systemctl --root=\"$1\" disable $name && \
      echo \"disable $name*\" >>\"$1/etc/systemd/system-preset/50-tests.preset\"; done",
     // With its example of a configuration, corosync spins for up to 2 s after its start. At

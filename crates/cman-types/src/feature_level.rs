@@ -17,8 +17,11 @@ impl FeatureLevel {
     /// The level that adds the stop time and the grace time of services.
     pub const THIRD: Self = Self(3);
 
+    /// The level that adds the settings for machines that fail only in part.
+    pub const FOURTH: Self = Self(4);
+
     /// The highest level that this release supports.
-    pub const HIGHEST: Self = Self::THIRD;
+    pub const HIGHEST: Self = Self::FOURTH;
 }
 
 impl fmt::Display for FeatureLevel {

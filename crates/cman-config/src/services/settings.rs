@@ -30,6 +30,8 @@ pub const ALL: &[&Setting] = &[
     &READY_INTERVAL,
     &READY_TIMEOUT,
     &IF_NONE_READY,
+    &STORAGE_TIMEOUT,
+    &STOP_TIMEOUT,
 ];
 
 /// The addresses that move with the service.
@@ -294,6 +296,43 @@ pub const IF_NONE_READY: Setting = Setting {
     },
 };
 
+/// How long a read from the device of a mount may hang before the storage counts as failed.
+pub const STORAGE_TIMEOUT: Setting = Setting {
+    name: "storage_timeout",
+    kind: Kind::Seconds {
+        min: 10,
+        advice: "write the seconds that multipath may need to switch to another path, such as 60",
+    },
+    default: Some(Value::seconds(60)),
+    needs: &[&UNIT],
+    level: FeatureLevel::FOURTH,
+    option: Some(CommandOption {
+        name: "storage-timeout",
+        placeholder: Some("TIME"),
+        help: "How long a disk may hang before the service fails over; by default 60s",
+    }),
+    value_in: |service| service.fencing.then_some(Value::Time(service.storage_timeout)),
+};
+
+/// How long the units of a service with fencing may take to stop before they are killed.
+pub const STOP_TIMEOUT: Setting = Setting {
+    name: "stop_timeout",
+    kind: Kind::Seconds {
+        min: 1,
+        advice: "write the seconds after which a stop is ended by force, such as 300",
+    },
+    default: None,
+    needs: &[&UNIT],
+    level: FeatureLevel::FOURTH,
+    option: Some(CommandOption {
+        name: "stop-timeout",
+        placeholder: Some("TIME"),
+        help: "Kill the service if it has not stopped after this time; by default a planned stop \
+               may take as long as its units allow",
+    }),
+    value_in: |service| service.stop_timeout.map(Value::Time),
+};
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -324,14 +363,18 @@ mod tests {
                 Kind::Choice(words) => (words[1], Value::Text(words[1])),
             };
             let mut attributes = format!("{}='{text}'", setting.name);
-            for (name, value) in [("check", "true"), ("ready", "true"), ("fencing", "off")] {
+            let fencing = if setting.name == STOP_TIME.name { "off" } else { "on" };
+            for (name, value) in [("check", "true"), ("ready", "true"), ("fencing", fencing)] {
                 if name != setting.name {
                     attributes += &format!(" {name}='{value}'");
                 }
             }
             let file = format!(
                 "<cluster name='a' config_version='1' feature_level='{}'>\
-                 <clusternodes><clusternode name='n1' nodeid='1'/></clusternodes><services>\
+                 <fence_daemon automatic='1'/>\
+                 <fencedevices><fencedevice name='power' agent='fence_x'/></fencedevices>\
+                 <clusternodes><clusternode name='n1' nodeid='1'><fence><method name='power'>\
+                 <device name='power'/></method></fence></clusternode></clusternodes><services>\
                  <service name='web' address='10.0.0.9' unit='web' nodes='n1' {attributes}/>\
                  </services></cluster>",
                 setting.level
