@@ -1,10 +1,15 @@
 //! Runs the health check and the readiness check of a service.
 
+mod port;
+
 use crate::{
     child::{self, RunOptions, Stream},
     inbox::{Message, Outbox},
+    records,
 };
-use cman_io::waker::Waker;
+use cman_config::ServiceAddress;
+use cman_io::{clock, waker::Waker};
+use cman_service::Work;
 use cman_types::{secret::secrets_within, text::one_line};
 use std::{io, process::Command, time::Duration};
 
@@ -24,11 +29,47 @@ pub(crate) struct Outcome {
     pub(crate) output: String,
 }
 
-/// A command line for the shell, which may contain a password.
+/// One run of a check. It has no `Debug`, because its command may contain a password.
 pub(crate) struct Check {
-    pub(crate) command: String,
-    pub(crate) timeout: Duration,
-    pub(crate) variables: Vec<(&'static str, String)>,
+    command: Option<String>,
+    port: Option<u16>,
+    /// The limit for the port and the command together.
+    timeout: Duration,
+    addresses: Vec<ServiceAddress>,
+    variables: Vec<(&'static str, String)>,
+}
+
+impl Check {
+    /// A check for a service that runs under the fencing token `token`.
+    pub(crate) fn new(
+        command: Option<String>,
+        port: Option<u16>,
+        timeout: Duration,
+        work: &Work,
+        token: u64,
+    ) -> Self {
+        let variables = records::variables(work, token);
+        Self { command, port, timeout, addresses: work.addresses.clone(), variables }
+    }
+
+    /// Tries the port and then the command. Returns when the check has ended, its time is over, or
+    /// `cancel` is woken, so the main thread must not call this.
+    pub(crate) fn run(&self, cancel: &Waker) -> Outcome {
+        let began = clock::now();
+        let mut timeout = self.timeout;
+        if let Some(port) = self.port {
+            if let Err(problem) = port::check(&self.addresses, port, began + timeout, cancel) {
+                return Outcome { result: Err(problem), output: String::new() };
+            }
+            // Whole seconds, because the message about a timeout names this time.
+            timeout =
+                timeout.saturating_sub(Duration::from_secs(clock::now().since(began).as_secs()));
+        }
+        match &self.command {
+            Some(command) => run_command(command, &self.variables, timeout, cancel),
+            None => Outcome { result: Ok(()), output: String::new() },
+        }
+    }
 }
 
 /// The runs of one check, one after the other.
@@ -46,8 +87,7 @@ impl Runs {
         let cancel = Waker::new()?;
         let outbox = outbox.clone();
         self.current = Some((number, cancel.clone()));
-        let report =
-            move || outbox.send(Message::Checked { number, outcome: run(&check, &cancel) });
+        let report = move || outbox.send(Message::Checked { number, outcome: check.run(&cancel) });
         std::thread::Builder::new().spawn(report).map(drop)
     }
 
@@ -68,13 +108,18 @@ impl Runs {
     }
 }
 
-/// Waits until the check ends, its time is over, or `cancel` is woken. Nothing of its process
-/// group remains, because that could keep a file system busy.
-fn run(check: &Check, cancel: &Waker) -> Outcome {
+/// Runs a command line in the shell. Nothing of its process group remains, because that could keep
+/// a file system busy.
+pub(crate) fn run_command(
+    command: &str,
+    variables: &[(&str, String)],
+    timeout: Duration,
+    cancel: &Waker,
+) -> Outcome {
     let mut shell = Command::new("/bin/sh");
-    shell.args(["-c", SCRIPT]).env("CMAN_CHECK", &check.command).envs(check.variables.clone());
+    shell.args(["-c", SCRIPT]).env("CMAN_CHECK", command).envs(variables.iter().cloned());
     let options = RunOptions {
-        timeout: check.timeout,
+        timeout,
         cancel,
         stream: Stream::Errors,
         output_bytes_max: OUTPUT_BYTES_MAX,
@@ -88,7 +133,7 @@ fn run(check: &Check, cancel: &Waker) -> Outcome {
         Ok(status) => Err(format!("status {status}")),
         Err(error) => Err(error.to_string()),
     };
-    let output = child::hide(&output, secrets_within(&check.command));
+    let output = child::hide(&output, secrets_within(command));
     Outcome { result, output: one_line(&Vec::from_iter(output.split_whitespace()).join(" ")) }
 }
 
@@ -102,10 +147,8 @@ mod tests {
     }
 
     fn outcome(command: &str, cancel: &Waker) -> Outcome {
-        let command = command.to_owned();
-        let timeout = Duration::from_secs(1);
-        let variables = vec![("CMAN_SERVICE", "web".to_owned())];
-        run(&Check { command, timeout, variables }, cancel)
+        let variables = [("CMAN_SERVICE", "web".to_owned())];
+        run_command(command, &variables, Duration::from_secs(1), cancel)
     }
 
     #[test]

@@ -24,7 +24,7 @@ pub(crate) fn connect(run_dir: &Path) -> Result<Connection, Error> {
     Connection::open(run_dir, Socket::Admin, PROGRAM)
 }
 
-fn configuration(daemon: &mut Connection) -> crate::Result<Parsed> {
+pub(crate) fn configuration(daemon: &mut Connection) -> crate::Result<Parsed> {
     Ok(cman_config::parse("the configuration in force", &daemon.configuration()?)?)
 }
 

@@ -69,6 +69,12 @@ pub(crate) fn variables(work: &Work, token: u64) -> Vec<(&'static str, String)> 
     variables
 }
 
+/// The units in the record of a service. `None` if it has none, so that nothing of it runs here.
+pub(crate) fn running_units(run_dir: &Path, service: &str) -> Option<Vec<String>> {
+    let text = fs::read_to_string(run_dir.join(SERVICES_DIR).join(service)).ok()?;
+    Some(text.lines().filter_map(|line| line.strip_prefix(MEMBER)).map(str::to_owned).collect())
+}
+
 impl Records {
     pub(crate) fn new(run_dir: &Path, guard_dir: &Path) -> Self {
         Self { directory: run_dir.join(SERVICES_DIR), guard_dir: guard_dir.to_owned() }

@@ -7,7 +7,7 @@ use crate::{
     inbox::Outbox,
     log,
     network::Network,
-    records::{self, Records, UnitSet},
+    records::{Records, UnitSet},
     units::{Command, Order, Units, Watch},
 };
 use cman_client::{
@@ -213,13 +213,13 @@ impl Slot {
                 resources.records.remove(&work.name).map_err(failed)?;
                 self.order(Order::Forget, resources);
             }
-            Action::RunCheck(ServiceCheck { command, timeout, .. }) => {
-                let check = self.check_of(command, timeout);
+            Action::RunCheck(ServiceCheck { command, port, timeout, .. }) => {
+                let check = self.check_of(command, port, timeout);
                 self.check.start(check, resources.next_number(), &resources.outbox)?;
             }
             Action::CancelCheck => self.check.cancel(),
             Action::RunReadyCheck(ReadyCheck { command, timeout, .. }) => {
-                let check = self.check_of(command, timeout);
+                let check = self.check_of(Some(command), None, timeout);
                 self.ready_check.start(check, resources.next_number(), &resources.outbox)?;
             }
             Action::CancelReadyCheck => self.ready_check.cancel(),
@@ -331,8 +331,8 @@ impl Slot {
         }
     }
 
-    fn check_of(&self, command: String, timeout: Duration) -> Check {
+    fn check_of(&self, command: Option<String>, port: Option<u16>, timeout: Duration) -> Check {
         let token = self.grant.map_or(0, |grant| grant.token);
-        Check { command, timeout, variables: records::variables(self.service.work(), token) }
+        Check::new(command, port, timeout, self.service.work(), token)
     }
 }

@@ -4,6 +4,8 @@
 //! `cman` command asks all keepers a *question* by requesting a lock with a special name, and each
 //! keeper answers with requests of its own, one for each line (KP-16).
 
+mod examinations;
+
 use crate::{
     PROGRAM, Result, daemon,
     inbox::{Message, Outbox},
@@ -29,7 +31,7 @@ use std::{
     path::PathBuf,
     sync::{
         Arc,
-        mpsc::{Receiver, channel},
+        mpsc::{Receiver, Sender, channel},
     },
     thread,
     time::Duration,
@@ -187,6 +189,17 @@ impl Reader {
                 let problem = network.problem(&[ServiceAddress { ip, prefix: None, interface }]);
                 reply.send(Vec::from_iter(problem.map(Line::Obstacle)))?;
             }
+            Question::Program(program) => {
+                answer_in_thread(reply, move || examinations::find_program(&program))?;
+            }
+            Question::Check(trial) => {
+                let run_dir = self.run_dir.clone();
+                answer_in_thread(reply, move || examinations::try_check(&run_dir, trial))?;
+            }
+            Question::MountUse(service) => {
+                let run_dir = self.run_dir.clone();
+                answer_in_thread(reply, move || examinations::mount_use(&run_dir, &service))?;
+            }
             Question::Retry(service) => {
                 self.outbox.send(Message::Requested { service, input: Input::Retry, reply })
             }
@@ -216,6 +229,18 @@ impl Answer {
         }
         Ok(())
     }
+}
+
+/// Prepares an answer that may take long, so that other questions do not have to wait for it.
+fn answer_in_thread(
+    reply: Sender<Vec<Line>>,
+    examine: impl FnOnce() -> Result<Vec<Line>> + Send + 'static,
+) -> io::Result<()> {
+    let answer = move || {
+        let lines = examine().unwrap_or_else(|error| vec![Line::Obstacle(error.to_string())]);
+        let _too_late = reply.send(lines);
+    };
+    thread::Builder::new().spawn(answer).map(drop)
 }
 
 /// Decodes the open questions. One question can consist of several requests with the same name.

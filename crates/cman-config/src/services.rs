@@ -54,11 +54,14 @@ pub struct ServiceConfig {
     pub enabled: bool,
 }
 
-/// The health check of a service.
+/// The health check of a service. It has a command, a port or both, and passes if all of them do.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ServiceCheck {
     /// A command line for `/bin/sh`. The status 0 means healthy.
-    pub command: String,
+    pub command: Option<String>,
+    /// A TCP port that must accept connections on each address of the service, or on the local
+    /// host if the service has no address.
+    pub port: Option<u16>,
     /// The time between the end of one run and the next one.
     pub interval: Duration,
     /// A run that takes longer has failed.

@@ -147,8 +147,15 @@ pub fn change_service(
     let root = document.root_element();
     let element = find_service(file, root, service.name)?;
     let mut gone: BTreeSet<&str> = unset.iter().copied().collect();
+    let is_unset = |setting: &Setting| unset.contains(&setting.name);
+    let remains = |setting: &Setting| {
+        !is_unset(setting) && (service.has(setting.name) || element.has_attribute(setting.name))
+    };
+    let is_lost = |needed: &&Setting| {
+        needed.with_alternatives().any(is_unset) && !needed.with_alternatives().any(remains)
+    };
     for setting in service_settings::ALL {
-        if setting.needs.iter().any(|needed| unset.contains(&needed.name)) {
+        if setting.needs.iter().any(is_lost) {
             gone.insert(setting.name);
         }
     }
@@ -303,7 +310,10 @@ mod tests {
         let added = with_web(&[]);
         let Config { feature_level, services, .. } = config(&added);
         assert_eq!(feature_level, FeatureLevel::SECOND);
-        assert_eq!(services[0].check.as_ref().unwrap().command, "test \"$a\" < b && c");
+        assert_eq!(
+            services[0].check.as_ref().unwrap().command.as_deref(),
+            Some("test \"$a\" < b && c")
+        );
         let stopped = enable_service(&file(&added.bytes), "web", false).unwrap();
         assert!(!config(&stopped).services[0].enabled);
         let started = enable_service(&file(&stopped.bytes), "web", true).unwrap();
@@ -331,6 +341,22 @@ mod tests {
         assert!(!file(&plain.bytes).text().contains("check"));
         assert!(config(&plain).services[0].failback);
         assert_eq!(change(&plain, web, &["check"]).unwrap().bytes, plain.bytes);
+    }
+
+    #[test]
+    fn the_times_of_a_check_stay_while_it_has_a_command_or_a_port() {
+        let web = NewService { name: "web", ..NewService::default() };
+        let change = |old: &Edited, new, unset| change_service(&file(&old.bytes), &new, unset);
+        let port = &service_settings::CHECK_PORT;
+        let values = &[(port, Value::Port(80)), (&CHECK_INTERVAL, Value::seconds(9))];
+        let both = change(&with_web(&["n2"]), NewService { values, ..web }, &[]).unwrap();
+        assert_eq!(config(&both).feature_level, FeatureLevel::FOURTH);
+
+        let only_port = change(&both, web, &["check"]).unwrap();
+        let check = config(&only_port).services[0].check.clone().unwrap();
+        assert_eq!((check.command, check.port, check.interval.as_secs()), (None, Some(80), 9));
+        let neither = change(&only_port, web, &["check_port"]).unwrap();
+        assert!(!file(&neither.bytes).text().contains("check"));
     }
 
     #[test]

@@ -9,7 +9,8 @@ use crate::{
     units::{Composition, Remark},
 };
 use cman_types::lock::{BadLockName, LockName, LockTerms, NOTE_BYTES_MAX};
-use core::net::IpAddr;
+use core::{net::IpAddr, time::Duration};
+use serde::{Deserialize, Serialize};
 
 /// The names of all these requests have this beginning, which the lock of no service has.
 pub const PREFIX: &str = "service/?/";
@@ -25,6 +26,8 @@ enum Rank {
     Retry = 2,
     Restart = 3,
     Address = 4,
+    Program = 5,
+    MountUse = 6,
     Version = 9,
     Begun = 100,
     Unit = 101,
@@ -33,15 +36,19 @@ enum Rank {
     Obstacle = 104,
     NeedsTime = 105,
     NeedsCheck = 106,
+    UsedMount = 107,
+    UnusedMount = 108,
     Done = 199,
 }
 
 impl Rank {
-    const ALL: [Self; 13] = [
+    const ALL: [Self; 17] = [
         Self::Describe,
         Self::Retry,
         Self::Restart,
         Self::Address,
+        Self::Program,
+        Self::MountUse,
         Self::Version,
         Self::Begun,
         Self::Unit,
@@ -50,6 +57,8 @@ impl Rank {
         Self::Obstacle,
         Self::NeedsTime,
         Self::NeedsCheck,
+        Self::UsedMount,
+        Self::UnusedMount,
         Self::Done,
     ];
 
@@ -79,6 +88,23 @@ pub enum Question {
     Address(IpAddr, Option<String>),
     /// Could the node run these steps?
     Steps(Trial),
+    /// Would the shell of a check find the program with this name or path?
+    Program(String),
+    /// Does this health check pass? Only the node that holds the service runs it.
+    Check(CheckTrial),
+    /// Which mounts of the service with this name does a process use?
+    MountUse(String),
+}
+
+/// A health check that is not in the configuration yet (KP-36).
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the other fields are those of `ServiceCheck`")]
+pub struct CheckTrial {
+    /// The name of the service.
+    pub service: String,
+    pub command: Option<String>,
+    pub port: Option<u16>,
+    pub timeout: Duration,
 }
 
 /// One line of an answer.
@@ -98,6 +124,10 @@ pub enum Line {
     NeedsCheck(String),
     /// Why the node cannot start the service.
     Obstacle(String),
+    /// A process uses the file system that the service has mounted on this directory.
+    UsedMount(String),
+    /// No process uses the file system that the service has mounted on this directory.
+    UnusedMount(String),
     /// The answer is complete.
     Done,
 }
@@ -132,6 +162,11 @@ impl Question {
             Self::Steps(trial) => {
                 return pieces(name, &serde_json::to_string(trial).unwrap_or_default());
             }
+            Self::Check(trial) => {
+                return pieces(name, &serde_json::to_string(trial).unwrap_or_default());
+            }
+            Self::Program(program) => Rank::Program.terms(name, program),
+            Self::MountUse(service) => Rank::MountUse.terms(name, service),
             Self::Describe(unit) => Rank::Describe.terms(name, unit),
             Self::Retry(service) => Rank::Retry.terms(name, service),
             Self::Restart(service) => Rank::Restart.terms(name, service),
@@ -150,7 +185,9 @@ impl Question {
         let piece = |rank| Some(requests.iter().find(|terms| terms.rank == rank)?.note.as_str());
         let text: String = (FIRST_PIECE..).map_while(piece).collect();
         let short = requests.iter().copied().find_map(Self::from_terms);
-        short.or_else(|| serde_json::from_str(&text).ok().map(Self::Steps))
+        short
+            .or_else(|| serde_json::from_str(&text).ok().map(Self::Steps))
+            .or_else(|| serde_json::from_str(&text).ok().map(Self::Check))
     }
 
     fn from_terms(terms: &LockTerms) -> Option<Self> {
@@ -158,6 +195,8 @@ impl Question {
             Rank::Describe => Some(Self::Describe(terms.note.clone())),
             Rank::Retry => Some(Self::Retry(terms.note.clone())),
             Rank::Restart => Some(Self::Restart(terms.note.clone())),
+            Rank::Program => Some(Self::Program(terms.note.clone())),
+            Rank::MountUse => Some(Self::MountUse(terms.note.clone())),
             Rank::Address => {
                 let mut words = terms.note.split(' ');
                 Some(Self::Address(words.next()?.parse().ok()?, words.next().map(str::to_owned)))
@@ -179,6 +218,8 @@ impl Line {
             Self::Obstacle(text) => Rank::Obstacle.terms(name, text),
             Self::NeedsTime(text) => Rank::NeedsTime.terms(name, text),
             Self::NeedsCheck(text) => Rank::NeedsCheck.terms(name, text),
+            Self::UsedMount(directory) => Rank::UsedMount.terms(name, directory),
+            Self::UnusedMount(directory) => Rank::UnusedMount.terms(name, directory),
             Self::Done => Rank::Done.terms(name, ""),
         }
     }
@@ -194,6 +235,8 @@ impl Line {
             Rank::Obstacle => Some(Self::Obstacle(text)),
             Rank::NeedsTime => Some(Self::NeedsTime(text)),
             Rank::NeedsCheck => Some(Self::NeedsCheck(text)),
+            Rank::UsedMount => Some(Self::UsedMount(text)),
+            Rank::UnusedMount => Some(Self::UnusedMount(text)),
             Rank::Done => Some(Self::Done),
             _ => None,
         }
@@ -232,8 +275,14 @@ mod tests {
             assert!(!terms.is_candidate);
             (Question::from_requests(&[&terms]), Line::from_terms(&terms))
         };
-        for question in [Question::Describe, Question::Retry, Question::Restart]
-            .map(|variant| variant("a".into()))
+        for question in [
+            Question::Describe,
+            Question::Retry,
+            Question::Restart,
+            Question::Program,
+            Question::MountUse,
+        ]
+        .map(|variant| variant("a".into()))
         {
             assert_eq!(read(question.to_requests(&name).remove(0)), (Some(question), None));
         }
@@ -248,6 +297,8 @@ mod tests {
             Line::Obstacle,
             Line::NeedsTime,
             Line::NeedsCheck,
+            Line::UsedMount,
+            Line::UnusedMount,
         ];
         for line in
             lines.map(|variant| variant("a".into())).into_iter().chain([Line::Begun, Line::Done])

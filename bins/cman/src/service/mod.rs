@@ -1,6 +1,7 @@
 //! The commands for services. Each changes the configuration or moves a lock, and then waits until
 //! the keepers have followed.
 
+mod check_trial;
 mod composition;
 mod drain;
 mod free_address;
@@ -9,6 +10,7 @@ pub(crate) mod listing;
 mod maintenance;
 mod moving;
 mod placement;
+mod proof;
 mod restart;
 mod round_trip;
 mod settings;

@@ -1,13 +1,15 @@
 //! `cman service test`: moves a service to each of its other nodes, and back.
 
 use super::{
-    Services, find,
+    Services, find, inquiry,
     listing::{Snapshot, empty_answer},
     moving::refusal,
+    proof::{self, Proof},
 };
 use crate::ui::Answer;
 use cman_cli::Failure;
 use cman_config::{Config, ServiceConfig};
+use cman_service::inquiry::Question;
 use cman_types::{NodeId, holder_state::HolderState};
 use serde::Serialize;
 use std::time::Duration;
@@ -17,12 +19,15 @@ struct Move {
     from: String,
     to: String,
     duration_ms: u128,
+    #[serde(flatten)]
+    proof: Proof,
 }
 
 #[derive(Serialize)]
 struct Tested {
     moves: Vec<Move>,
     skipped: Vec<String>,
+    not_proved: Vec<String>,
 }
 
 /// The other nodes of a service.
@@ -83,16 +88,30 @@ impl Services<'_> {
             let (after, time) =
                 moved.map_err(|it| it.then(&format!("The test has ended at the move to {to}.")))?;
             self.tell([format!("{from} to {to}: {:.1} s", time.as_secs_f64())]);
-            moves.push(Move { from, to: to.clone(), duration_ms: time.as_millis() });
+            let proof = self.examine(service, node, &to)?;
+            self.tell(proof.lines(&to));
+            moves.push(Move { from, to: to.clone(), duration_ms: time.as_millis(), proof });
             (now, from) = (after, to);
         }
         self.tell(skipped.iter().map(|why| format!("Not tested: {why}.")));
+        let not_proved = proof::not_proved(service);
+        self.tell(not_proved.iter().map(|gap| format!("Not proved: {gap}.")));
         if !unable.is_empty() {
             let sentence =
                 format!("Service {name} has run on {names}, but cannot run on all its nodes.");
             return Err(Failure::new(sentence, unable.join("\n")));
         }
-        Ok(now.report(empty_answer(), &[name]).with_fields(Tested { moves, skipped }))
+        Ok(now.report(empty_answer(), &[name]).with_fields(Tested { moves, skipped, not_proved }))
+    }
+
+    /// Finds out what is known about a service that has just started on a node.
+    fn examine(&self, service: &ServiceConfig, node: NodeId, name: &str) -> Result<Proof, Failure> {
+        if service.steps.is_empty() {
+            return Ok(Proof::new(service, name, Some(&[])));
+        }
+        let question = Question::MountUse(service.name.clone());
+        let answers = inquiry::ask(self.common, &[node], &question)?;
+        Ok(Proof::new(service, name, answers.get(&node).map(Vec::as_slice)))
     }
 }
 

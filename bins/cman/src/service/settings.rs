@@ -28,6 +28,7 @@ impl Services<'_> {
             let next = preview(&file, &edit(&file)?)?;
             let new = find(&next, service.name)?;
             free_address::check(&mut daemon, new)?;
+            self.try_check(None, new, &next, &Snapshot::read(&mut daemon)?)?;
             self.try_steps(new, &next, &Snapshot::read(&mut daemon)?)?;
         }
         let answer = self.change(edit)?;
@@ -55,6 +56,7 @@ impl Services<'_> {
         let next = preview(&file, &edit(&file)?)?;
         let (new, before) = (find(&next, name)?, Snapshot::read(&mut daemon)?);
         free_address::check(&mut daemon, new)?;
+        self.try_check(Some(old), new, &next, &before)?;
         if (&old.steps, &old.nodes, old.admits_others)
             != (&new.steps, &new.nodes, new.admits_others)
         {
@@ -154,7 +156,12 @@ fn with_real_names(steps: &[Step]) -> Vec<Step> {
 }
 
 /// Whether a change stops the service where it runs.
-fn starts_anew(old: &ServiceConfig, new: &ServiceConfig, config: &Config, now: &Snapshot) -> bool {
+pub(super) fn starts_anew(
+    old: &ServiceConfig,
+    new: &ServiceConfig,
+    config: &Config,
+    now: &Snapshot,
+) -> bool {
     let holder = now.holder(&old.name).and_then(|it| config.node(it.node));
     Work::of(old) != Work::of(new) || holder.is_some_and(|node| new.rank(node).is_none())
 }
@@ -212,7 +219,8 @@ fn refuse_unused(
     };
     for setting in Order::Validation.settings() {
         if given.has(setting.name)
-            && let Some(needed) = setting.needs.iter().find(|needed| !will_have(needed))
+            && let Some(needed) =
+                setting.needs.iter().find(|needed| !needed.with_alternatives().any(will_have))
         {
             let option = service_option(setting.name);
             let needed = service_option(needed.name);

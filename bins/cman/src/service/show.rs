@@ -66,6 +66,7 @@ impl<'a> Settings<'a> {
             (Kind::Nodes, _) => json!(self.nodes),
             (_, Some(Value::Text(text))) => json!(text),
             (_, Some(Value::Time(time))) => json!(time.as_secs()),
+            (_, Some(Value::Port(port))) => json!(port),
             (_, Some(Value::Switch(is_on))) => json!(is_on),
             (_, None) => serde_json::Value::Null,
         }
@@ -99,6 +100,7 @@ impl<'a> Settings<'a> {
             (Kind::Flag, Some(Value::Switch(false))) | (_, None) => None,
             (_, Some(Value::Text(text))) => Some(one_line(text)),
             (_, Some(Value::Time(time))) => Some(format!("{}s", time.as_secs())),
+            (_, Some(Value::Port(port))) => Some(port.to_string()),
             (_, Some(Value::Switch(is_on))) => Some(if is_on { "on" } else { "off" }.to_owned()),
         }
     }

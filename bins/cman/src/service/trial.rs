@@ -13,7 +13,11 @@ use cman_service::{
 use cman_types::{FeatureLevel, NodeId};
 
 /// The nodes that could get a service now.
-fn present_nodes(service: &ServiceConfig, config: &Config, now: &Snapshot) -> Vec<NodeId> {
+pub(super) fn present_nodes(
+    service: &ServiceConfig,
+    config: &Config,
+    now: &Snapshot,
+) -> Vec<NodeId> {
     let meant = config.nodes.iter().filter(|it| service.rank(it).is_some() && !it.drained);
     meant.map(|it| it.id).filter(|id| now.is_member(*id)).collect()
 }

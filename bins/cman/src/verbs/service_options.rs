@@ -64,6 +64,7 @@ impl SettingOptions {
                 Some(Value::Text(matches.get_one::<String>(id)?))
             }
             Kind::Seconds { .. } => Some(Value::seconds(u64::from(*matches.get_one::<u32>(id)?))),
+            Kind::Port => Some(Value::Port(*matches.get_one::<u16>(id)?)),
             Kind::Flag => matches.get_flag(id).then_some(Value::Switch(true)),
             Kind::Switch | Kind::OnOff => {
                 Some(Value::Switch(*matches.get_one::<Switch>(id)? == Switch::On))
@@ -85,6 +86,7 @@ fn argument(setting: &Setting) -> Option<Arg> {
         Kind::Nodes => plain.value_delimiter(',').action(ArgAction::Append),
         Kind::Interface | Kind::Command => plain,
         Kind::Seconds { .. } => plain.value_parser(duration::seconds),
+        Kind::Port => plain.value_parser(value_parser!(u16).range(1..)),
         Kind::Flag => plain.action(ArgAction::SetTrue),
         Kind::Switch => plain
             .value_parser(value_parser!(Switch))

@@ -126,7 +126,10 @@ fn report_unmet_needs(service: Node<'_, '_>, findings: &mut Findings<'_>) {
         if !has(service, name) {
             continue;
         }
-        for needed in needs.iter().filter(|needed| !has(service, needed.name)) {
+        for needed in needs {
+            if needed.with_alternatives().any(|setting| has(service, setting.name)) {
+                continue;
+            }
             let message = format!("`{name}` has no effect in a service without `{}`", needed.name);
             let span = span_of(service, name);
             findings.report(Code::ServiceOptionUnused, span, message, "remove it");
@@ -186,8 +189,10 @@ fn check(
     // A program may answer late after its start, but an address works at once.
     let default = if has_unit { settings::CHECK_GRACE.default } else { None };
     let grace = values::time(element, &Setting { default, ..settings::CHECK_GRACE }, findings);
-    let command = values::text(element, &settings::CHECK, findings)?.to_owned();
-    Some(ServiceCheck { command, interval, timeout, grace })
+    let command = values::text(element, &settings::CHECK, findings).map(str::to_owned);
+    let port = values::port(element, &settings::CHECK_PORT, findings);
+    let has_check = command.is_some() || port.is_some();
+    has_check.then_some(ServiceCheck { command, port, interval, timeout, grace })
 }
 
 fn ready(element: Node<'_, '_>, findings: &mut Findings<'_>) -> Option<ReadyCheck> {

@@ -24,6 +24,10 @@ fn given<'a>(
             let number = Number { range, outside: Outside::Refused, unit: " s", help: advice };
             number.of(service, name, findings).map(Value::seconds)
         }
+        Kind::Port => {
+            let help = "write the TCP port on which the service listens, such as 5432";
+            Number::new(1..=u16::MAX, help).of(service, name, findings).map(Value::Port)
+        }
         Kind::Flag | Kind::Switch => {
             choice(service, name, &[("1", true), ("0", false)], findings).map(Value::Switch)
         }
@@ -56,6 +60,18 @@ pub(super) fn time(
     match given(service, setting, findings).or(setting.default) {
         Some(Value::Time(time)) => time,
         _ => Duration::ZERO,
+    }
+}
+
+/// A port, if the file has one.
+pub(super) fn port(
+    service: Node<'_, '_>,
+    setting: &Setting,
+    findings: &mut Findings<'_>,
+) -> Option<u16> {
+    match given(service, setting, findings) {
+        Some(Value::Port(port)) => Some(port),
+        _ => None,
     }
 }
 

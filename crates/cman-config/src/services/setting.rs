@@ -1,6 +1,9 @@
 //! The columns of the table in [`settings`](super::settings).
 
-use super::ServiceConfig;
+use super::{
+    ServiceConfig,
+    settings::{CHECK, CHECK_PORT},
+};
 use cman_types::FeatureLevel;
 use core::time::Duration;
 
@@ -36,12 +39,19 @@ impl Setting {
         }
     }
 
+    /// This setting and those that can stand in for it. A service that has any of them meets the
+    /// needs of the settings that depend on this one.
+    pub fn with_alternatives(&self) -> impl Iterator<Item = &Self> {
+        core::iter::once(self).chain((self.name == CHECK.name).then_some(&CHECK_PORT))
+    }
+
     /// The text of the attribute for a value; `None` if the attribute is left out.
     #[must_use]
     pub fn attribute_text(&self, value: Value<'_>) -> Option<String> {
         match (value, self.kind) {
             (Value::Text(text), _) => Some(text.to_owned()),
             (Value::Time(time), _) => Some(time.as_secs().to_string()),
+            (Value::Port(port), _) => Some(port.to_string()),
             (Value::Switch(true), Kind::OnOff) => Some("on".to_owned()),
             (Value::Switch(false), Kind::OnOff) => Some("off".to_owned()),
             // Writing it could raise the feature level for nothing.
@@ -75,6 +85,8 @@ pub enum Kind {
     Interface,
     /// A command line for the shell.
     Command,
+    /// A TCP port.
+    Port,
     /// A time in whole seconds.
     Seconds {
         /// The lowest value.
@@ -99,6 +111,8 @@ pub enum Value<'a> {
     Text(&'a str),
     /// Whole seconds.
     Time(Duration),
+    /// A TCP port.
+    Port(u16),
     /// On or off.
     Switch(bool),
 }

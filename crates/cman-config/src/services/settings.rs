@@ -18,6 +18,7 @@ pub const ALL: &[&Setting] = &[
     &UNIT,
     &NODES,
     &CHECK,
+    &CHECK_PORT,
     &CHECK_INTERVAL,
     &CHECK_TIMEOUT,
     &CHECK_GRACE,
@@ -103,7 +104,22 @@ pub const CHECK: Setting = Setting {
         placeholder: Some("COMMAND"),
         help: "A command line for the shell; after three failures in a row the service moves",
     }),
-    value_in: |service| Some(Value::Text(&service.check.as_ref()?.command)),
+    value_in: |service| service.check.as_ref()?.command.as_deref().map(Value::Text),
+};
+
+/// A health check that opens a TCP connection. It shares the times of [`CHECK`].
+pub const CHECK_PORT: Setting = Setting {
+    name: "check_port",
+    kind: Kind::Port,
+    default: None,
+    needs: &[],
+    level: FeatureLevel::FOURTH,
+    option: Some(CommandOption {
+        name: "check-port",
+        placeholder: Some("PORT"),
+        help: "Check that this TCP port accepts connections on the addresses of the service",
+    }),
+    value_in: |service| service.check.as_ref()?.port.map(Value::Port),
 };
 
 /// The pause between two health checks.
@@ -357,6 +373,7 @@ mod tests {
             let (text, expected) = match setting.kind {
                 Kind::Addresses | Kind::Steps | Kind::Nodes => continue,
                 Kind::Interface | Kind::Command => ("other", Value::Text("other")),
+                Kind::Port => ("77", Value::Port(77)),
                 Kind::Seconds { .. } => ("77", Value::seconds(77)),
                 Kind::Flag | Kind::Switch => (if is_on { "1" } else { "0" }, Value::Switch(is_on)),
                 Kind::OnOff => (if is_on { "on" } else { "off" }, Value::Switch(is_on)),

@@ -35,12 +35,13 @@ fn plan() -> Plan {
 
 fn check() -> ServiceCheck {
     let interval = Duration::from_millis(CHECK_INTERVAL_MS);
-    ServiceCheck { command: "true".to_owned(), interval, timeout: interval, grace: 5 * interval }
+    let command = Some("true".to_owned());
+    ServiceCheck { command, port: None, interval, timeout: interval, grace: 5 * interval }
 }
 
 fn ready(is_required: bool) -> ReadyCheck {
-    let ServiceCheck { command, interval, timeout, .. } = check();
-    ReadyCheck { command, interval, timeout, is_required }
+    let ServiceCheck { interval, timeout, .. } = check();
+    ReadyCheck { command: "true".to_owned(), interval, timeout, is_required }
 }
 
 /// The actions when the table has shown this for a second.

@@ -4,6 +4,7 @@ use super::{SOON, Site, V4, V6};
 use anyhow::{Result, ensure};
 use cman_e2e::attempt::{expect_words, refused};
 use serde_json::Value;
+use std::net::TcpListener;
 
 /// KP-11, KP-18
 #[test]
@@ -60,6 +61,41 @@ fn a_wrong_setting_stops_nothing_or_can_be_undone() -> Result<()> {
     expect_words(&site.done(2, "service set web --nodes n1,n2,* --unset check")?, &["is running"])
 }
 
+/// KP-36
+#[test]
+fn a_check_that_cannot_work_is_refused_before_it_is_stored() -> Result<()> {
+    let site = Site::with_web(V4)?;
+    let add = format!("service add other --address {V6} --check sytemctl~is-active~other");
+    expect_words(&site.cman(2, &add, 1)?, &["On n1, n2, n3: sytemctl: command not found"])?;
+    for (option, why) in [
+        ("--check curll~localhost", "curll: command not found"),
+        ("--check test~'a", "syntax error"),
+        ("--check ip~link|grpe~eth0", "fails on n1, where web runs (status 127"),
+        ("--check echo~$CMAN_ADDRESS~>&2;false", "(status 1: 10.77.0.200)"),
+        ("--check-port 81", "nothing listens on 10.77.0.200:81"),
+    ] {
+        let refused = site.cman(2, &format!("service set web {option}"), 1)?;
+        expect_words(&refused, &[why, "Nothing was changed"])?;
+    }
+    let shown: Value = serde_json::from_str(&site.done(2, "service show web --json")?)?;
+    ensure!(shown["settings"]["check_interval"].is_null(), "a check was stored: {shown}");
+    ensure!(site.has(1, V4)?);
+    Ok(())
+}
+
+/// KP-07
+#[test]
+fn a_service_moves_when_its_port_closes() -> Result<()> {
+    let site = Site::with_web(V4)?;
+    let listen = |node| site.cluster.lab().within(node, || Ok(TcpListener::bind("0.0.0.0:80")?));
+    let (first, _second) = (listen(1)?, listen(2)?);
+    let set = site.done(2, "service set web --check-port 80 --check-interval 1")?;
+    expect_words(&set, &["feature level rises to 4", "running on n1"])?;
+    drop(first);
+    site.expect_on(2, V4)?;
+    site.wait_for_list(3, "nothing listens on 10.77.0.200:80")
+}
+
 /// KP-17, KP-18
 #[test]
 fn a_node_whose_restart_has_failed_is_no_standby() -> Result<()> {
@@ -95,6 +131,8 @@ fn a_test_visits_each_standby_and_ends_at_a_broken_one() -> Result<()> {
     expect_words(&site.cman(2, "service test web", 1)?, &["to n2, n3, and back to n1", "--yes"])?;
     let tested = site.done(2, "service test web --yes")?;
     expect_words(&tested, &["n1 to n2: ", "n2 to n3: ", "n3 to n1: "])?;
+    let proved = format!("Proved on n3: it has {V4}; its check passes.");
+    expect_words(&tested, &[&proved, "Not proved: that other machines reach"])?;
     ensure!(site.has(1, V4)? && site.cluster.nodes().all(|it| it.log().contains("web: starts")));
 
     site.done(2, "node drain n2")?;

@@ -1,0 +1,110 @@
+//! The part of a health check that opens TCP connections.
+
+use cman_config::ServiceAddress;
+use cman_io::{clock, waker::Waker};
+use cman_types::Instant;
+use rustix::{
+    event::{PollFd, PollFlags, poll},
+    io::Errno,
+    net::{self, AddressFamily, SocketFlags, SocketType, netdevice, sockopt},
+};
+use std::{
+    io,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+};
+
+/// Succeeds if the port accepts a connection on each of the addresses. Without addresses, it is
+/// enough that it does so on the loopback address of either family.
+pub(super) fn check(
+    addresses: &[ServiceAddress],
+    port: u16,
+    deadline: Instant,
+    cancel: &Waker,
+) -> Result<(), String> {
+    let try_address = |ip: IpAddr, interface: Option<&str>| {
+        let address = SocketAddr::new(ip, port);
+        connect(address, interface, deadline, cancel).map_err(|error| match error.kind() {
+            io::ErrorKind::ConnectionRefused => format!("nothing listens on {address}"),
+            io::ErrorKind::TimedOut => format!("{address} does not accept a connection in time"),
+            _ => format!("cannot connect to {address}: {error}"),
+        })
+    };
+    if addresses.is_empty() {
+        return try_address(Ipv4Addr::LOCALHOST.into(), None)
+            .or_else(|problem| try_address(Ipv6Addr::LOCALHOST.into(), None).or(Err(problem)));
+    }
+    addresses.iter().try_for_each(|address| try_address(address.ip, address.interface.as_deref()))
+}
+
+/// Opens a connection and closes it again. `TcpStream::connect_timeout` could not be cancelled.
+fn connect(
+    mut address: SocketAddr,
+    interface: Option<&str>,
+    deadline: Instant,
+    cancel: &Waker,
+) -> io::Result<()> {
+    let family = if address.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
+    let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
+    let socket = net::socket_with(family, SocketType::STREAM, flags, None)?;
+    if let (SocketAddr::V6(address), Some(interface)) = (&mut address, interface)
+        && address.ip().is_unicast_link_local()
+    {
+        address.set_scope_id(netdevice::name_to_index(&socket, interface)?);
+    }
+    match net::connect(&socket, &address) {
+        Err(Errno::INPROGRESS) => {}
+        result => return Ok(result?),
+    }
+    loop {
+        let mut fds = [PollFd::new(&socket, PollFlags::OUT), PollFd::new(cancel, PollFlags::IN)];
+        let time_left = deadline.since(clock::now()).try_into().map_err(io::Error::other)?;
+        return match poll(&mut fds, Some(&time_left)) {
+            Err(Errno::INTR) => continue,
+            Err(error) => Err(error.into()),
+            Ok(0) => Err(io::ErrorKind::TimedOut.into()),
+            Ok(_) if fds[0].revents().is_empty() => Err(io::ErrorKind::Interrupted.into()),
+            Ok(_) => Ok(sockopt::socket_error(&socket)??),
+        };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::{
+        net::{TcpListener, TcpStream},
+        time::Duration,
+    };
+
+    fn result(ips: &[&str], port: u16, limit: Duration, cancel: &Waker) -> Result<(), String> {
+        let address =
+            |ip: &&str| ServiceAddress { ip: ip.parse().unwrap(), prefix: None, interface: None };
+        check(&Vec::from_iter(ips.iter().map(address)), port, clock::now() + limit, cancel)
+    }
+
+    #[test]
+    fn each_address_must_accept_a_connection() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let result = |ips| result(ips, port, Duration::from_secs(30), &Waker::new().unwrap());
+        assert_eq!(result(&[]), Ok(()));
+        assert_eq!(result(&["127.0.0.1"]), Ok(()));
+        let refused = format!("nothing listens on 127.0.0.2:{port}");
+        assert_eq!(result(&["127.0.0.1", "127.0.0.2"]), Err(refused));
+    }
+
+    #[test]
+    fn the_wait_for_a_server_that_accepts_nothing_ends() {
+        // The kernel ignores further requests while the queue of a listener is full.
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        net::listen(&listener, 0).unwrap();
+        let address = listener.local_addr().unwrap();
+        let _queued = TcpStream::connect(address).unwrap();
+
+        let cancel = Waker::new().unwrap();
+        let result = |limit| result(&["127.0.0.1"], address.port(), limit, &cancel).unwrap_err();
+        assert!(result(Duration::from_millis(100)).contains("in time"));
+        cancel.wake();
+        assert!(result(Duration::from_secs(600)).contains("interrupted"));
+    }
+}

@@ -1,0 +1,92 @@
+//! Answers the questions for which the keeper has to run a program, or look at processes.
+
+use crate::{
+    Result,
+    check::{self, Check},
+    daemon, mounts, records, users,
+};
+use cman_client::Connection;
+use cman_config::{ServiceConfig, Step};
+use cman_io::{clock, waker::Waker};
+use cman_service::{
+    Work,
+    inquiry::{CheckTrial, Line},
+    reports::Reports,
+    times::ANSWER_TIME_MAX,
+    units::mount_unit,
+};
+use std::{collections::BTreeSet, fs, path::Path, time::Duration};
+
+/// No program runs for longer, so that the answer is in time.
+const RUN_TIME_MAX: Duration = ANSWER_TIME_MAX.saturating_sub(Duration::from_secs(5));
+
+/// Looks a program up as the shell of a check would, without running it (KP-36).
+pub(super) fn find_program(program: &str) -> Result<Vec<Line>> {
+    let script = r#"path=$(command -v -- "$PROGRAM") && { test ! -e "$path" || test -x "$path"; }"#;
+    let variables = [("PROGRAM", program.to_owned())];
+    let outcome = check::run_command(script, &variables, RUN_TIME_MAX, &Waker::new()?);
+    let problem = format!("{program}: command not found, or not executable");
+    Ok(Vec::from_iter(outcome.result.is_err().then_some(Line::Obstacle(problem))))
+}
+
+/// Runs a new health check once, if this node holds the service (KP-36).
+pub(super) fn try_check(run_dir: &Path, trial: CheckTrial) -> Result<Vec<Line>> {
+    let mut daemon = daemon::connect(run_dir)?;
+    let own_node = daemon.status()?.node;
+    let holder = Reports::of(&trial.service, &daemon.service_locks()?).holder();
+    let Some(holder) = holder.filter(|holder| holder.node == own_node) else {
+        return Ok(Vec::new());
+    };
+    let work = Work::of(&configured_service(&mut daemon, &trial.service)?);
+    let timeout = trial.timeout.min(RUN_TIME_MAX);
+    let began = clock::now();
+    let outcome =
+        Check::new(trial.command, trial.port, timeout, &work, holder.token).run(&Waker::new()?);
+    // A check that was cut short might still have passed within its own time limit.
+    let was_cut_short = timeout < trial.timeout && clock::now() >= began + timeout;
+    Ok(match outcome.result {
+        Err(problem) if !was_cut_short && outcome.output.is_empty() => {
+            vec![Line::Obstacle(problem)]
+        }
+        Err(problem) if !was_cut_short => {
+            vec![Line::Obstacle(format!("{problem}: {}", outcome.output))]
+        }
+        _ => Vec::new(),
+    })
+}
+
+/// Says for each mount of a service that runs here whether a process uses it.
+///
+/// Any process counts, because the processes of a container are outside of the service's units.
+pub(super) fn mount_use(run_dir: &Path, name: &str) -> Result<Vec<Line>> {
+    let Some(units) = records::running_units(run_dir, name) else { return Ok(Vec::new()) };
+    let service = configured_service(&mut daemon::connect(run_dir)?, name)?;
+    let step_directory = |step: &Step| match step {
+        Step::Mount(mount) => fs::canonicalize(&mount.directory).ok(),
+        _ => None,
+    };
+    let of_steps: Vec<_> = service.steps.iter().filter_map(step_directory).collect();
+
+    let table = mounts::own_table()?;
+    let mut directories = BTreeSet::new();
+    for entry in &table {
+        let is_step = of_steps.iter().any(|directory| directory == entry.directory());
+        if is_step || units.contains(&mount_unit(&entry.mount.directory)) {
+            directories.insert(entry.mount.directory.clone());
+        }
+    }
+    let line = |directory: String| {
+        if users::of_directory(&directory, &table).is_empty() {
+            Line::UnusedMount(directory)
+        } else {
+            Line::UsedMount(directory)
+        }
+    };
+    Ok(directories.into_iter().map(line).collect())
+}
+
+fn configured_service(daemon: &mut Connection, name: &str) -> Result<ServiceConfig> {
+    let services = daemon::configuration(daemon)?.config.services;
+    let service = services.into_iter().find(|service| service.name == name);
+    Ok(service.ok_or_else(|| format!("there is no service {name}"))?)
+}

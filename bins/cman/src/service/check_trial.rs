@@ -1,0 +1,170 @@
+//! Tries a new health check before it is stored, so that a typo does not cause a failover (KP-36).
+
+use super::{
+    Services, composition::Description, inquiry, listing::Snapshot, settings::starts_anew,
+    trial::present_nodes,
+};
+use cman_cli::Failure;
+use cman_config::{Config, ServiceCheck, ServiceConfig, Step};
+use cman_service::inquiry::{CheckTrial, Question};
+use cman_types::{
+    FeatureLevel, NodeId, holder_state::HolderState, lock::NOTE_BYTES_MAX, secret::secrets_within,
+};
+use std::{
+    path::Path,
+    process::{Command, Stdio},
+};
+
+/// Programs in these directories belong to the machine. Any other path may be on a file system that
+/// only the node which runs the service has mounted.
+const MACHINE_DIRECTORIES: [&str; 5] = ["/bin", "/etc", "/root", "/sbin", "/usr"];
+
+impl Services<'_> {
+    /// Fails if the check of `new` differs from that of `old`, and cannot work.
+    pub(super) fn try_check(
+        &self,
+        old: Option<&ServiceConfig>,
+        new: &ServiceConfig,
+        config: &Config,
+        now: &Snapshot,
+    ) -> Result<(), Failure> {
+        let Some(check) = &new.check else { return Ok(()) };
+        let old_check = old.and_then(|old| old.check.as_ref());
+        if old_check.is_some_and(|old| old.command == check.command && old.port == check.port) {
+            return Ok(());
+        }
+        if let Some(command) = &check.command {
+            refuse_bad_syntax(command)?;
+            if let Some(program) = first_program(command)
+                && !may_come_with(new, &program)
+            {
+                self.refuse_missing_program(program, &present_nodes(new, config, now), now)?;
+            }
+        }
+        // A failure says something about the check only if the service is healthy and stays as it is.
+        match (old, now.holder(&new.name)) {
+            (Some(old), Some(holder))
+                if holder.state == HolderState::Running && !starts_anew(old, new, config, now) =>
+            {
+                self.refuse_failing_check(&new.name, check, holder.node, now)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn refuse_missing_program(
+        &self,
+        program: String,
+        nodes: &[NodeId],
+        now: &Snapshot,
+    ) -> Result<(), Failure> {
+        // Questions are requests for locks, which the first level lacks.
+        if self.configuration()?.feature_level < FeatureLevel::SECOND {
+            return Ok(());
+        }
+        let answers = inquiry::ask(self.common, nodes, &Question::Program(program))?;
+        let names = nodes.iter().map(|&node| (node, now.name(node))).collect();
+        let obstacles = Description::new(names, answers).obstacles();
+        if obstacles.is_empty() {
+            return Ok(());
+        }
+        Err(Failure::new(
+            format!("The check is refused. {}", obstacles.join(" ")),
+            "Nothing was changed. Correct the check, or install its program on those nodes.",
+        ))
+    }
+
+    fn refuse_failing_check(
+        &self,
+        name: &str,
+        check: &ServiceCheck,
+        holder: NodeId,
+        now: &Snapshot,
+    ) -> Result<(), Failure> {
+        let mut command = check.command.clone();
+        // Questions travel in the notes of locks, which are no place for a password.
+        if command.take_if(|command| secrets_within(command).next().is_some()).is_some() {
+            self.tell(["The check contains a password, so its command is not tried first.".into()]);
+        }
+        let trial = CheckTrial {
+            service: name.to_owned(),
+            command,
+            port: check.port,
+            timeout: check.timeout,
+        };
+        let answers = inquiry::ask(self.common, &[holder], &Question::Check(trial))?;
+        let Some(problem) = inquiry::obstacle(&answers, holder) else { return Ok(()) };
+        Err(Failure::new(
+            format!("The new check fails on {}, where {name} runs ({problem}).", now.name(holder)),
+            format!(
+                "Nothing was changed, because that check would make {name} fail over. Correct \
+                 it; or, to store it untried, run `cman service stop {name}` first."
+            ),
+        ))
+    }
+}
+
+fn refuse_bad_syntax(command: &str) -> Result<(), Failure> {
+    // The command is not an argument, because every user can read those.
+    let mut shell = Command::new("/bin/sh");
+    shell.args(["-c", r#"printf '%s\n' "$CMAN_CHECK" | /bin/sh -n"#]).env("CMAN_CHECK", command);
+    // The shell's own message is dropped, because it may quote a password.
+    if shell.stderr(Stdio::null()).status().is_ok_and(|status| !status.success()) {
+        return Err(Failure::new(
+            "The check is refused, because /bin/sh finds a syntax error in it.",
+            "Nothing was changed. Look for a quote or a bracket that is not closed.",
+        ));
+    }
+    Ok(())
+}
+
+/// The program with which a command line begins. `None` if only running the line would show which
+/// one that is, or whether the line needs it.
+fn first_program(command: &str) -> Option<String> {
+    if command.contains("||") {
+        return None;
+    }
+    let first_command = command.split([';', '&', '|', '\n']).next()?;
+    for word in shlex::Shlex::new(first_command) {
+        if word.starts_with("PATH=") || word.contains(['`', '(']) {
+            return None;
+        }
+        if word != "!" && !word.contains('=') {
+            let is_plain = word.chars().all(|c| c.is_alphanumeric() || "/._+-".contains(c));
+            return (is_plain && word.len() <= NOTE_BYTES_MAX).then_some(word);
+        }
+    }
+    None
+}
+
+/// Whether a program may exist only while the service runs.
+fn may_come_with(service: &ServiceConfig, program: &str) -> bool {
+    let is_below = |directory: &str| Path::new(program).starts_with(directory);
+    let mounts_it = |step: &Step| matches!(step, Step::Mount(mount) if is_below(&mount.directory));
+    let is_of_machine = !program.contains('/') || MACHINE_DIRECTORIES.into_iter().any(is_below);
+    service.steps.iter().any(|step| !is_of_machine || mounts_it(step))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// KP-36
+    #[test]
+    fn a_program_is_looked_up_only_if_the_check_certainly_needs_it() {
+        for (command, program) in [
+            ("curll -fs 'http://$CMAN_ADDRESS/?a&b'", Some("curll")),
+            ("PASS='a b' /usr/bin/psql|grep 1", Some("/usr/bin/psql")),
+            ("! ip link", Some("ip")),
+            ("PASS=a;echo b", None),
+            ("PASS=$(cat file) psql", None),
+            ("PATH=/opt/bin check", None),
+            ("/opt/$CMAN_SERVICE/check", None),
+            ("new-check || old-check", None),
+        ] {
+            assert_eq!(first_program(command).as_deref(), program, "{command}");
+            assert!(refuse_bad_syntax(command).is_ok(), "{command}");
+        }
+        assert!(refuse_bad_syntax("psql -c 'SELECT 1").is_err());
+    }
+}

@@ -1,0 +1,83 @@
+//! What `cman service test` has proved about a service, and what it has not.
+
+use cman_config::ServiceConfig;
+use cman_service::inquiry::Line;
+use serde::Serialize;
+
+/// What was seen on one node after the service had moved there.
+#[derive(Serialize, Debug)]
+pub(super) struct Proof {
+    proved: Vec<String>,
+    warnings: Vec<String>,
+}
+
+impl Proof {
+    /// `mount_use` is the node's answer about its mounts, which an earlier release does not give.
+    pub(super) fn new(service: &ServiceConfig, node: &str, mount_use: Option<&[Line]>) -> Self {
+        let name = &service.name;
+        let mut proved = Vec::new();
+        if !service.addresses.is_empty() {
+            proved.push(format!("it has {}", addresses(service)));
+        }
+        if !service.steps.is_empty() {
+            proved.push("its steps have started".to_owned());
+        }
+        if let Some(check) = &service.check {
+            proved.extend(check.port.map(|port| format!("port {port} accepts connections")));
+            proved.extend(check.command.as_ref().map(|_| "its check passes".to_owned()));
+        }
+
+        let not_examined = |why: &str| format!("The mounts on {node} were not examined: {why}.");
+        let mut warnings = Vec::new();
+        if mount_use.is_none() {
+            warnings.push(not_examined("its keeper is of an earlier release, or does not answer"));
+        }
+        for line in mount_use.unwrap_or_default() {
+            match line {
+                Line::UsedMount(directory) => proved.push(format!("a process uses {directory}")),
+                Line::UnusedMount(directory) => warnings.push(format!(
+                    "No process of {name} uses {directory} on {node}. Unless the program opens its \
+                     files only for a request, it keeps its data somewhere else: check its \
+                     configuration on {node}."
+                )),
+                Line::Obstacle(why) => warnings.push(not_examined(why)),
+                _ => {}
+            }
+        }
+        Self { proved, warnings }
+    }
+
+    /// The lines that follow the time of the move.
+    pub(super) fn lines(&self, node: &str) -> Vec<String> {
+        let mut lines = vec![format!("  Proved on {node}: {}.", self.proved.join("; "))];
+        lines.extend(self.warnings.iter().map(|warning| format!("  Warning: {warning}")));
+        lines
+    }
+}
+
+fn addresses(service: &ServiceConfig) -> String {
+    service.ips().map(|ip| ip.to_string()).collect::<Vec<_>>().join(", ")
+}
+
+/// What planned moves cannot show about this service.
+pub(super) fn not_proved(service: &ServiceConfig) -> Vec<String> {
+    let name = &service.name;
+    let mut gaps = Vec::new();
+    match &service.check {
+        None => gaps.push(format!(
+            "that {name} serves its clients, because it has no check. Add one with `cman service \
+             set {name}` and `--check-port PORT` or `--check COMMAND`"
+        )),
+        Some(check) if check.command.is_none() => gaps.push(format!(
+            "that {name} answers requests, because only its port is checked. `--check COMMAND` \
+             can send one"
+        )),
+        Some(_) => {}
+    }
+    if !service.addresses.is_empty() {
+        gaps.push(format!("that other machines reach {}", addresses(service)));
+    }
+    let fencing = if service.fencing { ", which also needs working fencing" } else { "" };
+    gaps.push(format!("that {name} fails over when its node dies{fencing}"));
+    gaps
+}
