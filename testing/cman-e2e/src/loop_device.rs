@@ -35,10 +35,18 @@ impl LoopDevice {
     pub fn attach(image: &Path, options: &[&str]) -> Result<Self> {
         let image = image.to_string_lossy();
         let path = run("losetup", &[options, &["--find", "--show", &image]].concat())?;
-        let device = File::open(path.trim());
+        Self::adopt(path.trim())
+    }
+
+    /// Takes over a device that `losetup` has made.
+    ///
+    /// # Errors
+    /// Fails when there is no such device.
+    pub fn adopt(path: &str) -> Result<Self> {
+        let device = File::open(path);
         // The kernel postpones this until the last user has closed the device.
-        run("losetup", &["--detach", path.trim()])?;
-        Ok(Self { path: path.trim().into(), device: device? })
+        run("losetup", &["--detach", path])?;
+        Ok(Self { path: path.into(), device: device? })
     }
 
     /// A script that gives a machine this device as `/dev/NAME`, also after a reboot.

@@ -5,7 +5,9 @@
 
 pub mod database;
 pub mod debian;
+pub mod disk_path;
 pub mod hanging_disk;
+pub mod hardware;
 pub mod image;
 pub mod many_units;
 pub mod overlaps;

@@ -3,7 +3,7 @@
 use super::Machines;
 use crate::{command::run, loop_device::LoopDevice};
 use anyhow::Result;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 const SIZE_BYTES: u64 = 256 << 20;
 
@@ -44,6 +44,12 @@ impl SharedDisk {
         run("mkfs.ext4", &["-q", &image.to_string_lossy()])?;
         let disk = Self { device, name: name.to_owned(), image };
         disk.give_to(machines, owners).map(|()| disk)
+    }
+
+    /// The file with its data.
+    #[must_use]
+    pub fn image(&self) -> &Path {
+        &self.image
     }
 
     /// Gives it to further machines.
