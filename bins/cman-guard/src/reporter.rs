@@ -31,6 +31,8 @@ pub(crate) struct Shared {
     pub(crate) wanted: Option<GuardConfig>,
     /// What the members are to rely on.
     pub(crate) promise: Option<Promise>,
+    /// Whether the result of the last test permits a promise. It is false until that was read.
+    pub(crate) is_trusted: bool,
     /// Whether they may know of a promise.
     pub(crate) is_announced: bool,
     /// Whether the machine is about to be reset.
@@ -82,18 +84,22 @@ fn report(mut daemon: Connection, cli: &Cli, shared: &Lock<Shared>) -> Result<()
         if let Some(wanted) = (new != content).then(|| guard_in(&new)).flatten() {
             (shared.lock().wanted, content) = (wanted, new);
         }
-        let (promise, resets, is_announced) = {
+        // A guard whose watchdog has failed its test still does its work, but promises nothing.
+        let (armed, promise, resets, is_announced) = {
             let mut shared = shared.lock();
-            shared.is_announced |= shared.promise.is_some();
-            (shared.promise.clone(), shared.resets, shared.is_announced)
+            let promise = shared.promise.clone().filter(|_| shared.is_trusted);
+            shared.is_announced |= promise.is_some();
+            (shared.promise.clone(), promise, shared.resets, shared.is_announced)
         };
-        if let Some(Promise { config, within, driver }) = &promise {
+        if let Some(Promise { config, driver, .. }) = &armed {
             let mut search = Stopper::new(cli.service);
             search.find(&config.programs);
             shared.lock().search = Some(search);
             let (at_ns, driver) = (clock::now().as_nanos(), driver.clone());
             let programs = programs::running(&config.programs, &cli.marks());
             daemon.report_guard_state(GuardState { at_ns, driver, programs, resets })?;
+        }
+        if let Some(Promise { config, within, .. }) = &promise {
             if promise != announced {
                 daemon.report_guard_with(node, *within, config.digest())?;
             }

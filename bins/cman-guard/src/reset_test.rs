@@ -1,16 +1,23 @@
 //! Lets the watchdog fire, and reports the time. Some devices pass every check of their driver, and
 //! reset late or never.
 
-use crate::{Cli, Result, programs};
+use crate::{Cli, Result, log, programs, reporter::Shared};
 use cman_cli::{message, print};
 use cman_config::GuardConfig;
-use cman_io::{clock, watchdog::Watchdog};
+use cman_io::{
+    clock,
+    lock::Lock,
+    watchdog::{
+        Watchdog,
+        reset_test::{FILE, NO_RESET, Outcome, last_failure},
+    },
+};
 use cman_quorum::guard::Guard;
 use std::{
     fs::{self, File},
     io::Write,
     path::PathBuf,
-    thread::sleep,
+    thread::{Thread, sleep},
     time::{Duration, Instant},
 };
 
@@ -18,14 +25,36 @@ use std::{
 const INTERVAL: Duration = Duration::from_millis(100);
 /// The test gives up after this multiple of the expected time.
 const PATIENCE: u32 = 3;
-/// The last line of a test that gave up.
-const NO_RESET: &str = "no reset";
+/// How often a running guard reads the result again.
+const RESULT_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Its lines are the boot, then the shortest and the longest time that are right, then each time at
-/// which the machine still ran, all in milliseconds.
+fn state_dir() -> PathBuf {
+    std::env::var_os("CMAN_STATE_DIR").unwrap_or_else(|| "/var/lib/cman".into()).into()
+}
+
 fn file() -> PathBuf {
-    let directory = std::env::var_os("CMAN_STATE_DIR").unwrap_or_else(|| "/var/lib/cman".into());
-    PathBuf::from(directory).join("watchdog-test")
+    state_dir().join(FILE)
+}
+
+/// Tells the reporter whether the watchdog can be relied on (FR-21). It runs in a thread of its
+/// own, because the disk with the result may hang.
+pub(crate) fn follow_result(shared: &Lock<Shared>, reporter: &Thread) -> ! {
+    let mut logged = None;
+    loop {
+        let failure = last_failure(&state_dir());
+        let is_trusted = failure.is_none();
+        if std::mem::replace(&mut shared.lock().is_trusted, is_trusted) != is_trusted {
+            reporter.unpark();
+        }
+        if let Some(failure) = failure.as_ref().filter(|_| failure != logged) {
+            log(&format!(
+                "in its last test {failure}, so the other nodes do not rely on this guard; repair \
+                 the watchdog, and repeat `cman-guard --test-reset`"
+            ));
+        }
+        logged = failure;
+        sleep(RESULT_INTERVAL);
+    }
 }
 
 /// Returns only if the machine is not reset.
@@ -74,30 +103,23 @@ pub(crate) fn report() -> Result<()> {
 }
 
 fn verdict(text: &str, boot: &str) -> Result<String> {
-    if text.contains(NO_RESET) {
-        return Err("the watchdog did not reset this machine: do not rely on the guard".into());
+    let outcome = Outcome::parse(text);
+    if let Some(failure) = outcome.failure() {
+        return Err(format!("{failure}: do not rely on the guard").into());
     }
-    let mut times =
-        text.lines().skip(1).filter_map(|it| it.parse().ok()).map(Duration::from_millis);
-    let (Some(earliest), Some(latest), Some(ran)) = (times.next(), times.next(), times.max())
-    else {
+    let Outcome::Ran { time, earliest, latest } = outcome else {
         return Err("the last test did not begin: run it again".into());
     };
     if text.starts_with(boot) {
         return Err("this machine has not been reset since the test began".into());
     }
-    let result = format!("reset this machine after {:.1} s", ran.as_secs_f32());
-    let limit = format!("the others wait {:.1} s for it", latest.as_secs_f32());
-    match ran {
-        _ if ran > latest => {
-            Err(format!("the watchdog {result}, but {limit}: do not rely on the guard").into())
-        }
-        _ if ran < earliest => {
-            Err(format!("the test was interrupted, or the watchdog {result}, which is too early")
-                .into())
-        }
-        _ => Ok(format!("The watchdog {result}; {limit}.\n")),
+    let result = format!("reset this machine after {:.1} s", time.as_secs_f32());
+    if time < earliest {
+        let text =
+            format!("the test was interrupted, or the watchdog {result}, which is too early");
+        return Err(text.into());
     }
+    Ok(format!("The watchdog {result}; the others wait {:.1} s for it.\n", latest.as_secs_f32()))
 }
 
 #[cfg(test)]

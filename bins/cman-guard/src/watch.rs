@@ -4,7 +4,7 @@ use crate::{
     Cli, Result, log,
     programs::{self, Stopper},
     reporter::{self, Promise, Shared},
-    units,
+    reset_test, units,
 };
 use cman_config::GuardConfig;
 use cman_io::{clock, lease_page::LeaseReader, lock::Lock, sched, watchdog::Watchdog};
@@ -46,6 +46,8 @@ pub(crate) fn run(cli: &Cli, wanted: Option<GuardConfig>) -> Result<()> {
     shared.lock().wanted = wanted;
     let (its_cli, its_shared) = (cli.clone(), Arc::clone(&shared));
     let reporter = thread::Builder::new().spawn(move || reporter::run(&its_cli, &its_shared))?;
+    let (its_shared, its_reporter) = (Arc::clone(&shared), reporter.thread().clone());
+    thread::Builder::new().spawn(move || reset_test::follow_result(&its_shared, &its_reporter))?;
     let process = Process { cli, shared, reporter: reporter.thread().clone(), end };
     while !process.end.load(Ordering::Relaxed) {
         match process.wanted() {

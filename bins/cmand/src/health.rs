@@ -33,6 +33,8 @@ pub(crate) struct Health {
     pub(crate) key_file: Lock<Option<String>>,
     /// What the last check of the free space found.
     pub(crate) full_disk: Lock<Option<String>>,
+    /// How the watchdog has failed its last test.
+    pub(crate) failed_watchdog: Lock<Option<String>>,
     state_dir: Arc<StateDirStatus>,
     /// The privileges that this daemon needs to react in time, as far as the system granted them.
     pub(crate) memory_locked: bool,

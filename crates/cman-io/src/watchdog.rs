@@ -1,6 +1,7 @@
 //! A watchdog device: it resets the machine unless it is renewed in time.
 
 mod driver;
+pub mod reset_test;
 
 use driver::Driver;
 use rustix::{

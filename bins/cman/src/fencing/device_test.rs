@@ -95,7 +95,8 @@ pub(crate) fn guards(request: &Request, deadline: Deadline) -> Result<Tested, Fa
         match status.of(node.id).filter(|it| it.standing == Standing::Member) {
             Some(member) if member.guard_ms.is_some() => armed.push(node),
             Some(_) => problems.push(format!(
-                "The guard of {name} holds no watchdog: `journalctl -u cman-guard` there says why."
+                "The guard of {name} holds no watchdog, or one that has failed its test: \
+                 `journalctl -u cman-guard` there says why."
             )),
             None => problems.push(format!("{name} is absent, so its guard was not tested.")),
         }

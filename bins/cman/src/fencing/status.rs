@@ -88,7 +88,7 @@ impl AgentRunner<'_> {
                 if agent == GUARD_AGENT && self.state().is_some_and(|it| it.guard_ms.is_none()) =>
             {
                 self.warn(format!(
-                    "{} has no guard, so {agent} would fail.",
+                    "{} has no guard, or its watchdog has failed its test, so {agent} would fail.",
                     self.target.node.name
                 ));
                 return false;

@@ -1,9 +1,11 @@
 //! Reports a key file that another program has changed, such as a playbook that puts an earlier key
 //! back, and a full disk. The daemon needs the file only at its next start, and the disk only at
-//! the next change, which is too late to notice that.
+//! the next change, which is too late to notice that. It also reads the result of the last test of
+//! the watchdog.
 
 use crate::{blocking::in_thread, context::Context};
-use std::{sync::Arc, time::Duration};
+use cman_io::watchdog::reset_test;
+use std::{path::PathBuf, sync::Arc, time::Duration};
 use tokio::time::sleep;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
@@ -11,6 +13,9 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// Runs until it is aborted.
 pub(super) async fn run(context: Arc<Context>) {
     loop {
+        let state_dir = PathBuf::from(&context.startup.state_dir);
+        let failure = in_thread(move || reset_test::last_failure(&state_dir)).await;
+        *context.health.failed_watchdog.lock() = failure;
         sleep(CHECK_INTERVAL).await;
         let keys = context.keys.clone();
         let problem = in_thread(move || keys.file_problem()).await;

@@ -34,11 +34,16 @@ pub(super) fn all(context: &Context, status: &Status, config: &Config) -> Vec<Pr
     let in_force = context.configuration.state();
     let fencing = in_force.fencing();
     let needs_service = config.nodes.iter().any(|node| in_force.fences_automatically(node.id));
+    // These nodes have an alarm of their own, whose advice is not to start the guard.
+    let mut untrusted = context.announcements.problems(status.me.node, config);
+    untrusted.extend(failed_watchdog(context).map(|problem| problem.on(status.me.node)));
+    untrusted.retain(|problem| problem.code == ProblemCode::GuardMissing);
     let of_member = |node: &NodeStatus| {
+        let is_explained = untrusted.iter().any(|problem| problem.node == Some(node.id));
         let needs_service = needs_service || fencing.is_unfenced_at_start(node.id);
         [
             survived(node, config, fencing),
-            unguarded(node, status, config, fencing),
+            unguarded(node, status, config, fencing).filter(|_| !is_explained),
             service(node, config, needs_service),
         ]
         .map(|problem| Some(problem?.on(node.id)))
@@ -51,6 +56,17 @@ pub(super) fn all(context: &Context, status: &Status, config: &Config) -> Vec<Pr
             .then(|| Problem::new(ProblemCode::PairUnfenced, BOTH_ACT)),
     );
     alarms
+}
+
+/// The alarm of a node whose guard makes no promise, because of its last test (FR-21).
+pub(super) fn failed_watchdog(context: &Context) -> Option<Problem> {
+    context.configuration.config().guard.as_ref()?;
+    let failure = context.health.failed_watchdog.lock().clone()?;
+    let text = format!(
+        "the watchdog has failed its test, so it does not count as fencing ({failure}); repair it, \
+         and repeat `cman-guard --test-reset`"
+    );
+    Some(Problem::new(ProblemCode::GuardMissing, text).with_command("cman-guard --test-result"))
 }
 
 /// The open fencings. The nodes that a part without quorum has lost are probably the healthy ones.

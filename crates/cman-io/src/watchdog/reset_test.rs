@@ -1,0 +1,67 @@
+//! The file that `cman-guard --test-reset` writes until the watchdog resets the machine.
+//!
+//! Its lines are the boot, then the shortest and the longest time that are right, then each time at
+//! which the machine still ran, all in milliseconds.
+
+use std::{fs, path::Path, time::Duration};
+
+/// The name of the file in the state directory.
+pub const FILE: &str = "watchdog-test";
+/// The last line of a test that gave up.
+pub const NO_RESET: &str = "no reset";
+
+/// What a test has shown.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Outcome {
+    /// The test has measured nothing.
+    NotBegun,
+    /// The watchdog did not reset the machine at all.
+    NoReset,
+    /// The machine ran for this long after the last renewal of the watchdog.
+    Ran {
+        /// The measured time.
+        time: Duration,
+        /// The guard renews a watchdog often enough for this time.
+        earliest: Duration,
+        /// The other nodes wait for this time.
+        latest: Duration,
+    },
+}
+
+impl Outcome {
+    /// Reads the content of the file.
+    #[must_use]
+    pub fn parse(text: &str) -> Self {
+        if text.contains(NO_RESET) {
+            return Self::NoReset;
+        }
+        let numbers = text.lines().skip(1).filter_map(|line| line.parse().ok());
+        let mut times = numbers.map(Duration::from_millis);
+        match (times.next(), times.next(), times.max()) {
+            (Some(earliest), Some(latest), Some(time)) => Self::Ran { time, earliest, latest },
+            _ => Self::NotBegun,
+        }
+    }
+
+    /// Why no node may rely on this watchdog, as a clause (FR-21). An early reset or an interrupted
+    /// test is no such reason: neither shows that the machine outlives the wait of the others.
+    #[must_use]
+    pub fn failure(self) -> Option<String> {
+        match self {
+            Self::NoReset => Some("the watchdog did not reset this machine".to_owned()),
+            Self::Ran { time, latest, .. } if time > latest => Some(format!(
+                "the watchdog reset this machine after {:.1} s, but the others wait {:.1} s for it",
+                time.as_secs_f32(),
+                latest.as_secs_f32()
+            )),
+            Self::Ran { .. } | Self::NotBegun => None,
+        }
+    }
+}
+
+/// The [failure](Outcome::failure) of the last test on this machine. A watchdog that was never
+/// tested has none. This blocks while the disk hangs.
+#[must_use]
+pub fn last_failure(state_dir: &Path) -> Option<String> {
+    Outcome::parse(&fs::read_to_string(state_dir.join(FILE)).ok()?).failure()
+}
