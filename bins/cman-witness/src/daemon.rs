@@ -10,10 +10,11 @@ use cman_client::{
 };
 use cman_config::Parsed;
 use cman_keymap::Kind;
-use cman_types::NodeId;
+use cman_types::{NodeId, witness::ViewName};
 use cman_witness_log::Report;
 use rustix::event::{PollFd, PollFlags, poll};
 use std::{
+    net::IpAddr,
     path::{Path, PathBuf},
     thread,
 };
@@ -45,6 +46,23 @@ impl Daemon {
         let content = Connection::open(&self.run_dir, Socket::Admin, PROGRAM)?.configuration()?;
         let parsed = cman_config::parse("cluster.conf", &content);
         Ok(parsed.map_err(|problems| problems.to_string())?)
+    }
+
+    /// The addresses of this node on its cluster links.
+    pub(crate) fn link_addresses(&self) -> Result<Vec<IpAddr>> {
+        let Reply::Status(status) = self.requests.request(Request::Status)? else {
+            return Err(Error::Unexpected.into());
+        };
+        Ok(status.links.iter().map(|link| link.address).collect())
+    }
+
+    /// The ring of the installed view.
+    pub(crate) fn installed_ring(&self) -> Result<Option<ViewName>> {
+        let request = Request::Corosync(CorosyncRequest::RingGet);
+        let Reply::Ring(ring) = self.requests.request(request)? else {
+            return Err(Error::Unexpected.into());
+        };
+        Ok(ring.coordinator.map(|coordinator| ViewName { epoch: ring.epoch, coordinator }))
     }
 
     /// Shows the state of this node to all nodes.

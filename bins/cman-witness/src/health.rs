@@ -1,6 +1,6 @@
 //! What is wrong, in words for the operator.
 
-use crate::{log, probe::Probes};
+use crate::{log, network::Finding, probe::Probes};
 use cman_config::{StoreKind, WitnessConfig};
 use cman_types::{Instant, NodeId, NodeSet};
 use cman_witness_log::{
@@ -16,6 +16,9 @@ use std::{
 const DELAYS_MAX: usize = 15;
 /// Each report is a message to all nodes, so a new delay alone is reported only this often.
 const DELAY_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Unanswered pings become an alarm after this time.
+const PING_ALARM_DELAY: Duration = Duration::from_secs(5);
 
 /// The names of the nodes.
 pub(crate) type Names = BTreeMap<NodeId, String>;
@@ -33,6 +36,9 @@ pub(crate) struct Health {
     pub(crate) has_local_keys: bool,
     /// When this node last had the vote, or began to ask for it.
     voted_at: Instant,
+    /// What is wrong with the ping, and since when.
+    ping_problem: Option<(String, Instant)>,
+    is_yielding: bool,
     reported: Report,
     reported_at: Option<Instant>,
 }
@@ -48,6 +54,8 @@ impl Health {
             probes: Probes::default(),
             has_local_keys: false,
             voted_at: now,
+            ping_problem: None,
+            is_yielding: false,
             reported: Report { id: witness.id.clone(), ..Report::default() },
             reported_at: None,
         }
@@ -72,6 +80,16 @@ impl Health {
     pub(crate) fn on_new_settings(&mut self, now: Instant, witness: &WitnessConfig) {
         (self.poll, self.error, self.probes) = (witness.poll, None, Probes::default());
         self.voted_at = now;
+    }
+
+    pub(crate) fn on_network(&mut self, now: Instant, finding: Finding) {
+        let since = self.ping_problem.as_ref().map_or(now, |(_, since)| *since);
+        self.ping_problem = finding.ping_problem.map(|text| (text, since));
+    }
+
+    /// The offer of the voter (W-18), once the named member has had time to write by itself.
+    pub(crate) fn lasting_offer(&self, now: Instant, voter: &Voter) -> Option<u64> {
+        voter.offer(now).filter(|_| now >= self.voted_at + self.poll)
     }
 
     fn delay(&self) -> Option<Duration> {
@@ -118,8 +136,14 @@ impl Health {
                  for {} s. If they are certainly off, `cman node confirm-off` declares that",
                 time.as_secs()
             )),
-            Standing::Waits => return None,
-            Standing::Votes => self.risk(now).map(|it| it.kind.with(format!("{url} {it}")))?,
+            Standing::Waits | Standing::Yields(_) => return None,
+            Standing::Votes => match self.risk(now) {
+                Some(risk) => risk.kind.with(format!("{url} {risk}")),
+                None => {
+                    let (text, since) = self.ping_problem.as_ref()?;
+                    (now >= *since + PING_ALARM_DELAY).then(|| ProblemKind::NoPing.with(text))?
+                }
+            },
         })
     }
 
@@ -161,7 +185,13 @@ impl Health {
         names: &Names,
     ) -> Option<Report> {
         let standing = voter.standing(now);
-        if standing == Standing::Votes {
+        let is_yielding = matches!(standing, Standing::Yields(_));
+        if is_yielding && !self.is_yielding {
+            log("this node has lost its carrier or gets no answer to its pings, so it lets the \
+                 other side take the vote first");
+        }
+        self.is_yielding = is_yielding;
+        if standing == Standing::Votes || is_yielding {
             self.voted_at = now;
         }
         // Each change of the members passes through states that are problems only if they last.
@@ -175,8 +205,12 @@ impl Health {
         let record =
             record.map(|(number, it)| (number, it.members.clone())).or(before.record.clone());
         let (is_sole, mark) = (voter.is_sole(), self.probes.mark());
+        // An offer makes the partner give up its sole vote, so this node must be able to use it.
+        let offer = self.lasting_offer(now, voter).filter(|_| self.probes.can_write());
+        let consent = voter.consent();
         let is_same = (&problem, &record, is_sole, mark)
-            == (&before.problem, &before.record, before.is_sole, before.mark);
+            == (&before.problem, &before.record, before.is_sole, before.mark)
+            && (offer, consent) == (before.offer, before.consent);
         if is_same && self.reported_at.is_some_and(|at| now < at + DELAY_INTERVAL) {
             return None;
         }
@@ -189,8 +223,12 @@ impl Health {
         if is_sole && !before.is_sole {
             log("no other node can get the vote, so this one keeps it without the store");
         }
+        if consent.is_some() && before.consent.is_none() {
+            log("this node cannot write to the store, so it lets another member write the record");
+        }
+        let delay = self.delay();
         self.reported =
-            Report { problem, is_sole, record, mark, delay: self.delay(), ..before.clone() };
+            Report { problem, is_sole, record, mark, offer, consent, delay, ..before.clone() };
         self.reported_at = Some(now);
         Some(self.reported.clone())
     }

@@ -8,6 +8,8 @@
 //! | [`session`] | connects `cman_witness_log::Voter` with the store and the daemon |
 //! | [`health`] | what is wrong, in words for the operator |
 //! | [`probe`] | writes as a takeover would, once a minute |
+//! | [`network`] | watches the carrier and the address to ping |
+//! | [`ping`] | sends one echo request |
 //! | [`prepare`] | makes the settings of a witness from options and files |
 //! | [`close`] | ends the log of a witness that was removed |
 //! | [`trial`] | races for objects, before the witness gets a vote |
@@ -21,6 +23,8 @@ mod credentials;
 mod daemon;
 mod health;
 mod main_loop;
+mod network;
+mod ping;
 mod prepare;
 mod probe;
 mod session;

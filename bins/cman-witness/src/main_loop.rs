@@ -26,6 +26,7 @@ pub(crate) struct InForce {
     pub(crate) witness: Option<WitnessConfig>,
     pub(crate) names: Names,
     pub(crate) level: Option<FeatureLevel>,
+    pub(crate) token: Duration,
 }
 
 impl InForce {
@@ -43,6 +44,7 @@ impl InForce {
                 witness: config.witness,
                 names,
                 level: Some(config.feature_level),
+                token: config.token,
             };
         }
         Ok(Some(question))

@@ -95,6 +95,14 @@ impl Probes {
         warning.is_some_and(|it| it.kind == ProblemKind::NotExclusive)
     }
 
+    /// Whether the last probe has shown that this node can write a record.
+    pub(crate) fn can_write(&self) -> bool {
+        let is_harmless = |problem: &Problem| !problem.kind.prevents_takeover();
+        self.last.as_ref().is_some_and(|(outcome, _)| {
+            outcome.failure.iter().chain(&outcome.warning).all(is_harmless)
+        })
+    }
+
     /// What the last probe has left on a disk.
     pub(crate) fn mark(&self) -> Option<u64> {
         self.last.as_ref()?.0.mark

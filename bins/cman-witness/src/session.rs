@@ -7,12 +7,13 @@ use crate::{
     daemon::Daemon,
     health::Health,
     main_loop::InForce,
+    network::{Finding, NetworkWatch, Targets},
     probe::{self, Outcome},
     store::{self, Store},
 };
 use cman_config::{StoreKind, WitnessConfig};
 use cman_io::clock;
-use cman_types::{Instant, NodeId, witness::Question};
+use cman_types::{ConfigId, Instant, NodeId, witness::Question};
 use cman_witness_log::{Answer, Output, Problem, Report, Request, RequestId, Standing, Voter};
 use std::{
     path::Path,
@@ -28,6 +29,8 @@ use std::{
 const REQUESTS_MAX: usize = 32;
 /// The pause while the daemon has no question.
 const QUESTION_PAUSE: Duration = Duration::from_millis(50);
+/// The name of a further link may resolve late, so the addresses are read again this often.
+const LINKS_INTERVAL: Duration = Duration::from_secs(30);
 /// `take` gives up after so many periods.
 const TAKE_POLLS_MAX: u32 = 15;
 
@@ -41,6 +44,7 @@ enum Input {
     },
     /// A probe has ended, which used the settings with this number.
     Probed(u64, Outcome),
+    Network(Finding),
 }
 
 /// One log, on one daemon. New keys or times do not interrupt the vote.
@@ -52,6 +56,8 @@ pub(crate) struct Session<'a> {
     store: std::result::Result<Arc<dyn Store>, Problem>,
     voter: Voter,
     health: Health,
+    /// For which configuration the network watch has its targets, and until when.
+    targets_valid: Option<(ConfigId, Instant)>,
     inputs: (Sender<Input>, Receiver<Input>),
 }
 
@@ -61,13 +67,24 @@ impl<'a> Session<'a> {
         let mut voter = Voter::new(daemon.node, witness.id.clone(), is_sole);
         voter.set_serial(witness.location.kind == StoreKind::Disk);
         let health = Health::new(clock::now(), &witness);
-        Self { daemon, witness, changes: 0, store, voter, health, inputs: channel() }
+        Self {
+            daemon,
+            witness,
+            changes: 0,
+            store,
+            voter,
+            health,
+            targets_valid: None,
+            inputs: channel(),
+        }
     }
 
     /// Votes until the configuration has another witness.
     pub(crate) fn run(mut self, in_force: &mut InForce) -> Result<()> {
         let wake = self.inputs.0.clone();
         self.daemon.watch(move || drop(wake.send(Input::Wake)))?;
+        let findings = self.inputs.0.clone();
+        let network = NetworkWatch::start(move |found| drop(findings.send(Input::Network(found))))?;
         loop {
             // W-07: the time comes before the question.
             let now = clock::now();
@@ -81,7 +98,10 @@ impl<'a> Session<'a> {
             if self.voter.is_sole() {
                 self.read_records(&question)?;
             }
+            self.update_targets(now, &question, in_force, &network)?;
+            self.voter.set_installed_ring(self.daemon.installed_ring()?);
             self.advance(now, &question, true)?;
+            self.hand_over(now, &question)?;
             self.probe(now, &question)?;
             if let Some(report) = self.health.new_report(now, &self.voter, &in_force.names) {
                 self.daemon.report(&report)?;
@@ -111,6 +131,40 @@ impl<'a> Session<'a> {
         true
     }
 
+    fn update_targets(
+        &mut self,
+        now: Instant,
+        question: &Question,
+        in_force: &InForce,
+        network: &NetworkWatch,
+    ) -> Result<()> {
+        if self.targets_valid.is_none_or(|(config, end)| config != question.config || now >= end) {
+            let links = self.daemon.link_addresses()?;
+            network.set_targets(Targets { links, ping: self.witness.ping, token: in_force.token });
+            self.targets_valid = Some((question.config, now + LINKS_INTERVAL));
+        }
+        Ok(())
+    }
+
+    /// Reads the offers and consents of the other members (W-18). Our own ones travel with the next
+    /// report, after the daemon has ended a sole vote.
+    fn hand_over(&mut self, now: Instant, question: &Question) -> Result<()> {
+        if matches!(self.voter.standing(now), Standing::Votes | Standing::Waits) {
+            return Ok(());
+        }
+        for (member, report) in self.reports(question)? {
+            if let (Some(after), Some((_, named))) = (report.offer, &report.record)
+                && named.contains(self.daemon.node)
+            {
+                self.voter.on_offer(after);
+            }
+            if let Some(consent) = report.consent {
+                self.voter.on_consent(member, consent);
+            }
+        }
+        self.carry_out(true)
+    }
+
     /// The reports of the other members.
     fn reports(&self, question: &Question) -> Result<Vec<(NodeId, Report)>> {
         let mut reports = Vec::new();
@@ -131,7 +185,9 @@ impl<'a> Session<'a> {
 
     fn probe(&mut self, now: Instant, question: &Question) -> Result<()> {
         let (poll, changes, probes) = (self.witness.poll, self.changes, &self.health.probes);
-        let is_useful = self.voter.standing(now) == Standing::Votes || probes.is_unshared();
+        let is_useful = self.voter.standing(now) == Standing::Votes
+            || probes.is_unshared()
+            || self.health.lasting_offer(now, &self.voter).is_some();
         if !is_useful || !probes.is_due(now, poll) {
             return Ok(());
         }
@@ -145,6 +201,11 @@ impl<'a> Session<'a> {
 
     fn advance(&mut self, now: Instant, question: &Question, votes: bool) -> Result<()> {
         self.voter.advance(now, question);
+        self.carry_out(votes)
+    }
+
+    /// Does what the voter has decided. Without `votes`, the daemon is told nothing.
+    fn carry_out(&mut self, votes: bool) -> Result<()> {
         while let Some(output) = self.voter.poll_output() {
             match output {
                 Output::Request(id, request) => {
@@ -181,6 +242,10 @@ impl<'a> Session<'a> {
             }
             Ok(Input::Probed(changes, outcome)) if changes == self.changes => {
                 self.health.probes.on_outcome(clock::now(), outcome);
+            }
+            Ok(Input::Network(finding)) => {
+                self.voter.on_network(clock::now(), finding.faults);
+                self.health.on_network(clock::now(), finding);
             }
             Ok(Input::Wake | Input::Probed(..)) | Err(_) => {}
         }

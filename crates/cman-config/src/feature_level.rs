@@ -55,6 +55,7 @@ fn later_settings() -> Vec<LaterSetting> {
         LaterSetting::new("witness/@slots", FeatureLevel::THIRD),
         LaterSetting::new("maintenance", FeatureLevel::THIRD),
         LaterSetting::new("fencedevices/fencedevice/@options_file", FeatureLevel::THIRD),
+        LaterSetting::new("witness/@ping", FeatureLevel::FOURTH),
     ]);
     later
 }

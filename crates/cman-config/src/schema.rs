@@ -240,6 +240,7 @@ static WITNESS: Element = Element {
         ("credentials", Read),
         ("endpoint", Read),
         ("id", Read),
+        ("ping", Read),
         ("poll", Read),
         ("slots", Read),
         ("trial", Read),

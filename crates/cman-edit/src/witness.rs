@@ -24,6 +24,7 @@ pub fn set_witness(file: &EditableFile, witness: &WitnessConfig) -> Result<Edite
         .with_some("endpoint", witness.endpoint.as_ref())
         .with("id", &witness.id)
         .with("poll", witness.poll.as_millis())
+        .with_some("ping", witness.ping)
         .with_some("trial", witness.trial.as_ref().map(|nodes| listed(nodes.iter())))
         .with_some("slots", is_disk.then(|| listed(witness.slots.iter().copied())))
         .with_some("credentials", witness.credentials.as_ref().map(|it| &it.0));
@@ -32,7 +33,12 @@ pub fn set_witness(file: &EditableFile, witness: &WitnessConfig) -> Result<Edite
         Some(present) => draft.exchange(present, &element),
         None => draft.insert(root, &element),
     }
-    draft.require_level(root, if is_disk { FeatureLevel::THIRD } else { FeatureLevel::SECOND });
+    let level = match witness.ping {
+        Some(_) => FeatureLevel::FOURTH,
+        None if is_disk => FeatureLevel::THIRD,
+        None => FeatureLevel::SECOND,
+    };
+    draft.require_level(root, level);
     let cman = find::child(root, "cman").filter(|&cman| is_two_node(cman));
     if let Some(cman) = cman.filter(|_| witness.trial.is_none()) {
         draft.unset(cman, "two_node");
@@ -118,6 +124,7 @@ mod tests {
             id: "a1".into(),
             credentials: Some(Credentials("aHVzaA==".into())),
             poll: core::time::Duration::from_millis(1100),
+            ping: None,
             trial: Some([1, 2].into_iter().filter_map(NodeId::new).collect()),
             slots: Vec::new(),
             fenced_disks: Vec::new(),

@@ -37,6 +37,12 @@ impl Node {
         })
     }
 
+    /// The ring of the installed view. A ballot under way does not change it.
+    #[must_use]
+    pub fn installed_ring(&self) -> Option<ViewName> {
+        self.ring.map(ViewName::from)
+    }
+
     /// W-08: a declaration says nothing about a node that leaves later. A node that joins later
     /// cannot know which have left.
     pub(crate) fn update_declarers(&mut self, view: &View) {
@@ -104,8 +110,10 @@ impl Node {
         let asked = self.ring_for_device().map(|(asked, ..)| asked);
         // The program has asked for the times before the switch, so its record may not cover them.
         let is_of_this_config = confirmed_at > self.config_entered_at;
-        let asked = asked.filter(|&asked| ring == asked.into() && is_of_this_config);
-        let ring = asked.ok_or(DeviceError::Outdated)?;
+        // A program that delays its write keeps the vote of the installed ring alive (W-17).
+        let mut known = asked.into_iter().chain(self.ring);
+        let known = known.find(|&known| ring == known.into() && is_of_this_config);
+        let ring = known.ok_or(DeviceError::Outdated)?;
         self.engine.cover_by_witness(confirmed_at.min(now), self.engine.timing().lease);
         if self.sole_vote.is_some() {
             return Ok(());

@@ -22,4 +22,4 @@ mod voter;
 pub use problem::{Problem, ProblemKind};
 pub use record::{CLOSING_MARK, RECORD_BYTES_MAX, Record, Stamp};
 pub use report::Report;
-pub use voter::{Answer, Output, Request, RequestId, Standing, Voter};
+pub use voter::{Answer, Consent, NetworkFaults, Output, Request, RequestId, Standing, Voter};

@@ -33,13 +33,15 @@ pub enum ProblemKind {
     KeysExpire,
     /// This node uses keys that are not in the configuration yet.
     LocalKeys,
+    /// The address in the setting `ping` does not answer.
+    NoPing,
     /// Another release has reported a problem without a known code.
     Other,
 }
 
 impl ProblemKind {
     /// All kinds.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 16] = [
         Self::Unreachable,
         Self::Denied,
         Self::Untrusted,
@@ -54,6 +56,7 @@ impl ProblemKind {
         Self::MayBlock,
         Self::KeysExpire,
         Self::LocalKeys,
+        Self::NoPing,
         Self::Other,
     ];
 
@@ -75,6 +78,7 @@ impl ProblemKind {
             Self::MayBlock => "may-block",
             Self::KeysExpire => "keys-expire",
             Self::LocalKeys => "local-keys",
+            Self::NoPing => "no-ping",
             Self::Other => "other",
         }
     }
@@ -86,7 +90,10 @@ impl ProblemKind {
     /// Whether the node could not go on without the other half, not even after a pause.
     #[must_use]
     pub const fn prevents_takeover(self) -> bool {
-        !matches!(self, Self::Slow | Self::MayBlock | Self::KeysExpire | Self::LocalKeys)
+        !matches!(
+            self,
+            Self::Slow | Self::MayBlock | Self::KeysExpire | Self::LocalKeys | Self::NoPing
+        )
     }
 
     /// A problem of this kind.

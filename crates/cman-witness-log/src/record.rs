@@ -30,6 +30,20 @@ impl Stamp {
             config_version: question.config.version,
         }
     }
+
+    /// Its three numbers, as a report has them.
+    pub(crate) fn text(self) -> String {
+        format!("{} {} {}", self.epoch, self.coordinator, self.config_version)
+    }
+
+    pub(crate) fn from_text(text: &str) -> Option<Self> {
+        let mut words = text.split(' ');
+        Some(Self {
+            epoch: words.next()?.parse().ok()?,
+            coordinator: words.next()?.parse().ok()?,
+            config_version: words.next()?.parse().ok()?,
+        })
+    }
 }
 
 /// While a record is the last one, its members have the vote.

@@ -3,7 +3,8 @@
 
 use crate::{
     problem::{Problem, ProblemKind},
-    record::{field, ids_of, ids_text},
+    record::{Stamp, field, ids_of, ids_text},
+    voter::Consent,
 };
 use cman_types::{NodeSet, text::one_line};
 use core::time::Duration;
@@ -26,6 +27,10 @@ pub struct Report {
     pub delay: Option<Duration>,
     /// On a disk: the number that the last probe has left in the slot of the node (DW-10).
     pub mark: Option<u64>,
+    /// The node offers to write the record after the one with this number (W-18).
+    pub offer: Option<u64>,
+    /// The node accepts such an offer.
+    pub consent: Option<Consent>,
     /// In a trial: for each race that this node has run, how many of its requests have won.
     pub wins: Option<Vec<u8>>,
     /// In a trial: how many steps this node has completed.
@@ -38,7 +43,7 @@ impl Report {
     pub fn encode(&self) -> Vec<u8> {
         let cut = |it: &Problem| one_line(&it.text).chars().take(PROBLEM_CHARS_MAX).collect();
         let digits = |wins: &Vec<u8>| wins.iter().map(|won| won.min(&9).to_string()).collect();
-        let fields: [(&str, Option<String>); 10] = [
+        let fields: [(&str, Option<String>); 12] = [
             ("witness", Some(self.id.clone())),
             ("problem", self.problem.as_ref().map(cut)),
             ("code", self.problem.as_ref().map(|it| it.kind.code().to_owned())),
@@ -47,6 +52,8 @@ impl Report {
             ("members", self.record.as_ref().map(|(_, members)| ids_text(members))),
             ("delay_us", self.delay.map(|delay| delay.as_micros().to_string())),
             ("mark", self.mark.map(|mark| mark.to_string())),
+            ("offer", self.offer.map(|number| number.to_string())),
+            ("consent", self.consent.map(|to| format!("{} {}", to.after, to.stamp.text()))),
             ("wins", self.wins.as_ref().map(digits)),
             ("steps", (self.steps > 0).then(|| self.steps.to_string())),
         ];
@@ -68,10 +75,17 @@ impl Report {
             record: integer("record").zip(field(text, "members").and_then(ids_of)),
             delay: integer("delay_us").map(Duration::from_micros),
             mark: integer("mark"),
+            offer: integer("offer"),
+            consent: field(text, "consent").and_then(consent_of),
             wins: field(text, "wins").and_then(|wins| wins.chars().map(digit).collect()),
             steps: field(text, "steps").and_then(|it| it.parse().ok()).unwrap_or(0),
         })
     }
+}
+
+fn consent_of(text: &str) -> Option<Consent> {
+    let (after, stamp) = text.split_once(' ')?;
+    Some(Consent { after: after.parse().ok()?, stamp: Stamp::from_text(stamp)? })
 }
 
 #[cfg(test)]
@@ -89,12 +103,23 @@ mod tests {
             mark: Some(31),
             wins: Some(vec![1, 0, 2]),
             steps: 4,
+            ..Report::default()
         };
         let stored = include_str!("../../../testing/releases/0.4.0/witness-report");
         assert_eq!(String::from_utf8(report.encode()).unwrap(), stored);
         assert_eq!(Report::decode(&report.encode(), "ab12"), Some(report.clone()));
         assert_eq!(Report::decode(&report.encode(), "other"), None);
         assert_eq!(Report::decode(b"\xff", "ab12"), None);
+    }
+
+    /// W-18
+    #[test]
+    fn an_offer_and_a_consent_have_lines_of_their_own() {
+        let text = b"witness a\noffer 7\nconsent 6 900 2 4\n";
+        let report = Report::decode(text, "a").unwrap();
+        assert_eq!((report.offer, report.consent.unwrap().after), (Some(7), 6));
+        assert_eq!(report.encode(), text);
+        assert_eq!(Report::decode(b"witness a\nconsent 6 900 2\n", "a").unwrap().consent, None);
     }
 
     #[test]

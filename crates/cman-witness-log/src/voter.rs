@@ -5,6 +5,12 @@
 //! slow. No decision needs a time limit: an answer that comes late proves something about an early
 //! time, and the vote carries that time.
 
+mod handover;
+mod tie;
+
+pub use handover::Consent;
+pub use tie::NetworkFaults;
+
 use crate::record::{CLOSING_MARK, Record, Stamp};
 use cman_types::{
     FeatureLevel, Instant, NodeId, NodeSet,
@@ -12,6 +18,7 @@ use cman_types::{
 };
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
+use tie::SeenFaults;
 
 /// The oldest round is forgotten when more than this many wait for the store.
 const ROUNDS_MAX: usize = 16;
@@ -90,6 +97,8 @@ pub enum Standing {
     Behind(NodeSet),
     /// It has started alone in a maintenance, and lets the others write first for this long (W-16).
     Defers(Duration),
+    /// Its network has a fault, so it lets the others write first until this time (W-17).
+    Yields(Instant),
     /// It is about to write a record.
     Writes,
     /// Nodes with longer times may still act by an earlier record.
@@ -108,6 +117,12 @@ struct Last {
     was_asked: bool,
     /// Whether no program of this node can have sent a next record that names another node.
     is_unshared: bool,
+    /// The last ring that has got a vote by this record.
+    voted_ring: Option<ViewName>,
+    /// Since when this node could replace it with one that leaves another node out (W-17).
+    tie_began_at: Option<Instant>,
+    /// The question for which a named node lets this one write the next record (W-18).
+    permitted: Option<Stamp>,
 }
 
 impl Last {
@@ -168,6 +183,12 @@ pub struct Voter {
     repeat_at: Instant,
     /// Whether the store serves one request at a time, so that rounds cannot overlap.
     is_serial: bool,
+    faults: SeenFaults,
+    installed_ring: Option<ViewName>,
+    /// When the present delay of a write ends (W-17).
+    yields_until: Option<Instant>,
+    /// The highest consent that this program has given (W-18).
+    consent: Option<Consent>,
     outputs: VecDeque<Output>,
 }
 
@@ -194,6 +215,10 @@ impl Voter {
             is_sole,
             repeat_at: Instant::ZERO,
             is_serial: false,
+            faults: SeenFaults::NONE,
+            installed_ring: None,
+            yields_until: None,
+            consent: None,
             outputs: VecDeque::new(),
         }
     }
@@ -249,12 +274,17 @@ impl Voter {
         let (Some(at), Some(question)) = (self.round_at, &self.question) else {
             return Instant::ZERO;
         };
-        // A further round would only lengthen the queue, unless a request was dropped.
-        if self.is_serial && !self.rounds.is_empty() {
-            return at + question.poll * 2;
-        }
-        let is_done = self.confirmed_at >= Some(at) && !self.writes;
-        at + question.poll / if is_done { 2 } else { 4 }
+        // While the newest round waits, a further one would only lengthen the queue. Older rounds
+        // do not count: the program drops requests during a long hang, and those never end.
+        let is_queued = self.is_serial && self.rounds.values().any(|round| round.started_at >= at);
+        let pause = if is_queued {
+            question.poll * 2
+        } else if self.confirmed_at >= Some(at) && !self.writes {
+            question.poll / 2
+        } else {
+            question.poll / 4
+        };
+        (at + pause).min(self.yields_until.unwrap_or(Instant::FAR))
     }
 
     /// Call this after each answer, for each new question, and when it is due. Read `now` *before*
@@ -270,7 +300,13 @@ impl Voter {
         if let Some(last) = &mut self.last {
             last.was_asked |= last.record.members == question.members;
         }
+        self.note_tie(now, question);
         let standing = self.standing(now);
+        self.yields_until = None;
+        if let Standing::Yields(until) = standing {
+            self.yields_until = Some(until);
+            self.renew_waiting_ring(question);
+        }
         let waits = standing == Standing::Waits;
         if standing == Standing::Votes || waits && self.has_terms {
             self.vote(now, question, waits);
@@ -308,7 +344,8 @@ impl Voter {
 
     /// W-04, W-11.
     fn vote(&mut self, now: Instant, question: &Question, waits: bool) {
-        let (Some(last), Some(confirmed_at)) = (&self.last, self.confirmed_at) else { return };
+        let (Some(last), Some(confirmed_at)) = (&mut self.last, self.confirmed_at) else { return };
+        last.voted_ring = Some(question.ring);
         let is_alone =
             self.has_terms && question.suffices && last.record.sole_member() == Some(self.node);
         let (ring, is_sole) = (question.ring, is_alone && last.is_unshared);
@@ -350,12 +387,13 @@ impl Voter {
         if let Some(broken) = &self.broken {
             return broken.clone();
         }
-        let (Some(Last { record, clear_at, .. }), Some(question), Some(confirmed_at)) =
+        let (Some(Last { record, clear_at, permitted, .. }), Some(question), Some(confirmed_at)) =
             (&self.last, &self.question, self.confirmed_at)
         else {
             return Standing::Unconfirmed;
         };
         let is_named = record.members.contains(self.node);
+        let is_permitted = *permitted == Some(Stamp::of(question));
         if now >= confirmed_at + question.poll * 2 {
             Standing::Unconfirmed
         } else if record.members == question.members && record.hold == question.hold {
@@ -363,9 +401,11 @@ impl Voter {
         } else if !question.suffices {
             Standing::TooFew
         } else if self.may_take(record, question)
-            || (is_named && record.stamp < Stamp::of(question))
+            || ((is_named || is_permitted) && record.stamp < Stamp::of(question))
         {
-            self.deferral(now, question).map_or(Standing::Writes, Standing::Defers)
+            let defers = self.deferral(now, question).map(Standing::Defers);
+            let yields = self.end_of_yielding(now, question).map(Standing::Yields);
+            defers.or(yields).unwrap_or(Standing::Writes)
         } else {
             Standing::Behind(record.members.clone())
         }
@@ -491,9 +531,20 @@ impl Voter {
         }
         let clear_at = now + record.earlier;
         // With a date the record is newer than this program, so no earlier program knew it.
-        let is_unshared = self.confirmed_at.is_some();
-        self.last =
-            Some(Last { number, record, learned_at: now, clear_at, was_asked: false, is_unshared });
+        // This program may have consented to its successor before it could read it (W-18).
+        let has_consented = self.consent.is_some_and(|consent| number <= consent.after);
+        let is_unshared = self.confirmed_at.is_some() && !has_consented;
+        self.last = Some(Last {
+            number,
+            record,
+            learned_at: now,
+            clear_at,
+            was_asked: false,
+            is_unshared,
+            voted_ring: None,
+            tie_began_at: None,
+            permitted: None,
+        });
         self.rounds.clear();
         self.round_at = None;
     }

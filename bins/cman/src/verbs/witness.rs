@@ -16,6 +16,7 @@ pub(super) enum WitnessVerb {
     /// Test a shared disk, a bucket or a shared directory, and let it decide between two halves
     #[command(after_help = "Examples:\n  \
         cman witness add disk:///dev/disk/by-partlabel/witness\n  \
+        cman witness add disk:///dev/disk/by-partlabel/witness --ping 10.0.0.1\n  \
         cman witness add s3://bucket/alpha --credentials keys.txt\n  \
         cman witness add s3://bucket/alpha --credentials keys.txt --endpoint https://nas:9000\n  \
         cman witness add file:///mnt/nas/alpha")]

@@ -22,6 +22,7 @@ use cman_witness_log::{Report, trial};
 use serde::Serialize;
 use std::{
     fs,
+    net::IpAddr,
     os::unix::fs::FileTypeExt,
     path::PathBuf,
     thread,
@@ -49,6 +50,12 @@ pub(crate) struct Add {
     /// The server of the bucket, if it is not that of the cloud
     #[arg(long, value_name = "URL")]
     endpoint: Option<String>,
+    /// An address to ping, such as the gateway; in a tie, a node that gets no answer loses
+    #[arg(long, value_name = "ADDRESS", value_parser = WitnessConfig::parse_ping)]
+    ping: Option<IpAddr>,
+    /// Remove that address
+    #[arg(long, conflicts_with = "ping")]
+    no_ping: bool,
     #[command(flatten)]
     access: Access,
 }
@@ -85,6 +92,9 @@ pub(crate) fn run(
     let prepared =
         prepare::run(common, args.credentials.as_deref(), &args.access, purpose, &mut witness);
     let mut delay = prepared.map_err(|it| refused(&witness, it))?;
+    if args.ping.is_some() || args.no_ping {
+        witness.ping = args.ping;
+    }
     if present.is_none() {
         witness.trial = Some(members.of(&witness.id)?.iter().map(|it| it.id).collect());
         set(common, cluster, &witness)?;
@@ -163,6 +173,7 @@ impl Add {
             }
             (false, None) | (true, Some(_)) => Ok(WitnessConfig {
                 endpoint: self.endpoint.clone(),
+                ping: self.ping,
                 credentials: self.credentials.as_ref().map(|_| Credentials("unread".to_owned())),
                 ..WitnessConfig::new(location, "new".to_owned())
             }),

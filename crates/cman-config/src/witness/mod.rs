@@ -12,7 +12,7 @@ use crate::{
     value::{self, Number, Outside, child, span_of, tag_span},
 };
 use cman_types::{NodeId, NodeSet, secret::HIDDEN};
-use core::{fmt, time::Duration};
+use core::{fmt, net::IpAddr, time::Duration};
 use roxmltree::Node;
 
 /// The period of the polls where none is given.
@@ -35,6 +35,8 @@ pub struct WitnessConfig {
     pub credentials: Option<Credentials>,
     /// The period P of the polls.
     pub poll: Duration,
+    /// An address that a node with a working network can ping, such as the gateway (W-17).
+    pub ping: Option<IpAddr>,
     /// The nodes that test the store. While there are any, the witness has no vote.
     pub trial: Option<NodeSet>,
     /// The owners of the slots of a disk, with former nodes (DW-09).
@@ -53,9 +55,28 @@ impl WitnessConfig {
             id,
             credentials: None,
             poll: Duration::from_millis(POLL_DEFAULT_MS),
+            ping: None,
             trial: None,
             slots: Vec::new(),
             fenced_disks: Vec::new(),
+        }
+    }
+
+    /// Reads the address to ping.
+    ///
+    /// # Errors
+    /// What is wrong with it, as a clause.
+    pub fn parse_ping(text: &str) -> Result<IpAddr, &'static str> {
+        // A name would need the DNS at the very moment when the network fails.
+        let address: IpAddr = text.parse().map_err(|_| "it is not an IPv4 or IPv6 address")?;
+        let address = address.to_canonical();
+        let is_broadcast = matches!(address, IpAddr::V4(address) if address.is_broadcast());
+        if address.is_loopback() || address.is_unspecified() {
+            Err("each node would ping itself")
+        } else if address.is_multicast() || is_broadcast {
+            Err("it is not the address of a single machine")
+        } else {
+            Ok(address)
         }
     }
 }
@@ -242,6 +263,9 @@ pub(crate) fn read(
         (true, None) => refuse("credentials", "a bucket needs them"),
         _ => {}
     }
+    let ping = text("ping").and_then(|address| {
+        WitnessConfig::parse_ping(&address).map_err(|why| refuse("ping", why)).ok()
+    });
     let trial = text("trial").and_then(|ids| {
         let nodes = node_ids(&ids).map(NodeSet::from_iter);
         nodes.ok_or_else(|| refuse("trial", "it is no list of node ids")).ok()
@@ -254,7 +278,17 @@ pub(crate) fn read(
     });
     let (poll, slots) = (Duration::from_millis(poll), slots.unwrap_or_default());
     let fenced_disks = if is_disk { fencing.fenced_disks() } else { Vec::new() };
-    Some(WitnessConfig { location, endpoint, id, credentials, poll, trial, slots, fenced_disks })
+    Some(WitnessConfig {
+        location,
+        endpoint,
+        id,
+        credentials,
+        poll,
+        ping,
+        trial,
+        slots,
+        fenced_disks,
+    })
 }
 
 /// At least one id, separated by blanks.
@@ -334,6 +368,19 @@ mod tests {
         for bad in ["host", "http://", "https://key:secret@host", "http://host/?sig=1"] {
             assert!(bucket.check_endpoint(bad).is_err(), "{bad}");
         }
+    }
+
+    /// W-17
+    #[test]
+    fn only_the_address_of_another_machine_can_be_pinged() {
+        for good in ["10.0.0.1", "2001:db8::1", "fe80::1"] {
+            assert_eq!(WitnessConfig::parse_ping(good).unwrap().to_string(), good);
+        }
+        for bad in ["", "gateway", "127.0.0.1", "::", "::ffff:127.0.0.1", "ff02::1", "10.0.0.1/8"] {
+            assert!(WitnessConfig::parse_ping(bad).is_err(), "{bad}");
+        }
+        let below_its_level = read(&DIRECTORY.replace("/>", " ping=\"10.0.0.1\"/>"));
+        assert_eq!(below_its_level.unwrap().witness.unwrap().ping, None);
     }
 
     #[test]

@@ -1,0 +1,80 @@
+//! Hands the vote to a member that can still reach the store (W-18).
+//!
+//! Only a node that the last record names may write the next one. If that node has lost the store,
+//! a partner that joins would never get the vote. So the partner writes the record in its place:
+//!
+//! ```text
+//!  n1: named in record 7, no store            n2: not named, reaches the store
+//!                                  ◀───────── offers to write record 8
+//!  gives up its sole vote, consents ────────▶ writes record 8, for n1 and n2
+//! ```
+//!
+//! That record is the one that n1 would have written, so it is as safe as a slow write of n1.
+
+use super::{Output, Standing, Voter};
+use crate::record::Stamp;
+use cman_types::{Instant, NodeId};
+
+/// The permission to write one record in the place of the node that gives it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct Consent {
+    /// The number of the record that the new one follows.
+    pub after: u64,
+    /// The question for which it may be written.
+    pub stamp: Stamp,
+}
+
+impl Voter {
+    /// The number of the last record, if this node reaches the store and would write the next one,
+    /// but needs the consent of a member that the last one names.
+    #[must_use]
+    pub fn offer(&self, now: Instant) -> Option<u64> {
+        let (last, question) = (self.last.as_ref()?, self.question.as_ref()?);
+        let stamp = Stamp::of(question);
+        let is_waiting = matches!(self.standing(now), Standing::Behind(_));
+        let named = &last.record.members;
+        let needs_consent =
+            !named.contains(self.node) && question.members.iter().any(|node| named.contains(node));
+        (is_waiting && needs_consent && last.record.stamp < stamp).then_some(last.number)
+    }
+
+    /// Another member offers to write the record after this one, which names this node. Handle the
+    /// outputs before publishing [`consent`](Self::consent).
+    pub fn on_offer(&mut self, after: u64) {
+        let Some(question) = &self.question else { return };
+        let is_outdated = self.last.as_ref().is_some_and(|last| after < last.number);
+        let may_write = question.suffices && self.broken != Some(Standing::Closed);
+        let consent = Consent { after, stamp: Stamp::of(question) };
+        let is_alone = question.members.len() == 1;
+        if is_outdated || is_alone || !may_write || self.consent >= Some(consent) {
+            return;
+        }
+        // From now on a record that names another node may appear at any time (W-11).
+        self.consent = Some(consent);
+        self.is_sole = false;
+        if let Some(last) = &mut self.last {
+            last.is_unshared = false;
+        }
+        if self.has_terms {
+            self.outputs.push_back(Output::Share);
+        }
+    }
+
+    /// What this node permits the other members, while that can still be used.
+    #[must_use]
+    pub fn consent(&self) -> Option<Consent> {
+        let stamp = Stamp::of(self.question.as_ref()?);
+        let known = self.last.as_ref().map_or(0, |last| last.number);
+        self.consent.filter(|consent| consent.stamp == stamp && known <= consent.after)
+    }
+
+    /// Takes the consent that another node has published.
+    pub fn on_consent(&mut self, from: NodeId, consent: Consent) {
+        let Some(last) = &mut self.last else { return };
+        let is_valid = last.number == consent.after && last.record.members.contains(from);
+        if is_valid && last.permitted < Some(consent.stamp) {
+            last.permitted = Some(consent.stamp);
+            self.round_at = None;
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! Lets the healthy side win a tie (W-17).
+//!
+//! When two halves lose each other, the first one to write a record wins. That is often the machine
+//! whose cable was pulled, which no client can reach. So a node that sees a fault of its own
+//! network waits before it writes. The protocol tolerates any delay of a write, so this is safe.
+
+use super::{Output, Standing, Voter};
+use cman_types::{
+    Instant,
+    witness::{Question, ViewName},
+};
+
+/// What is wrong with the network of this node.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+pub struct NetworkFaults {
+    /// None of its cluster links has a carrier.
+    pub no_carrier: bool,
+    /// The address in the setting `ping` does not answer.
+    pub no_ping: bool,
+}
+
+/// When each fault was last seen.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(super) struct SeenFaults {
+    no_carrier_at: Option<Instant>,
+    no_ping_at: Option<Instant>,
+}
+
+impl SeenFaults {
+    pub(super) const NONE: Self = Self { no_carrier_at: None, no_ping_at: None };
+}
+
+impl Voter {
+    /// Notes the result of a check of the network. Repeat it while a fault lasts.
+    pub const fn on_network(&mut self, now: Instant, faults: NetworkFaults) {
+        if faults.no_carrier {
+            self.faults.no_carrier_at = Some(now);
+        }
+        if faults.no_ping {
+            self.faults.no_ping_at = Some(now);
+        }
+    }
+
+    /// Sets the ring of the view that the node has installed. It differs from the ring of the
+    /// question while a ballot waits for the witness.
+    pub const fn set_installed_ring(&mut self, ring: Option<ViewName>) {
+        self.installed_ring = ring;
+    }
+
+    /// Starts the delay when this node first could write a record that leaves another node out.
+    pub(super) fn note_tie(&mut self, now: Instant, question: &Question) {
+        let could_write = self.standing(now) == Standing::Writes;
+        let Some(last) = &mut self.last else { return };
+        if last.record.members.without(&question.members).is_empty() {
+            last.tie_began_at = None;
+        } else if could_write {
+            last.tie_began_at.get_or_insert(now);
+        }
+    }
+
+    /// Until when this node lets the others write first, unless that time is over.
+    pub(super) fn end_of_yielding(&self, now: Instant, question: &Question) -> Option<Instant> {
+        let began_at = self.last.as_ref()?.tie_began_at.filter(|_| !self.takes)?;
+
+        // A view that is installed already, as after a clean departure, has no rival. It lives on
+        // a vote that only the next record can renew, so a delay would cost its quorum.
+        let has_vote = self.voted.is_some_and(|(_, date)| now < date + question.poll * 2);
+        if has_vote && self.waiting_ring(question).is_none() {
+            return None;
+        }
+
+        // A fault counts from one token timeout before the tie, even if it has ended: a switch
+        // port may forward nothing for half a minute after its carrier has returned.
+        let memory = question.hold * 4 / 3;
+        let SeenFaults { no_carrier_at, no_ping_at } = self.faults;
+        let mut end = began_at;
+        for seen_at in [no_carrier_at, no_ping_at].into_iter().flatten() {
+            // The delays add up, so a pulled cable still loses while the gateway is down for all.
+            if began_at < seen_at + memory {
+                end += question.wait / 2;
+            }
+        }
+        (now < end).then_some(end)
+    }
+
+    /// The installed ring, if a ballot is under way and the last record votes for that ring.
+    fn waiting_ring(&self, question: &Question) -> Option<ViewName> {
+        let last = self.last.as_ref().filter(|last| last.record.hold == question.hold)?;
+        last.voted_ring.filter(|ring| Some(*ring) == self.installed_ring && *ring != question.ring)
+    }
+
+    /// Renews the vote of the installed view during the delay. If the other side is really dead,
+    /// this node then takes over later, but never loses its quorum.
+    pub(super) fn renew_waiting_ring(&mut self, question: &Question) {
+        let (Some(ring), Some(last), Some(confirmed_at)) =
+            (self.waiting_ring(question), &self.last, self.confirmed_at)
+        else {
+            return;
+        };
+        if self.voted.replace((ring, confirmed_at)) != Some((ring, confirmed_at)) {
+            let clear_at = if self.has_terms { last.clear_at } else { Instant::ZERO };
+            self.outputs.push_back(Output::Vote { ring, confirmed_at, clear_at, is_sole: false });
+        }
+    }
+}
