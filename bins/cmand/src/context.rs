@@ -2,6 +2,7 @@
 
 use crate::{
     announcements::Announcements,
+    blockade_mark::BlockadeMark,
     blocking::in_thread,
     client_queue::large_messages::LargeMessageSlots,
     configuration::{Configuration, cluster_keys::ClusterKeys},
@@ -35,6 +36,7 @@ pub(crate) struct Context {
     pub(crate) keys: Arc<ClusterKeys>,
     pub(crate) startup: StartupInfo,
     pub(crate) dirty_flag: DirtyFlag,
+    pub(crate) blockade_mark: BlockadeMark,
     pub(crate) lease: Arc<LeaseWriter>,
     pub(crate) log: Log,
 }

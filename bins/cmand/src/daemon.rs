@@ -1,6 +1,7 @@
 //! Starts all parts of the daemon, and stops them.
 
 use crate::{
+    blockade_mark::BlockadeMark,
     client_thread::{ClientListeners, ClientThread, Signals, systemd::Systemd},
     companion::Companion,
     configuration::Configuration,
@@ -187,6 +188,7 @@ fn start(
         keys: Arc::new(keys),
         startup,
         dirty_flag,
+        blockade_mark: BlockadeMark::in_run_dir(&args.run_dir),
         lease,
         log: log.clone(),
     });

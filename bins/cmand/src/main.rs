@@ -30,6 +30,7 @@
 //! | [`lock_conflicts`] | the alarm after two nodes have held one lock |
 //! | [`missing_requests`] | the members whose keeper does not request a service |
 //! | [`removal_mark`] | tells the keeper of services that this node was removed |
+//! | [`blockade_mark`] | keeps a node out while its state directory would block the others |
 //! | [`corosync_file`] | the `corosync.conf` that other tools show and change |
 //! | [`corosync_users`] | the users and groups that files beside it admit |
 //! | [`dirty_flag`] | whether clients of this node carry state that must not be merged |
@@ -49,6 +50,7 @@
 #![forbid(unsafe_code)]
 
 mod announcements;
+mod blockade_mark;
 mod blocking;
 mod client_access;
 mod client_queue;
@@ -80,6 +82,7 @@ mod start_error;
 mod state_dir;
 mod wall_clock;
 
+use blockade_mark::BlockadeMark;
 use client_thread::systemd::Systemd;
 use engine::Outcome;
 use log::{Log, panics, print_error, subscriber};
@@ -131,6 +134,13 @@ fn run(args: Args, log: &Log, pipe: &mut StartupPipe) -> ExitCode {
     // `systemctl status` shows it until the next start.
     let explain = |text: &str| Systemd::new(args.foreground).status(&text.replace('\n', " "));
     match daemon::run(&args, log, pipe) {
+        // Only a failure makes systemd start the daemon again (FR-20).
+        Ok(Outcome::Left | Outcome::LeftWithVotes(_) | Outcome::Stopped)
+            if BlockadeMark::in_run_dir(&args.run_dir).is_set() =>
+        {
+            tracing::error!("this node has left the cluster: it cannot write its state directory");
+            ExitCode::FAILURE
+        }
         // The node has logged its warning about the votes.
         Ok(Outcome::Left | Outcome::LeftWithVotes(_)) => {
             tracing::info!("this node has left the cluster");

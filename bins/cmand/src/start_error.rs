@@ -112,6 +112,13 @@ pub(crate) enum StartError {
     DirtyDamaged { path: PathBuf, what: String },
     #[error("cannot remove {}: {source}; remove it, and start again", .path.display())]
     DirtyStays { path: PathBuf, source: io::Error },
+    #[error(
+        "this node has left the cluster because it blocked services on other nodes, and it still \
+         {problem}; repair the state directory, and the node joins again; to let it join anyway, \
+         delete {}",
+        .mark.display()
+    )]
+    StillBlocking { problem: String, mark: PathBuf },
     #[error("the start was cancelled: the process that waited for it has ended")]
     GivenUp,
     #[error("the system returns no random numbers: {0}")]

@@ -43,6 +43,7 @@ pub use cman_wire::{WIRE_VERSIONS, frame::ConfigFile};
 pub use found_state::{ConfigSource, FoundState, StateFile};
 pub use input::{Command, CommandError, Lane, NodeConfig, Setup};
 pub use link_set::{LinkSet, Links};
+pub use memory::Blockade;
 pub use names::NodeNames;
 pub use node::Node;
 pub use operator_text::MULTICAST_ADVICE;

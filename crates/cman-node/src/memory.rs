@@ -1,10 +1,35 @@
 //! What the members store about fencing, as far as it depends on votes and on the configuration
-//! (FR-16 to FR-19).
+//! (FR-16 to FR-20).
 
 use crate::node::Node;
 use cman_quorum::ViewVotes;
 use cman_replicated::fencing::{FORMER_MACHINE, FenceRequest, FenceStep, Votes};
 use cman_types::{Instant, NodeId, NodeSet, lock::LockName};
+
+/// This node cannot write its state directory, so another one cannot start a service. The healthy
+/// members could run all services of this node (FR-20).
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Blockade {
+    /// The members whose state directories work.
+    healthy: NodeSet,
+    is_majority: bool,
+    is_majority_with_device: bool,
+}
+
+impl Blockade {
+    /// Whether the healthy members keep their quorum if this node leaves. The node itself does not
+    /// know the arguments: whether it is one of a pair that decides by fencing, and for which
+    /// members the witness or the quorum device works.
+    pub fn leaving_helps(
+        &self,
+        survivor_acts: bool,
+        has_device_vote: impl Fn(NodeId) -> bool,
+    ) -> bool {
+        self.is_majority
+            || survivor_acts
+            || (self.is_majority_with_device && self.healthy.iter().all(has_device_vote))
+    }
+}
 
 struct Count<'a> {
     votes: &'a ViewVotes,
@@ -28,6 +53,22 @@ impl Node {
         let has_rivals = self.setup.config.cluster.rules.two_node || self.engine.has_declaration();
         let count = Count { votes: self.engine.votes(), has_rivals, has_witness: self.has_witness };
         self.replicated.keep_memory(now, &count);
+    }
+
+    /// Returns a [`Blockade`] if this node is in the way, and no service depends on it.
+    #[must_use]
+    pub fn blockade(&self, now: Instant) -> Option<Blockade> {
+        let healthy = self.replicated.healthy_members_if_blocking(now)?;
+        if self.is_handing_over || !self.replicated.can_be_replaced_by(&healthy) {
+            return None;
+        }
+        let votes = self.engine.votes();
+        let device_votes = self.device.device().map_or(0, |device| device.votes);
+        Some(Blockade {
+            is_majority: votes.is_majority(&healthy, 0),
+            is_majority_with_device: votes.is_majority(&healthy, device_votes),
+            healthy,
+        })
     }
 
     /// The fenced work that may run on machines that are no members (FR-16).

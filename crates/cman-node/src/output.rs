@@ -343,6 +343,8 @@ pub struct Status {
     pub former_machines: Vec<NodeId>,
     /// The members for whose disks fenced work has waited for a long time (FR-18).
     pub awaited_disks: Vec<NodeId>,
+    /// Set while this node blocks the others in that way (FR-20).
+    pub blockade: Option<crate::Blockade>,
     /// The state of the node.
     pub state: State,
     /// This node and its incarnation.

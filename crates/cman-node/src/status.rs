@@ -38,6 +38,7 @@ impl Node {
             fencing: self.fencing_status(now),
             former_machines: self.former_machines().iter().collect(),
             awaited_disks: self.replicated.awaited_disks(now).iter().collect(),
+            blockade: self.blockade(now),
             state: self.state(),
             me: self.me,
             view: engine.view().cloned(),

@@ -89,6 +89,7 @@
 //! | `state_machine` | the transitions of the diagram, and the sync of live states |
 //! | `memory`, `writers` | what is stored, and how it returns into the live state |
 //! | `persistence` | writes the memory, waits for the disks of the others, and proposes the trust |
+//! | `blockade` | notices that the others wait for the disk of this node |
 //! | `view_history` | finds returns of a node that no running daemon has seen |
 //! | `guard_waits` | waits for guards again after an interruption of quorum |
 //! | `clients` | requests of this node's clients, and their timeouts |
@@ -98,6 +99,7 @@
 
 mod absence;
 pub mod automatic;
+mod blockade;
 mod clients;
 mod decision;
 mod guard_waits;

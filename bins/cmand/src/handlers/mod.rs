@@ -1,5 +1,6 @@
 //! Handles the requests of clients.
 
+pub(crate) mod blockade;
 pub(crate) mod classic;
 pub(crate) mod config_changes;
 pub(crate) mod corosync;

@@ -119,6 +119,29 @@ pub(crate) async fn ask_before_removal(context: &Context) -> Result<(), String> 
     }
 }
 
+/// Hands the locks over and leaves, unless programs on this node need the cluster (FR-20).
+pub(super) async fn give_way(context: Arc<Context>) {
+    if let Some((in_use, _)) = in_use(&context).await {
+        return tracing::warn!("{STAYS}: {in_use}");
+    }
+    let request = LeaveRequest { anyway: false, remove: false };
+    let Some(objections) = vote_for_daemon(&context, request).await else { return };
+    if !objections.is_empty() {
+        return tracing::warn!("{STAYS}: {objections}");
+    }
+    context.blockade_mark.set();
+    if !context.configuration.config().survivor_acts {
+        decide(&context, "the check of the state directory", request, &objections);
+        return;
+    }
+    // One of such a pair has to store that it gives up its vote, which this node cannot do. Its
+    // partner would never get quorum after a clean departure, but it does after a fencing.
+    context.events.shutdown.decide_to_leave();
+    hand_over_locks(&context).await;
+    tracing::warn!("stopping without leaving, so that the other node fences this one and goes on");
+    context.engine.stop();
+}
+
 /// Holds a vote that no client has requested, after any other one. `None` if the node is leaving.
 async fn vote_for_daemon(context: &Context, request: LeaveRequest) -> Option<Objections> {
     loop {

@@ -7,6 +7,7 @@
 //! is removed ([`crate::locked_directory`]).
 
 use crate::{
+    blockade_mark::BlockadeMark,
     client_access::client_limits::DESCRIPTORS_WANTED,
     configuration::{
         cluster_keys::ClusterKeys,
@@ -106,6 +107,7 @@ pub(crate) fn prepare(
     let state =
         inherited_state::read(&args.state_dir, &selection, unreadable.as_deref(), &mut startup);
     let incarnation = state_dir.start_incarnation(&state, &boot_id);
+    BlockadeMark::in_run_dir(&args.run_dir).check(state_dir.status().get())?;
     let prepared = Prepared {
         startup,
         selection,

@@ -16,6 +16,7 @@
 
 use super::{
     LastSeen,
+    blockade::WaitingGrants,
     memory::{Memory, Trust},
     writers::HeldLocks,
 };
@@ -97,6 +98,7 @@ pub(crate) struct Persistence {
     waiting_since: Option<Instant>,
     /// The last membership period that enough members have stored.
     stored_period: u64,
+    waiting_grants: WaitingGrants,
 
     /// Whether this node has sent a report of its locks that is not delivered yet.
     is_report_in_flight: bool,
@@ -182,6 +184,10 @@ impl ReplicatedState {
         let state = &mut self.fencing.state;
         match operation {
             MemoryOperation::Locks { machine, held } => {
+                if sender != self.fencing.me {
+                    let before = state.writers.of((sender, machine));
+                    persistence.waiting_grants.on_report(sender, &before.holdings, &held.holdings);
+                }
                 state.writers.add((sender, machine), held);
                 if sender == self.fencing.me {
                     persistence.is_report_in_flight = false;
@@ -233,6 +239,7 @@ impl ReplicatedState {
             self.report_held_locks();
             self.acknowledge_stored();
             self.release_waiters(now, votes);
+            self.follow_waiting_grants(now, votes);
         }
     }
 
@@ -335,6 +342,39 @@ impl ReplicatedState {
         self.persistence.stored_period = self.fencing.state.period_of(self.fencing.me);
         self.locks.set_stored(self.reported_locks().holdings);
         self.fencing.answer_withdrawals(&mut self.out);
+    }
+
+    /// The members whose disks have everything up to the present position. Unlike `stored_by`, it
+    /// includes this node only if that is true of it.
+    fn members_that_stored(&self) -> NodeSet {
+        let Persistence { stored_by, acknowledged, position, .. } = &self.persistence;
+        let has_stored = |node: &NodeId| *node != self.fencing.me || acknowledged == position;
+        stored_by.iter().filter(has_stored).collect()
+    }
+
+    /// Applies the rule of [`Self::release_waiters`] on behalf of each other member.
+    fn follow_waiting_grants(&mut self, now: Instant, votes: &impl Votes) {
+        let (members, stored) = (self.member_nodes(), self.members_that_stored());
+        let still_waits = |node| {
+            let mut counted = stored.clone();
+            counted.insert(node);
+            members.contains(node) && counted.len() < members.len() && !votes.is_majority(&counted)
+        };
+        let has_stored = stored.contains(self.fencing.me);
+        self.persistence.waiting_grants.update(now, has_stored, still_waits);
+    }
+
+    /// If this node has blocked the grant of a member whose own disk works: all members whose disks
+    /// work (FR-20).
+    #[must_use]
+    pub fn healthy_members_if_blocking(&self, now: Instant) -> Option<NodeSet> {
+        let blocked = self.persistence.waiting_grants.blocked(now);
+        if blocked.is_empty() || self.is_syncing() {
+            return None;
+        }
+        let healthy = self.members_that_stored();
+        let helps = blocked.iter().any(|node| healthy.contains(node));
+        helps.then_some(healthy)
     }
 
     /// Whether a restart of the others could make them forget that this node has joined.

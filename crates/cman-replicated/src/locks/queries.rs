@@ -78,6 +78,19 @@ impl ReplicatedState {
         ends.map(|(node, ended)| (node, now.since(ended.unwrap_or(now)))).collect()
     }
 
+    /// Whether each service that this node runs or could run has a holder or a candidate among
+    /// `others`.
+    #[must_use]
+    pub fn can_be_replaced_by(&self, others: &NodeSet) -> bool {
+        let table = &self.locks.table;
+        let can_serve = |entry: &&Entry| entry.token.is_some() || entry.is_waiting();
+        let services = table.entries_below(SERVICE_PREFIX).filter(can_serve);
+        services.filter(|entry| entry.node == self.locks.me).all(|own| {
+            let mut rivals = table.of(&own.terms.name).iter().filter(can_serve);
+            rivals.any(|entry| others.contains(entry.node))
+        })
+    }
+
     /// Whether a unit may run on this node, and a connected keeper is responsible for it (LK-09).
     #[must_use]
     pub fn has_attended_unit(&self) -> bool {
