@@ -26,6 +26,8 @@ pub enum DiskMode {
     Works(Duration),
     /// Every write fails.
     Fails,
+    /// Every write fails, and no file can be deleted either.
+    ReadOnly,
     /// It answers nothing until its mode changes.
     Hangs,
 }
@@ -171,7 +173,7 @@ impl Disk {
         let (number, memory) = match self.mode {
             DiskMode::Works(_) => self.unwritten_memory.take()?,
             DiskMode::Fails => (self.unwritten_memory.as_ref()?.0, Vec::new()),
-            DiskMode::Hangs => return None,
+            DiskMode::ReadOnly | DiskMode::Hangs => return None,
         };
         if let Some(content) = self.content.clone() {
             self.replace(StoredState { memory, ..content });

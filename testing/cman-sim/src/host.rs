@@ -243,6 +243,12 @@ pub struct Host {
     pub wall_behind_ms: u64,
     /// Its state directory.
     pub disk: Disk,
+    /// Whether its daemon has left because that directory blocked the others (FR-20).
+    pub has_given_way: bool,
+    /// Its connection to the network.
+    pub cable: crate::world::Cable,
+    /// When that connection last failed.
+    pub unplugged_at: Real,
     /// The node, while it runs.
     pub running: Option<RunningNode>,
     /// How often a node was started here.
@@ -303,6 +309,9 @@ impl Host {
             node,
             last_evidence: vec![Instant::ZERO; cluster.len()],
             cluster,
+            has_given_way: false,
+            cable: crate::world::Cable::Works,
+            unplugged_at: 0,
             file: None,
             config_agreed: false,
             file_is_marked: false,

@@ -5,9 +5,11 @@
 //! | this one | power, ports, storage and programs |
 //! | `service` | the fence service and its agents, which are slow, retry, fail and succeed late |
 //! | `guard` | the guard and its watchdog |
+//! | `blockade` | a daemon that leaves because of its state directory |
 //! | `checks` | INV-FENCED, and who may fence whom |
 //! | `rounds` | for scenarios: random faults, and outages of the whole network (INV-PATIENCE) |
 
+mod blockade;
 mod checks;
 mod guard;
 pub(crate) mod rounds;
@@ -225,6 +227,7 @@ impl Machines {
         world.hosts[index].lease_page = LeasePage::default();
         world.hosts[index].forget_promises();
         world.hosts[index].unit_files.clear();
+        world.hosts[index].has_given_way = false;
         self.power_cuts.push(index);
     }
 
@@ -296,6 +299,9 @@ impl Machines {
         let has_guard = parsed.map_or(self.method == Method::Guard, |it| it.config.guard.is_some());
         if has_guard && self.runs(world, index) {
             self.run_guard(world, index);
+        }
+        if self.runs(world, index) {
+            blockade::run(world, index);
         }
     }
 }

@@ -4,6 +4,7 @@
 mod any_instant;
 mod bad_member;
 mod barriers;
+mod blockades;
 mod carried_lease;
 mod changed_times;
 mod copied_files;
@@ -14,6 +15,7 @@ pub(crate) mod failing_hubs;
 mod fencing;
 mod group_load;
 mod guards;
+mod healthy_side;
 pub(crate) mod helpers;
 mod keepers;
 mod large;
@@ -158,6 +160,8 @@ pub fn all() -> Vec<Scenario> {
         quorum_device::all(),
         quorum_options::all(),
         witness::all(),
+        healthy_side::all(),
+        blockades::all(),
         votes::all(),
         mutant_cases::all(),
         stale_members::all(),

@@ -45,7 +45,7 @@ fn scenario(
     on_store(witness::add, name, text, cluster, play)
 }
 
-fn on_store(
+pub(super) fn on_store(
     add: fn(&mut World),
     name: &str,
     text: &'static str,
@@ -187,6 +187,8 @@ fn sole_survivor(world: &mut World) -> Check {
     world.run_for(LONG)?;
     witness::restart(world, 0);
     world.run_for(LONG)?;
+    // A partner that reaches the store would get the vote (W-18).
+    set_way(world, 1, away());
     world.start(1);
     until(world, LONG, "the partner joins", |world| acts_alone(world, &[0, 1]))?;
     world.run_for(LONG / 4)?;
@@ -317,19 +319,19 @@ fn with_other_times() -> Vec<Scenario> {
     ]
 }
 
-fn wait_for_votes(world: &mut World) -> Check {
+pub(super) fn wait_for_votes(world: &mut World) -> Check {
     until(world, LONG, "the vote counts on all nodes", all_have_votes)?;
     world.installed.clear();
     world.lost_quorum.clear();
     Ok(())
 }
 
-fn acts_alone(world: &World, hosts: &[usize]) -> bool {
+pub(super) fn acts_alone(world: &World, hosts: &[usize]) -> bool {
     together(world, hosts) && all_claim(world, hosts)
 }
 
 /// One of the parts acts in its own view in time, and has never lost its quorum.
-fn one_continues(world: &mut World, within: Duration, parts: &[&[usize]]) -> Check {
+pub(super) fn one_continues(world: &mut World, within: Duration, parts: &[&[usize]]) -> Check {
     until(world, within, "a part acts", |world| parts.iter().any(|it| acts_alone(world, it)))?;
     world.run_for(LONG / 4)?;
     let winner = parts.iter().find(|part| acts_alone(world, part)).copied().unwrap_or_default();

@@ -11,7 +11,7 @@ use cman_witness_log::{
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 
-use super::{Sender, Witness, WitnessEvent};
+use super::{REQUESTS_MAX, Sender, Witness, WitnessEvent};
 use crate::{
     clock::{Real, nanos},
     coverage::CoveragePoint,
@@ -19,8 +19,6 @@ use crate::{
     world::World,
 };
 
-/// The program drops further requests while this many wait.
-const REQUESTS_MAX: usize = 32;
 /// How often an access that hangs is tried again.
 const HANG_STEP: Duration = Duration::from_millis(100);
 /// After this time the kernel reports an access without an answer as failed.
@@ -171,7 +169,8 @@ fn arrive(world: &mut World, host: usize) -> Option<()> {
     let Disk { slots, queues } = disk.as_mut()?;
     let job = queues.get_mut(&host)?.job.as_mut()?;
     // A storage that is away lets most accesses hang, and fails the others.
-    if way.is_away && prng.below(20) > 0 || way.holds_writes && !job.writes.is_empty() {
+    let is_held = way.hangs || way.holds_writes && !job.writes.is_empty();
+    if way.is_away && prng.below(20) > 0 || is_held {
         let again = WitnessEvent::Disk(host, Access::Arrives);
         world.plan_witness(world.now + nanos(HANG_STEP), again);
         return Some(());

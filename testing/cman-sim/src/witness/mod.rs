@@ -6,8 +6,8 @@
 pub mod disk;
 
 use cman_node::Command;
-use cman_types::{MemberId, NodeSet, Prng};
-use cman_witness_log::{Answer, Output, Record, Request, RequestId, Standing, Voter};
+use cman_types::{MemberId, NodeId, NodeSet, Prng};
+use cman_witness_log::{Answer, Consent, Output, Record, Request, RequestId, Standing, Voter};
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 
@@ -25,6 +25,8 @@ const ID: &str = "sim";
 pub(crate) const REACTION: Duration = Duration::from_millis(1);
 /// How often a program looks for a node that is stalled, or has no view.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
+/// The program drops further requests while this many wait.
+const REQUESTS_MAX: usize = 32;
 
 /// The way from one host to the store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -45,6 +47,8 @@ pub struct Way {
     pub holds_writes: bool,
     /// No request arrives.
     pub is_away: bool,
+    /// Each request waits until this ends, as on a hard mount or with `queue_if_no_path`.
+    pub hangs: bool,
     /// The host sees an empty directory in place of the store.
     pub is_unmounted: bool,
 }
@@ -83,6 +87,11 @@ struct Program {
     hangs_until: Real,
     /// It hangs for this long before its next vote.
     hangs_before_vote: Duration,
+    /// What its report shows to the other members (W-18).
+    offer: Option<(u64, NodeSet)>,
+    consent: Option<Consent>,
+    /// Since when its voter has had an offer.
+    offers_since: Option<Real>,
 }
 
 /// The store, and the programs of all hosts.
@@ -96,6 +105,8 @@ pub struct Witness {
     /// The way of each host.
     pub ways: Vec<Way>,
     held_writes: Vec<Request>,
+    /// The requests that wait for a store that hangs, unless that is a disk.
+    hanging: Vec<(Sender, Request)>,
     programs: BTreeMap<usize, Program>,
     /// The next planned wake of each host. Others that are in the queue are skipped.
     wake_at: Vec<Real>,
@@ -119,6 +130,7 @@ pub fn add(world: &mut World) {
         disk: None,
         ways: vec![Way::default(); world.hosts.len()],
         held_writes: Vec::new(),
+        hanging: Vec::new(),
         programs: BTreeMap::new(),
         wake_at: vec![Real::MAX; world.hosts.len()],
         starts: 0,
@@ -142,6 +154,10 @@ impl Witness {
     /// The program of a host hangs for this long, when it is about to report its next vote.
     pub fn hang(&mut self, host: usize, span: Duration) {
         self.programs.entry(host).and_modify(|program| program.hangs_before_vote = span);
+    }
+
+    pub(crate) fn hangs_for(&self, host: usize) -> bool {
+        self.ways.get(host).is_some_and(|way| way.hangs)
     }
 
     fn delay(&mut self, least: Duration, jitter: Duration) -> Real {
@@ -194,6 +210,7 @@ pub(crate) fn handle(world: &mut World, event: WitnessEvent) {
 /// Returns when it must run again; `None` while its node does not answer.
 fn run_program(world: &mut World, index: usize) -> Option<Real> {
     connect(world, index)?;
+    let (reports, faults) = (reports_of_members(world, index), world.network_faults(index));
     let (now, host) = (world.now, &world.hosts[index]);
     let program = world.witness.as_mut()?.programs.get_mut(&index)?;
     if now < program.hangs_until {
@@ -205,7 +222,20 @@ fn run_program(world: &mut World, index: usize) -> Option<Real> {
             voter.on_answer(local, request, answer);
         }
         voter.set_level(host.in_force().feature_level);
-        voter.advance(local, &host.running.as_ref()?.node.witness_question()?);
+        let node = &host.running.as_ref()?.node;
+        voter.on_network(local, faults);
+        voter.set_installed_ring(node.installed_ring());
+        voter.advance(local, &node.witness_question()?);
+        if !matches!(voter.standing(local), Standing::Votes | Standing::Waits) {
+            for MemberReport { node, offer, consent } in reports {
+                if let Some((after, _)) = offer.filter(|(_, named)| named.contains(host.node)) {
+                    voter.on_offer(after);
+                }
+                if let Some(consent) = consent {
+                    voter.on_consent(node, consent);
+                }
+            }
+        }
         program.outputs.extend(core::iter::from_fn(|| voter.poll_output()));
         if program.outputs.iter().any(|it| matches!(it, Output::Vote { .. })) {
             program.hangs_until = now + nanos(core::mem::take(&mut program.hangs_before_vote));
@@ -234,7 +264,50 @@ fn run_program(world: &mut World, index: usize) -> Option<Real> {
             Output::Withdraw => withdraw(world, index),
         }
     }
+    publish_report(world, index);
     Some(due)
+}
+
+/// The part of a report by which members hand the vote over.
+struct MemberReport {
+    node: NodeId,
+    offer: Option<(u64, NodeSet)>,
+    consent: Option<Consent>,
+}
+
+/// The reports of the other members that a host can receive.
+fn reports_of_members(world: &World, host: usize) -> Vec<MemberReport> {
+    let (Some(witness), Some(view)) = (&world.witness, world.hosts[host].view()) else {
+        return Vec::new();
+    };
+    let mut reports = Vec::new();
+    for (&other, Program { daemon, offer, consent, .. }) in &witness.programs {
+        let has_news = other != host && (offer.is_some() || consent.is_some());
+        let is_member = || view.contains(daemon) && world.hosts[other].me() == Some(*daemon);
+        if has_news && is_member() && world.network.connects(other, host) {
+            reports.push(MemberReport {
+                node: daemon.node,
+                offer: offer.clone(),
+                consent: *consent,
+            });
+        }
+    }
+    reports
+}
+
+/// Like the real program, it offers a write only after a period, and if its store takes writes.
+fn publish_report(world: &mut World, index: usize) -> Option<()> {
+    let (now, host, witness) = (world.now, &world.hosts[index], world.witness.as_mut()?);
+    let (can_write, program) =
+        (!witness.ways[index].holds_writes, witness.programs.get_mut(&index)?);
+    let offer = program.voter.offer(host.clock.local(now));
+    program.offers_since = offer.and(program.offers_since.or(Some(now)));
+    let poll = nanos(host.in_force().device_poll);
+    let lasts = program.offers_since.is_some_and(|since| now >= since + poll);
+    let offer = offer.filter(|_| lasts && can_write).zip(program.voter.last());
+    program.offer = offer.map(|(after, (_, record))| (after, record.members.clone()));
+    program.consent = program.voter.consent();
+    Some(())
 }
 
 fn withdraw(world: &mut World, host: usize) {
@@ -263,6 +336,9 @@ fn connect(world: &mut World, index: usize) -> Option<()> {
         outputs: VecDeque::new(),
         hangs_until: 0,
         hangs_before_vote: Duration::ZERO,
+        offer: None,
+        consent: None,
+        offers_since: None,
     };
     witness.programs.insert(index, program);
     world.command(index, Command::WitnessRegister).ok()
@@ -274,6 +350,13 @@ fn send(world: &mut World, sender: Sender, request: Request) {
         return disk::send(world, sender, request).unwrap_or_default();
     }
     let way = witness.ways[sender.host];
+    if way.hangs {
+        let waiting = witness.hanging.iter().filter(|(other, _)| other.start == sender.start);
+        if waiting.count() < REQUESTS_MAX {
+            witness.hanging.push((sender, request));
+        }
+        return;
+    }
     let at = world.now + witness.delay(way.there, way.jitter);
     let is_write = matches!(request, Request::Create(..));
     if way.is_unmounted {
@@ -329,7 +412,12 @@ pub(crate) fn execute_held_writes(world: &mut World) {
 pub(crate) fn set_way(world: &mut World, host: usize, way: Way) {
     if let Some(witness) = world.witness.as_mut().filter(|it| it.ways[host] != way) {
         witness.ways[host] = way;
+        let is_released = |(sender, _): &mut (Sender, Request)| sender.host == host && !way.hangs;
+        let released: Vec<_> = witness.hanging.extract_if(.., is_released).collect();
         world.log(host, || format!("reaches the store by {way:?}"));
+        for (sender, request) in released {
+            send(world, sender, request);
+        }
     }
 }
 

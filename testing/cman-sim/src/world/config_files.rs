@@ -145,10 +145,10 @@ impl World {
             _ if adopts && !is_voter && cluster.position(host.node).is_none() => {
                 ConfigTask::Refuse { id, reason: "it does not name this node".to_owned() }
             }
-            DiskMode::Fails if !adopts => {
+            DiskMode::Fails | DiskMode::ReadOnly if !adopts => {
                 ConfigTask::Refuse { id, reason: "its disk is full".to_owned() }
             }
-            DiskMode::Works(_) | DiskMode::Fails => {
+            DiskMode::Works(_) | DiskMode::Fails | DiskMode::ReadOnly => {
                 ConfigTask::Store(NextConfig { cluster, key, agreed: false })
             }
             DiskMode::Hangs => ConfigTask::Wait { file: file.clone(), adopts, is_voter },

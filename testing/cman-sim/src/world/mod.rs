@@ -13,6 +13,7 @@
 //! | [`storage`] | disk writes |
 //! | [`config_files`] | configurations on disk |
 //! | `port_clients` | clients that bind ports and send to them |
+//! | `partial_faults` | cables, state directories and stores that fail while their machine runs |
 //! | [`action`] | faults and their ends |
 
 pub mod action;
@@ -22,6 +23,7 @@ pub mod delivery_log;
 pub mod message_load;
 mod observe;
 mod options;
+mod partial_faults;
 pub(crate) mod port_clients;
 pub mod script;
 mod starts;
@@ -31,6 +33,7 @@ mod tests;
 mod traffic;
 
 pub use options::{Options, QuickViews};
+pub use partial_faults::Cable;
 
 use cman_node::{Command, FenceEvent, Session};
 use cman_replicated::LockEvent;
@@ -147,6 +150,8 @@ pub struct World {
     pub quorum_device: Option<QuorumDevice>,
     /// The witness, if it takes the place of that device.
     pub witness: Option<Witness>,
+    /// Whether the address that the witness pings answers nobody.
+    is_gateway_down: bool,
     /// The truth about messages.
     pub messages: Messages,
     /// Checks the events of groups.
@@ -239,6 +244,7 @@ impl World {
             votes: Votes::default(),
             quorum_device: has_device.then(|| QuorumDevice::new(options.seed)),
             witness: None,
+            is_gateway_down: false,
             changing_votes: BTreeSet::new(),
             messages: Messages::default(),
             groups: Groups::default(),
@@ -709,6 +715,7 @@ impl World {
     pub fn heal(&mut self) {
         self.generation += 1;
         self.network.heal(self.options.quality);
+        self.heal_partial_faults();
         self.triggers = Triggers::default();
         self.quorum_device.iter_mut().for_each(QuorumDevice::heal);
         for index in 0..self.hosts.len() {

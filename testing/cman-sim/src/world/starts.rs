@@ -11,7 +11,7 @@ use crate::{
     clock::Real,
     cluster::NodeStart,
     coverage::CoveragePoint,
-    disk::StateIntegrity,
+    disk::{DiskMode, StateIntegrity},
     frame_inspector::LongFrames,
     host::{Host, RunningNode},
 };
@@ -25,6 +25,12 @@ impl World {
     /// Starts the node of a host, if none runs there.
     pub fn start(&mut self, index: usize) {
         if self.hosts[index].is_alive() {
+            return;
+        }
+        // FR-20: the start fails for as long as the node would block the others again.
+        let host = &mut self.hosts[index];
+        host.has_given_way &= !matches!(host.disk.mode(), DiskMode::Works(_));
+        if host.has_given_way {
             return;
         }
         self.select_config(index);

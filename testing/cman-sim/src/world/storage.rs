@@ -57,7 +57,7 @@ impl World {
                 }
                 (latency, true)
             }
-            DiskMode::Fails => {
+            DiskMode::Fails | DiskMode::ReadOnly => {
                 host.disk.refuse(store.clone());
                 (Duration::from_millis(1), false)
             }

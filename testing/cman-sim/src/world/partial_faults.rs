@@ -1,0 +1,87 @@
+//! Faults that leave a machine running, and last until they are switched off or the world is healed.
+
+use cman_witness_log::NetworkFaults;
+
+use super::World;
+use crate::{
+    clock::nanos,
+    disk::{DiskMode, USUAL_LATENCY},
+    witness::{self, Way},
+};
+
+/// The connection of a machine to the network of the cluster. The store of the witness has a way of
+/// its own, as a shared disk has.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Cable {
+    /// It carries datagrams, unless another fault drops them.
+    #[default]
+    Works,
+    /// It is pulled: the machine has no carrier, and reaches no other one.
+    Pulled,
+    /// Its switch port forwards nothing, but the carrier stays. Only a ping shows that.
+    DeadPort,
+}
+
+impl World {
+    /// Pulls the cable of a host, kills its switch port, or repairs both. The fault outlasts boots.
+    pub fn set_cable(&mut self, host: usize, cable: Cable) {
+        let before = core::mem::replace(&mut self.hosts[host].cable, cable);
+        let paths = self.paths_of(host, true, true);
+        if before == Cable::Works && cable != Cable::Works {
+            self.hosts[host].unplugged_at = self.now;
+            self.cut(&paths);
+        } else if before != Cable::Works && cable == Cable::Works {
+            self.mend(&paths);
+        }
+        self.log(host, || format!("has the cable {cable:?}"));
+        witness::wake(self, host, self.now);
+    }
+
+    /// The address that the witness pings stops answering anybody, or answers again.
+    pub fn set_gateway_down(&mut self, is_down: bool) {
+        self.is_gateway_down = is_down;
+        self.log_world(if is_down { "the gateway is down" } else { "the gateway is up" });
+    }
+
+    /// The state directory of a host refuses every write and deletion, as after `chattr +i`, or
+    /// works again. [`set_disk_mode`](Self::set_disk_mode) makes it hang, or fills it.
+    pub fn set_state_unwritable(&mut self, host: usize, is_unwritable: bool) {
+        let mode = if is_unwritable { DiskMode::ReadOnly } else { DiskMode::Works(USUAL_LATENCY) };
+        self.log(host, || format!("has a state directory that {mode:?}"));
+        self.set_disk_mode(host, mode);
+    }
+
+    /// Each request of a host to the store of the witness hangs without an error, or all go on.
+    /// Call it for each host to let the store hang for all. Without a witness it does nothing.
+    pub fn set_store_hanging(&mut self, host: usize, hangs: bool) {
+        if let Some(way) = self.witness.as_ref().map(|witness| witness.ways[host]) {
+            witness::set_way(self, host, Way { hangs, ..way });
+        }
+    }
+
+    /// What `cman-witness` on a host finds. A `cluster.conf` has to name an address to ping.
+    pub(crate) fn network_faults(&self, host: usize) -> NetworkFaults {
+        let host = &self.hosts[host];
+        let pings = host.in_force().parsed().is_none_or(|parsed| {
+            parsed.config.witness.as_ref().is_some_and(|witness| witness.ping.is_some())
+        });
+        // The real program needs up to this long for two missed pings.
+        let is_noticed = self.now >= host.unplugged_at + nanos(host.in_force().token * 3 / 4);
+        let is_cut_off = host.cable != Cable::Works && is_noticed;
+        NetworkFaults {
+            no_carrier: host.cable == Cable::Pulled,
+            no_ping: pings && (is_cut_off || self.is_gateway_down),
+        }
+    }
+
+    /// Ends these faults. The caller repairs the paths and the state directories.
+    pub(super) fn heal_partial_faults(&mut self) {
+        self.is_gateway_down = false;
+        for host in 0..self.hosts.len() {
+            self.hosts[host].cable = Cable::Works;
+            if self.witness.as_ref().is_some_and(|witness| witness.hangs_for(host)) {
+                self.set_store_hanging(host, false);
+            }
+        }
+    }
+}
