@@ -95,7 +95,7 @@ pub(super) fn alarms(context: &Context, snapshot: &Snapshot) -> Vec<Problem> {
 /// The problems that other members see only if this node announces them.
 fn of_machine(context: &Context, snapshot: &Snapshot) -> Vec<Problem> {
     let mut problems = context.health.machine_alarms(snapshot.at);
-    problems.extend(fencing_alarms::failed_watchdog(context));
+    problems.extend(fencing_alarms::failed_watchdog(context, &context.configuration.config()));
     problems.extend(context.configuration.alarm());
     problems.extend(context.configuration.overruled_alarm());
     problems.extend(quorum_device::alarm(&snapshot.status, &context.configuration.config()));

@@ -36,7 +36,7 @@ pub(super) fn all(context: &Context, status: &Status, config: &Config) -> Vec<Pr
     let needs_service = config.nodes.iter().any(|node| in_force.fences_automatically(node.id));
     // These nodes have an alarm of their own, whose advice is not to start the guard.
     let mut untrusted = context.announcements.problems(status.me.node, config);
-    untrusted.extend(failed_watchdog(context).map(|problem| problem.on(status.me.node)));
+    untrusted.extend(failed_watchdog(context, config).map(|problem| problem.on(status.me.node)));
     untrusted.retain(|problem| problem.code == ProblemCode::GuardMissing);
     let of_member = |node: &NodeStatus| {
         let is_explained = untrusted.iter().any(|problem| problem.node == Some(node.id));
@@ -59,8 +59,8 @@ pub(super) fn all(context: &Context, status: &Status, config: &Config) -> Vec<Pr
 }
 
 /// The alarm of a node whose guard makes no promise, because of its last test (FR-21).
-pub(super) fn failed_watchdog(context: &Context) -> Option<Problem> {
-    context.configuration.config().guard.as_ref()?;
+pub(super) fn failed_watchdog(context: &Context, config: &Config) -> Option<Problem> {
+    config.guard.as_ref()?;
     let failure = context.health.failed_watchdog.lock().clone()?;
     let text = format!(
         "the watchdog has failed its test, so it does not count as fencing ({failure}); repair it, \
