@@ -49,7 +49,7 @@ const QUESTIONS_MAX: usize = 8;
 /// What the thread has to poll for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Interest {
-    /// The cluster's feature level does not support locks, or is not known yet.
+    /// The configuration has not been read yet.
     Nothing,
     /// This keeper has never had a service. It polls slowly, since the only question to expect is
     /// whether it could run a first one.
@@ -103,6 +103,11 @@ impl Table {
 
     pub(crate) fn set_version(&self, version: Option<u64>) {
         *self.version.lock() = version;
+        // Questions are possible at every feature level, so that a refused command raises none.
+        let is_idle = *self.interest.lock() == Interest::Nothing;
+        if is_idle && version.is_some() {
+            self.set_interest(Interest::RareQuestions);
+        }
     }
 
     pub(crate) fn set_interest(&self, interest: Interest) {

@@ -34,6 +34,8 @@
 //! | `witness` | the deciding vote on storage: [`WitnessConfig`] |
 //! | `quorum_options` | options for quorum: [`TieBreaker`] |
 //! | `services`, `steps`, `read_services` | what runs on one node at a time: [`ServiceConfig`] |
+//! | [`agent_parameters`] | the parameters that every OCF agent accepts |
+//! | `duration` | times as people write them |
 //! | [`service_settings`] | the table of the settings of a service |
 //! | `maintenance` | a planned outage, or work on a service: [`Maintenance`] |
 //! | `own_units` | the units of cman, which no service can have |
@@ -56,12 +58,14 @@
 #![forbid(unsafe_code)]
 #![deny(clippy::indexing_slicing)]
 
+pub mod agent_parameters;
 mod code;
 pub mod combinations;
 mod config;
 mod content_hash;
 mod diagnostic;
 mod document;
+mod duration;
 mod editable;
 mod elements;
 mod encoding;
@@ -105,6 +109,7 @@ pub use config::{
 };
 pub use diagnostic::{Diagnostic, Diagnostics};
 pub use document::FILE_SIZE_MAX;
+pub use duration::parse_duration;
 pub use editable::EditableFile;
 pub use feature_level::LEVEL_ATTRIBUTE;
 pub use fencing::{

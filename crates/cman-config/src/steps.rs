@@ -63,6 +63,12 @@ impl Step {
         if let Self::Unit(unit) = self { Some(unit) } else { None }
     }
 
+    /// Its agent, if it is one.
+    #[must_use]
+    pub const fn agent(&self) -> Option<&Agent> {
+        if let Self::Agent(agent) = self { Some(agent) } else { None }
+    }
+
     /// Whether both use the same thing, as far as their names tell.
     #[must_use]
     pub fn overlaps(&self, other: &Self) -> bool {

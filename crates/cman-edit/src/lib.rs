@@ -14,6 +14,7 @@
 //! | `maintenance` | begins and ends a maintenance |
 //! | `replacement` | a whole file that replaces the present one |
 //! | `services` | adds, changes and removes services, and drains nodes |
+//! | `step_names` | lets agents keep their instance names when the steps change |
 //! | `votes` | keeps the expected votes in line with the nodes |
 //! | `draft` | collects the pieces to replace, and raises the version |
 //! | `element` | new elements, and the sections of `corosync.conf` |
@@ -57,6 +58,7 @@ mod nodes;
 mod path;
 mod replacement;
 mod services;
+mod step_names;
 mod summary;
 mod votes;
 mod witness;
@@ -83,5 +85,6 @@ pub use replacement::{changed_settings, keep_maintenance, succeed};
 pub use services::{
     NewService, add_service, change_service, drain_node, enable_service, remove_service,
 };
+pub use step_names::{keep_step_names, with_lasting_names};
 pub use summary::summary;
 pub use witness::{remove_witness, set_witness};

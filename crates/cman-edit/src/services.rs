@@ -7,7 +7,7 @@ use crate::{
     find, maintenance, nodes,
 };
 use cman_config::{
-    EditableFile, Step, node_names,
+    Agent, EditableFile, Step, node_names,
     service_settings::{self, FENCING, Kind, Order, STOP_TIME, Setting, Value},
     shown,
 };
@@ -86,7 +86,8 @@ impl NewService<'_> {
             if self.children().is_empty() { FeatureLevel::SECOND } else { FeatureLevel::THIRD };
         let written =
             service_settings::ALL.iter().filter(|setting| self.attribute_text(setting).is_some());
-        written.map(|setting| setting.level).fold(of_lists, Ord::max)
+        let agents = self.steps.iter().filter_map(Step::agent).map(Agent::level);
+        written.map(|setting| setting.level).chain(agents).fold(of_lists, Ord::max)
     }
 }
 

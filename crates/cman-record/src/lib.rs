@@ -7,6 +7,7 @@
 //! | [`recorder`] | keeps the newest records, and passes all of them to a file |
 //! | [`recording_cipher`] | a cipher that records what it opens and seals |
 //! | [`reader`] | reads a recording, chunk by chunk, and checks it |
+//! | [`censor`] | removes confidential messages from a recording |
 //!
 //! # What is recorded
 //! [`cman_node::Node`] is deterministic: the same inputs lead to the same outputs. Sockets, clock
@@ -22,6 +23,7 @@
 //! a check of its bytes.
 #![forbid(unsafe_code)]
 
+pub mod censor;
 pub mod reader;
 pub mod record;
 pub mod recorder;

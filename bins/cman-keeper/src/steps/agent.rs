@@ -5,18 +5,17 @@ use crate::{
     child::{self, RunOptions, Stream},
     log,
 };
-use cman_config::Agent;
+use cman_config::{
+    Agent,
+    agent_parameters::{CHECK_LEVEL, ENVIRONMENT_PREFIX, VALIDATE},
+};
 use cman_io::{clock, waker::Waker};
 use cman_service::steps::{
-    Finding, StepList,
+    Finding, Mask, StepList,
     ocf::{self, Metadata, Timeouts},
 };
-use cman_types::{
-    Instant,
-    secret::{is_secret, secrets_within},
-    text::one_line,
-};
-use std::{io::ErrorKind, process::Command, time::Duration};
+use cman_types::{Instant, text::one_line};
+use std::{io::ErrorKind, iter, process::Command, time::Duration};
 
 const OCF_ROOT: &str = "/usr/lib/ocf";
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
@@ -74,7 +73,7 @@ impl<'a> Caller<'a> {
         cancel: &'a Waker,
     ) -> Self {
         let service = &list.service;
-        let instance = list.instance(index);
+        let instance = agent.instance(service, index);
         Self {
             agent,
             service,
@@ -97,28 +96,26 @@ impl<'a> Caller<'a> {
         match self.call(Action::Validate) {
             Ok(_) | Err(Failure { status: Some(ocf::UNIMPLEMENTED), .. }) => Ok(()),
             // Some agents reject settings here with which they run well.
-            Err(Failure { text, .. }) => {
-                Err(format!("{text} ({}=off skips this test)", ocf::VALIDATE_PARAMETER))
-            }
+            Err(Failure { text, .. }) => Err(format!("{text} ({VALIDATE}=off skips this test)")),
         }
     }
 
-    /// The result of a monitor or a probe.
-    pub(super) fn find(&self, action: Action) -> Finding {
+    pub(super) fn monitor(&self) -> Finding {
+        self.find(Action::Monitor).unwrap_or_else(|failure| Finding::Problem(failure.text))
+    }
+
+    /// Whether the resource is running, by a monitor or a probe.
+    pub(super) fn find(&self, action: Action) -> std::result::Result<Finding, Failure> {
         match self.call(action) {
-            Ok(_) | Err(Failure { status: Some(ocf::DEGRADED), .. }) => Finding::Running,
-            Err(Failure { status: Some(ocf::NOT_RUNNING), .. }) => Finding::Stopped,
-            Err(failure) => Finding::Problem(failure.text),
+            Ok(_) => Ok(Finding::Running),
+            Err(Failure { status: Some(ocf::NOT_RUNNING), .. }) => Ok(Finding::Stopped),
+            Err(failure) => Err(failure),
         }
     }
 
-    /// Stops the resource. If `stop` fails, a probe can still show that nothing is running.
-    /// Otherwise a wrong parameter would get one node after the other fenced (KP-33).
-    pub(super) fn stop(&self, was_start_rejected: bool) -> Result<()> {
-        let Err(failure) = self.call(Action::Stop) else { return Ok(()) };
-        let status = self.call(Action::Probe).err().and_then(|probe| probe.status);
-        let has_stopped = status.is_some_and(|code| ocf::has_stopped(code, was_start_rejected));
-        if has_stopped { Ok(()) } else { Err(failure.text) }
+    /// The exit status of a probe, unless it has succeeded or has none.
+    pub(super) fn failed_probe_status(&self) -> Option<i32> {
+        self.call(Action::Probe).err()?.status
     }
 
     /// Runs an action of the agent, and returns its output.
@@ -132,7 +129,7 @@ impl<'a> Caller<'a> {
         };
         let (status, mut output) = child::run(&mut self.command(action, options.timeout), options);
         if action != Action::Metadata {
-            output = self.without_secrets(&output);
+            output = child::hide(&Mask::of([self.agent]).apply(&output), iter::empty());
         }
         if matches!(action, Action::Start | Action::Stop) {
             let skipped = output.lines().count().saturating_sub(LOGGED_LINES_MAX);
@@ -143,7 +140,7 @@ impl<'a> Caller<'a> {
         let action = action.name();
         let path = self.path();
         let (status, text) = match status {
-            Ok(ocf::SUCCESS) => return Ok(output),
+            Ok(ocf::SUCCESS | ocf::DEGRADED) => return Ok(output),
             Ok(status) => {
                 let reason = one_line(reason(&output).unwrap_or(ocf::meaning(status)));
                 (Some(status), format!("{action} returned {status}: {reason}"))
@@ -169,8 +166,20 @@ impl<'a> Caller<'a> {
         let mut command = Command::new(self.path());
         // Agents recognize a probe by the interval 0.
         let interval_ms = if action == Action::Monitor { "10000" } else { "0" };
-        command.arg(action.name()).env_clear().envs([
-            ("PATH", PATH),
+        command.arg(action.name()).env_clear().env("PATH", PATH);
+        for (name, value) in &self.agent.parameters {
+            if let Some(variable) = name.strip_prefix(ENVIRONMENT_PREFIX) {
+                command.env(variable, value);
+            } else if action != Action::Metadata {
+                // Some agents print their parameters into the metadata, without escaping them.
+                command.env(format!("OCF_RESKEY_{name}"), value);
+            }
+        }
+        // Agents that do not use the shell library read the depth from this variable.
+        if let Some(depth) = self.agent.value(CHECK_LEVEL).filter(|_| action == Action::Monitor) {
+            command.env(CHECK_LEVEL, depth);
+        }
+        command.envs([
             ("CMAN_SERVICE", self.service),
             ("OCF_ROOT", OCF_ROOT),
             ("OCF_RA_VERSION_MAJOR", "1"),
@@ -180,20 +189,10 @@ impl<'a> Caller<'a> {
             ("OCF_RESOURCE_PROVIDER", &self.agent.provider),
             ("OCF_RESOURCE_TYPE", &self.agent.name),
             ("OCF_RESKEY_CRM_meta_interval", interval_ms),
+            ("OCF_RESKEY_CRM_meta_name", action.name()),
             ("OCF_RESKEY_CRM_meta_timeout", &timeout.as_millis().to_string()),
         ]);
-        // Some agents print their parameters into the metadata, without escaping them.
-        let parameters = self.agent.parameters.iter().filter(|_| action != Action::Metadata);
-        command.envs(parameters.map(|(name, value)| (format!("OCF_RESKEY_{name}"), value)));
         command
-    }
-
-    /// Each word of a secret is hidden, because a shell may have changed the blanks between them.
-    fn without_secrets(&self, output: &str) -> String {
-        let secrets = self.agent.parameters.iter().filter(|(name, value)| is_secret(name, value));
-        let words =
-            secrets.flat_map(|(_, value)| value.split_whitespace().chain(secrets_within(value)));
-        child::hide(output, words)
     }
 }
 

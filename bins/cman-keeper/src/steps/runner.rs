@@ -8,6 +8,7 @@ use super::{
     store::{Store, Trace},
     unmount::Unmounter,
 };
+use crate::log;
 use cman_config::{Agent, Mount, Step};
 use cman_io::waker::Waker;
 use cman_service::steps::{Finding, Operation, StepList, ocf};
@@ -75,9 +76,7 @@ impl Runner {
     pub(super) fn perform(&self, operation: Operation) -> Finding {
         let finding = match (operation, self.step()) {
             (Operation::Probe, Step::Agent(agent)) => self.probe_agent(agent),
-            (Operation::Monitor, Step::Agent(agent)) => {
-                Ok(self.caller(agent).find(Action::Monitor))
-            }
+            (Operation::Monitor, Step::Agent(agent)) => Ok(self.caller(agent).monitor()),
             (Operation::Probe, Step::Mount(mount)) => self.probe_mount(mount),
             (Operation::Monitor, Step::Mount(mount)) => self.monitor_mount(mount),
             (Operation::Stop, _) | (_, Step::Unit(_)) => self.stop().map(|()| Finding::Stopped),
@@ -87,9 +86,17 @@ impl Runner {
 
     fn probe_agent(&self, agent: &Agent) -> Result<Finding> {
         let mut caller = Caller::new(agent, &self.list, self.index, &self.cancel);
-        caller.read_metadata()?;
+        let mismatch = caller.read_metadata()?.mismatch;
+        if let Some(mismatch) = mismatch.filter(|_| !self.store.has_timeouts(self.index)) {
+            log(&format!("{}: warning: {}: {mismatch}", self.list.service, self.step()));
+        }
         self.store.set_timeouts(self.index, &caller.timeouts)?;
-        Ok(caller.find(Action::Probe))
+        match caller.find(Action::Probe) {
+            Err(failure) if failure.status.is_none_or(ocf::needs_stop_after_probe) => {
+                Ok(Finding::Unclean(failure.text))
+            }
+            result => result.map_err(|failure| failure.text),
+        }
     }
 
     fn probe_mount(&self, mount: &Mount) -> Result<Finding> {
@@ -133,8 +140,14 @@ impl Runner {
         let was_stopped = self.store.trace(self.index).is_none();
         self.store.set_trace(self.index, Some(&Trace::default()))?;
         let Err(failure) = self.caller(agent).call(Action::Start) else { return Ok(()) };
-        let is_rejected = was_stopped && failure.status.is_some_and(ocf::is_rejection);
-        self.store.set_trace(self.index, Some(&Trace { is_rejected, ..Trace::default() }))?;
+        // A start that was interrupted or has timed out has no status, and counts as started.
+        let status = failure.status.filter(|_| was_stopped);
+        let trace = Trace {
+            has_start_failed: status.is_some(),
+            is_rejected: status.is_some_and(ocf::is_rejection),
+            ..Trace::default()
+        };
+        self.store.set_trace(self.index, Some(&trace))?;
         Err(failure.text)
     }
 
@@ -148,14 +161,45 @@ impl Runner {
         }
         let result = match self.step() {
             Step::Mount(mount) => self.stop_mount(mount, trace.device.clone()),
-            Step::Agent(agent) => self.caller(agent).stop(trace.is_rejected),
+            Step::Agent(agent) => self.stop_agent(agent, &trace),
             Step::Unit(_) => Ok(()),
         };
         let result = result.map_err(|problem| one_line(&problem));
-        // Only a successful stop removes the trace. A failed one records its problem there.
-        let rest =
-            result.clone().err().map(|problem| Trace { stop_problem: Some(problem), ..trace });
+        let rest = match &result {
+            // An agent that can neither probe nor stop on this node must not keep the service from
+            // all others. Its next probe makes it an obstacle (KP-35).
+            Err(problem) if trace.is_precaution => {
+                log(&format!("{}: {}: {problem}", self.list.service, self.step()));
+                None
+            }
+            // Writing it again could bring back a trace that an operator has just removed.
+            Err(problem) if trace.stop_problem.as_ref() == Some(problem) => return result,
+            Err(problem) => Some(Trace { stop_problem: Some(problem.clone()), ..trace }),
+            Ok(()) => None,
+        };
         self.store.set_trace(self.index, rest.as_ref()).and(result)
+    }
+
+    /// KP-33
+    fn stop_agent(&self, agent: &Agent, trace: &Trace) -> Result<()> {
+        let caller = self.caller(agent);
+        let may_have_run = !trace.has_start_failed && !trace.is_rejected;
+        // Some agents report "not running" for a resource that is broken. Their next `stop` would
+        // then succeed without doing anything, and the resource would run on two nodes.
+        if let Some(problem) = trace.stop_problem.as_ref().filter(|_| may_have_run)
+            && caller.failed_probe_status() == Some(ocf::NOT_RUNNING)
+        {
+            let file = self.store.trace_file(self.index);
+            let advice = format!("; if it has certainly ended, remove {}", file.display());
+            return Err(format!("{}{advice}", problem.trim_end_matches(&advice)));
+        }
+        let Err(failure) = caller.call(Action::Stop) else { return Ok(()) };
+        // A wrong parameter makes both actions fail, and must not fence one node after the other.
+        let has_never_started = |status| ocf::has_never_started(status, trace.is_rejected);
+        if !may_have_run && caller.failed_probe_status().is_some_and(has_never_started) {
+            return Ok(());
+        }
+        Err(failure.text)
     }
 
     /// A mount that a probe has found has no device in its trace.

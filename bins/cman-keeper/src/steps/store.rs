@@ -13,6 +13,7 @@ use std::{
     collections::BTreeSet,
     fs::{self, DirBuilder},
     io,
+    ops::Not,
     os::unix::fs::{DirBuilderExt, symlink},
     path::{self, Path, PathBuf},
 };
@@ -40,6 +41,12 @@ pub(super) struct Trace {
     pub(super) device: Option<Device>,
     /// Whether the agent has refused to start.
     pub(super) is_rejected: bool,
+    /// Whether `start` has returned an error, while nothing was running before.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub(super) has_start_failed: bool,
+    /// Whether the only reason for this trace is a probe that has failed.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub(super) is_precaution: bool,
     pub(super) stop_problem: Option<String>,
 }
 
@@ -151,9 +158,13 @@ impl Store {
         self.0.join(format!("{}.{kind}", index + 1))
     }
 
+    pub(super) fn trace_file(&self, index: usize) -> PathBuf {
+        self.file(index, TRACE)
+    }
+
     /// Reads the trace of a step. An unreadable one still counts, since the step may be running.
     pub(super) fn trace(&self, index: usize) -> Option<Trace> {
-        let file = self.file(index, TRACE);
+        let file = self.trace_file(index);
         read(&file).or_else(|| file.try_exists().unwrap_or(true).then(Trace::default))
     }
 
@@ -172,6 +183,11 @@ impl Store {
     /// The time limits that the last probe has read. So a move does not wait for metadata.
     pub(super) fn timeouts(&self, index: usize) -> Timeouts {
         read(&self.file(index, TIMEOUTS)).unwrap_or_default()
+    }
+
+    /// Whether a probe has read the metadata of this step before.
+    pub(super) fn has_timeouts(&self, index: usize) -> bool {
+        self.file(index, TIMEOUTS).exists()
     }
 
     pub(super) fn set_timeouts(&self, index: usize, timeouts: &Timeouts) -> super::Result<()> {

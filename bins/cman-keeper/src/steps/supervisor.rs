@@ -201,18 +201,31 @@ impl Supervisor {
     /// Records the result of a task. Returns whether the service has to be observed.
     fn finish(&mut self, Task { index, operation }: Task, mut finding: Finding) -> bool {
         self.worker = None;
+        let now = clock::now();
         match (operation, &finding) {
             (Operation::Probe, Finding::Running) => {
                 // The step is running without the lock. A trace makes the keeper stop it (KP-35).
                 let traced = self.store().set_trace(index, Some(&Trace::default()));
                 finding = traced.map_or_else(Finding::Problem, |()| Finding::Running);
             }
+            (Operation::Probe, Finding::Unclean(problem)) if self.schedule.is_cleanup_due(now) => {
+                // Agents rely on that stop, for example to remove a stale pid file (KP-35).
+                let step = self.list.title(index);
+                log(&format!(
+                    "{}: stops {step}, whose probe has failed: {problem}",
+                    self.list.service
+                ));
+                let trace = Trace { is_precaution: true, ..Trace::default() };
+                if let Err(problem) = self.store().set_trace(index, Some(&trace)) {
+                    finding = Finding::Problem(problem);
+                }
+            }
             (Operation::Monitor, Finding::Problem(problem)) => {
                 log(&format!("{}: {}: {problem}", self.list.service, self.list.title(index)));
             }
             _ => {}
         }
-        self.schedule.finish(clock::now(), finding)
+        self.schedule.finish(now, finding)
     }
 
     /// Runs the task that the schedule wants now, and cancels any other. If no thread can be

@@ -11,7 +11,7 @@ use super::{
 use cman_config::{Agent, Mount, Step};
 use cman_io::{clock, waker::Waker};
 use cman_service::{
-    steps::{Finding, StepList, Trial},
+    steps::{Finding, StepList, Trial, ocf},
     times::ANSWER_TIME_MAX,
 };
 use cman_types::Instant;
@@ -33,7 +33,8 @@ pub(crate) fn try_out(trial: &Trial, running: Option<&StepList>) -> Result<()> {
         };
         let step = trial.list.title(index);
         match finding.unwrap_or_else(Finding::Problem) {
-            Finding::Stopped => {}
+            // The keeper will stop an unclean step, and probe it again. A trial changes nothing.
+            Finding::Stopped | Finding::Unclean(_) => {}
             Finding::Running => return Err(format!("{step} is active already; end it first")),
             Finding::Problem(problem) => return Err(format!("{step}: {problem}")),
         }
@@ -78,6 +79,9 @@ impl Examiner<'_> {
         let mut caller = Caller::new(agent, &self.trial.list, index, self.cancel);
         caller.deadline = self.deadline;
         let metadata = caller.read_metadata()?;
+        if let Some(mismatch) = metadata.mismatch {
+            return Err(mismatch);
+        }
         let is_complete = Trial::is_complete(agent);
         if metadata.validates && is_complete && self.is_prepared(index) {
             caller.validate()?;
@@ -86,11 +90,14 @@ impl Examiner<'_> {
         if running.any(|running| metadata.may_be_same(agent, running)) {
             return Ok(Finding::Stopped);
         }
-        Ok(match caller.find(Action::Probe) {
+        match caller.find(Action::Probe) {
             // The missing secret or the present steps may be the cause.
-            Finding::Problem(_) if !is_complete || self.running.is_some() => Finding::Stopped,
-            finding => finding,
-        })
+            Err(_) if !is_complete || self.running.is_some() => Ok(Finding::Stopped),
+            Err(failure) if failure.status.is_some_and(|status| !ocf::is_rejection(status)) => {
+                Ok(Finding::Unclean(failure.text))
+            }
+            result => result.map_err(|failure| failure.text),
+        }
     }
 
     /// Whether everything that starts before a step is known to be running on this node. If it is

@@ -32,6 +32,7 @@ pub(crate) fn run(
         };
         cman_edit::refuse_masks(present.bytes(), new.bytes()).map_err(Failure::of)?;
         let (new, kept) = &cman_edit::keep_maintenance(&present, new)?;
+        let (new, names) = &cman_edit::keep_step_names(&present, new)?;
         let differences = cman_edit::changed_settings(&present, new)?;
         let successor = cman_edit::succeed(&present, new)?;
         let after = cman_config::parse(new.name(), &successor.bytes)?;
@@ -48,6 +49,7 @@ pub(crate) fn run(
             change::finish(cluster, &Files::default(), &present, &successor)?
         };
         answer.messages.extend_from_slice(kept);
+        answer.messages.extend_from_slice(names);
         answer.text = differences.iter().map(compare::line).collect::<String>().into_bytes();
         Ok(answer.with_fields(compare::as_json(&differences)))
     };

@@ -51,6 +51,11 @@ pub(crate) fn edit(
             let completed = cman_edit::keep_removed_ids(&old, &new).ok().flatten();
             completed.unwrap_or_else(|| new.bytes().to_vec())
         };
+        let edited = EditableFile::read(new.name(), &bytes)?;
+        let (bytes, notes) = match cman_edit::keep_step_names(&old, &edited) {
+            Ok((named, notes)) if !notes.is_empty() => (named.bytes().to_vec(), notes),
+            _ => (bytes, Vec::new()),
+        };
         let config_version = version_of(&bytes);
         // What cannot be used has another problem.
         if config_version > 0 && bytes != old.bytes() {
@@ -62,7 +67,7 @@ pub(crate) fn edit(
         if stdin().is_terminal() || has_new_warnings(old.bytes(), &bytes) {
             confirm_dangers(old.bytes(), &bytes, confirm)?;
         }
-        let edited = Edited { bytes, config_version, nodes: Vec::new(), notes: Vec::new() };
+        let edited = Edited { bytes, config_version, nodes: Vec::new(), notes };
         change::finish(cluster, files, &old, &edited)
     });
     // Only a text that would be lost otherwise is kept.
@@ -166,9 +171,9 @@ pub(crate) fn update(cluster: &Cluster, file: &Path) -> Result<Answer, Failure> 
         Err(_) if !cluster.file().exists() => None,
         found => Some(found?.config),
     };
-    let new = match &old {
-        Some(old) => cman_edit::keep_level(old, &new)?,
-        None => new,
+    let (new, notes) = match &old {
+        Some(old) => cman_edit::keep_step_names(old, &cman_edit::keep_level(old, &new)?)?,
+        None => (new, Vec::new()),
     };
     // A higher level can bring settings into effect that the first check has ignored.
     cman_config::parse(new.name(), new.bytes())?;
@@ -177,7 +182,8 @@ pub(crate) fn update(cluster: &Cluster, file: &Path) -> Result<Answer, Failure> 
     if old != Some(new.bytes()) {
         check_version(&new, version, present)?;
     }
-    let submitted = cluster.submit(old, new.bytes())?;
+    let mut submitted = cluster.submit(old, new.bytes())?;
+    submitted.messages.extend(notes);
     let json = Updated {
         config_version: version,
         file: cluster.file().display().to_string(),

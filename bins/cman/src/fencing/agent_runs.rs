@@ -17,6 +17,7 @@ use crate::{
 use cman_cli::fence_agent::ONLY_ABSENT_ENV;
 use cman_client::ipc::paths::RUN_DIR_ENV;
 use cman_config::{FenceDevice, FenceMethod, FenceOption};
+use cman_service::steps::is_worth_hiding;
 use std::{
     fmt::Write,
     io::ErrorKind,
@@ -69,6 +70,11 @@ impl AgentRunner<'_> {
             Ok(local) => (local, None),
             Err(problem) => (Vec::new(), Some(problem)),
         };
+        if let Some(warning) = options_file::exposure(device)
+            && !self.report.warnings.contains(&warning)
+        {
+            self.warn(warning);
+        }
         let input = input(device, &local, &self.target.node.name, step.action.as_deref());
         let run = Run {
             program: device.agent(),
@@ -150,7 +156,9 @@ fn input(device: &FenceDevice, local: &[FenceOption], node: &str, action: Option
 }
 
 fn without_secrets(printed: &Printed, device: &FenceDevice, local: &[FenceOption]) -> String {
+    // Any value in the file may be a password, but not a switch such as `lanplus=1`.
     let secrets = device.options().filter(|option| option.is_secret()).chain(local);
+    let secrets = secrets.filter(|option| is_worth_hiding(&option.value, option.is_secret()));
     let secrets: Vec<&str> = secrets.map(|option| option.value.as_str()).collect();
     printed.text(&secrets)
 }

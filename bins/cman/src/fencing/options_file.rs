@@ -2,7 +2,7 @@
 
 use cman_config::{FenceDevice, FenceOption};
 use cman_io::regular_file;
-use std::{io, path::Path};
+use std::{fs, io, os::unix::fs::MetadataExt, path::Path};
 
 const BYTES_MAX: u64 = 16 << 10;
 
@@ -18,17 +18,97 @@ pub(super) fn read(device: &FenceDevice) -> io::Result<Vec<FenceOption>> {
     }
     let bytes = regular_file::read(Path::new(path), BYTES_MAX + 1)
         .map_err(|error| failed(format!("cannot be read on this node: {error}")))?;
-    let text = String::from_utf8(bytes).ok().filter(|text| text.len() as u64 <= BYTES_MAX);
-    let text = text.ok_or_else(|| failed(format!("is no text of up to {BYTES_MAX} bytes")))?;
-    let lines = text.lines().map(str::trim_start).zip(1..);
-    let option = |(line, number): (&str, u32)| match line.split_once('=') {
-        Some((name, _)) if NOT_IN_FILE.contains(&name.trim()) => {
-            Err(failed(format!("has `{name}`, which belongs into the configuration")))
+    parse(&bytes).map_err(failed)
+}
+
+/// A warning if users other than its owner have access to the file of a device.
+pub(super) fn exposure(device: &FenceDevice) -> Option<String> {
+    let path = device.options_file()?;
+    let mode = fs::metadata(path).ok()?.mode() & 0o777;
+    (mode & 0o077 != 0).then(|| {
+        format!(
+            "The options_file {path} has mode {mode:04o}, so other users of this node have access \
+             to its passwords. Run `chmod 600 {path}`."
+        )
+    })
+}
+
+/// The error is a clause about the file. It repeats no line, which may contain a password.
+fn parse(bytes: &[u8]) -> Result<Vec<FenceOption>, String> {
+    // This drops a byte order mark, which also selects the UTF-16 that PowerShell writes.
+    let (text, _, is_malformed) = encoding_rs::UTF_8.decode(bytes);
+    if is_malformed || text.contains('\0') || bytes.len() as u64 > BYTES_MAX {
+        return Err(format!("is no text of up to {BYTES_MAX} bytes"));
+    }
+    let mut options = Vec::new();
+    let lines = text.lines().flat_map(|line| line.split('\r')).map(str::trim);
+    for (line, number) in lines.zip(1..) {
+        if line.is_empty() || line.starts_with(['#', ';', '[']) {
+            continue;
         }
-        Some((name, value)) => {
-            Ok(FenceOption { name: name.trim().into(), value: value.trim().into() })
+        let line = line.strip_prefix("export ").unwrap_or(line);
+        let is_name = |name: &str| {
+            !name.is_empty() && name.chars().all(|c| c.is_alphanumeric() || "-_".contains(c))
+        };
+        let pair = line.split_once(['=', ':']).map(|(name, value)| (name.trim(), value));
+        let Some((name, value)) = pair.filter(|(name, _)| is_name(name)) else {
+            return Err(format!("lacks NAME=VALUE on line {number}"));
+        };
+        if NOT_IN_FILE.contains(&name) {
+            return Err(format!("has `{name}`, which belongs into the configuration"));
         }
-        None => Err(failed(format!("lacks NAME=VALUE on line {number}"))),
+        options.push(FenceOption { name: name.into(), value: bare(value).into() });
+    }
+    Ok(options)
+}
+
+/// A value without the quotes around it, and without a comment after it. Quotes and `#` within a
+/// password stay.
+fn bare(value: &str) -> &str {
+    let value = value.trim();
+    let is_comment = |rest: &str| {
+        rest.starts_with(char::is_whitespace) && rest.trim_start().starts_with(['#', ';'])
     };
-    lines.filter(|(line, _)| !line.is_empty() && !line.starts_with('#')).map(option).collect()
+    for quote in ['"', '\''] {
+        let Some(inner) = value.strip_prefix(quote) else { continue };
+        let mut ends = inner.match_indices(quote).map(|(at, _)| (&inner[..at], &inner[at + 1..]));
+        if let Some((quoted, _)) = ends.find(|(_, rest)| rest.is_empty() || is_comment(rest)) {
+            return quoted;
+        }
+    }
+    let mut ends = value.char_indices().map(|(at, _)| value.split_at(at));
+    ends.find(|(_, rest)| is_comment(rest)).map_or(value, |(value, _)| value)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn password(bytes: &[u8]) -> String {
+        let [option] = &parse(bytes).unwrap()[..] else { panic!("not one option") };
+        assert_eq!(option.name, "password");
+        option.value.to_string()
+    }
+
+    #[test]
+    fn a_file_is_read_as_people_and_editors_write_it() {
+        for text in [
+            "\u{feff}password=a b\r\n",
+            "; BMC\r[n2]\rpassword = a b # since May\r",
+            "export password=\"a b\"\t; old",
+            "password: 'a b'",
+        ] {
+            assert_eq!(password(text.as_bytes()), "a b", "{text}");
+        }
+        let utf16 = "\u{feff}password=é\r\n".encode_utf16().flat_map(u16::to_le_bytes);
+        assert_eq!(password(&Vec::from_iter(utf16)), "é");
+    }
+
+    #[test]
+    fn a_password_keeps_its_own_quotes_and_marks() {
+        for value in ["#a", "a#b;c", "\"a", "'a'b", "a=b:c", "it's"] {
+            assert_eq!(password(format!("password={value}").as_bytes()), value);
+        }
+        assert_eq!(password(b"password=\"a #\"b\" # c"), "a #\"b");
+    }
 }

@@ -7,9 +7,7 @@ use super::{
 use cman_cli::Failure;
 use cman_config::{Config, ServiceCheck, ServiceConfig, Step};
 use cman_service::inquiry::{CheckTrial, Question};
-use cman_types::{
-    FeatureLevel, NodeId, holder_state::HolderState, lock::NOTE_BYTES_MAX, secret::secrets_within,
-};
+use cman_types::{NodeId, holder_state::HolderState, lock::NOTE_BYTES_MAX, secret::secrets_within};
 use std::{
     path::Path,
     process::{Command, Stdio},
@@ -58,10 +56,6 @@ impl Services<'_> {
         nodes: &[NodeId],
         now: &Snapshot,
     ) -> Result<(), Failure> {
-        // Questions are requests for locks, which the first level lacks.
-        if self.configuration()?.feature_level < FeatureLevel::SECOND {
-            return Ok(());
-        }
         let answers = inquiry::ask(self.common, nodes, &Question::Program(program))?;
         let names = nodes.iter().map(|&node| (node, now.name(node))).collect();
         let obstacles = Description::new(names, answers).obstacles();

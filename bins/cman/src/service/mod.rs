@@ -1,6 +1,7 @@
 //! The commands for services. Each changes the configuration or moves a lock, and then waits until
 //! the keepers have followed.
 
+pub(crate) mod agent_option;
 mod check_trial;
 mod composition;
 mod drain;

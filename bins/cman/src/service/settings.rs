@@ -10,16 +10,19 @@ use crate::{
 use cman_cli::Failure;
 use cman_config::{
     Config, ServiceConfig, Step,
+    agent_parameters::NAME,
     service_settings::{FENCING, Order, STOP_TIME, Setting, Value},
 };
 use cman_edit::{EditableFile, Edited, NewService};
 use cman_service::Work;
+use cman_types::FeatureLevel;
 use std::net::IpAddr;
 
 impl Services<'_> {
     pub(crate) fn add(&self, service: &NewService<'_>) -> Result<Answer, Failure> {
         refuse_unused(service, None, &[])?;
-        let steps = with_real_names(service.steps);
+        let steps =
+            cman_edit::with_lasting_names(service.name, &[], &with_real_names(service.steps));
         let service = NewService { steps: &steps, ..*service };
         let edit = |file: &EditableFile| cman_edit::add_service(file, &service);
         // Without a daemon, the file may be meant for another network.
@@ -44,6 +47,7 @@ impl Services<'_> {
         refuse_empty(given)?;
         refuse_contradiction(given, unset)?;
         let steps = step_options::merge(&old.steps, &with_real_names(given.steps), unset)?;
+        let steps = cman_edit::with_lasting_names(name, &old.steps, &steps);
         let others = unset.iter().copied().filter(|name| !Step::KINDS.contains(name));
         let loses_steps = steps.is_empty() && !old.steps.is_empty();
         let unset = &others.chain(loses_steps.then_some("unit")).collect::<Vec<_>>();
@@ -66,7 +70,8 @@ impl Services<'_> {
             before.refuse_paused(name)?;
             self.try_out(new, &next, &before)?;
         }
-        self.follow_change(self.change(edit)?, name, &config, &before).map_err(|failure| {
+        let answer = self.change(edit).map_err(|failure| explain_names(failure, new, &config))?;
+        self.follow_change(answer, name, &config, &before).map_err(|failure| {
             let has_failed =
                 old.steps != new.steps && self.have_steps_failed(name).unwrap_or(false);
             let failure = if has_failed { self.take_steps_back(old, failure) } else { failure };
@@ -148,6 +153,21 @@ impl Services<'_> {
 fn preview(file: &EditableFile, edited: &Edited) -> Result<Config, Failure> {
     wrong_options::refuse(file, &edited.bytes)?;
     Ok(cman_config::parse(file.name(), &edited.bytes)?.config)
+}
+
+/// Adds advice to the refusal of a change that may have needed a higher feature level only to store
+/// the names of agents (KP-38). `present` is the configuration in force.
+fn explain_names(failure: Failure, new: &ServiceConfig, present: &Config) -> Failure {
+    let is_named = |step: &Step| step.agent().is_some_and(|agent| agent.value(NAME).is_some());
+    if present.feature_level >= FeatureLevel::FOURTH || !new.steps.iter().any(is_named) {
+        return failure;
+    }
+    failure.then(&format!(
+        "An agent keeps its instance name at another position only with feature level 4. Until \
+         then, leave each agent at its position, or rename it: give it {NAME}={}-N, where N is its \
+         new position.",
+        new.name
+    ))
 }
 
 fn with_real_names(steps: &[Step]) -> Vec<Step> {

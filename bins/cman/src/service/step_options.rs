@@ -1,15 +1,16 @@
 //! Steps as the options `--mount`, `--unit` and `--agent`.
 
-use super::undo::quoted;
+use super::agent_option;
 use cman_cli::Failure;
-use cman_config::{Agent, Mount, Step, shown};
+use cman_config::{Mount, Step, shown};
 
 /// The step of an option in [`Step::KINDS`]. The check of the configuration judges its values.
 pub(crate) fn parse(kind: &str, text: &str) -> Result<Step, Failure> {
     match kind {
         "mount" => mount(text).map(Step::Mount),
-        "agent" => agent(text).map(Step::Agent),
-        _ => Ok(Step::Unit(text.to_owned())),
+        "agent" => agent_option::parse(text).map(Step::Agent),
+        // Pacemaker writes the class of a resource before its name.
+        _ => Ok(Step::Unit(text.strip_prefix("systemd:").unwrap_or(text).to_owned())),
     }
 }
 
@@ -30,25 +31,7 @@ fn mount(text: &str) -> Result<Mount, Failure> {
     Ok(Mount { device: device.to_owned(), directory, file_system: next(), options: next() })
 }
 
-/// The messages repeat no word, because it may be a part of a password.
-fn agent(text: &str) -> Result<Agent, Failure> {
-    let wrong = |problem: &str| {
-        Failure::new(
-            format!("`--agent` {problem}, expected 'NAME PARAMETER=VALUE...'."),
-            "Quote a value with blanks as for the shell: 'exportfs directory=\"/srv/a b\"'.",
-        )
-    };
-    let words = shlex::split(text).ok_or_else(|| wrong("has a quote that is not closed"))?;
-    let named = words.split_first().filter(|(name, _)| !name.contains('='));
-    let (name, words) = named.ok_or_else(|| wrong("has no name"))?;
-    let parameters = words.iter().zip(2..).map(|(word, place): (_, usize)| {
-        let pair = word.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned()));
-        pair.ok_or_else(|| wrong(&format!("has no `=` in word {place}")))
-    });
-    Ok(Agent::new(name, parameters.collect::<Result<_, _>>()?))
-}
-
-/// The value of the option that gives this step.
+/// The value of the option that gives this step, without the parameters that are marked as secret.
 pub(super) fn text(step: &Step) -> String {
     match step {
         Step::Unit(unit) => unit.clone(),
@@ -58,9 +41,7 @@ pub(super) fn text(step: &Step) -> String {
             format!("{device}:{directory}:{kind}:{options}").trim_end_matches(':').to_owned()
         }
         Step::Agent(agent) => {
-            let words =
-                agent.parameters.iter().map(|(name, value)| format!(" {name}={}", quoted(value)));
-            agent.full_name() + &words.collect::<String>()
+            agent_option::text(agent, |name| agent.marked_secrets().any(|secret| secret == name))
         }
     }
 }
@@ -103,20 +84,6 @@ mod tests {
         assert_eq!((file_system, options.as_deref()), (None, Some("context=u:r")));
         assert_eq!(text(&parse("mount", given).unwrap()), given);
         assert!(mount("/dev/sdb").is_err() && mount("/dev/sdb:srv").is_err());
-    }
-
-    #[test]
-    fn values_of_an_agent_stay_text() {
-        let found = agent("ocf:my:app b=\"it's $HOME\n%i\" a=x=y#z c=").unwrap();
-        let values: Vec<_> = found.parameters.iter().map(|(_, value)| value.as_str()).collect();
-        assert_eq!(
-            (found.full_name().as_str(), values),
-            ("my:app", vec!["x=y#z", "it's $HOME\n%i", ""])
-        );
-        assert_eq!(agent(&text(&Step::Agent(found.clone()))).unwrap(), found);
-        for wrong in ["", "password=hush", "app password=a hush", "app password='hush"] {
-            assert!(!format!("{:?}", agent(wrong).unwrap_err()).contains("hush"));
-        }
     }
 
     #[test]

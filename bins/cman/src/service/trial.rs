@@ -31,12 +31,18 @@ impl Services<'_> {
         now: &Snapshot,
     ) -> Result<(), Failure> {
         let Some(trial) = Trial::of(service, config) else { return Ok(()) };
-        // Questions are requests for locks, which the first level lacks.
-        if self.configuration()?.feature_level < FeatureLevel::SECOND {
-            self.change(|file| cman_edit::require_level(file, FeatureLevel::SECOND))?;
-        }
         let nodes = present_nodes(service, config, now);
-        let answers = inquiry::ask(self.common, &nodes, &Question::Steps(trial))?;
+        let question = Question::Steps(trial);
+        let mut answers = inquiry::ask(self.common, &nodes, &question)?;
+        let is_refused = nodes.iter().any(|&node| inquiry::obstacle(&answers, node).is_some());
+        // The keepers of releases 0.3.0 and 0.4.0 read no questions at the first feature level.
+        if !is_refused
+            && answers.len() < nodes.len()
+            && self.configuration()?.feature_level < FeatureLevel::SECOND
+        {
+            self.change(|file| cman_edit::require_level(file, FeatureLevel::SECOND))?;
+            answers = inquiry::ask(self.common, &nodes, &question)?;
+        }
         let advice = if answers.keys().any(|&node| inquiry::obstacle(&answers, node).is_none()) {
             "No service was changed. Correct that, or name the suitable nodes with `--nodes`."
         } else {

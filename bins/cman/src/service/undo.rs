@@ -1,12 +1,17 @@
-//! The command that undoes `cman service set`.
+//! The command that undoes `cman service set`. It is printed, and ends up in the logs of scripts,
+//! so it has `-` in place of each secret, and would read that from standard input.
 
-use super::step_options;
+use super::{
+    agent_option::{self, FROM_INPUT},
+    step_options,
+};
 use crate::config::wrong_options::service_option;
 use cman_config::{
     ServiceConfig, Step,
     service_settings::{self, Kind},
 };
 use cman_edit::{EditableFile, find};
+use cman_types::secret::{HIDDEN, is_secret, secrets_within};
 use std::collections::BTreeMap;
 
 /// A service, and the file that defines it.
@@ -18,7 +23,11 @@ pub(super) fn command(old: Version<'_>, new: Version<'_>) -> Option<String> {
     let (old, new) = (attributes(old.0, name)?, attributes(new.0, name)?);
     let changed = old.iter().filter(|(key, value)| new.get(*key) != Some(value));
     let set = changed.map(|(key, value)| {
-        if is_flag(key) { format!(" {}", service_option(key)) } else { option(key, value) }
+        if is_flag(key) {
+            format!(" {}", service_option(key))
+        } else {
+            option(key, if is_secret(key, value) { FROM_INPUT } else { value })
+        }
     });
     let added = new.keys().filter(|key| !old.contains_key(*key));
     let unset = added.map(|key| option("unset", &key.replace('_', "-")));
@@ -34,12 +43,20 @@ fn lists(old: &ServiceConfig, new: &ServiceConfig) -> Vec<String> {
         options.extend(old.addresses.is_empty().then(|| option("unset", "address")));
     }
     if old.steps != new.steps {
-        options.extend(old.steps.iter().map(|it| option(it.kind(), &step_options::text(it))));
+        options.extend(old.steps.iter().map(|it| option(it.kind(), &without_secrets(it))));
         let has = |service: &ServiceConfig, kind| service.steps.iter().any(|it| it.kind() == kind);
         let added = Step::KINDS.into_iter().filter(|&kind| has(new, kind) && !has(old, kind));
         options.extend(added.map(|kind| option("unset", kind)));
     }
     options
+}
+
+fn without_secrets(step: &Step) -> String {
+    if let Some(agent) = step.agent() {
+        return agent_option::text(agent, |name| agent.is_secret(name));
+    }
+    let text = step_options::text(step);
+    secrets_within(&text).fold(text.clone(), |text, secret| text.replace(secret, HIDDEN))
 }
 
 /// Whether the option for this attribute switches it on without a value.
@@ -75,4 +92,34 @@ pub(super) fn quoted(value: &str) -> String {
         return value.to_owned();
     }
     format!("'{}'", value.replace('\'', r"'\''"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// KP-39
+    #[test]
+    fn the_command_has_no_secret() {
+        let version = |word: &str| {
+            let text = format!(
+                "<cluster name='a' config_version='1' feature_level='4'><clusternodes>
+                 <clusternode name='n1' nodeid='1'><fence><method name='m'><device name='d'/>
+                 </method></fence></clusternode></clusternodes><fence_daemon automatic='1'/>
+                 <fencedevices><fencedevice name='d' agent='fence_dummy'/></fencedevices>
+                 <services><service name='db' check='ping -p{word}'><agent name='a'>
+                 <param name='options' value='-p{word}'/><param name='cman_secret' value='options'/>
+                 <param name='passwd' value='{word}'/><param name='port' value='1'/>
+                 </agent></service></services></cluster>"
+            );
+            let mut config = cman_config::parse("", text.as_bytes()).unwrap().config;
+            (EditableFile::read("", text.as_bytes()).unwrap(), config.services.remove(0))
+        };
+        let (old, new) = (version("hush"), version("other"));
+        assert_eq!(
+            command((&old.0, &old.1), (&new.0, &new.1)).unwrap(),
+            "cman service set db --agent 'heartbeat:a cman_secret=options options=- passwd=- \
+             port=1' --check -"
+        );
+    }
 }

@@ -1,6 +1,5 @@
 //! Times on the command line: a number of seconds, or numbers with units.
 
-use jiff::{Span, SpanRelativeTo};
 use std::time::Duration;
 
 /// The length of `1d`.
@@ -8,15 +7,8 @@ pub(crate) const DAY: Duration = Duration::from_secs(24 * 3600);
 
 /// Reads a time such as `90`, `0.5`, `5m`, `1h 30m` or `2d`.
 pub(crate) fn parse(text: &str) -> Result<Duration, String> {
-    let text = text.trim();
-    let whole = text.parse().ok().map(Duration::from_secs);
-    let fraction = || Duration::try_from_secs_f64(text.parse().ok()?).ok();
-    let with_units = || {
-        let span: Span = text.to_lowercase().parse().ok()?;
-        span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?.try_into().ok()
-    };
     let expected = "expected seconds, or a time such as 90s, 5m, 2h or 1d";
-    whole.or_else(fraction).or_else(with_units).ok_or_else(|| expected.to_owned())
+    cman_config::parse_duration(text).ok_or_else(|| expected.to_owned())
 }
 
 /// Reads a time from one second to `HOURS_MAX`.

@@ -8,6 +8,7 @@ use rustix::{
     },
 };
 use std::{
+    fs::File,
     io::{self, BufRead, IsTerminal, Read, Write, stderr, stdin, stdout},
     thread,
 };
@@ -27,6 +28,15 @@ pub(crate) fn confirm(danger: &str) -> Result<(), Failure> {
     let answer = ask(&format!("{danger}\nContinue? [y/N] "))?;
     let is_yes = ["y", "yes"].iter().any(|yes| answer.trim().eq_ignore_ascii_case(yes));
     if is_yes { Ok(()) } else { Err(Failure::new("Nothing was done.", "")) }
+}
+
+/// Makes the terminal of this process its standard input, if it has one. A command can then ask
+/// questions although it has read a pipe.
+pub(crate) fn reattach() {
+    if let Ok(terminal) = File::open("/dev/tty") {
+        // After a failure, `confirm` advises `--yes`.
+        let _failed = rustix::stdio::dup2_stdin(terminal);
+    }
 }
 
 /// Reads a line from standard input. A terminal does not show it.

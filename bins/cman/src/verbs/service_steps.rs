@@ -1,6 +1,6 @@
 //! The options for steps. Their order counts across the three names, which clap's derive ignores.
 
-use crate::service::step_options;
+use crate::service::{agent_option, step_options};
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use cman_cli::Failure;
 use cman_config::Step;
@@ -13,7 +13,14 @@ pub(super) struct StepOptions(BTreeMap<usize, (&'static str, String)>);
 impl StepOptions {
     /// clap would repeat a wrong value in its message, with the secrets in it.
     pub(super) fn parse(&self) -> Result<Vec<Step>, Failure> {
-        self.0.values().map(|(kind, text)| step_options::parse(kind, text)).collect()
+        let steps = self.0.values().map(|(kind, text)| step_options::parse(kind, text));
+        let mut steps = steps.collect::<Result<Vec<_>, _>>()?;
+        for step in &mut steps {
+            if let Step::Agent(agent) = step {
+                agent_option::read_secrets(agent)?;
+            }
+        }
+        Ok(steps)
     }
 }
 
@@ -29,7 +36,7 @@ impl Args for StepOptions {
                 "A step: a file system; `:TYPE:OPTIONS` may follow",
             ),
             option("unit", "UNIT", "A step: a systemd unit. Steps start in the given order"),
-            option("agent", "AGENT", "A step: an OCF agent, as 'NAME PARAMETER=VALUE...'"),
+            option("agent", "AGENT", "A step: an OCF agent, as 'NAME PARAMETER=VALUE...'; the value `-` is read from standard input"),
         ])
     }
 

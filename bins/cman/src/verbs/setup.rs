@@ -218,7 +218,7 @@ impl Backup {
 
 #[derive(Args, Debug)]
 pub(super) struct Restore {
-    /// A file of `cman backup`
+    /// A file of `cman backup`; `-` is standard input
     file: PathBuf,
     /// The node of this machine, if its host name and its addresses do not tell
     #[arg(long, value_name = "NODE", env = "CMAN_NODENAME", hide_env_values = true)]

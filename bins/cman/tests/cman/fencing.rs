@@ -1,7 +1,11 @@
 //! `cman fence`, with the agent `tests/agent.sh`.
 
 use crate::support::{Machine, Ran, file};
-use std::{fs, os::unix::fs::symlink, path::Path};
+use std::{
+    fs,
+    os::unix::fs::{PermissionsExt, symlink},
+    path::Path,
+};
 
 fn machine() -> Machine {
     let machine = Machine::new().configured();
@@ -110,6 +114,14 @@ fn a_password_in_a_file_reaches_only_the_agent() {
         machine.write("options", text);
         let ran = machine.cman("fence test");
         assert!(ran.err.contains(words) && !ran.err.contains("hush"), "{text}: {}", ran.err);
+    }
+    machine.write("options", "say=1\nfail=status");
+    let path = file(&machine, "options");
+    for (mode, is_exposed) in [(0o644, true), (0o600, false)] {
+        fs::set_permissions(&path, PermissionsExt::from_mode(mode)).unwrap();
+        let printed = machine.cman("fence test").err;
+        assert_eq!(printed.contains("has mode 0644"), is_exposed, "{printed}");
+        assert!(!printed.contains("***"), "{printed}");
     }
     machine.write("options", "# BMC\n\npassword = hu=sh\r\n");
     machine.cman("fence test").done();

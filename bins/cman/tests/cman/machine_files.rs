@@ -1,7 +1,7 @@
 //! `backup`, `restore` and `reset`, and the advice on a machine without a daemon.
 
 use crate::support::{Machine, file};
-use std::{fs, os::unix::fs::MetadataExt};
+use std::{fs, io::Write, os::unix::fs::MetadataExt};
 
 fn with_backup() -> Machine {
     let machine = Machine::new().configured();
@@ -28,6 +28,12 @@ fn a_restore_needs_a_whole_backup_and_a_machine_without_a_cluster() {
     fs::rename(file(&machine, "cluster.conf"), file(&machine, "state/cluster.conf")).unwrap();
     assert!(refusal().contains("was a member of a cluster"));
     let whole = fs::read(file(&machine, "saved")).unwrap();
+    let (pipe, mut writer) = std::io::pipe().unwrap();
+    writer.write_all(&whole).unwrap();
+    drop(writer);
+    let mut restore = machine.cman_command("restore - --keyfile key --name other -y");
+    let printed = String::from_utf8(restore.stdin(pipe).output().unwrap().stderr).unwrap();
+    assert!(printed.contains("was a member of a cluster"), "{printed}");
     for length in [0, whole.len() / 2, whole.len() - 1] {
         fs::write(file(&machine, "saved"), &whole[..length]).unwrap();
         assert!(refusal().contains("Cannot read the backup"), "{length}");

@@ -100,7 +100,9 @@ fn service(
         addresses
             .iter()
             .for_each(|(it, at)| owners.claim("address", &it.ip.to_string(), at, findings));
-        steps.iter().for_each(|(step, at)| owners.claim_step(step, at, findings));
+        for (index, (step, at)) in steps.iter().enumerate() {
+            owners.claim_step((name, index), step, at, findings);
+        }
     }
     let address_last = values::is_on(element, &settings::ADDRESS_LAST, findings);
     Some(ServiceConfig {

@@ -60,8 +60,10 @@ impl Owners {
         findings.report(Code::ServiceConflict, span.clone(), message, help);
     }
 
+    /// Claims the step at this index of a service.
     pub(super) fn claim_step(
         &mut self,
+        (service, index): (&str, usize),
         step: &Step,
         span: &Range<usize>,
         findings: &mut Findings<'_>,
@@ -77,6 +79,7 @@ impl Owners {
             Step::Agent(agent) if agent.parameters.iter().any(|(_, value)| value == HIDDEN) => {}
             Step::Agent(agent) => {
                 self.claim_as(("agent", format!("{agent:?}")), &agent.name, span, findings);
+                self.claim("instance name", &agent.instance(service, index), span, findings);
             }
         }
     }

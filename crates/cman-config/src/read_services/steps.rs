@@ -2,14 +2,16 @@
 
 use super::{Placed, mounts, within_limit};
 use crate::{
+    agent_parameters::{NAME, SECRET, needs_fourth_level},
     code::Code,
     diagnostic::Findings,
+    feature_level::LEVEL_ATTRIBUTE,
     own_units::{is_own_unit, is_refused_in_files},
     steps::{Agent, STEPS_MAX, Step},
     text::shown,
     value::{children, is_named, optional, required, span_of, tag_span},
 };
-use cman_types::secret::HIDDEN;
+use cman_types::{FeatureLevel, secret::HIDDEN};
 use roxmltree::{Attribute, Node};
 
 /// The limit of systemd, in bytes.
@@ -19,9 +21,6 @@ const NAME_MAX: usize = 64;
 /// Together these stay far below the limit of Linux for an environment.
 const PARAMETERS_MAX: usize = 64;
 const VALUE_MAX: usize = 4096;
-
-/// Types of file systems that the element `mount` cannot have. `none` is for bind mounts.
-const WITHOUT_DISK: [&str; 7] = ["ceph", "cifs", "glusterfs", "nfs", "nfs4", "none", "tmpfs"];
 
 /// The kinds of units that can be started and stopped.
 const UNIT_SUFFIXES: [&str; 8] =
@@ -100,6 +99,8 @@ fn agent(
         return None;
     }
     if is_name(&agent.provider, "-_.") && is_name(&agent.name, "-_.") {
+        check_own_parameters(&agent, element, findings);
+        check_level(&agent, element, findings);
         return Some(agent);
     }
     let message =
@@ -112,16 +113,46 @@ fn agent(
 /// What replaces an agent that mounts a disk or adds an address. cman could not keep those from a
 /// second service, or from being the address of a node.
 fn own_way(agent: &Agent) -> Option<&'static str> {
-    // A copy without secrets does not tell the type.
-    let has_no_disk = |(name, value): &(String, String)| {
-        name == "fstype" && (value == HIDDEN || WITHOUT_DISK.contains(&value.as_str()))
-    };
     match agent.name.as_str() {
-        "Filesystem" if !agent.parameters.iter().any(has_no_disk) => {
+        "Filesystem" if agent.level_without_disk().is_none() => {
             Some("use `--mount`, or the element `mount`")
         }
         "IPaddr" | "IPaddr2" | "IPv6addr" => Some("use `--address`, or the element `address`"),
         _ => None,
+    }
+}
+
+/// Checks the instance name, and the list of secrets. A copy without secrets has neither.
+fn check_own_parameters(agent: &Agent, element: Node<'_, '_>, findings: &mut Findings<'_>) {
+    if let Some(name) = agent.value(NAME).filter(|&name| name != HIDDEN && !is_name(name, "-_.")) {
+        let message = format!("`{NAME}` is \"{}\", which is not a valid name", shown(name));
+        let help = "write up to 64 letters, digits, `-`, `_` and `.`, such as lun1";
+        findings.report(Code::BadService, tag_span(element), message, help);
+    }
+    // The word is not repeated, because the operator may have written the secret itself.
+    if agent.marked_secrets().any(|name| name != HIDDEN && agent.value(name).is_none()) {
+        let message = format!("`{SECRET}` has a word that is not a parameter of this step");
+        let help = "list the names of the secret parameters, separated by commas";
+        findings.report(Code::BadService, tag_span(element), message, help);
+    }
+}
+
+/// Reports an agent that nodes with release 0.4.0 could not run, while the level admits them.
+fn check_level(agent: &Agent, element: Node<'_, '_>, findings: &mut Findings<'_>) {
+    let level = element.document().root_element().attribute(LEVEL_ATTRIBUTE);
+    if level.and_then(|level| level.trim().parse().ok()).map(FeatureLevel) >= Some(agent.level()) {
+        return;
+    }
+    let help = format!("write {LEVEL_ATTRIBUTE}=\"4\" in `<cluster>` when all nodes support it");
+    if agent.level_without_disk() == Some(FeatureLevel::FOURTH) {
+        // This is an error, because those nodes would refuse the whole file.
+        let message = "the agent Filesystem needs feature level 4 for this kind of file system";
+        findings.report(Code::BadService, tag_span(element), message, help);
+    } else if let Some((name, _)) =
+        agent.parameters.iter().find(|(name, _)| needs_fourth_level(name))
+    {
+        let message = format!("`{name}` needs feature level 4: older nodes cannot run this step");
+        findings.report(Code::UnknownAttribute, tag_span(element), message, help);
     }
 }
 

@@ -235,8 +235,11 @@ impl Locks {
         mut terms: LockTerms,
         out: &mut Outbox,
     ) -> Result<(), LockOutcome> {
+        // Such a request is never granted, so it does no harm that older members ignore it. It lets
+        // a command question the keepers before it raises the level (KP-36).
+        let is_question = terms.name.is_service() && !terms.is_candidate;
         let refusals = [
-            (self.gate.rules.level < FeatureLevel::SECOND, LockError::Level),
+            (self.gate.rules.level < FeatureLevel::SECOND && !is_question, LockError::Level),
             (self.numbers.contains_key(&client), LockError::NumberInUse),
             (self.own.len() >= REQUESTS_MAX, LockError::TooMany),
             (self.gate.rules.lacks_fencing(terms.kind, self.me), LockError::NoFencing),

@@ -1,7 +1,7 @@
 //! The steps of a service, as files and questions carry them.
 
-use cman_config::{Agent, Config, GENERATED_PREFIX, Mount, ServiceConfig, Step};
-use cman_types::secret::{HIDDEN, is_secret};
+use cman_config::{Agent, Config, GENERATED_PREFIX, Mount, ServiceConfig, Step, agent_parameters};
+use cman_types::secret::HIDDEN;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// The steps of a service whose units cman generates.
@@ -26,21 +26,22 @@ impl StepList {
         ServiceConfig::target_of(&self.service)
     }
 
-    /// The name of a step that no other step of the cluster has.
-    pub fn instance(&self, index: usize) -> String {
-        format!("{}-{}", self.service, index + 1)
-    }
-
-    /// What operators call a step. It has its number if another step has the same name.
+    /// What operators call a step. If another step has the same title, it has its instance name or
+    /// its number too.
     pub fn title(&self, index: usize) -> String {
-        let name = self.steps[index].to_string();
-        let is_shared = self.steps.iter().filter(|step| step.to_string() == name).count() > 1;
-        if is_shared { format!("{name} (step {})", index + 1) } else { name }
+        let step = &self.steps[index];
+        let title = step.to_string();
+        let is_shared = self.steps.iter().filter(|other| other.to_string() == title).count() > 1;
+        match step.agent().and_then(|agent| agent.value(agent_parameters::NAME)) {
+            _ if !is_shared => title,
+            Some(name) => format!("{title} ({name})"),
+            None => format!("{title} (step {})", index + 1),
+        }
     }
 
     /// The unit that runs a step.
     pub fn unit(&self, index: usize) -> String {
-        let generated = || format!("{GENERATED_PREFIX}{}.service", self.instance(index));
+        let generated = || format!("{GENERATED_PREFIX}{}-{}.service", self.service, index + 1);
         self.steps.get(index).and_then(Step::unit).map_or_else(generated, str::to_owned)
     }
 
@@ -51,9 +52,7 @@ impl StepList {
 
     /// Its agents.
     pub fn agents(&self) -> impl Iterator<Item = &Agent> {
-        self.steps
-            .iter()
-            .filter_map(|step| if let Step::Agent(agent) = step { Some(agent) } else { None })
+        self.steps.iter().filter_map(Step::agent)
     }
 
     /// Its mounts.
@@ -107,9 +106,11 @@ fn without_secrets(mut step: Step) -> Step {
     match &mut step {
         Step::Mount(mount) => mount.options = None,
         Step::Unit(_) => {}
-        Step::Agent(Agent { parameters, .. }) => {
-            let secrets = parameters.iter_mut().filter(|(name, value)| is_secret(name, value));
-            secrets.for_each(|(_, value)| HIDDEN.clone_into(value));
+        Step::Agent(agent) => {
+            let secrets = agent.parameters.iter().filter(|(name, _)| agent.is_secret(name));
+            for name in Vec::from_iter(secrets.map(|(name, _)| name.clone())) {
+                agent.set(&name, Some(HIDDEN.to_owned()));
+            }
         }
     }
     step

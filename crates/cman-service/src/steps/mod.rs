@@ -6,10 +6,12 @@
 //! | `composition` | the units that belong to such a service |
 //! | `unit_files` | the units that cman generates (KP-30) |
 //! | [`ocf`] | the metadata and the exit statuses of agents |
+//! | `mask` | removes the values of parameters from the output of agents |
 //! | `schedule` | when the keeper monitors, probes or stops a mount or an agent |
 
 mod composition;
 mod list;
+mod mask;
 pub mod ocf;
 mod schedule;
 #[cfg(test)]
@@ -17,5 +19,6 @@ mod tests;
 mod unit_files;
 
 pub use list::{StepList, Trial};
+pub use mask::{Mask, is_worth_hiding};
 pub use schedule::{Finding, Operation, Progress, Schedule, Task};
 pub use unit_files::{Paths, mount_link, unit_files};

@@ -1,6 +1,10 @@
 //! What the OCF standard says about the metadata and the exit statuses of an agent.
 
-use cman_config::Agent;
+use cman_config::{
+    Agent,
+    agent_parameters::{TIMEOUTS, VALIDATE, is_universal},
+    parse_duration,
+};
 use cman_types::secret::HIDDEN;
 use core::time::Duration;
 use roxmltree::{Document, Node, ParsingOptions};
@@ -9,6 +13,8 @@ use std::collections::BTreeMap;
 
 /// The action has succeeded, or the resource runs.
 pub const SUCCESS: i32 = 0;
+/// A parameter is not valid on this node.
+const WRONG_ARGUMENTS: i32 = 2;
 /// The agent lacks this action.
 pub const UNIMPLEMENTED: i32 = 3;
 /// The agent or a program that it needs is missing.
@@ -25,26 +31,28 @@ pub const REASON_PREFIX: &str = "ocf-exit-reason:";
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(20);
 const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3600);
 
-/// Each agent accepts this parameter, which selects a more thorough `monitor`.
-const CHECK_LEVEL: &str = "OCF_CHECK_LEVEL";
-
-/// The parameters that replace time limits of the metadata, each with its action.
-const TIMEOUT_PARAMETERS: [(&str, &str); 3] = [
-    ("cman_start_timeout", "start"),
-    ("cman_stop_timeout", "stop"),
-    ("cman_monitor_timeout", "monitor"),
+/// Agents that serve nothing until they are promoted. Most others that list the action `promote`
+/// also have a plain mode, and their metadata do not tell the two kinds apart.
+const ONLY_PROMOTED: [&str; 13] = [
+    "SAPHana",
+    "SAPHanaController",
+    "Stateful",
+    "ag",
+    "conntrackd",
+    "drbd",
+    "galera",
+    "mariadb",
+    "mpathpersist",
+    "ovndb-servers",
+    "pgsqlms",
+    "rabbitmq-server-ha",
+    "sg_persist",
 ];
-/// With the value `off`, this parameter leaves out `validate-all`.
-pub const VALIDATE_PARAMETER: &str = "cman_validate";
-
-/// These agents have promoted roles, but `start` alone gives a server that accepts writes. Metadata
-/// do not tell them from an agent like that of DRBD, which would seem to run and serve nothing.
-const WITH_PLAIN_MODE: [&str; 2] = ["heartbeat:mysql", "heartbeat:pgsql"];
 
 /// What an exit status means.
 pub const fn meaning(status: i32) -> &'static str {
     match status {
-        2 => "wrong arguments",
+        WRONG_ARGUMENTS => "wrong arguments",
         UNIMPLEMENTED => "not implemented",
         4 => "no permission",
         NOT_INSTALLED => "not installed",
@@ -59,9 +67,15 @@ pub const fn is_rejection(status: i32) -> bool {
     matches!(status, 2..=6)
 }
 
-/// KP-33: whether nothing runs after a failed `stop`, by the status of `monitor`.
-pub const fn has_stopped(monitor: i32, was_start_rejected: bool) -> bool {
-    monitor == NOT_RUNNING || was_start_rejected && is_rejection(monitor)
+/// KP-35: whether a probe that has failed with this status is followed by a stop. With the other
+/// two, the agent says that the resource cannot run on this node at all.
+pub const fn needs_stop_after_probe(status: i32) -> bool {
+    !matches!(status, WRONG_ARGUMENTS | NOT_INSTALLED)
+}
+
+/// KP-33: whether nothing runs after both `start` and `stop` have failed, by the status of a probe.
+pub const fn has_never_started(probe: i32, was_start_rejected: bool) -> bool {
+    probe == NOT_RUNNING || was_start_rejected && is_rejection(probe)
 }
 
 /// The actions of an agent, each with its time limit.
@@ -87,6 +101,9 @@ pub struct Metadata {
     pub timeouts: Timeouts,
     /// Whether a trial runs `validate-all`.
     pub validates: bool,
+    /// How the parameters contradict the metadata, as a clause. Only a trial refuses that: an
+    /// upgrade may change the metadata, and must not take the standbys from a service (KP-35).
+    pub mismatch: Option<String>,
     /// The parameters that tell its resources apart.
     unique: Vec<String>,
 }
@@ -94,8 +111,7 @@ pub struct Metadata {
 impl Metadata {
     /// KP-36: whether this agent of a trial may stand for the resource of one that runs.
     pub fn may_be_same(&self, new: &Agent, running: &Agent) -> bool {
-        let agrees =
-            |name: &String| [value(running, name), Some(HIDDEN)].contains(&value(new, name));
+        let agrees = |name: &String| [running.value(name), Some(HIDDEN)].contains(&new.value(name));
         new.full_name() == running.full_name() && self.unique.iter().all(agrees)
     }
 }
@@ -118,59 +134,58 @@ pub fn check_metadata(agent: &Agent, text: &str) -> Result<Metadata, String> {
         let longest = timeouts.0.entry(name.to_owned()).or_default();
         *longest = timeout.max(*longest);
     }
-    if timeouts.has("promote") && !WITH_PLAIN_MODE.contains(&agent.full_name().as_str()) {
-        return Err("it has promoted roles, which cman lacks; use a unit, or Pacemaker".to_owned());
+    if timeouts.has("promote") && ONLY_PROMOTED.contains(&agent.name.as_str()) {
+        return Err("it needs promoted roles, which cman lacks; use a unit, or Pacemaker".into());
     }
-    let known: Vec<_> = named("parameter").map(|(name, _)| name).collect();
-    let mut given = agent.parameters.iter().map(|(name, _)| name.as_str());
-    if let Some(name) = given.find(|name| !known.contains(name) && !is_reserved(name)) {
-        let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
-        return Err(format!("it has no parameter {name}; it has {known}"));
-    }
-    let is_missing = |name| value(agent, name).is_none_or(str::is_empty);
-    if let Some((name, _)) =
-        named("parameter").find(|&(name, element)| is_required(element) && is_missing(name))
-    {
-        return Err(format!("it needs the parameter {name}"));
-    }
-    let unique = named("parameter")
-        .filter(|&(_, element)| is_unique(element))
-        .map(|(name, _)| name.to_owned());
+    let parameters: Vec<_> = named("parameter").collect();
+    let too_short = extend_timeouts(&mut timeouts, agent)?;
+    let unique = parameters.iter().filter(|&&(_, element)| is_unique(element));
     Ok(Metadata {
         validates: wants_validation(agent)? && timeouts.has("validate-all"),
-        timeouts: with_given_timeouts(timeouts, agent)?,
-        unique: unique.collect(),
+        timeouts,
+        mismatch: wrong_parameter(agent, &parameters).or(too_short),
+        unique: unique.map(|&(name, _)| name.to_owned()).collect(),
     })
 }
 
-fn value<'a>(agent: &'a Agent, parameter: &str) -> Option<&'a str> {
-    agent.parameters.iter().find(|(name, _)| name == parameter).map(|(_, value)| value.as_str())
-}
-
-fn is_reserved(parameter: &str) -> bool {
-    [CHECK_LEVEL, VALIDATE_PARAMETER].contains(&parameter)
-        || TIMEOUT_PARAMETERS.iter().any(|(name, _)| *name == parameter)
+/// Finds a parameter that the agent does not know, or one that it misses.
+fn wrong_parameter(agent: &Agent, described: &[(&str, Node<'_, '_>)]) -> Option<String> {
+    let known: Vec<_> = described.iter().map(|&(name, _)| name).collect();
+    let mut given = agent.parameters.iter().map(|(name, _)| name.as_str());
+    if let Some(name) = given.find(|name| !known.contains(name) && !is_universal(name)) {
+        let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
+        return Some(format!("it has no parameter {name}; it has {known}"));
+    }
+    let is_missing = |name| agent.value(name).is_none_or(str::is_empty);
+    let (name, _) =
+        described.iter().find(|&&(name, element)| is_required(element) && is_missing(name))?;
+    Some(format!("it needs the parameter {name}"))
 }
 
 fn wants_validation(agent: &Agent) -> Result<bool, String> {
-    match value(agent, VALIDATE_PARAMETER) {
+    match agent.value(VALIDATE) {
         None | Some("on") => Ok(true),
         Some("off") => Ok(false),
-        Some(_) => Err(format!("{VALIDATE_PARAMETER} must be on or off")),
+        Some(_) => Err(format!("{VALIDATE} must be on or off")),
     }
 }
 
-fn with_given_timeouts(mut timeouts: Timeouts, agent: &Agent) -> Result<Timeouts, String> {
-    for (name, action) in TIMEOUT_PARAMETERS {
-        let Some(text) = value(agent, name) else { continue };
-        // With a shorter limit, a mistake could let each stop fail, which fences the node.
+/// Applies the time limits of the parameters. One that is below that of the metadata has no effect,
+/// and is named in the result: it could let each stop fail, which fences the node.
+fn extend_timeouts(timeouts: &mut Timeouts, agent: &Agent) -> Result<Option<String>, String> {
+    let mut too_short = None;
+    for (name, action) in TIMEOUTS {
+        let Some(text) = agent.value(name) else { continue };
         let least = timeouts.of(action);
-        let given = duration(text).filter(|given| *given >= least).ok_or_else(|| {
-            format!("{name} must be a time such as 300s or 5m, and at least {}s", least.as_secs())
-        })?;
-        timeouts.0.insert(action.to_owned(), given);
+        let expected =
+            format!("{name} must be a time such as 300s or 5m, and at least {}s", least.as_secs());
+        match duration(text) {
+            Some(given) if given >= least => drop(timeouts.0.insert(action.to_owned(), given)),
+            Some(_) => too_short = Some(expected),
+            None => return Err(expected),
+        }
     }
-    Ok(timeouts)
+    Ok(too_short)
 }
 
 fn is_unique(parameter: Node<'_, '_>) -> bool {
@@ -189,14 +204,5 @@ fn is_required(parameter: Node<'_, '_>) -> bool {
 }
 
 fn duration(text: &str) -> Option<Duration> {
-    let (number, unit) = text.split_at(text.bytes().take_while(u8::is_ascii_digit).count());
-    let unit_ms = match unit.trim() {
-        "ms" | "msec" => 1,
-        "" | "s" | "sec" => 1000,
-        "m" | "min" => 60_000,
-        "h" | "hr" => 3_600_000,
-        _ => return None,
-    };
-    let number = number.parse::<u64>().ok().filter(|number| *number > 0)?;
-    Some(Duration::from_millis(number.saturating_mul(unit_ms)).min(TIMEOUT_MAX))
+    Some(parse_duration(text).filter(|time| !time.is_zero())?.min(TIMEOUT_MAX))
 }

@@ -42,6 +42,8 @@ pub enum Finding {
     Running,
     /// Nothing of it runs.
     Stopped,
+    /// The probe of an agent has failed, so a part of it may run, or may have been left behind.
+    Unclean(String),
     /// Anything else, as a clause.
     Problem(String),
 }
@@ -67,6 +69,8 @@ struct Entry {
     due_at: Instant,
     is_probed: bool,
     obstacle: Option<String>,
+    /// From when on an unclean probe is followed by a stop (again).
+    cleanup_at: Instant,
     failures: u32,
     /// Why the monitor counts it as ended.
     end: Option<String>,
@@ -183,6 +187,12 @@ impl Schedule {
         next.filter(|entry| now >= due_at(entry))
     }
 
+    /// KP-35: whether the step of the present probe is to be stopped if it is unclean.
+    pub fn is_cleanup_due(&self, now: Instant) -> bool {
+        let index = self.task.map(|task| task.index);
+        self.entries.iter().any(|entry| Some(entry.index) == index && now >= entry.cleanup_at)
+    }
+
     /// Notes the result of the present task. Returns whether the service has to be observed.
     pub fn finish(&mut self, now: Instant, finding: Finding) -> bool {
         let index = self.task.take().map(|task| task.index);
@@ -190,9 +200,9 @@ impl Schedule {
             return false;
         };
         let (pause, is_news) = match self.operation {
-            Operation::Probe => entry.probed(finding),
+            Operation::Probe => entry.probed(now, finding),
             Operation::Monitor => entry.monitored(finding),
-            Operation::Stop => (RETRY_PAUSE, true),
+            Operation::Stop => entry.stopped(now, &finding),
         };
         entry.due_at = now + pause;
         self.is_calm &= !is_news;
@@ -239,12 +249,34 @@ impl Schedule {
 
 impl Entry {
     /// Returns the pause until the next probe, and whether something has changed.
-    fn probed(&mut self, finding: Finding) -> (Duration, bool) {
+    fn probed(&mut self, now: Instant, finding: Finding) -> (Duration, bool) {
+        match finding {
+            Finding::Unclean(_) if now >= self.cleanup_at => {
+                // The step gets a trace, and so a stop. Only the probe after that counts. If that
+                // one fails too, further stops would not help.
+                self.cleanup_at = Instant::FAR;
+                self.is_probed = false;
+                return (Duration::ZERO, true);
+            }
+            Finding::Running | Finding::Stopped => self.cleanup_at = Instant::ZERO,
+            Finding::Unclean(_) | Finding::Problem(_) => {}
+        }
         let is_news = !std::mem::replace(&mut self.is_probed, true) || finding == Finding::Running;
-        let obstacle = if let Finding::Problem(problem) = finding { Some(problem) } else { None };
+        let obstacle = match finding {
+            Finding::Unclean(problem) | Finding::Problem(problem) => Some(problem),
+            Finding::Running | Finding::Stopped => None,
+        };
         let before = std::mem::replace(&mut self.obstacle, obstacle);
         let pause = if self.obstacle.is_some() { MONITOR_INTERVAL } else { PROBE_INTERVAL };
         (pause, is_news || before != self.obstacle)
+    }
+
+    /// The same for a stop. One that has failed after an unclean probe gets another chance later.
+    fn stopped(&mut self, now: Instant, finding: &Finding) -> (Duration, bool) {
+        if *finding != Finding::Stopped {
+            self.cleanup_at = self.cleanup_at.min(now + PROBE_INTERVAL);
+        }
+        (RETRY_PAUSE, true)
     }
 
     /// The same for a monitor.
@@ -254,7 +286,7 @@ impl Entry {
             Finding::Running => (0, None),
             Finding::Stopped => (FAILURES_MAX, Some("it no longer runs".to_owned())),
             Finding::Problem(_) if self.failures + 1 < FAILURES_MAX => (self.failures + 1, None),
-            Finding::Problem(problem) => (FAILURES_MAX, Some(problem)),
+            Finding::Unclean(problem) | Finding::Problem(problem) => (FAILURES_MAX, Some(problem)),
         };
         let is_in_doubt = self.failures > 0 && self.end.is_none();
         (if is_in_doubt { RETRY_PAUSE } else { MONITOR_INTERVAL }, before != self.end)

@@ -83,6 +83,29 @@ fn a_failed_probe_is_an_obstacle_until_one_passes() {
     assert_eq!(node.after(1), Some((0, Operation::Probe)));
 }
 
+/// KP-35
+#[test]
+fn an_unclean_step_is_stopped_once_and_probed_again() {
+    let unclean = || Finding::Unclean("stale".into());
+    for (stop, is_repeated) in [(Finding::Stopped, false), (problem(), true)] {
+        let mut node = Node::standby();
+        node.runs(0, (1, Operation::Probe), Finding::Stopped);
+        node.runs(0, (0, Operation::Probe), unclean());
+        assert!(!node.schedule.is_probed() && node.schedule.obstacle().is_none());
+
+        node.progress[0].has_trace = true;
+        node.schedule.stop(node.now);
+        node.runs(0, (0, Operation::Stop), stop);
+        node.progress[0].has_trace = false;
+        node.runs(0, (0, Operation::Probe), unclean());
+        assert_eq!(node.schedule.obstacle().unwrap(), "agent a: stale");
+
+        node.runs(60, (1, Operation::Probe), Finding::Stopped);
+        assert_eq!(node.after(0), Some((0, Operation::Probe)));
+        assert_eq!(node.schedule.is_cleanup_due(node.now), is_repeated);
+    }
+}
+
 /// KP-34
 #[test]
 fn three_failed_monitors_in_a_row_end_a_step() {
@@ -125,8 +148,8 @@ fn a_failed_stop_is_repeated_before_the_earlier_step_stops() {
 /// KP-33
 #[test]
 fn only_an_agent_that_has_never_acted_may_refuse_its_stop() {
-    assert!(ocf::has_stopped(7, false) && ocf::has_stopped(6, true));
-    assert!(!ocf::has_stopped(6, false) && !ocf::has_stopped(1, true));
+    assert!(ocf::has_never_started(7, false) && ocf::has_never_started(6, true));
+    assert!(!ocf::has_never_started(6, false) && !ocf::has_never_started(1, true));
 }
 
 /// KP-36
@@ -139,10 +162,11 @@ fn parameters_and_time_limits_come_from_the_metadata() {
     let check = |parameters, text| ocf::check_metadata(&agent("a", parameters), text);
     let timeouts = check(&["path"], text).unwrap().timeouts;
     assert_eq!(["start", "stop", "monitor"].map(|it| timeouts.of(it).as_secs()), [120, 7, 20]);
-    assert_eq!(check(&["port"], text).unwrap_err(), "it needs the parameter path");
-    assert_eq!(check(&["pat"], text).unwrap_err(), "it has no parameter pat; it has path, port");
+    let mismatch = |parameters| check(parameters, text).unwrap().mismatch.unwrap_or_default();
+    assert_eq!(mismatch(&["path", "trace_ra", "cman_env_HTTPS_PROXY", "cman_name"]), "");
+    assert_eq!(mismatch(&["port"]), "it needs the parameter path");
+    assert_eq!(mismatch(&["pat"]), "it has no parameter pat; it has path, port");
     assert!(check(&["path"], "usage").unwrap_err().contains("no XML"));
-    assert!(check(&["path"], &text.replace("stop", "promote")).unwrap_err().contains("roles"));
 }
 
 /// KP-36
@@ -175,9 +199,11 @@ fn a_parameter_extends_a_time_limit() {
     let limits = |time: &str| {
         let agent = Agent::new("a", vec![("cman_stop_timeout".into(), time.into())]);
         let metadata = ocf::check_metadata(&agent, r#"<action name="stop" timeout="90"/>"#);
-        metadata.map(|it| ["start", "stop"].map(|action| it.timeouts.of(action).as_secs()))
+        let ocf::Metadata { timeouts, mismatch, .. } = metadata?;
+        mismatch.map_or(Ok(["start", "stop"].map(|action| timeouts.of(action).as_secs())), Err)
     };
     assert_eq!(limits("5m"), Ok([20, 300]));
+    assert_eq!(limits("1m40s"), Ok([20, 100]));
     for wrong in ["5ms", "5", "0", "", "long"] {
         assert!(limits(wrong).unwrap_err().ends_with("at least 90s"), "{wrong}");
     }
@@ -187,8 +213,8 @@ fn a_parameter_extends_a_time_limit() {
 fn an_agent_with_roles_needs_a_plain_mode() {
     let passes = |name| ocf::check_metadata(&agent(name, &[]), "<action name='promote'/>").is_ok();
     assert_eq!(
-        ["pgsql", "mysql", "linbit:drbd", "other:pgsql"].map(passes),
-        [true, true, false, false]
+        ["pgsql", "portblock", "db2", "other:app", "linbit:drbd", "Stateful"].map(passes),
+        [true, true, true, true, false, false]
     );
 }
 

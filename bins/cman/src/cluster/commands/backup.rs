@@ -6,7 +6,8 @@
 use super::invite;
 use crate::{
     cluster::{invitation::ClusterFiles, report::archive},
-    ui::{Answer, json::Schema},
+    config::files::is_standard,
+    ui::{Answer, json::Schema, terminal},
 };
 use cman_cli::Failure;
 use cman_config::{Config, FILE_SIZE_MAX};
@@ -15,7 +16,8 @@ use cman_submit::Cluster;
 use flate2::read::GzDecoder;
 use serde::Serialize;
 use std::{
-    io::{self, ErrorKind, Read},
+    fs::File,
+    io::{self, ErrorKind, IsTerminal, Read},
     path::Path,
 };
 use zeroize::Zeroizing;
@@ -64,8 +66,30 @@ pub(super) fn answer(beginning: &str, config: &Config, advice: &str) -> Answer {
     Answer { messages: vec![advice.to_owned()], ..Answer::new(text, json) }
 }
 
-pub(super) fn read(path: &Path) -> Result<ClusterFiles, Failure> {
-    regular_file::open(path).and_then(unpack).map_err(|error| {
+/// Reads a backup from a file, or from a pipe, so that a decrypted copy need not touch a disk.
+pub(super) fn read_file_or_pipe(path: &Path) -> Result<ClusterFiles, Failure> {
+    if is_standard(path) || path == Path::new("/dev/stdin") {
+        if io::stdin().is_terminal() {
+            let advice = "Pipe the backup in, as in `gpg -d backup.gpg | cman restore -`.";
+            return Err(Failure::new("Standard input is a terminal.", advice));
+        }
+        let files = explained(path, unpack(io::stdin().lock()))?;
+        terminal::reattach();
+        Ok(files)
+    } else if path.starts_with("/dev/fd") {
+        // The shell passes `<(command)` like this.
+        explained(path, File::open(path).and_then(unpack))
+    } else {
+        read(path)
+    }
+}
+
+fn read(path: &Path) -> Result<ClusterFiles, Failure> {
+    explained(path, regular_file::open(path).and_then(unpack))
+}
+
+fn explained(path: &Path, result: io::Result<ClusterFiles>) -> Result<ClusterFiles, Failure> {
+    result.map_err(|error| {
         Failure::new(
             format!("Cannot read the backup {}: {error}.", path.display()),
             "Name a file that `cman backup` has written.",

@@ -14,9 +14,11 @@ use cman_client::{
     Error,
     ipc::{EventMessage, StatusReply},
 };
-use cman_config::redact;
+use cman_config::{Step, has_secrets, redact};
 use cman_io::regular_file;
 use cman_overview::events;
+use cman_record::censor::without_marked;
+use cman_service::{inquiry, steps::Mask};
 use cman_types::secret::HIDDEN;
 use jiff::Timestamp;
 use serde::Serialize;
@@ -36,8 +38,13 @@ const LISTEN: Duration = Duration::from_millis(300);
 pub(crate) fn run(common: &Common, args: &Report) -> Result<(), Failure> {
     let mut parts = Parts::default();
     let status = parts.daemon(common);
-    parts.configuration(common, &config_file(args, status.as_ref()));
-    parts.add("system.txt", without_checks(&system::facts()));
+    let config = parts.configuration(common, &config_file(args, status.as_ref()));
+    if status.is_some() {
+        parts.recorder(common, &config);
+    }
+    // The journal has the output of what agents have started, and that of earlier releases.
+    let mask = parameter_mask(&config);
+    parts.add("system.txt", system::facts(|journal| mask.apply(&without_checks(journal))));
     parts.add_list_of_problems();
 
     let now = Timestamp::now();
@@ -54,6 +61,12 @@ pub(crate) fn run(common: &Common, args: &Report) -> Result<(), Failure> {
 /// The path of the configuration: the running daemon knows it best.
 fn config_file(args: &Report, status: Option<&StatusReply>) -> PathBuf {
     status.map_or_else(|| args.config.clone(), |status| status.daemon.config_file.clone().into())
+}
+
+fn parameter_mask(config: &[u8]) -> Mask {
+    let services = cman_config::parse("", config).map(|parsed| parsed.config.services);
+    let services = services.unwrap_or_default();
+    Mask::of(services.iter().flat_map(|service| &service.steps).filter_map(Step::agent))
 }
 
 /// The name of the archive. Characters that are unsafe in a path are replaced.
@@ -127,24 +140,40 @@ impl Parts {
         if let Some(events) = self.keep_or_note("present", present(common)) {
             self.add_lines("present.txt", &events);
         }
-        let recorder = common.connect_admin().and_then(|mut admin| admin.recorder());
-        if let Some(recorder) = self.keep_or_note("recorder", recorder) {
-            self.add("recorder.bin", recorder);
-        }
         status
     }
 
-    /// The configuration without its secrets, and the state of its witness.
-    /// The key file is never read.
-    fn configuration(&mut self, common: &Common, path: &Path) {
+    /// The flight recorder, without the messages that may contain secrets (KP-39).
+    fn recorder(&mut self, common: &Common, config: &[u8]) {
+        let is_plain = cman_config::parse("", config).is_ok_and(|parsed| !parsed.config.encryption);
+        if is_plain && has_secrets(config) {
+            let reason = "encryption is off, so it may contain the secrets of the configuration";
+            return self.problem("recorder", &reason);
+        }
+        let recording = common.connect_admin().and_then(|mut admin| admin.recorder());
+        let Some(recording) = self.keep_or_note("recorder", recording) else { return };
+        // The questions to the keepers carry the parameters of agents, and the commands of checks.
+        match without_marked(recording, inquiry::PREFIX.as_bytes()) {
+            Ok(recording) => self.add("recorder.bin", recording),
+            Err(error) => self.problem("recorder", &error),
+        }
+    }
+
+    /// Adds the configuration without its secrets, and the state of its witness. The key file is
+    /// never read. Returns the whole configuration, or nothing if it cannot be read.
+    fn configuration(&mut self, common: &Common, path: &Path) -> Vec<u8> {
         match regular_file::read(path, CONFIG_MAX) {
             Ok(bytes) => {
                 self.add("cluster.conf", redact(&String::from_utf8_lossy(&bytes)));
                 if cman_config::parse("", &bytes).is_ok_and(|it| it.config.witness.is_some()) {
                     self.witness(common);
                 }
+                bytes
             }
-            Err(error) => self.problem(&path.display().to_string(), &error),
+            Err(error) => {
+                self.problem(&path.display().to_string(), &error);
+                Vec::new()
+            }
         }
     }
 

@@ -21,7 +21,7 @@ pub(crate) fn run(
     start: &Start,
     confirm: impl FnOnce(&str) -> Result<(), Failure>,
 ) -> Result<Answer, Failure> {
-    let mut files = backup::read(path)?;
+    let mut files = backup::read_file_or_pipe(path)?;
     let stored = EditableFile::read(&path.to_string_lossy(), &files.config)?;
     // MT-05
     let plain = cman_edit::without_maintenance(&stored)?;

@@ -28,17 +28,18 @@ const FILES: [&str; 14] = [
 ];
 
 /// Programs that change nothing.
-const PROGRAMS: [&[&str]; 6] = [
+const PROGRAMS: [&[&str]; 5] = [
     &["ip", "-details", "-statistics", "address"],
     &["ip", "route", "show", "table", "all"],
     &["ip", "maddress"],
-    &["systemctl", "status", "--no-pager", "cman"],
+    &["systemctl", "status", "--no-pager", "--lines=0", "cman"],
     &["systemctl", "list-units", "--no-pager", "--all", "cman*"],
-    &["journalctl", "--no-pager", "--lines=5000", "--unit=cman*"],
 ];
+const JOURNAL: &[&str] = &["journalctl", "--no-pager", "--lines=5000", "--unit=cman*"];
 
-/// Collects all of them. A missing part is replaced by the error.
-pub(crate) fn facts() -> String {
+/// Collects all of them. A missing part is replaced by the error. `censor` removes the secrets
+/// from the journal.
+pub(crate) fn facts(censor: impl Fn(&str) -> String) -> String {
     let mut text = String::new();
     for path in FILES {
         push(&mut text, path, read(path));
@@ -46,6 +47,8 @@ pub(crate) fn facts() -> String {
     for program in PROGRAMS {
         push(&mut text, &format!("$ {}", program.join(" ")), run(program));
     }
+    let journal = run(JOURNAL).map(|journal| censor(&journal));
+    push(&mut text, &format!("$ {}", JOURNAL.join(" ")), journal);
     text
 }
 

@@ -6,11 +6,15 @@
 //! | [`faults`] | steps that fail or hang |
 //! | [`foreign`] | uses of a disk and mounts that are not those of the service |
 //! | [`input`] | wrong and unusual settings |
+//! | [`agents`] | what agents expect from Pacemaker; secret parameters |
+//! | [`real`] | real agents and file systems, through a move, a crash and a cut |
 
+mod agents;
 mod faults;
 mod foreign;
 mod input;
 mod life;
+mod real;
 
 use super::site::{PAIR, Site};
 use anyhow::Result;

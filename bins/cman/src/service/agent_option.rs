@@ -1,0 +1,232 @@
+//! The value of `--agent`: `NAME PARAMETER=VALUE...`, or a resource as pcs and crm write it.
+//!
+//! No message repeats a word of the option, because it may be a part of a password.
+
+use super::undo::quoted;
+use crate::ui::{output, terminal};
+use cman_cli::Failure;
+use cman_config::{
+    Agent,
+    agent_parameters::{CHECK_LEVEL, NAME, SECRET, TIMEOUTS},
+    parse_duration, shown,
+};
+
+/// This value is read from standard input, so that it is in no list of processes.
+pub(crate) const FROM_INPUT: &str = "-";
+
+/// What the following `NAME=VALUE` words belong to.
+#[derive(Clone, Copy)]
+enum Section<'a> {
+    Parameters,
+    /// `op` was the last word, so an action has to follow.
+    Operations,
+    Operation(&'a str),
+}
+
+fn wrong(problem: &str) -> Failure {
+    Failure::new(
+        format!("`--agent` {problem}, expected 'NAME PARAMETER=VALUE...'."),
+        "Quote a value with blanks as for the shell: 'exportfs directory=\"/srv/a b\"'.",
+    )
+}
+
+pub(super) fn parse(text: &str) -> Result<Agent, Failure> {
+    let words = words(text)?;
+    let words: Vec<_> = words.iter().map(String::as_str).collect();
+    // pcs and crm put the name of the resource before its agent, which they write with a class.
+    let is_agent = |word: &str| word.contains(':') && !word.contains('=');
+    let (instance, name, rest) = match words.as_slice() {
+        ["primitive", instance, name, rest @ ..] if !name.contains('=') => {
+            (Some(instance), name, rest)
+        }
+        [instance, name, rest @ ..] if is_agent(name) && !instance.contains([':', '=']) => {
+            (Some(instance), name, rest)
+        }
+        [name, rest @ ..] if !name.contains('=') => (None, name, rest),
+        _ => return Err(wrong("has no name")),
+    };
+    let name = ocf_name(name)?;
+    let mut parameters = parameters(rest, words.len() - rest.len())?;
+    parameters.extend(instance.map(|&instance| (NAME.to_owned(), instance.to_owned())));
+    Ok(Agent::new(name, parameters))
+}
+
+fn words(text: &str) -> Result<Vec<String>, Failure> {
+    // For the shell, `#` begins a comment. No argument contains NUL, so that can stand in for it.
+    let words = shlex::split(&text.replace('#', "\0"));
+    let words = words.ok_or_else(|| wrong("has a quote that is not closed"))?;
+    // A backslash at the end of a line leaves an empty word.
+    Ok(words.iter().filter(|word| !word.is_empty()).map(|word| word.replace('\0', "#")).collect())
+}
+
+/// Refuses the classes of Pacemaker's resources that are not OCF agents.
+fn ocf_name(name: &str) -> Result<&str, Failure> {
+    match name.split_once(':') {
+        Some(("systemd" | "service" | "lsb", unit)) => Err(Failure::new(
+            format!("{} is a systemd unit, not an OCF agent.", shown(name)),
+            format!("Write `--unit {}`.", shown(unit)),
+        )),
+        Some(("stonith", _)) => Err(Failure::new(
+            format!("{} is a fence agent, not an OCF agent.", shown(name)),
+            "Use `cman fence add`.",
+        )),
+        Some(("ocf", agent)) if !agent.trim_start_matches(':').contains(':') => {
+            Ok(agent.trim_start_matches(':'))
+        }
+        _ => Ok(name),
+    }
+}
+
+/// `skipped` is the number of words before these.
+fn parameters(words: &[&str], skipped: usize) -> Result<Vec<(String, String)>, Failure> {
+    let mut parameters = Vec::new();
+    let mut section = Section::Parameters;
+    for (&word, place) in words.iter().zip(skipped + 1..) {
+        match (word.split_once('='), section) {
+            (Some((name, value)), Section::Parameters) => parameters.push(parameter(name, value)),
+            (Some((name, value)), Section::Operation(action)) => {
+                parameters.extend(operation_setting(action, name, value)?);
+            }
+            (Some(_), Section::Operations) => return Err(wrong("has no action after `op`")),
+            (None, _) => section = next_section(word, section, place)?,
+        }
+    }
+    Ok(parameters)
+}
+
+fn next_section<'a>(
+    word: &'a str,
+    section: Section<'_>,
+    place: usize,
+) -> Result<Section<'a>, Failure> {
+    match (word, section) {
+        ("params", _) => Ok(Section::Parameters),
+        ("op", _) => Ok(Section::Operations),
+        ("meta" | "utilization" | "clone" | "promotable" | "--group", _) => Err(Failure::new(
+            format!("`--agent` has `{word}`, which only Pacemaker knows."),
+            "Leave it out with its settings. The steps of a service are a group already, and \
+             `--nodes` and `--failback` decide where it runs.",
+        )),
+        (_, Section::Operations | Section::Operation(_)) if !word.starts_with('#') => {
+            Ok(Section::Operation(word))
+        }
+        _ => Err(wrong(&format!("has no `=` in word {place}"))),
+    }
+}
+
+/// Writes a time limit with several units as seconds, which release 0.4.0 reads too.
+fn parameter(name: &str, value: &str) -> (String, String) {
+    let unit = value.trim_start_matches(|c: char| c.is_ascii_digit());
+    let is_simple = ["", "ms", "msec", "s", "sec", "m", "min", "h", "hr"].contains(&unit.trim());
+    let is_timeout = TIMEOUTS.iter().any(|(timeout, _)| *timeout == name);
+    let value = match parse_duration(value) {
+        Some(time) if is_timeout && !is_simple => format!("{}s", time.as_millis().div_ceil(1000)),
+        _ => value.to_owned(),
+    };
+    (name.to_owned(), value)
+}
+
+/// The parameter that stands for `op ACTION NAME=VALUE`; `None` if the setting is not needed.
+fn operation_setting(
+    action: &str,
+    name: &str,
+    value: &str,
+) -> Result<Option<(String, String)>, Failure> {
+    match (action, name) {
+        (_, "timeout") => {
+            // cman calls no other action for long.
+            let timeout = TIMEOUTS.iter().find(|(_, known)| *known == action);
+            Ok(timeout.map(|(timeout, _)| parameter(timeout, value)))
+        }
+        ("monitor", "depth" | CHECK_LEVEL) => Ok(Some(parameter(CHECK_LEVEL, value))),
+        ("monitor", "interval") => {
+            output::remark("the interval of `op monitor` is ignored: cman monitors every 10 s");
+            Ok(None)
+        }
+        (_, "interval") => Ok(None),
+        _ => Err(Failure::new(
+            "`--agent` has a setting of an `op` that cman lacks, expected `timeout` or `interval`.",
+            "Leave it out. The parameters of the agent come before the first `op`.",
+        )),
+    }
+}
+
+/// Reads each value that is given as `-` from standard input, in the order of the names, and marks
+/// it as secret.
+pub(crate) fn read_secrets(agent: &mut Agent) -> Result<(), Failure> {
+    let asked = agent.parameters.iter().filter(|(_, value)| value == FROM_INPUT);
+    for name in Vec::from_iter(asked.map(|(name, _)| name.clone())) {
+        agent.set(&name, Some(terminal::read_secret(&name)?));
+        if !agent.is_secret(&name) {
+            let marked = Vec::from_iter(agent.marked_secrets().chain([name.as_str()])).join(",");
+            agent.set(SECRET, Some(marked));
+        }
+    }
+    Ok(())
+}
+
+/// The value of the option that gives this agent. It has `-` for each parameter that `is_hidden`.
+pub(super) fn text(agent: &Agent, is_hidden: impl Fn(&str) -> bool) -> String {
+    let mut text = agent.full_name();
+    for (name, value) in &agent.parameters {
+        text += &format!(" {name}={}", quoted(if is_hidden(name) { FROM_INPUT } else { value }));
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn values_of_an_agent_stay_text() {
+        let found = parse("ocf:my:app b=\"it's $HOME\n%i\" a=x=y#z c= d='e #f'").unwrap();
+        let values: Vec<_> = found.parameters.iter().map(|(_, value)| value.as_str()).collect();
+        assert_eq!(
+            (found.full_name().as_str(), values),
+            ("my:app", vec!["x=y#z", "it's $HOME\n%i", "", "e #f"])
+        );
+        assert_eq!(parse(&text(&found, |_| false)).unwrap(), found);
+    }
+
+    #[test]
+    fn the_spellings_of_pcs_and_crm_are_accepted() {
+        for (given, expected) in [
+            ("ocf:Dummy", ""),
+            ("ocf::heartbeat:Dummy", ""),
+            ("Dummy params a=b op stop timeout=300s", " a=b cman_stop_timeout=300s"),
+            ("Dummy cman_stop_timeout=1m30s a=1m30s", " a=1m30s cman_stop_timeout=90s"),
+            (
+                "primitive p ocf:heartbeat:Dummy \\\n params a=\"b\" \\\n op start interval=0 \
+                 timeout=1m op monitor interval=30s depth=10",
+                " OCF_CHECK_LEVEL=10 a=b cman_name=p cman_start_timeout=1m",
+            ),
+            (
+                "p ocf:heartbeat:Dummy a=b op start timeout=60 stop timeout=70 reload timeout=9",
+                " a=b cman_name=p cman_start_timeout=60 cman_stop_timeout=70",
+            ),
+        ] {
+            let agent = parse(given).unwrap();
+            assert_eq!(text(&agent, |_| false), format!("heartbeat:Dummy{expected}"));
+        }
+    }
+
+    #[test]
+    fn a_refusal_names_our_spelling_and_no_secret() {
+        for (given, expected) in [
+            ("systemd:nginx", "--unit nginx"),
+            ("web lsb:nginx op monitor interval=5", "--unit nginx"),
+            ("stonith:fence_apc password=hush", "cman fence add"),
+            ("app meta target-role=hush", "only Pacemaker knows"),
+            ("app op stop timeout=60 password=hush", "before the first `op`"),
+            ("app a=b #hush c=d", "no `=` in word 3"),
+            ("app password=a hush", "no `=` in word 3"),
+            ("app password='hush", "not closed"),
+            ("password=hush", "no name"),
+            ("", "no name"),
+        ] {
+            let message = format!("{:?}", parse(given).unwrap_err());
+            assert!(message.contains(expected) && !message.contains("hush"), "{message}");
+        }
+    }
+}

@@ -1,0 +1,205 @@
+//! The parameters that every OCF agent accepts, although its metadata do not list them.
+//!
+//! They are stored like the agent's own. A keeper that does not know one of them refuses to run the
+//! step, which is safer than ignoring a name or a secret.
+
+use crate::steps::Agent;
+use cman_types::{
+    FeatureLevel,
+    secret::{HIDDEN, is_secret},
+};
+
+/// The instance name of the step, which the agent gets as `OCF_RESOURCE_INSTANCE`.
+pub const NAME: &str = "cman_name";
+/// The parameters whose values are secret, separated by commas.
+pub const SECRET: &str = "cman_secret";
+/// The rest of a name with this prefix is a variable in the environment of the agent.
+pub const ENVIRONMENT_PREFIX: &str = "cman_env_";
+/// With the value `off`, a trial leaves out `validate-all`.
+pub const VALIDATE: &str = "cman_validate";
+/// The parameters that extend time limits of the metadata, each with its action.
+pub const TIMEOUTS: [(&str, &str); 3] = [
+    ("cman_start_timeout", "start"),
+    ("cman_stop_timeout", "stop"),
+    ("cman_monitor_timeout", "monitor"),
+];
+/// Selects a more thorough `monitor`.
+pub const CHECK_LEVEL: &str = "OCF_CHECK_LEVEL";
+/// The shell library of resource-agents reads these, and writes a trace of each action.
+const TRACING: [&str; 2] = ["trace_ra", "trace_dir"];
+
+/// File system types without a block device of their own. `none` is for bind mounts.
+const WITHOUT_DISK: [&str; 7] = ["ceph", "cifs", "glusterfs", "nfs", "nfs4", "none", "tmpfs"];
+/// Further such types, which release 0.4.0 refuses.
+const LATER_WITHOUT_DISK: [&str; 14] = [
+    "9p",
+    "aznfs",
+    "beegfs",
+    "cvfs",
+    "efs",
+    "gpfs",
+    "lustre",
+    "overlay",
+    "overlayfs",
+    "rozofs",
+    "smb3",
+    "smbfs",
+    "virtiofs",
+    "zfs",
+];
+
+/// Whether a parameter is a setting for cman. Its value is never a secret.
+#[must_use]
+pub fn is_for_cman(parameter: &str) -> bool {
+    [NAME, SECRET, VALIDATE].contains(&parameter)
+        || TIMEOUTS.iter().any(|(name, _)| *name == parameter)
+}
+
+/// Whether every agent accepts a parameter.
+#[must_use]
+pub fn is_universal(parameter: &str) -> bool {
+    is_for_cman(parameter) || parameter == CHECK_LEVEL || needs_fourth_level(parameter)
+}
+
+pub(crate) fn needs_fourth_level(parameter: &str) -> bool {
+    [NAME, SECRET].contains(&parameter)
+        || TRACING.contains(&parameter)
+        || parameter.strip_prefix(ENVIRONMENT_PREFIX).is_some_and(|variable| !variable.is_empty())
+}
+
+/// The instance name of an agent without [`NAME`]: its service, and its number among the steps.
+#[must_use]
+pub fn default_instance(service: &str, index: usize) -> String {
+    format!("{service}-{}", index + 1)
+}
+
+impl Agent {
+    /// The value of a parameter.
+    #[must_use]
+    pub fn value(&self, parameter: &str) -> Option<&str> {
+        let found = self.parameters.iter().find(|(name, _)| name == parameter);
+        found.map(|(_, value)| value.as_str())
+    }
+
+    /// Sets a parameter, or removes it.
+    pub fn set(&mut self, parameter: &str, value: Option<String>) {
+        self.parameters.retain(|(name, _)| name != parameter);
+        self.parameters.extend(value.map(|value| (parameter.to_owned(), value)));
+        self.parameters.sort();
+    }
+
+    /// The name of this agent as the step at `index`. Agents name containers, pid files and SCSI
+    /// serial numbers after it (KP-38).
+    #[must_use]
+    pub fn instance(&self, service: &str, index: usize) -> String {
+        self.value(NAME).map_or_else(|| default_instance(service, index), str::to_owned)
+    }
+
+    /// The parameters that [`SECRET`] names.
+    pub fn marked_secrets(&self) -> impl Iterator<Item = &str> {
+        let names = self.value(SECRET).unwrap_or_default().split(',');
+        names.map(str::trim).filter(|name| !name.is_empty())
+    }
+
+    /// Whether a parameter is marked as secret, or looks like one.
+    #[must_use]
+    pub fn is_secret(&self, parameter: &str) -> bool {
+        let looks_secret = self.value(parameter).is_some_and(|value| is_secret(parameter, value));
+        !is_for_cman(parameter)
+            && (looks_secret || self.marked_secrets().any(|name| name == parameter))
+    }
+
+    /// The lowest feature level at which all nodes can run this step.
+    #[must_use]
+    pub fn level(&self) -> FeatureLevel {
+        if self.parameters.iter().any(|(name, _)| needs_fourth_level(name)) {
+            return FeatureLevel::FOURTH;
+        }
+        self.level_without_disk().unwrap_or(FeatureLevel::THIRD)
+    }
+
+    /// For a `Filesystem` agent that mounts no block device, the level from which it is accepted.
+    pub(crate) fn level_without_disk(&self) -> Option<FeatureLevel> {
+        if self.name != "Filesystem" {
+            return None;
+        }
+        let [kind, device] = ["fstype", "device"].map(|name| self.value(name).unwrap_or_default());
+        // A copy without secrets does not tell the type.
+        if kind == HIDDEN || WITHOUT_DISK.contains(&kind) {
+            return Some(FeatureLevel::THIRD);
+        }
+        let is_remote = device.starts_with("//")
+            || device == HIDDEN
+            || !device.starts_with('/') && device.contains(":/");
+        (is_remote || kind.starts_with("fuse.") || LATER_WITHOUT_DISK.contains(&kind))
+            .then_some(FeatureLevel::FOURTH)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The messages about a file of this level in which each service has one agent, written as
+    /// `AGENT NAME=VALUE...`.
+    fn problems(level: u16, agents: &[&str]) -> String {
+        let mut services = String::new();
+        for (number, agent) in agents.iter().enumerate() {
+            let mut words = agent.split(' ');
+            services +=
+                &format!("<service name='s{number}'><agent name='{}'>", words.next().unwrap());
+            for (name, value) in words.filter_map(|word| word.split_once('=')) {
+                services += &format!("<param name='{name}' value='{value}'/>");
+            }
+            services += "</agent></service>\n";
+        }
+        let text = format!(
+            "<cluster name='a' config_version='1' feature_level='{level}'><clusternodes>
+             <clusternode name='n1' nodeid='1'><fence><method name='m'><device name='d'/></method>
+             </fence></clusternode></clusternodes><fence_daemon automatic='1'/>
+             <fencedevices><fencedevice name='d' agent='fence_dummy'/></fencedevices>
+             <services>{services}</services></cluster>"
+        );
+        match crate::parse("", text.as_bytes()) {
+            Ok(parsed) => {
+                crate::parse("", crate::redact(&text).as_bytes()).unwrap();
+                let texts = parsed.warnings.iter().map(|warning| warning.text.as_str());
+                texts.filter(|text| text.contains("feature level")).collect()
+            }
+            Err(errors) => format!("refused: {errors}"),
+        }
+    }
+
+    #[test]
+    fn filesystem_is_accepted_for_everything_but_a_disk() {
+        for source in ["fstype=efs", "fstype=zfs", "fstype=smb3", "fstype=fuse.s3fs", "device=a:/b"]
+        {
+            let agent = format!("Filesystem {source}");
+            assert_eq!(problems(4, &[&agent]), "");
+            // Release 0.4.0 could not read the file.
+            assert!(problems(3, &[&agent]).contains("needs feature level 4"), "{source}");
+        }
+        assert_eq!(problems(3, &["Filesystem fstype=nfs"]), "");
+        assert!(problems(4, &["Filesystem fstype=xfs device=/dev/a:/b"]).contains("--mount"));
+    }
+
+    /// KP-38
+    #[test]
+    fn an_instance_name_belongs_to_one_step() {
+        assert_eq!(problems(4, &["a cman_name=lun.1", "a cman_name=lun.2", "a"]), "");
+        for agents in [["a cman_name=x", "b cman_name=x"], ["a cman_name=s1-1", "b"]] {
+            assert!(problems(4, &agents).contains("belongs to the service s0"), "{agents:?}");
+        }
+        assert!(problems(4, &["a cman_name=../x"]).starts_with("refused"));
+        assert!(problems(3, &["a cman_name=x"]).starts_with("`cman_name` needs feature level 4"));
+    }
+
+    #[test]
+    fn any_parameter_can_be_marked_as_secret() {
+        let given = [("options", "-phush"), ("port", "1"), ("passwd", "a"), (SECRET, "options")];
+        let agent = Agent::new("a", given.map(|(name, value)| (name.into(), value.into())).into());
+        assert_eq!(given.map(|(name, _)| agent.is_secret(name)), [true, false, true, false]);
+        assert_eq!(problems(4, &["a x=1 y=2 cman_secret=x,y"]), "");
+        assert!(problems(4, &["a options=x cman_secret=option"]).contains("is not a parameter"));
+    }
+}

@@ -1,0 +1,98 @@
+//! Removes the values of parameters from the output of agents (KP-39).
+//!
+//! That output reaches the logs, the other nodes, the web page and reports, and any parameter may
+//! contain a password. An ordinary value is replaced by the name of its parameter, so that a
+//! message such as "${configfile} does not exist" can still be understood.
+
+use cman_config::{Agent, agent_parameters::is_for_cman};
+use cman_types::secret::{HIDDEN, secrets_within};
+use std::{cmp::Reverse, collections::BTreeMap};
+
+/// A shorter value is too likely to occur in a message by chance.
+const VALUE_BYTES_MIN: usize = 4;
+const SWITCHES: [&str; 9] = ["0", "1", "auto", "false", "no", "off", "on", "true", "yes"];
+
+/// Whether a value has to be hidden in the output of an agent. `is_secret`: whether it is known to
+/// be a secret.
+pub fn is_worth_hiding(value: &str, is_secret: bool) -> bool {
+    let bytes_min = if is_secret { 1 } else { VALUE_BYTES_MIN };
+    value.len() >= bytes_min && !SWITCHES.iter().any(|switch| value.eq_ignore_ascii_case(switch))
+}
+
+/// The texts to hide with their replacements, by their first character. The longest come first.
+#[derive(Debug, Default)]
+pub struct Mask(BTreeMap<char, Vec<(String, String)>>);
+
+impl Mask {
+    /// The mask for the parameters of these agents.
+    pub fn of<'a>(agents: impl IntoIterator<Item = &'a Agent>) -> Self {
+        let mut mask = Self::default();
+        for agent in agents {
+            for (name, value) in agent.parameters.iter().filter(|(name, _)| !is_for_cman(name)) {
+                let is_secret = agent.is_secret(name);
+                let replacement =
+                    if is_secret { HIDDEN.to_owned() } else { format!("${{{name}}}") };
+                // An agent may split a value, and a shell changes its blanks and quotes.
+                let words = value.split(|c: char| c.is_whitespace() || ",\"'".contains(c));
+                for text in words.chain([value.as_str()]).chain(secrets_within(value)) {
+                    if is_worth_hiding(text, is_secret) {
+                        mask.add(text, &replacement);
+                    }
+                }
+            }
+        }
+        mask.0.values_mut().for_each(|texts| texts.sort_by_key(|(text, _)| Reverse(text.len())));
+        mask
+    }
+
+    fn add(&mut self, text: &str, replacement: &str) {
+        if let Some(first) = text.chars().next() {
+            self.0.entry(first).or_default().push((text.to_owned(), replacement.to_owned()));
+        }
+    }
+
+    /// The text without the values. It is read only once, so no replacement is replaced again.
+    pub fn apply(&self, text: &str) -> String {
+        let mut masked = String::with_capacity(text.len());
+        let mut rest = text;
+        while let Some(first) = rest.chars().next() {
+            let mut candidates = self.0.get(&first).into_iter().flatten();
+            let length = match candidates.find(|(value, _)| rest.starts_with(value)) {
+                Some((value, replacement)) => {
+                    masked.push_str(replacement);
+                    value.len()
+                }
+                None => {
+                    masked.push(first);
+                    first.len_utf8()
+                }
+            };
+            rest = &rest[length..];
+        }
+        masked
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// KP-39
+    #[test]
+    fn a_message_loses_the_values_and_stays_readable() {
+        let parameters = [
+            ("options", "-u  root -pHUSH"),
+            ("config", "/etc/é.conf"),
+            ("user", "config"),
+            ("pin", "42"),
+            ("use_auth", "1"),
+            ("cman_secret", "pin"),
+            ("cman_name", "main"),
+        ];
+        let agent = Agent::new("a", parameters.map(|(a, b)| (a.into(), b.into())).into());
+        assert_eq!(
+            Mask::of([&agent]).apply("main: -u root -pHUSH: /etc/é.conf, line 1: pin 42 is wrong"),
+            "main: -u ${options} ${options}: ${config}, line 1: pin *** is wrong"
+        );
+    }
+}
