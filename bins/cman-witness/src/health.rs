@@ -39,6 +39,8 @@ pub(crate) struct Health {
     /// What is wrong with the ping, and since when.
     ping_problem: Option<(String, Instant)>,
     is_yielding: bool,
+    /// Since when the voter has had an offer.
+    offers_since: Option<Instant>,
     reported: Report,
     reported_at: Option<Instant>,
 }
@@ -56,6 +58,7 @@ impl Health {
             voted_at: now,
             ping_problem: None,
             is_yielding: false,
+            offers_since: None,
             reported: Report { id: witness.id.clone(), ..Report::default() },
             reported_at: None,
         }
@@ -89,7 +92,8 @@ impl Health {
 
     /// The offer of the voter (W-18), once the named member has had time to write by itself.
     pub(crate) fn lasting_offer(&self, now: Instant, voter: &Voter) -> Option<u64> {
-        voter.offer(now).filter(|_| now >= self.voted_at + self.poll)
+        let since = self.offers_since?;
+        voter.offer(now).filter(|_| now >= since + self.poll)
     }
 
     fn delay(&self) -> Option<Duration> {
@@ -205,6 +209,7 @@ impl Health {
         let record =
             record.map(|(number, it)| (number, it.members.clone())).or(before.record.clone());
         let (is_sole, mark) = (voter.is_sole(), self.probes.mark());
+        self.offers_since = voter.offer(now).and(self.offers_since.or(Some(now)));
         // An offer makes the partner give up its sole vote, so this node must be able to use it.
         let offer = self.lasting_offer(now, voter).filter(|_| self.probes.can_write());
         let consent = voter.consent();
